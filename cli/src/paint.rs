@@ -43,6 +43,11 @@ impl Painter {
         Painter { on: false }
     }
 
+    #[cfg(test)]
+    pub fn coloured() -> Self {
+        Painter { on: true }
+    }
+
     /// The text in the colour of its meaning.
     pub fn paint(self, text: &str, tint: Tint) -> String {
         let code = match tint {

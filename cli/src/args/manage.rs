@@ -73,6 +73,8 @@ pub enum TokenCommand {
     Revoke {
         /// Its id, as `token list` shows it
         id: String,
+        #[command(flatten)]
+        yes: Yes,
     },
 }
 
@@ -179,6 +181,8 @@ pub enum ActionsCommand {
     Forget {
         /// The number of the incident, as `list` shows it
         incident: u64,
+        #[command(flatten)]
+        yes: Yes,
     },
 }
 

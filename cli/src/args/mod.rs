@@ -93,6 +93,8 @@ pub enum Command {
     Unbind {
         /// Its address
         client: String,
+        #[command(flatten)]
+        yes: Yes,
     },
     /// Looks after files of other programs that name the nodes
     #[command(subcommand)]

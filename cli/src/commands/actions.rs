@@ -3,8 +3,8 @@
 use ha_proto::control::{AdjustRequest, IncidentStatus, WhenStatus, adjust_request::What};
 use serde_json::json;
 
-use super::Context;
 use super::age::told_of;
+use super::{Context, confirm};
 use crate::args::ActionsCommand;
 use crate::clock;
 use crate::exit::{Exit, Failure};
@@ -53,7 +53,11 @@ pub(super) async fn run(
         ActionsCommand::Retry { incident } => {
             change(ctx, incident, What::IncidentRetry(true), "is run again").await?;
         }
-        ActionsCommand::Forget { incident } => {
+        ActionsCommand::Forget { incident, yes } => {
+            let question = format!(
+                "Nothing more is run for it, not even its undo. Forget incident {incident}?"
+            );
+            confirm::meant(ctx, yes.yes, &question).await?;
             let what = What::IncidentForget(true);
             change(ctx, incident, what, "is over: nothing more is run for it").await?;
         }
@@ -85,7 +89,7 @@ fn table(incidents: &[IncidentStatus]) -> Table {
         "FOR",
         "ACTION",
         "STATE",
-        "SINCE",
+        "LASTCHG",
         "NODE",
         "SAID",
     ]);

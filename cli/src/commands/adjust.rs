@@ -1,6 +1,6 @@
 //! `override`, `weight`, `unbind` and `pin`: what stands beside the configuration for single servers and clients.
 
-use super::Context;
+use super::{Context, confirm};
 use crate::args::{Forced, OverrideArgs};
 use crate::exit::{Exit, Failure};
 use crate::human::span;
@@ -69,7 +69,9 @@ async fn done(ctx: &mut Context, change: AdjustRequest, now: &str) -> Result<Exi
     Ok(Exit::Done)
 }
 
-pub(super) async fn unbind(ctx: &mut Context, client: String) -> Result<Exit, Failure> {
+pub(super) async fn unbind(ctx: &mut Context, client: String, yes: bool) -> Result<Exit, Failure> {
+    let question = format!("Its next connection may go to another server. Unbind {client}?");
+    confirm::meant(ctx, yes, &question).await?;
     let servers = ctx.cluster.unbind(client.clone()).await?;
     if ctx.out.is_json() {
         let reply = json!({ "client": client, "servers": servers });

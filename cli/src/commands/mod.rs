@@ -174,7 +174,7 @@ async fn dispatch(command: Command, ctx: &mut Context) -> Result<Exit, Failure> 
         Command::Ready(args) => state::ready(ctx, args).await,
         Command::Override(args) => adjust::override_health(ctx, args).await,
         Command::Weight { target, weight } => adjust::weight(ctx, target, &weight).await,
-        Command::Unbind { client } => adjust::unbind(ctx, client).await,
+        Command::Unbind { client, yes } => adjust::unbind(ctx, client, yes.yes).await,
         Command::Pin { clients, server } => adjust::pin(ctx, clients, server).await,
         Command::Unpin { clients, backend } => adjust::unpin(ctx, clients, backend).await,
         Command::Maintenance(args) => maintenance(ctx, args).await,

@@ -323,3 +323,26 @@ fn admin(state: &str) -> Cell {
         },
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ha_proto::control::FrontendStatus;
+
+    #[test]
+    fn a_frontend_without_a_server_is_red() {
+        let frontend = |status: &str| FrontendStatus {
+            status: status.to_owned(),
+            ..FrontendStatus::default()
+        };
+        let status = StatusReply {
+            frontends: vec![frontend("OPEN"), frontend("NO SERVER")],
+            ..StatusReply::default()
+        };
+        let text = page(&status, 0, Painter::coloured());
+        assert!(
+            text.contains("\x1b[31mNO SERVER") && text.contains("\x1b[32mOPEN"),
+            "{text:?}"
+        );
+    }
+}

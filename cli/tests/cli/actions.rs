@@ -65,10 +65,10 @@ fn what_is_not_over_is_listed_and_an_operator_says_how_it_goes_on() {
         (0, "incident 12 is run again\n")
     );
     assert!(mock.last_asked().contains("IncidentRetry"));
-    assert_eq!(mock.run(&["actions", "forget", "12"]).code, 0);
+    assert_eq!(mock.run(&["actions", "forget", "--yes", "12"]).code, 0);
     assert!(mock.last_asked().contains("IncidentForget"));
     mock.scene.lock().unwrap().refuse = Some(Status::not_found("there is no incident 13"));
-    assert_eq!(mock.run(&["actions", "forget", "13"]).code, 7);
+    assert_eq!(mock.run(&["actions", "forget", "--yes", "13"]).code, 7);
     assert_eq!(mock.run(&["actions", "retry", "dead"]).code, 2);
 }
 

@@ -312,11 +312,11 @@ fn sessions_bindings_events_and_explanations() {
     assert!(told.contains("in backend app it is pinned to app/beta (not usable: it is refused) as 10.1.0.0/16, by the configuration;"), "{told}");
     assert!(told.contains("app/alpha"), "{told}");
 
-    let told = mock.run(&["unbind", "10.0.7.1"]);
+    let told = mock.run(&["unbind", "--yes", "10.0.7.1"]);
     assert_eq!(told.out, "10.0.7.1 is not bound to ts/primary-1 any more\n");
-    let (code, value) = mock.json(&["unbind", "10.0.7.1"]);
+    let (code, value) = mock.json(&["unbind", "--yes", "10.0.7.1"]);
     assert_eq!((code, &value["servers"][0]), (0, &"ts/primary-1".into()));
-    assert_eq!(mock.run(&["unbind", "10.0.7.2"]).code, 7);
+    assert_eq!(mock.run(&["unbind", "--yes", "10.0.7.2"]).code, 7);
 
     let told = mock.run(&["pin", "10.9.0.0/24", "app/beta"]);
     assert!(

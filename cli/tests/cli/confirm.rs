@@ -13,6 +13,9 @@ fn what_cannot_be_taken_back_is_asked_about() {
         &["user", "remove", "alice"],
         &["ca", "rotate"],
         &["ca", "retire"],
+        &["token", "revoke", "0a"],
+        &["actions", "forget", "12"],
+        &["unbind", "10.0.7.1"],
     ] {
         mock.scene.lock().unwrap().history = vec![
             ConfigVersion {
@@ -30,9 +33,11 @@ fn what_cannot_be_taken_back_is_asked_about() {
         assert_eq!(ran.code, 2, "{ran:?}");
         assert!(ran.err.contains("use --yes"), "{ran:?}");
         let done = |asked: &str| {
-            ["Rollback", "Remove", "Rotate", "Retire"]
-                .iter()
-                .any(|w| asked.starts_with(w))
+            [
+                "Rollback", "Remove", "Rotate", "Retire", "Revoke", "Adjust", "Unbind",
+            ]
+            .iter()
+            .any(|w| asked.starts_with(w))
         };
         let asked = mock.scene.lock().unwrap().asked.clone();
         assert!(!asked.iter().any(|a| done(a)), "{asked:#?}");

@@ -156,6 +156,30 @@ fn the_table_of_nodes_fits_a_terminal_and_says_what_its_star_means() {
     );
 }
 
+#[test]
+fn status_says_for_how_long_the_address_is_held_and_which_machine_stalled() {
+    let mut status = a_status();
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() * 1000;
+    status.holder_since_ms = now - 61_000;
+    let node = &mut status.nodes[1];
+    (node.stalls, node.stalled_ms, node.stalled_at_ms) = (2, 2000, now - 181_000);
+    let out = Mock::start(Scene {
+        status,
+        ..Scene::default()
+    })
+    .run(&["status"])
+    .out;
+    let line = |first| out.lines().find(|l| l.starts_with(first)).unwrap();
+    assert!(
+        line("holder").contains("for 1m") && !line("holder").contains("ago"),
+        "{out}"
+    );
+    assert!(
+        line("node-2").contains("stalled 2.0 s, 3m") && line("node-2").ends_with("(2 times)"),
+        "{out}"
+    );
+}
+
 /// Who leads as far as it knows and has heard no majority: what it shows may be old, and that comes first.
 #[test]
 fn an_answer_that_may_be_old_says_so_first() {

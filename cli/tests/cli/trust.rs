@@ -33,7 +33,7 @@ fn tokens_and_operators_are_listed_and_taken_back() {
         "used"
     );
     assert!(
-        mock.run(&["token", "revoke", "0a"])
+        mock.run(&["token", "revoke", "--yes", "0a"])
             .out
             .contains("opens nothing")
     );

@@ -113,7 +113,9 @@ fn revoked_token(cluster: &Cluster) -> String {
         .find(|t| !before.contains(t))
         .expect("it is listed")
         .0;
-    cluster.cli(&["token", "revoke", &made]).expect("revoked");
+    cluster
+        .cli(&["token", "revoke", "--yes", &made])
+        .expect("revoked");
     token
 }
 

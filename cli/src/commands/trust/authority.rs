@@ -109,7 +109,7 @@ fn show(ctx: &Context, known: &AuthoritiesReply) -> Result<(), Failure> {
         return ctx.out.json(known);
     }
     let now = clock::unix_ms();
-    let mut table = Table::new(&["FINGERPRINT", "STAGE", "SINCE", "SHOWN BY"]);
+    let mut table = Table::new(&["FINGERPRINT", "STAGE", "LASTCHG", "SHOWN BY"]);
     for a in &known.authorities {
         table.row([
             a.fingerprint.as_str().into(),

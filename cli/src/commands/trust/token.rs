@@ -6,8 +6,8 @@ use super::super::age::told;
 use super::{print_message, with_hint};
 use crate::args::TokenCommand;
 use crate::clock;
-use crate::commands::Context;
 use crate::commands::wait::answered;
+use crate::commands::{Context, confirm};
 use crate::exit::{Exit, Failure};
 use crate::human::{ago, millis, span};
 use crate::output::note;
@@ -24,7 +24,9 @@ pub(in crate::commands) async fn run(
     match command {
         TokenCommand::Create { ttl, role } => create(ctx, ttl, &role).await?,
         TokenCommand::List => return list(ctx).await,
-        TokenCommand::Revoke { id } => {
+        TokenCommand::Revoke { id, yes } => {
+            let question = format!("No node can join with it afterwards. Revoke token {id}?");
+            confirm::meant(ctx, yes.yes, &question).await?;
             let revoked = ctx.cluster.revoke_token(id).await;
             let message = revoked.map_err(|f| with_hint(f, "`ha-cli token list` shows the ids"))?;
             print_message(ctx, message)?;
