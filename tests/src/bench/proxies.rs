@@ -53,7 +53,12 @@ impl Peer {
 
     /// Its configuration, as whoever wants throughput from it would write it: the kernel moves the bytes
     /// (`option splice-auto`) unless the program is to copy them.
-    pub fn settings(threads: usize, server: SocketAddr, carries: Carries, address: &str) -> String {
+    pub fn settings(
+        threads: impl std::fmt::Display,
+        server: SocketAddr,
+        carries: Carries,
+        address: &str,
+    ) -> String {
         let mode = match carries {
             Carries::Splicing => "tcp\n  option splice-auto",
             Carries::Copying => "tcp",
@@ -286,4 +291,17 @@ fn answers(machine: &Machine, to: SocketAddr) -> std::io::Result<()> {
     stream.set_read_timeout(Some(Duration::from_secs(1)))?;
     stream.write_all(super::http::REQUEST)?;
     stream.read_exact(&mut [0; 16])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_peer_splices_unless_it_is_named_copying_and_has_as_many_threads() {
+        let settings = |carries| Peer::settings(2, ([127, 0, 0, 1], 1).into(), carries, "::1");
+        assert!(settings(Carries::Splicing).contains("option splice-auto"));
+        assert!(settings(Carries::Splicing).contains("nbthread 2"));
+        assert!(!settings(Carries::Copying).contains("splice"));
+    }
 }

@@ -126,7 +126,7 @@ fn main() -> ExitCode {
     let haproxy = peer.map(|peer| Against {
         version: peer.version(),
         settings: Peer::settings(
-            1,
+            "WORKERS",
             ([127, 0, 0, 1], SERVER_PORT).into(),
             if http {
                 Carries::Requests

@@ -18,6 +18,8 @@ pub struct Status {
     pub endures: Option<Endures>,
     /// All servers of all backends.
     pub servers: Vec<Server>,
+    #[serde(default)]
+    pub bindings: u64,
 }
 
 #[derive(Clone, Debug, Deserialize)]

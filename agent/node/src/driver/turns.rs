@@ -63,11 +63,30 @@ pub(super) struct NotedTurns(Mutex<LongestTurns>);
 impl NotedTurns {
     pub(super) fn note(&self, turn: Turn) {
         let mut longest = self.lock();
+        let before = *longest;
         if turn.took > longest.by_clock.took {
             longest.by_clock = turn;
         }
         if turn.own > longest.own.own {
             longest.own = turn;
+        }
+        let is_new = *longest != before;
+        drop(longest);
+        if is_new {
+            // For who measures an agent that is killed in the end.
+            let Turn {
+                what,
+                took,
+                computed,
+                own,
+            } = turn;
+            tracing::debug!(
+                ?took,
+                ?own,
+                ?computed,
+                what,
+                "one of the longest turns so far"
+            );
         }
     }
 

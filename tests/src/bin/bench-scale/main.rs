@@ -1,33 +1,42 @@
 //! How far it goes: a million bindings, a thousand servers, two hundred listeners and fifty thousand sessions at once,
 //! what they cost in memory, how long the driver's longest turn was, and how long clients waited when the holder was lost.
 
+mod report;
+
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use ha_tests::bench::crowd::{self, Crowd};
-use ha_tests::bench::turns::{TurnsTold, longest_turns};
+use ha_tests::bench::turns::longest_turns;
 use ha_tests::bench::usage::resident;
 use ha_tests::bench::{echo, option, refuse_unknown};
 use ha_tests::client::GapClient;
-use ha_tests::cluster::{Cluster, Plan, Timing};
+use ha_tests::cluster::{Cluster, Plan, Timing, agent_program};
 use ha_tests::netns::VIP4;
 use ha_tests::system::System as _;
 use ha_tests::{guard, sys, wait};
-use serde::Serialize;
+use report::{Report, print_table};
 
 const USAGE: &str = "usage: bench-scale [--bindings N] [--sessions N] [--servers N] [--listeners N]
-                   [--timing lan|fast|wan] [--output table|json]
+                   [--timing lan|fast|wan] [--keep FILE] [--output table|json]
 
 Needs root (network namespaces) and about 4 GiB of memory. Three nodes, one client machine with as many addresses as
 bindings. Memory is the resident size of the agents, before and after. The limit of open files is raised; where the
-machine allows too few for the sessions, it says so and makes fewer. With all bindings a follower is restarted, and then
-removed and joined again with an empty disk. Ends with 1 when of a turn of a driver more than a tenth of the lease was
-its own doing: it computed, or it slept. That it waited for a processor is told beside, and is the machine's.";
+machine allows too few for the sessions, it says so and makes fewer. With all of it a follower is restarted, and then
+removed and joined again with an empty disk, and a server is taken out of the configuration.
+Ends with 1 when a client gave up, or when of a turn of a driver more than a tenth of the lease was its own doing: it
+computed, or it slept. That it waited for a processor is told beside, and is the machine's.
+
+To make the bindings takes ten minutes. --keep writes them to FILE; a run that finds FILE, of the same sizes and less
+than a day old, restores them from it, and lets a twentieth as many new clients push old ones out.";
 
 /// Behind the listeners: one address for each server, all of them local to node 1.
 const SERVERS: &str = "10.80.0.0/16";
+/// Each turn that is longer than those before it is told at once: the holder is killed, and tells nothing at its end.
+const LOG: &str = "warn,openraft=error,ha_agent=info,ha_node=info,ha_node::driver::turns=debug";
 const SERVER_PORT: u16 = 9100;
 const FIRST_LISTENER: u16 = 20_000;
 const PROBE_PORT: u16 = 5022;
@@ -38,27 +47,6 @@ const AT_A_TIME: usize = 256;
 /// Open files that the agent wants for each session: it serves 3/8 of what it may open.
 const FILES_PER_SESSION: u64 = 3;
 
-#[derive(Serialize)]
-struct Report {
-    bindings: u32,
-    bindings_per_second: f64,
-    holder_bytes_per_binding: f64,
-    follower_bytes_per_binding: f64,
-    sessions: u32,
-    bytes_per_session: f64,
-    idle_rss_mib: f64,
-    full_rss_mib: f64,
-    gave_up: u32,
-    longest_turns_ms: Vec<(String, TurnsTold)>,
-    lease_ms: u64,
-    /// Of a follower with all bindings on its disk, until the leader hears it again.
-    restart_ms: f64,
-    /// Of one with an empty disk, until it has all bindings and votes.
-    join_ms: f64,
-    gap_when_the_holder_is_lost_ms: f64,
-    gap_failed: usize,
-}
-
 fn main() -> ExitCode {
     refuse_unknown(
         &[
@@ -67,6 +55,7 @@ fn main() -> ExitCode {
             "--servers",
             "--listeners",
             "--timing",
+            "--keep",
             "--output",
         ],
         USAGE,
@@ -85,6 +74,7 @@ fn main() -> ExitCode {
         sessions: sessions_here(number("--sessions", 50_000)),
         servers: number("--servers", 1000),
         listeners: number("--listeners", 200),
+        keep: option("--keep").map(|file| std::path::absolute(file).expect("--keep takes a file")),
         timing: option("--timing").map_or(Timing::Lan, |word| {
             let mut all = [Timing::Lan, Timing::Fast, Timing::Wan].into_iter();
             let named = all.find(|t| t.word() == word);
@@ -99,7 +89,7 @@ fn main() -> ExitCode {
         ),
         _ => print_table(&report),
     }
-    if report.turns_are_short() {
+    if report.turns_are_short() && report.gave_up == 0 {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -127,30 +117,39 @@ struct Wanted {
     servers: u32,
     listeners: u32,
     timing: Timing,
-}
-
-impl Report {
-    /// Whether of no turn more than a tenth of the lease was the driver's own doing: what waits behind it still has nine.
-    fn turns_are_short(&self) -> bool {
-        let most = self.lease_ms as f64 / 10.0;
-        self.longest_turns_ms
-            .iter()
-            .all(|(_, turns)| turns.own.0 <= most)
-    }
+    keep: Option<PathBuf>,
 }
 
 fn measure(wanted: &Wanted) -> Report {
     let mut cluster = Cluster::machines_only(Plan {
         ports: vec![PROBE_PORT],
+        agent_env: vec![("HA_LOG".to_owned(), LOG.to_owned())],
         ..Plan::default()
     });
     prepare(&cluster);
     let config = cluster.machine(1).dir().join("scale.toml");
-    std::fs::write(&config, cluster_file(wanted)).expect("the configuration is written");
+    let with_servers = |servers| {
+        std::fs::write(&config, cluster_file(wanted, servers))
+            .expect("the configuration is written");
+        config.to_string_lossy()
+    };
     for node in 1..=3 {
         cluster.start_server(node);
     }
-    cluster.init_with(1, &config.to_string_lossy());
+    let kept = wanted.keep.as_deref().filter(|file| file.exists());
+    let newcomers = if let Some(file) = kept {
+        with_backup(
+            &cluster,
+            1,
+            &["restore", "--timing", wanted.timing.word()],
+            file,
+        );
+        cluster.start_agent(1);
+        wanted.bindings..wanted.bindings + wanted.bindings / 20
+    } else {
+        cluster.init_with(1, &with_servers(wanted.servers));
+        0..wanted.bindings
+    };
     cluster.join(2, 1);
     cluster.join(3, 1);
     // Four fifths of the promise that the nodes were made with.
@@ -163,11 +162,30 @@ fn measure(wanted: &Wanted) -> Report {
     let rss = |cluster: &Cluster, node| resident(cluster.agent(node).pid());
     let (idle, idle_follower) = (rss(&cluster, holder), rss(&cluster, follower));
 
-    let bound = crowd_of(&cluster, 0..wanted.bindings, false, "bindings");
+    let bound = crowd_of(&cluster, newcomers, false, "bindings");
     let (full, full_follower) = (rss(&cluster, holder), rss(&cluster, follower));
-    let (restarted, joined) = come_back(&mut cluster, follower, holder);
+    let bindings = cluster
+        .status_at(holder)
+        .expect("the holder answers")
+        .bindings;
+    assert!(
+        bindings >= u64::from(wanted.bindings - bound.gave_up),
+        "there are {bindings} bindings only: remove a --keep file that is old or of other sizes"
+    );
     let stays = crowd_of(&cluster, 0..wanted.sessions, true, "sessions");
     let with_sessions = rss(&cluster, holder);
+    let to_keep = wanted.keep.as_deref().filter(|_| kept.is_none());
+    let (restarted, joined) = come_back(&mut cluster, follower, holder, to_keep);
+
+    eprintln!("a server is taken out, with its bindings");
+    let fewer = with_servers(wanted.servers.saturating_sub(1).max(1));
+    let applied = cluster.cli_at(holder, &["apply", "--yes", &fewer], BACK);
+    applied.ok().unwrap_or_else(|why| panic!("{why}"));
+    assert_eq!(
+        cluster.wait_for_agreed_holder(BACK),
+        holder,
+        "it has cost the lease"
+    );
 
     eprintln!("the holder, node-{holder}, loses its power");
     let lost = cluster.kill_machine(holder);
@@ -185,22 +203,24 @@ fn measure(wanted: &Wanted) -> Report {
             _ if node == after => "the next holder",
             _ => "a follower",
         };
-        let text = std::fs::read_to_string(log).unwrap_or_default();
+        let text = std::fs::read_to_string(log).expect("its log");
         let held_up = text.lines().filter(|line| line.contains("held up"));
         held_up.for_each(|line| eprintln!("node-{node}: {line}"));
-        longest_turns_ms.push((of.to_owned(), longest_turns(&text)));
+        let turns = longest_turns(&text);
+        assert!(turns.own.0 > 0.0, "node-{node} has told of no turn");
+        longest_turns_ms.push((of.to_owned(), turns));
     }
-    drop(stays);
+    let from_empty = |figure| kept.is_none().then_some(figure);
     Report {
-        bindings: bound.answered,
+        bindings,
         bindings_per_second: f64::from(bound.answered) / bound.took.as_secs_f64(),
-        holder_bytes_per_binding: per(full, idle, bound.answered),
-        follower_bytes_per_binding: per(full_follower, idle_follower, bound.answered),
-        sessions: wanted.sessions,
-        bytes_per_session: per(with_sessions, full, wanted.sessions),
-        idle_rss_mib: idle as f64 / f64::from(1 << 20),
+        holder_bytes_per_binding: from_empty(per(full, idle, bound.answered)),
+        follower_bytes_per_binding: from_empty(per(full_follower, idle_follower, bound.answered)),
+        sessions: stays.answered,
+        bytes_per_session: per(with_sessions, full, stays.answered),
+        idle_rss_mib: from_empty(idle as f64 / f64::from(1 << 20)),
         full_rss_mib: with_sessions as f64 / f64::from(1 << 20),
-        gave_up: bound.gave_up,
+        gave_up: bound.gave_up + stays.gave_up,
         longest_turns_ms,
         lease_ms,
         restart_ms: restarted.as_secs_f64() * 1000.0,
@@ -211,8 +231,13 @@ fn measure(wanted: &Wanted) -> Report {
 }
 
 /// A follower stops and starts again with what is on its disk; then it leaves, and joins with an empty one. How long each
-/// took, until the leader hears it and until it votes.
-fn come_back(cluster: &mut Cluster, node: u8, holder: u8) -> (Duration, Duration) {
+/// took, until the leader hears it and until it votes. While it is stopped, what it knows is written to `keep`.
+fn come_back(
+    cluster: &mut Cluster,
+    node: u8,
+    holder: u8,
+    keep: Option<&Path>,
+) -> (Duration, Duration) {
     let name = format!("node-{node}");
     let votes = |cluster: &Cluster| match cluster.status_at(holder)?.votes(&name) {
         true => Ok(()),
@@ -226,6 +251,9 @@ fn come_back(cluster: &mut Cluster, node: u8, holder: u8) -> (Duration, Duration
             Err(_) => Ok(()),
         }
     });
+    if let Some(file) = keep {
+        with_backup(cluster, node, &["export"], file);
+    }
     let began = Instant::now();
     cluster.start_agent(node);
     wait::until(&format!("{name} to be back"), BACK, || votes(cluster));
@@ -241,6 +269,20 @@ fn come_back(cluster: &mut Cluster, node: u8, holder: u8) -> (Duration, Duration
         .unwrap_or_else(|why| panic!("{name}: {why}"));
     wait::until(&format!("{name} to vote"), BACK, || votes(cluster));
     (restarted, began.elapsed())
+}
+
+/// `ha-agent export` or `restore`, on a node whose agent does not run.
+fn with_backup(cluster: &Cluster, node: u8, words: &[&str], file: &Path) {
+    let (program, agent, file) = (
+        agent_program(),
+        cluster.write_agent(node),
+        file.to_string_lossy(),
+    );
+    eprintln!("node-{node}: {} {file}", words.join(" "));
+    let before = ["env", "HA_PASSPHRASE=only of a benchmark", &program];
+    let words = [&before, words, &["--config", &agent, &file]].concat();
+    let done = cluster.machine(node).run(&words, BACK);
+    done.ok().unwrap_or_else(|why| panic!("{why}"));
 }
 
 /// Routes, kernel settings, and the server that answers on every server's address.
@@ -281,7 +323,7 @@ fn prepare(cluster: &Cluster) {
     .expect("the server listens");
 }
 
-fn cluster_file(wanted: &Wanted) -> String {
+fn cluster_file(wanted: &Wanted, servers: u32) -> String {
     let mut text = format!(
         "[cluster]\nname = \"scale\"\ntiming = \"{}\"\nbindings_max = {}\n\n[[virtual_ip]]\nname = \"print\"\naddress = \"{VIP4}/24\"\n",
         wanted.timing.word(),
@@ -309,10 +351,10 @@ fn cluster_file(wanted: &Wanted) -> String {
     let _ = write!(
         text,
         "\n[[backend]]\nname = \"back\"\nbalance = \"roundrobin\"\n\
-         persistence = {{ by = \"client-ip\", expire = \"30m\", group = \"mfp\" }}\n\
+         persistence = {{ by = \"client-ip\", expire = \"24h\", group = \"mfp\" }}\n\
          check = {{ tcp = {SERVER_PORT}, inter = \"5s\" }}\n"
     );
-    for index in 0..wanted.servers {
+    for index in 0..servers {
         let address = Ipv4Addr::from(u32::from(Ipv4Addr::new(10, 80, 0, 1)) + index);
         let _ = write!(
             text,
@@ -338,62 +380,4 @@ fn crowd_of(cluster: &Cluster, clients: std::ops::Range<u32>, stay: bool, what: 
 
 fn per(after: u64, before: u64, count: u32) -> f64 {
     after.saturating_sub(before) as f64 / f64::from(count.max(1))
-}
-
-fn print_table(r: &Report) {
-    println!(
-        "bindings                          {:>12} ({:.0} a second, {} clients gave up)",
-        r.bindings, r.bindings_per_second, r.gave_up
-    );
-    println!(
-        "memory per binding, holder        {:>12.0} bytes",
-        r.holder_bytes_per_binding
-    );
-    println!(
-        "memory per binding, follower      {:>12.0} bytes",
-        r.follower_bytes_per_binding
-    );
-    println!("sessions                          {:>12}", r.sessions);
-    println!(
-        "memory per session                {:>12.0} bytes",
-        r.bytes_per_session
-    );
-    println!(
-        "memory of the holder, idle        {:>12.1} MiB",
-        r.idle_rss_mib
-    );
-    println!(
-        "memory of the holder, with all    {:>12.1} MiB",
-        r.full_rss_mib
-    );
-    for (of, turns) in &r.longest_turns_ms {
-        let TurnsTold { took, own } = turns;
-        for (measure, (ms, what)) in [("its own doing", own), ("by the clock", took)] {
-            // Who is killed has told only of those that were long.
-            let ms = if *ms > 0.0 {
-                format!("{ms:.2} ms")
-            } else {
-                "none was long".to_owned()
-            };
-            println!("longest turn, {measure:<16}{ms:>19}  {what} ({of})");
-        }
-    }
-    let verdict = if r.turns_are_short() {
-        "well"
-    } else {
-        "TOO LONG"
-    };
-    println!(
-        "turns, at most a tenth of the lease  {verdict} ({:.1} ms)",
-        r.lease_ms as f64 / 10.0
-    );
-    println!(
-        "restart of a follower, until heard {:>11.1} ms",
-        r.restart_ms
-    );
-    println!("join with an empty disk, to a vote {:>11.1} ms", r.join_ms);
-    println!(
-        "gap when the holder is lost       {:>12.1} ms, {} connections failed",
-        r.gap_when_the_holder_is_lost_ms, r.gap_failed
-    );
 }

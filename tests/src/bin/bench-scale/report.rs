@@ -1,0 +1,84 @@
+//! What was measured, and whether it is within its bound.
+
+use ha_tests::bench::turns::TurnsTold;
+use serde::Serialize;
+
+#[derive(Serialize)]
+pub struct Report {
+    /// As the holder counts them.
+    pub bindings: u64,
+    pub bindings_per_second: f64,
+    /// This and the next two: not of a table that was restored.
+    pub holder_bytes_per_binding: Option<f64>,
+    pub follower_bytes_per_binding: Option<f64>,
+    pub idle_rss_mib: Option<f64>,
+    pub sessions: u32,
+    pub bytes_per_session: f64,
+    pub full_rss_mib: f64,
+    pub gave_up: u32,
+    pub longest_turns_ms: Vec<(String, TurnsTold)>,
+    pub lease_ms: u64,
+    /// Of a follower with all bindings on its disk, until the leader hears it again.
+    pub restart_ms: f64,
+    /// Of one with an empty disk, until it has all bindings and votes.
+    pub join_ms: f64,
+    pub gap_when_the_holder_is_lost_ms: f64,
+    pub gap_failed: usize,
+}
+
+impl Report {
+    /// Whether of no turn more than a tenth of the lease was the driver's own doing: what waits behind it still has nine.
+    pub fn turns_are_short(&self) -> bool {
+        let most = self.lease_ms as f64 / 10.0;
+        self.longest_turns_ms
+            .iter()
+            .all(|(_, turns)| turns.own.0 <= most)
+    }
+}
+
+pub fn print_table(r: &Report) {
+    println!(
+        "bindings                          {:>12} ({:.0} a second, {} clients gave up)",
+        r.bindings, r.bindings_per_second, r.gave_up
+    );
+    println!("sessions                          {:>12}", r.sessions);
+    for (of, size, unit) in [
+        ("per binding, holder", r.holder_bytes_per_binding, "bytes"),
+        (
+            "per binding, follower",
+            r.follower_bytes_per_binding,
+            "bytes",
+        ),
+        ("per session", Some(r.bytes_per_session), "bytes"),
+        ("of the holder, idle", r.idle_rss_mib, "MiB"),
+        ("of the holder, with all", Some(r.full_rss_mib), "MiB"),
+    ] {
+        if let Some(size) = size {
+            println!("memory {of:<27}{size:>12.0} {unit}");
+        }
+    }
+    for (of, turns) in &r.longest_turns_ms {
+        let TurnsTold { took, own } = turns;
+        for (measure, (ms, what)) in [("its own doing", own), ("by the clock", took)] {
+            println!("longest turn, {measure:<16}{ms:>16.2} ms  {what} ({of})");
+        }
+    }
+    let verdict = if r.turns_are_short() {
+        "well"
+    } else {
+        "TOO LONG"
+    };
+    println!(
+        "turns, at most a tenth of the lease  {verdict} ({:.1} ms)",
+        r.lease_ms as f64 / 10.0
+    );
+    println!(
+        "restart of a follower, until heard {:>11.1} ms",
+        r.restart_ms
+    );
+    println!("join with an empty disk, to a vote {:>11.1} ms", r.join_ms);
+    println!(
+        "gap when the holder is lost       {:>12.1} ms, {} connections failed",
+        r.gap_when_the_holder_is_lost_ms, r.gap_failed
+    );
+}
