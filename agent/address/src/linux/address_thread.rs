@@ -1,6 +1,6 @@
 //! `ha-address`: the addresses on the interfaces, and their announcements.
 //!
-//! Level-triggered: five times a second while held, and whenever something changes, what the
+//! Level-triggered: two to four times a second while held, and whenever something changes, what the
 //! kernel has is compared with what is wanted, and mended. Nothing here waits for the `nft`
 //! program, and the fence waits for nothing here.
 
@@ -21,8 +21,8 @@ use super::shared::Shared;
 use super::warden::Post;
 use crate::types::{ActiveFence, Done, VipError, VipEvent};
 
-/// Several refreshes fit into the second that an address lives.
-const TICK: Duration = Duration::from_millis(200);
+/// Between two refreshes there is this at least, and less than twice as much: several fit into the second that an address lives.
+const TICK: Duration = Duration::from_millis(250);
 /// The longest that announcing waits for the kernel to take packets in; measured: below 1 ms.
 const SETTLE: Duration = Duration::from_millis(20);
 const IDLE: Duration = Duration::from_secs(1);
@@ -50,6 +50,7 @@ pub(super) fn run(shared: &Arc<Shared>, netlink: Netlink, socket: PacketSocket) 
         present: BTreeSet::new(),
         known: BTreeSet::new(),
         timetable: None,
+        next_look: Duration::ZERO,
     };
     let mut post = Post::new(shared.settings.warden.clone(), shared.settings.mark);
     while !shared.is_stopping() {
@@ -61,6 +62,9 @@ pub(super) fn run(shared: &Arc<Shared>, netlink: Netlink, socket: PacketSocket) 
                 ..*o
             })
         });
+        if order.is_some() {
+            keeper.next_look = Duration::ZERO;
+        }
         let order = order.unwrap_or_default();
         keeper.step(order.releases, order.announce);
         post.say(
@@ -88,6 +92,8 @@ struct Keeper {
     /// Every address that was ever in a plan.
     known: BTreeSet<IpAddr>,
     timetable: Option<Timetable>,
+    /// The thread also wakes up whenever the lease would have ended, mostly to find it renewed: that is no reason to look.
+    next_look: Duration,
 }
 
 impl Keeper {
@@ -132,7 +138,12 @@ impl Keeper {
     }
 
     fn reconcile(&mut self, plan: &Plan, until: Duration) -> io::Result<()> {
+        let now = boot_now();
+        if now < self.next_look {
+            return Ok(());
+        }
         let listed = addresses::list(&mut self.netlink)?;
+        self.next_look = now + TICK;
         self.remove_strays(&listed, plan);
         for placed in &plan.placed {
             let key = (placed.index, placed.address);

@@ -164,6 +164,8 @@ fn batch(
         out.begin(BATCH_BEGIN, NLM_F_REQUEST, next(), &head);
         out.end();
         fill(out, &mut next);
+        // One acknowledgement is enough: it is sent after the whole batch was decided, and errors come unasked.
+        out.flag(NLM_F_ACK);
         out.begin(BATCH_END, NLM_F_REQUEST, next(), &head);
         out.end();
         sequence.wrapping_sub(first)
@@ -226,13 +228,7 @@ fn message(
     } else {
         (DELSETELEM, 0)
     };
-    // Acknowledged each: an acknowledgement is sent only after the whole batch was decided.
-    out.begin(
-        kind,
-        NLM_F_REQUEST | NLM_F_ACK | create,
-        sequence,
-        &[family, 0, 0, 0],
-    );
+    out.begin(kind, NLM_F_REQUEST | create, sequence, &[family, 0, 0, 0]);
     out.put_str(LIST_TABLE, table);
     out.put_str(LIST_SET, set);
     let elements = out.nest(LIST_ELEMENTS);

@@ -43,6 +43,8 @@ pub(super) struct FenceOrders {
     /// Counts changes; `done` follows.
     pub(super) asked: u64,
     pub(super) done: u64,
+    /// Transactions that renewed the lease, up to `done`. It wraps, as the kernel's count of all transactions does.
+    pub(super) renewals: u32,
 }
 
 /// Runs until the shared `stopping`; without `elements` it only passes the orders on.
@@ -54,6 +56,7 @@ pub(super) fn run(shared: &Arc<Shared>, elements: Option<Elements>) {
         seen: None,
         parked: false,
         silenced: false,
+        renewals: 0,
     };
     while !shared.is_stopping() {
         let order = shared.lease.wait(IDLE, |o| {
@@ -67,7 +70,9 @@ pub(super) fn run(shared: &Arc<Shared>, elements: Option<Elements>) {
         if let Some(order) = order {
             let asked = order.asked;
             fence.carry_out(order);
-            shared.lease.change(|o| o.done = asked);
+            shared
+                .lease
+                .change(|o| (o.done, o.renewals) = (asked, fence.renewals));
         }
     }
     fence.remove();
@@ -93,6 +98,7 @@ struct Fence {
     parked: bool,
     /// The kernel was told not to answer them.
     silenced: bool,
+    renewals: u32,
 }
 
 impl Fence {
@@ -215,6 +221,8 @@ impl Fence {
             match elements.renew(&all, life) {
                 Ok(()) => {
                     let took = boot_now().saturating_sub(before);
+                    // For no address nothing is sent.
+                    self.renewals = self.renewals.wrapping_add(u32::from(!all.is_empty()));
                     if took <= margin {
                         return Renewal::Sent;
                     }

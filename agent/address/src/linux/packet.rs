@@ -285,7 +285,7 @@ fn only_calls(fd: RawFd, addresses: impl Iterator<Item = Ipv4Addr>) -> io::Resul
 const LOAD_BYTE: u32 = libc::BPF_LD | libc::BPF_B | libc::BPF_ABS;
 const EQUAL: u32 = libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K;
 
-fn op(code: u32, jt: u8, jf: u8, k: u32) -> libc::sock_filter {
+pub(super) fn op(code: u32, jt: u8, jf: u8, k: u32) -> libc::sock_filter {
     libc::sock_filter {
         code: code as u16,
         jt,
@@ -294,7 +294,7 @@ fn op(code: u32, jt: u8, jf: u8, k: u32) -> libc::sock_filter {
     }
 }
 
-fn filter(fd: RawFd, program: &mut [libc::sock_filter]) -> io::Result<()> {
+pub(super) fn filter(fd: RawFd, program: &mut [libc::sock_filter]) -> io::Result<()> {
     let filter = libc::sock_fprog {
         len: program.len() as u16,
         filter: program.as_mut_ptr(),

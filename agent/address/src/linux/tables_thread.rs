@@ -108,7 +108,7 @@ struct Written {
     is_emptied: bool,
     /// The last look found everything as it was written, and nothing was written since.
     agrees: bool,
-    /// What the kernel counted before that look; it counts every change of every table.
+    /// [`Tables::generation`] before that look.
     generation: Option<u32>,
 }
 
@@ -189,9 +189,19 @@ impl Tables {
             .wait(PATIENCE, |o| (o.done >= asked).then_some(()));
     }
 
+    /// The kernel's count of changes to any table, less the renewals of the lease: with those a holder would have to read all
+    /// tables at each look. `None` when the fence was at work meanwhile, so that the two counts may be of different moments.
+    fn generation(&mut self) -> Option<u32> {
+        let fence = &self.shared.lease;
+        let at_rest = || fence.look(|o| (o.asked == o.done).then_some((o.done, o.renewals)));
+        let (done, renewals) = at_rest()?;
+        let all = elements::generation(&mut self.netfilter).ok()?;
+        (at_rest()? == (done, renewals)).then(|| all.wrapping_sub(renewals))
+    }
+
     /// Whether somebody else changed our tables since they were last written whole.
     fn look_for_losses(&mut self) -> bool {
-        let generation = elements::generation(&mut self.netfilter).ok();
+        let generation = self.generation();
         let before = std::mem::replace(&mut self.written.generation, generation);
         if self.written.agrees && generation.is_some() && generation == before {
             return false;

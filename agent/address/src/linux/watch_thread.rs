@@ -15,7 +15,7 @@ use super::clock::boot_now;
 use super::frames::{Claim, read_advertisement, read_arp};
 use super::links::{self, Link, RTM_DELLINK};
 use super::netlink::Netlink;
-use super::packet::PacketSocket;
+use super::packet::{PacketSocket, filter, op};
 use super::shared::Shared;
 use super::wire::messages;
 use crate::types::VipEvent;
@@ -39,9 +39,19 @@ pub(super) struct Ears {
     pub(super) stop: UnixStream,
 }
 
-/// A non-blocking socket that hears of links and addresses.
+/// A non-blocking socket that hears of links, and of addresses that go. Those that come are no news: a holder refreshes
+/// its own several times a second.
 pub(super) fn news_socket() -> io::Result<Socket> {
     let mut socket = Socket::new(libc::NETLINK_ROUTE as isize)?;
+    // Each comes in a datagram of its own; its kind is at byte 4, and is loaded as if it were in the network's order.
+    let comes = u32::from(libc::RTM_NEWADDR.to_be());
+    let mut program = [
+        op(libc::BPF_LD | libc::BPF_H | libc::BPF_ABS, 0, 0, 4),
+        op(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, 0, 1, comes),
+        op(libc::BPF_RET | libc::BPF_K, 0, 0, 0),
+        op(libc::BPF_RET | libc::BPF_K, 0, 0, u32::MAX),
+    ];
+    filter(socket.as_raw_fd(), &mut program)?;
     let groups = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR;
     socket.bind(&SocketAddr::new(0, groups))?;
     socket.set_non_blocking(true)?;

@@ -45,6 +45,16 @@ impl Messages {
         self.bytes[self.open..self.open + 4].copy_from_slice(&length.to_ne_bytes());
     }
 
+    /// Gives the message that was begun last more flags.
+    pub(super) fn flag(&mut self, more: u16) {
+        for (byte, more) in self.bytes[self.open + 6..]
+            .iter_mut()
+            .zip(more.to_ne_bytes())
+        {
+            *byte |= more;
+        }
+    }
+
     pub(super) fn put(&mut self, kind: u16, value: &[u8]) {
         let length = (value.len() + 4) as u16;
         self.bytes.extend_from_slice(&length.to_ne_bytes());

@@ -62,6 +62,21 @@ fn claim(net: &Net, hands: &Arc<dyn VirtualIps>) {
 const THEIRS: &str = "02:00:00:00:77:bb";
 
 #[test]
+fn a_standby_that_has_the_address_as_a_static_one_is_not_fit_to_hold_and_says_what_helps() {
+    let Some(net) = Net::beside_others() else {
+        return;
+    };
+    let (hands, _events) = started(&net, VipSettings::new(ip("10.77.0.1")));
+    net.sh("a", &format!("ip addr add {V4}/24 dev eth0"));
+    let remedy = format!("ip addr del {V4}/24 dev eth0");
+    wait_for("the remedy", ms(5000), || {
+        hands.obstacle().is_some_and(|why| why.contains(&remedy))
+    });
+    net.sh("a", &remedy);
+    wait_for("it to be fit", ms(5000), || hands.obstacle().is_none());
+}
+
+#[test]
 fn a_claim_is_told_with_its_hardware_address_in_both_families_and_defended() {
     let Some(net) = Net::beside_others() else {
         return;

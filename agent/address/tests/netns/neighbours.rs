@@ -67,6 +67,42 @@ fn a_neighbour_that_was_misled_finds_the_holder_again_within_2_5_s() {
     assert!(healed.iter().flatten().all(|h| *h < 2500.0), "{healed:?}");
 }
 
+/// Each claim comes right after an announcement: by the timetable alone the next would be a second away, or two.
+#[test]
+fn a_claim_of_another_machine_is_answered_at_once() {
+    let Some(net) = Net::beside_others() else {
+        return;
+    };
+    let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
+    holder.configure(&[V4], vec![]);
+    holder.renew(true);
+    Prober::start(&net, "c", Ask::Icmp, V4).wait_answer();
+    let ours = net.sh("a", "cat /sys/class/net/eth0/address");
+    let is_right = || {
+        net.sh("c", &format!("ip neigh show {V4}"))
+            .contains(ours.trim())
+    };
+    net.sh(
+        "b",
+        &format!("ip addr add {V4}/32 dev eth0; sysctl -qw net.ipv4.conf.eth0.arp_notify=1"),
+    );
+    let mut took = [1, 2, 3].map(|last| {
+        // Two announcements: claims are answered once a second.
+        for _ in 0..2 {
+            mislead(&net, V4);
+            wait_for("an announcement", ms(5000), is_right);
+        }
+        mislead(&net, V4);
+        net.sh(
+            "b",
+            &format!("ip link set eth0 address 02:00:00:00:77:b{last}"),
+        );
+        wait_for("the answer", ms(5000), is_right)
+    });
+    took.sort();
+    assert!(took[1] < ms(500), "{took:?}");
+}
+
 #[test]
 fn a_new_hardware_address_is_announced_at_once() {
     let Some(net) = Net::beside_others() else {
