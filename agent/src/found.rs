@@ -106,7 +106,7 @@ async fn found_with(
         speaks: CURRENT,
         snapshot_every: SNAPSHOT_EVERY,
     };
-    let consensus = Consensus::start(outside.clone(), settings, Arc::new(|| {})).await?;
+    let consensus = Consensus::start(outside.clone(), settings, Arc::new(|_| {})).await?;
     tokio::time::timeout(
         FOUND_WITHIN,
         write_first(

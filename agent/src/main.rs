@@ -21,7 +21,11 @@ use std::path::Path;
 use std::process::ExitCode;
 use tokio_util::sync::CancellationToken;
 
+#[global_allocator]
+static MEMORY: platform::Allocator = platform::Allocator;
+
 pub(crate) fn main() -> ExitCode {
+    platform::process::keep_pages_small();
     let Some(args) = args::read() else {
         return ExitCode::from(2);
     };

@@ -1,6 +1,6 @@
 //! What a node needs from the outside, as this program gives it: clocks, tokio, sockets, the disk, the kernel.
 
-use crate::sys::{boot_now, thread_use, wall_now};
+use crate::sys::{boot_now, platform, thread_use, wall_now};
 use crate::threads::Handles;
 use crate::wire::channels::PeerChannels;
 use ha_check::Machine;
@@ -9,7 +9,8 @@ use ha_core::id::NodeId;
 use ha_core::time::{Instant, Timestamp};
 use ha_node::log_store::LogStore;
 use ha_node::outside::{
-    Addressee, Addresses, Boxed, Call, CallError, Clock, Outside, Peers, Prober, Tasks, ThreadUse,
+    Addressee, Addresses, Alarm, Boxed, Call, CallError, Clock, Outside, Peers, Prober, Tasks,
+    ThreadUse,
 };
 use ha_trust::store::TrustStore;
 use openraft_rt_tokio::TokioRuntime;
@@ -47,7 +48,10 @@ pub fn on(
     let peers = PeerChannels::on(&threads.lease, me, trust);
     Outside {
         clock: Arc::new(SystemClock),
-        tasks: Arc::new(Spawned(threads.lease.clone())),
+        tasks: Arc::new(Spawned {
+            on: threads.lease.clone(),
+            aside: threads.consensus.clone(),
+        }),
         peers: Arc::new(Network(Arc::new(peers))),
         prober: Arc::new(Probes {
             threads: threads.others.clone(),
@@ -61,7 +65,10 @@ pub fn on(
 /// The same outside, with tasks on other threads.
 pub fn with_tasks_on(threads: &Handle, outside: &Outside) -> Outside {
     Outside {
-        tasks: Arc::new(Spawned(threads.clone())),
+        tasks: Arc::new(Spawned {
+            on: threads.clone(),
+            aside: threads.clone(),
+        }),
         ..outside.clone()
     }
 }
@@ -86,6 +93,10 @@ impl Clock for SystemClock {
         Box::pin(tokio::time::sleep(duration))
     }
 
+    fn alarm(&self) -> Option<Box<dyn Alarm>> {
+        platform::alarm()
+    }
+
     fn rest(&self, duration: Duration) -> Boxed<()> {
         self.sleep(together(boot_now(), duration))
     }
@@ -107,13 +118,23 @@ fn together(now: Instant, duration: Duration) -> Duration {
     Duration::from_nanos(u64::try_from(at - now).unwrap_or(u64::MAX))
 }
 
-struct Spawned(Handle);
+struct Spawned {
+    on: Handle,
+    aside: Handle,
+}
 
 impl Tasks for Spawned {
     fn spawn(&self, name: &'static str, task: Boxed<()>) {
-        self.0
-            .spawn(task.instrument(tracing::debug_span!("task", name)));
+        spawn(&self.on, name, task);
     }
+
+    fn spawn_aside(&self, name: &'static str, task: Boxed<()>) {
+        spawn(&self.aside, name, task);
+    }
+}
+
+fn spawn(threads: &Handle, name: &'static str, task: Boxed<()>) {
+    threads.spawn(task.instrument(tracing::debug_span!("task", name)));
 }
 
 struct Network(Arc<PeerChannels>);

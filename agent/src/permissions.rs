@@ -7,9 +7,9 @@
 use crate::entrance::Presented;
 use crate::error::RequestError;
 use ha_core::id::NodeId;
+use ha_core::state::Facts;
 use ha_core::time::Timestamp;
 use ha_core::trust::{Access, Digest, Trust};
-use ha_node::consensus::machine::AppliedState;
 use ha_trust::identity::Subject;
 use ha_trust::store::Live;
 use std::net::IpAddr;
@@ -234,7 +234,7 @@ impl Principal {
 /// What the guard knows of this moment.
 pub trait GuardContext: Send + Sync + 'static {
     /// What this node has applied, as of now.
-    fn applied(&self) -> AppliedState;
+    fn facts(&self) -> Arc<Facts>;
     /// Whom this node believes.
     fn live(&self) -> Arc<Live>;
     /// The time since 1970 by the machine's own clock.
@@ -248,7 +248,7 @@ pub trait GuardContext: Send + Sync + 'static {
 pub fn who(
     shows: &Presented,
     live: &Live,
-    applied: &AppliedState,
+    facts: &Facts,
     now: Timestamp,
 ) -> Result<Caller, RequestError> {
     let identity = match shows {
@@ -256,7 +256,7 @@ pub fn who(
         Presented::Local(user, access) => return Ok(Caller::Local(user.clone(), *access)),
         Presented::Address => return Ok(Caller::User("reader".to_owned(), Access::Viewer)),
         Presented::Password(name, key) => {
-            return may_enter(&applied.facts.trust, name, *key, Access::Viewer)
+            return may_enter(&facts.trust, name, *key, Access::Viewer)
                 .map(|()| Caller::User(name.clone(), Access::Viewer));
         }
         Presented::Certificate(identity) => identity,
@@ -271,7 +271,7 @@ pub fn who(
             "this certificate was signed by an authority that is not believed any more",
         ));
     }
-    let trust = &applied.facts.trust;
+    let trust = &facts.trust;
     match &identity.subject {
         Subject::Node(id) if trust.removed.contains_key(id) => {
             Err(RequestError::permission_denied(

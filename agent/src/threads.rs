@@ -1,8 +1,8 @@
 //! Which threads do what. What keeps the lease has its own, and waits for nobody who asks something of this node.
 //!
 //! ```text
-//!   ha-lease      1  driver, reporter, binder, lease calls out and in, connections of members     preferred
-//!   ha-consensus 10  the consensus library, which waits for disks; large messages of members      preferred
+//!   ha-lease      1  driver, reporter, lease calls out and in, connections of members                first
+//!   ha-consensus 10  the consensus library, which waits for disks; binder; large messages of members preferred
 //!   ha-entrance   1  accepts connections, and says which threads they are for
 //!   ha-control    4  everybody else: operators, handshakes of strangers, probes, renewal, preflight
 //! ```
@@ -10,14 +10,12 @@
 //! Fence and addresses (`ha-address`, preferred too), the log's writer (`store`) and the data plane (`ha-proxy`) have
 //! threads of their own beside these. "Preferred" threads run before others where the machine allows it.
 
-use crate::sys::platform::process::prefer_this_thread;
+use crate::sys::platform::process::{prefer_this_thread, put_this_thread_first};
 use std::io;
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::oneshot;
 
-/// Nothing there ever waits for a disk or does long work. Two threads would wake each other for each message, several
-/// hundred times a second while nothing happens; one also sends what belongs together at once.
-const LEASE_THREADS: usize = 1;
 /// While the disk stalls, the library, its state machine and whoever reads the log for a peer each wait in a thread:
 /// enough for these with seven voters, and two for what comes in. Idle ones cost nothing.
 const CONSENSUS_THREADS: usize = 10;
@@ -54,7 +52,9 @@ impl Handles {
 /// The threads of what keeps the lease. They end in the background when this is dropped.
 pub struct Threads {
     handles: Handles,
-    own: Vec<Runtime>,
+    consensus: Option<Runtime>,
+    /// Tells the thread of the lease to end, also by being dropped; it drops what it is sent when it has.
+    end_lease: Option<oneshot::Sender<oneshot::Sender<()>>>,
 }
 
 impl Threads {
@@ -63,16 +63,19 @@ impl Threads {
     /// # Errors
     /// The system gives no more threads or files.
     pub fn start() -> io::Result<Threads> {
-        let lease = preferred("ha-lease", LEASE_THREADS)?;
-        let consensus = preferred("ha-consensus", CONSENSUS_THREADS)?;
+        let (end_lease, end) = oneshot::channel();
+        let lease = lease_thread(end)?;
+        let mut builder = Builder::new_multi_thread();
+        let consensus = preferred("ha-consensus", builder.worker_threads(CONSENSUS_THREADS))?;
         let handles = Handles {
-            lease: lease.handle().clone(),
+            lease,
             consensus: consensus.handle().clone(),
             others: Handle::current(),
         };
         Ok(Threads {
             handles,
-            own: vec![lease, consensus],
+            consensus: Some(consensus),
+            end_lease: Some(end_lease),
         })
     }
 
@@ -83,36 +86,62 @@ impl Threads {
 
     /// Ends them, and what runs on them; waits for that, at most a second each.
     pub async fn end(mut self) {
-        let own = std::mem::take(&mut self.own);
-        let ending = tokio::task::spawn_blocking(move || {
-            for runtime in own {
-                runtime.shutdown_timeout(END_WITHIN);
-            }
-        });
-        ending.await.ok();
+        if let Some(end) = self.end_lease.take() {
+            let (done, ended) = oneshot::channel();
+            end.send(done).ok();
+            tokio::time::timeout(END_WITHIN, ended).await.ok();
+        }
+        if let Some(runtime) = self.consensus.take() {
+            let ending = tokio::task::spawn_blocking(|| runtime.shutdown_timeout(END_WITHIN));
+            ending.await.ok();
+        }
     }
 }
 
 impl Drop for Threads {
     fn drop(&mut self) {
-        for runtime in self.own.drain(..) {
+        if let Some(runtime) = self.consensus.take() {
             // It may be dropped on a thread of tokio's, which must not wait.
             runtime.shutdown_background();
         }
     }
 }
 
-fn preferred(name: &str, threads: usize) -> io::Result<Runtime> {
-    Builder::new_multi_thread()
-        .worker_threads(threads)
+/// One thread: nothing there ever waits for a disk or does long work, and two would wake each other for each message. Its
+/// tasks run in the order in which they were woken, so what belongs together is sent at once.
+fn lease_thread(end: oneshot::Receiver<oneshot::Sender<()>>) -> io::Result<Handle> {
+    const NAME: &str = "ha-lease";
+    let (tell, started) = std::sync::mpsc::sync_channel(1);
+    // The runtime is made there: where no thread is to be had, it would be dropped on one of tokio's, which is a panic.
+    let run = move || match preferred(NAME, &mut Builder::new_current_thread()) {
+        Ok(runtime) => {
+            prefer();
+            // Under many new clients the threads of consensus are busy, and would take turns with it.
+            put_this_thread_first();
+            tell.send(Ok(runtime.handle().clone())).ok();
+            let _done = runtime.block_on(end);
+            runtime.shutdown_timeout(END_WITHIN);
+        }
+        Err(error) => drop(tell.send(Err(error))),
+    };
+    std::thread::Builder::new()
+        .name(NAME.to_owned())
+        .spawn(run)?;
+    started.recv().map_err(io::Error::other)?
+}
+
+fn preferred(name: &str, builder: &mut Builder) -> io::Result<Runtime> {
+    builder
         .thread_name(name)
-        .on_thread_start(|| {
-            if let Err(error) = prefer_this_thread() {
-                tracing::debug!(%error, "what keeps the lease runs as everything else does: it may not be preferred (RLIMIT_NICE, CAP_SYS_NICE)");
-            }
-        })
+        .on_thread_start(prefer)
         .enable_all()
         .build()
+}
+
+fn prefer() {
+    if let Err(error) = prefer_this_thread() {
+        tracing::debug!(%error, "what keeps the lease runs as everything else does: it may not be preferred (RLIMIT_NICE, CAP_SYS_NICE)");
+    }
 }
 
 /// The threads of a program that keeps no lease, or of everything beside that.

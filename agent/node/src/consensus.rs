@@ -275,6 +275,11 @@ impl<R: Runtime> Consensus<R> {
         self.machine.read()
     }
 
+    /// The same without the bindings: whoever has those may be the one who frees them.
+    pub fn facts(&self) -> Arc<ha_core::state::Facts> {
+        self.machine.facts()
+    }
+
     /// Whether consensus has failed on this node, and why. Such a node must stop.
     pub fn failure(&self) -> Option<String> {
         let failed = self

@@ -3,7 +3,7 @@
 //! ```text
 //!   consensus, proxy, kernel, clock --Input--> [inbox] --> Controller::step --> act
 //!                                                               |
-//!                                                               +--> View (published)
+//!                                                               +--> routes (published)
 //! ```
 //!
 //! Every action either is quick or becomes a task of its own: the lease is sent from this loop, and
@@ -20,23 +20,27 @@ pub use turns::{LongestTurns, Turn};
 use crate::consensus::types::Runtime;
 use crate::consensus::{Consensus, Heartbeats, MembershipSeen};
 use crate::outside::{Boxed, Outside};
+use crate::publisher::Publisher;
 use act::Actor;
 use answers::Answers;
+use futures_util::future::{Either, poll_fn};
 use ha_core::clientip::{self, ClientIps};
-use ha_core::controller::{Controller, ControllerSettings, Event, RaftRole};
+use ha_core::controller::{Action, Controller, ControllerSettings, Event, RaftRole};
 use ha_core::id::Epoch;
 use ha_core::recorder::Recorder;
 use ha_core::state::Facts;
 use ha_core::time::Instant;
-use ha_core::view::{Routes, View};
+use ha_core::view::Routes;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 
 /// The share of the lease that one turn may take before it is said.
 const LONG_TURN_SHARE: u32 = 10;
 /// Of a turn that takes less nobody asks why. To find out costs more than most turns do.
 const SHORT_TURN: Duration = Duration::from_millis(1);
+/// An alarm rings so much later, as a sleep ends. Who campaigns in the very instant in which its promise is over is refused by
+/// those who heard the leader a moment after it, and has to wait for its next try.
+const SLACK: Duration = Duration::from_millis(1);
 /// That a turn was long is said at most once in so long.
 const LONG_TURN_SAID_EVERY: Duration = Duration::from_secs(1);
 
@@ -48,12 +52,11 @@ pub struct Driver<R: Runtime> {
     recorder: Recorder,
     inbox: Inbox,
     handle: DriverHandle,
-    view: watch::Sender<Arc<View>>,
+    view: Publisher,
     answers: Answers,
     heartbeats: Heartbeats,
     configured: Option<u64>,
     shown: Option<ClientIps>,
-    applied_index: u64,
     membership: MembershipSeen,
     /// What takes longer is said.
     long_turn: Duration,
@@ -61,13 +64,13 @@ pub struct Driver<R: Runtime> {
 }
 
 impl<R: Runtime> Driver<R> {
-    /// Over a started consensus; what the data plane decides from is published to `view`.
-    pub fn new(
+    /// Over a started consensus; the routes of the data plane are published to `view`.
+    pub(crate) fn new(
         outside: Outside,
         consensus: Consensus<R>,
         settings: ControllerSettings,
         (handle, inbox): (DriverHandle, Inbox),
-        view: watch::Sender<Arc<View>>,
+        view: Publisher,
     ) -> Self {
         let long_turn = settings.lease / LONG_TURN_SHARE;
         let recorder = Recorder::new(settings.promise);
@@ -84,7 +87,6 @@ impl<R: Runtime> Driver<R> {
             heartbeats: Heartbeats::default(),
             configured: None,
             shown: None,
-            applied_index: 0,
             membership: None,
             long_turn,
             quiet_until: Instant::ZERO,
@@ -98,7 +100,8 @@ impl<R: Runtime> Driver<R> {
             .consensus
             .watch(move |news| teller.tell(Event::Raft(news)));
         self.outside.tasks.spawn("raft-watch", Box::pin(watching));
-        self.look(true);
+        self.look();
+        let mut alarm = self.outside.clock.alarm();
         loop {
             let now = self.outside.clock.now();
             let deadline = self.controller.next_deadline(now);
@@ -107,7 +110,12 @@ impl<R: Runtime> Driver<R> {
                 .min(heartbeat)
                 .saturating_since(now)
                 .max(Duration::from_millis(1));
-            let timer = self.outside.clock.sleep(wait);
+            let timer = match &mut alarm {
+                Some(alarm) => {
+                    Either::Left(poll_fn(move |cx| alarm.poll_at(now + wait + SLACK, cx)))
+                }
+                None => Either::Right(self.outside.clock.sleep(wait)),
+            };
             let input = tokio::select! {
                 biased;
                 () = &mut stop => return,
@@ -131,7 +139,7 @@ impl<R: Runtime> Driver<R> {
         };
         match input {
             Input::Event(event) => self.step(*event),
-            Input::Applied => self.look(false),
+            Input::Applied => self.look(),
             Input::Ask(question) => question(&self.controller),
         }
         if self.consensus.rest_while_promised(&mut self.heartbeats) {
@@ -190,6 +198,9 @@ impl<R: Runtime> Driver<R> {
         };
         let mut refresh = false;
         for action in actions {
+            if matches!(action, Action::SendLease { .. }) {
+                self.heartbeats.note_lease();
+            }
             refresh |= actor.act(action);
         }
         if refresh {
@@ -212,30 +223,19 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Takes over what consensus has applied.
-    fn look(&mut self, first: bool) {
-        let applied = self.consensus.read();
-        if applied.applied_index == self.applied_index && !first {
+    /// Takes over the facts that consensus has applied.
+    fn look(&mut self) {
+        let facts = self.consensus.facts();
+        if Arc::ptr_eq(&facts, self.controller.facts()) {
             return;
         }
-        self.applied_index = applied.applied_index;
-        let facts_changed =
-            self.configured.is_none() || !Arc::ptr_eq(&applied.facts, self.controller.facts());
-        if facts_changed {
-            if self.configured != Some(applied.facts.config_version) {
-                self.configured = Some(applied.facts.config_version);
-                act::configure_addresses(&*self.outside.addresses, &applied.facts);
-            }
-            self.show_clients(&applied.facts);
-            self.step(Event::Applied(applied.facts));
-            self.publish();
-        } else {
-            let routes = self.view.borrow().routes.clone();
-            self.view.send_replace(Arc::new(View {
-                routes,
-                stick: applied.stick,
-            }));
+        if self.configured != Some(facts.config_version) {
+            self.configured = Some(facts.config_version);
+            act::configure_addresses(&*self.outside.addresses, &facts);
         }
+        self.show_clients(&facts);
+        self.step(Event::Applied(facts));
+        self.publish();
     }
 
     /// Who joins, leaves or moves changes it as a configuration does.
@@ -249,14 +249,10 @@ impl<R: Runtime> Driver<R> {
     }
 
     fn publish(&mut self) {
-        let applied = self.consensus.read();
-        let before = self.view.borrow().routes.clone();
-        let routes = Routes::following(&before, &applied.facts, &self.controller.overlay());
+        let (before, facts) = (self.view.routes(), self.consensus.facts());
+        let routes = Routes::following(&before, &facts, &self.controller.overlay());
         let now = self.outside.clock.now();
         self.controller.note_routes(now, &before, &routes);
-        self.view.send_replace(Arc::new(View {
-            routes,
-            stick: applied.stick,
-        }));
+        self.view.set_routes(routes);
     }
 }

@@ -66,7 +66,7 @@ impl Turns {
     pub async fn keep<R: Runtime>(self: Arc<Self>, consensus: Consensus<R>, outside: Outside) {
         loop {
             outside.clock.rest(EVERY).await;
-            let facts = consensus.read().facts;
+            let facts = consensus.facts();
             let named = |action: &String| {
                 let mut whens = facts.config.whens.iter();
                 let mut wanted = facts.incidents.open.values();
@@ -117,7 +117,7 @@ pub async fn lead<R: Runtime>(
 ) {
     loop {
         clock.rest(EVERY).await;
-        let (facts, news) = (consensus.read().facts, consensus.news());
+        let (facts, news) = (consensus.facts(), consensus.news());
         let idle = facts.config.whens.is_empty() && facts.incidents.open.is_empty();
         if idle || news.role != RaftRole::Leader {
             continue;

@@ -3,7 +3,7 @@
 //! ```text
 //!   peers --incoming--> consensus ---applied---> driver --Event--> Controller (ha-core)
 //!                        ^    ^                    |  <--Action--
-//!                 binder-+    +----propose---------+--> View (published)
+//!                 binder-+    +----propose---------+--> routes of the View
 //!               reporter-+--------Own, Sessions--->|
 //! ```
 //!
@@ -26,6 +26,7 @@ pub mod members;
 pub mod node;
 pub mod outside;
 mod own_servers;
+mod publisher;
 pub mod recovery;
 mod report;
 

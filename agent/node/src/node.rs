@@ -7,6 +7,7 @@
 //!
 //! What the consensus library spawns runs where [`Node::start`] is polled first; everything else through
 //! [`Tasks`](crate::outside::Tasks). So the caller can give the two threads of their own: the library waits for disks.
+//! The binder waits for the data plane, and is spawned aside.
 
 use crate::binder::LogBinder;
 use crate::consensus::types::Runtime;
@@ -14,9 +15,11 @@ use crate::consensus::{Consensus, ConsensusSettings};
 use crate::driver::{self, Driver, DriverHandle, Inbox};
 use crate::knock::Knocks;
 use crate::outside::{Boxed, Outside, SelfCheck};
+use crate::publisher::Publisher;
 use crate::report::{Life, Reporter};
 use ha_core::controller::{ControllerSettings, Event, HandoverReason, RaftRole};
 use ha_core::id::NodeId;
+use ha_core::stick::StickTable;
 use ha_core::time::Instant;
 use ha_core::view::View;
 use std::io;
@@ -61,7 +64,7 @@ pub struct NodeSettings {
 pub struct Parts<R: Runtime> {
     driver: DriverHandle,
     inbox: Inbox,
-    view: watch::Sender<Arc<View>>,
+    view: Publisher,
     binder: Arc<LogBinder>,
     on_applied: Option<OnApplied<R>>,
 }
@@ -87,7 +90,7 @@ impl<R: Runtime> Parts<R> {
         Parts {
             driver,
             inbox,
-            view: watch::channel(Arc::new(View::empty())).0,
+            view: Publisher::empty(),
             binder: Arc::new(LogBinder::new(now)),
             on_applied: None,
         }
@@ -139,8 +142,12 @@ impl<R: Runtime> Node<R> {
             binder,
             on_applied,
         } = parts;
-        let consensus =
-            start_consensus(&outside, settings.consensus, driver.clone(), on_applied).await?;
+        let (publisher, told) = (view.clone(), driver.clone());
+        let applied = move |bindings| {
+            publisher.set_bindings(bindings);
+            told.applied();
+        };
+        let consensus = start_consensus(&outside, settings.consensus, applied, on_applied).await?;
         if let (Some(mine), Some(found)) = (settings.cluster, cluster_of_log(&consensus))
             && found != mine
         {
@@ -173,7 +180,9 @@ impl<R: Runtime> Node<R> {
         );
         node.spawn("knock", knocking);
         node.spawn("driver", driver.run(Box::pin(node.stopped())));
-        node.spawn("binder", binder.run(binding, clock));
+        // It shares a lock with every worker of the data plane.
+        let binding = node.essential(Box::pin(binder.run(binding, clock)));
+        node.outside.tasks.spawn_aside("binder", binding);
         node.spawn("report", reporter.run(found, servers));
         Ok(node)
     }
@@ -262,21 +271,16 @@ impl<R: Runtime> Node<R> {
 async fn start_consensus<R: Runtime>(
     outside: &Outside,
     settings: ConsensusSettings,
-    driver: DriverHandle,
+    applied: impl Fn(StickTable) + Send + Sync + 'static,
     on_applied: Option<OnApplied<R>>,
 ) -> io::Result<Consensus<R>> {
     let Some(look) = on_applied else {
-        return Consensus::start(
-            outside.clone(),
-            settings,
-            Arc::new(move || driver.applied()),
-        )
-        .await;
+        return Consensus::start(outside.clone(), settings, Arc::new(applied)).await;
     };
     let started: Arc<OnceLock<Consensus<R>>> = Arc::default();
     let known = started.clone();
-    let applied = move || {
-        driver.applied();
+    let applied = move |bindings| {
+        applied(bindings);
         if let Some(consensus) = known.get() {
             look(consensus);
         }

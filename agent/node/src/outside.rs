@@ -20,6 +20,7 @@ use std::future::Future;
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 use thiserror::Error;
 
@@ -94,12 +95,26 @@ pub trait Clock: Send + Sync + 'static {
     fn rest(&self, duration: Duration) -> Boxed<()> {
         self.sleep(duration)
     }
+    /// For a task that sets its timer many times a second, where there is something cheaper than [`Clock::sleep`].
+    fn alarm(&self) -> Option<Box<dyn Alarm>> {
+        None
+    }
+}
+
+/// One timer that is set again and again.
+pub trait Alarm: Send {
+    /// Ready once its clock shows `at`; else the task is woken then, and no longer at a time that it asked for before.
+    fn poll_at(&mut self, at: Instant, cx: &mut Context<'_>) -> Poll<()>;
 }
 
 /// Where this node's tasks run.
 pub trait Tasks: Send + Sync + 'static {
     /// Starts a task. Its name is for logs.
     fn spawn(&self, name: &'static str, task: Boxed<()>);
+    /// Starts one that may wait for other threads: not where the lease is kept.
+    fn spawn_aside(&self, name: &'static str, task: Boxed<()>) {
+        self.spawn(name, task);
+    }
 }
 
 /// The way to the other nodes.

@@ -80,7 +80,7 @@ impl<R: Runtime> Reporter<R> {
     }
 
     fn begin_due(&self, servers: &mut OwnServers) {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         servers.begin_due(&facts, self.consensus.me());
     }
 
@@ -136,7 +136,7 @@ impl<R: Runtime> Reporter<R> {
         let mut down = found.servers.down.clone();
         if let Some(lacks) = lacks.as_ref().filter(|l| l.for_all) {
             // Their checks pass, but no client would get an answer.
-            let facts = self.consensus.read().facts;
+            let facts = self.consensus.facts();
             for server in clientip::on_node(&facts, self.consensus.me()) {
                 let why = || Finding::saying(&format!("no way back to clients: {}", lacks.why));
                 down.entry(server).or_insert_with(why);
@@ -171,7 +171,7 @@ impl<R: Runtime> Reporter<R> {
 
     /// A virtual IP that is a member's own address: an agent that did not look has accepted it.
     fn own_address(&self) -> Option<String> {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let members = facts.members.values().flat_map(own_address::of);
         let own = own_address::among(&facts.config.virtual_ips, members);
         let own = own.first()?;

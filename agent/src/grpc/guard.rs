@@ -60,18 +60,17 @@ impl Guard {
             .extensions()
             .get::<ConnectionInfo>()
             .ok_or_else(|| RequestError::internal("nobody knows where this question comes from"))?;
-        let (live, applied) = (self.0.live(), self.0.applied());
-        let mut caller =
-            who(&visitor.shows, &live, &applied, self.0.wall()).or_else(|refused| {
-                // Who joins shows no certificate, or the one of an earlier life: neither matters.
-                if needed == Permission::Nothing {
-                    Ok(Caller::Stranger)
-                } else {
-                    Err(refused)
-                }
-            })?;
+        let (live, facts) = (self.0.live(), self.0.facts());
+        let mut caller = who(&visitor.shows, &live, &facts, self.0.wall()).or_else(|refused| {
+            // Who joins shows no certificate, or the one of an earlier life: neither matters.
+            if needed == Permission::Nothing {
+                Ok(Caller::Stranger)
+            } else {
+                Err(refused)
+            }
+        })?;
         if let Caller::Member(id) = caller
-            && let Some(somebody) = behind(id, request.headers(), &applied.facts.trust)?
+            && let Some(somebody) = behind(id, request.headers(), &facts.trust)?
         {
             caller = somebody;
         }
@@ -87,7 +86,7 @@ impl Guard {
             let behind = request.headers().get(NAMED);
             let behind = behind.and_then(|named| named.to_str().ok()?.split(' ').next());
             let name = named.as_ref().map(|(name, _)| name.as_str()).or(behind);
-            may_read_journal(&caller, name, &applied.facts.trust)?;
+            may_read_journal(&caller, name, &facts.trust)?;
         }
         Ok(Principal {
             caller,

@@ -173,7 +173,7 @@ impl ha_web::Host for Host {
     fn by_password(&self, name: &str, password: &str) -> Option<Visitor> {
         let shows = Presented::Password(name.to_owned(), ha_trust::password_key(password));
         let node = &self.node;
-        who(&shows, &node.live(), &node.applied(), node.wall()).ok()?;
+        who(&shows, &node.live(), &node.facts(), node.wall()).ok()?;
         Some(visitor(&self.inside, name, Access::Viewer, &shows))
     }
     fn neighbour(&self) -> Visitor {

@@ -72,7 +72,7 @@ impl Asked {
 
     async fn answer(&self, from: NodeId, question: Numbered) -> Result<Numbered, Status> {
         let node = &self.node;
-        if who(&self.shows, &node.live(), &node.applied(), node.wall())? != Caller::Member(from) {
+        if who(&self.shows, &node.live(), &node.facts(), node.wall())? != Caller::Member(from) {
             return Err(only_members());
         }
         let Numbered { number, body } = question;

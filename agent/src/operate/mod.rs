@@ -66,9 +66,9 @@ use ha_core::limiter::Limiter;
 use ha_core::model::{Member, Role};
 use ha_core::notify::Telling;
 use ha_core::request::Request;
+use ha_core::state::Facts;
 use ha_core::time::{Instant, Timestamp};
 use ha_node::consensus::ProposeError;
-use ha_node::consensus::machine::AppliedState;
 use ha_node::driver::DriverHandle;
 use ha_node::members::NotChanged;
 use ha_node::outside::Outside;
@@ -229,8 +229,8 @@ impl Operations {
 }
 
 impl GuardContext for Operations {
-    fn applied(&self) -> AppliedState {
-        self.consensus.read()
+    fn facts(&self) -> Arc<Facts> {
+        self.consensus.facts()
     }
     fn live(&self) -> Arc<Live> {
         self.trust.live()

@@ -162,7 +162,7 @@ pub fn events(node: Arc<Operations>, shows: Presented, r: pb::EventsRequest) -> 
             let still = who(
                 &shows,
                 &node.trust.live(),
-                &node.consensus.read(),
+                &node.consensus.facts(),
                 node.outside.clock.wall(),
             );
             if let Err(refused) =

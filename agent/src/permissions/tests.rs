@@ -190,7 +190,7 @@ fn the_event_log_says_who_without_saying_it_twice() {
 struct Town {
     authority: Authority,
     live: Arc<Live>,
-    applied: AppliedState,
+    facts: Arc<Facts>,
 }
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000);
@@ -223,7 +223,7 @@ fn town() -> Town {
     Town {
         authority,
         live,
-        applied: AppliedState::default(),
+        facts: Arc::default(),
     }
 }
 
@@ -251,12 +251,12 @@ impl Town {
         (Presented::Certificate(Arc::new(identity)), key)
     }
     fn who(&self, shows: &Presented, now: Timestamp) -> Result<Caller, String> {
-        who(shows, &self.live, &self.applied, now).map_err(|s| s.text)
+        who(shows, &self.live, &self.facts, now).map_err(|s| s.text)
     }
     fn change(&mut self, f: impl FnOnce(&mut ha_core::trust::Trust)) {
-        let mut facts = Facts::clone(&self.applied.facts);
+        let mut facts = Facts::clone(&self.facts);
         f(Arc::make_mut(&mut facts.trust));
-        self.applied.facts = Arc::new(facts);
+        self.facts = Arc::new(facts);
     }
 }
 
@@ -303,7 +303,7 @@ fn who_is_behind_a_member_is_looked_up_once_more() {
         )
     });
     let ask = |town: &Town, access: Option<&str>, named: Option<String>| {
-        behind(member, access, named.as_deref(), &town.applied.facts.trust)
+        behind(member, access, named.as_deref(), &town.facts.trust)
     };
     assert_eq!(ask(&town, None, None).unwrap(), None);
     assert_eq!(

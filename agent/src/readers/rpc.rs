@@ -11,9 +11,9 @@ use crate::permissions::{Caller, GuardContext, Principal, TABLE, may, permission
 use futures_util::FutureExt as _;
 use ha_core::id::NodeId;
 use ha_core::model::CERTIFICATE_LIFETIME;
+use ha_core::state::Facts;
 use ha_core::time::Timestamp;
 use ha_core::trust::Access;
-use ha_node::consensus::machine::AppliedState;
 use ha_trust::authority::{Authority, Seal, request};
 use ha_trust::identity::{CertificateClaims, Subject};
 use ha_trust::keyring::Keyring;
@@ -29,12 +29,12 @@ const NOW: Timestamp = Timestamp(1_800_000_000_000);
 /// A cluster that knows one node, one operator who was let in and one who was not.
 struct Scene {
     live: Arc<Live>,
-    state: AppliedState,
+    state: Arc<Facts>,
     callers: Vec<Presented>,
 }
 
 impl GuardContext for Scene {
-    fn applied(&self) -> AppliedState {
+    fn facts(&self) -> Arc<Facts> {
         self.state.clone()
     }
     fn live(&self) -> Arc<Live> {
@@ -83,7 +83,7 @@ fn scene() -> Result<Scene, Failure> {
     std::fs::remove_dir_all(&directory)?;
     Ok(Scene {
         live: opened?.live(),
-        state: AppliedState::default(),
+        state: Arc::default(),
         callers,
     })
 }

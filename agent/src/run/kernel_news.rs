@@ -66,7 +66,7 @@ impl KernelNews {
             OnClaim::Defend => "announced again",
             OnClaim::Yield => "given up here",
         };
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let of_address = facts
             .config
             .virtual_ips

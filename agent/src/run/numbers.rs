@@ -65,7 +65,7 @@ impl Keeper {
             loop {
                 let next = clock.now() + TELL_EVERY;
                 self.tell_all().await;
-                clock.sleep(next.saturating_since(clock.now())).await;
+                clock.rest(next.saturating_since(clock.now())).await;
             }
         };
         let writing = async {

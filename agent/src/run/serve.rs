@@ -62,7 +62,7 @@ pub async fn bind(
             .any(|m| m.listen.ip().to_canonical() == from)
     });
     let known = Arc::new(move |shows: &Presented| {
-        who(shows, &live.live(), &log.read(), wall_now())
+        who(shows, &live.live(), &log.facts(), wall_now())
             .is_ok_and(|caller| caller != Caller::Stranger)
     });
     Ok(Entrance {

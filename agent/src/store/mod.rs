@@ -270,11 +270,12 @@ impl Drop for Writer {
 }
 
 fn open_sled(dir: &Path) -> sled::Result<sled::Db> {
-    // `flush_every_ms` stays on: sled gives space back only in that thread.
+    // `flush_every_ms` stays on: sled gives space back only in that thread, for up to half of the time however often
+    // it runs. Nothing that is acknowledged waits for it, and each run syncs the file, written to or not.
     sled::Config::new()
         .path(dir)
         .cache_capacity(16 << 20)
-        .flush_every_ms(Some(500))
+        .flush_every_ms(Some(2000))
         .open()
 }
 

@@ -18,6 +18,14 @@ pub fn awake_now() -> Instant {
     boot_now()
 }
 
+/// None beside the timers of tokio.
+pub fn alarm() -> Option<Box<dyn ha_node::outside::Alarm>> {
+    None
+}
+
+/// Whether threads wait for each other in it was not looked at on these systems.
+pub use std::alloc::System as Allocator;
+
 /// Time itself: it is not known what a thread uses.
 pub fn thread_use() -> ha_node::outside::ThreadUse {
     ha_node::outside::ThreadUse {
@@ -169,6 +177,12 @@ pub mod process {
 
     /// Threads run as they are.
     pub fn yield_to_others() {}
+
+    /// Pages are as they are.
+    pub fn keep_pages_small() {}
+
+    /// Threads run as they are.
+    pub fn put_this_thread_first() {}
 
     /// There is none on this system.
     pub fn stderr_is_the_journal() -> bool {

@@ -135,7 +135,17 @@ impl PeerChannels {
         };
         let asking = async {
             if let Some(streams) = kept {
-                return streams.to(&to, || self.client(&to))?.ask(body).await;
+                let stream = streams.to(&to, || self.client(&to))?;
+                match stream.ask(body.clone()).await {
+                    // An earlier agent, while a cluster is upgraded: it hears of the log by calls alone.
+                    Err(status) if streams.is_unknown_there(&status) => {
+                        let answer = self.ask(&to, call, body).await;
+                        // It may come back as a later one.
+                        let answer = answer.inspect_err(|_| streams.forget(to.node))?;
+                        return Ok(answer.into_inner().body);
+                    }
+                    answer => return answer,
+                }
             }
             let answer = self.ask(&to, call, body).await?;
             Ok(answer.into_inner().body)

@@ -21,8 +21,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 /// Questions to one peer that wait for the connection; of more, the stream is given up.
 const QUESTIONS_MAX: usize = 16;
@@ -75,7 +75,9 @@ impl KeptStreams {
     ) -> Result<Arc<KeptStream>, E> {
         let (mut open, now) = (lock(&self.open), self.trust.live());
         let found = open.get(&peer.node).filter(|kept| {
-            kept.at == peer.at && Arc::ptr_eq(&kept.under, &now) && !kept.stream.has_ended()
+            let ended = &lock(&kept.stream.waiting).ended;
+            let stays = ended.as_ref().is_none_or(|why| self.is_unknown_there(why));
+            kept.at == peer.at && Arc::ptr_eq(&kept.under, &now) && stays
         });
         if let Some(kept) = found {
             return Ok(kept.stream.clone());
@@ -91,6 +93,12 @@ impl KeptStreams {
         };
         open.insert(peer.node, kept);
         Ok(stream)
+    }
+
+    /// Whether a stream has ended because the peer has none for heartbeats. It is not made again, and says so to each
+    /// question at once, until it is forgotten.
+    pub(super) fn is_unknown_there(&self, why: &Status) -> bool {
+        self.carries == Carries::Heartbeats && why.code() == Code::Unimplemented
     }
 
     /// Nothing came back by it: the next question has a new one.
@@ -146,10 +154,6 @@ impl KeptStream {
         answer
             .await
             .unwrap_or_else(|_| Err(Status::cancelled("too many questions are not answered")))
-    }
-
-    fn has_ended(&self) -> bool {
-        lock(&self.waiting).ended.is_some()
     }
 }
 

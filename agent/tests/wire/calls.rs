@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use ha_agent::entrance::{Entrance, Presented};
@@ -48,6 +48,10 @@ impl Cluster {
     }
 
     async fn serve_as(&self, at: SocketAddr, trust: Arc<TrustStore>) -> SocketAddr {
+        self.serve_by(Echo::Current, at, trust).await
+    }
+
+    async fn serve_by(&self, echo: Echo, at: SocketAddr, trust: Arc<TrustStore>) -> SocketAddr {
         let listener = TcpListener::bind(at).await.expect("a port");
         let address = listener.local_addr().expect("its address");
         let store = self.directory("store");
@@ -64,7 +68,7 @@ impl Cluster {
         .expect("a thread");
         tokio::spawn(async move {
             let _others = incoming.others;
-            let service = ConsensusServer::new(Echo).max_decoding_message_size(MESSAGE_MAX);
+            let service = ConsensusServer::new(echo).max_decoding_message_size(MESSAGE_MAX);
             server()
                 .add_service(service)
                 .serve_with_incoming(incoming.members)
@@ -323,4 +327,17 @@ async fn a_channel_is_kept_until_nothing_comes_back_by_it() {
     channels.forget(id(SERVER), &at);
     ask().await.expect("answered by a new one");
     assert_eq!(cable.made.load(Ordering::Relaxed), 2);
+}
+
+#[tokio::test]
+async fn an_earlier_agent_without_a_stream_for_heartbeats_gets_them_by_calls() {
+    let (cluster, asked) = (Cluster::new(), Arc::<AtomicU32>::default());
+    let (earlier, trust) = (Echo::Earlier(asked.clone()), cluster.trust(SERVER));
+    let at = cluster.serve_by(earlier, loopback(), trust).await;
+    let channels = cluster.channels();
+    for beat in 1..=5 {
+        let answer = channels.call(server_at(at), Call::AppendEntries, vec![beat], WITHIN);
+        assert_eq!(answer.await, Ok(vec![0, beat]));
+    }
+    assert_eq!(asked.load(Ordering::Relaxed), 1);
 }

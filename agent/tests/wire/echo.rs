@@ -1,6 +1,8 @@
 //! A peer that says what it heard, and one that holds nothing.
 
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures_util::{Stream, StreamExt as _};
 use ha_core::model::VirtualIp;
@@ -15,7 +17,11 @@ pub const HEARTBEATS: u8 = 7;
 type Answers = Pin<Box<dyn Stream<Item = Result<Numbered, Status>> + Send>>;
 
 /// Answers with the number of the method and what it was sent; a `Vote` is never answered.
-pub struct Echo;
+pub enum Echo {
+    Current,
+    /// It has no stream for heartbeats, and counts how often it is asked for one.
+    Earlier(Arc<AtomicU32>),
+}
 
 impl Echo {
     fn answer(method: u8, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
@@ -63,6 +69,10 @@ impl Consensus for Echo {
         &self,
         r: Request<Streaming<Numbered>>,
     ) -> Result<Response<Answers>, Status> {
+        if let Echo::Earlier(asked) = self {
+            asked.fetch_add(1, Ordering::Relaxed);
+            return Err(Status::unimplemented("no such question"));
+        }
         Ok(Echo::answers(HEARTBEATS, r))
     }
     async fn release(&self, r: Request<Envelope>) -> Result<Response<Envelope>, Status> {

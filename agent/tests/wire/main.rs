@@ -7,6 +7,7 @@
 )]
 
 mod again;
+mod applied;
 mod cable;
 mod calls;
 mod diffs;

@@ -22,6 +22,8 @@ use ha_core::stick::{StickEntry, StickKey};
 use ha_core::time::Instant;
 use ha_core::trust::Credentials;
 use ha_core::version::CURRENT;
+use ha_core::view::View;
+use ha_node::binder::LogBinder;
 use ha_node::consensus::{ConsensusSettings, SNAPSHOT_EVERY};
 use ha_node::founding::write_first;
 use ha_node::knock::KNOCK_EVERY;
@@ -31,6 +33,7 @@ use ha_proxy::{Binder, Binding, Clock, Proxy, ProxySettings, Reach, WatchedGate}
 use ha_trust::store::TrustStore;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
+use tokio::sync::watch;
 
 use crate::lab::{Cluster, id};
 
@@ -39,7 +42,10 @@ const NODES: u128 = 3;
 pub const SOON: Duration = Duration::from_secs(20);
 /// What was asked of a node's addresses, and when.
 #[derive(Default)]
-pub struct Recorded(Mutex<Vec<(Instant, Asked)>>);
+pub struct Recorded {
+    asked: Mutex<Vec<(Instant, Asked)>>,
+    configured: Mutex<Vec<VirtualIp>>,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asked {
@@ -49,21 +55,30 @@ pub enum Asked {
 
 impl Recorded {
     fn note(&self, asked: Asked) {
-        self.0.lock().expect("no panic").push((boot_now(), asked));
+        self.asked
+            .lock()
+            .expect("no panic")
+            .push((boot_now(), asked));
     }
 
     pub fn since(&self, from: Instant) -> Vec<(Instant, Asked)> {
-        let all = self.0.lock().expect("no panic");
+        let all = self.asked.lock().expect("no panic");
         all.iter().filter(|(at, _)| *at >= from).copied().collect()
     }
 
+    pub fn configured(&self) -> Vec<VirtualIp> {
+        self.configured.lock().expect("no panic").clone()
+    }
+
     fn holds(&self) -> bool {
-        matches!(self.0.lock().expect("no panic").last(), Some((_, Asked::Hold { until })) if *until > boot_now())
+        matches!(self.asked.lock().expect("no panic").last(), Some((_, Asked::Hold { until })) if *until > boot_now())
     }
 }
 
 impl Addresses for Recorded {
-    fn configure(&self, _: &[VirtualIp], _: &[Intercepted]) {}
+    fn configure(&self, virtual_ips: &[VirtualIp], _: &[Intercepted]) {
+        *self.configured.lock().expect("no panic") = virtual_ips.to_vec();
+    }
     fn hold(&self, until: Instant, _: bool) {
         self.note(Asked::Hold { until });
     }
@@ -119,11 +134,13 @@ pub struct Running {
     pub at: SocketAddr,
     pub addresses: Arc<Recorded>,
     pub trust: Arc<TrustStore>,
+    pub view: watch::Receiver<Arc<View>>,
+    pub binder: Arc<LogBinder>,
     own: Option<Threads>,
     pub others: Runtime,
 }
 
-fn member(node: u128, listen: SocketAddr) -> Member {
+pub fn member(node: u128, listen: SocketAddr) -> Member {
     Member {
         id: id(node),
         name: format!("node-{node}"),
@@ -173,6 +190,7 @@ fn settings(node: u128) -> NodeSettings {
 /// Starts a node as `run` does.
 async fn start(
     node: u128,
+    parts: Parts<openraft_rt_tokio::TokioRuntime>,
     threads: &Handles,
     listener: TcpListener,
     trust: Arc<TrustStore>,
@@ -190,7 +208,6 @@ async fn start(
         Arc::default(),
     );
     let others = outside::with_tasks_on(&threads.others, &kept);
-    let parts = Parts::new(boot_now);
     let proxy = proxy(&parts);
     let starting = Node::start(parts, kept.clone(), settings(node), Arc::new(Well));
     let started = threads.consensus.spawn(starting).await.expect("no panic");
@@ -219,17 +236,23 @@ async fn start(
 }
 
 impl Running {
+    pub fn threads(&self) -> &Handles {
+        self.own.as_ref().expect("until it is dropped").handles()
+    }
+
     fn start(node: u128, issuer: &Cluster) -> Running {
         let dir = issuer.directory("store");
         let trust = issuer.trust(node);
         let addresses = Arc::<Recorded>::default();
+        let parts = Parts::new(boot_now);
+        let (view, binder) = (parts.view(), parts.binder());
         let others = control().expect("threads");
         let (own, at, started) = others.block_on(async {
             let own = Threads::start().expect("threads");
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
             let at = listener.local_addr().expect("its address");
             let (trust, addresses) = (trust.clone(), addresses.clone());
-            let node = start(node, own.handles(), listener, trust, addresses, &dir).await;
+            let node = start(node, parts, own.handles(), listener, trust, addresses, &dir).await;
             (own, at, node)
         });
         Running {
@@ -237,6 +260,8 @@ impl Running {
             at,
             addresses,
             trust,
+            view,
+            binder,
             own: Some(own),
             others,
         }
@@ -254,7 +279,12 @@ impl Drop for Running {
 
 /// Three nodes that vote, the first of which founded the cluster.
 pub fn cluster(issuer: &Cluster) -> Vec<Running> {
-    let nodes: Vec<Running> = (1..=NODES).map(|n| Running::start(n, issuer)).collect();
+    cluster_of(NODES, issuer)
+}
+
+/// The same of another size, which is odd.
+pub fn cluster_of(size: u128, issuer: &Cluster) -> Vec<Running> {
+    let nodes: Vec<Running> = (1..=size).map(|n| Running::start(n, issuer)).collect();
     let config = ClusterConfig {
         bindings_max: 10,
         ..ClusterConfig::default()
@@ -264,7 +294,7 @@ pub fn cluster(issuer: &Cluster) -> Vec<Running> {
         timing: Timing::Lan,
         version: CURRENT.max,
     }];
-    first.extend((1..=NODES).map(|n| Command::AddMember(member(n, nodes[n as usize - 1].at))));
+    first.extend((1..=size).map(|n| Command::AddMember(member(n, nodes[n as usize - 1].at))));
     first.push(Command::Configure {
         config,
         text: String::new(),
@@ -281,14 +311,14 @@ pub fn cluster(issuer: &Cluster) -> Vec<Running> {
         )
         .await
         .expect("written");
-        for n in 2..=NODES {
+        for n in 2..=size {
             let at = nodes[n as usize - 1].at.to_string();
             consensus.add_learner(id(n), at).await.expect("a learner");
         }
     });
     until("all to vote and one to hold", || {
         let news = consensus.news();
-        let vote = (1..=NODES).all(|n| news.votes_throughout(id(n)));
+        let vote = (1..=size).all(|n| news.votes_throughout(id(n)));
         vote && news.voters.len() == 1 && holder(&nodes).is_some()
     });
     nodes

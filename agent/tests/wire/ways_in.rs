@@ -64,7 +64,7 @@ impl Cluster {
         }
         .open(outside.clock, &Handles::here())
         .expect("a thread");
-        let service = || ConsensusServer::new(Echo).max_decoding_message_size(MESSAGE_MAX);
+        let service = || ConsensusServer::new(Echo::Current).max_decoding_message_size(MESSAGE_MAX);
         let members = server()
             .add_service(service())
             .serve_with_incoming(incoming.members);

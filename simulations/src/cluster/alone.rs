@@ -106,7 +106,7 @@ async fn write(
             snapshot_every: SNAPSHOT_EVERY,
         };
         let consensus =
-            Consensus::<NodeRuntime>::start(world.outside(), settings, Arc::new(|| {})).await;
+            Consensus::<NodeRuntime>::start(world.outside(), settings, Arc::new(|_| {})).await;
         let consensus = consensus.map_err(|e| e.to_string())?;
         let first = write_first(&*world, &consensus, listen, "recover --alone", commands);
         first.await.map_err(|e| e.to_string())?;

@@ -115,6 +115,11 @@ pub fn resident(pid: u32) -> u64 {
     field(&read(&format!("/proc/{pid}/status")), "VmRSS:") * 1024
 }
 
+/// Bytes that a process has mapped for itself to write to: what `RLIMIT_DATA` bounds.
+pub fn writable(pid: u32) -> u64 {
+    field(&read(&format!("/proc/{pid}/status")), "VmData:") * 1024
+}
+
 fn read(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }

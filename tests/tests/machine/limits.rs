@@ -15,12 +15,10 @@ const BOUND: Duration = Duration::from_secs(20);
 /// Each newcomer is a binding more in the table. What cannot grow ends the program.
 #[test]
 fn a_holder_without_memory_for_its_table_gives_way_loses_no_binding_and_comes_back() {
-    require_root!("cc");
+    require_root!("prlimit");
     const NEWCOMERS: u32 = 4_000;
-    let directory = tempfile::tempdir().expect("directory");
-    let library = memory::library(directory.path()).expect("the guard looked for cc");
     let mut run = Watched::start(Plan {
-        agent_env: memory::environment(&library),
+        agent_env: memory::environment(),
         ..Plan::default()
     });
     let old = run.holder();
@@ -32,11 +30,7 @@ fn a_holder_without_memory_for_its_table_gives_way_loses_no_binding_and_comes_ba
             SOON,
         )
     };
-    memory::leave(
-        run.cluster.machine(old),
-        run.cluster.agent(old).pid(),
-        256 << 10,
-    );
+    memory::leave(run.cluster.agent(old).pid(), 256 << 10);
     let met = crowd(&run);
     let new = run.cluster.wait_for_other_holder(old, SOON);
     run.served_again();

@@ -23,8 +23,8 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Told after something was applied; must not block.
-pub type Listener = Arc<dyn Fn() + Send + Sync>;
+/// Is given the bindings as they are at the start and after each entry or snapshot, in that order; must not block.
+pub type Listener = Arc<dyn Fn(StickTable) + Send + Sync>;
 
 /// The replicated state of one node, as consensus feeds it.
 pub struct Machine<R: Runtime> {
@@ -106,6 +106,7 @@ impl<R: Runtime> Machine<R> {
             );
             versions.applied(inner.state.facts.active_version);
         }
+        listener(inner.state.stick.table().clone());
         let newest_saved = Arc::new(tokio::sync::Mutex::new(inner.applied));
         Ok(Machine {
             published: Arc::new(Mutex::new(inner.for_readers())),
@@ -261,7 +262,7 @@ impl<R: Runtime> RaftStateMachine<Types<R>> for Machine<R> {
                 self.publish(&inner);
                 answer
             };
-            (self.listener)();
+            (self.listener)(self.read().stick);
             if let Some(responder) = responder {
                 responder.send(answer);
             }
@@ -289,7 +290,7 @@ impl<R: Runtime> RaftStateMachine<Types<R>> for Machine<R> {
             self.versions.applied(active);
             self.publish(&inner);
         }
-        (self.listener)();
+        (self.listener)(self.read().stick);
         Ok(())
     }
 

@@ -1,14 +1,21 @@
 //! Linux: boot-time clock, signals, the service manager, what the machine allows.
 
+mod alarm;
 pub mod files;
 pub mod machine;
 pub mod manager;
 pub mod ports;
 pub mod process;
 
+pub use alarm::alarm;
+
 use ha_core::time::Instant;
 use ha_node::outside::ThreadUse;
 use std::time::Duration;
+
+/// The thread that keeps the lease must wait for no other. In the allocator of the C library it does, for whoever holds a
+/// lock there and was put aside for others meanwhile: up to 40 ms with a million bindings.
+pub use mimalloc::MiMalloc as Allocator;
 
 /// Time since boot, suspended time included.
 pub fn boot_now() -> Instant {

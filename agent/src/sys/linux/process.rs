@@ -14,6 +14,14 @@ pub fn keep_files_private() {
     unsafe { libc::umask(0o077) };
 }
 
+/// No transparent huge pages from now on, for children neither. Where they are always on, the little that each thread uses of
+/// the allocator's memory would take 2 MiB at a time, and who touches one first would wait until it is cleared.
+pub fn keep_pages_small() {
+    let (on, unused): (libc::c_ulong, libc::c_ulong) = (1, 0);
+    // SAFETY: it takes numbers. Where it fails, all stays as it is.
+    unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, on, unused, unused, unused) };
+}
+
 /// Nobody else lists the directory, but the group that may use the socket in it comes through.
 ///
 /// # Errors
@@ -82,14 +90,24 @@ pub fn stop_on_signal(stop: &CancellationToken) -> io::Result<()> {
 
 /// How much rather the threads run that keep the lease, as nice(2) counts it.
 const PREFERRED: libc::c_int = -10;
+const FIRST: libc::c_int = -20;
 
 /// The calling thread runs before others from now on.
 ///
 /// # Errors
 /// No privilege: neither `RLIMIT_NICE` nor `CAP_SYS_NICE`. It runs as others do.
 pub fn prefer_this_thread() -> io::Result<()> {
+    set_nice(PREFERRED)
+}
+
+/// The calling thread runs before those that are preferred, too. Where that is not allowed it stays as it is.
+pub fn put_this_thread_first() {
+    set_nice(FIRST).ok();
+}
+
+fn set_nice(nice: libc::c_int) -> io::Result<()> {
     // SAFETY: it takes numbers; 0 is the calling thread, on Linux each thread has a value of its own.
-    if unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, PREFERRED) } == 0 {
+    if unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, nice) } == 0 {
         Ok(())
     } else {
         Err(io::Error::last_os_error())
@@ -101,8 +119,7 @@ const YIELDING: libc::c_int = 10;
 
 /// The calling thread runs after others from now on. It needs no privilege; where it does not work it runs as others.
 pub fn yield_to_others() {
-    // SAFETY: it takes numbers; 0 is the calling thread, on Linux each thread has a value of its own.
-    unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, YIELDING) };
+    set_nice(YIELDING).ok();
 }
 
 fn hangup_is_ignored() -> bool {

@@ -11,7 +11,7 @@ use openraft_rt_tokio::TokioRuntime;
 async fn a_snapshot_that_was_overtaken_is_not_saved_over_the_newer_one() {
     let store = Arc::new(MemoryStore::default());
     let machine =
-        Machine::<TokioRuntime>::open(store.clone(), Versions::of(CURRENT), Arc::new(|| {}))
+        Machine::<TokioRuntime>::open(store.clone(), Versions::of(CURRENT), Arc::new(|_| {}))
             .unwrap();
     let at = |index| {
         let id = LogId::<TokioRuntime>::new(CommittedLeaderId { term: 1 }, index);
@@ -36,7 +36,7 @@ const AT_ONCE: std::time::Duration = std::time::Duration::from_secs(10);
 async fn readers_wait_neither_for_an_entry_nor_for_a_snapshot_and_these_not_for_each_other() {
     let store = Arc::new(MemoryStore::default());
     let mut machine =
-        Machine::<TokioRuntime>::open(store.clone(), Versions::of(CURRENT), Arc::new(|| {}))
+        Machine::<TokioRuntime>::open(store.clone(), Versions::of(CURRENT), Arc::new(|_| {}))
             .unwrap();
     let found = Command::Found {
         cluster_id: ha_core::id::NodeId::from_random(9),
@@ -104,7 +104,7 @@ async fn apply(
 async fn a_version_is_noted_before_it_is_applied_and_not_applied_where_it_is_not_spoken() {
     for (max, is_spoken) in [(2, true), (1, false)] {
         let (store, versions) = (Arc::new(MemoryStore::default()), Versions::of(speaks(max)));
-        let mut machine = Machine::open(store.clone(), versions.clone(), Arc::new(|| {})).unwrap();
+        let mut machine = Machine::open(store.clone(), versions.clone(), Arc::new(|_| {})).unwrap();
         let found = Command::Found {
             cluster_id: ha_core::id::NodeId::from_random(9),
             timing: Default::default(),
@@ -141,7 +141,7 @@ async fn a_snapshot_of_a_newer_version_is_not_installed() {
     let data = ha_record::encode(RecordVersion(2), &state).unwrap();
     let (store, versions) = (Arc::new(MemoryStore::default()), Versions::of(speaks(1)));
     let mut machine =
-        Machine::<TokioRuntime>::open(store.clone(), versions.clone(), Arc::new(|| {})).unwrap();
+        Machine::<TokioRuntime>::open(store.clone(), versions.clone(), Arc::new(|_| {})).unwrap();
     let meta = SnapshotMeta::<TokioRuntime>::default();
     machine.install_snapshot(&meta, data).await.unwrap_err();
     assert_eq!(store.load_snapshot().unwrap(), None);

@@ -1,0 +1,98 @@
+//! The view that the data plane decides from has two writers, each of its own half.
+//!
+//! ```text
+//!   state machine --bindings, after each entry--+
+//!                                               +--> View --> workers
+//!   driver ---------routes, when they change----+
+//! ```
+//!
+//! Bindings go past the driver because it keeps the lease: to replace them takes a lock that workers read under, hundreds
+//! of times a second, and frees those of before, which after a snapshot are all of them. They are published before
+//! their entry is answered, and before the driver is told of it. So for one turn of the driver, routes may still have
+//! a server whose bindings went with it; a client that is bound to it then is bound anew at its next connection.
+
+use ha_core::stick::StickTable;
+use ha_core::view::{Routes, View};
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// Writes the view. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Publisher(watch::Sender<Arc<View>>);
+
+impl Publisher {
+    pub(crate) fn empty() -> Self {
+        Publisher(watch::Sender::new(Arc::new(View::empty())))
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<View>> {
+        self.0.subscribe()
+    }
+
+    pub(crate) fn routes(&self) -> Arc<Routes> {
+        self.0.borrow().routes.clone()
+    }
+
+    pub(crate) fn set_routes(&self, routes: Arc<Routes>) {
+        self.replace(|view| View {
+            routes,
+            stick: view.stick.clone(),
+        });
+    }
+
+    pub(crate) fn set_bindings(&self, stick: StickTable) {
+        self.replace(|view| View {
+            routes: view.routes.clone(),
+            stick,
+        });
+    }
+
+    fn replace(&self, next: impl FnOnce(&View) -> View) {
+        let mut before = None;
+        self.0.send_modify(|view| {
+            let next = Arc::new(next(view));
+            before = Some(std::mem::replace(view, next));
+        });
+        // Without the lock: it may be the last to know many bindings.
+        drop(before);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ha_core::id::ServerId;
+    use ha_core::stick::{StickEntry, StickIndex, StickKey};
+    use ha_core::time::Timestamp;
+    use std::time::Duration;
+
+    #[test]
+    fn neither_writer_takes_back_what_the_other_has_published() {
+        let publisher = Publisher::empty();
+        let view = publisher.subscribe();
+        let of_driver = publisher.clone();
+        let driver = std::thread::spawn(move || {
+            for _ in 0..2000 {
+                let routes = Arc::<Routes>::default();
+                of_driver.set_routes(routes.clone());
+                assert!(Arc::ptr_eq(&of_driver.routes(), &routes));
+            }
+        });
+        let mut bindings = StickIndex::default();
+        for n in 1..=2000_u32 {
+            let client = n.to_be_bytes().into();
+            let entry = StickEntry {
+                server: ServerId(1),
+                host: client,
+                bound_at: Timestamp(0),
+                used_at: Timestamp(0),
+                expire: Duration::from_secs(1),
+            };
+            let table = "t".into();
+            bindings.put(StickKey { table, client }, entry, u32::MAX);
+            publisher.set_bindings(bindings.table().clone());
+            assert_eq!(view.borrow().stick.len(), n as usize);
+        }
+        driver.join().unwrap();
+    }
+}

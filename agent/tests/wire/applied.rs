@@ -1,0 +1,92 @@
+//! What a node makes of entries that are in its log.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use ha_agent::sys::wall_now;
+use ha_core::command::{Command, Stamped};
+use ha_core::dispatch::Remembered;
+use ha_core::id::ServerId;
+use ha_core::model::{ClusterConfig, Member, VirtualIp};
+use ha_core::stick::{StickEntry, StickKey};
+
+use crate::lab::Cluster;
+use crate::nodes::{SOON, cluster_of, member, until};
+
+/// Binder and view share locks with the data plane, for which the lease must not wait.
+#[test]
+fn a_binding_reaches_log_and_view_without_the_thread_of_the_lease() {
+    let issuer = Cluster::new();
+    let only = cluster_of(1, &issuer).remove(0);
+    let (stands, has_stopped) = std::sync::mpsc::channel();
+    let (_until_the_end, goes_on) = std::sync::mpsc::channel::<()>();
+    let stand_still = async move {
+        stands.send(()).ok();
+        goes_on.recv().ok();
+    };
+    only.threads().lease.spawn(stand_still);
+    has_stopped.recv_timeout(SOON).expect("it stands still");
+
+    let (client, now) = (IpAddr::from([192, 0, 2, 1]), wall_now());
+    let key = StickKey {
+        table: "t".into(),
+        client,
+    };
+    let entry = StickEntry {
+        server: ServerId(1),
+        host: client,
+        bound_at: now,
+        used_at: now,
+        expire: Duration::from_secs(600),
+    };
+    let mut binding = only.binder.bind(key.clone(), entry, Remembered::Counts);
+    until("the commit", || binding.committed.try_recv().is_ok());
+    assert_eq!(only.view.borrow().stick.get(&key, now), Some(&entry));
+}
+
+/// As an agent that did not look would have written it there.
+#[test]
+fn a_virtual_ip_that_is_a_members_own_address_is_left_alone_and_told() {
+    let issuer = Cluster::new();
+    let only = cluster_of(1, &issuer).remove(0);
+    let [own, free] = [2, 100].map(|host| VirtualIp {
+        name: format!("vip-{host}"),
+        address: [192, 0, 2, host].into(),
+        prefix: 24,
+    });
+    let other = Member {
+        address: own.address,
+        ..member(2, ([127, 0, 0, 1], 1).into())
+    };
+    let config = ClusterConfig {
+        virtual_ips: vec![own, free.clone()],
+        ..ClusterConfig::default()
+    };
+    let configure = Command::Configure {
+        config,
+        text: String::new(),
+        expect: None,
+    };
+    for command in [Command::AddMember(other), configure] {
+        let proposing = only.node.consensus.propose(Stamped {
+            at: wall_now(),
+            by: String::new(),
+            command,
+            request: None,
+        });
+        only.others
+            .block_on(proposing)
+            .expect("committed")
+            .expect("accepted");
+    }
+    until("addresses", || !only.addresses.configured().is_empty());
+    assert_eq!(only.addresses.configured(), [free]);
+    until("it to say why it may not hold", || {
+        let asking = only
+            .node
+            .driver
+            .ask(|c| Some(c.report_of(c.me())?.why_not.clone()));
+        let why = only.others.block_on(asking).flatten();
+        why.is_some_and(|why| why.contains("192.0.2.2 is node-2's own address"))
+    });
+}
