@@ -131,13 +131,23 @@ fn drain_with_wait_ends_when_the_last_session_has_ended() {
 fn the_last_usable_server_is_not_drained_without_force() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
-    for server in ["server-1", "server-2"] {
-        run.cluster
-            .cli(&["drain", &target(server), "--sticky", "move", "--yes"])
-            .expect("drain");
-        run.cluster.wait_for_server(server, "DRAIN");
-    }
     let node = run.holder();
+    let drain = |server, more: &[&str]| {
+        let words = ["drain", &target(server), "--sticky", "move"];
+        run.cluster.cli_at(node, &[&words, more].concat(), SOON)
+    };
+    drain("server-1", &[])
+        .ok()
+        .expect("the first is not asked about");
+    run.cluster.wait_for_server("server-1", "DRAIN");
+    let asked = drain("server-2", &[]);
+    let words = asked.text() + &asked.stderr;
+    assert!(
+        asked.code == Some(4) && words.contains("2 of 3 servers"),
+        "{words}"
+    );
+    drain("server-2", &["--yes"]).ok().expect("it is meant");
+    run.cluster.wait_for_server("server-2", "DRAIN");
     let refused = run
         .cluster
         .cli_at(node, &["drain", &target("server-3")], SOON);

@@ -39,7 +39,7 @@ fn a_holder_whose_disk_is_full_says_so_gives_way_and_comes_back() {
     disk.fill();
     let words = gives_way(run, holder, |_| disk.empty());
     assert!(
-        words.contains("No space left") || words.contains("full"),
+        words.contains("is full (No space left on device): make room there"),
         "it does not say that its disk is full:\n{words}"
     );
 }

@@ -6,6 +6,7 @@ mod files;
 mod limits;
 mod log;
 mod mishaps;
+mod network;
 mod package;
 mod preflight;
 mod service;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ha_tests::client::Session;
-use ha_tests::cluster::{Backend, Config, Frontend, Plan};
+use ha_tests::cluster::{Backend, Cluster, Config, Frontend, Plan};
 use ha_tests::require_root;
 use ha_tests::scenario::{SOON, Watched, assert_gap};
 use ha_tests::system::System;
@@ -12,6 +12,38 @@ use ha_tests::turn::Turn;
 use ha_tests::wait;
 
 const EXTRA_PORT: u16 = 9100;
+
+#[test]
+fn neither_a_join_nor_a_rollback_makes_a_virtual_ip_a_nodes_own_address() {
+    require_root!();
+    let mut cluster = Cluster::machines_only(Plan {
+        agent_says: [(2, "address = \"10.77.0.151\"\n".to_owned())].into(),
+        ..Plan::beside_others()
+    });
+    let without = cluster.plan.config.clone();
+    cluster
+        .plan
+        .config
+        .virtual_ips
+        .push("10.77.0.151/24".to_owned());
+    cluster.init(1);
+    cluster.wait_for_member(1);
+    let join = |cluster: &Cluster| {
+        let token = cluster.token(1, &[]).expect("a token");
+        cluster.join_with(2, 1, &["--token", &token, "--skip-preflight"])
+    };
+    let own = "10.77.0.151 is node-2's own address";
+    let refused = join(&cluster).expect_err("it would be cut off");
+    assert!(refused.contains(own), "{refused}");
+    cluster.apply(&without).expect("the address is given up");
+    join(&cluster).expect("now it may have it");
+    cluster.start_agent(2);
+    cluster.wait_for_member(2);
+    let refused = cluster
+        .cli(&["rollback", "--yes"])
+        .expect_err("it would be cut off");
+    assert!(refused.contains(own), "{refused}");
+}
 
 #[test]
 fn a_frontend_that_is_applied_serves_and_one_that_is_rolled_back_does_not() {

@@ -293,3 +293,24 @@ impl Reserve {
         spent
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_speaks_for_a_client_takes_no_port_before_it_connects() {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        let client = IpAddr::from([192, 0, 2, 1]);
+        match speak_for(&socket, client) {
+            Err(e)
+                if e.kind() == io::ErrorKind::PermissionDenied
+                    && std::env::var_os("CI").is_none() =>
+            {
+                return eprintln!("skipped: it needs root");
+            }
+            bound => bound.unwrap(),
+        }
+        assert_eq!(socket.local_addr().unwrap(), SocketAddr::new(client, 0));
+    }
+}

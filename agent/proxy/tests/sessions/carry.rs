@@ -233,6 +233,29 @@ async fn when_one_side_has_said_all_the_other_has_less_time() {
     assert_eq!(lab.proxy.counters().sessions, 1, "the other has no bound");
 }
 
+#[tokio::test]
+async fn a_client_that_stays_when_its_server_has_said_all_is_let_go() {
+    let has_said_all = serve(own_address(), |mut s| async move {
+        s.write_all(b"a").await?;
+        s.shutdown().await?;
+        std::future::pending().await
+    });
+    let (address, [port]) = (own_address(), free_ports(own_address()).await);
+    let mut f = frontend(address, &[port]);
+    f.spec.client_fin_timeout = Duration::from_millis(300);
+    let lab = Lab::start(
+        1,
+        routes(f, backend("b", vec![server(1, has_said_all.await)])),
+    )
+    .await;
+    let begin = Instant::now();
+    let mut stays = connect(SocketAddr::new(address, port)).await;
+    assert_eq!(name_of(&mut stays).await, 'a');
+    until("it is gone", || lab.proxy.counters().sessions == 0).await;
+    let took = begin.elapsed();
+    assert!(took >= Duration::from_millis(200), "{took:?}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_view_changes_disturb_no_session() {
     let (a, b) = (echo_server("a").await, echo_server("b").await);

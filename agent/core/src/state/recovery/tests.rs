@@ -282,6 +282,17 @@ fn a_node_that_moves_takes_its_clients_along() {
         apply(&mut state, to(node(2), member(1).listen)),
         Err(Rejection::AddressTaken(..))
     ));
+    let virtual_ip = IpAddr::from([10, 9, 0, 100]);
+    let config = Arc::make_mut(&mut Arc::make_mut(&mut state.facts).config);
+    config.virtual_ips.push(crate::model::VirtualIp {
+        name: "print".to_owned(),
+        address: virtual_ip,
+        prefix: 24,
+    });
+    assert!(matches!(
+        apply(&mut state, to(node(2), (virtual_ip, 7400).into())),
+        Err(Rejection::AddressOfVirtualIp(..))
+    ));
     apply(&mut state, to(node(2), listen)).unwrap();
     let moved = &state.facts.members[&node(2)];
     assert_eq!((moved.listen, moved.address), (listen, there));
