@@ -20,6 +20,7 @@ use ha_core::view::{Newcomer, Overlay, Routes};
 use ha_proto::control as pb;
 use ha_proxy::ProxyCounters;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// Drains that ended, in one reply.
@@ -35,8 +36,8 @@ pub(super) struct Seen {
     pub(super) checks: BTreeMap<ServerId, (String, String)>,
     pub(super) overlay: Overlay,
     pub(super) successor: Option<NodeId>,
-    /// As the proxy has them.
-    pub(super) routes: Routes,
+    /// As the proxy has them. Made by who reads them, not in the driver's turn: that takes milliseconds with many servers.
+    pub(super) routes: LazyLock<Routes, Box<dyn FnOnce() -> Routes + Send>>,
     me: NodeId,
     pub(super) endurance: Option<Endurance>,
     /// The controller does not know it.
@@ -47,8 +48,9 @@ pub(super) struct Seen {
 
 pub(super) fn see(now: Instant, c: &Controller) -> Seen {
     let (facts, overlay) = (c.facts(), c.overlay());
+    let (of, with) = (facts.clone(), overlay.clone());
     Seen {
-        routes: Routes::from_facts(facts, &overlay),
+        routes: LazyLock::new(Box::new(move || Routes::from_facts(&of, &with))),
         overlay,
         me: c.me(),
         endurance: c.endurance(now),
