@@ -11,6 +11,7 @@ use crate::time::Timestamp;
 use crate::trust::{Digest, Ticket, TrustOrder};
 use crate::version::CURRENT;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 fn apply(state: &mut ClusterState, command: Command) -> Answer {
