@@ -195,8 +195,11 @@ fn a_server_that_dies_costs_its_clients_no_failed_connection_and_gets_new_ones_w
     let mut run = Watched::patient(Plan::default(), Duration::from_secs(20));
     let server = the_server(&run.client);
     let node = Cluster::number(&server.replace("server", "node"));
-    let at = run.cluster.kill_server(node);
-    let gap = run.noticed_since(at);
+    // From answers before it: the last attempt that began before the kill was over may be one that waits already.
+    let before = Instant::now();
+    run.served_again();
+    run.cluster.kill_server(node);
+    let gap = run.noticed_since(before);
     // As with HAProxy a client that belongs to a server waits for it to come back, for two turn-arounds of a second,
     // and is then sent elsewhere: it never sees a refusal. Its open request may break.
     assert!(
