@@ -70,7 +70,7 @@ fn a_virtual_ip_goes_on_the_interface_named_for_it_and_cleanup_needs_no_file() {
     ip(machine, "link set far up");
     let usual = std::fs::read_to_string(&file).expect("agent.toml");
     std::fs::write(&file, usual.replace("\"eth0\"", "{ print = \"second\" }")).expect("written");
-    let agent = machine.spawn("second", &agent_program(), &["run", "--config", &file]);
+    let agent = machine.spawn("second", agent_program(), &["run", "--config", &file]);
     wait::until("the address to be there", BOUND, || {
         let there = ip(machine, "address show dev second");
         let is_there = there.contains(&format!("{}/32", cluster.plan.vip()));
