@@ -41,7 +41,7 @@ const RECOMMENDED: &[Recommended] = &[
     ("tcp = 5022", "all = {}", "[]", &["[{ tcp = 5555 }, { tcp = 5022 }]"]),
     ("tcp = 5022", "http = 80, status = {}", "99", &["100", "599", "\"200-399\"", "[\"200-299\", 401]"]),
     ("tcp = 5022", "exchange = 80, expect = \"a\", within = {}", "0", &["1", "65536"]),
-    ("weight = 1", "[[group]]\nname = \"g\"\nbalance = \"roundrobin\"\n[[group.member]]\nbackend = \"ts\"\nweight = {}", "0", &["1", "256"]),
+    ("backend = \"ts\"", "backend = \"g\"\n[[group]]\nname = \"g\"\nbalance = \"roundrobin\"\n[[group.member]]\nbackend = \"ts\"\nweight = {}", "0", &["1", "256"]),
 ];
 
 const AGENT: &str = "name = \"n\"\ndata_dir = \"/d\"\nlisten = \"10.0.0.1:7400\"\n# more\n";
