@@ -61,12 +61,13 @@ impl Peer {
     ) -> String {
         let mode = match carries {
             Carries::Splicing => "tcp\n  option splice-auto",
+            Carries::AlwaysSplicing => "tcp\n  option splice-auto\n  option splice-response",
             Carries::Copying => "tcp",
             Carries::Requests => "http\n  option forwardfor",
         };
         // What `forwardfor` does not say, and we do.
         let rules = match carries {
-            Carries::Splicing | Carries::Copying => "",
+            Carries::Splicing | Carries::AlwaysSplicing | Carries::Copying => "",
             Carries::Requests => {
                 "  http-request set-header X-Forwarded-Proto http\n  \
                  http-request set-header X-Forwarded-Port %[dst_port]\n  \
@@ -84,8 +85,10 @@ impl Peer {
 /// How HAProxy moves bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Carries {
-    /// In the kernel, with splice.
+    /// In the kernel, with splice, where it finds that worth it.
     Splicing,
+    /// The same for all answers. By its own choice 2.6 may not splice a download at all; small requests get slower by this.
+    AlwaysSplicing,
     Copying,
     /// Requests of HTTP, each with the headers that say whose it is.
     Requests,
@@ -102,7 +105,9 @@ impl Proxy {
         server: SocketAddr,
     ) -> Proxy {
         let (name, address) = match carries {
-            Carries::Splicing | Carries::Requests => ("haproxy-bench", THEIRS),
+            Carries::Splicing | Carries::AlwaysSplicing | Carries::Requests => {
+                ("haproxy-bench", THEIRS)
+            }
             Carries::Copying => ("haproxy-copying", COPYING),
         };
         let file = machine.dir().join(format!("{name}.cfg"));
@@ -176,11 +181,11 @@ impl Proxy {
                 name: "front".into(),
                 settings: match carries {
                     Carries::Requests => "mode = \"http\"\n".into(),
-                    Carries::Splicing | Carries::Copying => String::new(),
+                    Carries::Splicing | Carries::AlwaysSplicing | Carries::Copying => String::new(),
                 },
                 listeners: match carries {
                     Carries::Requests => FRONT_PORT.to_string(),
-                    Carries::Splicing | Carries::Copying => {
+                    Carries::Splicing | Carries::AlwaysSplicing | Carries::Copying => {
                         format!("{FRONT_PORT}, \"udp/{FRONT_PORT}\"")
                     }
                 },
@@ -302,6 +307,7 @@ mod tests {
         let settings = |carries| Peer::settings(2, ([127, 0, 0, 1], 1).into(), carries, "::1");
         assert!(settings(Carries::Splicing).contains("option splice-auto"));
         assert!(settings(Carries::Splicing).contains("nbthread 2"));
+        assert!(settings(Carries::AlwaysSplicing).contains("option splice-response"));
         assert!(!settings(Carries::Copying).contains("splice"));
     }
 }

@@ -17,7 +17,8 @@ use serde::Serialize;
 const USAGE: &str = "usage: bench-proxy [--mode tcp|http] [--rounds N] [--seconds S] [--workers 1|2] [--only ours|theirs] [--work throughput|requests|connections] [--haproxy PATH] [--output table|json]
 
 Needs root (a network namespace) and haproxy, as it is installed or named with --haproxy; it runs with
-`option splice-auto`, as its own experts configure it. `copying` is HAProxy without it, for throughput only. With one worker the proxy has processor 0,
+`option splice-auto`, and for throughput with `option splice-response` too, as its own experts configure it.
+`copying` is HAProxy without them, for throughput only. With one worker the proxy has processor 0,
 load and server have processor 1; with two everything shares both. Rounds alternate
 ours, theirs, ours, ... and the ratio is the median of the rounds' ratios. `direct` is
 without any proxy. `--mode http` has both read requests, and compares the time that 99 of 100 take as well. `per cpu` is units per second of processor time that the proxy used.";
@@ -144,6 +145,9 @@ fn main() -> ExitCode {
         _ => {
             if let Some(haproxy) = haproxy {
                 println!("against {}, with\n\n{}", haproxy.version, haproxy.settings);
+                if !http {
+                    println!("and for throughput with `option splice-response`\n");
+                }
             }
             print_table(&rows);
         }
@@ -183,10 +187,6 @@ fn measure(
         let theirs = |carries| {
             peer.map(|peer| Proxy::theirs(machine, peer, carries, workers, proxy_cpus, server))
         };
-        let (theirs, copying) = (
-            theirs(usual),
-            if http { None } else { theirs(Carries::Copying) },
-        );
         let wanted = option("--work");
         let works = works(http).into_iter().filter(|(_, name, ..)| {
             wanted
@@ -194,11 +194,14 @@ fn measure(
                 .is_none_or(|wanted| name.ends_with(wanted))
         });
         let rows = works.map(|(load, name, unit, scale)| {
+            let (theirs, copying) = match load {
+                Load::Bytes(Work::Download(_)) => (theirs(Carries::AlwaysSplicing), theirs(Carries::Copying)),
+                _ => (theirs(usual), None),
+            };
             let mut pairs = vec![];
             for round in 1..=rounds {
-                let copies = matches!(load, Load::Bytes(Work::Download(_)));
-                let sides = [Some(&ours), Some(&theirs), copies.then_some(&copying)];
-                let pair = sides.map(|proxy| proxy?.as_ref().map(|proxy| one(proxy, load, time, scale)));
+                let sides = [&ours, &theirs, &copying];
+                let pair = sides.map(|proxy| proxy.as_ref().map(|proxy| one(proxy, load, time, scale)));
                 let shown = pair.map(|side| side.map_or("-".into(), |side: Side| format!("{:.0}", side.rate)));
                 eprintln!("  {workers} worker(s), {name}, round {round}/{rounds}: ours {} theirs {} {unit}", shown[0], shown[1]);
                 pairs.push(pair);
