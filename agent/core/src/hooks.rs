@@ -7,7 +7,7 @@
 //!   it is done, servers well  --Belongings--> leader --End-------> log --> the next node
 //! ```
 //!
-//! One node at a time, under the maintenance lock: nobody takes another one out meanwhile. A node that fails stops the
+//! One node at a time, by their names, under the maintenance lock: nobody takes another one out meanwhile. A node that fails stops the
 //! round, and an operator says when it goes on.
 
 use crate::among::{AmongSaid, has_label};
@@ -17,14 +17,21 @@ use crate::incidents::RunsSaid;
 use crate::model::{Hook, Member};
 use crate::placement;
 use crate::state::Facts;
-use crate::time::Timestamp;
+use crate::time::{Instant, Timestamp};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Longest text of all that a node says here, in letters, and most labels, facts and hooks of a node.
 const SAID_MAX: usize = 4096;
 const NAMES_MAX: usize = 64;
+
+/// Between two looks of a node at its files.
+pub const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// So long after a change every node has looked at its file and said so. Who began earlier would begin with the node that
+/// happened to look first.
+const SEEN_WITHIN: Duration = LOOK_EVERY.saturating_mul(3);
 
 /// What the file of a node says that it is for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -138,10 +145,32 @@ pub fn is_written_on(facts: &Facts, hook: &Hook, node: NodeId) -> bool {
     has_label(facts, node, &hook.label)
 }
 
-/// What the leader proposes now. `said` gives what a member said last, `None` for one that is not heard.
+/// For how long the files have been meant to say the same, as the node that leads has seen it.
+#[derive(Debug, Default)]
+pub struct Unchanged {
+    seen: Option<(Arc<Facts>, Instant)>,
+}
+
+impl Unchanged {
+    /// Takes note of the facts as they are `now`; for how long hooks, members and labels have been like that.
+    pub fn note(&mut self, facts: &Arc<Facts>, now: Instant) -> Duration {
+        let same = self.seen.take().filter(|(seen, _)| {
+            seen.config.hooks == facts.config.hooks
+                && seen.members == facts.members
+                && seen.belongings == facts.belongings
+        });
+        let since = same.map_or(now, |(_, since)| since);
+        self.seen = Some((facts.clone(), since));
+        now.saturating_since(since)
+    }
+}
+
+/// What the leader proposes now. `unchanged` is from [`Unchanged::note`]; `said` gives what a member said last, `None` for
+/// one that is not heard.
 pub fn decide<'a>(
     facts: &Facts,
     now: Timestamp,
+    unchanged: Duration,
     said: impl Fn(NodeId) -> Option<&'a NodeSaid>,
 ) -> Vec<Command> {
     let mut commands = Vec::new();
@@ -160,7 +189,7 @@ pub fn decide<'a>(
     if commands.is_empty() {
         let orders = facts.config.hooks.iter();
         commands.extend(orders.filter_map(|hook| {
-            let order = order(facts, hook, now, &said)?;
+            let order = order(facts, hook, now, unchanged, &said)?;
             let hook = hook.name.clone();
             Some(Command::Hook { hook, order })
         }));
@@ -174,6 +203,7 @@ fn order<'a>(
     facts: &Facts,
     hook: &Hook,
     now: Timestamp,
+    unchanged: Duration,
     said: &impl Fn(NodeId) -> Option<&'a NodeSaid>,
 ) -> Option<HookOrder> {
     let of_hook = |node| said(node).and_then(|s| s.hooks.get(&hook.name));
@@ -202,6 +232,9 @@ fn order<'a>(
     if let Some(last) = last.filter(|t| t.again && is_written_on(facts, hook, t.node)) {
         let node = last.node;
         return Some(HookOrder::Begin { turn, node });
+    }
+    if unchanged < SEEN_WITHIN {
+        return None;
     }
     // Rather a slip of who wrote the label than the end of all that were written down.
     with_label(facts, &hook.of).first()?;

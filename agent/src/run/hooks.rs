@@ -8,7 +8,7 @@ use ha_core::among::{CopySaid, MeshSaid};
 use ha_core::check::{Kind, Probe};
 use ha_core::command::Stamped;
 use ha_core::controller::RaftRole;
-use ha_core::hooks::{self, Belongings, HookSaid, NodeSaid};
+use ha_core::hooks::{self, Belongings, HookSaid, LOOK_EVERY, NodeSaid, Unchanged};
 use ha_core::model::Hook;
 use ha_core::state::Facts;
 use ha_trust::keyring::write_private;
@@ -17,8 +17,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Between two looks at the files, and at what they are to say.
-const EVERY: Duration = Duration::from_secs(1);
 /// How long a majority may take to write down whose turn it is.
 const PROPOSED_WITHIN: Duration = Duration::from_secs(5);
 /// What was refused is proposed again after so long: another node is out, for example.
@@ -88,7 +86,7 @@ impl Files {
         let me = this.node.member.id;
         let mut done = Done::new();
         loop {
-            this.node.outside.clock.rest(EVERY).await;
+            this.node.outside.clock.rest(LOOK_EVERY).await;
             let facts = this.node.consensus.read().facts;
             let mine = facts.config.hooks.iter();
             let mine: Vec<Hook> = mine
@@ -245,12 +243,16 @@ fn named(facts: &Facts, hook: &Hook) -> Vec<Named> {
 
 /// On the node that leads: writes into the log whose turn it is.
 pub async fn lead(node: Arc<Operations>) {
+    let mut unchanged = Unchanged::default();
     loop {
-        node.outside.clock.rest(EVERY).await;
+        node.outside.clock.rest(LOOK_EVERY).await;
         let (facts, now) = (node.consensus.read().facts, node.outside.clock.wall());
         if node.consensus.news().role != RaftRole::Leader {
+            // Who comes to lead has yet to hear what the others say.
+            unchanged = Unchanged::default();
             continue;
         }
+        let unchanged = unchanged.note(&facts, node.outside.clock.now());
         let said = node.driver.ask(|c| {
             let heard = c.heard().map(|(id, report)| {
                 // No more than is looked at: the lease waits for this.
@@ -264,7 +266,7 @@ pub async fn lead(node: Arc<Operations>) {
             heard.collect::<BTreeMap<_, _>>()
         });
         let Some(said) = said.await else { return };
-        for command in hooks::decide(&facts, now, |id| said.get(&id)) {
+        for command in hooks::decide(&facts, now, unchanged, |id| said.get(&id)) {
             let stamped = Stamped {
                 at: now,
                 by: String::new(),

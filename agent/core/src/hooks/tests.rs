@@ -87,8 +87,11 @@ impl Round {
     }
     /// What the leader proposes, which is in the log at once.
     fn step(&mut self) -> Option<Command> {
-        let said = self.said.clone();
-        let commands = decide(&self.state.facts, Timestamp(self.now), |id| said.get(&id));
+        self.step_after(SEEN_WITHIN)
+    }
+    fn step_after(&mut self, unchanged: Duration) -> Option<Command> {
+        let (said, now) = (self.said.clone(), Timestamp(self.now));
+        let commands = decide(&self.state.facts, now, unchanged, |id| said.get(&id));
         assert!(commands.len() <= 1);
         let command = commands.into_iter().next()?;
         self.apply(command.clone());
@@ -131,6 +134,28 @@ fn one_node_after_the_other_and_the_next_when_the_servers_of_the_last_are_up() {
         assert!(round.turn().failed.is_empty() && !round.is_locked());
     }
     assert_eq!(round.step(), None, "all files are right");
+}
+
+#[test]
+fn a_round_begins_with_the_first_by_name_whoever_notices_first() {
+    let (mut round, mut unchanged) = (round(), Unchanged::default());
+    let mut step_at = |round: &mut Round, second| {
+        let now = Instant::ZERO + Duration::from_secs(second);
+        round.step_after(unchanged.note(&round.state.facts, now))
+    };
+    (1..=3).for_each(|i| round.says(i, ""));
+    assert_eq!(step_at(&mut round, 0), None);
+    round.said(3).belongings.labels.insert("management".into());
+    let labelled = step_at(&mut round, 60);
+    assert!(matches!(labelled, Some(Command::Belongs { .. })));
+
+    round.says(2, "+serverIP3=10.0.0.3");
+    assert_eq!(step_at(&mut round, 61), None, "node-1 has not looked yet");
+    round.says(1, "+serverIP3=10.0.0.3");
+    // What no file says does not make it wait longer.
+    round.health(3, false);
+    assert!(step_at(&mut round, 64).is_some());
+    assert_eq!(round.turn().node, node(1));
 }
 
 #[test]
