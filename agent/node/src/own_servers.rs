@@ -24,6 +24,9 @@ const LOOK_WITHIN: Duration = Duration::from_millis(300);
 /// A probe that has not ended by itself so long after its time says nothing of its server: this machine did not come
 /// to it.
 const LOST_AFTER: Duration = Duration::from_millis(600);
+/// What is due within this time begins now. Turns come at fixed moments, each a little late by another amount: what misses
+/// one by a millisecond would wait for the next.
+const EARLY: Duration = Duration::from_millis(25);
 /// Own servers that are probed side by side.
 const SIDE_BY_SIDE: usize = 64;
 
@@ -124,9 +127,10 @@ impl OwnServers {
         let Some(own) = self.servers.get_mut(&server).filter(|own| !own.under_way) else {
             return;
         };
-        let counts = own.run.wanted_at() <= now;
+        let soon = now + EARLY;
+        let counts = own.run.wanted_at() <= soon;
         let quick = probe.kind.quick();
-        let looks = quick.as_ref().is_some_and(|_| own.look_at <= now);
+        let looks = quick.as_ref().is_some_and(|_| own.look_at <= soon);
         own.look_at = match &quick {
             Some((_, every)) if counts || looks => now + *every,
             _ => own.look_at,

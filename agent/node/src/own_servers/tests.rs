@@ -172,6 +172,23 @@ async fn silent_servers_are_waited_for_side_by_side() {
     assert_eq!(own.said().config_version, 7);
 }
 
+#[tokio::test(start_paused = true)]
+async fn no_look_is_left_out_because_a_turn_is_more_punctual_than_the_one_before() {
+    // Those of the schedule, and those beside it.
+    for inter in [SECOND, 3600 * SECOND] {
+        let (facts, me) = facts(&[10], &tcp(inter));
+        let prober = Arc::new(ByPort::default());
+        let (mut own, began) = (looking(&prober), tokio::time::Instant::now());
+        for turn in 0..10 {
+            let late = Duration::from_millis(10 - u64::from(turn));
+            tokio::time::sleep_until(began + turn * SECOND + late).await;
+            own.begin_due(&facts, me);
+            own.finish(SECOND / 2).await;
+        }
+        assert_eq!(prober.asked.lock().unwrap()[&10], 10, "inter {inter:?}");
+    }
+}
+
 /// The threads that probe are busy: that is no fault of the server.
 #[tokio::test(start_paused = true)]
 async fn of_a_server_that_was_not_come_to_the_last_word_stands() {
