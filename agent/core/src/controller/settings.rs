@@ -29,19 +29,20 @@ pub struct ControllerSettings {
 }
 
 impl ControllerSettings {
-    /// The product's: a lease of four fifths of the promise, sent again after two fifths of its length; after a fifth already
-    /// when an answer is missing, so that it goes on when two in a row were lost.
+    /// The product's: a lease of four fifths of the promise, sent again after a fifth of its length. When everybody has
+    /// answered, a short one waits for up to two fifths, and still goes on when two in a row are lost.
     ///
     /// `lease * (1 + rho) + stop <= promise * (1 - rho)`: four fifths leave 20 % for drift and for stopping.
-    pub const fn of(me: NodeId, role: Role, promise: Duration) -> Self {
+    pub fn of(me: NodeId, role: Role, promise: Duration) -> Self {
         let lease = Duration::from_millis(promise.as_millis() as u64 * 4 / 5);
+        let fifths = |many| Duration::from_millis(lease.as_millis() as u64 * many / 5);
         ControllerSettings {
             me,
             role,
             promise,
             lease,
-            lease_every: Duration::from_millis(lease.as_millis() as u64 / 5),
-            lease_answered_every: Duration::from_millis(lease.as_millis() as u64 * 2 / 5),
+            lease_every: fifths(1),
+            lease_answered_every: RARE_ENOUGH.clamp(fifths(1), fifths(2)),
             log_stall_max: LOG_STALL_MAX,
             voters_max: VOTERS_MAX,
             steady_for: STEADY_FOR,
@@ -49,6 +50,10 @@ impl ControllerSettings {
         }
     }
 }
+
+/// Renewals that are further apart save nothing worth having. And an address whose only fence is its lifetime of one second
+/// is refreshed only right after a renewal.
+const RARE_ENOUGH: Duration = Duration::from_millis(250);
 
 /// [`ControllerSettings::log_stall_max`] when nothing else is said.
 pub const LOG_STALL_MAX: Duration = Duration::from_secs(30);
@@ -65,3 +70,26 @@ pub const STEADY_FOR: Duration = Duration::from_secs(10);
 /// Tests of upgrades do not wait so long.
 pub const ACTIVATE_AFTER: Duration =
     Duration::from_secs(if cfg!(feature = "next") { 3 } else { 60 });
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn renewed_every(promise_ms: u64) -> Duration {
+        let promise = Duration::from_millis(promise_ms);
+        ControllerSettings::of(NodeId::default(), Role::Server, promise).lease_answered_every
+    }
+
+    #[test]
+    fn an_address_that_lives_for_a_second_survives_two_renewals_that_come_too_late_for_it() {
+        // The shortest promise of `fence = "lifetime"`, and that of `wan`.
+        for promise in [1600, 2000] {
+            assert!(renewed_every(promise) * 3 < Duration::from_secs(1));
+        }
+    }
+
+    #[test]
+    fn a_short_lease_that_was_answered_is_renewed_after_two_fifths() {
+        assert_eq!(renewed_every(300), Duration::from_millis(96));
+    }
+}
