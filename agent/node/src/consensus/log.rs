@@ -164,8 +164,15 @@ impl<R: Runtime> RaftLogStorage<Types<R>> for Log<R> {
         )
     }
 
+    /// Only an entry that the log has. Others may commit one before it is durable here, and when its flush fails the note
+    /// of that may reach the disk without it: the library would never start again. Without a note it begins at the
+    /// snapshot, and the leader says the rest.
     async fn read_committed(&mut self) -> Result<Option<LogId<R>>, io::Error> {
-        Ok(self.get::<Option<LogId<R>>>(Meta::Committed)?.flatten())
+        let Some(noted) = self.get::<Option<LogId<R>>>(Meta::Committed)?.flatten() else {
+            return Ok(None);
+        };
+        let there = self.try_get_log_entries(noted.index..=noted.index).await?;
+        Ok(there.first().map(|e| e.log_id).filter(|id| *id == noted))
     }
 
     async fn append<I>(
@@ -214,9 +221,33 @@ impl<R: Runtime> RaftLogStorage<Types<R>> for Log<R> {
 mod tests {
     use super::*;
     use crate::log_store::memory::MemoryStore;
-    use ha_core::version::{RecordVersion, Speaks};
+    use ha_core::version::{CURRENT, RecordVersion, Speaks};
     use ha_record::entry::{Entry, Payload};
     use openraft_rt_tokio::TokioRuntime;
+
+    #[tokio::test]
+    async fn only_what_the_log_has_is_taken_for_committed_at_a_start() {
+        let id = |term, index| ha_record::vote::LogId { term, index };
+        let version = RecordVersion(1);
+        let entry = Entry {
+            version,
+            id: id(1, 7),
+            payload: Payload::Blank,
+        };
+        for (noted, believed) in [(id(1, 7), Some(7)), (id(1, 8), None), (id(2, 7), None)] {
+            let noted = ha_record::encode(version, &Some(noted)).unwrap();
+            let batch = Batch {
+                put: vec![(7, ha_record::encode(version, &entry).unwrap())],
+                meta: vec![(Meta::Committed, noted)],
+                ..Batch::default()
+            };
+            let store = Arc::new(MemoryStore::default());
+            store.write(batch, None).unwrap();
+            let mut log = Log::<TokioRuntime>::new(store, Versions::of(CURRENT));
+            let committed = log.read_committed().await.unwrap();
+            assert_eq!(committed.map(|id| id.index), believed);
+        }
+    }
 
     #[tokio::test]
     async fn an_entry_of_a_newer_version_halts_the_node_and_stays_in_the_log() {
