@@ -1,6 +1,6 @@
 //! Where the other nodes are reached.
 //!
-//! As a node said itself, as long as the log does not have it yet; else as the log has it; else as the membership of the
+//! As a node said itself, as long as the log has nothing newer; else as the log has it; else as the membership of the
 //! consensus library has it. That one never changes: to change an address there could split the cluster in two, and the
 //! library warns of it. Whom a call is for is in its certificate, so a wrong address is silence and nothing worse.
 
@@ -8,13 +8,19 @@ use ha_core::id::NodeId;
 use ha_core::state::Facts;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The addresses of one moment, shared by everything that dials.
 #[derive(Clone)]
 pub struct Whereabouts {
-    said: Arc<RwLock<BTreeMap<NodeId, SocketAddr>>>,
+    said: Arc<Mutex<BTreeMap<NodeId, Said>>>,
     facts: Arc<dyn Fn() -> Arc<Facts> + Send + Sync>,
+}
+
+/// Where a node has said that it is, and where the log had it then.
+struct Said {
+    listen: SocketAddr,
+    instead_of: SocketAddr,
 }
 
 impl Whereabouts {
@@ -28,11 +34,9 @@ impl Whereabouts {
 
     /// Where a node is reached; `otherwise`, when neither it nor the log has said.
     pub fn of(&self, node: NodeId, otherwise: &str) -> String {
-        let said = self.said.read().unwrap_or_else(PoisonError::into_inner);
-        let known = said.get(&node).copied();
-        drop(said);
-        known
-            .or_else(|| (self.facts)().members.get(&node).map(|m| m.listen))
+        let facts = (self.facts)();
+        let said = self.said_beside(&facts).get(&node).map(|said| said.listen);
+        said.or_else(|| facts.members.get(&node).map(|m| m.listen))
             .map_or_else(|| otherwise.to_owned(), |at| at.to_string())
     }
 
@@ -40,8 +44,7 @@ impl Whereabouts {
     /// member nothing is noted, so there are never more than those.
     pub fn note(&self, node: NodeId, listen: SocketAddr) -> bool {
         let facts = (self.facts)();
-        let mut said = self.said.write().unwrap_or_else(PoisonError::into_inner);
-        said.retain(|n, at| facts.members.get(n).is_some_and(|m| m.listen != *at));
+        let mut said = self.said_beside(&facts);
         let Some(known) = facts.members.get(&node) else {
             return false;
         };
@@ -49,8 +52,18 @@ impl Whereabouts {
             said.remove(&node);
             return false;
         }
-        said.insert(node, listen);
+        let instead_of = known.listen;
+        said.insert(node, Said { listen, instead_of });
         true
+    }
+
+    /// Without what was said before the log last moved that node. It may have moved on unheard: it says where it is only until
+    /// the log has it.
+    fn said_beside(&self, facts: &Facts) -> MutexGuard<'_, BTreeMap<NodeId, Said>> {
+        let mut all = self.said.lock().unwrap_or_else(PoisonError::into_inner);
+        let in_log = |node: &NodeId| facts.members.get(node).map(|m| m.listen);
+        all.retain(|node, said| in_log(node) == Some(said.instead_of));
+        all
     }
 }
 
@@ -59,7 +72,6 @@ mod tests {
     use super::*;
     use ha_core::model::{Member, Role};
     use std::collections::BTreeSet;
-    use std::sync::Mutex;
 
     #[test]
     fn what_a_node_says_counts_until_the_log_has_it_and_nobody_else_is_noted() {
@@ -97,6 +109,11 @@ mod tests {
         assert!(!whereabouts.note(node(1), at(2)));
         put(3);
         assert_eq!(of(1), "10.0.0.3:7400", "what it said is over");
+        assert!(whereabouts.note(node(1), at(4)));
+        put(5);
+        assert_eq!(of(1), "10.0.0.5:7400", "it has moved on, unheard here");
+        put(3);
+        assert_eq!(of(1), "10.0.0.3:7400", "and back");
         assert_eq!(of(2), "membership:1");
     }
 }
