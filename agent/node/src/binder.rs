@@ -175,12 +175,12 @@ impl LogBinder {
         let (tell, committed) = oneshot::channel();
         let mut pending = self.lock();
         pending.forget_old((self.now)());
-        if remembered == Remembered::IsReplaced
-            && pending
-                .by_key
-                .get(&key)
-                .is_some_and(|w| w.committed_at.is_some())
-        {
+        // One that waited for a majority for longer than it lives binds nobody, although it was committed just now.
+        let is_over = |w: &Waiting| {
+            remembered == Remembered::IsReplaced || !w.entry.is_alive(proposal.used_at)
+        };
+        let known = pending.by_key.get(&key);
+        if known.is_some_and(|w| w.committed_at.is_some() && is_over(w)) {
             pending.by_key.remove(&key);
         }
         if let Some(waiting) = pending.by_key.get_mut(&key) {
@@ -254,6 +254,20 @@ mod tests {
             binder.answer(&batch, committed);
         }
         assert!(!binder.is_under_way(&key(1)));
+    }
+
+    #[test]
+    fn a_binding_that_expired_while_it_waited_for_a_majority_decides_nothing() {
+        let binder = LogBinder::new(|| Instant(0));
+        let _first = binder.bind(key(1), entry(1), Remembered::Counts);
+        binder.answer(&binder.next_batch(), true);
+        let later = StickEntry {
+            bound_at: entry(1).ends_at(),
+            used_at: entry(1).ends_at(),
+            ..entry(2)
+        };
+        assert_eq!(binder.bind(key(1), later, Remembered::Counts).entry, later);
+        assert_eq!(binder.next_batch(), [(key(1), later)]);
     }
 
     #[test]
