@@ -2,9 +2,9 @@
 
 use clap::Parser;
 use clap::builder::{PossibleValue, PossibleValuesParser};
-use ha_simulations::cluster::Run;
 use ha_simulations::cluster::plan::Theme;
 use ha_simulations::cluster::planted::{self, Planted};
+use ha_simulations::cluster::{LONG_PROMISE, Run};
 use ha_simulations::sweep::{self, Sweep};
 use ha_simulations::{controllers, shrink};
 use std::process::ExitCode;
@@ -39,6 +39,9 @@ struct Args {
     /// turn, but for those that must be asked for.
     #[arg(long, value_parser = themes())]
     theme: Option<String>,
+    /// How long a voter stays promised, in milliseconds; without it 300, as `timing = "lan"` has it.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(300..=LONG_PROMISE), conflicts_with = "controllers")]
+    promise: Option<u64>,
     /// Runs at once.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
@@ -109,6 +112,7 @@ fn main() -> ExitCode {
             (run.nodes, run.witness) = (nodes, args.witness);
         }
         run.theme = theme.unwrap_or(run.theme);
+        run.promise = args.promise.unwrap_or(run.promise);
         run
     };
     if let Some(seed) = args.seed {

@@ -74,8 +74,14 @@ pub fn replay(run: &Run) -> String {
         (false, false) => format!(" --nodes {}", run.nodes),
         (false, true) => format!(" --nodes {} --witness", run.nodes),
     };
+    // Some bugs are planted with a promise of their own.
+    let promise = if run.promise == usual.promise && run.planted == Planted::Nothing {
+        String::new()
+    } else {
+        format!(" --promise {}", run.promise)
+    };
     format!(
-        "cargo run --release -p ha-simulations -- --seed {}{sized} --seconds {}{theme}{planted} --trace",
+        "cargo run --release -p ha-simulations -- --seed {}{sized} --seconds {}{theme}{promise}{planted} --trace",
         run.seed,
         run.length / 1000
     )

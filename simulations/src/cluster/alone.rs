@@ -42,9 +42,13 @@ pub async fn goes_on(universe: &Arc<Universe>, lasts: u64) {
     universe.replace(node);
     universe.with(|s| {
         s.invariants.on_another_log();
-        // The others are not members any more, though nobody took them out.
-        for n in 1..=universe.size() {
-            let (about, is) = (RegisterKey::Member(universe.id_of(n)), Value::Is(n == node));
+        // The others, and who it was, are not members any more, though nobody took them out.
+        let ids = (1..=universe.size()).map(|n| universe.id_of(n));
+        for id in ids.chain([was]) {
+            let (about, is) = (
+                RegisterKey::Member(id),
+                Value::Is(id == universe.id_of(node)),
+            );
             let ideal = &mut s.invariants.ideal;
             ideal.on_answered(world_now(), about, &is, true);
         }

@@ -10,8 +10,6 @@ use super::story;
 use super::universe::Universe;
 use std::time::Duration;
 
-/// What may be left of a lease of 240 ms, by a clock that is a little slow, in nanoseconds.
-const LEASE: u64 = 250_000_000;
 /// A wall clock is set back by at most so much, in milliseconds.
 const BACK_MAX: u64 = 3000;
 
@@ -49,11 +47,13 @@ pub async fn freeze(universe: &Universe, node: usize, lasts: u64) {
 
 fn wake(universe: &Universe, node: usize, left: u64) {
     let now = world_now();
+    // Four fifths of the promise, by a clock that is a little slow.
+    let lease = universe.promise.as_nanos() as u64 * 5 / 6;
     universe.with(|s| {
         if !s.nodes[node].started {
             return;
         }
-        s.segment.woken.insert(node, now + LEASE);
+        s.segment.woken.insert(node, now + lease);
         if left == 0 {
             return;
         }
@@ -62,7 +62,7 @@ fn wake(universe: &Universe, node: usize, left: u64) {
             s.counts.add("overlaps after a frozen machine");
             s.counts
                 .add_many("milliseconds of such overlaps", left / 1_000_000);
-            s.check(overlaps(node, now + left, now + LEASE));
+            s.check(overlaps(node, now + left, now + lease));
         }
         s.segment.answers_until.insert(node, now + left);
     });

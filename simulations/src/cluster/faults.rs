@@ -77,6 +77,13 @@ fn heal(universe: &Arc<Universe>) {
 }
 
 async fn happen(universe: &Arc<Universe>, fault: Fault) {
+    // Two of these at once may take a majority for good, of which nothing is promised.
+    let _only_one = match fault.kind {
+        Kind::DiskForgotten | Kind::DiskSetBack | Kind::GoesOnAlone => {
+            Some(universe.making_good.lock().await)
+        }
+        _ => None,
+    };
     let Some(node) = fault.node.or_else(|| universe.leader().map(|(n, _)| n)) else {
         return;
     };
@@ -86,7 +93,11 @@ async fn happen(universe: &Arc<Universe>, fault: Fault) {
     let lasts = || scheduler::world_ms(fault.lasts);
     match fault.kind {
         Kind::PowerLoss => {
-            bounds::watch(universe, node, bounds::LOST);
+            bounds::watch(
+                universe,
+                node,
+                bounds::LOST + universe.promise_beyond_usual(),
+            );
             universe.lose_power(node);
             lasts().await;
             agent::start(universe, node, false);

@@ -1,6 +1,7 @@
 //! Lines that are bad for long: packets are lost in one direction only, and a line so thin that a snapshot takes its time.
 
 use super::agent;
+use super::membership;
 use super::plan::Fault;
 use super::scheduler;
 use super::story;
@@ -20,6 +21,10 @@ const LOOKS: u64 = 50;
 
 /// Of what goes to a node, or comes from it, much is lost.
 pub async fn one_way(universe: &Universe, node: usize, fault: Fault) {
+    if universe.size() > 2 {
+        // Nobody can take over from one that still votes alone.
+        membership::until_dispensable(universe, node).await;
+    }
     let inward = fault.into.is_multiple_of(2);
     let lost = 300 + fault.into * 10;
     let lines = super::faults::links(universe, node, inward, !inward);

@@ -43,7 +43,10 @@ pub async fn give_place(universe: &Arc<Universe>, node: usize) {
     universe.lose_power(node);
     // For as long as it takes: who waits for all faults to end says so when that is too long.
     while !take_out(universe, node, old).await {}
-    come_anew(universe, node).await;
+    // Else another fault was quicker, and its machine is in already.
+    if universe.id_of(node) == old {
+        come_anew(universe, node).await;
+    }
 }
 
 /// Waits until the cluster can do without `node`. The death of who votes alone stops the service until it is back, which
@@ -228,7 +231,9 @@ async fn take_one_out(universe: &Arc<Universe>, down: usize) -> Option<usize> {
         universe.with(|s| s.counts.add("removals refused"));
         return None;
     }
-    let living = stay.iter().filter(|n| **n != universe.id_of(down)).count();
+    // The end of another fault may have brought its power back.
+    let lives = |n: &&NodeId| **n != universe.id_of(down) || universe.is_started(down);
+    let living = stay.iter().filter(lives).count();
     universe.with(|s| s.check(removals::on_begun(node, stay.len(), living)));
     Some(node)
 }

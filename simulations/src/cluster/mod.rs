@@ -74,6 +74,8 @@ use universe::Universe;
 pub const SIZES: [(usize, bool); 5] = [(3, false), (3, true), (1, false), (5, false), (7, false)];
 /// How long a voter stays promised, in milliseconds, where nobody says otherwise.
 const PROMISE: u64 = 300;
+/// That of `fence = "lifetime"`, in milliseconds. Its lease outlasts an election, which the usual one does not.
+pub const LONG_PROMISE: u64 = 1600;
 /// Within this time after the faults one node holds and every client is served, in milliseconds.
 const WELL_WITHIN: u64 = 15_000;
 /// Clocks are wrong by up to so many millionths: ten times what a bad quartz has.

@@ -20,8 +20,12 @@ pub fn start(universe: &Arc<Universe>) {
     }
     let universe = universe.clone();
     scheduler::spawn_on(WORLD, async move {
-        while !universe.is_calm() {
+        loop {
             scheduler::world_ms(scheduler::between(300, 2500)).await;
+            // Nobody would take it back.
+            if universe.is_calm() {
+                return;
+            }
             give(&universe).await;
         }
     });

@@ -42,16 +42,17 @@ pub async fn of_one_task(universe: &Universe, node: usize, fault: Fault) {
     let held = universe.holder() == Some(node);
     let must_move = held && name.is_none() && universe.servers() >= 3;
     scheduler::hold_still(node, which);
-    if must_move && fault.lasts > TAKEN_OVER_WITHIN {
-        scheduler::world_ms(TAKEN_OVER_WITHIN).await;
+    let within = TAKEN_OVER_WITHIN + universe.promise_beyond_usual();
+    if must_move && fault.lasts > within {
+        scheduler::world_ms(within).await;
         if universe.holder().is_none_or(|holder| holder == node) {
             universe.with(|s| {
                 s.check(Err(format!(
-                    "stalls: the driver of node-{node} stands still, and nobody else has the address after {TAKEN_OVER_WITHIN} ms"
+                    "stalls: the driver of node-{node} stands still, and nobody else has the address after {within} ms"
                 )))
             });
         }
-        scheduler::world_ms(fault.lasts - TAKEN_OVER_WITHIN).await;
+        scheduler::world_ms(fault.lasts - within).await;
     } else {
         scheduler::world_ms(fault.lasts).await;
     }

@@ -102,7 +102,8 @@ fn watch(
         if universe.holder() == Some(leader) {
             return;
         }
-        for passed in 0..AGAIN_WITHIN {
+        let within = AGAIN_WITHIN + universe.promise_beyond_usual();
+        for passed in 0..within {
             scheduler::world_ms(1).await;
             let others = (1..=universe.size()).filter(|n| *n != target);
             let living = others.filter(|n| universe.is_started(*n)).count();
@@ -120,7 +121,7 @@ fn watch(
         }
         universe.with(|s| {
             s.check(Err(format!(
-                "handover: nobody has the address {AGAIN_WITHIN} ms after node-{target} was lost, to which node-{leader} handed it over"
+                "handover: nobody has the address {within} ms after node-{target} was lost, to which node-{leader} handed it over"
             )))
         });
     })

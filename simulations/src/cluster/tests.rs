@@ -35,6 +35,9 @@ fn seeds_that_once_failed_do_not_fail_again() {
         if let Some(theme) = words.get(2) {
             again.theme = Theme::named(theme).expect("a theme");
         }
+        if words.len() > 3 {
+            again.promise = number(3);
+        }
         assert_eq!(
             run(again.clone()).violation,
             None,
@@ -103,6 +106,8 @@ fn planted_bugs_are_found() {
         "done-lost",
         "two-runners",
         "returns-unasked",
+        "no-wait-after-restart",
+        "releases-from-anyone",
     ] {
         let bug = Planted::named(word).expect("it is in the table");
         let found = (0..SEEDS).find(|seed| {
@@ -290,7 +295,7 @@ fn who_leads_decides_however_long_the_promise_is() {
         let calm = Run {
             nodes: 3,
             witness: false,
-            promise: 1600,
+            promise: LONG_PROMISE,
             // No message is lost.
             theme: Theme::Draining,
             faults: Some(vec![late]),

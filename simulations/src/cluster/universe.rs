@@ -6,7 +6,6 @@ use super::state::State;
 use super::Run;
 use super::counts::Counts;
 use super::disk::Disk;
-use super::invariants::ideal::{RegisterKey, Value};
 use super::invariants::{Invariants, same_state, unique};
 use super::network::{LOSS, Network};
 use super::plan::Theme;
@@ -52,6 +51,8 @@ pub struct Universe {
     pub operators_desk: tokio::sync::Mutex<()>,
     /// Parts of nodes stand still one after the other.
     pub standing_still: tokio::sync::Mutex<()>,
+    /// A disk or a majority is lost for good only when the loss before has been made good.
+    pub making_good: tokio::sync::Mutex<()>,
     calm: AtomicBool,
     /// The member that is evil at the moment.
     pub evil: Mutex<Option<NodeId>>,
@@ -101,11 +102,17 @@ impl Universe {
             },
             operators_desk: tokio::sync::Mutex::default(),
             standing_still: tokio::sync::Mutex::default(),
+            making_good: tokio::sync::Mutex::default(),
             calm: AtomicBool::new(false),
             evil: Mutex::default(),
         });
         universe.with(|s| s.network.loss = universe.usual_loss());
         universe
+    }
+
+    /// By how many milliseconds the promise is longer than the usual one: who waits for one to end waits so much longer.
+    pub fn promise_beyond_usual(&self) -> u64 {
+        (self.promise.as_millis() as u64).saturating_sub(super::PROMISE)
     }
 
     /// The faults are over.
@@ -180,16 +187,10 @@ impl Universe {
 
     /// Another machine takes the place of a node that has lost its power: empty, and with a new id.
     pub fn replace(&self, node: usize) {
-        let (old, new) = (self.id_of(node), self.next_id_of(node));
+        let new = self.next_id_of(node);
         self.ids.lock().unwrap_or_else(PoisonError::into_inner)[node] = new;
         self.with(|s| {
             (s.nodes[node].disk, s.nodes[node].pre_voted) = (Disk::new(self.planted), 0);
-            s.invariants.ideal.on_answered(
-                world_now(),
-                RegisterKey::Member(old),
-                &Value::Is(false),
-                true,
-            );
         });
         story::note(&format!("node-{node} is another machine"));
     }

@@ -1,8 +1,8 @@
 //! A planted bug with what belongs to it: where it shows, and what must find it.
 
 use super::Planted;
-use crate::cluster::Run;
 use crate::cluster::plan::Theme;
+use crate::cluster::{LONG_PROMISE, Run};
 
 /// One of them, as the table has it.
 #[derive(Clone, Copy, Debug)]
@@ -18,11 +18,15 @@ pub struct Bug {
 impl Bug {
     /// A run with it.
     pub fn run(&self, seed: u64, length: u64) -> Run {
-        let run = Run {
+        let mut run = Run {
             planted: self.planted,
             theme: self.theme,
             ..Run::of(seed, length)
         };
+        // A promise that is broken does harm only if another is elected while the lease lasts.
+        if let Planted::NoWaitAfterRestart | Planted::ReleasesFromAnyone = self.planted {
+            run.promise = LONG_PROMISE;
+        }
         match (self.planted, run.nodes) {
             // A witness is needed to see one hold.
             (Planted::WitnessHolds, _) => Run {
