@@ -102,6 +102,17 @@ impl Cluster {
             .expect("another node runs")
     }
 
+    /// Moves the address to `node`, unless it is there. A node that has just started may refuse it for a moment.
+    #[track_caller]
+    pub fn make_holder(&self, node: u8, bound: Duration) {
+        wait::until("the address to be where it is wanted", bound, || {
+            if self.wait_for_agreed_holder(bound) == node {
+                return Ok(());
+            }
+            Err(self.move_leader(Some(node))?)
+        });
+    }
+
     /// Waits until status and kernel agree on who has the address.
     #[track_caller]
     pub fn wait_for_agreed_holder(&self, bound: Duration) -> u8 {

@@ -21,23 +21,18 @@ fn a_holder_whose_disk_is_full_says_so_gives_way_and_comes_back() {
     });
     let holder = run.holder();
     run.cluster.stop_agent(holder);
+    let machines = run.cluster.topology().dir().to_owned();
     let disk = Mount::over(&run.cluster.machine(holder).dir().join("data"), "size=48m");
     run.cluster.start_agent(holder);
     run.cluster.wait_for_all_serving();
     run.phase("the data is on a disk of its own");
-    // It may not at once: it has to learn which addresses there are.
-    wait::until("it to hold again", SOON, || {
-        run.cluster.move_leader(Some(holder))
-    });
-    wait::until("its address to be there", SOON, || {
-        run.cluster
-            .holder()
-            .filter(|now| *now == holder)
-            .ok_or_else(|| run.cluster.agent(holder).tail())
-    });
+    run.cluster.make_holder(holder, SOON);
     run.phase("the disk is full");
     disk.fill();
     let words = gives_way(run, holder, |_| disk.empty());
+    // The machines' directory could not go with them: the disk was in it.
+    drop(disk);
+    std::fs::remove_dir_all(machines).expect("nothing is left behind");
     assert!(
         words.contains("is full (No space left on device): make room there"),
         "it does not say that its disk is full:\n{words}"

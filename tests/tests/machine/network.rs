@@ -30,7 +30,7 @@ fn another_machine_that_claims_the_address_is_an_event_and_a_warning() {
 fn a_holder_that_is_told_to_yield_gives_a_claimed_address_up_and_an_event_says_so() {
     require_root!("arping");
     let cluster = Cluster::start(where_the_first_says("on_claim = \"yield\""));
-    assert_eq!(cluster.wait_for_agreed_holder(BOUND), 1);
+    cluster.make_holder(1, BOUND);
     let words = claim(&cluster) + "; given up here";
     cluster.wait_for_other_holder(1, BOUND);
     wait_for_event(&cluster, &words);
@@ -47,7 +47,7 @@ fn a_holder_that_loses_its_gateway_hands_over_and_an_event_says_why() {
     cluster.init(1);
     cluster.join(2, 1);
     cluster.join(3, 1);
-    assert_eq!(cluster.wait_for_agreed_holder(BOUND), 1);
+    cluster.make_holder(1, BOUND);
     ip(
         cluster.topology().client(1),
         "address del 10.77.0.254/24 dev eth0",

@@ -70,7 +70,7 @@ fn a_neighbour_that_was_misled_finds_the_holder_again_within_2_5_s() {
 /// Each claim comes right after an announcement: by the timetable alone the next would be a second away, or two.
 #[test]
 fn a_claim_of_another_machine_is_answered_at_once() {
-    let Some(net) = Net::beside_others() else {
+    let Some(net) = Net::new() else {
         return;
     };
     let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
