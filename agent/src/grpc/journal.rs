@@ -34,7 +34,7 @@ impl Api {
         let asked = r.into_inner();
         let cursor = Cursor::read(&asked.after)?;
         self.node.note_reading(&asked).await?;
-        let facts = self.node.consensus.read().facts;
+        let facts = self.node.consensus.facts();
         let parts = facts.members.values().map(|member| {
             let question = pb::JournalRequest {
                 after: cursor.of(&member.name),

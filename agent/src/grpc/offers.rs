@@ -9,7 +9,7 @@ use tonic::{Response, Status};
 impl Api {
     /// Asks each member; who does not answer is named with the reason.
     pub(super) async fn offers_of_all(&self) -> Result<Response<pb::OffersReply>, Status> {
-        let facts = self.node.consensus.read().facts;
+        let facts = self.node.consensus.facts();
         let mut members: Vec<_> = facts.members.values().collect();
         members.sort_by_key(|m| &m.name);
         let offers = members.into_iter().map(async |member| {

@@ -55,7 +55,7 @@ impl Operations {
     }
 
     async fn adjust_servers(&self, r: pb::AdjustRequest) -> Result<pb::AdjustReply, RequestError> {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let servers = servers_of(&facts, &r.target)?;
         let began = self.outside.clock.wall();
         let reply = || pb::AdjustReply {

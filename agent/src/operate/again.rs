@@ -35,7 +35,7 @@ impl Operations {
             Ok(request) => request?,
             Err(refused) => return Some(Err(refused)),
         };
-        let answer = self.consensus.read().facts.answers.to(request, at)?;
+        let answer = self.consensus.facts().answers.to(request, at)?;
         Some(answer.map_err(|r| rejection_error(&r)))
     }
 }

@@ -143,7 +143,7 @@ impl Operations {
 
     /// What it found when it looked at its copy of that.
     pub fn keep_copy(&self, name: &str, copy: Result<Vec<u8>, String>) {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let mut copies = self.copies();
         let looks = copies.found.get(name).map_or(0, |(looks, _)| *looks);
         copies.found.insert(name.to_owned(), (looks + 1, copy));
@@ -194,7 +194,7 @@ impl Operations {
     /// # Errors
     /// Nothing has that name, or too many ask.
     pub(crate) fn with_copy(&self, name: &str) -> Result<(Vec<Member>, Place), RequestError> {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let mut sames = facts.config.sames.iter();
         let Some(same) = sames.find(|s| s.name == name) else {
             let known: Vec<_> = facts.config.sames.iter().map(|s| s.name.as_str()).collect();

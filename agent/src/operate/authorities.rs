@@ -13,7 +13,7 @@ impl Operations {
         _: pb::AuthoritiesRequest,
     ) -> Result<pb::AuthoritiesReply, RequestError> {
         let may_be_old = self.may_be_old().await?;
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let members: Vec<NodeId> = facts.members.keys().copied().collect();
         let said = self.credentials(members).await;
         let name = |id: &NodeId| facts.node_name(*id);
@@ -75,7 +75,7 @@ impl Operations {
         &self,
         r: pb::RotateAuthorityRequest,
     ) -> Result<pb::TrustReply, RequestError> {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let new =
             Authority::generate(facts.cluster_id, self.outside.clock.wall()).map_err(internal)?;
         let sealed_key = new
@@ -98,7 +98,7 @@ impl Operations {
         )
         .await?;
         // At a further attempt it is that of the first.
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let newest = facts.trust.authorities.last();
         let fingerprint = newest.map_or(fingerprint, |a| a.fingerprint);
         Ok(pb::TrustReply {
@@ -120,7 +120,7 @@ impl Operations {
                 message: "the old authority is not believed any more".to_owned(),
             });
         }
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let Some(old) = facts
             .trust
             .authorities

@@ -32,7 +32,7 @@ impl Operations {
         {
             return Ok(self.configured(&before?));
         }
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let founded = Founded {
             timing: facts.timing,
             promise: self.consensus.promise_length(),
@@ -140,7 +140,7 @@ impl Operations {
         if let Some(before) = self.answered_before(at, r.asked.as_ref()) {
             return Ok(self.configured(&before?));
         }
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let now = facts.config_version;
         if r.expect_version > 0 && r.expect_version != now {
             let expected = r.expect_version;
@@ -170,7 +170,7 @@ impl Operations {
         let Outcome::Configured(version) = outcome else {
             return pb::ApplyReply::default();
         };
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         pb::ApplyReply {
             version: *version,
             changes: brought(&facts, *version).unwrap_or_default(),
@@ -203,7 +203,7 @@ impl Operations {
             promise_ms: u64::try_from(self.consensus.promise_length().as_millis())
                 .unwrap_or(u64::MAX),
             seal: self.trust.live().keyring.seal.0,
-            facts: Facts::clone(&self.consensus.read().facts),
+            facts: Facts::clone(&self.consensus.facts()),
             bindings: StickIndex::default(),
         };
         let content = backup
@@ -217,7 +217,7 @@ impl Operations {
         r: pb::ConfigHistoryRequest,
     ) -> Result<pb::ConfigHistoryReply, RequestError> {
         let may_be_old = self.may_be_old().await?;
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let one = |h: &ConfigVersion, with_text: bool| pb::ConfigVersion {
             version: h.version,
             at_ms: h.at.0,

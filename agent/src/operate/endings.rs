@@ -18,7 +18,7 @@ impl Operations {
             }
             "" => None,
             name => {
-                let facts = self.consensus.read().facts;
+                let facts = self.consensus.facts();
                 let found = name
                     .split_once('/')
                     .and_then(|(b, s)| facts.server_id(b, s));

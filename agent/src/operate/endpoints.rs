@@ -10,7 +10,7 @@ impl Operations {
         &self,
         r: &pb::EndpointsRequest,
     ) -> Result<pb::EndpointsReply, RequestError> {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let mut frontends = facts.config.frontends.iter();
         let frontend = frontends.find(|f| f.name == r.frontend).ok_or_else(|| {
             let names = facts.config.frontends.iter().map(|f| f.name.as_str());

@@ -14,7 +14,7 @@ impl Operations {
         r: pb::ExplainVipRequest,
     ) -> Result<pb::ExplainVipReply, RequestError> {
         let (now, seen, may_be_old) = self.seen_and_how_old().await?;
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let vips: Vec<_> = facts
             .config
             .virtual_ips

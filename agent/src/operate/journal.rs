@@ -223,7 +223,7 @@ impl Operations {
         let command = Command::Erase { clients };
         self.propose_asked(&r.by, r.asked.as_ref(), command).await?;
         let silent = self.driver.ask(Controller::unreachable).await;
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let names = silent.into_iter().flatten().map(|id| facts.node_name(id));
         Ok(pb::EraseJournalReply {
             clients: clients.to_string(),
@@ -234,7 +234,7 @@ impl Operations {
     /// Once every member has erased clients the cluster forgets who they were. To be called now and then; only the leader
     /// finds something.
     pub async fn end_erasures(&self) {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         if facts.erasures.open.is_empty() {
             return;
         }

@@ -50,7 +50,7 @@ impl Told {
 impl Operations {
     /// How this node knows the cluster. A node that has just joined knows from its identity, before it has the log.
     pub(crate) fn known(&self) -> Known {
-        let mut known = Known::of(&self.consensus.read().facts);
+        let mut known = Known::of(&self.consensus.facts());
         known.generation = known.generation.max(self.generation);
         known
     }
@@ -62,7 +62,7 @@ impl Operations {
         r: &MeetRequest,
     ) -> Result<MeetReply, RequestError> {
         let live = self.trust.live();
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let asks = match shows {
             Presented::Certificate(claims)
                 if claims.cluster == live.identity.cluster
@@ -136,7 +136,7 @@ impl Operations {
         let listen: SocketAddr = r.listen.parse().map_err(|_| bad("listen"))?;
         let address: IpAddr = r.address.parse().map_err(|_| bad("address"))?;
         let elsewhere = self.consensus.whereabouts().note(asks, listen);
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let moved = facts
             .members
             .get(&asks)
@@ -175,7 +175,7 @@ impl Operations {
 
     /// Members of before the last recovery that have not come back.
     pub(crate) fn former(&self) -> Vec<Place> {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let recovery = facts.recovery.iter();
         let former = recovery.flat_map(|r| r.former.values());
         let place = |f: &ha_core::state::Former| Place {

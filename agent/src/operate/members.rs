@@ -124,7 +124,7 @@ impl Operations {
                 format!("more than {CHECKS_MAX} kinds, or {VERSION_MAX} letters in one"),
             ));
         }
-        let virtual_ips = &self.consensus.read().facts.config.virtual_ips;
+        let virtual_ips = &self.consensus.facts().config.virtual_ips;
         if let Some(own) = own_address::among(virtual_ips, own_address::of(&member)).first() {
             return Err(RequestError::failed_precondition(format!(
                 "{own}, and virtual_ip {} has it: set another `listen` or `address` in agent.toml of {}, or {}",
@@ -154,7 +154,7 @@ impl Operations {
             .add_learner(member.id, member.listen.to_string())
             .await
             .map_err(|e| propose_error(&e))?;
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let members = facts
             .members
             .values()
@@ -194,7 +194,7 @@ impl Operations {
             return before.map(|_| has_left(&r.node));
         }
         let member = self.node_called(&r.node)?;
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         if facts.members.len() == 1 {
             return Err(RequestError::failed_precondition(format!(
                 "{} is the only node: stop its agent instead",

@@ -306,7 +306,7 @@ fn wire_problem(p: Problem) -> pb::ConfigProblem {
 impl Operations {
     /// A node by name or id.
     fn node_called(&self, name: &str) -> Result<Member, RequestError> {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let by_id = name
             .parse::<NodeId>()
             .ok()

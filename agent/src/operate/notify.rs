@@ -18,7 +18,7 @@ use std::sync::PoisonError;
 impl Operations {
     /// Asks what this node knows of telling, at this moment. The lock is held for as long as that takes.
     pub(crate) fn telling<T>(&self, ask: impl FnOnce(&mut Telling, &Moment<'_>) -> T) -> T {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let wall = self.outside.clock.wall();
         let moment = Moment {
             now: self.outside.clock.now(),
@@ -39,7 +39,7 @@ impl Operations {
 
     /// Carries out one attempt: where the audit trail ends with it, or why nobody has heard it.
     pub(crate) async fn carry(&self, attempt: &Attempt) -> Result<TrailEnd, String> {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let mut notifies = facts.config.notifies.iter();
         let notify = notifies.find(|n| n.name == attempt.key.0);
         let notify = notify.ok_or("it is not configured any more")?;
@@ -165,7 +165,7 @@ impl Operations {
         &self,
         r: pb::NotifyTestRequest,
     ) -> Result<pb::NotifyTestReply, RequestError> {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let mut notifies = facts.config.notifies.iter();
         let notify = notifies.find(|n| n.name == r.name).ok_or_else(|| {
             let names: Vec<&str> = facts

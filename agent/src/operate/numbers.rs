@@ -122,7 +122,7 @@ impl Operations {
 
     /// Forgets what has been in no configuration for long.
     pub fn forget_what_is_gone(&self) {
-        let (now, facts) = (self.outside.clock.now(), self.consensus.read().facts);
+        let (now, facts) = (self.outside.clock.now(), self.consensus.facts());
         let frontends = facts.config.frontends.iter().map(|f| f.name.as_str());
         let backends = facts.config.backends.iter().map(|b| b.name.as_str());
         let (frontends, backends) = (frontends.collect(), backends.collect());

@@ -20,7 +20,7 @@ impl Operations {
         &self,
         r: pb::SetStateRequest,
     ) -> Result<pb::SetStateReply, RequestError> {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         reason_fits(&r.reason)?;
         fits("lock", &r.lock, LOCK_WORDS_MAX)?;
         let target = target(&facts, &r.target)?;
@@ -129,7 +129,7 @@ impl Operations {
             };
             let leads = self.move_to(id, by).await?;
             if leads != id {
-                let other = self.consensus.read().facts.node_name(leads);
+                let other = self.consensus.facts().node_name(leads);
                 return Err(RequestError::aborted(format!(
                     "{} did not take over in time, {other} leads now",
                     member.name
@@ -138,7 +138,7 @@ impl Operations {
             leads
         };
         let took = self.outside.clock.now().saturating_since(began);
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         Ok(pb::MoveLeaderReply {
             from: self.member.name.clone(),
             to: facts.node_name(to),

@@ -12,7 +12,7 @@ use std::net::IpAddr;
 impl Operations {
     pub(crate) async fn pin(&self, r: pb::PinRequest) -> Result<pb::PinReply, RequestError> {
         let clients = network(&r.clients)?;
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let parts = r.target.split_once('/');
         let server = parts.and_then(|(backend, server)| facts.server_id(backend, server));
         let server = server.ok_or_else(|| {

@@ -16,7 +16,7 @@ const AHEAD_MAX: Duration = Duration::from_secs(366 * 86_400);
 impl Operations {
     pub(crate) async fn plan(&self, r: pb::PlanRequest) -> Result<pb::PlanReply, RequestError> {
         reason_fits(&r.reason)?;
-        let target = target(&self.consensus.read().facts, &r.target)?;
+        let target = target(&self.consensus.facts(), &r.target)?;
         if r.cancel {
             let command = Command::Unplan(target);
             self.propose_asked(&r.by, r.asked.as_ref(), command).await?;
@@ -25,7 +25,7 @@ impl Operations {
         let order = order(&r, target.clone(), self.outside.clock.wall())?;
         let command = Command::Plan(order);
         self.propose_asked(&r.by, r.asked.as_ref(), command).await?;
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let planned = facts.planned.iter().find(|p| p.order.target == target);
         Ok(pb::PlanReply {
             planned: planned.map(|plan| shown(&facts, plan)),

@@ -17,7 +17,7 @@ impl Operations {
     /// # Errors
     /// It is another, or it answers; a majority that would be lost.
     pub(super) async fn make_place(&self, new: &Member) -> Result<Option<NodeId>, RequestError> {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let Some(old) = facts.member_named(&new.name).filter(|m| m.id != new.id) else {
             return Ok(None);
         };

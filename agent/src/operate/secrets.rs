@@ -52,7 +52,7 @@ impl Operations {
         _: pb::SecretsRequest,
     ) -> Result<pb::SecretsReply, RequestError> {
         let may_be_old = self.may_be_old().await?;
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let secrets = facts.trust.secrets.iter().map(|(name, s)| pb::SecretInfo {
             name: name.clone(),
             since_ms: s.since.0,
@@ -69,7 +69,7 @@ impl Operations {
         &self,
         r: pb::RemoveSecretRequest,
     ) -> Result<pb::TrustReply, RequestError> {
-        let used_by = used_by(&self.consensus.read().facts.config, &r.name);
+        let used_by = used_by(&self.consensus.facts().config, &r.name);
         if !used_by.is_empty() {
             return Err(RequestError::failed_precondition(format!(
                 "{} needs secret {}: take it out of the configuration first; `ha-cli secret set {}` replaces it",
@@ -90,7 +90,7 @@ impl Operations {
     /// # Errors
     /// Nobody set it, in words for an operator.
     pub(crate) fn secret(&self, name: &str) -> Result<Zeroizing<String>, String> {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let known = facts.trust.secrets.get(name);
         let known = known
             .ok_or_else(|| format!("there is no secret {name}: `ha-cli secret set {name}`"))?;

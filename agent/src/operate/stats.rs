@@ -42,7 +42,7 @@ impl Operations {
         drop(turn);
         let (seen, checks, outages) =
             seen.ok_or_else(|| RequestError::unavailable("the agent is stopping"))?;
-        let facts = &self.consensus.read().facts;
+        let facts = &self.consensus.facts();
         let counters = self.counted(of.as_ref().map(|m| m.id)).await;
         let sources = Sources {
             up_s: now.saturating_since(self.started).as_secs(),

@@ -183,7 +183,7 @@ impl Operations {
             why: cut_off.words,
             since_ms: cut_off.since.0,
         });
-        let stories = self.consensus.read().facts.stories.clone();
+        let stories = self.consensus.facts().stories.clone();
         let wanted = |s: &&Arc<Story>| r.number == 0 || s.number == r.number;
         let found = stories.kept.iter().rev().filter(wanted);
         let failovers: Vec<_> = found.map(|story| failover(story)).collect();

@@ -44,7 +44,7 @@ impl Operations {
             },
         )
         .await?;
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let known = facts.trust.tokens.get(&token.id());
         Ok(pb::CreateTokenReply {
             token: token.to_string(),
@@ -58,7 +58,7 @@ impl Operations {
         _: pb::TokensRequest,
     ) -> Result<pb::TokensReply, RequestError> {
         let may_be_old = self.may_be_old().await?;
-        let (facts, now) = (self.consensus.read().facts, self.outside.clock.wall());
+        let (facts, now) = (self.consensus.facts(), self.outside.clock.wall());
         let one = |(id, t): (&String, &TokenRecord)| pb::TokenInfo {
             id: id.clone(),
             role: t.role.word().to_owned(),

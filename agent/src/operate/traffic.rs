@@ -42,7 +42,7 @@ impl Operations {
         r: pb::SessionsRequest,
     ) -> Result<pb::SessionsReply, RequestError> {
         let may_be_old = self.may_be_old().await?;
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let server = if r.server.is_empty() {
             None
         } else {
@@ -183,7 +183,7 @@ pub fn events(node: Arc<Operations>, shows: Presented, r: pb::EventsRequest) -> 
                 }
             }
             looks = looks.wrapping_add(1);
-            let facts = node.consensus.read().facts;
+            let facts = node.consensus.facts();
             let log = &facts.events;
             let later = log.after(seq).filter(|e| e.at.0 >= r.since_ms);
             let told = later.map(|e| (e, line(&facts, &e.what)));

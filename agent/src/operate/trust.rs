@@ -90,7 +90,7 @@ impl Operations {
             key,
         };
         // The log decides; what it would refuse in any case is not written into it by a stranger.
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         facts
             .check_ticket(member, &ticket, self.outside.clock.wall())
             .map_err(|r| rejection_error(&r))?;
@@ -99,7 +99,7 @@ impl Operations {
 
     /// The authority that signs at this moment, opened.
     pub(super) fn authority(&self) -> Result<Authority, RequestError> {
-        let (facts, live) = (self.consensus.read().facts, self.trust.live());
+        let (facts, live) = (self.consensus.facts(), self.trust.live());
         let signing = facts.trust.signing().ok_or_else(|| {
             RequestError::unavailable(
                 "this node does not know the cluster's authority yet: try again",
@@ -114,7 +114,7 @@ impl Operations {
     }
 
     pub(crate) fn sign(&self, request: &[u8], subject: &Subject) -> Result<Vec<u8>, RequestError> {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let signed = self.authority()?.sign(
             request,
             subject,
@@ -215,7 +215,7 @@ impl Operations {
     }
 
     fn papers(&self, certificate: Vec<u8>) -> pb::RenewReply {
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         pb::RenewReply {
             certificate,
             authorities: facts.trust.certificates(),
@@ -230,7 +230,7 @@ impl Operations {
 
     pub(crate) async fn users(&self, _: pb::UsersRequest) -> Result<pb::UsersReply, RequestError> {
         let may_be_old = self.may_be_old().await?;
-        let facts = self.consensus.read().facts;
+        let facts = self.consensus.facts();
         let users = facts.trust.users.iter().map(|(name, u)| pb::UserInfo {
             name: name.clone(),
             role: u.access.word().to_owned(),

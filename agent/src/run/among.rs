@@ -45,7 +45,7 @@ pub fn begin(config: &AgentConfig, node: &Arc<Operations>, board: &Board) {
 /// Looks at the ways to other nodes for as long as the agent runs.
 async fn keep_ways(node: Arc<Operations>, board: Board) {
     loop {
-        let facts = node.consensus.read().facts;
+        let facts = node.consensus.facts();
         let mut said = BTreeMap::new();
         for mesh in &facts.config.meshes {
             let ways = among::ways(&facts, mesh, node.member.id);
@@ -110,7 +110,7 @@ async fn keep_copies(config: AgentConfig, node: Arc<Operations>, board: Board) {
     let mut seen: BTreeMap<String, (Same, u128, Instant, CopySaid)> = BTreeMap::new();
     loop {
         node.outside.clock.rest(COPIES_EVERY).await;
-        let (facts, me) = (node.consensus.read().facts, node.member.id);
+        let (facts, me) = (node.consensus.facts(), node.member.id);
         let mine = facts.config.sames.iter();
         let mine = mine.filter(|same| has_label(&facts, me, &same.label));
         let mine: Vec<Same> = mine.cloned().collect();
@@ -188,7 +188,7 @@ async fn copy_of(
 async fn tell(node: Arc<Operations>) {
     loop {
         node.outside.clock.rest(TOLD_EVERY).await;
-        let facts = node.consensus.read().facts;
+        let facts = node.consensus.facts();
         let config = &facts.config;
         let unasked = config.meshes.is_empty() && config.sames.is_empty();
         if unasked || node.consensus.news().role != RaftRole::Leader {

@@ -41,7 +41,7 @@ pub async fn keep(node: Arc<Operations>, config: BackupConfig, news: BackupNews)
     loop {
         clock.rest(EVERY).await;
         // What a node that is cut off knows may be old, and it is no new backup.
-        if node.consensus.read().facts.config_version == 0 || node.cut_off().await.is_some() {
+        if node.consensus.facts().config_version == 0 || node.cut_off().await.is_some() {
             continue;
         }
         let now = clock.wall();

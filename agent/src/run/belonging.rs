@@ -109,7 +109,7 @@ pub async fn tell_former(node: Arc<Operations>) {
         if former.is_empty() || node.consensus.news().role != RaftRole::Leader {
             continue;
         }
-        let cluster = node.consensus.read().facts.cluster_id;
+        let cluster = node.consensus.facts().cluster_id;
         let question = meet::question(cluster, &node.known());
         for (place, heard) in meet::ask(&node.trust, &former, &question, START_WITHIN).await {
             let Heard::Agent(id, met) = heard else {
@@ -128,7 +128,7 @@ pub async fn tell_former(node: Arc<Operations>) {
 /// Says where this node is reached until the log has it.
 pub async fn say_where(config: AgentConfig, node: Arc<Operations>) {
     loop {
-        let facts = node.consensus.read().facts;
+        let facts = node.consensus.facts();
         let me = node.member.id;
         let here = (config.listen, config.address);
         let known = facts.members.get(&me).map(|m| (m.listen, m.address));

@@ -30,7 +30,7 @@ pub async fn watch(node: Arc<Operations>) {
             last = None;
             continue;
         }
-        let (facts, now) = (node.consensus.read().facts, clock.now());
+        let (facts, now) = (node.consensus.facts(), clock.now());
         let is_fresh = |(version, at): (u64, Instant)| {
             version == facts.config_version && now.saturating_since(at) < EVERY
         };

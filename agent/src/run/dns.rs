@@ -31,7 +31,7 @@ pub async fn follow_names(node: Arc<Operations>) {
             found = told.recv() => found,
             () = node.outside.clock.rest(EVERY) => None,
         };
-        let (facts, now) = (node.consensus.read().facts, node.outside.clock.now());
+        let (facts, now) = (node.consensus.facts(), node.outside.clock.now());
         let mut news = Vec::new();
         while let Some((name, addresses)) = found {
             news.extend(lookups.answered(now, &name, addresses, &facts));

@@ -87,7 +87,7 @@ impl Files {
         let mut done = Done::new();
         loop {
             this.node.outside.clock.rest(LOOK_EVERY).await;
-            let facts = this.node.consensus.read().facts;
+            let facts = this.node.consensus.facts();
             let mine = facts.config.hooks.iter();
             let mine: Vec<Hook> = mine
                 .filter(|hook| hooks::is_written_on(&facts, hook, me))
@@ -103,7 +103,7 @@ impl Files {
                     done.insert(hook.name.clone(), (turn, failed));
                 }
             }
-            let (looks, facts) = (this.clone(), this.node.consensus.read().facts);
+            let (looks, facts) = (this.clone(), this.node.consensus.facts());
             let looking = tokio::task::spawn_blocking(move || {
                 let look = |hook: Hook| (hook.name.clone(), looks.look(&facts, &hook));
                 mine.into_iter().map(look).collect::<Vec<_>>()
@@ -246,7 +246,7 @@ pub async fn lead(node: Arc<Operations>) {
     let mut unchanged = Unchanged::default();
     loop {
         node.outside.clock.rest(LOOK_EVERY).await;
-        let (facts, now) = (node.consensus.read().facts, node.outside.clock.wall());
+        let (facts, now) = (node.consensus.facts(), node.outside.clock.wall());
         if node.consensus.news().role != RaftRole::Leader {
             // Who comes to lead has yet to hear what the others say.
             unchanged = Unchanged::default();

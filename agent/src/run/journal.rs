@@ -139,7 +139,7 @@ impl Keeper {
         let mut is_known = false;
         loop {
             let last = ending.load(SeqCst);
-            let facts = consensus.read().facts;
+            let facts = consensus.facts();
             if !is_known && facts.cluster_id != NodeId::default() {
                 is_known = true;
                 // Another cluster counts anew.

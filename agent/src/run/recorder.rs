@@ -41,7 +41,7 @@ pub(super) async fn keep(node: Arc<Operations>) {
 
 /// Looks as often as it is wanted; no look waits for the one before it.
 async fn look_out(node: Arc<Operations>) {
-    let at = where_to_look(&node.consensus.read().facts);
+    let at = where_to_look(&node.consensus.facts());
     while let Some(pace) = node.looks_again_in() {
         if let Some(at) = at {
             let looking = node.clone();

@@ -18,9 +18,7 @@ pub(super) async fn keep(consensus: Consensus, clock: Arc<dyn Clock>) {
     };
     loop {
         clock.rest(EVERY).await;
-        if consensus.news().leader != Some(consensus.me())
-            || consensus.read().facts.rehearsal == text
-        {
+        if consensus.news().leader != Some(consensus.me()) || consensus.facts().rehearsal == text {
             continue;
         }
         let stamped = Stamped {

@@ -47,7 +47,7 @@ impl Renewal {
 
     /// Believes whom the log says, and shows a certificate that is good for a while.
     fn follow(&self) -> Result<(), TrustError> {
-        let (facts, live) = (self.node.consensus.read().facts, self.node.trust.live());
+        let (facts, live) = (self.node.consensus.facts(), self.node.trust.live());
         let (trust, now) = (&facts.trust, self.node.outside.clock.wall());
         // An older state than what is on disk is one that is still being read.
         if trust.generation < live.keyring.generation || trust.signing().is_none() {
@@ -85,7 +85,7 @@ impl Renewal {
         if node.consensus.news().role != RaftRole::Leader {
             return;
         }
-        let facts = node.consensus.read().facts;
+        let facts = node.consensus.facts();
         if facts.trust.authorities.len() < 2 {
             return;
         }

@@ -131,7 +131,7 @@ pub async fn note(outside: Outside, consensus: Consensus, driver: DriverHandle) 
     let mut told: BTreeMap<NodeId, Told> = BTreeMap::new();
     loop {
         outside.clock.rest(LOOK_EVERY).await;
-        let facts = consensus.read().facts;
+        let facts = consensus.facts();
         let ids: Vec<NodeId> = facts.members.keys().copied().collect();
         let of = move |c: &Controller| {
             let reported = |id| Some((id, c.report_of(id)?.stalls));

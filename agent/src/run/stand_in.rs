@@ -41,7 +41,7 @@ pub async fn keep(config: AgentConfig, node: Arc<Operations>) {
         node.outside.clock.rest(EVERY).await;
         let gone = node.driver.ask(Controller::gone).await.unwrap_or_default();
         let gone = for_long(&mut since, gone, node.outside.clock.now());
-        let gone = addresses(&node.consensus.read().facts, &gone);
+        let gone = addresses(&node.consensus.facts(), &gone);
         if gone == known || !stand_in.answer_for(gone.keys().copied().collect()) {
             continue;
         }

@@ -20,7 +20,7 @@ const AGAIN: Duration = Duration::from_secs(30);
 pub async fn write(node: Arc<Operations>, shelf: Arc<Shelf>) {
     let clock = &node.outside.clock;
     loop {
-        let facts = node.consensus.read().facts;
+        let facts = node.consensus.facts();
         // The log may still be read.
         if facts.cluster_id != NodeId::default() {
             if let Err(error) = follow(&node, shelf.clone(), facts).await {
@@ -42,7 +42,7 @@ async fn follow(node: &Operations, shelf: Arc<Shelf>, mut facts: Arc<Facts>) -> 
             looked_at = Some(writing.await??);
         }
         node.outside.clock.rest(EVERY).await;
-        facts = node.consensus.read().facts;
+        facts = node.consensus.facts();
     }
 }
 

@@ -123,7 +123,7 @@ fn a_removal_that_comes_again_late_does_not_hit_who_has_the_name_by_then() {
         another_under_its_name(&nodes[holds], id(13), &name).await;
         let late = remove(&mut client, &name, attempt(1, 2000)).await;
         assert_eq!(late, first);
-        let facts = nodes[holds].node.consensus.read().facts;
+        let facts = nodes[holds].node.consensus.facts();
         assert!(facts.members.contains_key(&id(13)), "it stays");
     });
 }
@@ -138,7 +138,7 @@ fn a_lock_that_comes_again_after_it_was_given_back_is_not_taken() {
         nodes[(holds + 1) % 3].trust.clone(),
     );
     let locked = || {
-        let facts = nodes[holds].node.consensus.read().facts;
+        let facts = nodes[holds].node.consensus.facts();
         facts.maintenance.as_ref().map(|lock| lock.owner.clone())
     };
     let test = control().expect("threads");
@@ -233,7 +233,7 @@ fn the_lead_is_moved_away_from_who_had_it_when_it_was_asked_for_and_from_nobody_
         assert_eq!(moved.from, status.leader);
         assert_ne!(moved.to, status.leader);
         let leads = nodes.iter().position(|n| {
-            let names = n.node.consensus.read().facts;
+            let names = n.node.consensus.facts();
             names.node_name(n.node.consensus.me()) == moved.to
         });
         let leads = leads.expect("one of them");

@@ -116,7 +116,7 @@ fn who_is_removed_or_says_too_much_is_not_answered_on_the_stream_that_it_has() {
             id: id(4),
             name: "node-4".into(),
             listen: SocketAddr::from(([127, 0, 0, 1], 9)),
-            ..consensus.read().facts.members[&id(1)].clone()
+            ..consensus.facts().members[&id(1)].clone()
         };
         for command in [Command::AddMember(member), Command::RemoveMember(id(4))] {
             fourth.ask(knock()).await.expect("it is not removed yet");

@@ -85,7 +85,7 @@ fn who_shows_no_certificate_of_a_node_hears_nothing_and_who_was_removed_hears_th
             id: id(4),
             name: "node-4".into(),
             listen: SocketAddr::from(([127, 0, 0, 1], 9)),
-            ..consensus.read().facts.members[&id(1)].clone()
+            ..consensus.facts().members[&id(1)].clone()
         }),
         Command::RemoveMember(id(4)),
     ] {
@@ -129,7 +129,7 @@ fn a_member_is_dialled_where_it_says_that_it_is() {
     let elsewhere = SocketAddr::from(([127, 0, 0, 7], 7400));
     said(elsewhere);
     assert_eq!(consensus.news().addresses[&who], elsewhere.to_string());
-    let logged = || consensus.read().facts.members[&who].listen;
+    let logged = || consensus.facts().members[&who].listen;
     until("the log to have it", || logged() == elsewhere);
     // It is not there, so back it is found only by its own word.
     said(nodes[moves].at);

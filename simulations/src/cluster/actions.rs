@@ -171,7 +171,7 @@ async fn hasty(
 ) {
     loop {
         world.sleep(Duration::from_millis(50)).await;
-        let (facts, news) = (consensus.read().facts, consensus.news());
+        let (facts, news) = (consensus.facts(), consensus.news());
         if news.role != RaftRole::Leader {
             continue;
         }
@@ -204,6 +204,6 @@ async fn hasty(
 /// What is not settled although nothing is wrong any more.
 pub fn unsettled(universe: &Universe) -> Option<String> {
     let (_, leader) = universe.leader()?;
-    let facts = leader.consensus.read().facts;
+    let facts = leader.consensus.facts();
     universe.with(|s| runs::unsettled(&s.invariants.runs, &facts))
 }

@@ -305,7 +305,7 @@ async fn join(universe: &Arc<Universe>, node: usize) {
                     .all(|set| set.len() >= universe.voters_max()),
         );
         // One that is known comes back as it is known: its program may be another by now, which the leader will hear.
-        let known = leader.consensus.read().facts.members.get(&id).cloned();
+        let known = leader.consensus.facts().members.get(&id).cloned();
         let listed = known.is_some();
         if steady
             && listed
@@ -318,7 +318,7 @@ async fn join(universe: &Arc<Universe>, node: usize) {
         }
         let member = known.unwrap_or_else(|| member_as(universe, node, id));
         // Whoever lets nodes in again may have done so with the machine before this one, in the instant of its removal.
-        let facts = leader.consensus.read().facts;
+        let facts = leader.consensus.facts();
         let before = facts.member_named(&member.name).map(|m| m.id);
         let before = before.filter(|other| *other != id);
         let (whole, listen) = (universe.clone(), universe.listen_of(node).to_string());

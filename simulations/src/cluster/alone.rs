@@ -154,7 +154,7 @@ pub fn must_not_serve(universe: &Universe, me: usize) -> bool {
     let met: Vec<Met> = others
         .filter(|n| universe.with(|s| !s.network.cut.contains(&(me, *n))))
         .filter_map(|n| {
-            let facts = universe.running(n)?.consensus.read().facts;
+            let facts = universe.running(n)?.consensus.facts();
             Some(Met {
                 name: format!("node-{n}"),
                 known: Known::of(&facts),

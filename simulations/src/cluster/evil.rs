@@ -82,7 +82,7 @@ fn say_something(universe: &Arc<Universe>, me: Sender, mood: Mood) {
         return;
     };
     // Who was removed is not let in.
-    if !target.consensus.read().facts.members.contains_key(&me.id) {
+    if !target.consensus.facts().members.contains_key(&me.id) {
         return;
     }
     let Some((call, body)) = words::message(mood, me.id, &target) else {

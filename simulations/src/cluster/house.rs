@@ -48,7 +48,7 @@ pub async fn move_to_another(universe: &Arc<Universe>, node: usize, lasts: u64) 
 /// Whether the log of who leads has it, or knows the node no more.
 fn is_known(universe: &Universe, id: NodeId, here: SocketAddr) -> bool {
     universe.leader().is_some_and(|(_, leader)| {
-        let facts = leader.consensus.read().facts;
+        let facts = leader.consensus.facts();
         facts.members.get(&id).is_none_or(|m| m.listen == here)
     })
 }

@@ -90,7 +90,7 @@ pub async fn come_anew(universe: &Arc<Universe>, node: usize) {
 /// Whether who leads neither counts nor knows it.
 fn is_removed(universe: &Universe, id: NodeId) -> bool {
     universe.leader().is_some_and(|(_, leader)| {
-        let (news, facts) = (leader.consensus.news(), leader.consensus.read().facts);
+        let (news, facts) = (leader.consensus.news(), leader.consensus.facts());
         let counted = news.votes(id) || news.learners.contains(&id);
         !counted && !facts.members.contains_key(&id)
     })
@@ -104,13 +104,13 @@ async fn remove(universe: &Arc<Universe>, node: usize, old: NodeId) {
     let early = agent::member_as(universe, node, universe.next_id_of(node));
     let whole = universe.clone();
     let asked = scheduler::spawn_on(at, async move {
-        if leader.consensus.read().facts.members.contains_key(&old) {
+        if leader.consensus.facts().members.contains_key(&old) {
             let answer = leader
                 .consensus
                 .propose(agent::stamped(&leader, Command::AddMember(early)))
                 .await;
             if let Ok(Ok(_)) = answer
-                && leader.consensus.read().facts.members.contains_key(&old)
+                && leader.consensus.facts().members.contains_key(&old)
             {
                 whole.with(|s| s.check(Err(format!("unique: node-{node} is in twice"))));
             }

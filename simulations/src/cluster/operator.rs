@@ -179,7 +179,7 @@ async fn order(
     let Some((leader, running)) = universe.leader() else {
         return false;
     };
-    let Some(wish) = wish(universe, &running.consensus.read().facts) else {
+    let Some(wish) = wish(universe, &running.consensus.facts()) else {
         return true;
     };
     let bits = u128::from(scheduler::draw()) << 64 | u128::from(scheduler::draw());

@@ -35,7 +35,7 @@ async fn give(universe: &Arc<Universe>) {
     let Some((_, running)) = universe.leader() else {
         return;
     };
-    let facts = running.consensus.read().facts;
+    let facts = running.consensus.facts();
     let servers: Vec<ServerId> = facts.server_ids.values().copied().collect();
     if servers.is_empty() {
         return;
@@ -64,7 +64,7 @@ pub async fn end_all(universe: &Arc<Universe>) -> bool {
     let Some((_, running)) = universe.leader() else {
         return false;
     };
-    let facts = running.consensus.read().facts;
+    let facts = running.consensus.facts();
     let adjusted = facts.adjusted.iter();
     let servers: Vec<ServerId> = adjusted
         .filter(|(_, a)| a.forced.is_some())

@@ -43,7 +43,7 @@ fn ask(universe: &Arc<Universe>, node: usize) {
         if !believes && !c.is_current(node_now()) {
             return whole.with(|s| s.counts.add("reads that were not answered at once"));
         }
-        let facts = consensus.read().facts;
+        let facts = consensus.facts();
         whole.with(|s| {
             s.counts.add("reads");
             let outcome = s.invariants.ideal.on_read(node, &facts);

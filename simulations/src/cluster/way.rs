@@ -94,7 +94,7 @@ impl<'a> Way<'a> {
             return view;
         }
         let suspect = self.own(&view).is_some_and(|own| own.suspect);
-        let facts = self.running.consensus.read().facts;
+        let facts = self.running.consensus.facts();
         misled::view(self.universe.planted, view, &facts, suspect)
     }
 

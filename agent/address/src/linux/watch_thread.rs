@@ -15,7 +15,7 @@ use super::clock::boot_now;
 use super::frames::{Claim, read_advertisement, read_arp};
 use super::links::{self, Link, RTM_DELLINK};
 use super::netlink::Netlink;
-use super::packet::{PacketSocket, filter, op};
+use super::packet::{EQUAL, PacketSocket, filter, op};
 use super::shared::Shared;
 use super::wire::messages;
 use crate::types::VipEvent;
@@ -47,7 +47,7 @@ pub(super) fn news_socket() -> io::Result<Socket> {
     let comes = u32::from(libc::RTM_NEWADDR.to_be());
     let mut program = [
         op(libc::BPF_LD | libc::BPF_H | libc::BPF_ABS, 0, 0, 4),
-        op(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, 0, 1, comes),
+        op(EQUAL, 0, 1, comes),
         op(libc::BPF_RET | libc::BPF_K, 0, 0, 0),
         op(libc::BPF_RET | libc::BPF_K, 0, 0, u32::MAX),
     ];

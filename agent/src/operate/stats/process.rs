@@ -10,7 +10,7 @@ use ha_proxy::ProxyCounters;
 impl Operations {
     pub(super) fn process(&self, counters: &ProxyCounters) -> pb::ProcessStats {
         let numbers = &counters.numbers;
-        let frontends = &self.consensus.read().facts.config.frontends;
+        let frontends = &self.consensus.facts().config.frontends;
         let ports = |l: &PortRange| u32::from(l.last - l.first) + 1;
         let listeners = frontends.iter().flat_map(|f| &f.listeners).map(ports);
         let (pipes, pipes_max) = counters.pipes;

@@ -33,7 +33,7 @@ pub(super) async fn follow(web: &WebConfig, door: &Door, page: &Opened, on: &Han
         let wanted = if left.is_zero() {
             BTreeSet::new()
         } else {
-            addresses(&consensus.read().facts.config, web)
+            addresses(&consensus.facts().config, web)
         };
         open.retain(|at, _| wanted.contains(at));
         let missing = wanted.iter().filter(|at| !open.contains_key(at));
