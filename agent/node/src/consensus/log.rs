@@ -172,7 +172,18 @@ impl<R: Runtime> RaftLogStorage<Types<R>> for Log<R> {
             return Ok(None);
         };
         let there = self.try_get_log_entries(noted.index..=noted.index).await?;
-        Ok(there.first().map(|e| e.log_id).filter(|id| *id == noted))
+        if there.first().is_some_and(|entry| entry.log_id == noted) {
+            return Ok(Some(noted));
+        }
+        let last = self.get_log_state().await?.last_log_id;
+        if last < Some(noted) {
+            tracing::warn!(
+                index = noted.index,
+                "the log lacks entries that others have committed: the leader sends them again"
+            );
+        }
+        // What the same leader wrote before it is committed too.
+        Ok(last.filter(|last| last.leader_id == noted.leader_id && last.index < noted.index))
     }
 
     async fn append<I>(
@@ -234,7 +245,13 @@ mod tests {
             id: id(1, 7),
             payload: Payload::Blank,
         };
-        for (noted, believed) in [(id(1, 7), Some(7)), (id(1, 8), None), (id(2, 7), None)] {
+        for (noted, believed) in [
+            (id(1, 7), Some(7)),
+            (id(1, 8), Some(7)),
+            (id(2, 8), None),
+            (id(2, 7), None),
+            (id(1, 6), None),
+        ] {
             let noted = ha_record::encode(version, &Some(noted)).unwrap();
             let batch = Batch {
                 put: vec![(7, ha_record::encode(version, &entry).unwrap())],
