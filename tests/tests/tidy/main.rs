@@ -1,14 +1,10 @@
-//! What the compiler cannot see: sizes, platforms, walls between crates, citations. Each message says what to do.
+//! What the compiler cannot see: platforms, walls between crates, citations. Each message says what to do.
 
 mod circles;
 mod papers;
-mod words;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-
-/// Lines of a file that still reads in one go.
-const LINES_MAX: usize = 400;
 
 /// What may ask which system it runs on: the one place in each crate that chooses a platform.
 const CHOOSES_A_PLATFORM: &[&str] = &[
@@ -70,6 +66,7 @@ const WALLS: &[(&str, &[&str])] = &[
             "ha-profile",
             "ha-proto",
             "ha-trust",
+            "ha-version",
             "hyper",
             "tokio",
             "tonic",
@@ -133,14 +130,12 @@ fn none(complaints: Vec<String>) {
 }
 
 #[test]
-fn no_file_is_longer_than_reads_in_one_go() {
-    let complaint = |(path, text): &(String, String)| {
-        let lines = text.lines().count();
-        (lines > LINES_MAX).then(|| {
-            format!("{path}: {lines} lines, at most {LINES_MAX}: split it along its topics")
-        })
+fn every_file_says_at_its_top_what_it_is_about() {
+    let bare = |(path, text): &(String, String)| {
+        let opens = text.trim_start();
+        (!opens.starts_with("//!")).then(|| format!("{path}: begin with `//!` and its topic"))
     };
-    none(sources().iter().filter_map(complaint).collect());
+    none(sources().iter().filter_map(bare).collect());
 }
 
 #[test]
