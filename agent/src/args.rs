@@ -12,7 +12,7 @@ const AGENT_FILE: &str = "/etc/ha-agent/agent.toml";
 const EXIT_CODES: &str = "Exit codes: 0 done, 1 it failed (the message says why), 2 wrong usage, 8 somebody must change something first: a configuration file is wrong, or the cluster went on without this node.";
 
 #[derive(Parser)]
-#[command(name = "ha-agent", version, about = "High availability without a fourth machine: one agent per server", after_help = EXIT_CODES)]
+#[command(name = "ha-agent", version = ha_version::version!(), about = "High availability without a fourth machine: one agent per server", after_help = EXIT_CODES)]
 pub struct Args {
     #[command(subcommand)]
     pub command: AgentCommand,
@@ -169,8 +169,8 @@ pub enum AgentCommand {
     },
     /// Remove managed addresses and tables that a crashed agent left. Needs no files: they may be gone.
     Cleanup {
-        /// Not needed, and not looked at.
-        #[arg(long, hide = true)]
+        /// Ignored; accepted for scripts written for 0.1.
+        #[arg(long)]
         config: Option<PathBuf>,
         /// The agent will start again: leave the rules that sessions to servers on this machine rest on, which go through
         /// other nodes (`source = "clientip"`).

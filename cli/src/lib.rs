@@ -14,7 +14,7 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches};
 
 use args::Cli;
 use exit::{Exit, Failure};
@@ -37,8 +37,9 @@ mod tunnel;
 
 /// The life of the process: reads the command line, does what it says, and on standard error says why not.
 /// The result is one of the codes that `--help` lists.
-pub async fn run() -> ExitCode {
-    let cli = match Cli::try_parse() {
+pub async fn run(version: &'static str) -> ExitCode {
+    let matches = Cli::command().version(version).try_get_matches();
+    let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(wrong) if wrong.use_stderr() && wants_json(std::env::args_os()) => {
             Output::new(Format::Json).failure(&usage(&wrong));

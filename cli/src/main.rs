@@ -5,5 +5,5 @@ use std::process::ExitCode;
 /// One thread: the demo's agents die with the thread that started them, so that must be the main one.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    ha_cli::run().await
+    ha_cli::run(ha_version::version!()).await
 }
