@@ -49,7 +49,9 @@ impl Operations {
         if let Some(before) = self.answered_before(began, r.asked.as_ref()) {
             return Ok(ordered(&facts, &target, &before?));
         }
-        if !r.force && !r.yes {
+        // A 0.1 client sends neither field, and has no `yes` to confirm with.
+        let can_confirm = r.asked.is_some() || r.expect_order.is_some();
+        if can_confirm && !r.force && !r.yes {
             let short = facts.shortages(&target, &order, began);
             if !short.is_empty() {
                 let short: Vec<String> = short.iter().map(ToString::to_string).collect();

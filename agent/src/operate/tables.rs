@@ -39,6 +39,7 @@ impl Operations {
             let server = facts.server_name(entry.server);
             pb::BindingInfo {
                 table: key.table.to_string(),
+                group: key.table.to_string(),
                 client: key.client.to_string(),
                 server: server.map_or_else(String::new, |(b, s)| format!("{b}/{s}")),
                 address: entry.host.to_string(),

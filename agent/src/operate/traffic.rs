@@ -128,6 +128,7 @@ impl Operations {
                     .map_or_else(|| e.server.to_string(), |(b, s)| format!("{b}/{s}"));
                 pb::BindingInfo {
                     table: k.table.to_string(),
+                    group: k.table.to_string(),
                     client: k.client.to_string(),
                     server: name,
                     address: e.host.to_string(),

@@ -23,7 +23,7 @@ pub(super) async fn apply(
     expect: u64,
 ) -> Result<Exit, Failure> {
     let (text, name) = read(file)?;
-    if yes {
+    if confirm::given(yes) {
         // What somebody else applies meanwhile is not undone by this, however late it arrives.
         let expect = match expect {
             0 => ctx.cluster.status().await?.config_version,
@@ -71,7 +71,8 @@ pub(super) async fn rollback(
     version: Option<u64>,
     yes: bool,
 ) -> Result<Exit, Failure> {
-    if yes {
+    // Scripts written for 0.1 roll back without `--yes`.
+    if confirm::given(yes) || !confirm::somebody_there(ctx) {
         let current = ctx.cluster.status().await?.config_version;
         let applied = ctx.cluster.rollback(version.unwrap_or(0), current).await;
         return report(ctx, &applied.map_err(with_history)?);
@@ -104,9 +105,7 @@ pub(super) async fn rollback(
     if planned.reply.changes.is_empty() {
         return report(ctx, &planned);
     }
-    if !ctx.out.is_json() {
-        print_changes(ctx, &planned)?;
-    }
+    print_changes(ctx, &planned)?;
     let question = format!("Go back from version {current} to {wanted}?");
     confirm::meant(ctx, false, &question).await?;
     let applied = ctx.cluster.rollback(wanted, current).await;

@@ -11,6 +11,24 @@ pub(super) fn somebody_there(ctx: &Context) -> bool {
     io::stdin().is_terminal() && !ctx.out.is_json()
 }
 
+/// Whether `--yes` was given or `HA_ASSUME_YES=1` is set.
+pub(super) fn given(yes: bool) -> bool {
+    yes || std::env::var_os("HA_ASSUME_YES").is_some_and(|value| value == "1")
+}
+
+/// Prompts on a terminal and otherwise proceeds. Scripts written for 0.1 run the commands that use
+/// this without `--yes`.
+///
+/// # Errors
+/// The answer is no.
+pub(super) async fn if_interactive(
+    ctx: &Context,
+    yes: bool,
+    question: &str,
+) -> Result<(), Failure> {
+    meant(ctx, yes || !somebody_there(ctx), question).await
+}
+
 /// Goes on when the operator says so, by `--yes` or on the terminal. `question` ends with a question mark.
 ///
 /// # Errors
@@ -20,7 +38,7 @@ pub(in crate::commands) async fn meant(
     yes: bool,
     question: &str,
 ) -> Result<(), Failure> {
-    if yes {
+    if given(yes) {
         return Ok(());
     }
     if !somebody_there(ctx) {

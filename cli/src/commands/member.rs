@@ -16,7 +16,7 @@ pub(super) async fn run(ctx: &mut Context, command: MemberCommand) -> Result<Exi
             let question = format!(
                 "Remove {node}? It is not heard any more; `ha-agent rejoin` there with a new token would bring it back."
             );
-            confirm::meant(ctx, yes.yes, &question).await?;
+            confirm::if_interactive(ctx, yes.yes, &question).await?;
             let message = ctx
                 .cluster
                 .remove_member(node.clone(), force)

@@ -58,6 +58,7 @@ async fn set(ctx: &mut Context, change: SetStateRequest) -> Result<SetStateReply
     let status = ctx.cluster.status().await?;
     let change = SetStateRequest {
         expect_order: last_order(&status, &change.target),
+        yes: confirm::given(change.yes),
         ..change
     };
     match ctx.cluster.set_state(change.clone()).await {

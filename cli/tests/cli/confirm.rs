@@ -1,50 +1,60 @@
 //! What is asked about before it is done, with and without a terminal.
 
-use ha_proto::control::*;
-
 use crate::common::{Mock, Scene, command, read};
 
 #[test]
-fn what_cannot_be_taken_back_is_asked_about() {
-    let mock = Mock::start(Scene::default());
-    for words in [
-        &["rollback"][..],
-        &["member", "remove", "node-3"],
-        &["user", "remove", "alice"],
-        &["ca", "rotate"],
-        &["ca", "retire"],
-        &["token", "revoke", "0a"],
-        &["actions", "forget", "12"],
-        &["unbind", "10.0.7.1"],
+fn commands_from_0_1_need_no_confirmation_in_a_script() {
+    for (words, request) in [
+        (&["rollback"][..], "Rollback"),
+        (&["member", "remove", "node-3"], "RemoveMember"),
+        (&["user", "remove", "alice"], "RemoveUser"),
+        (&["ca", "rotate"], "Rotate"),
+        (&["ca", "retire"], "Retire"),
+        (&["token", "revoke", "0a"], "Revoke"),
     ] {
-        mock.scene.lock().unwrap().history = vec![
-            ConfigVersion {
-                version: 7,
-                ..Default::default()
-            },
-            ConfigVersion {
-                version: 6,
-                text: "old".into(),
-                ..Default::default()
-            },
-        ];
-        mock.scene.lock().unwrap().apply.changes = vec!["- backend b".into()];
-        let ran = mock.run(words);
-        assert_eq!(ran.code, 2, "{ran:?}");
-        assert!(ran.err.contains("use --yes"), "{ran:?}");
-        let done = |asked: &str| {
-            [
-                "Rollback", "Remove", "Rotate", "Retire", "Revoke", "Adjust", "Unbind",
-            ]
-            .iter()
-            .any(|w| asked.starts_with(w))
-        };
-        let asked = mock.scene.lock().unwrap().asked.clone();
-        assert!(!asked.iter().any(|a| done(a)), "{asked:#?}");
-        let ran = mock.run(&[words, &["--yes"]].concat());
-        assert_eq!(ran.code, 0, "{ran:?}");
-        mock.scene.lock().unwrap().asked.clear();
+        for flags in [&[][..], &["--yes"]] {
+            let mock = Mock::start(Scene::default());
+            let ran = mock.run(&[words, flags].concat());
+            assert!(
+                ran.code == 0 && received(&mock, request),
+                "{words:?}: {ran:?}"
+            );
+        }
     }
+}
+
+#[test]
+fn newer_destructive_commands_need_confirmation_in_a_script() {
+    for (words, request) in [
+        (&["actions", "forget", "12"][..], "Adjust"),
+        (&["unbind", "10.0.7.1"], "Unbind"),
+    ] {
+        let mock = Mock::start(Scene::default());
+        let ran = mock.run(words);
+        assert!(ran.code == 2 && ran.err.contains("use --yes"), "{ran:?}");
+        assert!(!received(&mock, request));
+        let ran = mock.run(&[words, &["--yes"]].concat());
+        assert!(ran.code == 0 && received(&mock, request), "{ran:?}");
+    }
+}
+
+#[test]
+fn the_environment_can_confirm() {
+    let mock = Mock::start(Scene::default());
+    for words in [["unbind", "10.0.7.1"], ["drain", "app/alpha"]] {
+        let ran = command(&mock.address)
+            .args(words)
+            .env("HA_ASSUME_YES", "1")
+            .output();
+        let ran = read(ran.unwrap());
+        assert_eq!(ran.code, 0, "{ran:?}");
+    }
+    assert!(received(&mock, "Unbind") && received(&mock, "yes: true"));
+}
+
+fn received(mock: &Mock, text: &str) -> bool {
+    let scene = mock.scene.lock().expect("the mock has not panicked");
+    scene.asked.iter().any(|request| request.contains(text))
 }
 
 #[test]

@@ -121,7 +121,7 @@ impl Turn<'_> {
         let started_ms = clock::unix_ms();
         let drain = SetStateRequest {
             force: self.args.force,
-            yes: self.args.yes.yes,
+            yes: crate::commands::confirm::given(self.args.yes.yes),
             deadline_ms: millis(self.args.deadline),
             ..self.change("drain")?
         };

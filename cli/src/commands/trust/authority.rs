@@ -32,7 +32,7 @@ pub(in crate::commands) async fn run(
         }
         CaCommand::Rotate { yes } => {
             let question = "Change to another authority? There is no way back; contexts that are not used for 30 days must be made anew.";
-            confirm::meant(ctx, yes.yes, question).await?;
+            confirm::if_interactive(ctx, yes.yes, question).await?;
             ctx.cluster.rotate_authority().await?;
             let known = followed(ctx).await?;
             show(ctx, &known)?;
@@ -42,7 +42,7 @@ pub(in crate::commands) async fn run(
         }
         CaCommand::Retire { force, yes } => {
             let question = "End the belief in the old authority? Contexts that were not used since the change open nothing any more.";
-            confirm::meant(ctx, yes.yes, question).await?;
+            confirm::if_interactive(ctx, yes.yes, question).await?;
             let message = ctx.cluster.retire_authority(force).await?;
             print_message(ctx, message)?;
         }

@@ -26,7 +26,7 @@ pub(in crate::commands) async fn run(
         TokenCommand::List => return list(ctx).await,
         TokenCommand::Revoke { id, yes } => {
             let question = format!("No node can join with it afterwards. Revoke token {id}?");
-            confirm::meant(ctx, yes.yes, &question).await?;
+            confirm::if_interactive(ctx, yes.yes, &question).await?;
             let revoked = ctx.cluster.revoke_token(id).await;
             let message = revoked.map_err(|f| with_hint(f, "`ha-cli token list` shows the ids"))?;
             print_message(ctx, message)?;

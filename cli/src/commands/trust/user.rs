@@ -44,7 +44,7 @@ pub(in crate::commands) async fn run(
         UserCommand::List => return list(ctx).await,
         UserCommand::Remove { name, yes } => {
             let question = format!("Shut {name} out? The context file opens nothing any more.");
-            confirm::meant(ctx, yes.yes, &question).await?;
+            confirm::if_interactive(ctx, yes.yes, &question).await?;
             let removed = ctx.cluster.remove_user(name).await;
             let message =
                 removed.map_err(|f| with_hint(f, "`ha-cli user list` shows the names"))?;
