@@ -6,7 +6,7 @@ use std::time::Duration;
 use ha_tests::booted::Booted;
 use ha_tests::{require_root, wait};
 
-use crate::package::build;
+use crate::package::{build, build_as};
 
 const BOUND: Duration = Duration::from_secs(120);
 const AGENT_FILE: &str = "/etc/ha-agent/agent.toml";
@@ -33,13 +33,15 @@ fn the_service_starts_is_killed_is_upgraded_and_goes_with_its_package() {
         "pivot_root",
         "systemctl",
         "setpriv",
-        "pkaction"
+        "pkaction",
+        "rpm",
+        "rpmbuild"
     );
     let dir = tempfile::tempdir().expect("a directory");
     let service = match Booted::boot(dir.path()) {
         Ok(machine) => Service { machine },
         Err(why) => {
-            return eprintln!("SKIPPED: this kernel boots no machine in a namespace: {why}");
+            return ha_tests::guard::skip(&format!("needs to boot systemd in a namespace: {why}"));
         }
     };
     service.install("1.0.0", dir.path());
@@ -52,6 +54,7 @@ fn the_service_starts_is_killed_is_upgraded_and_goes_with_its_package() {
     service.is_replaced_by_an_upgrade(dir.path());
     service.is_not_started_again_with_a_wrong_file();
     service.goes_with_its_package();
+    service.installs_upgrades_and_erases_the_rpm(dir.path());
 }
 
 /// The service on its machine.
@@ -315,6 +318,35 @@ impl Service {
             .must(&["systemctl", "reset-failed", "ha-agent"]);
         self.machine.must(&["systemctl", "start", "ha-agent"]);
         self.holds();
+    }
+
+    /// Continues with the data directory that the Debian package left.
+    fn installs_upgrades_and_erases_the_rpm(&self, packages: &Path) {
+        let file = "/opt/ha-agent.rpm";
+        std::fs::copy(build_as("rpm", "1.0.2", packages), self.machine.path(file)).expect("a copy");
+        // The RPM database of a Debian machine is empty, so it satisfies no dependency.
+        self.machine.must(&["rpm", "--install", "--nodeps", file]);
+        self.write(AGENT_FILE, AGENT);
+        self.machine
+            .must(&["systemctl", "enable", "--now", "ha-agent"]);
+        self.holds();
+
+        // A reinstallation runs the same scriptlets as an upgrade.
+        let pid = self.property("MainPID");
+        self.machine.must(&["rpm", "--reinstall", "--nodeps", file]);
+        self.holds();
+        assert_ne!(self.property("MainPID"), pid);
+
+        self.machine.must(&["rpm", "--erase", "ha-agent"]);
+        assert_eq!(self.property("ActiveState"), "inactive");
+        assert_eq!(self.machine.must(&["nft", "list", "tables"]), "");
+        assert!(!self.machine.path("/usr/bin/ha-agent").exists());
+        assert!(self.machine.path(AGENT_FILE).exists());
+        assert!(
+            self.machine
+                .path("/var/lib/ha-agent/identity.json")
+                .exists()
+        );
     }
 
     /// Purged, it leaves its data and nothing else.

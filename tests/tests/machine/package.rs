@@ -81,8 +81,13 @@ fn packaging(file: &str) -> PathBuf {
         .join(file)
 }
 
-/// Builds a package of this version into a directory and gives its path.
+/// Builds a Debian package of this version in a directory and returns its path.
 pub fn build(version: &str, into: &Path) -> String {
+    build_as("deb", version, into)
+}
+
+/// Builds a package in the format `deb` or `rpm`.
+pub fn build_as(format: &str, version: &str, into: &Path) -> String {
     let binaries = Path::new(&agent_program())
         .parent()
         .expect("a directory")
@@ -90,13 +95,29 @@ pub fn build(version: &str, into: &Path) -> String {
     assert_eq!(Path::new(&cli_program()).parent(), Some(binaries.as_path()));
     let (binaries, into) = (binaries.to_string_lossy(), into.to_string_lossy());
     run(
-        packaging("deb"),
+        packaging(format),
         &["--binaries", &binaries, "--version", version, &into],
     )
     .ok()
-    .unwrap_or_else(|why| panic!("packaging/deb: {why}"))
+    .unwrap_or_else(|why| panic!("packaging/{format}: {why}"))
     .trim()
     .to_owned()
+}
+
+#[test]
+fn the_demo_runs_from_a_directory_with_only_the_two_programs() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let into = dir.path().to_string_lossy();
+    run("cp", &[&agent_program(), &cli_program(), &into])
+        .ok()
+        .expect("the programs are copied");
+    let _turn = Turn::Alone.take();
+    let mut demo = Command::new(dir.path().join("ha-cli"));
+    demo.args(["demo", "--once", "--steady", "1s", "--output", "json"])
+        .env_clear()
+        .current_dir(&dir);
+    let output = process::run(demo, b"", BOUND).ok().unwrap();
+    assert!(output.contains("\"failovers\":1"), "{output}");
 }
 
 #[test]
