@@ -256,10 +256,15 @@ fn a_hostile_file_costs_little_time_and_memory() {
             "{what}: {} bytes are said",
             said.len()
         );
-        assert!(cost.took < WITHIN, "{what}: {:?}", cost.took);
+        ha_testkit::assert_timing!(Latency, cost.took < WITHIN, "{what}: {:?}", cost.took);
         assert!(cost.memory < MEMORY_MAX, "{what}: {} bytes", cost.memory);
         let (_, cost) = measured(|| drop(AgentConfig::parse("agent.toml", &text)));
-        assert!(cost.took < WITHIN, "{what} as agent.toml: {:?}", cost.took);
+        ha_testkit::assert_timing!(
+            Latency,
+            cost.took < WITHIN,
+            "{what} as agent.toml: {:?}",
+            cost.took
+        );
         assert!(cost.memory < MEMORY_MAX, "{what} as agent.toml");
     }
 }

@@ -161,13 +161,7 @@ impl Browser {
         let axe =
             Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/axe-core/package/axe.min.js");
         let Ok(axe) = std::fs::read_to_string(&axe) else {
-            assert_ne!(
-                std::env::var("CI").as_deref(),
-                Ok("true"),
-                "{} is not there: see .ci/run",
-                axe.display()
-            );
-            eprintln!("SKIPPED: axe-core is not there");
+            crate::guard::skip("needs axe-core (.ci/install-tools installs it)");
             return None;
         };
         let look = "const done = arguments[0]; axe.run(document, { resultTypes: ['violations'] }).then(found => done(

@@ -21,7 +21,7 @@
 //! * [`turn`] says who may run beside whom.
 //! * [`scenario`] puts them together for tests, [`mod@bench`] for benchmarks.
 //!
-//! `cargo test -p ha-tests` (as root, or everything says that it was skipped; one theme
+//! `tests/run` (as root, or everything says that it was skipped; one theme
 //! with `--test failover`, one file of it with `--test failover moving::`; `HA_FULL=1` for the long counts; `CI=true` forbids skipping).
 //! `cargo run --release -p ha-tests --bin bench-failover` and `bench-proxy` (`-- --help`).
 //! The product is taken from `HA_BIN_DIR`, or built.
@@ -56,3 +56,5 @@ pub mod sys;
 pub mod system;
 pub mod turn;
 pub mod wait;
+
+pub use ha_testkit::assert_timing;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::{sys, wait};
 
-/// One long-running process; killed and reaped when dropped.
+/// One long-running process; killed and reaped when dropped. The test fails if it panicked.
 #[derive(Debug)]
 pub struct Process {
     /// What it is called in messages.
@@ -81,7 +81,28 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         self.kill();
+        if !std::thread::panicking()
+            && let Some(message) = logged_panic(&self.log)
+        {
+            panic!("{} panicked:\n{message}", self.name);
+        }
     }
+}
+
+/// The first Rust panic in a log. A process can survive the panic of a task, or be restarted by the
+/// test, so only its log shows every panic.
+fn logged_panic(log: &Path) -> Option<String> {
+    // Reading a FIFO would block.
+    if !log.is_file() {
+        return None;
+    }
+    let bytes = std::fs::read(log).ok()?;
+    let text = String::from_utf8_lossy(&bytes);
+    let from_panic = text
+        .lines()
+        .skip_while(|line| !line.contains(" panicked at "));
+    let lines: Vec<_> = from_panic.take(10).collect();
+    (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
 /// The last `lines` lines of a file, for messages.

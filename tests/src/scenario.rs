@@ -69,6 +69,17 @@ impl Watched {
         self.cluster.wait_for_agreed_holder(SOON)
     }
 
+    /// Asserts that the VIP has not moved away from this node. This is a timing assertion.
+    #[track_caller]
+    pub fn assert_still_holder(&self, node: u8) {
+        let now = self.holder();
+        crate::assert_timing!(
+            Stability,
+            now == node,
+            "the VIP moved from node-{node} to node-{now}"
+        );
+    }
+
     /// A node that neither holds the address nor serves the client.
     #[track_caller]
     pub fn bystander(&self, holder: u8) -> u8 {
@@ -139,19 +150,15 @@ impl Seen {
     /// The address changed hands so often, where the product may decide.
     #[track_caller]
     pub fn assert_changes_of_hand_within(&self, allowed: std::ops::RangeInclusive<usize>) -> &Seen {
-        let seen = self.report.changes_of_hand(self.vip);
-        assert!(
-            allowed.contains(&seen),
-            "{seen} changes of hand, allowed {allowed:?}\n{}",
-            self.report
-        );
+        self.report.assert_owner_changes(self.vip, allowed);
         self
     }
 
     /// Not one connection failed.
     #[track_caller]
     pub fn assert_nothing_failed(&self) -> &Seen {
-        assert!(
+        crate::assert_timing!(
+            Stability,
             self.history.failures().is_empty(),
             "connections failed: {}",
             self.history
@@ -166,7 +173,8 @@ impl Seen {
         let failures = self.history.failures();
         let reset = failures.get(&Outcome::Reset).copied().unwrap_or(0);
         let late = failures.get(&Outcome::TimedOut).copied().unwrap_or(0);
-        assert!(
+        crate::assert_timing!(
+            Stability,
             reset + late == failures.values().sum::<usize>() && reset <= 3 * moves && late <= moves,
             "connects failed: {}",
             self.history
@@ -179,7 +187,8 @@ impl Seen {
 #[track_caller]
 pub fn assert_gap(gap: &Gap, promised: Duration, history: &History) {
     let allowed = promised + history.own_pause;
-    assert!(
+    crate::assert_timing!(
+        Downtime,
         gap.gap <= allowed,
         "the client was without service for {:?}; promised {promised:?}; {history}",
         gap.gap

@@ -31,11 +31,9 @@ pub struct Taken {
 impl Turn {
     /// Waits for the turn; panics after half an hour.
     pub fn take(self) -> Taken {
-        let file = File::options()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(LOCK)
+        // Another user may own the file, and a lock needs only read access.
+        let file = File::open(LOCK)
+            .or_else(|_| File::create(LOCK))
             .expect("lock file opens");
         let lock = match self {
             Turn::Alone => Lock::Exclusive,

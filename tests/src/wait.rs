@@ -29,6 +29,16 @@ pub fn try_until<T>(
     }
 }
 
+/// Like [`throughout`], for a condition that a stalled machine can break. The first failure ends
+/// the wait and counts as a failed timing assertion.
+#[track_caller]
+pub fn stable_for(what: &str, span: Duration, mut look: impl FnMut() -> Result<(), String>) {
+    if let Ok(seen) = try_until(span, || look().err().ok_or_else(String::new)) {
+        let message = format!("expected {what} for {span:?}, but saw: {seen}");
+        ha_testkit::timing_failed(ha_testkit::Timing::Stability, &message);
+    }
+}
+
 /// Watches for the whole span that `look` stays true; panics at the first objection.
 #[track_caller]
 pub fn throughout(what: &str, span: Duration, mut look: impl FnMut() -> Result<(), String>) {

@@ -32,13 +32,12 @@ fn run(words: &str) {
 
 /// Runs a test in a network of its own; threads that it starts are in it too.
 fn in_namespace<F: Future<Output = ()>>(test: impl FnOnce() -> F + Send + 'static) {
+    if !ha_testkit::require_namespaces() {
+        return;
+    }
     let thread = std::thread::spawn(|| {
         // SAFETY: no memory is involved; it moves this thread into a new network namespace.
-        if unsafe { libc::unshare(libc::CLONE_NEWNET) } != 0 {
-            assert!(std::env::var("CI").is_err(), "with CI=true this needs root");
-            eprintln!("skipped: a network namespace needs root");
-            return;
-        }
+        assert_eq!(unsafe { libc::unshare(libc::CLONE_NEWNET) }, 0);
         run("ip link set lo up");
         run("nft add table inet loss");
         run("nft add chain inet loss in { type filter hook input priority 0 ; }");

@@ -17,11 +17,7 @@ fn each_line_of_each_packaged_example_is_told_and_the_rest_can_be_applied() {
     let haproxy = found(&HAPROXY, |name| name.ends_with(".cfg"));
     let keepalived = found(&KEEPALIVED, |name| name.starts_with("keepalived.conf"));
     if haproxy.is_empty() && keepalived.is_empty() {
-        assert!(
-            std::env::var("CI").as_deref() != Ok("true"),
-            "the packages are missing"
-        );
-        return eprintln!("SKIPPED: haproxy and keepalived are not installed");
+        return ha_testkit::skip("needs the examples in the haproxy and keepalived packages");
     }
     let mut whole = 0;
     let sets = [(&haproxy, true), (&keepalived, false)];

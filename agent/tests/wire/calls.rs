@@ -174,7 +174,11 @@ async fn a_peer_that_is_not_there_is_unreachable_and_found_when_it_comes() {
         matches!(nobody, Err(CallError::Unreachable(_))),
         "{nobody:?}"
     );
-    assert!(began.elapsed() < WITHIN, "a refusal is not waited out");
+    ha_testkit::assert_timing!(
+        Latency,
+        began.elapsed() < WITHIN,
+        "a refusal is not waited out"
+    );
     cluster.serve(at).await;
     let began = Instant::now();
     while peers
@@ -182,7 +186,7 @@ async fn a_peer_that_is_not_there_is_unreachable_and_found_when_it_comes() {
         .await
         .is_err()
     {
-        assert!(began.elapsed() < WITHIN, "not found again");
+        ha_testkit::assert_timing!(Latency, began.elapsed() < WITHIN, "not found again");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -213,7 +217,8 @@ async fn a_black_holed_connection_is_given_up_and_a_new_one_made() {
             .await
             .is_err()
         {
-            assert!(
+            ha_testkit::assert_timing!(
+                Latency,
                 cut.elapsed() < WITHIN,
                 "the dead connection is still used after {:?}",
                 cut.elapsed()

@@ -161,5 +161,5 @@ pub fn kept_throughout(asked: &[(Instant, Asked)], from: Instant, to: Instant) {
         until.is_some_and(|until| until > to),
         "not renewed at the end"
     );
-    assert!(longest < lease / 2, "{longest:?}");
+    ha_testkit::assert_timing!(Latency, longest < lease / 2, "{longest:?}");
 }

@@ -177,10 +177,12 @@ impl Pending {
             .split_inclusive('\n')
             .filter(|line| line.ends_with('\n'));
         let (banner, echo) = (lines.next()?, lines.next()?);
-        Some(match echo.as_bytes() == HELLO {
-            true => Outcome::Answered(banner.trim_end().into()),
-            false => Outcome::Failed(format!("echo of {banner:?} was {echo:?}")),
-        })
+        // Tests tolerate failed connections during a fault, but never corrupt data.
+        assert!(
+            echo.as_bytes() == HELLO,
+            "corrupt echo from {banner:?}: {echo:?}"
+        );
+        Some(Outcome::Answered(banner.trim_end().into()))
     }
 
     fn fd(&self) -> RawFd {

@@ -136,7 +136,8 @@ impl Drop for GapClient {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
+            let finished = thread.join().is_ok();
+            assert!(finished || std::thread::panicking(), "the client panicked");
         }
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::Log;
@@ -108,8 +109,17 @@ impl Report {
     #[track_caller]
     pub fn assert_changes_of_hand(&self, address: IpAddr, expected: usize) {
         self.assert_single_holder();
+        self.assert_owner_changes(address, expected..=expected);
+    }
+
+    /// Too few changes of the VIP owner fail the test. Too many are a timing failure, because a
+    /// stalled machine loses its lease.
+    #[track_caller]
+    pub fn assert_owner_changes(&self, address: IpAddr, allowed: RangeInclusive<usize>) {
         let seen = self.changes_of_hand(address);
-        assert_eq!(seen, expected, "changes of hand of {address}\n{self}");
+        let message = format!("{address} changed owner {seen} times, expected {allowed:?}\n{self}");
+        assert!(seen >= *allowed.start(), "{message}");
+        crate::assert_timing!(Stability, seen <= *allowed.end(), "{message}");
     }
 
     fn violations_in(&self, address: IpAddr, reigns: &[Reign]) -> Vec<Violation> {

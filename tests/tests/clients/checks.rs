@@ -140,7 +140,7 @@ fn servers_go_up_and_down_as_haproxy_has_them() {
     let mut apart = apart.into_inner().expect("nobody panicked");
     apart.sort_unstable();
     println!("apart by {apart:.1?}");
-    assert!(apart[apart.len() / 2] <= INTER, "{apart:.1?}");
+    ha_tests::assert_timing!(Latency, apart[apart.len() / 2] <= INTER, "{apart:.1?}");
     ours_alone::a_machine_that_echoes_nothing_is_down(&cluster, machine);
     ours_alone::what_an_operator_says_counts_more(&cluster);
 }

@@ -75,7 +75,12 @@ fn servers_print_the_clients_address_whoever_holds(family: Family) {
             Err(ErrorKind::ConnectionReset),
             "it is told, and does not hang"
         );
-        assert!(asked.elapsed() < TOLD, "after {:?}", asked.elapsed());
+        ha_tests::assert_timing!(
+            Latency,
+            asked.elapsed() < TOLD,
+            "after {:?}",
+            asked.elapsed()
+        );
     }
 
     // Those of the new holder end when it hands over.

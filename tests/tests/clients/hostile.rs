@@ -50,7 +50,8 @@ fn garbage_closes_its_connection_and_nothing_else() {
         let began = Instant::now();
         let mut rest = Vec::new();
         let _ = stream.take(1 << 20).read_to_end(&mut rest);
-        assert!(
+        ha_tests::assert_timing!(
+            Latency,
             began.elapsed() < Duration::from_secs(5),
             "garbage {seed} was left hanging"
         );

@@ -103,7 +103,7 @@ fn a_session_is_shown_and_ended() {
 
 #[test]
 fn exporter_and_plugin_find_a_haproxy_that_is_well() {
-    require_root!("prometheus-haproxy-exporter", "curl", "perl");
+    require_root!("prometheus-haproxy-exporter", "curl", "perl", CHECK);
     let site = Site::start();
     site.holds();
     let socket = site.runtime_socket();
@@ -176,7 +176,7 @@ fn hatop_shows_the_servers_and_takes_one_out() {
     tmux(&["kill-server"]).expect("its end");
 }
 
-/// A program of that package, which `.ci/run` installs from PyPI.
+/// A program of that package, which `.ci/install-tools` installs from PyPI.
 fn of_haproxytool(program: &str) -> String {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/haproxytool/bin/");
     format!("{root}{program}")

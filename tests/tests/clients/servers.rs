@@ -202,7 +202,8 @@ fn a_server_that_dies_costs_its_clients_no_failed_connection_and_gets_new_ones_w
     let gap = run.noticed_since(before);
     // As with HAProxy a client that belongs to a server waits for it to come back, for two turn-arounds of a second,
     // and is then sent elsewhere: it never sees a refusal. Its open request may break.
-    assert!(
+    ha_tests::assert_timing!(
+        Latency,
         gap.stall >= Duration::from_millis(900) && gap.stall < Duration::from_secs(5),
         "waited {:?}",
         gap.stall
@@ -237,7 +238,8 @@ fn when_nothing_is_usable_the_client_gets_a_reset_at_once() {
     let refused =
         Session::open(client, cluster.address_on(PORT), SOON).map(|session| session.server);
     assert!(refused.is_err(), "nobody can have answered: {refused:?}");
-    assert!(
+    ha_tests::assert_timing!(
+        Latency,
         began.elapsed() < Duration::from_millis(500),
         "at once, not after {:?}",
         began.elapsed()

@@ -121,7 +121,7 @@ fn flows_move_when_their_server_is_taken_out_or_closes_its_port(family: Family) 
     let took = began.elapsed();
     println!("{first} -> {second} -> {third}: {took:?} after the port was closed");
     assert!(third != first && third != second);
-    assert!(took < Duration::from_secs(1), "{took:?}");
+    ha_tests::assert_timing!(Latency, took < Duration::from_secs(1), "{took:?}");
     // What is said by TCP goes on there.
     let session = Session::open(machine, cluster.address_on(5014), SOON).expect("a session");
     assert_eq!(session.server, second);
@@ -147,5 +147,5 @@ fn a_client_without_binding_goes_elsewhere_at_once_when_a_port_is_closed() {
         assert_ne!(server, "server-1");
     }
     println!("the slowest of nine was answered after {slowest:?}");
-    assert!(slowest < Duration::from_millis(500), "{slowest:?}");
+    ha_tests::assert_timing!(Latency, slowest < Duration::from_millis(500), "{slowest:?}");
 }

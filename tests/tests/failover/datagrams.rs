@@ -95,7 +95,7 @@ fn through(how: Move, promised: Duration) {
         .collect();
     assert!(split.is_empty(), "flows that two servers saw: {split:?}");
     assert!(flood.servers.iter().all(|servers| servers.len() == 1));
-    assert!(silence < promised, "silent for {silence:?}");
+    ha_tests::assert_timing!(Downtime, silence < promised, "silent for {silence:?}");
     let lost = Duration::from_micros((sent - answered) * 1_000_000 / PACE);
     assert!(lost < promised, "as much was lost as is said in {lost:?}");
     observer.finish().assert_changes_of_hand(vip, 1);

@@ -111,7 +111,7 @@ fn floods_of_strangers_neighbours_viewers_and_clients_do_not_move_the_address() 
         // One client, through the virtual IP.
         flood_from(stranger, run.cluster.address(), &[b""]);
         let stayed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            wait::throughout("the address to stay", length, || {
+            wait::stable_for("the address to stay", length, || {
                 for n in 1..=3 {
                     files.fetch_max(needs(run.cluster.agent(n).pid()).1, Ordering::Relaxed);
                 }

@@ -62,7 +62,7 @@ fn sessions_to_a_server_on_a_follower_that_loses_power_are_reset_within_a_second
     let took = ended.saturating_duration_since(at);
     println!("the session to {server} ended after {took:?}: {error}");
     assert_eq!(error.kind(), ErrorKind::ConnectionReset, "{error}");
-    assert!(took <= RESET_WITHIN, "{took:?}");
+    ha_tests::assert_timing!(Latency, took <= RESET_WITHIN, "{took:?}");
     assert_ne!(session(&cluster).server, server);
 }
 

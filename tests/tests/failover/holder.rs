@@ -35,11 +35,8 @@ fn a_holder_that_is_killed_is_replaced_within_a_second(family: Family) {
 
     run.phase("the killed agent starts again");
     run.cluster.restore(old);
-    assert_eq!(
-        run.holder(),
-        new,
-        "it comes back as a follower: failback is never by default"
-    );
+    // It comes back as a follower: failback is never by default.
+    run.assert_still_holder(new);
     run.served_again();
     run.finish().assert_changes_of_hand(1);
 }
@@ -75,7 +72,7 @@ fn a_holder_whose_cable_is_pulled_is_replaced_and_stays_silent_when_it_is_back(f
 
     run.cluster.machine(old).plug();
     run.cluster.wait_for_all_serving();
-    assert_eq!(run.holder(), new);
+    run.assert_still_holder(new);
     run.finish().assert_changes_of_hand(1);
 }
 
@@ -88,7 +85,7 @@ fn a_holder_that_loses_power_is_replaced_and_comes_back() {
     let (new, gap) = run.taken_over(old, at);
     assert_gap(&gap, PROMISED, &run.client.history());
     run.cluster.restore(old);
-    assert_eq!(run.holder(), new);
+    run.assert_still_holder(new);
     run.finish().assert_changes_of_hand(1);
 }
 
@@ -113,7 +110,7 @@ fn a_follower_that_dies_is_not_noticed_by_clients_of_other_servers() {
     let at = run.cluster.kill_machine(victim);
     let gap = run.noticed_since(at);
     assert_gap(&gap, Duration::from_millis(100), &run.client.history());
-    assert_eq!(run.holder(), holder);
+    run.assert_still_holder(holder);
     run.finish()
         .assert_changes_of_hand(0)
         .assert_nothing_failed();
@@ -198,7 +195,8 @@ fn gone_from(run: &Watched, old: u8, fault: Instant) {
     let slack = Duration::from_millis(500);
     let took = fault.elapsed();
     println!("address gone from node-{old} {took:?} after the fault");
-    assert!(
+    ha_tests::assert_timing!(
+        Latency,
         took <= 2 * LIFETIME + slack,
         "the address was there for {took:?} after the fault"
     );

@@ -81,7 +81,7 @@ fn floods_inside_tls_by_a_viewer_and_by_a_member_do_not_move_the_address() {
             }
         }
         let stayed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            wait::throughout("the address to stay", length(), || {
+            wait::stable_for("the address to stay", length(), || {
                 match run.cluster.holder() {
                     Some(still) if still == holder => Ok(()),
                     other => Err(format!("{other:?} has it, not node-{holder}")),

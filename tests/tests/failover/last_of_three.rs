@@ -102,7 +102,7 @@ fn one_after_the_other(plan: Plan) {
             .any(|n| n.name == "node-2" && n.admin == "drain"),
         "{admin:?}"
     );
-    assert_eq!(run.holder(), holder);
+    run.assert_still_holder(holder);
     run.finish().assert_changes_of_hand(0);
 }
 

@@ -81,7 +81,7 @@ fn moving_to_a_node_that_is_not_there_is_refused_and_moves_nothing() {
         refused.contains("node-9"),
         "the refusal names it: {refused}"
     );
-    assert_eq!(run.holder(), holder);
+    run.assert_still_holder(holder);
     run.served_again();
     run.finish()
         .assert_changes_of_hand(0)
@@ -99,7 +99,7 @@ fn an_address_removed_by_hand_is_back_within_a_second(family: Family) {
     assert_eq!(removed.code, Some(0), "{}", removed.stderr);
     let gap = run.noticed_since(at);
     assert_gap(&gap, Duration::from_secs(1), &run.client.history());
-    assert_eq!(run.holder(), holder);
+    run.assert_still_holder(holder);
     run.finish().assert_changes_of_hand(0);
 }
 

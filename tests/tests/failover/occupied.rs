@@ -41,7 +41,7 @@ fn files_that_take_long_to_read_do_not_move_the_address() {
             });
         }
         let stayed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            wait::throughout("the address to stay", SPAN, || match run.cluster.holder() {
+            wait::stable_for("the address to stay", SPAN, || match run.cluster.holder() {
                 Some(still) if still == holder => Ok(()),
                 other => Err(format!("{other:?} has it, not node-{holder}")),
             })
@@ -52,7 +52,7 @@ fn files_that_take_long_to_read_do_not_move_the_address() {
     let asked = asked.load(Ordering::Relaxed);
     let gap = run.noticed_since(from);
     println!("{asked} questions were answered or given up; the client noticed {gap:?}");
-    assert_eq!(run.holder(), holder);
+    run.assert_still_holder(holder);
     run.finish().assert_changes_of_hand(0);
 }
 

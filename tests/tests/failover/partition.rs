@@ -30,7 +30,8 @@ fn a_holder_cut_from_its_peers_loses_the_address_although_clients_still_reach_it
 
     run.cluster.topology().heal();
     run.cluster.wait_for_all_serving();
-    assert_eq!(run.holder(), new, "healing moves nothing");
+    // Healing moves nothing.
+    run.assert_still_holder(new);
     run.finish().assert_changes_of_hand(1);
 }
 
@@ -79,7 +80,7 @@ fn a_cut_between_two_of_three_leaves_the_address_served() {
             topology.cut(&[a], &[b]);
         }
         // Either the holder keeps it through the third node, or it moves once; both serve within the bound.
-        wait::throughout("service every second", Duration::from_secs(5), || {
+        wait::stable_for("service every second", Duration::from_secs(5), || {
             let gap = run.client.history().gap_between(at, Instant::now());
             let allowed = PROMISED + run.client.history().own_pause;
             if gap.gap == Duration::MAX || gap.gap <= allowed {
@@ -94,7 +95,8 @@ fn a_cut_between_two_of_three_leaves_the_address_served() {
         run.served_again();
         let seen = run.finish();
         let changes = seen.report.changes_of_hand(seen.vip);
-        assert!(
+        ha_tests::assert_timing!(
+            Stability,
             changes <= 1,
             "one_way {one_way}: the address moved {changes} times\n{}",
             seen.report
@@ -121,9 +123,9 @@ fn a_follower_cut_off_and_healed_disturbs_nobody() {
     run.cluster.topology().heal();
     run.cluster.wait_for_all_serving();
     let after = run.cluster.status().expect("a status");
-    assert_eq!(
-        (after.term, run.holder()),
-        (term, holder),
+    ha_tests::assert_timing!(
+        Stability,
+        (after.term, run.holder()) == (term, holder),
         "no election was needed"
     );
     run.finish()
@@ -179,6 +181,6 @@ fn one_way(family: Family, lost: Lost) {
     assert_gap(&gap, PROMISED, &run.client.history());
     run.cluster.topology().heal();
     run.cluster.wait_for_all_serving();
-    assert_eq!(run.holder(), new);
+    run.assert_still_holder(new);
     run.finish().assert_changes_of_hand(1);
 }

@@ -60,7 +60,7 @@ fn lose_holder(run: &mut Watched, name: &str, is_power: bool) -> u64 {
     let exact = told["gap_within_ms"].as_u64().unwrap_or(0);
     // Power is lost between two signs of life, and the story says how far these are apart.
     let allowed = if is_power { EXACT_MS + exact } else { EXACT_MS };
-    assert!(apart <= allowed, "{apart} ms apart: {told:#}");
+    ha_tests::assert_timing!(Latency, apart <= allowed, "{apart} ms apart: {told:#}");
     let lines: Vec<&str> = told["lines"]
         .as_array()
         .into_iter()

@@ -1,6 +1,8 @@
 //! The harness tested by itself: cuts cut, power off is off, and the observer
 //! catches what it is there to catch.
 
+mod retries;
+
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::sync::Mutex;
@@ -163,11 +165,13 @@ fn the_gap_client_measures_an_outage_as_long_as_it_was() {
     let history = client.finish();
     let gap = history.gap().gap;
     let slack = Duration::from_millis(60) + history.own_pause;
-    assert!(
+    ha_tests::assert_timing!(
+        Latency,
         gap >= outage - Duration::from_millis(15),
         "gap {gap:?} of an outage of {outage:?}; {history}"
     );
-    assert!(
+    ha_tests::assert_timing!(
+        Latency,
         gap <= outage + slack,
         "gap {gap:?} of an outage of {outage:?}; {history}"
     );

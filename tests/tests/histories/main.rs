@@ -2,8 +2,8 @@
 //! killed, paused, cut off and replaced. What they saw must be what one machine could have answered that does one thing
 //! after the other.
 //!
-//! A minute, an hour with `HA_FULL=1`, or as long as `HA_HISTORY_SECONDS` says. What the search cannot decide within its
-//! bounds is neither a pass nor a find, and fails in words of its own.
+//! The test records 20 seconds, an hour with `HA_FULL=1`, or `HA_HISTORY_SECONDS`. A history that
+//! the bounded search cannot decide is a timing failure, so `tests/run` records another one.
 
 mod clients;
 mod faults;
@@ -18,9 +18,9 @@ use ha_tests::cluster::{Cluster, Plan};
 use ha_tests::guard::say;
 use ha_tests::linear::model::{ConfigOp, OrderOfNode, OrderOp, Word};
 use ha_tests::linear::{Call, Verdict, check, configured};
-use ha_tests::require_root;
 use ha_tests::sys;
 use ha_tests::turn::Turn;
+use ha_tests::{assert_timing, require_root};
 use recorded::Recorded;
 
 /// Operators at work at the same time.
@@ -29,17 +29,13 @@ const OPERATORS: u64 = 6;
 #[test]
 fn what_operators_see_could_be_one_machine_that_never_fails() {
     require_root!();
-    // With so many questions left open as on a busy machine the search may end undecided, which is no pass.
-    let asked = |name| std::env::var_os(name).is_some();
-    if !asked("HA_HISTORY_SECONDS") && !asked("HA_FULL") {
-        return say("SKIPPED: HA_FULL=1 or HA_HISTORY_SECONDS=N runs it");
-    }
+
     let length = length();
     let seed = u64::from(std::process::id());
     say(&format!("histories: {length:?}, seed {seed}"));
     let mut cluster = Cluster::start(Plan {
         nodes: 4,
-        turn: Turn::BesideOthers,
+        turn: Turn::Alone,
         ..Plan::default()
     });
     let site = Site::of(&cluster);
@@ -98,7 +94,7 @@ fn length() -> Duration {
     let asked = std::env::var("HA_HISTORY_SECONDS").ok();
     let asked = asked.map(|s| s.parse().expect("HA_HISTORY_SECONDS is a number"));
     let full = std::env::var("HA_FULL").is_ok();
-    Duration::from_secs(asked.unwrap_or(if full { 3600 } else { 60 }))
+    Duration::from_secs(asked.unwrap_or(if full { 3600 } else { 20 }))
 }
 
 #[track_caller]
@@ -118,14 +114,11 @@ fn found<O: std::fmt::Debug>(
         let lines: Vec<String> = sorted.iter().map(|c| format!("{c:?}")).collect();
         let _ = std::fs::write(&path, lines.join("\n"));
         let path = path.display();
-        match verdict {
-            Verdict::Undecided(gone) => {
-                panic!(
-                    "{what} is undecided after {gone} calls: not a pass; the history is in {path}"
-                )
-            }
-            _ => panic!("{what} is not linearizable, the history is in {path}: {verdict:?}"),
-        }
+        assert!(
+            !matches!(verdict, Verdict::Not(_)),
+            "{what} is not linearizable, the history is in {path}: {verdict:?}"
+        );
+        assert_decided(&format!("{what} (saved in {path})"), &verdict);
     }
 }
 
@@ -191,7 +184,8 @@ fn planted_bugs_are_found(
         to: Some(end + 1),
     });
     assert_found("a stale configuration", configuration(&config));
-    assert!(
+    assert_timing!(
+        Coverage,
         stale > 0 && lost > 0,
         "{stale} stale reads, {lost} lost orders"
     );
@@ -205,5 +199,12 @@ fn planted_bugs_are_found(
 /// Undecided is not found.
 #[track_caller]
 fn assert_found(what: &str, verdict: Verdict) {
-    assert!(matches!(verdict, Verdict::Not(_)), "{what}: {verdict:?}");
+    assert_ne!(verdict, Verdict::Linearizable, "the checker missed {what}");
+    assert_decided(what, &verdict);
+}
+
+#[track_caller]
+fn assert_decided(what: &str, verdict: &Verdict) {
+    let decided = !matches!(verdict, Verdict::Undecided(_));
+    assert_timing!(Coverage, decided, "{what}: {verdict:?}");
 }

@@ -161,15 +161,24 @@ impl Recorded {
     }
 
     pub fn assert_worth_something(&self, took: Duration) {
-        assert!(
+        ha_tests::assert_timing!(
+            Coverage,
             self.share() >= 0.2,
             "too few were never answered: {:.3}",
             self.share()
         );
         let each = self.changes() as f64 * 60.0 / took.as_secs_f64();
-        assert!(each >= 5.0, "{each:.1} changes of leader a minute");
-        assert!(self.orders.iter().all(|o| o.len() > 50) && self.config.len() > 50);
-        assert!(
+        ha_tests::assert_timing!(
+            Coverage,
+            each >= 5.0,
+            "{each:.1} changes of leader a minute"
+        );
+        ha_tests::assert_timing!(
+            Coverage,
+            self.orders.iter().all(|o| o.len() > 50) && self.config.len() > 50
+        );
+        ha_tests::assert_timing!(
+            Coverage,
             self.bindings.len() as u32 > BOUND / 2,
             "{} clients",
             self.bindings.len()

@@ -96,7 +96,7 @@ fn wall_clocks_that_jump_by_hours_disturb_nobody() {
             given.unwrap_or_else(|why| panic!("{hours} h on node-{node}: {order}: {why}"));
         }
         run.served_again();
-        assert_eq!(run.holder(), holder);
+        run.assert_still_holder(holder);
     }
     // Set right again, what was stamped by a fast clock holds nothing back: a drain ends when it should.
     // The end of a drain may reset a session that began in its last moment, so not of the server that is watched.

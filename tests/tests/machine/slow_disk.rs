@@ -85,7 +85,7 @@ fn slow(which: impl Fn(&Watched) -> Vec<u8>) {
         .cli(&["drain", "terminal-servers/server-1"])
         .map(drop)
         .unwrap_or_else(|why| println!("drain on a slow disk: {why}"));
-    wait::throughout("the address to stay", span, || match run.cluster.holder() {
+    wait::stable_for("the address to stay", span, || match run.cluster.holder() {
         Some(still) if still == holder => Ok(()),
         other => Err(format!("{other:?} has it, not node-{holder}")),
     });

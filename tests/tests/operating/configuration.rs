@@ -112,7 +112,7 @@ fn again_and_again_reconfigured_under_load_without_a_reset() {
         }
     }
     run.served_again();
-    assert_eq!(run.holder(), holder);
+    run.assert_still_holder(holder);
     let history = run.client.history();
     assert_gap(&history.gap(), Duration::from_millis(150), &history);
     run.finish()
@@ -196,7 +196,7 @@ fn an_address_that_a_machine_has_is_refused_and_every_machine_stays_reachable() 
         }
     }
     run.served_again();
-    assert_eq!(run.holder(), leader);
+    run.assert_still_holder(leader);
     run.finish()
         .assert_changes_of_hand(0)
         .assert_nothing_failed();

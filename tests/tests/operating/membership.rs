@@ -46,7 +46,7 @@ fn a_follower_leaves_while_traffic_flows() {
     remove(&run.cluster, leaver);
     let gap = run.noticed_since(at);
     assert_gap(&gap, UNNOTICED, &run.client.history());
-    assert_eq!(run.holder(), holder);
+    run.assert_still_holder(holder);
     run.finish().assert_changes_of_hand(0);
 }
 

@@ -68,7 +68,7 @@ fn list_jobs(
 
 #[test]
 fn a_dead_collectors_jobs_are_forgotten_once_and_are_back_with_it() {
-    require_root!("psql", "runuser");
+    require_root!("psql", "pg_ctlcluster", "runuser");
     let when = "\n[[when]]\nname = \"dead\"\nserver = \"collectors/*\"\ndown_for = \"6s\"\ndo = \"forget\"\nundo = \"remember\"\nlabel = \"sql\"\n";
     let mut config = Config {
         backends: vec![Backend::on_nodes("collectors", CHECK, &[1, 2, 3])],
@@ -131,10 +131,8 @@ fn a_dead_collectors_jobs_are_forgotten_once_and_are_back_with_it() {
     assert_eq!(incidents(&cluster), Ok(vec![]));
 
     let (took, answered) = list_jobs(cluster.machine(1), &sites, &db);
-    assert!(
-        took < Duration::from_secs(1) && answered == 2,
-        "{took:?} {answered}"
-    );
+    assert_eq!(answered, 2);
+    ha_tests::assert_timing!(Latency, took < Duration::from_secs(1), "{took:?}");
     // It is reached through a router, which knows where it was: nobody says that it is gone.
     let (ip, mac) = (cluster.machine(3).ip().to_string(), "02:77:00:01:00:03");
     let neighbour = [
@@ -162,10 +160,8 @@ fn a_dead_collectors_jobs_are_forgotten_once_and_are_back_with_it() {
     });
     let (took, answered) = list_jobs(cluster.machine(1), &sites, &db);
     println!("without: {took:?}");
-    assert!(
-        took < Duration::from_secs(1) && answered == 1,
-        "{took:?} {answered}"
-    );
+    assert_eq!(answered, 1);
+    ha_tests::assert_timing!(Latency, took < Duration::from_secs(1), "{took:?}");
     let jobs = "SELECT ActivityId FROM UserPrintActivity ORDER BY 1";
     assert_eq!(first(&cluster, jobs), "1\n4\n", "server-30 is another one");
     let events = cluster

@@ -1,4 +1,4 @@
-//! The sites of the papers, each from bare machines on: every look at them is as their papers ask. With `HA_FULL=1` also the
+//! The sites of the papers, each from bare machines on: every look at them is as their papers ask. With `--ignored` also the
 //! planted breaches: each turns its own row red, and no other.
 
 use ha_tests::acceptance::{Verdict, all, judge, run};
@@ -29,10 +29,8 @@ fn imagenow_works_as_its_paper_asks() {
 }
 
 #[test]
+#[ignore = "too slow for CI: builds a whole site for each planted fault"]
 fn each_breach_turns_its_own_row_red() {
-    if std::env::var_os("HA_FULL").is_none() {
-        return;
-    }
     require_root!("nginx", "openssl", "curl");
     let requirements = all();
     for broken in requirements.iter().filter(|r| r.breach.is_some()) {

@@ -55,7 +55,7 @@ fn when_power_is_back_the_second_of_three_that_starts_brings_service_in_every_or
         println!(
             "{order:?}, node-{before} held before: served by {server} {took:?} after the second start"
         );
-        assert!(took <= PROMISED, "{took:?}");
+        ha_tests::assert_timing!(Downtime, took <= PROMISED, "{took:?}");
         start(&mut cluster, third);
         cluster.wait_for_all_serving();
     }

@@ -96,7 +96,7 @@ fn a_node_that_lost_its_log_comes_back_under_its_name_and_nobody_notices() {
     );
     let gap = run.noticed_since(at);
     assert_gap(&gap, UNNOTICED, &run.client.history());
-    assert_eq!(run.holder(), holder);
+    run.assert_still_holder(holder);
     run.cluster.cli(&["ready", &name]).expect("ready");
     run.phase("its vote is worth something");
     let at = run.cluster.kill_machine(other);

@@ -168,7 +168,8 @@ fn three_nodes_are_restarted_in_turn_and_no_connect_fails() {
         gap.gap,
         seen.report.changes_of_hand(seen.vip)
     );
-    assert!(
+    ha_tests::assert_timing!(
+        Downtime,
         gap.gap <= MOVE_GAP + seen.history.own_pause,
         "{:?}: {}",
         gap.gap,

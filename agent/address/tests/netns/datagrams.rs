@@ -158,7 +158,8 @@ fn what_is_said_as_the_virtual_ip_and_to_it_ends_with_the_lease() {
             "nothing is said after the lease"
         );
         // Its own clock, after it was woken.
-        assert!(
+        ha_testkit::assert_timing!(
+            Latency,
             last > renewed && last < renewed + LEASE + ms(20),
             "nor heard"
         );

@@ -77,7 +77,8 @@ fn a_stopped_or_killed_agent_answers_no_longer_than_its_lease() {
             (runs, runs),
             "the addresses went"
         );
-        assert!(
+        ha_testkit::assert_timing!(
+            Latency,
             gone4.iter().chain(&gone6).all(|t| *t < 1350.0),
             "a second, a quarter, and our look"
         );
@@ -113,7 +114,8 @@ fn the_warden_takes_the_addresses_off_when_the_agent_falls_silent() {
             "{name}: addresses gone after the last renewal: {}",
             figures(&gone)
         );
-        assert!(
+        ha_testkit::assert_timing!(
+            Latency,
             gone.iter().all(|t| *t < bound),
             "gone after {gone:?} ms, the bound is {bound}"
         );
@@ -271,7 +273,7 @@ fn each_fence_works_alone() {
         );
         assert!(last.iter().all(|l| *l < bound), "{name}");
         last.sort_by(f64::total_cmp);
-        assert!(last[last.len() * 3 / 4] < most, "{name}");
+        ha_testkit::assert_timing!(Latency, last[last.len() * 3 / 4] < most, "{name}");
         assert_eq!(
             stays,
             if active == ActiveFence::Nftables {

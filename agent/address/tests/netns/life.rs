@@ -80,7 +80,8 @@ fn a_handed_over_address_is_found_at_its_new_place() {
         "handed over, claim to first ICMP answer: v6 {}",
         figures(&gaps[1])
     );
-    assert!(
+    ha_testkit::assert_timing!(
+        Latency,
         gaps.iter().flatten().all(|g| *g < 100.0),
         "announced, so neighbours know at once"
     );
@@ -155,7 +156,7 @@ fn what_is_deleted_by_hand_is_back_within_a_second() {
             probe.longest_gap(),
             probe.lost()
         );
-        assert!(probe.longest_gap() < ms(60));
+        ha_testkit::assert_timing!(Latency, probe.longest_gap() < ms(60));
     }
     // The link goes: the kernel drops IPv6 addresses, and brings up nothing by itself.
     net.sh("a", "ip link set eth0 down");
@@ -332,12 +333,12 @@ fn a_thousand_configurations_leave_no_gap() {
             probe.longest_gap(),
             probe.lost()
         );
-        assert!(probe.lost() == 0);
+        ha_testkit::assert_timing!(Stability, probe.lost() == 0);
     }
     holder.release();
     let (rounds, slowest) = running.join().expect("ping pong");
     println!("connection: {rounds} round trips, slowest {slowest:.1} ms");
-    assert!(rounds > 1000 && slowest < 100.0);
+    ha_testkit::assert_timing!(Latency, rounds > 1000 && slowest < 100.0);
     let news = holder.news();
     assert!(
         !news.iter().any(|e| matches!(e, VipEvent::Failed { .. })),

@@ -100,7 +100,7 @@ fn a_claim_of_another_machine_is_answered_at_once() {
         wait_for("the answer", ms(5000), is_right)
     });
     took.sort();
-    assert!(took[1] < ms(500), "{took:?}");
+    ha_testkit::assert_timing!(Latency, took[1] < ms(500), "{took:?}");
 }
 
 #[test]
@@ -134,7 +134,8 @@ fn a_new_hardware_address_is_announced_at_once() {
     }
     println!("found at a new hardware address after {}", figures(&took));
     took.sort_by(f64::total_cmp);
-    assert!(
+    ha_testkit::assert_timing!(
+        Latency,
         took[took.len() / 2] < 200.0 && took[took.len() - 1] < 1000.0,
         "{took:?}"
     );

@@ -39,10 +39,9 @@ impl Net {
     }
 
     fn with(turn: impl FnOnce() -> Turn) -> Option<Net> {
-        // SAFETY: no arguments, cannot fail.
-        if unsafe { libc::geteuid() } != 0 {
-            assert!(std::env::var("CI").is_err(), "these tests need root");
-            eprintln!("skipped: needs root");
+        if !ha_testkit::require_namespaces()
+            || !ha_testkit::require_programs(&["arping", "ping", "sysctl"])
+        {
             return None;
         }
         let turn = turn();

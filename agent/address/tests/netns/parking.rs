@@ -174,7 +174,8 @@ fn a_handover_fails_no_connect() {
             } else {
                 plain[address] - 1
             };
-            assert!(
+            ha_testkit::assert_timing!(
+                Stability,
                 failed <= allowed && waited > 100,
                 "{failed} failed, {allowed} at most"
             );

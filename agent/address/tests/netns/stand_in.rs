@@ -80,7 +80,7 @@ fn calls_to_a_machine_that_is_gone_fail_at_once_and_it_comes_back_without_a_conf
     wait_for("a refusal", ms(15_000), || is_refused(&net));
     let (refused, took) = call(&net);
     println!("with: {:?} after {took:?}", refused.err());
-    assert!(took < ms(500), "{took:?}");
+    ha_testkit::assert_timing!(Latency, took < ms(500), "{took:?}");
     let ended = echo(20_000).expect_err("its session is over");
     assert_eq!(ended.kind(), io::ErrorKind::ConnectionReset, "{ended}");
 
@@ -98,5 +98,5 @@ fn calls_to_a_machine_that_is_gone_fail_at_once_and_it_comes_back_without_a_conf
     net.sh("b", "ping -q -c 1 -W 2 10.77.0.3");
     let (served, took) = call(&net);
     served.expect("everybody was told where it is");
-    assert!(took < ms(1500), "{took:?}");
+    ha_testkit::assert_timing!(Latency, took < ms(1500), "{took:?}");
 }

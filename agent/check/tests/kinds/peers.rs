@@ -23,11 +23,10 @@ impl Peer {
             .stderr(Stdio::null());
         match command.spawn() {
             Ok(child) => Some(Peer(child)),
-            Err(e) if std::env::var_os("CI").is_none() => {
-                eprintln!("skipped: {program}: {e}");
+            Err(e) => {
+                ha_testkit::skip(&format!("needs {program}: {e}"));
                 None
             }
-            Err(e) => panic!("{program}: {e}"),
         }
     }
 

@@ -48,8 +48,9 @@ fn stream_socket(address: SocketAddr) -> io::Result<Socket> {
 }
 
 fn finish_listener(socket: Socket, address: SocketAddr) -> io::Result<TcpListener> {
-    // Accepted connections inherit it, which saves a call for each.
+    // Accepted connections inherit both options, which saves two calls for each.
     socket.set_tcp_nodelay(true)?;
+    reset_on_close(&socket);
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())
@@ -149,10 +150,19 @@ pub(crate) fn finish_writing(socket: &impl AsFd) {
     let _ = SockRef::from(socket).shutdown(std::net::Shutdown::Write);
 }
 
-/// Makes the coming close of that socket a reset.
+/// Makes closing the socket send a reset, also when the kernel closes it for a killed process.
+///
+/// Every client and server socket starts in this state, so a cut stream never ends in a clean EOF.
 pub(crate) fn reset_on_close(socket: &impl AsFd) {
     // It fails only for a socket that is no socket; then nothing is left to reset.
     let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
+}
+
+/// Undoes [`reset_on_close`]: after the close, the kernel sends the queued bytes and then a FIN.
+/// Call it only when the complete stream has been written.
+pub(crate) fn fin_on_close(socket: &impl AsFd) {
+    // The call cannot fail on an open socket.
+    let _ = SockRef::from(socket).set_linger(None);
 }
 
 /// Makes closing the socket say nothing at all, where the kernel lets us (`TCP_REPAIR`, with `CAP_NET_ADMIN`).
@@ -228,29 +238,6 @@ pub(crate) fn keep_alive(socket: RawFd, every: Duration) {
     let _ = SockRef::from(&socket).set_tcp_keepalive(&keepalive);
 }
 
-/// For how long the other side has answered nothing although it is to: what was sent to it, or the question whether its
-/// window is open again, is not acknowledged. `None`: nothing is. The socket must be open.
-///
-/// `TCP_USER_TIMEOUT` would do this in the kernel, but it ends a connection as well whose other side is there and keeps
-/// its window shut, as a printer without paper does.
-pub(crate) fn silent_for(socket: RawFd) -> Option<Duration> {
-    // SAFETY: all zeros are a valid value of this struct of integers.
-    let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
-    let mut len = size_of::<libc::tcp_info>() as libc::socklen_t;
-    // SAFETY: `info` and `len` are valid for writing, and `len` says how large `info` is.
-    let rc = unsafe {
-        libc::getsockopt(
-            socket,
-            libc::IPPROTO_TCP,
-            libc::TCP_INFO,
-            (&raw mut info).cast(),
-            &raw mut len,
-        )
-    };
-    let waits = info.tcpi_unacked > 0 || info.tcpi_probes > 0;
-    (rc == 0 && waits).then(|| Duration::from_millis(u64::from(info.tcpi_last_ack_recv)))
-}
-
 /// What came of accepting on the reserve.
 pub(crate) enum Spent {
     /// A connection was accepted and reset.
@@ -280,9 +267,6 @@ impl Reserve {
             return Spent::NoReserve;
         }
         let accepted = accept(listener);
-        if let Ok((stream, _)) = &accepted {
-            reset_on_close(stream);
-        }
         let spent = match &accepted {
             Ok(_) => Spent::Reset,
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => Spent::NobodyThere,
@@ -303,11 +287,8 @@ mod tests {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         let client = IpAddr::from([192, 0, 2, 1]);
         match speak_for(&socket, client) {
-            Err(e)
-                if e.kind() == io::ErrorKind::PermissionDenied
-                    && std::env::var_os("CI").is_none() =>
-            {
-                return eprintln!("skipped: it needs root");
+            Err(e) if e.kind() == io::ErrorKind::PermissionDenied => {
+                return ha_testkit::skip("needs CAP_NET_ADMIN for IP_TRANSPARENT");
             }
             bound => bound.unwrap(),
         }

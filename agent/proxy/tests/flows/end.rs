@@ -38,7 +38,8 @@ async fn a_flow_without_a_datagram_ends_and_one_with_does_not() {
     let said = Instant::now();
     until("the other one ends too", || lab.proxy.counters().flows == 0).await;
     let late = Duration::from_secs(1);
-    assert!(
+    ha_testkit::assert_timing!(
+        Latency,
         (SILENCE / 2..SILENCE + late).contains(&said.elapsed()),
         "{:?}",
         said.elapsed()
@@ -70,7 +71,11 @@ async fn without_the_lease_nothing_is_answered_and_no_flow_is_left() {
         }
         let late = last.saturating_since(end);
         // As heard by this thread, which a busy machine may let wait; the namespaces look at the packets' own stamps.
-        assert!(late < Duration::from_millis(100), "{late:?} after the end");
+        ha_testkit::assert_timing!(
+            Latency,
+            late < Duration::from_millis(100),
+            "{late:?} after the end"
+        );
         until("no flow is left", || lab.proxy.counters().flows == 0).await;
         assert!(!is_receiving(front), "another process may have the port");
         lab.gate.open(boot() + Duration::from_secs(60));
@@ -102,6 +107,6 @@ async fn shutdown_ends_flows_and_is_quick() {
     asks(&client, "x").await;
     let begin = Instant::now();
     lab.proxy.shutdown();
-    assert!(begin.elapsed() < Duration::from_secs(1));
+    ha_testkit::assert_timing!(Latency, begin.elapsed() < Duration::from_secs(1));
     assert!(!is_receiving(front));
 }

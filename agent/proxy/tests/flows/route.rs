@@ -115,7 +115,8 @@ async fn a_flow_whose_server_has_closed_its_port_gets_another_with_what_was_said
     let client = speaks_to(front).await;
     let began = Instant::now();
     assert_eq!(asks(&client, "hello").await, "bhello", "it was not lost");
-    assert!(
+    ha_testkit::assert_timing!(
+        Latency,
         began.elapsed() < Duration::from_millis(500),
         "{:?}",
         began.elapsed()

@@ -48,7 +48,7 @@ async fn a_head_that_comes_slowly_is_not_waited_for() {
     assert_eq!(used.try_hear(true).await, None);
     let waited = begun.elapsed();
     let bounds = Duration::from_millis(790)..Duration::from_millis(2500);
-    assert!(bounds.contains(&waited), "{waited:?}");
+    ha_testkit::assert_timing!(Latency, bounds.contains(&waited), "{waited:?}");
     // A head has its time anew after each answer.
     let mut kept = Client::of(at).await;
     for _ in 0..4 {
@@ -133,7 +133,7 @@ async fn a_server_that_takes_too_long_is_a_gateway_timeout() {
     assert_eq!(answer.status, 504);
     let waited = begun.elapsed();
     let bounds = Duration::from_millis(690)..Duration::from_millis(2000);
-    assert!(bounds.contains(&waited), "{waited:?}");
+    ha_testkit::assert_timing!(Latency, bounds.contains(&waited), "{waited:?}");
     until("it ends", || lab.proxy.counters().sessions == 0).await;
     assert_eq!(lab.proxy.counters().servers[&ServerId(1)].now, 0);
 }

@@ -67,7 +67,8 @@ async fn a_commit_that_does_not_come_is_waited_for_200_ms_and_counted() {
     let mut client = connect(at[0]).await;
     assert_eq!(name_of(&mut client).await, 'a');
     let waited = begin.elapsed();
-    assert!(
+    ha_testkit::assert_timing!(
+        Latency,
         waited >= Duration::from_millis(195) && waited < Duration::from_millis(400),
         "{waited:?}"
     );
@@ -80,7 +81,7 @@ async fn async_mode_waits_for_nothing() {
     let (lab, at) = lab(BindingMode::Async, &[echo_server("a").await], false).await;
     let begin = Instant::now();
     assert_eq!(name_of(&mut connect(at[0]).await).await, 'a');
-    assert!(begin.elapsed() < Duration::from_millis(150));
+    ha_testkit::assert_timing!(Latency, begin.elapsed() < Duration::from_millis(150));
     assert_eq!(
         (
             lab.proxy.counters().bindings_uncommitted,

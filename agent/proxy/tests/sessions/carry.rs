@@ -198,7 +198,8 @@ async fn a_session_in_which_one_end_says_nothing_for_its_timeout_is_reset() {
         let silent = Instant::now();
         expect_reset(&mut client).await;
         let after = silent.elapsed();
-        assert!(
+        ha_testkit::assert_timing!(
+            Latency,
             after > Duration::from_millis(200) && after < Duration::from_millis(900),
             "{after:?}"
         );

@@ -68,7 +68,8 @@ async fn a_lease_that_runs_out_ends_sessions_without_anybody_saying_so() {
         assert!(boot() >= end, "not before its end");
     }
     let late = boot() - end;
-    assert!(
+    ha_testkit::assert_timing!(
+        Latency,
         late < Duration::from_millis(100),
         "{late:?}: 10 ms and what a busy machine adds"
     );
@@ -225,7 +226,7 @@ async fn shutdown_resets_sessions_and_is_quick() {
     let mut clients = sessions(front, 10).await;
     let begin = tokio::time::Instant::now();
     lab.proxy.shutdown();
-    assert!(begin.elapsed() < Duration::from_secs(1));
+    ha_testkit::assert_timing!(Latency, begin.elapsed() < Duration::from_secs(1));
     for client in &mut clients {
         expect_reset(client).await;
     }
@@ -237,7 +238,7 @@ async fn transparent_listeners_answer_the_self_check_and_reset_who_asks_for_no_f
     let [port] = free_ports([127, 0, 0, 1].into()).await;
     let probe = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
     if let Err(e) = probe.set_ip_transparent_v4(true) {
-        eprintln!("skipped: IP_TRANSPARENT needs CAP_NET_ADMIN ({e})");
+        ha_testkit::skip(&format!("needs CAP_NET_ADMIN for IP_TRANSPARENT: {e}"));
         return;
     }
     let server_at = echo_server("a").await;

@@ -32,7 +32,7 @@ async fn nothing_usable_is_a_reset_at_once() {
         let (lab, at) = lab(1, backend("b", servers)).await;
         let begin = Instant::now();
         expect_refused(at).await;
-        assert!(begin.elapsed() < Duration::from_millis(500));
+        ha_testkit::assert_timing!(Latency, begin.elapsed() < Duration::from_millis(500));
         until("counted", || lab.proxy.counters().sessions == 0).await;
     }
 }

@@ -130,7 +130,8 @@ async fn the_wait_for_a_slot_is_bounded_in_time_and_that_for_one_server_in_numbe
     let mut second = connect(at).await;
     until("it waits for a", || queued(&lab) == (1, 0, 0)).await;
     expect_refused(at).await;
-    assert!(
+    ha_testkit::assert_timing!(
+        Latency,
         begin.elapsed() < Duration::from_millis(400),
         "the third is not kept waiting"
     );
