@@ -17,6 +17,7 @@ mod dns;
 mod erasures;
 mod health;
 mod hooks;
+mod imported;
 mod incidents;
 mod labels;
 mod members;
@@ -173,6 +174,10 @@ impl ClusterState {
     fn carry_out(&mut self, stamped: &Stamped) -> Answer {
         let by = stamped.by.as_str();
         let answer = match &stamped.command {
+            command if stamped.is_imported() => {
+                self.apply_imported(command);
+                Ok(Outcome::Done)
+            }
             Command::Bind(bindings) => Ok(self.bind(bindings)),
             Command::Unbind { client } => self.unbind(*client, by),
             other => stamped

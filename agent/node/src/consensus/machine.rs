@@ -35,6 +35,8 @@ pub struct Machine<R: Runtime> {
     store: Arc<dyn LogStore>,
     versions: Versions,
     listener: Listener,
+    /// Whether the last applied entry came from the migration of a 0.1 log.
+    after_import: bool,
 }
 
 struct Inner<R: Runtime> {
@@ -78,6 +80,7 @@ impl<R: Runtime> Clone for Machine<R> {
             store: self.store.clone(),
             versions: self.versions.clone(),
             listener: self.listener.clone(),
+            after_import: self.after_import,
         }
     }
 }
@@ -115,6 +118,7 @@ impl<R: Runtime> Machine<R> {
             store,
             versions,
             listener,
+            after_import: false,
         })
     }
 
@@ -238,6 +242,13 @@ impl<R: Runtime> RaftStateMachine<Types<R>> for Machine<R> {
         S: Stream<Item = Result<EntryResponder<Types<R>>, io::Error>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
+            // Release 0.2.0 cannot apply imported entries. A snapshot behind the last one ensures
+            // that a node which joins later receives their result instead.
+            let is_imported =
+                matches!(&entry.payload, EntryPayload::Normal(p) if p.stamped.is_imported());
+            if std::mem::replace(&mut self.after_import, is_imported) && !is_imported {
+                self.build_snapshot().await?;
+            }
             let facts = self.published().facts.clone();
             if let EntryPayload::Normal(Proposal { stamped, .. }) = &entry.payload
                 && let Some(version) = version_after(&facts, stamped)
