@@ -10,7 +10,7 @@ Version: %{ha_version}
 Release: 1
 Summary: Load balancer with virtual IP failover
 License: MIT OR Apache-2.0
-Requires: nftables
+Requires: nftables >= 0.9.8
 Requires(post): systemd
 Recommends: bash-completion
 

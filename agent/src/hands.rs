@@ -71,7 +71,8 @@ impl Hands {
         if !fence.nftables() && promise < LIFETIME_PROMISE_MIN {
             return Err(format!(
                 "the only fence here is the address's lifetime, which the kernel counts in seconds: the cluster's promise must be at least {LIFETIME_PROMISE_MIN:?}, it is {promise:?}. \
-                 Install nftables on this node, or found the cluster with `promise = \"1600ms\"` in [cluster]"
+                 Install nftables {} or later and set `fence = \"auto\"` in agent.toml; `ha-agent preflight` shows what is missing",
+                ha_address::NFT_MIN
             )
             .into());
         }
@@ -103,6 +104,7 @@ pub fn vips(interfaces: &BTreeMap<String, String>, virtual_ips: &[VirtualIp]) ->
     let vip = |v: &VirtualIp| Vip {
         name: v.name.clone(),
         address: v.address,
+        prefix: Some(v.prefix),
         interface: interfaces.get(&v.name).cloned(),
     };
     virtual_ips.iter().map(vip).collect()

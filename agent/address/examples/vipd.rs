@@ -37,6 +37,7 @@ fn main() {
     let vips = args[4..].iter().map(|a| Vip {
         name: a.clone(),
         address: a.parse().expect("virtual IP"),
+        prefix: None,
         interface: None,
     });
     kernel

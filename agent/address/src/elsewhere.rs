@@ -91,8 +91,19 @@ pub mod examine {
 
     /// # Errors
     /// Always: there is no such thing on this system.
-    pub fn rules(_: &VipSettings, _: u16) -> Result<(), VipError> {
+    pub fn fence(_: &VipSettings) -> Result<(), VipError> {
         unsupported()
+    }
+
+    /// # Errors
+    /// Always, because this platform has no nftables.
+    pub fn interception(_: &VipSettings, _: u16) -> Result<(), VipError> {
+        unsupported()
+    }
+
+    /// This platform has no Linux bridges.
+    pub fn bridge_problem(_: &VipSettings, _: &[Vip], _: u16) -> Option<Foreign> {
+        None
     }
 
     /// # Errors

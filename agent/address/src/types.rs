@@ -6,6 +6,9 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// The oldest version of `nft` that accepts the agent's rulesets.
+pub const NFT_MIN: &str = "0.9.8";
+
 /// How the kernel is told to stop answering by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FenceMode {
@@ -100,6 +103,8 @@ pub struct Vip {
     pub name: String,
     /// The address that moves. Unicast; neither loopback nor unspecified.
     pub address: IpAddr,
+    /// Prefix length of its subnet, if known. Replies to clients in that subnet bypass the router.
+    pub prefix: Option<u8>,
     /// Its interface, when it is not that of the settings.
     pub interface: Option<String>,
 }

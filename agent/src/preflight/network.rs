@@ -4,7 +4,7 @@ use super::{Inspection, Moment, NOT_HERE, Said, Verdict, machine};
 use crate::config::own_ports;
 use crate::hands::{self, LIFETIME_PROMISE_MIN};
 use ha_address::platform::examine;
-use ha_address::{FenceMode, Vip, VipSettings};
+use ha_address::{FenceMode, NFT_MIN, Vip, VipSettings};
 use ha_core::model::{Source, VirtualIp};
 use ha_core::own_address;
 use std::io;
@@ -73,7 +73,18 @@ pub(super) fn rules(s: &Inspection) -> Said {
     if s.moment == Moment::Starting {
         return Said::skipped("tried when the agent starts");
     }
-    match examine::rules(&settings(s), s.config.proxy_port) {
+    let (settings, proxy_port) = (settings(s), s.config.proxy_port);
+    if let Err(error) = examine::interception(&settings, proxy_port) {
+        let remedy = format!(
+            "install nftables {NFT_MIN} or later and a kernel with nf_tables, nft_tproxy and \
+             nft_socket; this node cannot serve clients without them"
+        );
+        return Said(s.denied(), error.to_string(), remedy);
+    }
+    if let Some(problem) = examine::bridge_problem(&settings, &vips(s), proxy_port) {
+        return Said::failed(problem.found, problem.remedy);
+    }
+    match examine::fence(&settings) {
         Ok(()) => Said::ok("the kernel takes the rules of the fence and of the interception"),
         Err(error) => {
             // The address's lifetime is a fence too, where promises are long enough for it.
@@ -85,7 +96,8 @@ pub(super) fn rules(s: &Inspection) -> Said {
                 s.denied()
             };
             let remedy = format!(
-                "install nftables, and a kernel with nf_tables and nft_tproxy; without them a cluster needs promises of {LIFETIME_PROMISE_MIN:?}"
+                "use a kernel with the arp and netdev families of nf_tables; without them the \
+                 cluster needs a `promise` of at least {LIFETIME_PROMISE_MIN:?}"
             );
             Said(verdict, error.to_string(), remedy)
         }

@@ -143,6 +143,31 @@ fn a_machine_that_is_ready_is_told_so() {
 }
 
 #[test]
+fn init_refuses_a_machine_without_nft_even_with_a_long_promise() {
+    require_root!();
+    let bare = Bare::new();
+    let cluster = std::fs::read_to_string(&bare.cluster).expect("cluster.toml");
+    let cluster: Vec<&str> = cluster
+        .lines()
+        .filter(|l| !l.starts_with("promise"))
+        .collect();
+    let cluster = cluster
+        .join("\n")
+        .replace("[cluster]", "[cluster]\npromise = \"1600ms\"");
+    std::fs::write(&bare.cluster, cluster).expect("cluster.toml");
+    let program = agent_program();
+    let command = ["env", "PATH=/nonexistent", &program, "init"];
+    let files = ["--config", &bare.agent, "--cluster", &bare.cluster];
+    let init = bare.topology.node(1).run(&[command, files].concat(), BOUND);
+    assert_ne!(init.code, Some(0), "{init:?}");
+    assert!(
+        (init.text() + &init.stderr).contains("install nftables 0.9.8 or later"),
+        "{init:?}"
+    );
+    assert!(!Path::new(&bare.agent).with_file_name("data").exists());
+}
+
+#[test]
 fn an_address_that_another_machine_has_stops_init_before_anything_is_made() {
     require_root!();
     let bare = Bare::new();

@@ -14,6 +14,7 @@ use super::addresses::{self, KernelAddress, Life, full_prefix};
 use super::announce::{Timetable, announce};
 use super::clock::boot_now;
 use super::links;
+use super::local_clients;
 use super::netlink::Netlink;
 use super::packet::PacketSocket;
 use super::place::{Placed, Plan};
@@ -49,6 +50,7 @@ pub(super) fn run(shared: &Arc<Shared>, netlink: Netlink, socket: PacketSocket) 
         socket,
         present: BTreeSet::new(),
         known: BTreeSet::new(),
+        absent: BTreeSet::new(),
         timetable: None,
         next_look: Duration::ZERO,
     };
@@ -67,6 +69,7 @@ pub(super) fn run(shared: &Arc<Shared>, netlink: Netlink, socket: PacketSocket) 
         }
         let order = order.unwrap_or_default();
         keeper.step(order.releases, order.announce);
+        keeper.abort_local_clients();
         post.say(
             shared,
             keeper.held().unwrap_or_default(),
@@ -91,6 +94,8 @@ struct Keeper {
     present: BTreeSet<(u32, IpAddr)>,
     /// Every address that was ever in a plan.
     known: BTreeSet<IpAddr>,
+    /// Known addresses that are not on this node and whose local clients were aborted.
+    absent: BTreeSet<IpAddr>,
     timetable: Option<Timetable>,
     /// The thread also wakes up whenever the lease would have ended, mostly to find it renewed: that is no reason to look.
     next_look: Duration,
@@ -256,6 +261,19 @@ impl Keeper {
                 }
             });
         }
+        // This comes last because the next active node waits for the callbacks above.
+        self.abort_local_clients();
+    }
+
+    /// Aborts local connections to each address that has left the node since the last call. A newly
+    /// configured address counts too, because a crashed agent may have left connections to it.
+    fn abort_local_clients(&mut self) {
+        let present = self.present.iter().map(|(_, address)| *address).collect();
+        let absent = &self.known - &present;
+        if let Err(error) = local_clients::abort(&(&absent - &self.absent)) {
+            self.shared.fail(error.to_string());
+        }
+        self.absent = absent;
     }
 
     fn remove_all(&mut self) -> io::Result<()> {

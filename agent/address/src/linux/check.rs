@@ -54,6 +54,7 @@ mod tests {
         let vip = |address: &str| Vip {
             name: "v".to_owned(),
             address: address.parse().expect("a literal"),
+            prefix: None,
             interface: None,
         };
         let intercept = |address: &str, ports: RangeInclusive<u16>, to_port| Intercept {

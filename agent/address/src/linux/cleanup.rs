@@ -1,4 +1,4 @@
-//! Removes what a run that ended badly may have left: managed addresses and our tables.
+//! Removes what a run that ended badly may have left: managed addresses, return routes and tables.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use super::addresses;
 use super::clientip;
+use super::local_clients;
 use super::netlink::Netlink;
 use super::nft::Nft;
 use super::only::Only;
+use super::return_routes;
 use super::tables_thread::delete_all;
 use crate::types::{VipError, VipSettings};
 
@@ -43,6 +45,10 @@ pub(super) fn remove_leftovers(
     let mut route = Netlink::open(libc::NETLINK_ROUTE as isize, Duration::from_millis(500))
         .map_err(VipError::kernel("open rtnetlink"))?;
     let removed = remove_addresses(&mut route, settings.mark, &also.iter().copied().collect())?;
+    if let Err(error) = local_clients::abort(&removed.iter().copied().collect()) {
+        tracing::warn!("{error}");
+    }
+    return_routes::remove_all(&mut route);
     delete_all(&Nft::new(&settings.nft), TABLES_WITHIN);
     Ok(removed)
 }

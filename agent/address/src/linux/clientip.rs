@@ -15,7 +15,6 @@
 mod lacking;
 mod neighbours;
 mod rules;
-mod ways;
 
 pub(super) use lacking::examine;
 
@@ -32,11 +31,11 @@ use super::elements::{self, NFPROTO_INET};
 use super::frames::Mac;
 use super::netlink::Netlink;
 use super::nft::{self, Nft, Part};
+use super::routing::{self, NextHop, Route, Rule, Selector};
 use super::shared::{Desk, Shared};
 use super::{addresses, links};
 use crate::types::{VipError, VipEvent, VipSettings};
-use rules::{BY_NODE, BY_NODE_MASK, MADE_HERE, TABLE, TAKEN_IN};
-use ways::{Route, Rule};
+use rules::{BY_NODE, BY_NODE_MASK, MADE_HERE, OURS, TABLE, TAKEN_IN};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// While the hardware address of a node is being found out; no longer than `EAGER` looks.
@@ -136,9 +135,11 @@ pub(super) fn forget(settings: &VipSettings) -> Result<bool, VipError> {
         Nft::new(&settings.nft).run(&delete())?;
     }
     let ways = VipError::kernel("look at routing rules");
-    let found = !ways::list_rules(&mut route).map_err(ways)?.is_empty();
+    let found = !routing::list_rules(&mut route, OURS)
+        .map_err(ways)?
+        .is_empty();
     let (no_rules, no_routes) = (BTreeSet::new(), BTreeSet::new());
-    ways::bring(&mut route, &no_rules, &no_routes)
+    routing::apply(&mut route, OURS, &no_rules, &no_routes)
         .map_err(VipError::kernel("remove routing rules"))?;
     Ok(found || !parts.is_empty())
 }
@@ -183,7 +184,7 @@ impl Task {
         self.learn(&near)?;
         let (rules, routes) = self.ways(wanted, &near);
         // The way first: a mark without one would send answers past the holder.
-        ways::bring(&mut self.route, &rules, &routes)
+        routing::apply(&mut self.route, OURS, &rules, &routes)
             .map_err(VipError::kernel("change routing rules"))?;
         self.write()?;
         let numbers = self.numbers.iter().flatten();
@@ -245,12 +246,15 @@ impl Task {
     /// Gives numbers to nodes; who has one keeps it.
     fn number(&mut self, wanted: &ClientIps) -> Result<(), VipError> {
         if self.numbers.is_none() {
-            let routes = ways::list_routes(&mut self.route)
+            let routes = routing::list_routes(&mut self.route, OURS)
                 .map_err(VipError::kernel("look at routing tables"))?;
             let known = routes
                 .into_iter()
                 .filter(|r| r.table & BY_NODE_MASK == BY_NODE);
-            let known = known.filter_map(|r| Some((r.via?, r.table - BY_NODE)));
+            let known = known.filter_map(|r| match r.next_hop {
+                NextHop::Gateway(node) => Some((node, r.table - BY_NODE)),
+                _ => None,
+            });
             self.numbers = Some(known.collect());
         }
         let numbers = self.numbers.get_or_insert_default();
@@ -292,8 +296,7 @@ impl Task {
                 let iif = iif.to_owned();
                 rules.insert(Rule {
                     ipv4,
-                    mark,
-                    iif,
+                    selector: Selector::Mark { mark, iif },
                     table,
                 })
             };
@@ -302,7 +305,7 @@ impl Task {
                 ipv4,
                 table: TAKEN_IN,
                 index: LOOPBACK,
-                via: None,
+                next_hop: NextHop::Local,
             });
             for node in near.iter().filter(|n| n.address.is_ipv4() == ipv4) {
                 // By interface: else it would count as well when the kernel asks whether a source is right.
@@ -310,12 +313,12 @@ impl Task {
                 let number = self.numbers.as_ref().and_then(|n| n.get(&node.address));
                 if let Some(table) = number.map(|n| BY_NODE + n) {
                     rule(table, "lo", table);
-                    let (index, via) = (node.index, Some(node.address));
+                    let (index, next_hop) = (node.index, NextHop::Gateway(node.address));
                     routes.insert(Route {
                         ipv4,
                         table,
                         index,
-                        via,
+                        next_hop,
                     });
                 }
             }
@@ -333,7 +336,14 @@ impl Task {
             return Ok(());
         }
         let was_lost = !self.parts.is_empty();
-        if let Err(error) = self.nft.run(&rules::text()) {
+        // Another release may have left chains with other names.
+        let stale = nft::delete_chains(
+            "inet",
+            found
+                .iter()
+                .filter(|p| !rules::CHAINS.contains(&p.chain.as_str())),
+        );
+        if let Err(error) = self.nft.run(&format!("{}{stale}", rules::text())) {
             tracing::warn!(%error, "the table of clients' addresses is made anew");
             self.nft.run(&format!("{}{}", delete(), rules::text()))?;
         }

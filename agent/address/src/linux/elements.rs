@@ -25,8 +25,10 @@ use super::wire::{Message, Messages, attributes};
 
 pub(super) const SUBSYSTEM: u16 = 10 << 8;
 pub(super) const NFPROTO_INET: u8 = 1;
+pub(super) const NFPROTO_IPV4: u8 = 2;
 pub(super) const NFPROTO_ARP: u8 = 3;
 pub(super) const NFPROTO_NETDEV: u8 = 5;
+pub(super) const NFPROTO_IPV6: u8 = 10;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
 const NEWSETELEM: u16 = SUBSYSTEM | 12;

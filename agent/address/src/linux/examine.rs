@@ -15,8 +15,8 @@ use super::nft::Nft;
 use super::own::Machine;
 use super::place::{Placed, Plan, place, without_ipv6};
 use super::probe;
-use super::ruleset::{Features, Targets, fence_rules, fence_sets, intercept};
-use super::{addresses, links};
+use super::ruleset::{Features, Targets, fence_rules, fence_sets, intercept, reinjection};
+use super::{addresses, bridge, links};
 use crate::types::{Foreign, Interface, Taken, Vip, VipError, VipSettings};
 
 /// Questions to the network that are open at a time.
@@ -111,11 +111,11 @@ pub fn interfaces(settings: &VipSettings, vips: &[Vip]) -> Result<Vec<Interface>
         .collect())
 }
 
-/// Whether this machine takes the rules of the fence and of the interception.
+/// Checks that this machine accepts the rules of the fence.
 ///
 /// # Errors
 /// What `nft` or the kernel said.
-pub fn rules(settings: &VipSettings, proxy_port: u16) -> Result<(), VipError> {
+pub fn fence(settings: &VipSettings) -> Result<(), VipError> {
     let nft = Nft::new(&settings.nft);
     let loopback = BTreeMap::from([(1, "lo".to_owned())]);
     let mut fence = Ok(());
@@ -129,11 +129,33 @@ pub fn rules(settings: &VipSettings, proxy_port: u16) -> Result<(), VipError> {
             break;
         }
     }
-    fence?;
-    nft.check(&intercept(
+    fence
+}
+
+/// Checks that this machine accepts the rules that send clients to the proxy.
+///
+/// # Errors
+/// The error from `nft` or the kernel.
+pub fn interception(settings: &VipSettings, proxy_port: u16) -> Result<(), VipError> {
+    Nft::new(&settings.nft).check(&intercept(
         &Targets::new(),
         &Targets::from([(true, proxy_port), (false, proxy_port)]),
     ))
+}
+
+/// Finds a bridge setting that keeps this machine from serving one of `vips`.
+pub fn bridge_problem(settings: &VipSettings, vips: &[Vip], proxy_port: u16) -> Option<Foreign> {
+    let mut route = Netlink::open(libc::NETLINK_ROUTE as isize, Duration::from_millis(500)).ok()?;
+    let problem = bridge::find_filtering(&mut route, &look(settings, vips).ok()?.plan)?;
+    let targets = vips
+        .iter()
+        .map(|v| (v.address.is_ipv4(), proxy_port))
+        .collect();
+    let reinjects = bridge::kernel_can_reinject()
+        && Nft::new(&settings.nft)
+            .check(&reinjection(&targets))
+            .is_ok();
+    (!reinjects).then_some(problem)
 }
 
 /// What this machine lacks for servers that see the addresses of clients.

@@ -74,6 +74,7 @@ fn run(settings: &VipSettings, found: &Weak<Gateway>) {
         .map(|address| Vip {
             name: "gateway".to_owned(),
             address: *address,
+            prefix: None,
             interface: None,
         })
         .collect();

@@ -337,6 +337,9 @@ impl VirtualIps for KernelAddresses {
                     .to_owned(),
             );
         }
+        if let Some(problem) = self.kernel.bridge_problem() {
+            return Some(problem);
+        }
         let state = lock(&self.state);
         if !state.obstacle.is_empty() {
             return Some(state.obstacle.clone());

@@ -235,6 +235,12 @@ impl Kernel {
         self.shared.carrier.load(Ordering::Relaxed)
     }
 
+    /// Describes the bridge setting that keeps this node from serving a virtual IP, if any.
+    pub fn bridge_problem(&self) -> Option<String> {
+        let problem = self.shared.tables.look(|o| o.bridge_problem.clone())?;
+        Some(format!("{}: {}", problem.found, problem.remedy))
+    }
+
     /// Why this node stays away from an address that another machine claims, if it yields to that.
     pub fn yielded(&self) -> Option<String> {
         self.shared.claims().obstacle()

@@ -7,7 +7,7 @@ use super::wire::{Message, attributes, text};
 
 pub(super) const RTM_NEWLINK: u16 = 16;
 pub(super) const RTM_DELLINK: u16 = 17;
-const RTM_GETLINK: u16 = 18;
+pub(super) const RTM_GETLINK: u16 = 18;
 const IFLA_ADDRESS: u16 = 1;
 const IFLA_IFNAME: u16 = 3;
 const IFLA_EXT_MASK: u16 = 29;
@@ -16,7 +16,7 @@ const IFF_LOWER_UP: u32 = 1 << 16;
 const ARPHRD_ETHER: u16 = 1;
 /// Leaves out the statistics, which are most of a dump on a machine with many interfaces.
 const RTEXT_FILTER_SKIP_STATS: u32 = 1 << 3;
-const HEAD: usize = 16;
+pub(super) const HEAD: usize = 16;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Link {

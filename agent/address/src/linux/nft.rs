@@ -8,11 +8,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::clock::boot_now;
-use super::elements::{NFPROTO_ARP, NFPROTO_INET, NFPROTO_NETDEV, SUBSYSTEM};
+use super::elements::{
+    NFPROTO_ARP, NFPROTO_INET, NFPROTO_IPV4, NFPROTO_IPV6, NFPROTO_NETDEV, SUBSYSTEM,
+};
 use super::netlink::Netlink;
 use super::ruleset::{FENCE, INTERCEPT};
 use super::wire::{Message, attributes, text};
-use crate::types::VipError;
+use crate::types::{NFT_MIN, VipError};
 
 /// The program is killed after this, unless the caller has less time.
 const BOUND: Duration = Duration::from_secs(2);
@@ -98,7 +100,12 @@ impl Nft {
             .stdout(output.try_clone().map_err(failed)?)
             .stderr(errors.try_clone().map_err(failed)?)
             .spawn()
-            .map_err(failed)?;
+            .map_err(|error| match error.kind() {
+                io::ErrorKind::NotFound => VipError::Nft(format!(
+                    "program not found: install nftables {NFT_MIN} or later"
+                )),
+                _ => failed(error),
+            })?;
         let end = boot_now() + bound;
         let status = loop {
             if let Some(status) = child.try_wait().map_err(failed)? {
@@ -145,6 +152,8 @@ pub(super) fn parts(netlink: &mut Netlink) -> io::Result<Vec<Part>> {
         (NFPROTO_ARP, FENCE),
         (NFPROTO_INET, FENCE),
         (NFPROTO_INET, INTERCEPT),
+        (NFPROTO_IPV4, INTERCEPT),
+        (NFPROTO_IPV6, INTERCEPT),
     ];
     parts_of(netlink, &tables)
 }
@@ -160,6 +169,22 @@ pub(super) fn parts_of(netlink: &mut Netlink, tables: &[(u8, &str)]) -> io::Resu
     }
     all.sort();
     Ok(all)
+}
+
+/// Returns commands that delete the chains among `parts`, with their rules. The commands use
+/// handles because this version of `nft` may not be able to parse the names.
+pub(super) fn delete_chains<'a>(family: &str, parts: impl Iterator<Item = &'a Part>) -> String {
+    let command = |part: &Part| {
+        let handle = u64::from_be_bytes(*part.handle.first_chunk()?);
+        Some(format!(
+            "delete chain {family} {} handle {handle}\n",
+            part.table
+        ))
+    };
+    parts
+        .filter(|part| !part.is_rule)
+        .filter_map(command)
+        .collect()
 }
 
 fn part(family: u8, message: Message<'_>) -> Option<Part> {

@@ -4,7 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::addresses::KernelAddress;
+use ha_core::network::Network;
+
+use super::addresses::{KernelAddress, full_prefix};
 use super::links::Link;
 use super::own::{Machine, Static};
 use crate::types::{Taken, Vip, VipError, VipSettings};
@@ -26,6 +28,8 @@ pub(super) struct Plan {
     /// Those of them that somebody else has put on this machine, where, and with what length of subnet. They are
     /// fenced all the same.
     pub(super) left: BTreeMap<IpAddr, (String, u8)>,
+    /// The subnets of virtual IPs whose interface has no address of its own there.
+    pub(super) unrouted: BTreeMap<IpAddr, Network>,
 }
 
 impl Plan {
@@ -70,6 +74,7 @@ impl Plan {
             placed,
             fallback: self.fallback.clone(),
             left: self.left.clone(),
+            unrouted: self.unrouted.clone(),
         }
     }
 }
@@ -120,6 +125,9 @@ pub(super) fn place(
                 .and_then(|a| by_index(a.index))
                 .or(default),
         };
+        if let Some(subnet) = link.and_then(|l| unrouted_subnet(vip, l, addresses)) {
+            plan.unrouted.insert(vip.address, subnet);
+        }
         match link.filter(|l| is_plain(&l.name)) {
             Some(link) => plan.placed.push(Placed {
                 address: vip.address,
@@ -153,6 +161,17 @@ pub(super) fn without_ipv6(plan: &Plan) -> impl Iterator<Item = VipError> {
 fn is_off(interface: &str) -> bool {
     let path = format!("/proc/sys/net/ipv6/conf/{interface}/disable_ipv6");
     std::fs::read_to_string(path).map_or(true, |text| text.trim() != "0")
+}
+
+/// Returns the subnet of `vip`, unless an address of `link` already provides a route to it.
+fn unrouted_subnet(vip: &Vip, link: &Link, addresses: &[KernelAddress]) -> Option<Network> {
+    let prefix = vip
+        .prefix
+        .filter(|p| (1..full_prefix(vip.address)).contains(p))?;
+    let routed = addresses
+        .iter()
+        .any(|a| a.index == link.index && same_subnet(a, vip.address));
+    (!routed).then(|| Network::of(vip.address, prefix))
 }
 
 fn same_subnet(have: &KernelAddress, wanted: IpAddr) -> bool {
@@ -231,6 +250,7 @@ mod tests {
             let vip = Vip {
                 name: "v".into(),
                 address: IpAddr::from(address),
+                prefix: None,
                 interface: interface.map(str::to_owned),
             };
             let (plan, errors) = place(

@@ -11,6 +11,9 @@
 //!   sockets send too (kernels before 5.16 have no egress hook).
 //! - `inet ha_intercept`: configured ports to the proxy, the rest refused; nothing of it tracked, so that
 //!   nobody's NAT rules rewrite it.
+//! - `ip ha_intercept` and `ip6 ha_intercept`: see [`reinjection`].
+//!
+//! All rulesets must parse with nft 0.9.8, in which `in` and `out` are reserved words.
 //!
 //! Each text is one transaction. The rules depend on interfaces and on the proxy's ports only; which
 //! addresses and ports they are about stands in sets (`contents`), which change without them.
@@ -25,6 +28,15 @@ use crate::types::Intercept;
 pub(super) const FENCE: &str = "ha_fence";
 /// Name of the interception table.
 pub(super) const INTERCEPT: &str = "ha_intercept";
+/// Matches the first packet of a TCP connection.
+pub(super) const SYN: &str = "tcp flags & (fin | syn | rst | ack) == syn";
+/// Input priority of the interception table. The host's firewall runs earlier, so it sees each
+/// packet on its real interface before any reinjection.
+const GUARD_PRIORITY: i32 = 1000;
+/// Matches packets from a bridge, or from a kind of interface that can be stacked on one.
+const FROM_BRIDGE: &str = r#"meta iifkind { "bridge", "vlan", "macvlan", "ipvlan" }"#;
+/// Marks a packet for [`reinjection`]. The next chain clears the mark.
+const REINJECT_MARK: &str = "0x48600000";
 
 /// What nftables can do here beyond the least that we need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,21 +125,14 @@ pub(super) fn fence_rules(interfaces: &BTreeMap<u32, String>, features: Features
             drop_discovery(&mut rules, side, features);
         }
     }
-    for (chain, hook, side) in [("in", "input", "daddr"), ("out", "output", "saddr")] {
+    // The input hook is used because prerouting also sees what a filtering bridge forwards.
+    for (hook, side) in [("input", "daddr"), ("output", "saddr")] {
         let base = format!("type filter hook {hook} priority -500");
-        drop_arp(
-            &mut Chain::open(&mut text, "arp", FENCE, chain, &base),
-            side,
-        );
-    }
-    for (chain, hook, side) in [("in", "prerouting", "daddr"), ("out", "output", "saddr")] {
-        let base = format!("type filter hook {hook} priority -500");
-        let mut rules = Chain::open(&mut text, "inet", FENCE, chain, &base);
-        if chain == "in" {
+        drop_arp(&mut Chain::open(&mut text, "arp", FENCE, hook, &base), side);
+        let mut rules = Chain::open(&mut text, "inet", FENCE, hook, &base);
+        if hook == "input" {
             for (ip, set) in [("ip", "parked4"), ("ip6", "parked6")] {
-                rules.add(&format!(
-                    "{ip} daddr @{set} tcp flags syn / fin,syn,rst,ack drop"
-                ));
+                rules.add(&format!("{ip} daddr @{set} {SYN} drop"));
             }
         }
         drop_packets(&mut rules, side);
@@ -225,8 +230,8 @@ pub(super) fn intercept(before: &Targets, now: &Targets) -> String {
             ));
         }
     }
-    let base = "type filter hook input priority filter";
-    let mut rules = Chain::open(&mut text, "inet", INTERCEPT, "in", base);
+    let base = format!("type filter hook input priority {GUARD_PRIORITY}");
+    let mut rules = Chain::open(&mut text, "inet", INTERCEPT, "input", &base);
     for (ipv4, to_port) in now {
         // A client on this machine comes from the virtual IP, so what the proxy answers goes to that address, and to
         // a socket that is not transparent. Nobody else sends from those ports.
@@ -236,7 +241,8 @@ pub(super) fn intercept(before: &Targets, now: &Targets) -> String {
         );
         rules.add(&format!("iif lo {ip} saddr . udp sport @{ports} accept"));
     }
-    for to in ["ip daddr @guarded4", "ip6 daddr @guarded6"] {
+    for (ipv4, ip, guarded) in [(true, "ip", "guarded4"), (false, "ip6", "guarded6")] {
+        let to = format!("{ip} daddr @{guarded}");
         // The proxy's own sockets are transparent; no other application's are, so a packet that
         // found one of those by its port (0.0.0.0:5022) is refused even when the proxy is gone.
         for protocol in PROTOCOLS {
@@ -244,18 +250,56 @@ pub(super) fn intercept(before: &Targets, now: &Targets) -> String {
                 "{to} meta l4proto {protocol} socket transparent 1 accept"
             ));
         }
-        rules.add(&format!(
-            "{to} tcp flags syn / fin,syn,rst,ack reject with tcp reset"
-        ));
+        // A packet for an intercepted port gets here if it lost the socket that tproxy assigned.
+        for (_, to_port) in now.iter().filter(|target| target.0 == ipv4) {
+            for protocol in PROTOCOLS {
+                let ports = ports_set(protocol, ipv4, *to_port);
+                rules.add(&format!(
+                    "{to} {FROM_BRIDGE} {ip} daddr . {protocol} dport @{ports} \
+                     meta mark set {REINJECT_MARK} accept"
+                ));
+            }
+            // A reinjected SYN gets here if the proxy is gone. The kernel would send the reset to
+            // the bridge port with loopback's all-zero MAC addresses, so the SYN is dropped.
+            let ports = ports_set("tcp", ipv4, *to_port);
+            rules.add(&format!(
+                "{to} iif lo {ip} saddr != @{guarded} {ip} daddr . tcp dport @{ports} drop"
+            ));
+        }
+        rules.add(&format!("{to} {SYN} reject with tcp reset"));
         for fine in ["tcp", "icmp", "icmpv6"] {
             rules.add(&format!("{to} meta l4proto {fine} accept"));
         }
         rules.add(&format!("{to} reject with icmpx type port-unreachable"));
     }
+    // If the reinjection tables are missing, a marked packet must not reach a local application.
+    let base = format!("type filter hook input priority {}", GUARD_PRIORITY + 2);
+    let mut rules = Chain::open(&mut text, "inet", INTERCEPT, "not_reinjected", &base);
+    for reject in ["meta l4proto tcp reject with tcp reset", "reject"] {
+        rules.add(&format!("meta mark {REINJECT_MARK} {reject}"));
+    }
     for (ipv4, to_port) in before.difference(now) {
         for protocol in PROTOCOLS {
             let set = ports_set(protocol, *ipv4, *to_port);
             let _ = writeln!(text, "delete set inet {INTERCEPT} {set}");
+        }
+    }
+    text
+}
+
+/// Tables that pass marked packets through loopback, where `tproxy` sees them a second time.
+///
+/// Packets from a filtering bridge need this (see [`super::bridge`]). Established TCP connections
+/// find their socket by address, so only SYNs and UDP datagrams take the detour. A packet from
+/// loopback is never marked, so it cannot loop. The `inet` family has no `dup` statement.
+pub(super) fn reinjection(targets: &Targets) -> String {
+    let mut text = String::new();
+    let base = format!("type filter hook input priority {}", GUARD_PRIORITY + 1);
+    for (ipv4, family, loopback) in [(true, "ip", "127.0.0.1"), (false, "ip6", "::1")] {
+        if targets.iter().any(|target| target.0 == ipv4) {
+            Chain::open(&mut text, family, INTERCEPT, "reinject", &base).add(&format!(
+                "meta mark {REINJECT_MARK} meta mark set 0 dup to {loopback} device lo drop"
+            ));
         }
     }
     text

@@ -215,6 +215,7 @@ impl Segment {
         let vip = |address: &Ipv4Addr| Vip {
             name: "gone".to_owned(),
             address: IpAddr::V4(*address),
+            prefix: None,
             interface: None,
         };
         let vips: Vec<Vip> = gone.iter().map(vip).collect();

@@ -11,12 +11,12 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
 use super::addresses;
+use super::bridge;
 use super::clock::boot_now;
 use super::contents::{self, Contents};
 use super::elements::{self, NFPROTO_NETDEV};
@@ -25,9 +25,10 @@ use super::netlink::Netlink;
 use super::nft::{self, Nft, Part};
 use super::own::Machine;
 use super::place::{Plan, place, without_ipv6};
+use super::return_routes;
 use super::ruleset::{self, FENCE, Features, INTERCEPT, Targets};
 use super::shared::Shared;
-use crate::types::{Intercept, Vip, VipError, VipEvent};
+use crate::types::{Foreign, Intercept, Vip, VipError, VipEvent};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long the other threads are waited for; they need about 1 ms.
@@ -53,6 +54,8 @@ pub(super) struct TableOrders {
     pub(super) check: bool,
     /// Deletes the tables within this time and ends.
     pub(super) stop: Option<Duration>,
+    /// Set by this thread while a bridge setting keeps the node from serving a virtual IP.
+    pub(super) bridge_problem: Option<Foreign>,
 }
 
 /// Runs until it is told to delete the tables.
@@ -68,6 +71,7 @@ pub(super) fn run(shared: &Arc<Shared>, netfilter: Netlink, route: Netlink, feat
     };
     loop {
         if let Some(within) = shared.tables.change(|o| o.stop) {
+            return_routes::remove_all(&mut tables.route);
             delete_all(&tables.nft, within);
             return;
         }
@@ -100,6 +104,10 @@ struct Written {
     fence: String,
     /// What the interception table was written for; `None` before it was needed.
     intercept: Option<Targets>,
+    /// The reinjection tables are in place and work on this kernel.
+    reinjects: bool,
+    /// Return routes may exist in the kernel.
+    has_routes: bool,
     parts: Vec<Part>,
     contents: Contents,
     /// Somebody else changed the tables, and they are not written again yet.
@@ -150,7 +158,9 @@ impl Tables {
         self.write_intercept(lost)?;
         if self.written.intercept.is_some() {
             self.fill(&plan, contents::of_intercepts(&self.wanted.intercepts))?;
+            self.check_bridges(&plan);
         }
+        let routed = self.write_routes(&plan, &links);
         if lost || std::mem::take(&mut self.written.is_emptied) {
             self.written.is_damaged = false;
             let what = "nftables tables".to_owned();
@@ -160,7 +170,45 @@ impl Tables {
             self.move_to(&plan);
         }
         errors.extend(without_ipv6(&plan));
-        errors.drain(..).next().map_or(Ok(()), Err)
+        errors.drain(..).next().map_or(routed, Err)
+    }
+
+    fn write_routes(&mut self, plan: &Plan, links: &[links::Link]) -> Result<(), VipError> {
+        self.written.has_routes |= !plan.unrouted.is_empty();
+        if self.written.has_routes {
+            return_routes::apply(&mut self.route, plan, links).map_err(VipError::kernel(
+                "add a route to the subnet of a virtual IP",
+            ))?;
+            self.written.has_routes = !plan.unrouted.is_empty();
+        }
+        Ok(())
+    }
+
+    /// Writes the reinjection tables. Only filtering bridges need them, so a failure is no error.
+    fn write_reinjection(&mut self) {
+        if bridge::kernel_can_reinject() {
+            let targets = ruleset::targets(&self.wanted.intercepts);
+            let result = self.nft.run(&ruleset::reinjection(&targets));
+            self.written.reinjects = result
+                .inspect_err(|error| tracing::debug!(%error, "cannot write the reinjection tables"))
+                .is_ok();
+        }
+    }
+
+    /// Reports a filtering bridge while reinjection is unavailable, and retries the reinjection.
+    fn check_bridges(&mut self, plan: &Plan) {
+        let mut problem = None;
+        if !self.written.reinjects
+            && let Some(found) = bridge::find_filtering(&mut self.route, plan)
+        {
+            self.write_reinjection();
+            if self.written.reinjects {
+                self.remember_parts();
+            } else {
+                problem = Some(found);
+            }
+        }
+        self.shared.tables.change(|o| o.bridge_problem = problem);
     }
 
     /// Lets the fence and then the address thread take over the plan.
@@ -272,6 +320,7 @@ impl Tables {
             ))?;
         }
         self.written.intercept = Some(targets);
+        self.write_reinjection();
         self.remember_parts();
         Ok(())
     }
@@ -316,16 +365,8 @@ impl Tables {
             .flat_map(|index| ruleset::fence_chains(*index, self.features))
             .map(|(chain, _)| chain)
             .collect();
-        let mut text = String::new();
-        for part in &self.written.parts {
-            let ours = part.family == NFPROTO_NETDEV && !part.is_rule;
-            if ours && !wanted.contains(&part.chain) {
-                // Writing to a String cannot fail.
-                let _ = writeln!(text, "flush chain netdev {FENCE} {}", part.chain);
-                let _ = writeln!(text, "delete chain netdev {FENCE} {}", part.chain);
-            }
-        }
-        text
+        let is_stale = |p: &&Part| p.family == NFPROTO_NETDEV && !wanted.contains(&p.chain);
+        nft::delete_chains("netdev", self.written.parts.iter().filter(is_stale))
     }
 }
 
@@ -340,7 +381,7 @@ fn delete() -> String {
 pub(super) fn delete_all(nft: &Nft, within: Duration) {
     let end = boot_now() + within;
     let delete = |families: &[&str]| {
-        let mut tables = vec![("inet", INTERCEPT)];
+        let mut tables = vec![("inet", INTERCEPT), ("ip", INTERCEPT), ("ip6", INTERCEPT)];
         tables.extend(families.iter().map(|family| (*family, FENCE)));
         nft.run_within(&delete_tables(&tables), end.saturating_sub(boot_now()))
     };

@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use super::addresses;
 use super::clock::boot_now;
+use super::local_clients;
 use super::netlink::Netlink;
 use super::shared::Shared;
 
@@ -221,6 +222,9 @@ fn take_off(netlink: &mut Netlink, mark: u8, held: &BTreeSet<IpAddr>, why: &str)
                 a.address
             )),
         }
+    }
+    if let Err(error) = local_clients::abort(held) {
+        tell(&format!("ha-agent warden: {error}"));
     }
 }
 

@@ -9,6 +9,7 @@ use ha_core::clientip::ClientIps;
 use ha_core::model::PortRange;
 use socket2::{Domain, SockAddr, Socket, Type};
 
+use crate::bridge::move_to_bridge;
 use crate::net::{Net, V4, V6, ip};
 use crate::tools::{Holder, LEASE, ms, sleep, wait_for};
 
@@ -342,4 +343,47 @@ fn of_two_connections_from_one_port_the_first_lives_unless_nobody_has_it_any_mor
         .connect(&net, 40001, family.b, PORT)
         .expect("connected");
     assert_eq!(greeted(&next).ok(), Some(family.client));
+}
+
+#[test]
+fn servers_on_a_filtering_bridge_see_the_client() {
+    for family in families() {
+        let Some(net) = Net::beside_others() else {
+            return;
+        };
+        move_to_bridge(&net, "a", 1);
+        move_to_bridge(&net, "b", 2);
+        serve(&net, "b", family.any);
+        let _agents = (family.agent(&net, "a"), family.agent(&net, "b"));
+        family.wait(&net, family.b);
+        assert_eq!(family.seen(&net, family.b).ok(), Some(family.client));
+    }
+}
+
+/// The table outlives the agent, and release 0.2.0 called its output chain `out`.
+#[test]
+fn an_upgrade_replaces_the_chain_of_0_2_0_and_keeps_sessions() {
+    let [family, _] = families();
+    let Some(net) = Net::beside_others() else {
+        return;
+    };
+    serve(&net, "b", family.any);
+    let (_a, b) = (family.agent(&net, "a"), family.agent(&net, "b"));
+    family.wait(&net, family.b);
+    let stream = family.connect(&net, 0, family.b, PORT).expect("connected");
+    greeted(&stream).expect("answered");
+    drop(b);
+    // JSON input accepts the name with every version of nft.
+    let rename = r#"{"nftables": [{"rename": {"chain":
+        {"family": "inet", "table": "ha_clientip", "name": "output", "newname": "out"}}}]}"#;
+    net.sh("b", &format!("nft -j {:?}", rename.replace('\n', "")));
+    let has_old_chain = || net.sh("b", "nft list chains").contains("chain out ");
+    assert!(has_old_chain());
+    let _b = family.agent(&net, "b");
+    wait_for("the old chain is deleted", ms(10_000), || {
+        echoes(&stream, 10_000).expect("the session continues");
+        !has_old_chain()
+    });
+    echoes(&stream, 10_000).expect("the session continues");
+    assert_eq!(family.seen(&net, family.b).ok(), Some(family.client));
 }

@@ -25,7 +25,7 @@ fn intercept(address: &str) -> Intercept {
 }
 
 /// A socket of UDP on loopback that may take datagrams to any address.
-fn transparent(v4: bool) -> UdpSocket {
+pub fn transparent(v4: bool) -> UdpSocket {
     let loopback = if v4 { "127.0.0.1" } else { "::1" };
     let socket = UdpSocket::bind((loopback, 15000)).expect("bound");
     let (level, name) = match v4 {

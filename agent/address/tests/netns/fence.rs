@@ -331,7 +331,7 @@ fn a_busy_netfilter_makes_it_silent_and_never_late() {
         .map(|n| std::net::Ipv4Addr::from_bits(0x0a00_0000 + n * 7).to_string())
         .collect();
     let text = format!(
-        "add table ip large\ndelete table ip large\ntable ip large {{\nset s {{\ntype ipv4_addr\n}}\n}}\nadd element ip large s {{ {} }}\n",
+        "add table ip large\ndelete table ip large\ntable ip large {{\nset s {{\ntype ipv4_addr\nelements = {{ {} }}\n}}\n}}\n",
         elements.join(", ")
     );
     std::fs::write(&file, text).expect("written");

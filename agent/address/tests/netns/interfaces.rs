@@ -4,8 +4,10 @@ use std::process::Command;
 
 use ha_address::{FenceMode, Vip};
 
+use crate::bridge::move_to_bridge;
 use crate::net::{Net, V4, V6};
 use crate::probes::{Ask, Prober};
+use crate::service::{intercepts, start_echo, wait_served};
 use crate::tools::{Holder, LEASE, Vipd, ms, sleep, vip, wait_for};
 
 /// Whether the neighbour table of `node` has a hardware address for this one.
@@ -102,40 +104,33 @@ fn a_guest_behind_a_bridge_of_a_standby_finds_the_holder() {
         return;
     };
     let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-    holder.configure(&[V4, V6], vec![]);
+    holder.configure(&[V4, V6], intercepts(&[V4, V6]));
     holder.renew(true);
+    start_echo(&net, "a");
+    start_echo(&net, "b");
+    move_to_bridge(&net, "b", 2);
     let guest = net.name("guest");
     let _guest = Guest(guest.clone());
     let b = net.name("b");
     crate::net::sh(&format!(
-        "ip netns add {guest} && ip -n {b} link add name br0 type bridge && \
-         ip -n {b} addr flush dev eth0 && ip -n {b} link set eth0 master br0 && ip -n {b} link set br0 up && \
-         ip -n {b} addr add 10.77.0.2/24 dev br0 && ip -n {b} addr add fd77::2/64 dev br0 nodad && \
+        "ip netns add {guest} && \
          ip -n {b} link add name vnet0 type veth peer name eth0 netns {guest} && \
          ip -n {b} link set vnet0 master br0 up && ip -n {guest} link set eth0 up && \
          ip -n {guest} addr add 10.77.0.4/24 dev eth0 && ip -n {guest} addr add fd77::4/64 dev eth0 nodad"
     ));
-    // Else frames that are only bridged pass the rules for packets, ours and everybody's.
-    for tables in ["iptables", "ip6tables", "arptables"] {
-        let key = format!("net.bridge.bridge-nf-call-{tables}");
-        net.sh("b", &format!("sysctl -qw {key}=0 2>/dev/null || true"));
-    }
     let standby = Holder::start_at(&net, "b", "10.77.0.2", FenceMode::Auto, LEASE);
-    standby.configure(&[V4, V6], vec![]);
+    standby.configure(&[V4, V6], intercepts(&[V4, V6]));
     let ask = Prober::start(&net, "guest", Ask::Arp, V4);
     ask.wait_answer();
-    for (address, ask) in [(V4, Ask::Icmp), (V6, Ask::Icmp)] {
-        println!(
-            "a guest reaches {address} after {:?}",
-            Prober::start(&net, "guest", ask, address).wait_answer()
-        );
+    for address in [V4, V6] {
+        wait_served(&net, "guest", address);
     }
     // And the bridge holds as an interface does.
     holder.release();
     standby.renew(true);
     for address in [V4, V6] {
-        Prober::start(&net, "c", Ask::Icmp, address).wait_answer();
-        Prober::start(&net, "guest", Ask::Icmp, address).wait_answer();
+        wait_served(&net, "c", address);
+        wait_served(&net, "guest", address);
     }
     assert!(net.sh("b", "ip addr show dev br0").contains(V4));
 }
@@ -148,80 +143,73 @@ impl Drop for Guest {
     }
 }
 
-/// A name, and how it is made in the node and in the client.
-type Kind = (&'static str, &'static str, &'static str, &'static str);
-
-const KINDS: [Kind; 4] = [
-    (
-        "vlan",
-        "eth0.20",
-        "ip link add link eth0 name eth0.20 type vlan id 20",
-        "ip link add link eth0 name eth0.20 type vlan id 20 && ip link set eth0.20 up && ip addr add 10.78.0.3/24 dev eth0.20",
-    ),
-    (
-        "bond",
-        "bond7",
-        "ip link add bond7 type bond mode active-backup && ip link set eth1 down && ip link set eth1 master bond7",
-        "ip addr add 10.78.0.3/24 dev eth0",
-    ),
-    (
-        "bridge",
-        "br7",
-        "ip link add br7 type bridge && ip link set eth1 master br7",
-        "ip addr add 10.78.0.3/24 dev eth0",
-    ),
-    (
-        "macvlan",
-        "mv7",
-        "ip link add mv7 link eth1 type macvlan mode bridge",
-        "ip addr add 10.78.0.3/24 dev eth0",
-    ),
-];
+#[test]
+#[ignore = "needs a kernel with 802.1Q VLANs (CONFIG_VLAN_8021Q)"]
+fn a_virtual_ip_works_on_a_vlan() {
+    let create = "ip link add link eth0 name eth0.20 type vlan id 20";
+    let client =
+        format!("{create} && ip link set eth0.20 up && ip addr add 10.78.0.3/24 dev eth0.20");
+    check_second_interface("eth0.20", create, &client);
+}
 
 #[test]
-fn each_virtual_ip_goes_on_its_own_interface_of_whatever_kind() {
-    for (kind, name, make, in_client) in KINDS {
-        let Some(net) = Net::beside_others() else {
-            return;
-        };
-        plug_in(&net, "a", "eth1");
-        let made = net.sh("a", &format!("{{ {make}; }} 2>&1 || echo FAILED"));
-        if made.contains("Unknown device type") {
-            eprintln!("skipped: this kernel has no {kind}");
-            continue;
-        }
-        assert!(!made.contains("FAILED"), "{kind}: {made}");
-        net.sh("a", &format!("ip link set {name} up"));
-        net.sh("c", in_client);
-        net.sh("a", "ip link set eth1 up");
-        let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-        let there = "10.78.0.100";
-        let vips = vec![
-            vip(V4),
-            Vip {
-                interface: Some(name.to_owned()),
-                ..vip(there)
-            },
-        ];
-        holder.kernel.configure(vips, vec![]).expect(kind);
-        holder.renew(true);
-        net.sh(
-            "c",
-            "ip route replace 10.78.0.0/24 dev $(ip -o addr show to 10.78.0.3 | cut -d\" \" -f2)",
-        );
-        // The way back to the client.
-        net.sh("a", &format!("ip route replace 10.78.0.0/24 dev {name}"));
-        for address in [V4, there] {
-            Prober::start(&net, "c", Ask::Icmp, address).wait_answer();
-        }
-        assert!(net.has_address("a", V4), "{kind}");
-        let on = net.sh("a", &format!("ip addr show dev {name}"));
-        assert!(on.contains(there), "{kind}: {on}");
-        // They move together, and without a lease both are silent.
-        holder.renew(false);
-        let probes = [V4, there].map(|a| Prober::start(&net, "c", Ask::Icmp, a));
-        wait_for("silence", ms(3000), || {
-            probes.iter().all(|p| p.is_silent_for(ms(300)))
-        });
+#[ignore = "needs a kernel with the bonding driver (CONFIG_BONDING)"]
+fn a_virtual_ip_works_on_a_bond() {
+    let create = "ip link add bond7 type bond mode active-backup && ip link set eth1 down && \
+                  ip link set eth1 master bond7";
+    check_second_interface("bond7", create, UNTAGGED_CLIENT);
+}
+
+#[test]
+fn a_virtual_ip_works_on_a_bridge() {
+    let create = "ip link add br7 type bridge && ip link set eth1 master br7";
+    check_second_interface("br7", create, UNTAGGED_CLIENT);
+}
+
+#[test]
+fn a_virtual_ip_works_on_a_macvlan() {
+    let create = "ip link add mv7 link eth1 type macvlan mode bridge";
+    check_second_interface("mv7", create, UNTAGGED_CLIENT);
+}
+
+const UNTAGGED_CLIENT: &str = "ip addr add 10.78.0.3/24 dev eth0";
+
+/// Serves one virtual IP on `eth0` and another on `name`, which the command `create` adds.
+fn check_second_interface(name: &str, create: &str, in_client: &str) {
+    let Some(net) = Net::beside_others() else {
+        return;
+    };
+    plug_in(&net, "a", "eth1");
+    net.sh("a", create);
+    start_echo(&net, "a");
+    net.sh("a", &format!("ip link set {name} up"));
+    net.sh("c", in_client);
+    net.sh("a", "ip link set eth1 up");
+    let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
+    let there = "10.78.0.100";
+    let vips = vec![
+        vip(V4),
+        Vip {
+            prefix: Some(24),
+            interface: Some(name.to_owned()),
+            ..vip(there)
+        },
+    ];
+    holder
+        .kernel
+        .configure(vips, intercepts(&[V4, there]))
+        .expect(name);
+    holder.renew(true);
+    for address in [V4, there] {
+        wait_served(&net, "c", address);
     }
+    assert!(net.has_address("a", V4), "{name}");
+    let on = net.sh("a", &format!("ip addr show dev {name}"));
+    assert!(on.contains(there), "{name}: {on}");
+    // They move together, and without a lease both are silent.
+    holder.renew(false);
+    let probes = [V4, there].map(|a| Prober::start(&net, "c", Ask::Icmp, a));
+    wait_for("silence", ms(3000), || {
+        probes.iter().all(|p| p.is_silent_for(ms(300)))
+    });
 }

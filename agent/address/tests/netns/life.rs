@@ -130,7 +130,7 @@ fn what_is_deleted_by_hand_is_back_within_a_second() {
     let mut restored = vec![];
     for what in [
         "flush ruleset",
-        "flush chain inet ha_fence out",
+        "flush chain inet ha_fence output",
         "delete table netdev ha_fence",
     ] {
         net.sh("a", &format!("nft {what}"));

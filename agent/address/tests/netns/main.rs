@@ -11,9 +11,11 @@
 
 mod net;
 mod probes;
+mod service;
 mod syns;
 mod tools;
 
+mod bridge;
 mod claims;
 mod clientip;
 mod datagrams;
@@ -21,9 +23,12 @@ mod fence;
 mod intercept;
 mod interfaces;
 mod life;
+mod local_clients;
 mod neighbours;
 mod news;
+mod nft;
 mod own;
 mod parking;
 mod rules;
 mod stand_in;
+mod subnets;

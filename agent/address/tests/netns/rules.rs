@@ -51,7 +51,7 @@ const ROWS: &[Row] = &[
            chain zones { iifname \"eth0\" goto public; goto public; }
            chain filter_INPUT { type filter hook input priority filter + 10;
              ct state { established, related } accept; ct status dnat accept; iifname \"lo\" accept;
-             ct state invalid drop; jump zones; reject with icmpx admin-prohibited; } }",
+             ct state invalid drop; jump zones; reject with icmpx type admin-prohibited; } }",
         true,
         "",
     ),
@@ -62,7 +62,7 @@ const ROWS: &[Row] = &[
            chain zones { iifname \"eth0\" goto public; goto public; }
            chain filter_INPUT { type filter hook input priority filter + 10;
              ct state { established, related } accept; ct status dnat accept; iifname \"lo\" accept;
-             ct state invalid drop; jump zones; reject with icmpx admin-prohibited; } }",
+             ct state invalid drop; jump zones; reject with icmpx type admin-prohibited; } }",
         false,
         "firewall-cmd --permanent --add-port=5022/tcp",
     ),
@@ -89,14 +89,14 @@ const ROWS: &[Row] = &[
     ),
     (
         "a policy that drops",
-        "table inet mine { chain in { type filter hook input priority filter; policy drop;
+        "table inet mine { chain input { type filter hook input priority filter; policy drop;
            iifname lo accept; meta l4proto { icmp, ipv6-icmp } accept; tcp dport 22 accept; } }",
         false,
-        "insert rule inet mine in tcp dport 5022 accept",
+        "insert rule inet mine input tcp dport 5022 accept",
     ),
     (
         "rules that let only tracked connections begin",
-        "table inet mine { chain in { type filter hook input priority filter; policy drop;
+        "table inet mine { chain input { type filter hook input priority filter; policy drop;
            ct state vmap { established : accept, related : accept, invalid : drop }
            iifname lo accept; meta l4proto { icmp, ipv6-icmp } accept; tcp dport 5022 ct state new accept; } }",
         false,
@@ -104,14 +104,14 @@ const ROWS: &[Row] = &[
     ),
     (
         "rules that let only tracked connections out",
-        "table inet mine { chain out { type filter hook output priority filter; policy drop;
+        "table inet mine { chain output { type filter hook output priority filter; policy drop;
            oifname lo accept; meta l4proto { icmp, ipv6-icmp } accept; ct state established,related accept; } }",
         false,
         "ct state untracked",
     ),
     (
         "invalid packets are dropped",
-        "table inet mine { chain in { type filter hook prerouting priority mangle - 5; ct state invalid drop; } }",
+        "table inet mine { chain input { type filter hook prerouting priority mangle - 5; ct state invalid drop; } }",
         true,
         "",
     ),
@@ -124,7 +124,7 @@ const ROWS: &[Row] = &[
     ),
     (
         "only some clients are dropped",
-        "table inet mine { chain in { type filter hook input priority filter;
+        "table inet mine { chain input { type filter hook input priority filter;
            ip saddr 10.99.0.0/16 drop; ip6 saddr fd99::/16 drop; tcp dport 5022 tcp flags & (fin | syn) == fin | syn drop; } }",
         true,
         "",

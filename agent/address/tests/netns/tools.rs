@@ -16,6 +16,8 @@ use tokio::sync::mpsc::Receiver;
 use crate::net::{Net, ip};
 
 pub const LEASE: Duration = Duration::from_millis(240);
+/// A lease that a busy test machine does not let expire by accident.
+pub const LONG_LEASE: Duration = Duration::from_millis(1500);
 
 pub fn ms(value: u64) -> Duration {
     Duration::from_millis(value)
@@ -29,6 +31,7 @@ pub fn vip(address: &str) -> Vip {
     Vip {
         name: address.into(),
         address: ip(address),
+        prefix: None,
         interface: None,
     }
 }

@@ -22,13 +22,16 @@ use ha_core::clientip::ClientIps;
 use crate::linux::contents::{Contents, Element, SetName, merged, of_address, of_ports};
 use crate::linux::elements::NFPROTO_INET;
 use crate::linux::frames::Mac;
-use crate::linux::ruleset::Chain;
+use crate::linux::ruleset::{Chain, SYN};
 
 pub(in crate::linux) const TABLE: &str = "ha_clientip";
+const PREROUTING: &str = "pre";
+const OUTPUT: &str = "output";
+pub(super) const CHAINS: [&str; 2] = [PREROUTING, OUTPUT];
 
 /// Our marks, which are the numbers of our routing tables as well, begin so.
 pub(super) const OURS: u32 = 0x4840_0000;
-pub(super) const OURS_MASK: u32 = 0xfff0_0000;
+const OURS_MASK: u32 = 0xfff0_0000;
 /// Of a packet for a client's address that is taken in here.
 pub(super) const TAKEN_IN: u32 = 0x4842_0000;
 /// Of a connection that was made here in a client's name, and of answers to it that are given here.
@@ -61,7 +64,7 @@ pub(super) fn text() -> String {
     }
     let families = [("ip", "servers4"), ("ip6", "servers6")];
     let base = "type filter hook prerouting priority mangle";
-    let mut rules = Chain::open(&mut text, "inet", TABLE, "pre", base);
+    let mut rules = Chain::open(&mut text, "inet", TABLE, PREROUTING, base);
     rules.add("iif lo accept");
     rules.add("ip daddr @vip4 accept");
     rules.add("ip6 daddr @vip6 accept");
@@ -72,7 +75,7 @@ pub(super) fn text() -> String {
         ));
         // The port of a connection that another node had left open: it is this node's now.
         rules.add(&format!(
-            "{to} tcp flags syn / fin,syn,rst,ack ct mark & {OURS_MASK:#x} == {OURS:#x} ct mark set ether saddr map @nodes"
+            "{to} {SYN} ct mark & {OURS_MASK:#x} == {OURS:#x} ct mark set ether saddr map @nodes"
         ));
         // This machine has forgotten the connection, as after a restart.
         let from = format!("{ip} saddr . tcp sport @{servers} ct state new,invalid");
@@ -91,14 +94,14 @@ pub(super) fn text() -> String {
         "{answer} fib daddr type unicast reject with tcp reset"
     ));
     let base = "type route hook output priority mangle";
-    let mut rules = Chain::open(&mut text, "inet", TABLE, "out", base);
+    let mut rules = Chain::open(&mut text, "inet", TABLE, OUTPUT, base);
     for (ip, servers) in families {
         let to = format!(
             "{ip} daddr . tcp dport @{servers} ct direction original fib saddr type != local"
         );
         rules.add(&format!("{to} ct state new ct mark set {MADE_HERE:#x}"));
         rules.add(&format!(
-            "{to} tcp flags syn / fin,syn,rst,ack ct mark & {OURS_MASK:#x} == {OURS:#x} ct mark set {MADE_HERE:#x}"
+            "{to} {SYN} ct mark & {OURS_MASK:#x} == {OURS:#x} ct mark set {MADE_HERE:#x}"
         ));
     }
     rules.add(&format!(

@@ -1,13 +1,16 @@
-//! Routing tables of our own and the rules that lead there, by mark (rtnetlink).
+//! Policy routing: the agent's routing tables and the rules that select them (rtnetlink).
+//!
+//! Each caller owns a range of table numbers and passes the first of them as `owner`.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 
-use super::rules::{OURS, OURS_MASK};
-use crate::linux::addresses::{ip, with_bytes};
-use crate::linux::netlink::{NLM_F_CREATE, NLM_F_REPLACE, Netlink};
-use crate::linux::wire::{Message, Messages, attributes, text};
+use ha_core::network::Network;
+
+use super::addresses::{full_prefix, ip, with_bytes};
+use super::netlink::{NLM_F_CREATE, NLM_F_REPLACE, Netlink};
+use super::wire::{Message, Messages, attributes, text};
 
 const NEWROUTE: u16 = 24;
 const DELROUTE: u16 = 25;
@@ -15,49 +18,73 @@ const GETROUTE: u16 = 26;
 const NEWRULE: u16 = 32;
 const DELRULE: u16 = 33;
 const GETRULE: u16 = 34;
+const RULE_SOURCE: u16 = 2;
 const RULE_IIF: u16 = 3;
 const RULE_PRIORITY: u16 = 6;
 const RULE_MARK: u16 = 10;
 const RULE_TABLE: u16 = 15;
+const ROUTE_DESTINATION: u16 = 1;
 const ROUTE_OIF: u16 = 4;
 const ROUTE_GATEWAY: u16 = 5;
 const ROUTE_TABLE: u16 = 15;
 const TO_TABLE: u8 = 1;
 const UNICAST: u8 = 1;
 const LOCAL: u8 = 2;
+const SCOPE_LINK: u8 = 253;
 const SCOPE_HOST: u8 = 254;
 /// Shown by `ip route` as `proto 72`.
 const PROTOCOL: u8 = 0x48;
 const HEAD: usize = 12;
-/// Before everybody else's rules but the one for local addresses: nobody else has these marks.
-const PRIORITY: u32 = 48;
+/// Rules by mark come before the administrator's rules, because only the agent sets these marks.
+const MARK_PRIORITY: u32 = 48;
+/// Rules by source come just before the main table (32766), so that the administrator's rules win.
+const SOURCE_PRIORITY: u32 = 32765;
+/// The bits of a table number that identify its owner.
+pub(super) const OWNER_MASK: u32 = 0xfff0_0000;
 
-/// Packets with that mark that come in by that interface (`lo`: are made here) go by that table.
+/// Routes the selected packets by `table`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rule {
     pub(super) ipv4: bool,
-    pub(super) mark: u32,
-    pub(super) iif: String,
+    pub(super) selector: Selector,
     pub(super) table: u32,
 }
 
-/// The one route of a table.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Selector {
+    /// Packets with this mark that arrive on `iif`. `lo` selects locally generated packets.
+    Mark { mark: u32, iif: String },
+    /// Packets from this address.
+    Source(IpAddr),
+}
+
+/// A route in `table` through the interface `index`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Route {
     pub(super) ipv4: bool,
     pub(super) table: u32,
     pub(super) index: u32,
-    /// `None`: it ends here, whatever the address.
-    pub(super) via: Option<IpAddr>,
+    pub(super) next_hop: NextHop,
 }
 
-/// Brings our rules and routes to what is wanted. Nothing is done where they are so already.
-pub(super) fn bring(
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum NextHop {
+    /// All packets are delivered to this machine.
+    Local,
+    /// All packets go to this gateway.
+    Gateway(IpAddr),
+    /// Packets for this subnet go directly to their destination.
+    OnLink(Network),
+}
+
+/// Makes the kernel's rules and routes of `owner` equal to the given ones.
+pub(super) fn apply(
     netlink: &mut Netlink,
+    owner: u32,
     rules: &BTreeSet<Rule>,
     routes: &BTreeSet<Route>,
 ) -> io::Result<()> {
-    let (old_rules, old_routes) = (list_rules(netlink)?, list_routes(netlink)?);
+    let (old_rules, old_routes) = (list_rules(netlink, owner)?, list_routes(netlink, owner)?);
     for route in routes.difference(&old_routes) {
         let flags = NLM_F_CREATE | NLM_F_REPLACE;
         netlink.request(NEWROUTE, flags, &route.head(), |out| route.write(out))?;
@@ -84,47 +111,50 @@ fn unless_missing(outcome: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// All that are ours.
-pub(super) fn list_rules(netlink: &mut Netlink) -> io::Result<BTreeSet<Rule>> {
+/// Lists the rules that select a table of `owner`.
+pub(super) fn list_rules(netlink: &mut Netlink, owner: u32) -> io::Result<BTreeSet<Rule>> {
     list(netlink, GETRULE, |m| {
         let head: &[u8; HEAD] = m.payload.first_chunk()?;
-        let mut rule = Rule {
-            ipv4: i32::from(head[0]) == libc::AF_INET,
-            mark: 0,
-            iif: String::new(),
-            table: 0,
-        };
+        let (mut mark, mut iif, mut source, mut table) = (0, String::new(), None, 0);
         for (kind, value) in attributes(&m.payload[HEAD..]) {
             match kind {
-                RULE_MARK => rule.mark = number(value),
-                RULE_TABLE => rule.table = number(value),
-                RULE_IIF => rule.iif = text(value),
+                RULE_MARK => mark = number(value),
+                RULE_TABLE => table = number(value),
+                RULE_IIF => iif = text(value),
+                RULE_SOURCE => source = ip(value),
                 _ => {}
             }
         }
-        is_ours(rule.table).then_some(rule)
+        (table & OWNER_MASK == owner).then(|| Rule {
+            ipv4: i32::from(head[0]) == libc::AF_INET,
+            selector: source.map_or(Selector::Mark { mark, iif }, Selector::Source),
+            table,
+        })
     })
 }
 
-/// All that are ours.
-pub(super) fn list_routes(netlink: &mut Netlink) -> io::Result<BTreeSet<Route>> {
+/// Lists the routes in the tables of `owner`.
+pub(super) fn list_routes(netlink: &mut Netlink, owner: u32) -> io::Result<BTreeSet<Route>> {
     list(netlink, GETROUTE, |m| {
         let head: &[u8; HEAD] = m.payload.first_chunk()?;
         let mut route = Route {
             ipv4: i32::from(head[0]) == libc::AF_INET,
             table: 0,
             index: 0,
-            via: None,
+            next_hop: NextHop::Local,
         };
         for (kind, value) in attributes(&m.payload[HEAD..]) {
             match kind {
                 ROUTE_TABLE => route.table = number(value),
                 ROUTE_OIF => route.index = number(value),
-                ROUTE_GATEWAY => route.via = ip(value),
+                ROUTE_GATEWAY => route.next_hop = NextHop::Gateway(ip(value)?),
+                ROUTE_DESTINATION => {
+                    route.next_hop = NextHop::OnLink(Network::of(ip(value)?, head[1]))
+                }
                 _ => {}
             }
         }
-        is_ours(route.table).then_some(route)
+        (route.table & OWNER_MASK == owner).then_some(route)
     })
 }
 
@@ -158,40 +188,52 @@ impl Rule {
     fn head(&self) -> [u8; HEAD] {
         let mut head = [0; HEAD];
         head[0] = family(self.ipv4);
+        if let Selector::Source(address) = self.selector {
+            head[2] = full_prefix(address);
+        }
         head[7] = TO_TABLE;
         head
     }
 
     fn write(&self, out: &mut Messages) {
-        out.put(RULE_PRIORITY, &PRIORITY.to_ne_bytes());
-        out.put(RULE_MARK, &self.mark.to_ne_bytes());
         out.put(RULE_TABLE, &self.table.to_ne_bytes());
-        out.put_str(RULE_IIF, &self.iif);
+        match &self.selector {
+            Selector::Mark { mark, iif } => {
+                out.put(RULE_PRIORITY, &MARK_PRIORITY.to_ne_bytes());
+                out.put(RULE_MARK, &mark.to_ne_bytes());
+                out.put_str(RULE_IIF, iif);
+            }
+            Selector::Source(address) => {
+                out.put(RULE_PRIORITY, &SOURCE_PRIORITY.to_ne_bytes());
+                with_bytes(*address, |bytes| out.put(RULE_SOURCE, bytes));
+            }
+        }
     }
 }
 
 impl Route {
     fn head(&self) -> [u8; HEAD] {
-        let (scope, kind) = match self.via {
-            None if self.ipv4 => (SCOPE_HOST, LOCAL),
-            None => (0, LOCAL),
-            Some(_) => (0, UNICAST),
+        let (prefix, scope, kind) = match self.next_hop {
+            NextHop::Local if self.ipv4 => (0, SCOPE_HOST, LOCAL),
+            NextHop::Local => (0, 0, LOCAL),
+            NextHop::Gateway(_) => (0, 0, UNICAST),
+            NextHop::OnLink(subnet) => (subnet.prefix, SCOPE_LINK, UNICAST),
         };
         let family = family(self.ipv4);
-        [family, 0, 0, 0, 0, PROTOCOL, scope, kind, 0, 0, 0, 0]
+        [family, prefix, 0, 0, 0, PROTOCOL, scope, kind, 0, 0, 0, 0]
     }
 
     fn write(&self, out: &mut Messages) {
         out.put(ROUTE_TABLE, &self.table.to_ne_bytes());
         out.put(ROUTE_OIF, &self.index.to_ne_bytes());
-        if let Some(via) = self.via {
-            with_bytes(via, |bytes| out.put(ROUTE_GATEWAY, bytes));
+        match self.next_hop {
+            NextHop::Local => {}
+            NextHop::Gateway(via) => with_bytes(via, |bytes| out.put(ROUTE_GATEWAY, bytes)),
+            NextHop::OnLink(subnet) => {
+                with_bytes(subnet.address, |bytes| out.put(ROUTE_DESTINATION, bytes));
+            }
         }
     }
-}
-
-const fn is_ours(table: u32) -> bool {
-    table & OURS_MASK == OURS
 }
 
 const fn family(ipv4: bool) -> u8 {

@@ -1,0 +1,89 @@
+//! Virtual IPs in a subnet in which the node has no address of its own.
+
+use ha_address::{FenceMode, Vip};
+
+use crate::net::{Net, V4, V6};
+use crate::service::{intercepts, start_echo, wait_served};
+use crate::tools::{Holder, LONG_LEASE, ms, vip, wait_for};
+
+const OTHER: [&str; 2] = ["10.78.0.100", "fd78::100"];
+
+fn configure(holder: &Holder, addresses: [&str; 2]) {
+    let vips = addresses
+        .into_iter()
+        .zip([24, 64])
+        .map(|(address, prefix)| Vip {
+            prefix: Some(prefix),
+            ..vip(address)
+        });
+    holder
+        .kernel
+        .configure(vips.collect(), intercepts(&addresses))
+        .expect("configured");
+}
+
+fn policy_routing(net: &Net) -> String {
+    net.sh("a", "ip rule; ip -6 rule; ip route show table all proto 72; ip -6 route show table all proto 72")
+}
+
+#[test]
+fn clients_in_the_subnet_of_the_virtual_ip_are_served() {
+    let Some(net) = Net::beside_others() else {
+        return;
+    };
+    net.sh(
+        "c",
+        "ip addr flush dev eth0 scope global && ip addr add 10.78.0.3/24 dev eth0 && \
+         ip addr add fd78::3/64 dev eth0 nodad",
+    );
+    net.sh(
+        "a",
+        "sysctl -qw net.ipv4.conf.all.rp_filter=1 net.ipv4.conf.eth0.rp_filter=1",
+    );
+    start_echo(&net, "a");
+    let holder = Holder::start(&net, "a", FenceMode::Auto, LONG_LEASE);
+    configure(&holder, OTHER);
+    holder.renew(true);
+    for change in [
+        "true",
+        // The kernel deletes the routes of an interface that goes down.
+        "ip link set eth0 down && ip link set eth0 up",
+        "ip rule del from 10.78.0.100 && ip -6 rule del from fd78::100",
+        // Node b does not forward, so replies must not take the default route.
+        "ip route add default via 10.77.0.2 && ip route add default via fd77::2",
+    ] {
+        net.sh("a", change);
+        OTHER
+            .iter()
+            .for_each(|address| wait_served(&net, "c", address));
+    }
+    // The node's own traffic, such as health checks, keeps its route and its source address.
+    let route = net.sh("a", "ip route get 10.78.0.3");
+    assert!(
+        route.contains("via 10.77.0.2 dev eth0 src 10.77.0.1"),
+        "{route}"
+    );
+    let route = net.sh("a", "ip route get fd78::3");
+    assert!(
+        route.contains("via fd77::2") && route.contains("src fd77::1"),
+        "{route}"
+    );
+}
+
+#[test]
+fn return_routes_exist_only_while_they_are_needed() {
+    let Some(net) = Net::beside_others() else {
+        return;
+    };
+    let before = policy_routing(&net);
+    let holder = Holder::start(&net, "a", FenceMode::Auto, LONG_LEASE);
+    configure(&holder, OTHER);
+    assert_ne!(policy_routing(&net), before);
+    configure(&holder, [V4, V6]);
+    assert_eq!(policy_routing(&net), before);
+    configure(&holder, OTHER);
+    drop(holder);
+    wait_for("removed at shutdown", ms(5000), || {
+        policy_routing(&net) == before
+    });
+}
