@@ -81,6 +81,7 @@ async fn run(universe: Arc<Universe>, me: usize, founding: bool) -> std::io::Res
     if let Some(why) = disk.refusal() {
         return Err(std::io::Error::other(why));
     }
+    disk.reopen();
     let role = if planted == Planted::WitnessHolds {
         Role::Server
     } else {

@@ -3,6 +3,8 @@
 //! whole or not. Of another file that says nothing: the log, the snapshot and the active version are three.
 //!
 //! A flush that fails takes what it was for out of the volatile half too, and nobody sees that until the power is lost.
+//! Later writes of the same process to the log are lost too: the real store fails every later
+//! flush, and sled truncates its file at the first damaged record.
 
 mod image;
 
@@ -16,6 +18,9 @@ use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+/// The log's index in [`State::files`].
+const LOG: usize = 0;
 
 #[derive(Default)]
 struct State {
@@ -77,7 +82,11 @@ impl Disk {
                 mix(drawn ^ number as u64)
             };
             let pending = file.pending.len() as u64;
-            let kept = drawn % (pending + 1);
+            let kept = if file.failed {
+                0
+            } else {
+                drawn % (pending + 1)
+            };
             lost += pending - kept;
             file.pending
                 .drain(..kept as usize)
@@ -93,6 +102,11 @@ impl Disk {
     /// Whether a flush has failed since the power came: only without it the machine shows what is there.
     pub fn is_suspect(&self) -> bool {
         self.lock().is_suspect
+    }
+
+    /// A new process opens the log. It knows nothing of earlier flush errors.
+    pub fn reopen(&self) {
+        self.lock().files[LOG].failed = false;
     }
 
     /// Why no agent starts on it, as `agent/src/store` finds out.
@@ -241,7 +255,8 @@ impl Disk {
         if s.losses != losses {
             return None;
         }
-        let fails = s.trouble == Some(Trouble::Flush);
+        let fails = s.trouble == Some(Trouble::Flush) || s.files[file].failed;
+        s.files[file].failed = fails && file == LOG;
         s.is_suspect |= fails;
         let State { durable, files, .. } = &mut *s;
         let file = &mut files[file];

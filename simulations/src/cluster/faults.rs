@@ -33,6 +33,7 @@ pub async fn carry_out(universe: &Arc<Universe>, faults: &[Fault]) {
     for fault in faults {
         scheduler::world_ms(fault.at - now).await;
         now = fault.at;
+        lines::until_recovered(universe).await;
         let (universe, fault) = (universe.clone(), *fault);
         under_way.push(scheduler::spawn_on(WORLD, async move {
             happen(&universe, fault).await

@@ -57,6 +57,26 @@ pub async fn one_way(universe: &Universe, node: usize, fault: Fault) {
     });
 }
 
+/// Delays the next fault until the VIP is back, while [`one_way`] measures an outage.
+/// [`WITHOUT_HOLDER`] allows for one fault beside the packet loss. A chain of faults can exceed any
+/// bound, and can also hide a stuck leader by killing it.
+pub async fn until_recovered(universe: &Universe) {
+    let is_measured = || universe.size() > 2 && universe.with(|s| s.network.badly_heard.is_some());
+    // The kernel of a killed agent answers until its lease expires.
+    let is_served = || {
+        universe
+            .leader()
+            .is_some_and(|(n, _)| universe.holder() == Some(n))
+    };
+    while is_measured() && !is_served() {
+        while is_measured() && !is_served() {
+            scheduler::world_ms(LOOKS).await;
+        }
+        // `one_way` needs one poll to see that the outage has ended.
+        scheduler::world_ms(LOOKS).await;
+    }
+}
+
 /// A node comes back over a thin line and needs a snapshot: that arrives, however long it takes.
 pub async fn thin(universe: &Arc<Universe>, node: usize, fault: Fault) {
     let Some((at, leader)) = universe.leader() else {

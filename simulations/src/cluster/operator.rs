@@ -346,11 +346,11 @@ impl Universe {
         leader: &Running,
         command: Command,
     ) -> Option<Answer> {
-        self.with(|s| {
-            s.invariants.ideal.on_given(subject, value.clone());
+        let ticket = self.with(|s| {
             if let Command::RemoveMember(member) = &command {
                 s.invariants.once.on_given_up(*member);
             }
+            s.invariants.ideal.on_given(subject, value.clone())
         });
         let answer = leader
             .consensus
@@ -360,7 +360,7 @@ impl Universe {
         self.with(|s| {
             s.invariants
                 .ideal
-                .on_answered(world_now(), subject, &value, answer.is_ok())
+                .on_answer_to(ticket, world_now(), subject, &value, answer.is_ok())
         });
         Some(answer)
     }

@@ -82,8 +82,8 @@ async fn chosen(universe: &Universe, leader: usize, running: &Running) -> Option
     Some((target, id))
 }
 
-/// Where the others are a majority and one of them can hold, somebody does again. That may be the target itself, if it can
-/// be heard: one that got the address before it was to be removed keeps it, and one that was lost may be back.
+/// Checks that the VIP comes back, provided that a majority of the voters runs without the target.
+/// The target counts as owner if it is reachable: it may have taken over in time, or have returned.
 fn watch(
     universe: &Arc<Universe>,
     (leader, running): (usize, &Running),
@@ -91,6 +91,7 @@ fn watch(
 ) -> tokio::task::JoinHandle<()> {
     let news = running.consensus.news();
     let enough = matches!(news.voters.as_slice(), [set] if set.len() >= 3 && set.contains(&universe.id_of(target)));
+    let voters = news.voters.first().cloned().unwrap_or_default();
     let universe = universe.clone();
     scheduler::spawn_on(WORLD, async move {
         for _ in 0..LETS_GO_WITHIN {
@@ -106,8 +107,9 @@ fn watch(
         for passed in 0..within {
             scheduler::world_ms(1).await;
             let others = (1..=universe.size()).filter(|n| *n != target);
-            let living = others.filter(|n| universe.is_started(*n)).count();
-            if !enough || living * 2 <= universe.size() {
+            let can_vote =
+                |n: &usize| universe.is_started(*n) && voters.contains(&universe.id_of(*n));
+            if !enough || others.filter(can_vote).count() * 2 <= voters.len() {
                 return;
             }
             let unheard = || {

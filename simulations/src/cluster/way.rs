@@ -274,8 +274,11 @@ impl<'a> Way<'a> {
 
     /// A session or a binding goes there: nowhere else than before, unless that could not be had.
     fn expect(&self, server: ServerId, how: How) {
-        if self.universe.with(|s| s.segment.is_woken(self.me)) {
-            // It does not know what happened while it was frozen.
+        if self
+            .universe
+            .with(|s| s.segment.is_woken(self.me) && s.invariants.epochs.is_superseded(self.me))
+        {
+            // Another node took over during the freeze, so this node's stick table is stale.
             return;
         }
         expect(

@@ -24,6 +24,8 @@ pub(super) struct File {
     /// Batches that have ever been written, and of these, become durable or lost.
     pub(super) written: u64,
     pub(super) settled: u64,
+    /// A flush failed since the agent opened the file, so no later write becomes durable.
+    pub(super) failed: bool,
 }
 
 pub(super) enum Write {

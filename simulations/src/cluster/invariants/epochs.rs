@@ -7,6 +7,11 @@ pub struct Epochs {
 }
 
 impl Epochs {
+    /// Whether the newest claim came from a node other than `me`.
+    pub fn is_superseded(&self, me: usize) -> bool {
+        self.newest.is_some_and(|(_, by)| by != me)
+    }
+
     /// Node `me` answers from now on, as leader of `term`.
     pub fn on_claim(&mut self, me: usize, term: u64, is_witness: bool) -> Result<(), String> {
         if is_witness {

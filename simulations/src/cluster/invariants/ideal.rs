@@ -34,47 +34,67 @@ struct Register {
     /// Acknowledged last, and when, in world time.
     acknowledged: Option<(Value, u64)>,
     /// Given since then and not answered: the log may come to have them or not.
-    doubts: Vec<Value>,
+    doubts: Vec<(Ticket, Value)>,
+    /// The newest command that was submitted.
+    submitted: Ticket,
+    /// The command that wrote `acknowledged`.
+    completed: Ticket,
 }
+
+/// The position of a command among those submitted for one register.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ticket(u64);
 
 impl Register {
     fn possible(&self) -> impl Iterator<Item = &Value> {
         self.acknowledged
             .iter()
             .map(|(value, _)| value)
-            .chain(&self.doubts)
+            .chain(self.doubts.iter().map(|(_, value)| value))
     }
 }
 
-/// See the module. Commands about one subject are given one after the other.
+/// See the module. Commands about one subject take effect in the order of their submission.
 #[derive(Debug, Default)]
 pub struct Ideal {
     registers: BTreeMap<RegisterKey, Register>,
 }
 
 impl Ideal {
-    pub fn on_given(&mut self, subject: RegisterKey, value: Value) {
-        self.registers
-            .entry(subject)
-            .or_default()
-            .doubts
-            .push(value);
+    pub fn on_given(&mut self, subject: RegisterKey, value: Value) -> Ticket {
+        let register = self.registers.entry(subject).or_default();
+        register.submitted.0 += 1;
+        register.doubts.push((register.submitted, value));
+        register.submitted
     }
 
-    /// The answer has come. A refused command changes nothing.
+    /// Records the answer to a command that overlapped with no other.
     pub fn on_answered(&mut self, now: u64, subject: RegisterKey, value: &Value, done: bool) {
+        let newest = self.registers.entry(subject).or_default().submitted;
+        self.on_answer_to(newest, now, subject, value, done);
+    }
+
+    /// Records the answer to the command with `ticket`. A refused command changes nothing. Commands
+    /// that were submitted later stay in doubt.
+    pub fn on_answer_to(
+        &mut self,
+        ticket: Ticket,
+        now: u64,
+        subject: RegisterKey,
+        value: &Value,
+        done: bool,
+    ) {
         let register = self.registers.entry(subject).or_default();
         if !done {
-            // Of two that want the same only this one.
-            if let Some(at) = register.doubts.iter().rposition(|d| d == value) {
-                register.doubts.remove(at);
-            }
+            register.doubts.retain(|(other, _)| *other != ticket);
             return;
         }
-        *register = Register {
-            acknowledged: Some((value.clone(), now)),
-            doubts: Vec::new(),
-        };
+        if ticket < register.completed {
+            return;
+        }
+        register.completed = ticket;
+        register.acknowledged = Some((value.clone(), now));
+        register.doubts.retain(|(other, _)| *other > ticket);
         // With a member go the orders about it.
         if let (RegisterKey::Member(node), Value::Is(false)) = (subject, value) {
             self.registers.remove(&RegisterKey::Node(node));
@@ -176,5 +196,25 @@ fn found(facts: &Facts, subject: RegisterKey) -> String {
                 .map(|newest| (newest.version, &newest.text))
         ),
         RegisterKey::Member(node) => facts.members.contains_key(&node).to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_acknowledgement_supersedes_only_earlier_commands() {
+        let member = RegisterKey::Member(NodeId::from_random(1));
+        let (added, without_member) = (Value::Is(true), Facts::default());
+        let mut ideal = Ideal::default();
+        let add = ideal.on_given(member, added.clone());
+        ideal.on_given(member, Value::Is(false));
+        ideal.on_answer_to(add, 1, member, &added, true);
+        assert_eq!(ideal.on_claim(1, &without_member), Ok(()));
+
+        let add = ideal.on_given(member, added.clone());
+        ideal.on_answer_to(add, 2, member, &added, true);
+        assert!(ideal.on_claim(1, &without_member).is_err());
     }
 }
