@@ -107,7 +107,8 @@ pub const VOTER_TIMEOUT_MIN: Duration = Duration::from_secs(10);
 /// [`Frontend::client_timeout`] and [`Backend::server_timeout`] when the file does not say: longer than a binding lives.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(35 * 60);
 /// [`Frontend::client_fin_timeout`] and [`Backend::server_fin_timeout`] when the file does not say.
-pub const FIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// As in HAProxy, the idle timeout continues to apply after a half-close.
+pub const FIN_TIMEOUT: Duration = Duration::ZERO;
 /// [`Frontend::keepalive`] and [`Backend::keepalive`] when the file does not say.
 pub const KEEPALIVE: Duration = Duration::from_secs(60);
 /// [`Frontend::udp_timeout`] when the file does not say.

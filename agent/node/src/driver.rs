@@ -19,6 +19,7 @@ pub use turns::{LongestTurns, Turn};
 
 use crate::consensus::types::Runtime;
 use crate::consensus::{Consensus, Heartbeats, MembershipSeen};
+use crate::fin_timeouts;
 use crate::outside::{Boxed, Outside};
 use crate::publisher::Publisher;
 use act::Actor;
@@ -53,6 +54,7 @@ pub struct Driver<R: Runtime> {
     inbox: Inbox,
     handle: DriverHandle,
     view: Publisher,
+    fin_timeouts: fin_timeouts::Cache,
     answers: Answers,
     heartbeats: Heartbeats,
     configured: Option<u64>,
@@ -83,6 +85,7 @@ impl<R: Runtime> Driver<R> {
             inbox,
             handle,
             view,
+            fin_timeouts: fin_timeouts::Cache::default(),
             answers: Answers::default(),
             heartbeats: Heartbeats::default(),
             configured: None,
@@ -250,6 +253,7 @@ impl<R: Runtime> Driver<R> {
 
     fn publish(&mut self) {
         let (before, facts) = (self.view.routes(), self.consensus.facts());
+        let facts = self.fin_timeouts.correct(&facts);
         let routes = Routes::following(&before, &facts, &self.controller.overlay());
         let now = self.outside.clock.now();
         self.controller.note_routes(now, &before, &routes);

@@ -17,6 +17,7 @@
 pub mod binder;
 pub mod consensus;
 pub mod driver;
+pub mod fin_timeouts;
 pub mod founding;
 pub mod incidents;
 pub mod incoming;

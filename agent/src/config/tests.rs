@@ -4,6 +4,7 @@ use super::*;
 mod among;
 mod checks;
 mod choosing;
+mod fin_timeouts;
 mod hooks;
 mod names;
 mod profiles;
@@ -79,7 +80,7 @@ fn silence_has_a_bound_unless_the_file_says_none() {
         ]
         .map(|(idle, fin, keepalive)| [idle, fin, keepalive].map(|d| d.as_secs()))
     };
-    assert_eq!(of("", ""), [[2100, 30, 60]; 2], "the defaults");
+    assert_eq!(of("", ""), [[2100, 0, 60]; 2], "the defaults");
     assert_eq!(
         of(
             "client_timeout = \"1h\"\nclient_fin_timeout = \"5s\"\nkeepalive = \"9h\"",

@@ -12,6 +12,7 @@ use ha_core::own_address;
 use ha_core::state::{ConfigVersion, Facts};
 use ha_core::stick::StickIndex;
 use ha_core::time::words;
+use ha_node::fin_timeouts;
 use ha_proto::control as pb;
 use ha_record::backup::Backup;
 use std::collections::BTreeSet;
@@ -69,6 +70,7 @@ impl Operations {
                 notes,
             });
         }
+        let (config, text) = fin_timeouts::proposal(&facts, config, text);
         let expect = (r.expect_version > 0).then_some(r.expect_version);
         let outcome = self
             .propose_asked(
@@ -284,7 +286,7 @@ fn read(
         return Err(problems);
     }
     Ok(Read {
-        changes: changes(facts.written(), &parsed.config),
+        changes: changes(&fin_timeouts::current(facts), &parsed.config),
         notes: notes::of(facts, &parsed.config, now),
         config: parsed.config,
     })
@@ -326,12 +328,13 @@ fn refused(facts: &Facts, problems: Vec<Problem>) -> pb::ApplyReply {
 /// What a version changed, a line each; `None`: it or the one before it is not kept any more.
 pub(super) fn brought(facts: &Facts, version: u64) -> Option<Vec<String>> {
     let at = facts.history.iter().position(|h| h.version == version)?;
-    let new = &facts.history[at].config;
+    let effective = |h: &ConfigVersion| fin_timeouts::effective(&h.config, &h.text);
+    let new = &effective(&facts.history[at]);
     if version == 1 {
         return Some(changes(&ClusterConfig::default(), new));
     }
     let old = facts.history.get(at.checked_sub(1)?)?;
-    (old.version + 1 == version).then(|| changes(&old.config, new))
+    (old.version + 1 == version).then(|| changes(&effective(old), new))
 }
 
 fn line_of(text: &str, key: &str) -> u32 {

@@ -90,3 +90,35 @@ fn a_virtual_ip_that_is_a_members_own_address_is_left_alone_and_told() {
         why.is_some_and(|why| why.contains("192.0.2.2 is node-2's own address"))
     });
 }
+
+#[test]
+fn the_half_close_default_of_0_2_0_stays_in_the_log_and_out_of_the_routes() {
+    let issuer = Cluster::new();
+    let only = cluster_of(1, &issuer).remove(0);
+    let server = "server = [{ name = 's', address = '192.0.2.1' }]";
+    let text = format!(
+        "[[virtual_ip]]\nname = 'v'\naddress = '192.0.2.100/24'\n\
+         [[backend]]\nname = 'default'\n{server}\n\
+         [[backend]]\nname = 'explicit'\nserver_fin_timeout = '30s'\n{server}\n"
+    );
+    let parsed = ha_agent::config::parse_cluster("c", &text);
+    let mut stored = parsed.expect("a valid file").config;
+    stored.backends[0].server_fin_timeout = Duration::from_secs(30);
+    let proposing = only.node.consensus.propose(Stamped {
+        at: wall_now(),
+        by: String::new(),
+        command: Command::Configure {
+            config: stored.clone(),
+            text,
+            expect: None,
+        },
+        request: None,
+    });
+    let answer = only.others.block_on(proposing).expect("committed");
+    answer.expect("accepted");
+    until("routes", || !only.view.borrow().routes.backends.is_empty());
+    let routes = only.view.borrow().routes.clone();
+    let seconds = [0, 1].map(|n| routes.backends[n].server_fin_timeout.as_secs());
+    assert_eq!(seconds, [0, 30]);
+    assert_eq!(*only.node.consensus.facts().config, stored);
+}

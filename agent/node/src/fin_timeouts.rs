@@ -1,0 +1,159 @@
+//! Applies the current default of the half-close timeouts to configurations stored by 0.2.0.
+//!
+//! Release 0.2.0 stored 30 s where the file did not set `client_fin_timeout` or
+//! `server_fin_timeout`. The file's text is stored too, so each node can tell that default from an
+//! explicit `"30s"`. The correction is local: the replicated state stays the same as on 0.2.0.
+
+use ha_core::model::{ClusterConfig, FIN_TIMEOUT};
+use ha_core::state::Facts;
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+use toml_parser::Source;
+use toml_parser::parser::{Event, EventKind, parse_document};
+
+const OLD_DEFAULT: Duration = Duration::from_secs(30);
+/// An explicit 30 s that must differ from a stored [`OLD_DEFAULT`]; see [`proposal`]. No file can
+/// express the extra nanosecond, and the proxy's timers count whole milliseconds.
+const EXPLICIT: Duration = Duration::new(30, 1);
+/// The tables and their keys, in the order of [`values_mut`].
+const KEYS: [(&str, &str); 2] = [
+    ("frontend", "client_fin_timeout"),
+    ("backend", "server_fin_timeout"),
+];
+
+/// The configuration that this release derives from `stored` and its text.
+pub fn effective(stored: &Arc<ClusterConfig>, text: &str) -> Arc<ClusterConfig> {
+    let clients = stored.frontends.iter().map(|f| f.client_fin_timeout);
+    let mut values = clients.chain(stored.backends.iter().map(|b| b.server_fin_timeout));
+    if !values.any(|value| value == OLD_DEFAULT || value == EXPLICIT) {
+        return stored.clone();
+    }
+    let [mut frontends, mut backends] = tables_with_key(text);
+    // A table that the text does not account for keeps its stored value.
+    frontends.resize(stored.frontends.len(), true);
+    backends.resize(stored.backends.len(), true);
+    let mut config = ClusterConfig::clone(stored);
+    for (value, is_set) in values_mut(&mut config).zip(frontends.into_iter().chain(backends)) {
+        if *value == EXPLICIT {
+            *value = OLD_DEFAULT;
+        } else if *value == OLD_DEFAULT && !is_set {
+            *value = FIN_TIMEOUT;
+        }
+    }
+    Arc::new(config)
+}
+
+/// The effective form of [`Facts::written`].
+pub fn current(facts: &Facts) -> Arc<ClusterConfig> {
+    effective(facts.written(), current_text(facts))
+}
+
+/// The configuration and text to propose for a parsed file.
+///
+/// The state machine creates a new version only if the proposal differs from the stored
+/// configuration. The result differs from it exactly when the effective configuration changes.
+pub fn proposal(facts: &Facts, mut parsed: ClusterConfig, text: String) -> (ClusterConfig, String) {
+    let stored = &**facts.written();
+    match (parsed == *current(facts), parsed == *stored) {
+        (true, false) => return (stored.clone(), current_text(facts).to_owned()),
+        (false, true) => {
+            let explicit = values_mut(&mut parsed).filter(|value| **value == OLD_DEFAULT);
+            explicit.for_each(|value| *value = EXPLICIT);
+        }
+        _ => {}
+    }
+    (parsed, text)
+}
+
+/// Remembers the last result, so that the driver scans the text once per configuration.
+#[derive(Default)]
+pub(crate) struct Cache {
+    stored: Arc<ClusterConfig>,
+    effective: Arc<ClusterConfig>,
+}
+
+impl Cache {
+    /// `facts` with the effective configuration, for building routes.
+    pub(crate) fn correct<'a>(&mut self, facts: &'a Facts) -> Cow<'a, Facts> {
+        if !Arc::ptr_eq(&self.stored, &facts.config) {
+            self.stored = facts.config.clone();
+            self.effective = effective(&facts.config, current_text(facts));
+        }
+        let mut facts = Cow::Borrowed(facts);
+        if !Arc::ptr_eq(&self.stored, &self.effective) {
+            facts.to_mut().config = self.effective.clone();
+        }
+        facts
+    }
+}
+
+fn current_text(facts: &Facts) -> &str {
+    facts.history.back().map_or("", |version| &version.text)
+}
+
+fn values_mut(config: &mut ClusterConfig) -> impl Iterator<Item = &mut Duration> {
+    let clients = config
+        .frontends
+        .iter_mut()
+        .map(|f| &mut f.client_fin_timeout);
+    clients.chain(
+        config
+            .backends
+            .iter_mut()
+            .map(|b| &mut b.server_fin_timeout),
+    )
+}
+
+/// For each frontend and each backend of a valid file, in order: whether it sets its key.
+///
+/// The driver calls this on the lease thread, so it makes one pass and builds no document.
+fn tables_with_key(text: &str) -> [Vec<bool>; 2] {
+    let source = Source::new(text);
+    let mut found = [Vec::new(), Vec::new()];
+    // The parts of the dotted key that is being read.
+    let mut key: Vec<Cow<'_, str>> = Vec::new();
+    // An index into `KEYS`, while the parser is in one of those tables.
+    let mut table: Option<usize> = None;
+    // Before the first header, the tables can be written as `frontend = [{ ... }]`.
+    let (mut at_root, mut depth) = (true, 0);
+    let table_named = |key: &[Cow<'_, str>]| KEYS.iter().position(|(name, _)| *key == [*name]);
+    let mut on_event = |event: Event| match event.kind() {
+        EventKind::SimpleKey => {
+            let mut part = Cow::Borrowed("");
+            if let Some(raw) = source.get(event) {
+                raw.decode_key(&mut part, &mut ());
+            }
+            key.push(part);
+        }
+        EventKind::StdTableClose | EventKind::ArrayTableClose => {
+            (at_root, table) = (false, table_named(&key));
+            if let Some(table) = table {
+                found[table].push(false);
+            }
+            key.clear();
+        }
+        EventKind::KeyValSep => {
+            if at_root && depth == 0 {
+                table = table_named(&key);
+            } else if let Some(table) = table
+                && depth == i32::from(at_root)
+                && key == [KEYS[table].1]
+                && let Some(is_set) = found[table].last_mut()
+            {
+                *is_set = true;
+            }
+            key.clear();
+        }
+        EventKind::InlineTableOpen => {
+            if let Some(table) = table.filter(|_| at_root && depth == 0) {
+                found[table].push(false);
+            }
+            depth += 1;
+        }
+        EventKind::InlineTableClose => depth -= 1,
+        _ => {}
+    };
+    parse_document(&source.lex().into_vec(), &mut on_event, &mut ());
+    found
+}
