@@ -3,13 +3,14 @@
 //! Its worker writes; the API reads.
 
 mod end;
+mod idle;
 mod untold;
 
 pub(crate) use end::Watched;
 
 use super::stats::{FrontendStats, ServerStats};
 use super::wheel::FURTHEST;
-use crate::platform::sockets as sys;
+use crate::platform::{sockets as sys, tcp_state};
 use end::{End, in_ms};
 use ha_core::balance::mix;
 use ha_core::close::CloseReason;
@@ -20,6 +21,7 @@ use ha_core::numbers::Sum;
 use ha_core::proxy_header::Ends;
 use ha_core::time::{Instant, Timestamp};
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -62,6 +64,9 @@ pub(super) enum Side {
     Client,
     Server,
 }
+
+/// Milliseconds between checks of a session whose timers depend on its send queues.
+const RECHECK: u32 = 1000;
 const NO_SERVER: u64 = u64::MAX;
 /// Beside a server's number: it is waited for.
 const WAITED_FOR: u64 = 1 << 32;
@@ -99,6 +104,25 @@ struct Carried {
     stats: Arc<ServerStats>,
     ends: [Watched; 2],
     keepalive_set: bool,
+    /// False after [`Entry::lose_server`]: the descriptor may belong to another session.
+    server_open: bool,
+}
+
+impl Carried {
+    fn socket(&self, side: Side) -> Option<RawFd> {
+        (side == Side::Client || self.server_open).then_some(self.ends[side as usize].socket)
+    }
+
+    /// Whether `side` has sent everything and the other side is still receiving it. The delivery
+    /// does not need the sender any more.
+    fn outlives(&self, side: Side) -> bool {
+        let other = self.socket(match side {
+            Side::Client => Side::Server,
+            Side::Server => Side::Client,
+        });
+        self.socket(side).is_some_and(tcp_state::peer_is_done)
+            && other.is_some_and(|other| tcp_state::send_queue(other).waiting() > 0)
+    }
 }
 
 impl Entry {
@@ -206,19 +230,16 @@ impl Entry {
             stats,
             ends,
             keepalive_set: false,
+            server_open: true,
         });
     }
 
-    /// All was said towards that end: what is still to come from it has less time, as HAProxy has it. How long, if so.
+    /// Records that everything for that end has been written. Returns its half-close timeout.
     pub(super) fn half_closed(&self, towards: Side, now: u32) -> Option<u32> {
         let end = self.side(towards);
-        let fin_timeout = end.fin_timeout.load(Relaxed);
-        if fin_timeout == 0 {
-            return None;
-        }
-        end.timeout.store(fin_timeout, Relaxed);
+        end.half_closed.store(true, Relaxed);
         self.touch(towards, now);
-        Some(fin_timeout)
+        Some(end.fin_timeout.load(Relaxed)).filter(|timeout| *timeout > 0)
     }
 
     /// From now on that end is to say something, or take something, within `timeout`. How long, in milliseconds; 0: never.
@@ -240,6 +261,7 @@ impl Entry {
         self.stop(Side::Server);
         if let Some(carried) = &mut *self.carried() {
             carried.ends[Side::Server as usize].keepalive = Duration::ZERO;
+            carried.server_open = false;
         }
         self.wait_for(None);
     }
@@ -312,25 +334,21 @@ impl Entry {
         let Some(carried) = &mut *carried else {
             return Ok((FURTHEST, false));
         };
-        if let Some(reason) = self.timed_out(now) {
-            return Err(reason);
-        }
+        let mut next = self.check_timeouts(carried, now)?.min(self.spread());
         let first = !std::mem::replace(&mut carried.keepalive_set, true);
-        let mut next = self.spread();
         for side in [Side::Client, Side::Server] {
             let (end, watched) = (self.side(side), &carried.ends[side as usize]);
             if first {
                 sys::keep_alive(watched.socket, watched.keepalive);
             }
-            if let Some(left) = end.left(now) {
-                next = next.min(left);
-            }
             if !watched.keepalive.is_zero() {
                 next = next.min(in_ms(watched.keepalive));
-                let owing = end.owes(watched, now).map_err(|()| match side {
-                    Side::Client => CloseReason::ClientAbort,
-                    Side::Server => CloseReason::ServerAbort,
-                })?;
+                let owing = match (end.owes(watched, now), side) {
+                    (Ok(owing), _) => owing,
+                    (Err(()), _) if carried.outlives(side) => true,
+                    (Err(()), Side::Client) => return Err(CloseReason::ClientAbort),
+                    (Err(()), Side::Server) => return Err(CloseReason::ServerAbort),
+                };
                 if owing {
                     next = next.min(in_ms(watched.keepalive / 2));
                 }
@@ -344,14 +362,20 @@ impl Entry {
         FURTHEST / 2 + mix(self.id) as u32 % (FURTHEST / 2)
     }
 
-    /// As HAProxy has it: an end is idle when nothing came from it *and* nothing could be sent to it.
-    fn timed_out(&self, now: u32) -> Option<CloseReason> {
-        let idle = |side: Side| self.side(side).left(now) == Some(0);
-        match (idle(Side::Client), idle(Side::Server)) {
-            (true, _) | (_, true) if self.protocol == Protocol::Udp => Some(CloseReason::Idle),
-            (true, _) => Some(CloseReason::ClientTimeout),
-            (_, true) => Some(CloseReason::ServerTimeout),
-            _ => None,
+    /// Returns the milliseconds until the next check, or the timeout that ends the session. The
+    /// kernel's send queues are read only when a timer appears to have expired.
+    fn check_timeouts(&self, carried: &Carried, now: u32) -> Result<u32, CloseReason> {
+        match self.ends.iter().filter_map(|end| end.left(now)).min() {
+            Some(0) if self.protocol == Protocol::Udp => return Err(CloseReason::Idle),
+            Some(0) => {}
+            left => return Ok(left.unwrap_or(FURTHEST)),
+        }
+        let [client, server] = [Side::Client, Side::Server]
+            .map(|side| self.side(side).activity(carried.socket(side), now));
+        match [client.time_left(&server), server.time_left(&client)] {
+            [Some(0), _] => Err(CloseReason::ClientTimeout),
+            [_, Some(0)] => Err(CloseReason::ServerTimeout),
+            left => Ok(left.into_iter().flatten().fold(RECHECK, u32::min)),
         }
     }
 

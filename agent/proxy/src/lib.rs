@@ -202,11 +202,12 @@ impl Proxy {
     ///
     /// Errors: as of `bind`.
     pub fn listen_beside(&self, at: SocketAddr) -> io::Result<TcpListener> {
-        if self.shared.intercepts {
+        let listener = if self.shared.intercepts {
             sys::listen_transparent(at)
         } else {
             sys::listen(at)
-        }
+        };
+        listener.inspect(sys::fin_on_close)
     }
 
     /// What has been counted so far.

@@ -49,7 +49,7 @@ impl Sweep {
     /// All was said towards that end of a session: what is to come from it may have less time.
     pub(super) fn half_closed(&self, entry: &Entry, place: usize, towards: Side, now: u32) {
         if let Some(left) = entry.half_closed(towards, now) {
-            self.look_within(entry, place, left, now);
+            self.look_no_later(entry, place, left, now);
         }
     }
 

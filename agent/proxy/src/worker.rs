@@ -200,12 +200,11 @@ impl Worker {
         }
     }
 
-    /// Makes closing this client's connection a reset; or nothing at all once the lease has run out.
+    /// Prepares to abort a client's connection. Closing it sends a reset, or nothing if the lease
+    /// has expired.
     pub(super) fn turn_away(&self, client: &impl AsFd) {
         if self.shared.intercepts && self.shared.gate.has_lapsed((self.shared.clock.now)()) {
-            sys::vanish_on_close(client)
-        } else {
-            sys::reset_on_close(client)
+            sys::vanish_on_close(client);
         }
     }
 

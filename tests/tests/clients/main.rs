@@ -5,6 +5,7 @@ mod affinity;
 mod beside;
 mod checks;
 mod clientip;
+mod delivery;
 mod groups;
 mod hostile;
 mod imported;

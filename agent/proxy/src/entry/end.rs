@@ -1,8 +1,9 @@
 //! One end of a session: what came from it, how long it has been silent, and whether it owes an answer.
 
-use crate::platform::sockets as sys;
+use super::idle::Activity;
+use crate::platform::tcp_state;
 use std::os::fd::RawFd;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// How one end is watched.
@@ -25,6 +26,10 @@ pub(super) struct End {
     pub(super) timeout: AtomicU32,
     /// The same once all was said towards this end; 0 = no other.
     pub(super) fin_timeout: AtomicU32,
+    /// The other end has finished sending to this end.
+    pub(super) half_closed: AtomicBool,
+    /// The length of the send queue and `active_at` after the last call of `activity`.
+    seen: [AtomicU32; 2],
     /// When it was seen last that it owed no answer.
     pub(super) clear_at: AtomicU32,
 }
@@ -38,11 +43,38 @@ impl End {
         new
     }
 
-    /// What is left until it has been idle too long, in milliseconds; `None`: it never is.
+    /// Milliseconds until this end can time out at the earliest, judged by reads and writes alone.
+    /// `None`: it has no timeout.
     pub(super) fn left(&self, now: u32) -> Option<u32> {
-        let timeout = self.timeout.load(Relaxed);
-        let idle = now.wrapping_sub(self.active_at.load(Relaxed));
-        (timeout > 0).then(|| timeout.saturating_sub(idle))
+        let fin = self
+            .half_closed
+            .load(Relaxed)
+            .then(|| self.fin_timeout.load(Relaxed));
+        let timeouts = fin.into_iter().chain([self.timeout.load(Relaxed)]);
+        let timeout = timeouts.filter(|t| *t > 0).min()?;
+        Some(timeout.saturating_sub(now.wrapping_sub(self.active_at.load(Relaxed))))
+    }
+
+    /// Reads the send queue of `socket`, if one is open, and records its progress as activity.
+    pub(super) fn activity(&self, socket: Option<RawFd>, now: u32) -> Activity {
+        let active_at = self.active_at.load(Relaxed);
+        let mut idle = now.wrapping_sub(active_at);
+        let queue = socket.map(tcp_state::send_queue);
+        // With the same length and no write in between, the kernel has only retransmitted.
+        let seen = self.seen.each_ref().map(|value| value.load(Relaxed));
+        if let Some(queue) = queue.filter(|queue| [queue.bytes, active_at] != seen) {
+            idle = idle.min(queue.moved_ago);
+            self.active_at.store(now.wrapping_sub(idle), Relaxed);
+            self.seen[0].store(queue.bytes, Relaxed);
+            self.seen[1].store(now.wrapping_sub(idle), Relaxed);
+        }
+        Activity {
+            timeout: self.timeout.load(Relaxed),
+            fin_timeout: self.fin_timeout.load(Relaxed),
+            half_closed: self.half_closed.load(Relaxed),
+            queued: queue.is_some_and(|queue| queue.waiting() > 0),
+            idle,
+        }
     }
 
     /// Whether it owes an answer. Asks the kernel only where something was said since it last owed none.
@@ -56,7 +88,7 @@ impl End {
         if (said as i32) < 0 {
             return Ok(false);
         }
-        match sys::silent_for(watched.socket) {
+        match tcp_state::silent_for(watched.socket) {
             Some(silent) if silent >= watched.keepalive * 2 => Err(()),
             Some(_) => Ok(true),
             None => {

@@ -172,8 +172,8 @@ impl Drop for Server {
         let Some(socket) = self.socket.take() else {
             return;
         };
-        if self.busy {
-            sys::reset_on_close(&*socket);
+        if !self.busy {
+            sys::fin_on_close(&*socket);
         }
         let (worker, entry) = (&self.watch.worker, &self.watch.entry);
         let broken = entry.cut().or(self.watch.broken());

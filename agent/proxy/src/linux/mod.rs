@@ -4,5 +4,6 @@
 pub(crate) mod datagrams;
 pub(crate) mod sockets;
 pub(crate) mod splice;
+pub(crate) mod tcp_state;
 pub(crate) mod udp_header;
 pub(crate) mod udp_sockets;

@@ -139,7 +139,7 @@ fn admit(
         Arrival::Transparent(own) => match stream.local_addr() {
             Ok(local) if local == own => return greet(worker, stream),
             Ok(local) => local,
-            Err(_) => return sys::reset_on_close(&stream),
+            Err(_) => return,
         },
     };
     let canonical = |a: SocketAddr| SocketAddr::new(a.ip().to_canonical(), a.port());
@@ -171,7 +171,6 @@ fn admit(
     let leave = || shared.stats.sessions.fetch_sub(1, Relaxed);
     if sessions >= shared.sessions_max {
         leave();
-        sys::reset_on_close(&stream);
         return shared.report.note_shed(sessions);
     }
     shared.stats.most.note(sessions as u32 + 1);
@@ -202,6 +201,7 @@ fn admit(
 fn greet(worker: &Worker, mut stream: TcpStream) {
     // A new connection has room for a short line; if the other side is gone already, so be it.
     let _ = stream.write_all(format!("{BANNER}{}\n", worker.index).as_bytes());
+    sys::fin_on_close(&stream);
 }
 
 /// Resets the next connection for lack of descriptors, or rests; `None` when no connection is waiting.

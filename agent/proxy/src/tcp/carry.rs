@@ -7,19 +7,22 @@
 //! ```
 //!
 //! An end of file is passed on as a shutdown of the other side's writing half, and the other direction
-//! goes on. Timers and counters are the worker's.
+//! goes on. The session ends when both peers have acknowledged everything. Timers and counters are
+//! the worker's.
 
+use super::delivery::{ABORT_GRACE, Undelivered, deadlocked, delivered};
 use crate::entry::{Entry, Side};
 use crate::platform::splice::Pipe;
+use crate::platform::{sockets as sys, tcp_state};
 use crate::worker::{BUFFER, Worker};
 use ha_core::close::CloseReason;
-use socket2::SockRef;
 use std::future::poll_fn;
 use std::io;
-use std::net::Shutdown;
+use std::os::fd::AsRawFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -33,6 +36,9 @@ const SMALL: usize = 4 * 1024;
 const ONE_SEGMENT: usize = 512;
 /// Reads after which a direction lets other sessions of the worker have a turn.
 const ROUNDS: usize = 8;
+/// Peers commonly close without waiting for a last message such as the TLS `close_notify`. Once
+/// both sides have closed, losing up to this many bytes does not count as an abort.
+const TRAILER: u32 = 128;
 
 /// How the sockets are to be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +62,9 @@ struct Direction {
     sent: usize,
     eof: bool,
     done: bool,
+    /// This direction has used splice, which swallows the destination's error after a partial
+    /// transfer. A reset of the destination then reads like an EOF.
+    may_hide_reset: bool,
     streak: u8,
     splicing: bool,
     pipe: Option<Pipe>,
@@ -94,11 +103,11 @@ pub(super) async fn carry(
 ) -> (CloseReason, Ending) {
     let mut inward = Direction::new(Side::Client, by_client);
     let mut outward = Direction::new(Side::Server, by_server);
-    let mut lost: Option<Side> = None;
-    let ended = poll_fn(|cx| {
-        // The worker looks at the lease every few milliseconds, but later when many sessions are busy; here no byte passes after its end.
+    let relayed = poll_fn(|cx| {
+        // The worker checks the lease every few milliseconds, but later under load. This check
+        // ensures that no byte is forwarded after the lease has ended.
         if !worker.may_serve() {
-            return Poll::Ready((CloseReason::LeaseEnded, Ending::Reset));
+            return Poll::Ready(None);
         }
         for inwards in [true, false] {
             let (this, other, from, to) = if inwards {
@@ -109,46 +118,39 @@ pub(super) async fn carry(
             if this.done {
                 continue;
             }
-            match this.pump(cx, worker, entry, from, to, other.done) {
-                Poll::Pending => {}
-                Poll::Ready(Ok(())) => {
-                    this.done = true;
-                    worker
-                        .sweep
-                        .half_closed(entry, place, this.to(), worker.coarse());
-                }
-                Poll::Ready(Err(l)) if l.reading => {
-                    return Poll::Ready((reason(lost.unwrap_or(l.side)), Ending::Reset));
-                }
-                // It takes no more, but what it said before may still be on its way to the other side.
-                Poll::Ready(Err(l)) => {
-                    this.done = true;
-                    lost.get_or_insert(l.side);
-                }
+            match this.pump(cx, worker, entry, from, to, other.may_hide_reset) {
+                Poll::Pending => continue,
+                Poll::Ready(Err(lost)) => return Poll::Ready(Some(Err(lost))),
+                Poll::Ready(Ok(())) => this.done = true,
             }
+            if inwards {
+                finish_upload(to);
+            } else if !other.done {
+                sys::finish_writing(to);
+            }
+            worker
+                .sweep
+                .half_closed(entry, place, this.to(), worker.coarse());
         }
-        match (inward.done && outward.done, lost) {
-            (false, _) => Poll::Pending,
-            (true, None) => Poll::Ready((CloseReason::Finished, Ending::Close)),
-            // The side that took no more had finished what it had to say: the other has all of it.
-            (true, Some(side)) => {
-                let said_all = if side == Side::Client {
-                    inward.eof
-                } else {
-                    outward.eof
-                };
-                Poll::Ready((
-                    reason(side),
-                    if said_all {
-                        Ending::Close
-                    } else {
-                        Ending::Reset
-                    },
-                ))
-            }
+        if inward.done && outward.done {
+            Poll::Ready(Some(Ok(())))
+        } else {
+            Poll::Pending
         }
     })
     .await;
+    let ended = match relayed {
+        None => (CloseReason::LeaseEnded, Ending::Reset),
+        Some(Ok(())) => finish(client, server).await,
+        Some(Err(lost)) => {
+            let (rest, from, to) = match lost.side {
+                Side::Client => (&mut inward, client, server),
+                Side::Server => (&mut outward, server, client),
+            };
+            let ending = Box::pin(rest.salvage(worker, entry, from, to, lost.reading)).await;
+            (reason(lost.side), ending)
+        }
+    };
     for pipe in [inward.pipe.take(), outward.pipe.take()]
         .into_iter()
         .flatten()
@@ -156,6 +158,35 @@ pub(super) async fn carry(
         worker.pipes.give_back(pipe);
     }
     ended
+}
+
+/// Forwards the client's EOF. The upload is complete, so the kernel may go on delivering it even
+/// if the agent dies: the client may have disconnected and could not be told of a failure.
+fn finish_upload(server: &TcpStream) {
+    sys::fin_on_close(server);
+    sys::finish_writing(server);
+}
+
+/// Waits for both send queues after both sides have finished sending. The idle timers limit the
+/// wait. The upload comes first, because a client takes the EOF as the receipt for its job.
+async fn finish(client: &TcpStream, server: &TcpStream) -> (CloseReason, Ending) {
+    let failed = |result| matches!(result, Err(Undelivered::Lost(bytes)) if bytes > TRAILER);
+    let (to_client, to_server) = (client.as_raw_fd(), server.as_raw_fd());
+    // One byte of this queue is the FIN from `finish_upload`.
+    if tcp_state::unacknowledged(to_server) > 1
+        && failed(delivered(to_server, Duration::ZERO).await)
+    {
+        // The client is reset whether or not it accepts the rest of the response.
+        let _ = delivered(to_client, ABORT_GRACE).await;
+        return (CloseReason::ServerAbort, Ending::Reset);
+    }
+    if tcp_state::unacknowledged(to_client) > 0 {
+        sys::finish_writing(client);
+        if failed(delivered(to_client, Duration::ZERO).await) {
+            return (CloseReason::ClientAbort, Ending::Reset);
+        }
+    }
+    (CloseReason::Finished, Ending::Close)
 }
 
 const fn reason(lost: Side) -> CloseReason {
@@ -173,6 +204,7 @@ impl Direction {
             sent: 0,
             eof: false,
             done: false,
+            may_hide_reset: false,
             streak: 0,
             splicing: false,
             pipe: None,
@@ -191,7 +223,51 @@ impl Direction {
         }
     }
 
-    /// Moves what can be moved now. Ready when this direction is over; `last`: the other one is already.
+    /// Delivers what `from` sent before it aborted; an immediate reset would discard those bytes.
+    /// `exhausted`: a read has already returned the error.
+    ///
+    /// Only a complete upload ends in an EOF. A client whose server aborted is always reset.
+    async fn salvage(
+        &mut self,
+        worker: &Worker,
+        entry: &Arc<Entry>,
+        from: &mut TcpStream,
+        to: &mut TcpStream,
+        exhausted: bool,
+    ) -> Ending {
+        let survivor = to.as_raw_fd();
+        let deliver = async {
+            let rest = poll_fn(|cx| {
+                if exhausted || !worker.may_serve() {
+                    return Poll::Ready(false);
+                }
+                self.pump(cx, worker, entry, from, to, true)
+                    .map(|end| end.is_ok())
+            });
+            let complete = rest.await;
+            let is_upload = complete && self.from == Side::Client;
+            if is_upload {
+                finish_upload(to);
+            }
+            let stall_limit = if complete {
+                Duration::ZERO
+            } else {
+                ABORT_GRACE
+            };
+            match delivered(survivor, stall_limit).await {
+                Ok(()) if is_upload => Ending::Close,
+                _ => Ending::Reset,
+            }
+        };
+        tokio::select! {
+            biased;
+            ending = deliver => ending,
+            () = deadlocked(survivor) => Ending::Reset,
+        }
+    }
+
+    /// Moves what can be moved now. Ready when everything up to the EOF has been written.
+    /// `verify_eof`: a write may have consumed the error of `from`.
     fn pump(
         &mut self,
         cx: &mut Context<'_>,
@@ -199,7 +275,7 @@ impl Direction {
         entry: &Arc<Entry>,
         from: &mut TcpStream,
         to: &mut TcpStream,
-        last: bool,
+        verify_eof: bool,
     ) -> Poll<Result<(), Lost>> {
         for _ in 0..ROUNDS {
             match ready!(self.flush(cx, worker, entry, to)) {
@@ -212,10 +288,6 @@ impl Direction {
                 }
             }
             if self.eof {
-                // When the other direction is over the close that follows says it as well.
-                if !last {
-                    let _ = SockRef::from(&*to).shutdown(Shutdown::Write);
-                }
                 return Poll::Ready(Ok(()));
             }
             let read = if self.uses_pipe(worker) {
@@ -224,6 +296,12 @@ impl Direction {
                 ready!(self.copy(cx, worker, entry, from, to))
             };
             match read {
+                Ok(0) if verify_eof && !tcp_state::received_fin(from.as_raw_fd()) => {
+                    return Poll::Ready(Err(Lost {
+                        side: self.from,
+                        reading: true,
+                    }));
+                }
                 Ok(0) => self.eof = true,
                 Ok(n) => {
                     worker.sweep.count(entry, self.from, n, worker.coarse());
@@ -343,6 +421,7 @@ impl Direction {
             self.pipe = worker.pipes.take();
             // None to be had: copying does as well, and asking again waits until the flow has proven large again.
             self.splicing = self.pipe.is_some();
+            self.may_hide_reset |= self.splicing;
         }
         self.splicing
     }

@@ -77,6 +77,7 @@ async fn connect(
     client: &TcpStream,
 ) -> Result<TcpStream, ConnectError> {
     let socket = new_socket(address).map_err(ConnectError::Resources)?;
+    sys::reset_on_close(&socket);
     if let Some(source) = source {
         let named = sys::speak_for(&socket, source);
         named.map_err(|e| ConnectError::Resources(speaks_not(source, &e)))?;

@@ -12,10 +12,11 @@
 use super::announced;
 use super::carry::{Ending, carry};
 use super::connect::{find, introduce};
+use super::delivery::{ABORT_GRACE, Undelivered, delivered};
 use crate::clients::Counted;
 use crate::entry::{Entry, Watched};
 use crate::http::{self, Over, Upgraded, Watch};
-use crate::platform::sockets as sys;
+use crate::platform::{sockets as sys, tcp_state};
 use crate::pool::Slot;
 use crate::reach::{Held, take_place};
 use crate::report;
@@ -53,6 +54,8 @@ pub(super) struct Session {
     requests: Option<Rc<Watch>>,
     /// By which both sides came to speak something else.
     upgraded_by: Option<Box<HttpPart>>,
+    /// The status of the error page that ended an HTTP session.
+    error_page: Option<u16>,
     number: usize,
     outcome: (CloseReason, Ending),
 }
@@ -119,6 +122,7 @@ pub(super) fn start(
             client_timeout,
             requests: None,
             upgraded_by: None,
+            error_page: None,
             number,
             outcome,
         };
@@ -180,7 +184,7 @@ impl Session {
         let watch = Watch::new(worker, entry, self.number, self.client_timeout);
         self.requests = Some(watch.clone());
         match http::serve(watch, self.client.clone(), mode).await {
-            Over::Ended(reason, ending) => Ok((reason, ending)),
+            Over::Ended(reason, ending) => Ok(self.deliver_responses(reason, ending).await),
             Over::Upgraded(upgraded) => {
                 let Upgraded {
                     server,
@@ -193,6 +197,68 @@ impl Session {
                 self.held.server = Some(server);
                 self.carry(said.map(Vec::from)).await
             }
+        }
+    }
+
+    /// Keeps an HTTP session until the client has acknowledged what was written to it.
+    async fn deliver_responses(
+        &mut self,
+        reason: CloseReason,
+        ending: Ending,
+    ) -> (CloseReason, Ending) {
+        let ending = if self.send_error_page(reason) {
+            Ending::Close
+        } else {
+            ending
+        };
+        let client = self.client.as_raw_fd();
+        if tcp_state::unacknowledged(client) == 0 || !self.worker.may_serve() {
+            return (reason, ending);
+        }
+        if ending == Ending::Reset {
+            // The client is reset whether or not it accepts the rest.
+            let _ = delivered(client, ABORT_GRACE).await;
+            return (reason, ending);
+        }
+        sys::finish_writing(&*self.client);
+        match delivered(client, self.client_timeout).await {
+            Ok(()) => (reason, ending),
+            Err(Undelivered::Lost(_)) => (reason, Ending::Reset),
+            Err(Undelivered::Stalled) => (CloseReason::ClientTimeout, Ending::Reset),
+        }
+    }
+
+    /// Sends an error page if an HTTP client is waiting for a response. Whether this call did.
+    fn send_error_page(&mut self, reason: CloseReason) -> bool {
+        let Some(requests) = &self.requests else {
+            return false;
+        };
+        if self.error_page.is_some() || !self.worker.may_serve() {
+            return false;
+        }
+        self.error_page = requests.last_words(&self.client, reason);
+        self.error_page.is_some()
+    }
+
+    /// Chooses between FIN and reset. Both sockets are set to reset until this point, except the
+    /// server's once the upload is complete.
+    fn prepare_close(&self, reason: CloseReason, ending: Ending) {
+        if ending == Ending::Close && self.worker.may_serve() {
+            return sys::fin_on_close(&*self.client);
+        }
+        self.worker.turn_away(&*self.client);
+        let Some(server) = self
+            .held
+            .server
+            .as_ref()
+            .filter(|_| ending == Ending::Reset)
+        else {
+            return;
+        };
+        // When this node stops serving, the kernel still delivers a complete upload.
+        let node_stops = matches!(reason, CloseReason::LeaseEnded | CloseReason::Shutdown);
+        if !node_stops || tcp_state::send_queue(server.as_raw_fd()).waiting() == 0 {
+            sys::reset_on_close(server);
         }
     }
 
@@ -241,18 +307,11 @@ impl Drop for Session {
             .entry
             .cut()
             .map_or(self.outcome, |reason| (reason, Ending::Reset));
-        let requests = self.requests.take();
-        let told = requests.as_ref().filter(|_| self.worker.may_serve());
-        let told = told.and_then(|r| r.last_words(&self.client, reason));
-        if told.is_some() {
+        if self.send_error_page(reason) {
             ending = Ending::Close;
         }
-        if ending == Ending::Reset {
-            self.worker.turn_away(&*self.client);
-            if let Some(server) = &self.held.server {
-                sys::reset_on_close(server);
-            }
-        }
+        self.prepare_close(reason, ending);
+        let requests = self.requests.take();
         // Before its sockets close: who is in the table is looked at.
         self.worker.table.remove(self.number);
         self.entry.settle_bytes();
@@ -267,7 +326,7 @@ impl Drop for Session {
             now,
         };
         match requests {
-            Some(requests) => requests.end(end, told),
+            Some(requests) => requests.end(end, self.error_page),
             None => {
                 end.to_journal();
                 end.to_log(self.upgraded_by.take());

@@ -1,0 +1,317 @@
+//! A job arrives whole or ends in an error. The tests use one agent on loopback.
+
+mod differential;
+
+use std::io::{ErrorKind, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::os::fd::AsRawFd;
+use std::thread::sleep;
+use std::time::Duration;
+
+use ha_tests::site::Site;
+use ha_tests::{sys, wait};
+
+const BOUND: Duration = Duration::from_secs(60);
+/// More than a receiver's buffer holds, and less than the agent's send queue holds on loopback.
+const JOB: usize = 300_000;
+const WHOLE: (usize, Option<ErrorKind>) = (JOB, None);
+const RESET: Option<ErrorKind> = Some(ErrorKind::ConnectionReset);
+const HTTP: &str = "mode = 'http'\nhttp_request_timeout = '1s'";
+
+/// An agent in front of a listener that the test serves itself.
+struct Proxied {
+    site: Site,
+    front: SocketAddr,
+    server: TcpListener,
+}
+
+impl Proxied {
+    /// The arguments are additional lines for the frontend and the backend.
+    fn start(frontend: &str, backend: &str) -> Proxied {
+        let site = Site::start();
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        server.set_nonblocking(true).unwrap();
+        shrink_receive_buffer(&server);
+        let front = free_address("127.0.0.99");
+        let file = site.data().with_file_name("cluster.toml");
+        let text = format!(
+            "{}[[frontend]]\nname = 'jobs'\nvirtual_ip = 'v'\nlisteners = [{}]\n\
+             backend = 'jobs'\n{frontend}\n[[backend]]\nname = 'jobs'\n{backend}\n\
+             [[backend.server]]\nname = 'printer'\naddress = '127.0.0.1'\nport = {}\n",
+            std::fs::read_to_string(&file).unwrap(),
+            front.port(),
+            server.local_addr().unwrap().port(),
+        );
+        std::fs::write(&file, text).unwrap();
+        site.cli(&["apply", file.to_str().unwrap(), "--yes"])
+            .ok()
+            .unwrap();
+        Proxied {
+            site,
+            front,
+            server,
+        }
+    }
+
+    fn accept(&self) -> TcpStream {
+        let accept = || self.server.accept().map_err(|e| e.to_string());
+        with_timeouts(wait::until("a connection at the server", BOUND, accept).0)
+    }
+
+    /// The client's and the server's end of a new TCP session.
+    fn session(&self) -> (TcpStream, TcpStream) {
+        (connect(self.front), self.accept())
+    }
+
+    /// Both ends of an HTTP session, after the head of a response that only an EOF delimits.
+    fn http_download(&self) -> (TcpStream, TcpStream) {
+        let mut client = connect(self.front);
+        client
+            .write_all(b"GET / HTTP/1.0\r\nHost: printer\r\n\r\n")
+            .unwrap();
+        let mut server = self.accept();
+        skip_head(&mut server);
+        server.write_all(b"HTTP/1.0 200 OK\r\n\r\n").unwrap();
+        skip_head(&mut client);
+        (client, server)
+    }
+
+    fn lists_a_session(&self) -> bool {
+        self.site
+            .cli(&["sessions"])
+            .ok()
+            .unwrap()
+            .contains("\"jobs\"")
+    }
+
+    fn wait_for_no_session(&self) {
+        wait::until("the session to end", BOUND, || {
+            (!self.lists_a_session())
+                .then_some(())
+                .ok_or_else(|| "it is listed".to_owned())
+        });
+    }
+}
+
+fn free_address(ip: &str) -> SocketAddr {
+    TcpListener::bind((ip, 0)).unwrap().local_addr().unwrap()
+}
+
+fn connect(to: SocketAddr) -> TcpStream {
+    let connect = || TcpStream::connect(to).map_err(|e| e.to_string());
+    let client = wait::until("the listener to open", BOUND, connect);
+    shrink_receive_buffer(&client);
+    with_timeouts(client)
+}
+
+fn with_timeouts(stream: TcpStream) -> TcpStream {
+    stream.set_read_timeout(Some(BOUND)).unwrap();
+    stream.set_write_timeout(Some(BOUND)).unwrap();
+    stream
+}
+
+/// Gives the socket a small fixed buffer, as a printer has.
+fn shrink_receive_buffer(socket: &impl AsRawFd) {
+    let (fd, size) = (socket.as_raw_fd(), 64 * 1024_i32);
+    // SAFETY: the socket is open, and the option takes an int of four bytes.
+    let rc = unsafe {
+        libc::setsockopt(
+            fd,
+            libc::SOL_SOCKET,
+            libc::SO_RCVBUF,
+            (&raw const size).cast(),
+            4,
+        )
+    };
+    sys::check(rc).unwrap();
+}
+
+fn is_acknowledged(stream: &TcpStream) -> bool {
+    let mut queued: libc::c_int = 0;
+    // SAFETY: the socket is open, and the request writes one int.
+    sys::check(unsafe { libc::ioctl(stream.as_raw_fd(), libc::TIOCOUTQ, &raw mut queued) })
+        .unwrap();
+    queued == 0
+}
+
+fn skip_head(stream: &mut TcpStream) {
+    let (mut head, mut byte) = (Vec::new(), [0]);
+    while !head.ends_with(b"\r\n\r\n") {
+        stream.read_exact(&mut byte).unwrap();
+        head.extend(byte);
+    }
+}
+
+/// Sends a job, half-closes, and gives the agent time to queue the job for the receiver.
+fn send_job(mut stream: &TcpStream) {
+    stream.write_all(&vec![7; JOB]).unwrap();
+    stream.shutdown(Shutdown::Write).unwrap();
+    wait::until("the agent to acknowledge the job", BOUND, || {
+        is_acknowledged(stream)
+            .then_some(())
+            .ok_or_else(String::new)
+    });
+    sleep(Duration::from_millis(500));
+}
+
+/// Reads to the end. Returns the number of bytes, and the error unless the end was an EOF.
+fn receive(stream: &TcpStream) -> (usize, Option<ErrorKind>) {
+    receive_slowly(stream, Duration::ZERO)
+}
+
+fn receive_slowly(mut stream: &TcpStream, pause: Duration) -> (usize, Option<ErrorKind>) {
+    let (mut total, mut buffer) = (0, [0; 10_000]);
+    loop {
+        match stream.read(&mut buffer) {
+            Ok(0) => return (total, None),
+            Ok(n) => total += n,
+            Err(e) => return (total, Some(e.kind())),
+        }
+        sleep(pause);
+    }
+}
+
+#[test]
+fn a_killed_agent_resets_both_sides() {
+    for signal in [libc::SIGKILL, libc::SIGABRT] {
+        let proxied = Proxied::start("", "");
+        let (mut client, mut server) = proxied.session();
+        client.write_all(b"page 1").unwrap();
+        server.read_exact(&mut [0; 6]).unwrap();
+        proxied.site.agent.signal(signal);
+        assert_eq!([receive(&client), receive(&server)], [(0, RESET); 2]);
+    }
+}
+
+#[test]
+fn a_killed_agent_resets_both_sides_in_http_mode() {
+    let mut proxied = Proxied::start(HTTP, "");
+    let (client, server) = proxied.http_download();
+    proxied.site.agent.kill();
+    assert_eq!([receive(&client), receive(&server)], [(0, RESET); 2]);
+}
+
+#[test]
+fn a_completely_queued_job_outlives_the_agent() {
+    for signal in [libc::SIGKILL, libc::SIGTERM] {
+        let mut proxied = Proxied::start("", "");
+        let (client, server) = proxied.session();
+        send_job(&client);
+        drop(client);
+        let agent = &mut proxied.site.agent;
+        agent.signal(signal);
+        wait::until("the agent to exit", BOUND, || {
+            agent.ended().ok_or_else(String::new)
+        });
+        assert_eq!(receive(&server), WHOLE, "signal {signal}");
+    }
+}
+
+#[test]
+fn the_half_close_timeout_starts_after_delivery() {
+    let proxied = Proxied::start("", "server_fin_timeout = '1s'");
+    let (client, server) = proxied.session();
+    send_job(&client);
+    sleep(Duration::from_secs(2));
+    assert_eq!(receive(&server), WHOLE);
+    assert_eq!(receive(&client), (0, RESET), "the server never closed");
+}
+
+#[test]
+fn a_draining_send_queue_is_not_idle() {
+    const SIZE: usize = 1_500_000;
+    for mode in ["", HTTP] {
+        let frontend = format!("client_timeout = '2s'\n{mode}");
+        let proxied = Proxied::start(&frontend, "server_timeout = '2s'");
+        let mut client = connect(proxied.front);
+        let head = format!("PUT / HTTP/1.1\r\nHost: printer\r\nContent-Length: {SIZE}\r\n\r\n");
+        client.write_all(head.as_bytes()).unwrap();
+        let sender = std::thread::spawn(move || client.write_all(&vec![7; SIZE]).map(|()| client));
+        let mut server = proxied.accept();
+        skip_head(&mut server);
+        // Once everything has arrived, the session is idle and times out.
+        let received = receive_slowly(&server, Duration::from_millis(30));
+        assert_eq!(received, (SIZE, RESET), "{mode}");
+        sender.join().unwrap().unwrap();
+    }
+}
+
+#[test]
+fn a_stalled_send_queue_times_out_with_a_reset() {
+    let proxied = Proxied::start("", "server_timeout = '2s'");
+    let (client, server) = proxied.session();
+    send_job(&client);
+    server.shutdown(Shutdown::Write).unwrap();
+    assert_eq!([receive(&client).1, receive(&server).1], [RESET; 2]);
+}
+
+#[test]
+fn a_drain_waits_for_the_send_queue() {
+    let proxied = Proxied::start("", "");
+    let (client, server) = proxied.session();
+    server.shutdown(Shutdown::Write).unwrap();
+    send_job(&client);
+    let drain = ["drain", "jobs/printer", "--then", "maintenance", "--force"];
+    proxied.site.cli(&drain).ok().unwrap();
+    let status = || proxied.site.cli(&["status"]).text();
+    sleep(Duration::from_secs(3));
+    assert!(!status().contains("MAINT"), "the drain ended early");
+    assert_eq!(receive(&server), WHOLE);
+    wait::until("the drain to end", BOUND, || {
+        status().contains("MAINT").then_some(()).ok_or_else(status)
+    });
+}
+
+#[test]
+fn a_queued_download_keeps_its_session() {
+    for mode in ["", HTTP] {
+        let proxied = Proxied::start(mode, "");
+        let (client, server) = if mode == HTTP {
+            proxied.http_download()
+        } else {
+            proxied.session()
+        };
+        client.shutdown(Shutdown::Write).unwrap();
+        send_job(&server);
+        sleep(Duration::from_secs(1));
+        assert!(proxied.lists_a_session(), "{mode}");
+        assert_eq!(receive(&client), WHOLE, "{mode}");
+        proxied.wait_for_no_session();
+    }
+}
+
+#[test]
+fn the_client_is_reset_when_the_server_closes_on_a_queued_job() {
+    let proxied = Proxied::start("", "");
+    let (client, server) = proxied.session();
+    send_job(&client);
+    server.shutdown(Shutdown::Write).unwrap();
+    drop(server);
+    assert_eq!(receive(&client), (0, RESET));
+}
+
+#[test]
+fn status_messages_to_a_departed_client_do_not_cut_its_job() {
+    let proxied = Proxied::start("", "");
+    let (client, mut server) = proxied.session();
+    send_job(&client);
+    drop(client);
+    for _ in 0..10 {
+        server.write_all(b"@PJL USTATUS DEVICE\r\n").unwrap();
+        sleep(Duration::from_millis(300));
+    }
+    assert_eq!(receive(&server), WHOLE);
+}
+
+#[test]
+fn a_server_that_only_writes_is_reset_after_its_client_has_left() {
+    let proxied = Proxied::start("", "");
+    let (client, mut server) = proxied.session();
+    send_job(&client);
+    drop(client);
+    let error = (0..10_000).find_map(|_| server.write_all(&[0; 10_000]).err());
+    assert!(matches!(
+        error.unwrap().kind(),
+        ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
+    ));
+}

@@ -1,0 +1,320 @@
+//! Sends the same seeded traffic directly, through HAProxy and through the agent with its default
+//! settings. `HA_SEED` sets the first seed, and `HA_FULL=1` runs more seeds.
+
+use std::io::{ErrorKind, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::process::Command;
+use std::thread::{JoinHandle, sleep, spawn};
+use std::time::{Duration, Instant};
+
+use ha_tests::guard::{find_program, say};
+use ha_tests::process::Process;
+use ha_tests::{require_root, sys};
+
+use super::{BOUND, Proxied, connect, free_address, is_acknowledged};
+
+const BATCH: u64 = 10;
+/// The payload repeats with this period, a prime, so that lost or swapped blocks are noticed.
+const PERIOD: usize = 65_521;
+
+/// How a peer ends its stream.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+enum End {
+    #[default]
+    HalfClose,
+    /// Starts sending only after the other peer's EOF.
+    Reply,
+    /// Closes the socket without waiting for the other peer.
+    Close,
+    /// Resets in the middle of the stream.
+    Abort,
+    /// Resets once every byte has been acknowledged.
+    ResetWhenAcknowledged,
+}
+
+/// What one peer does. It reads and writes at most one chunk per step.
+#[derive(Clone, Copy, Debug, Default)]
+struct Script {
+    size: usize,
+    write_chunk: usize,
+    read_chunk: usize,
+    step: Duration,
+    /// The peer pauses once, when it has read and written this many bytes in total.
+    pause_at: usize,
+    pause: Duration,
+    end: End,
+}
+
+/// What one peer received.
+#[derive(Clone, Copy, Debug, Default)]
+struct Outcome {
+    bytes: usize,
+    /// The stream ended in an EOF, and no call had failed before.
+    clean_eof: bool,
+    corrupt: bool,
+    hung: bool,
+}
+
+/// SplitMix64.
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, limit: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((z ^ (z >> 31)) % limit as u64) as usize
+    }
+
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len())]
+    }
+}
+
+/// The scripts of the client and the server.
+fn scripts(seed: u64) -> [Script; 2] {
+    let mut random = Random(seed);
+    let limits = [(); 2].map(|()| random.pick(&[1, 100, 70_000, 600_000, 6_000_000]));
+    let sizes = limits.map(|limit| random.below(limit));
+    let mut scripts = [0, 1].map(|me| Script {
+        size: sizes[me],
+        write_chunk: 1 + sizes[me] / random.pick(&[1, 7, 150]),
+        read_chunk: 1 + sizes[1 - me] / random.pick(&[1, 7, 150]),
+        step: Duration::from_millis(random.pick(&[0, 0, 1, 4])),
+        pause_at: random.below(1 + sizes[0] + sizes[1]),
+        pause: Duration::from_millis(random.pick(&[0, 50, 400])),
+        end: End::HalfClose,
+    });
+    let first = random.below(2);
+    scripts[first].end = random.pick(&[
+        End::HalfClose,
+        End::HalfClose,
+        End::Close,
+        End::Abort,
+        End::Abort,
+        End::ResetWhenAcknowledged,
+    ]);
+    scripts[1 - first].end = random.pick(&[End::HalfClose, End::Reply]);
+    if scripts[first].end == End::Close {
+        // Data for a closed socket causes a reset, whose effect depends on timing on every path.
+        scripts[1 - first].size = 0;
+    }
+    scripts
+}
+
+/// Uploads and downloads of 500 kB whose receiver pauses for 36 s or reads 12 kB/s.
+fn slow_scripts() -> [[Script; 2]; 4] {
+    let sender = Script {
+        size: 500_000,
+        write_chunk: PERIOD,
+        read_chunk: PERIOD,
+        ..Script::default()
+    };
+    let receiver = Script {
+        size: 0,
+        end: End::Reply,
+        ..sender
+    };
+    let paused = Script {
+        pause: Duration::from_secs(36),
+        ..receiver
+    };
+    let steady = Script {
+        read_chunk: 1200,
+        step: Duration::from_millis(100),
+        ..receiver
+    };
+    [
+        [sender, paused],
+        [sender, steady],
+        [paused, sender],
+        [steady, sender],
+    ]
+}
+
+fn payload(offset: usize, len: usize) -> &'static [u8] {
+    static BYTES: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(|| {
+        let mut random = Random(0);
+        let period: Vec<u8> = (0..PERIOD).map(|_| random.below(256) as u8).collect();
+        period.repeat(2)
+    });
+    &BYTES[offset % PERIOD..][..len.min(PERIOD)]
+}
+
+fn play(mut stream: TcpStream, mut script: Script) -> Outcome {
+    stream.set_nonblocking(true).unwrap();
+    let (mut outcome, mut buffer) = (Outcome::default(), vec![0; script.read_chunk.min(PERIOD)]);
+    let (mut sent, mut reading, mut writing, mut failed) = (0, true, true, false);
+    let mut moved_at = Instant::now();
+    while (reading || writing) && !outcome.hung {
+        let before = sent + outcome.bytes;
+        if before >= script.pause_at {
+            sleep(std::mem::take(&mut script.pause));
+        }
+        if reading {
+            match stream.read(&mut buffer) {
+                Ok(0) => (reading, outcome.clean_eof) = (false, !failed),
+                Ok(n) => {
+                    outcome.corrupt |= buffer[..n] != *payload(outcome.bytes, n);
+                    outcome.bytes += n;
+                }
+                Err(e) if e.kind() == ErrorKind::WouldBlock => {}
+                Err(_) => break,
+            }
+        }
+        match script.end {
+            _ if !writing => {}
+            End::Reply if reading => {}
+            _ if sent < script.size => {
+                match stream.write(payload(sent, script.write_chunk.min(script.size - sent))) {
+                    Ok(n) => sent += n,
+                    Err(e) if e.kind() == ErrorKind::WouldBlock => {}
+                    Err(_) => (writing, failed) = (false, true),
+                }
+            }
+            End::HalfClose | End::Reply => {
+                (writing, failed) = (false, stream.shutdown(Shutdown::Write).is_err());
+            }
+            End::Close => break,
+            End::ResetWhenAcknowledged if !is_acknowledged(&stream) => {}
+            End::Abort | End::ResetWhenAcknowledged => {
+                sys::reset(stream).unwrap();
+                break;
+            }
+        }
+        if sent + outcome.bytes > before {
+            moved_at = Instant::now();
+            sleep(script.step);
+        } else {
+            outcome.hung = moved_at.elapsed() > BOUND;
+            sleep(Duration::from_millis(5));
+        }
+    }
+    outcome
+}
+
+/// One pair of scripts, running on each of the three paths.
+struct Case {
+    name: String,
+    scripts: [Script; 2],
+    peers: [[JoinHandle<Outcome>; 2]; 3],
+}
+
+#[derive(Default)]
+struct Findings {
+    failures: Vec<String>,
+    complete: usize,
+    cut: usize,
+    /// Cut streams that ended in a clean EOF, for each path.
+    disguised: [usize; 3],
+}
+
+impl Case {
+    fn start(
+        name: String,
+        scripts: [Script; 2],
+        proxied: &Proxied,
+        paths: [SocketAddr; 3],
+    ) -> Case {
+        let peers = paths.map(|path| {
+            let (mut client, mut server) = (connect(path), proxied.accept());
+            // One byte confirms that the proxy has finished connecting before a script can abort.
+            server.write_all(b"+").unwrap();
+            client.read_exact(&mut [0]).unwrap();
+            [(client, scripts[0]), (server, scripts[1])]
+                .map(|(stream, script)| spawn(move || play(stream, script)))
+        });
+        Case {
+            name,
+            scripts,
+            peers,
+        }
+    }
+
+    fn check(self, findings: &mut Findings) {
+        let outcomes = self
+            .peers
+            .map(|peers| peers.map(|peer| peer.join().unwrap()));
+        for (me, role) in ["client", "server"].into_iter().enumerate() {
+            let (receiver, sender) = (self.scripts[me], self.scripts[1 - me]);
+            let all @ [direct, haproxy, agent] = outcomes.map(|path| path[me]);
+            let whole = |o: &Outcome| o.bytes == sender.size && o.clean_eof;
+            let correct = match (receiver.end, sender.end) {
+                // The receiver left early, so the amount that it received depends on timing.
+                (End::Close | End::Abort | End::ResetWhenAcknowledged, _) => {
+                    !agent.clean_eof || whole(&agent)
+                }
+                (_, End::Abort | End::ResetWhenAcknowledged) => {
+                    findings.cut += 1;
+                    // HAProxy may forward a reset as a FIN, so its result is only counted.
+                    for (count, outcome) in findings.disguised.iter_mut().zip(all) {
+                        *count += usize::from(outcome.clean_eof);
+                    }
+                    let same_bytes = sender.end == End::Abort || agent.bytes == direct.bytes;
+                    same_bytes && !direct.clean_eof && !agent.clean_eof
+                }
+                _ => {
+                    findings.complete += 1;
+                    all.iter().all(whole)
+                }
+            };
+            if !correct || agent.corrupt || agent.hung {
+                findings.failures.push(format!(
+                    "{}, at the {role}:\n  sender {sender:?}\n  receiver {receiver:?}\n  \
+                     direct {direct:?}\n  HAProxy {haproxy:?}\n  agent {agent:?}",
+                    self.name
+                ));
+            }
+        }
+    }
+}
+
+#[test]
+fn complete_streams_arrive_whole_and_cut_streams_end_in_an_error() {
+    require_root!("haproxy");
+    let proxied = Proxied::start("", "");
+    let (direct, haproxy) = (
+        proxied.server.local_addr().unwrap(),
+        free_address("127.0.0.98"),
+    );
+    let file = proxied.site.data().with_file_name("haproxy.cfg");
+    let config = format!(
+        "global\n maxconn 200\nlisten jobs\n mode tcp\n bind {haproxy}\n timeout connect 5s\n \
+         timeout client 35m\n timeout server 35m\n server printer {direct}\n"
+    );
+    std::fs::write(&file, config).unwrap();
+    let mut command = Command::new(find_program("haproxy").unwrap());
+    command.args(["-db", "-f"]).arg(&file);
+    let _haproxy = Process::start("haproxy", command, &file.with_extension("log"));
+    let start =
+        |name, scripts| Case::start(name, scripts, &proxied, [direct, haproxy, proxied.front]);
+
+    let first: u64 = std::env::var("HA_SEED").map_or(0, |seed| seed.parse().unwrap());
+    let seeds = if std::env::var_os("HA_FULL").is_some() {
+        2000
+    } else {
+        200
+    };
+    let mut findings = Findings::default();
+    let slow = slow_scripts().map(|scripts| start("slow receiver".to_owned(), scripts));
+    for batch in (first..first + seeds).step_by(BATCH as usize) {
+        let seeded = |seed| start(format!("seed {seed}"), scripts(seed));
+        let cases: Vec<Case> = (batch..batch + BATCH).map(seeded).collect();
+        for case in cases {
+            case.check(&mut findings);
+        }
+    }
+    for case in slow {
+        case.check(&mut findings);
+    }
+    say(&format!(
+        "{} complete and {} cut streams; clean EOFs after a cut (direct, HAProxy, agent): {:?}",
+        findings.complete, findings.cut, findings.disguised
+    ));
+    assert!(
+        findings.failures.is_empty(),
+        "{}",
+        findings.failures.join("\n")
+    );
+    proxied.wait_for_no_session();
+}
