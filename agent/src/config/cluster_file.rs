@@ -170,7 +170,9 @@ impl Checker<'_> {
         };
         let bindings_max = raw.bindings_max.map_or(BINDINGS_MAX, |b| {
             let n = *b.get_ref();
-            if !(1..=BINDINGS_MOST).contains(&n) {
+            // 0.1 accepted more bindings than fit in a snapshot. Its files stay valid.
+            const LIMIT_IN_0_1: u32 = 5_000_000;
+            if !(1..=LIMIT_IN_0_1).contains(&n) {
                 self.problem(
                     b.span().start,
                     "cluster.bindings_max",
@@ -178,7 +180,7 @@ impl Checker<'_> {
                     format!("use 1 to {BINDINGS_MOST}"),
                 );
             }
-            n
+            n.min(BINDINGS_MOST)
         });
         let certificate_lifetime = raw
             .certificate_lifetime

@@ -11,7 +11,8 @@ use ha_core::model::{Member, Role};
 use ha_core::version::CURRENT;
 use ha_proto::control::control_client::ControlClient;
 use ha_proto::control::{
-    Asked, LockRequest, MoveLeaderRequest, PromoteMemberRequest, RemoveMemberRequest, StatusRequest,
+    ApplyRequest, Asked, LockRequest, MoveLeaderRequest, PromoteMemberRequest, RemoveMemberRequest,
+    SetStateRequest, StatusRequest,
 };
 use tonic::Code;
 use tonic::transport::Channel;
@@ -125,6 +126,45 @@ fn a_removal_that_comes_again_late_does_not_hit_who_has_the_name_by_then() {
         assert_eq!(late, first);
         let facts = nodes[holds].node.consensus.facts();
         assert!(facts.members.contains_key(&id(13)), "it stays");
+    });
+}
+
+#[test]
+fn a_0_1_client_drains_a_second_server_without_confirmation() {
+    let nodes = cluster(&Cluster::new());
+    let holds = who_holds(&nodes);
+    let (at, trust) = (nodes[holds].at.to_string(), &nodes[(holds + 1) % 3].trust);
+    let servers = [1, 2, 3].map(|n| format!("{{ name = 's{n}', address = '127.0.1.{n}' }}"));
+    let apply = ApplyRequest {
+        text: format!("[[backend]]\nname = 'b'\nserver = [{}]", servers.join(",")),
+        ..ApplyRequest::default()
+    };
+    control().expect("threads").block_on(async {
+        let mut client = ControlClient::new(channel(trust, holds, &at));
+        let applied = heard(async || {
+            let reply = client.apply(with_access(apply.clone(), "admin")).await;
+            reply.map(|r| r.into_inner().problems).map_err(|s| s.code())
+        });
+        assert_eq!(applied.await, Ok(vec![]));
+        for (target, asked, expected) in [
+            ("b/s1", None, Ok(())),
+            ("b/s2", attempt(1, 0), Err(Code::FailedPrecondition)),
+            ("b/s2", None, Ok(())),
+            // The last usable server still needs `force`.
+            ("b/s3", None, Err(Code::FailedPrecondition)),
+        ] {
+            let drain = SetStateRequest {
+                target: target.to_owned(),
+                state: "drain".to_owned(),
+                asked,
+                ..SetStateRequest::default()
+            };
+            let result = heard(async || {
+                let reply = client.set_state(with_access(drain.clone(), "admin")).await;
+                reply.map(drop).map_err(|s| s.code())
+            });
+            assert_eq!(result.await, expected, "{drain:?}");
+        }
     });
 }
 
