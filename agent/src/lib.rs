@@ -5,7 +5,7 @@
 //! ```text
 //!   run                                            readers, ways_in: for tests
 //!   grpc
-//!   operate        preflight
+//!   operate        preflight   migrate
 //!   permissions    found
 //!   entrance       outside   meet
 //!   hands   identity   store   threads             install   cleanup   stderr
@@ -26,6 +26,7 @@ pub mod hands;
 pub mod identity;
 pub mod install;
 pub mod meet;
+pub mod migrate;
 pub mod operate;
 pub mod outside;
 pub mod permissions;

@@ -153,6 +153,7 @@ async fn act(what: AgentCommand, output: Output) -> Result<(), Failure> {
             let stop = CancellationToken::new();
             platform::process::stop_on_signal(&stop)?;
             let data_dir = agent.data_dir.clone();
+            ha_agent::migrate::upgrade_data_dir(&data_dir).map_err(|e| plainly(e, &data_dir))?;
             let ended = run::run(agent, stop).await;
             ended.map_err(|e| plainly(e, &data_dir))?;
         }

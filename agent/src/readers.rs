@@ -165,7 +165,7 @@ fn backup_file(bytes: &[u8]) {
     if let (Some(0..64), Some(0..4)) = (number(10), number(14)) {
         let _ = passphrase::unlock("a passphrase", bytes);
     }
-    let _ = Backup::from_bytes(bytes);
+    let _ = crate::migrate::decode_backup(bytes);
 }
 
 /// What a header says is said again by those that we write, and how long it is does not depend on what follows.

@@ -8,10 +8,10 @@ use ha_agent::error::Failure;
 use ha_agent::found::recover::Stopped;
 use ha_agent::found::{self, Joined, switch};
 use ha_agent::identity::Identity;
+use ha_agent::migrate;
 use ha_agent::preflight::{Inspection, Moment};
 use ha_agent::sys::wall_now;
 use ha_core::model::ClusterConfig;
-use ha_record::backup::Backup;
 use ha_trust::passphrase;
 use ha_trust::token::Token;
 use std::collections::BTreeSet;
@@ -48,8 +48,7 @@ pub async fn restore(args: RestoreArgs, output: Output) -> Result<(), Failure> {
     let locked = std::fs::read(&file).map_err(|e| format!("{}: {e}", file.display()))?;
     let said = |e: String| format!("{}: {e}", file.display());
     let passphrase = passphrase::ask(passphrase_file.as_deref(), false)?;
-    let backup = passphrase::unlock(&passphrase, &locked).map_err(said)?;
-    let backup = Backup::from_bytes(&backup).map_err(|e| said(e.to_string()))?;
+    let backup = migrate::open_backup(&passphrase, &locked).map_err(said)?;
     let subject = founding(&agent, &backup.facts.config, backup.promise());
     look_first(&subject, skip_preflight).await?;
     let cluster = backup.facts.config.name.clone();
@@ -80,6 +79,7 @@ pub async fn restore(args: RestoreArgs, output: Output) -> Result<(), Failure> {
 pub fn export(args: &ExportArgs, output: Output) -> Result<(), Failure> {
     let agent = read_agent(&args.config)?;
     switch::finish(&agent.data_dir)?;
+    migrate::upgrade_data_dir(&agent.data_dir)?;
     let stopped = Stopped::open(&agent)?;
     if args.file.exists() {
         return Err(format!(
@@ -123,6 +123,7 @@ pub async fn recover(args: RecoverArgs, output: Output) -> Result<(), Failure> {
         tell(output, &say, &serde_json::json!({ "kept": kept }));
         return Ok(());
     }
+    migrate::upgrade_data_dir(&agent.data_dir)?;
     let stopped = Stopped::open(&agent)?;
     stopped.may_go_on(&agent)?;
     let (disk, others) = (&stopped.disk, stopped.others());

@@ -17,8 +17,9 @@ struct Written {
     /// The active version of the cluster; none before there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     active: Option<u32>,
-    /// Before 0.2 there was one format for everything, and no active version.
-    #[serde(default, skip_serializing)]
+    /// The record format of 0.1. A migrated directory keeps it, which makes 0.2.0 refuse to start
+    /// there: that release cannot apply imported log entries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     format: Option<u32>,
 }
 
@@ -35,14 +36,6 @@ fn check_for(data_dir: &Path, speaks: Speaks) -> Result<(), String> {
         return Ok(());
     };
     let (dir, this) = (data_dir.display(), env!("CARGO_PKG_VERSION"));
-    if last.format.is_some() {
-        return Err(format!(
-            "{dir} was last run by ha-agent {}, whose data ha-agent {this} does not read. Nothing was changed. \
-             Either run ha-agent {} here, or found the cluster anew: keep cluster.toml, stop all agents, \
-             empty each data_dir, then `ha-agent init` on one node and `ha-agent join` on the others",
-            last.version, last.version
-        ));
-    }
     match last.active.map(RecordVersion) {
         Some(active) if !speaks.contains(active) => Err(format!(
             "the cluster of {dir} writes version {active}, and this ha-agent {this} speaks {speaks}. Nothing was changed. \
@@ -79,11 +72,23 @@ pub fn note_active(data_dir: &Path, version: RecordVersion) -> io::Result<()> {
     write(data_dir, Some(version))
 }
 
+/// Records that the directory was migrated from the 0.1 record format `format`.
+///
+/// # Errors
+/// Fails if the file cannot be written.
+pub fn note_migrated(data_dir: &Path, format: u32, active: RecordVersion) -> io::Result<()> {
+    save(data_dir, Some(active), Some(format))
+}
+
 fn write(data_dir: &Path, active: Option<RecordVersion>) -> io::Result<()> {
+    save(data_dir, active, read(data_dir)?.and_then(|w| w.format))
+}
+
+fn save(data_dir: &Path, active: Option<RecordVersion>, format: Option<u32>) -> io::Result<()> {
     let written = Written {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         active: active.map(|v| v.0),
-        format: None,
+        format,
     };
     let text = serde_json::to_string(&written).map_err(io::Error::other)?;
     write_private(&data_dir.join(FILE), text.as_bytes())
@@ -145,20 +150,12 @@ mod tests {
     }
 
     #[test]
-    fn data_of_before_0_2_says_what_to_do() {
+    fn a_migrated_directory_keeps_its_old_format_number() {
         let dir = tempfile::tempdir().unwrap();
-        let before = r#"{"version":"0.1.0","format":4}"#;
-        fs::write(dir.path().join(FILE), before).unwrap();
-        let refused = check(dir.path()).unwrap_err();
-        assert!(
-            refused.contains("run ha-agent 0.1.0 here") && refused.contains("ha-agent init"),
-            "{refused}"
-        );
-        assert_eq!(
-            fs::read_to_string(dir.path().join(FILE)).unwrap(),
-            before,
-            "nothing was changed"
-        );
+        note_migrated(dir.path(), 3, RecordVersion(1)).unwrap();
+        note(dir.path()).unwrap();
+        check(dir.path()).unwrap();
+        assert_eq!(read(dir.path()).unwrap().unwrap().format, Some(3));
     }
 
     #[test]

@@ -1,0 +1,124 @@
+//! Replaces the contents of a 0.1 data directory and keeps the original files unmodified.
+//!
+//! The new files are built in a staging directory, which an interrupted run simply rebuilds.
+//! [`switch`] then swaps them in, and the next start completes an interrupted swap.
+
+use super::{FORMAT, TARGET, log};
+use crate::error::Failure;
+use crate::found::switch;
+use crate::identity::Identity;
+use crate::store::SledStore;
+use crate::sys::{platform, wall_now};
+use crate::written;
+use ha_core::id::NodeId;
+use ha_core::model::Timing;
+use ha_trust::keyring::Keyring;
+use serde::Deserialize;
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+/// `identity.json` of 0.1. Every later release writes more fields.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct OldIdentity {
+    format: u32,
+    node_id: NodeId,
+    cluster_id: NodeId,
+    timing: String,
+    promise_ms: u64,
+}
+
+/// Migrates `data_dir` if release 0.1 wrote it, and does nothing otherwise.
+///
+/// # Errors
+/// Fails if another process uses the directory, the data is corrupt, or a write fails.
+pub fn upgrade_data_dir(data_dir: &Path) -> Result<(), Failure> {
+    if converted_identity(data_dir).is_none() {
+        return Ok(());
+    }
+    migrate(data_dir).map_err(|error| {
+        format!(
+            "cannot migrate {} from ha-agent 0.1 (the original files are kept): {error}",
+            data_dir.display()
+        )
+        .into()
+    })
+}
+
+fn migrate(data_dir: &Path) -> Result<(), Failure> {
+    // The first lock excludes another migration, the second a running 0.1 agent.
+    let _locks = (
+        lock(&data_dir.join("identity.json"))?,
+        lock(&data_dir.join("log/db"))?,
+    );
+    switch::finish(data_dir)?;
+    let Some(identity) = converted_identity(data_dir) else {
+        return Ok(());
+    };
+    let staging = switch::stage(data_dir)?;
+    if let Err(error) = build(data_dir, &staging, &identity) {
+        fs::remove_dir_all(&staging).ok();
+        return Err(error);
+    }
+    let original = switch::commit(data_dir, wall_now())?;
+    tracing::info!(original = %original.display(), "migrated the data directory from ha-agent 0.1");
+    Ok(())
+}
+
+/// Returns `None` unless the directory has a valid 0.1 identity. The caller's own attempt to load
+/// the identity reports any other problem.
+fn converted_identity(data_dir: &Path) -> Option<Identity> {
+    let bytes = fs::read(data_dir.join("identity.json")).ok()?;
+    let old: OldIdentity = serde_json::from_slice(&bytes).ok()?;
+    let timing = Timing::from_word(&old.timing)?;
+    let store = NodeId::from_random(rand::random());
+    let promise = Duration::from_millis(old.promise_ms);
+    (old.format == 1).then(|| Identity::new(old.node_id, old.cluster_id, store, timing, promise))
+}
+
+fn build(data_dir: &Path, staging: &Path, identity: &Identity) -> Result<(), Failure> {
+    // A node that joined but never ran has none of these files.
+    let has = |name: &str| data_dir.join(name).exists();
+    if !has("log/db") && (has("version.json") || has("mark") || has("snapshot")) {
+        return Err("log/db is missing. Run `ha-agent rejoin` on this node".into());
+    }
+    // Opening a store writes to it, so the migration reads a copy.
+    let scratch = staging.join("copy");
+    fs::create_dir(&scratch)?;
+    for name in ["log", "mark", "snapshot"] {
+        if has(name) {
+            copy(&data_dir.join(name), &scratch.join(name))?;
+        }
+    }
+    log::convert(
+        &SledStore::open(&scratch)?,
+        &SledStore::create(staging, identity.store)?,
+    )?;
+    Keyring::load(data_dir)?.save(staging)?;
+    written::note_migrated(staging, FORMAT.into(), TARGET)?;
+    Ok(identity.save(staging)?)
+}
+
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    if !from.is_dir() {
+        return fs::copy(from, to).map(drop);
+    }
+    fs::create_dir(to)?;
+    for entry in fs::read_dir(from)? {
+        let name = entry?.file_name();
+        copy(&from.join(&name), &to.join(&name))?;
+    }
+    Ok(())
+}
+
+/// Locks the file, if it exists, until the result is dropped.
+fn lock(path: &Path) -> Result<Option<File>, Failure> {
+    match File::open(path) {
+        Ok(file) if platform::files::lock(&file)? => Ok(Some(file)),
+        Ok(_) => Err("another ha-agent is using the directory. Stop it first".into()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(format!("{}: {error}", path.display()).into()),
+    }
+}
