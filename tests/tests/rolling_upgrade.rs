@@ -1,0 +1,105 @@
+//! A rolling upgrade between two real builds. `tests/upgrade` provides the binaries and runs it.
+//!
+//! `HA_BIN_DIR` holds the old release, whose `ha-cli` is used throughout. `HA_UPGRADE_TO` is the
+//! new `ha-agent`.
+
+use ha_tests::client::many;
+use ha_tests::cluster::{Cluster, Plan, agent_program};
+use ha_tests::scenario::{SOON, Watched};
+use ha_tests::system::System;
+use ha_tests::wait;
+use serde_json::Value;
+
+/// New sticky clients per step.
+const CLIENTS: u32 = 20;
+
+struct Upgrade {
+    run: Watched,
+    steps: u32,
+    sticky: many::Map,
+    /// The IDs of the join tokens that serve as acknowledged writes.
+    tokens: Vec<String>,
+}
+
+impl Upgrade {
+    /// Restarts a node with another program, then makes it the leader of the mixed cluster.
+    fn replace(&mut self, node: u8, program: &str) {
+        let step = format!("node-{node} runs {program}");
+        println!("{step}");
+        self.run.phase(&step);
+        self.run.cluster.stop_agent(node);
+        // The node has to catch up on this write after its restart.
+        self.run.served_again();
+        self.write();
+        self.run.cluster.start_agent_of(node, program);
+        self.run.cluster.wait_for_all_serving();
+        self.run.phase(&format!("{step} and leads"));
+        self.run.cluster.make_holder(node, SOON);
+        self.run.served_again();
+        self.write();
+        self.verify();
+    }
+
+    fn write(&mut self) {
+        let reply = json(&self.run.cluster, &["token", "create"]);
+        self.tokens
+            .push(reply["id"].as_str().expect("a token ID").to_owned());
+    }
+
+    /// Checks that the current leader has every earlier write and sticky session.
+    fn verify(&mut self) {
+        let cluster = &self.run.cluster;
+        let listed = cluster.cli_at(self.run.holder(), &["token", "list"], SOON);
+        let listed = listed.ok().expect("the token list");
+        for id in &self.tokens {
+            assert!(listed.contains(id), "token {id} is lost: {listed}");
+        }
+        let ask = |count| many::ask(cluster.topology().client(1), count, cluster.address(), SOON);
+        if self.steps > 0 {
+            many::assert_nobody_moved(&self.sticky, &ask(self.steps * CLIENTS));
+        }
+        self.steps += 1;
+        self.sticky = ask(self.steps * CLIENTS);
+    }
+}
+
+fn json(cluster: &Cluster, words: &[&str]) -> Value {
+    serde_json::from_str(&cluster.cli(words).expect("the command succeeds")).expect("JSON")
+}
+
+#[test]
+#[ignore = "needs root and the binaries of a release: run tests/upgrade"]
+fn three_nodes_upgrade_roll_back_and_upgrade_under_traffic() {
+    let new = std::env::var("HA_UPGRADE_TO").expect("tests/upgrade sets HA_UPGRADE_TO");
+    let old = agent_program();
+    let mut upgrade = Upgrade {
+        run: Watched::start(Plan::beside_others()),
+        steps: 0,
+        sticky: many::Map::default(),
+        tokens: Vec::new(),
+    };
+    upgrade.verify();
+    let active_version = |cluster: &Cluster| {
+        json(cluster, &["status"])["active_version"]
+            .as_u64()
+            .expect("a version")
+    };
+    let initial = active_version(&upgrade.run.cluster);
+
+    // node-1 stays on the old release, so no new record version can activate before the rollback.
+    for (node, program) in [(2, &new), (3, &new), (3, &old), (2, &old)] {
+        upgrade.replace(node, program);
+        assert_eq!(active_version(&upgrade.run.cluster), initial);
+    }
+    for node in [3, 1, 2] {
+        upgrade.replace(node, &new);
+    }
+    wait::until("any new record version to activate", 8 * SOON, || {
+        let pending = json(&upgrade.run.cluster, &["status"])["upgrade"].clone();
+        (pending == "").then_some(()).ok_or(pending.to_string())
+    });
+    upgrade.write();
+    upgrade.verify();
+    // `finish` fails if two nodes ever answered for the VIP. Each step moves it at most twice.
+    upgrade.run.finish().assert_no_connect_failed(2 * 7);
+}
