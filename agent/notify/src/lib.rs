@@ -12,6 +12,7 @@
 mod limited;
 mod mail;
 mod message;
+mod redact;
 mod syslog;
 mod tls;
 mod webhook;
@@ -26,6 +27,11 @@ pub use zone::{is_zone, minute_of_day};
 use ha_core::model::Receiver;
 use std::net::IpAddr;
 
+/// The maximum length of an error message, in characters.
+const ERROR_MAX: usize = 400;
+/// The number of characters of an error that are searched for the secret. The rest is dropped.
+const SEARCHED_MAX: usize = 2 * ANSWER_MAX;
+
 /// What a receiver wants to know beside the message.
 #[derive(Clone, Copy, Debug)]
 pub struct Sender<'a> {
@@ -35,11 +41,35 @@ pub struct Sender<'a> {
     pub secret: Option<&'a str>,
 }
 
-/// Tells it. Whoever calls this bounds its time.
+/// Sends the message. The caller limits the time.
 ///
 /// # Errors
-/// Why nobody has heard it, in words for an operator. It may have been heard all the same, where an answer was lost.
+/// One line for the operator, with the secret redacted. The message may have arrived anyway if
+/// only the reply was lost.
 pub async fn tell(message: &Message, to: &Receiver, sender: Sender<'_>) -> Result<(), String> {
+    let sent = send(message, to, sender).await;
+    sent.map_err(|error| sanitize(&error, to, sender.secret))
+}
+
+/// Makes an error safe for logs, status and the web UI. The errors of all channels pass here.
+fn sanitize(error: &str, to: &Receiver, secret: Option<&str>) -> String {
+    let mut text: String = error.chars().take(SEARCHED_MAX).collect();
+    if let Some(secret) = secret {
+        let host = match to {
+            Receiver::Mail { mailer: at, .. } | Receiver::Syslog { at, .. } => {
+                host_and_port(at).ok().map(|(host, _)| host.to_owned())
+            }
+            Receiver::Webhook { url } => webhook::public_host(url),
+            Receiver::Action { .. } => None,
+        };
+        text = redact::redact(&text, secret, &host.unwrap_or_default());
+    }
+    let words = text.split(|c: char| c.is_whitespace() || c.is_control());
+    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+    words.join(" ").chars().take(ERROR_MAX).collect()
+}
+
+async fn send(message: &Message, to: &Receiver, sender: Sender<'_>) -> Result<(), String> {
     match to {
         Receiver::Mail {
             to,

@@ -16,15 +16,19 @@ use tokio::net::TcpStream;
 /// What stands for the secret in an address that is one itself, as chat programs give them.
 pub const SECRET: &str = "{secret}";
 /// How a key begins that is written as the standard writes it.
-const KEY: &str = "whsec_";
+pub(crate) const KEY: &str = "whsec_";
 /// Bytes of an answer that are looked at.
 pub const ANSWER_MAX: usize = 4096;
-/// Letters of it that an operator reads.
-const SHOWN_MAX: usize = 200;
 
 /// Whether somebody can be reached there.
 pub fn is_url(url: &str) -> bool {
     parts(&url.replace(SECRET, "x")).is_ok()
+}
+
+/// Returns the host of a configured URL, unless the secret is part of it.
+pub(crate) fn public_host(url: &str) -> Option<String> {
+    let host = |filler| parts(&url.replace(SECRET, filler)).ok().map(|to| to.host);
+    host("x").filter(|first| Some(first) == host("y").as_ref())
 }
 
 struct Parts {
@@ -117,9 +121,8 @@ async fn ask(
         let body = Limited::new(answer.into_body(), ANSWER_MAX).collect().await;
         let body = body.map(|b| b.to_bytes()).unwrap_or_default();
         let text = String::from_utf8_lossy(&body);
-        let said: String = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        let said: String = said.chars().take(SHOWN_MAX).collect();
-        Err(format!("it answered {status} {said}").trim_end().to_owned())
+        // The caller shortens the text after it has redacted the secret.
+        Err(format!("it answered {status} {text}").trim_end().to_owned())
     };
     // The connection is a part of asking, and ends with it.
     let mut asking = std::pin::pin!(asking);
