@@ -49,7 +49,12 @@ async fn ask(
         .header("connection", "close")
         .body(Empty::<Bytes>::new())
         .map_err(|e| CheckResult::of(CheckStatus::SockErr).saying(&e.to_string()))?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(bad)?;
+    // Old devices fold header lines. The proxy accepts that too.
+    let handshake = http1::Builder::new()
+        .allow_obsolete_multiline_headers_in_responses(true)
+        .handshake(TokioIo::new(stream))
+        .await;
+    let (mut sender, connection) = handshake.map_err(bad)?;
     // It carries the bytes; when the answer is looked at, or the time is over, it goes with this future.
     let connection = std::pin::pin!(connection);
     let answering = async {

@@ -6,7 +6,7 @@
 //!              \--> all, any: several side by side
 //! ```
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod agent;
 mod certificate;

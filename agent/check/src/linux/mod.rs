@@ -1,5 +1,6 @@
 //! What checks ask of Linux: whether a unit of systemd runs, and that a program ends with all that it started.
 
+mod privileges;
 mod services;
 
 pub(crate) use services::Services;
@@ -11,7 +12,7 @@ use tokio::process::{Child, Command};
 pub(crate) fn lead_a_group(command: &mut Command, user: Option<(u32, u32)>) {
     command.process_group(0);
     if let Some((user, group)) = user {
-        command.uid(user).gid(group);
+        privileges::run_as(command, user, group);
     }
 }
 
@@ -31,9 +32,14 @@ impl Group {
 
 impl Drop for Group {
     fn drop(&mut self) {
-        if let Some(leader) = self.leader {
-            // Of a group in which nobody is left nothing can be ended.
-            let _ = kill_process_group(leader, Signal::KILL);
+        // Any other error means that the group has already exited.
+        if let Some(leader) = self.leader
+            && kill_process_group(leader, Signal::KILL) == Err(rustix::io::Errno::PERM)
+        {
+            tracing::warn!(
+                process_group = leader.as_raw_nonzero().get(),
+                "cannot stop an action that runs as another user: grant the service CAP_KILL"
+            );
         }
     }
 }

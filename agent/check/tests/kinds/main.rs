@@ -9,6 +9,7 @@
 mod here;
 mod network;
 mod peers;
+mod privileges;
 
 use ha_check::{Machine, probe};
 use ha_core::check::{CheckResult, Kind, Probe};

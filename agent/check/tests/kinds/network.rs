@@ -251,3 +251,11 @@ async fn all_names_the_part_that_fails_and_any_passes_with_one() {
     let text = format!("L4CON: tcp {dead}: L4CON, always down: L4CON");
     assert_eq!(result.to_string(), text);
 }
+
+#[tokio::test]
+async fn an_http_check_accepts_folded_headers() {
+    let response = "HTTP/1.1 200 OK\r\nServer: old\r\n device\r\nContent-Length: 0\r\n\r\n";
+    let port = server(Manner::Answers(response)).await;
+    let result = found(&Kind::Http(HttpCheck::default()), port, WITHIN).await;
+    assert_eq!(result.status, CheckStatus::L7Ok, "{result}");
+}
