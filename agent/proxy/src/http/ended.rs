@@ -1,7 +1,8 @@
 //! The end of an exchange, however it comes.
 
 use super::conversation::Conversation;
-use super::pages::{Page, class_of, page_of, size_of_head};
+use super::pages::{Page, class_of, page_of};
+use super::request::Request;
 use super::server::Server;
 use crate::course::Course;
 use crate::entry::Side;
@@ -10,11 +11,7 @@ use ha_core::close::{CloseReason, Phase};
 use ha_core::model::SessionLog;
 use ha_core::session_log::{HttpPart, LogLine};
 use ha_core::time::Instant;
-use hyper::body::Incoming;
-use hyper::ext::ReasonPhrase;
-use hyper::header;
-use hyper::http::response::Parts;
-use hyper::{Method, Request, StatusCode, Uri, Version};
+use http::{Method, StatusCode, Version};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,6 +21,8 @@ pub(super) struct Ended {
     conversation: Rc<Conversation>,
     /// All of the answer was passed on.
     complete: Cell<bool>,
+    /// The server has acknowledged the whole request.
+    delivered: Cell<bool>,
     status: Cell<StatusCode>,
     asked: Instant,
     /// When the server began to answer; not there while it has not.
@@ -38,7 +37,7 @@ pub(super) struct Ended {
 
 struct Line {
     method: Method,
-    uri: Uri,
+    uri: String,
     version: Version,
     begun: u32,
     bytes_before: u64,
@@ -50,11 +49,7 @@ struct Line {
 
 impl Ended {
     /// `head`: how long that of the request took.
-    pub(super) fn of(
-        conversation: &Rc<Conversation>,
-        request: &Request<Incoming>,
-        head: Duration,
-    ) -> Ended {
+    pub(super) fn of(conversation: &Rc<Conversation>, request: &Request, head: Duration) -> Ended {
         let watch = &conversation.watch;
         let asked = (watch.worker.shared.clock.now)();
         watch.entry.frontend.tally.request(asked);
@@ -62,9 +57,9 @@ impl Ended {
         let log = watch.entry.frontend.log_of(watch.entry.id);
         let line = (read || log != SessionLog::Off).then(|| {
             Box::new(Line {
-                method: request.method().clone(),
-                uri: request.uri().clone(),
-                version: request.version(),
+                method: request.method.clone(),
+                uri: request.target.clone(),
+                version: request.version,
                 log,
                 head,
                 begun: watch.worker.coarse(),
@@ -74,6 +69,7 @@ impl Ended {
         Ended {
             conversation: conversation.clone(),
             complete: Cell::new(false),
+            delivered: Cell::new(false),
             status: Cell::new(StatusCode::OK),
             asked,
             answered: Cell::new(None),
@@ -94,22 +90,15 @@ impl Ended {
         self.refused.set(Some((reason, page)));
     }
 
-    /// The server has begun to answer, with this head.
-    pub(super) fn note_answer(&self, head: &Parts) {
-        self.note(head.status);
-        if self.line.is_some() {
-            let own = head.extensions.get::<ReasonPhrase>();
-            let usual = head.status.canonical_reason().unwrap_or_default();
-            let reason = own.map_or(usual.len(), |own| own.as_bytes().len());
-            let lines = head.headers.iter();
-            let size = size_of_head(
-                reason,
-                lines.map(|(name, value)| name.as_str().len() + value.len()),
-            );
-            // It keeps the end of chunks as one byte.
-            let in_chunks = head.headers.contains_key(header::TRANSFER_ENCODING);
-            self.size.set(size + u64::from(in_chunks));
-        }
+    /// Records that the server has acknowledged the whole request.
+    pub(super) fn request_delivered(&self) {
+        self.delivered.set(true);
+    }
+
+    /// Records the start of the response.
+    pub(super) fn note_answer(&self, status: StatusCode, head_size: u64) {
+        self.note(status);
+        self.size.set(head_size);
         let clock = self.conversation.watch.worker.shared.clock;
         self.answered.set(Some((clock.now)()));
     }
@@ -250,10 +239,10 @@ impl Drop for Ended {
         self.count();
         let mut server = conversation.server.borrow_mut();
         let stays = server.as_mut().is_some_and(|server| {
-            if complete && watch.said_all() {
+            if complete && self.delivered.get() {
                 server.rest();
             }
-            !(server.busy || server.closes || server.is_over())
+            !(server.busy || server.closes)
         });
         // It is dropped when nothing of this is borrowed any more.
         let gone = server.take_if(|_| !stays);

@@ -3,7 +3,7 @@
 
 use ha_core::model::ForwardFor;
 use ha_core::proxy_header::Ends;
-use hyper::header::{
+use http::header::{
     self, CONNECTION, CONTENT_LENGTH, FORWARDED, HOST, HeaderMap, HeaderName, HeaderValue,
     TRANSFER_ENCODING, UPGRADE,
 };
@@ -89,8 +89,10 @@ pub(super) fn towards_server(headers: &mut HeaderMap, told: &Told) -> Option<Hea
 }
 
 /// Changes the head of an answer.
-pub(super) fn towards_client(headers: &mut HeaderMap, upgraded: bool) {
-    let upgrade = upgraded.then(|| headers.get(UPGRADE).cloned()).flatten();
+pub(super) fn towards_client(headers: &mut HeaderMap, keep_upgrade: bool) {
+    let upgrade = keep_upgrade
+        .then(|| headers.get(UPGRADE).cloned())
+        .flatten();
     // With both, the length is not what counts.
     if headers.contains_key(TRANSFER_ENCODING) {
         headers.remove(CONTENT_LENGTH);
@@ -99,6 +101,28 @@ pub(super) fn towards_client(headers: &mut HeaderMap, upgraded: bool) {
     if let Some(protocol) = upgrade {
         headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
         headers.insert(UPGRADE, protocol);
+    }
+}
+
+/// Removes the trailers that would affect framing, routing or identity if a receiver merged them
+/// into the headers (RFC 9110, section 6.5.1).
+pub(super) fn sanitize_trailers(trailers: &mut HeaderMap) {
+    remove_of_one_connection(trailers);
+    remove_forwarded(trailers);
+    for name in [
+        HOST,
+        CONTENT_LENGTH,
+        header::AUTHORIZATION,
+        header::CACHE_CONTROL,
+        header::CONTENT_ENCODING,
+        header::CONTENT_RANGE,
+        header::CONTENT_TYPE,
+        header::COOKIE,
+        header::MAX_FORWARDS,
+        header::SET_COOKIE,
+        header::TRAILER,
+    ] {
+        trailers.remove(name);
     }
 }
 

@@ -1,59 +1,39 @@
-//! `mode = "http"`: each request is read, checked, told whose it is, and passed on; the answer comes back the same way.
+//! `mode = "http"`: a relay for HTTP/1 that validates each message and identifies the client.
 //!
 //! ```text
-//!   client <--HTTP/1.1--> hyper's server --request--> exchange: check, heads, server? --> hyper's client <--> server
-//!                              ^                                                               |
-//!                              +--------------------------- answer, body as it comes <---------+
+//!   serve (session) --> exchange (server, retry, error page) --> relay (both directions at once)
+//!                                                                  |
+//!                          without I/O: request, response, body, heads, syntax
 //! ```
 //!
-//! HTTP is read and written by hyper alone; what a server gets is written anew from what was understood, so nothing that
-//! two readers could understand in two ways is passed on. Which server it is, slots, bindings and connects are those of
-//! `tcp` (`tcp::reach`). Both connections are driven by the session's one task: whoever ends it ends all of it.
+//! `httparse` splits the headers. The proxy writes all headers and framing anew from what it
+//! parsed, so a server cannot find other message boundaries than the proxy did. An HTTP client
+//! library does not fit here: a relay must continue an upload after any response, read a response
+//! after a failed write, and forward targets that are not valid URIs.
 //!
-//! One connection to a server at a time, kept for the next request while it may be. A slot is held while a request is
-//! under way, not while the client thinks. Bounds: heads of 32 KiB and 100 lines, 64 KiB for each direction, the time that
-//! a head takes (`http_request_timeout`), and the timeouts of a session while a request is under way.
+//! A session is one task and has one server connection at a time, which no other client shares.
+//! Server selection is that of TCP mode, but a slot is held only during an exchange. Each direction
+//! reads about 64 KiB and writes them before it reads again.
 
-mod answer;
-mod asked;
+mod body;
 mod conversation;
 mod ended;
 mod exchange;
 mod heads;
 mod pages;
 mod passed_on;
-mod refusal;
+mod relay;
+mod request;
+mod response;
 mod serve;
 mod server;
 mod socket;
+mod syntax;
 mod watch;
 
 pub use passed_on::passed_on;
 pub(crate) use serve::{Over, Upgraded, serve};
 pub(crate) use watch::Watch;
 
-use hyper::client::conn::http1::Builder as Writes;
-use hyper::server::conn::http1::Builder as Reads;
-
-/// A head of so many bytes is refused, in either direction.
+/// The maximum size of a header section in bytes, in either direction.
 pub const HEAD_MOST: usize = 32 * 1024;
-/// What is kept for each direction of a connection, in bytes: a head must fit.
-const BUFFER_MOST: usize = 64 * 1024;
-
-/// Reads requests and writes answers.
-fn from_clients() -> Reads {
-    let mut builder = Reads::new();
-    builder
-        .half_close(true)
-        .auto_date_header(false)
-        .max_buf_size(BUFFER_MOST)
-        .max_header_size(HEAD_MOST);
-    builder
-}
-
-/// Writes requests and reads answers.
-fn to_servers() -> Writes {
-    let mut builder = Writes::new();
-    builder.max_buf_size(BUFFER_MOST).max_header_size(HEAD_MOST);
-    builder
-}

@@ -1,10 +1,9 @@
 //! What a client is told when no server answers it: a status and a short page.
 
+use super::syntax::Invalid;
 use ha_core::close::CloseReason;
 use ha_core::numbers::Sum;
-use hyper::body::Bytes;
-use hyper::header::{CACHE_CONTROL, CONNECTION, CONTENT_TYPE, HeaderValue};
-use hyper::{Response, StatusCode};
+use http::StatusCode;
 
 /// A status with a sentence for people.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,26 +36,33 @@ impl Page {
         size_of_head(reason.len(), lines.into_iter()) + text as u64
     }
 
-    /// The connection ends with it.
-    pub(super) fn response<B>(self, body: impl FnOnce(Bytes) -> B) -> Response<B> {
-        let mut response = Response::new(body(Bytes::from(self.text())));
-        *response.status_mut() = self.status;
-        let headers = response.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/html"));
-        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-        headers.insert(CONNECTION, HeaderValue::from_static("close"));
-        response
+    /// The page for a request that could not be parsed.
+    pub(super) const fn for_request(invalid: Invalid) -> Page {
+        match invalid {
+            Invalid::Malformed => Page::new(
+                StatusCode::BAD_REQUEST,
+                "Your browser sent an invalid request.",
+            ),
+            Invalid::TooLarge => Page::new(
+                StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+                "Your browser sent headers that are too large.",
+            ),
+        }
     }
 
-    /// All of it, as it is written where nobody reads requests any more.
-    pub(super) fn whole(self) -> String {
-        let text = self.text();
+    /// The response without its body.
+    pub(super) fn head(self) -> String {
         format!(
-            "HTTP/1.1 {}\r\ncontent-type: text/html\r\ncache-control: no-cache\r\nconnection: close\r\n\
-             content-length: {}\r\n\r\n{text}",
+            "HTTP/1.1 {}\r\ncontent-type: text/html\r\ncache-control: no-cache\r\n\
+             connection: close\r\ncontent-length: {}\r\n\r\n",
             self.status,
-            text.len()
+            self.text().len()
         )
+    }
+
+    /// The complete response.
+    pub(super) fn whole(self) -> String {
+        self.head() + &self.text()
     }
 }
 
@@ -83,10 +89,7 @@ pub(super) fn class_of(status: u16) -> Sum {
 pub(super) fn page_of(reason: CloseReason) -> Option<Page> {
     use CloseReason as C;
     Some(match reason {
-        C::BadRequest => Page::new(
-            StatusCode::BAD_REQUEST,
-            "Your browser sent an invalid request.",
-        ),
+        C::BadRequest => Page::for_request(Invalid::Malformed),
         C::RequestTimeout | C::ClientTimeout => Page::new(
             StatusCode::REQUEST_TIMEOUT,
             "Your browser did not send a complete request in time.",
@@ -134,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_is_the_same_with_and_without_somebody_who_writes_responses() {
+    fn a_page_states_its_status_and_length() {
         let page = page_of(CloseReason::ServerTimeout).unwrap();
         let whole = page.whole();
         let (head, text) = whole.split_once("\r\n\r\n").unwrap();
@@ -148,12 +151,5 @@ mod tests {
         );
         // As HAProxy 2.6 logs its own of 503.
         assert_eq!(page_of(CloseReason::NoServer).unwrap().size(), 217);
-        let response = page.response(|body| body);
-        assert_eq!(response.status(), 504);
-        assert_eq!(response.body(), text);
-        for (name, value) in response.headers() {
-            let line = format!("{name}: {}", value.to_str().unwrap());
-            assert!(head.contains(&line), "{line}");
-        }
     }
 }

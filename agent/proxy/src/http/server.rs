@@ -1,8 +1,5 @@
-//! The connection to a server: found and made as `tcp` does, driven by the session's task, kept while it may be.
+//! The connection to a server. It is chosen and opened as in TCP mode, and kept between requests.
 
-use super::asked::Asked;
-use super::socket::Socket;
-use super::to_servers;
 use super::watch::Watch;
 use crate::course::Course;
 use crate::entry::{Side, Watched};
@@ -15,29 +12,24 @@ use ha_core::close::CloseReason;
 use ha_core::dispatch::BindingState;
 use ha_core::id::ServerId;
 use ha_core::view::Newcomer;
-use hyper::body::Bytes;
-use hyper::client::conn::http1::{Connection, Parts, SendRequest};
+use std::io::ErrorKind;
 use std::os::fd::AsRawFd;
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::Context;
+use std::task::{Context, Poll};
+use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
 
 /// See the module. What it holds goes when it is dropped, its socket before its slot.
 pub(super) struct Server {
-    /// Until it is taken apart.
-    connection: Option<Connection<Socket, Asked>>,
-    /// Taken while a request is sent.
-    pub(super) sender: Option<SendRequest<Asked>>,
-    socket: Option<Rc<TcpStream>>,
+    /// `None` after an upgrade.
+    pub(super) socket: Option<Rc<TcpStream>>,
     held: Held<TcpStream>,
     id: ServerId,
     /// It is not kept behind the present answer.
     pub(super) closes: bool,
     /// A request is under way: the server must see it if that is cut short.
     pub(super) busy: bool,
-    /// It has ended, or was upgraded.
-    over: bool,
     watch: Rc<Watch>,
 }
 
@@ -77,36 +69,32 @@ impl Server {
         // Heads and bodies are written one after the other.
         let undelayed = stream.set_nodelay(true);
         undelayed.map_err(|_| CloseReason::ServerAbort)?;
-        let socket = Rc::new(stream);
-        let io = Socket::of(Side::Server, socket.clone(), watch.clone());
-        let made = to_servers().handshake(io).await;
-        // Nothing is said on the connection so far: it does not fail.
-        let (sender, connection) = made.map_err(|_| CloseReason::Internal)?;
         Ok(Server {
-            connection: Some(connection),
-            sender: Some(sender),
-            socket: Some(socket),
+            socket: Some(Rc::new(stream)),
             held,
             id: forward.server,
             closes: forward.server_close,
             busy: false,
-            over: false,
             watch: watch.clone(),
         })
     }
 
-    /// Moves what can be moved. Whether it is over.
-    pub(super) fn drive(&mut self, cx: &mut Context<'_>) -> bool {
-        if let Some(connection) = self.connection.as_mut().filter(|_| !self.over) {
-            // An error is told to whoever waits for the answer; nobody else has to know.
-            self.over = connection.poll_without_shutdown(cx).is_ready();
+    /// Completes when an idle connection has data, an EOF or an error.
+    pub(super) fn poll_unusable(&self, cx: &mut Context<'_>) -> Poll<()> {
+        match &self.socket {
+            Some(socket) => socket.poll_peek(cx, &mut ReadBuf::new(&mut [0])).map(drop),
+            None => Poll::Ready(()),
         }
-        self.over
     }
 
     /// Whether the next request may go there as well: it is there, takes this client still, and has a slot.
     pub(super) fn may_go_on(&mut self) -> bool {
-        let alive = !self.over && self.sender.as_ref().is_some_and(|s| !s.is_closed());
+        // The kernel may know of a close that the runtime has not reported yet.
+        let peeked = self
+            .socket
+            .as_deref()
+            .map(|socket| sys::peek(socket, &mut [0]));
+        let alive = matches!(peeked, Some(Err(e)) if e.kind() == ErrorKind::WouldBlock);
         alive && self.still_right() && self.take_slot()
     }
 
@@ -154,16 +142,10 @@ impl Server {
         &self.held.course
     }
 
-    pub(super) fn is_over(&self) -> bool {
-        self.over
-    }
-
-    /// What is left of it once it speaks another protocol: its socket, what it said in it so far, and what it holds.
-    pub(super) fn into_parts(mut self) -> Option<(TcpStream, Bytes, Held<TcpStream>)> {
-        let Parts { io, read_buf, .. } = self.connection.take()?.into_parts();
-        drop(io);
+    /// Gives up the socket and the slot after an upgrade.
+    pub(super) fn into_parts(mut self) -> Option<(TcpStream, Held<TcpStream>)> {
         let stream = Rc::try_unwrap(self.socket.take()?).ok()?;
-        Some((stream, read_buf, std::mem::take(&mut self.held)))
+        Some((stream, std::mem::take(&mut self.held)))
     }
 }
 
@@ -189,7 +171,7 @@ impl Drop for Server {
         self.watch.lose(&mut self.held.course);
         entry.lose_server();
         // Before the slot, or a newcomer might be one too many for the server.
-        drop((self.connection.take(), socket));
+        drop(socket);
         self.held = Held::default();
     }
 }

@@ -1,125 +1,180 @@
-//! A socket as hyper reads and writes it, with the bytes counted. The session keeps it as well: it may have to reset it.
+//! Reads and writes one side of an HTTP session, counts the bytes and keeps the timers informed.
 
+use super::HEAD_MOST;
+use super::syntax::{Invalid, Parsed, skip_empty_lines};
 use super::watch::Watch;
 use crate::entry::Side;
-use hyper::rt::{Read, ReadBufCursor, Write};
-use std::io::{self, IoSlice};
-use std::pin::Pin;
-use std::rc::Rc;
-use std::task::{Context, Poll, ready};
+use crate::platform::{sockets as sys, tcp_state};
+use crate::tcp::delivery::{Undelivered, delivered};
+use crate::worker::BUFFER;
+use ha_core::close::CloseReason;
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::io::ErrorKind;
+use std::os::fd::AsRawFd;
+use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-pub(super) struct Socket {
-    stream: Rc<TcpStream>,
-    watch: Rc<Watch>,
-    side: Side,
+/// The size of a read while headers are expected.
+const HEAD_READ: usize = 8 * 1024;
+
+/// Why no header section was read.
+pub(super) enum HeadError {
+    Invalid(Invalid),
+    Eof,
+    Aborted(CloseReason),
 }
 
-impl Socket {
-    pub(super) fn of(side: Side, stream: Rc<TcpStream>, watch: Rc<Watch>) -> Socket {
+pub(super) struct Socket<'a> {
+    stream: &'a TcpStream,
+    watch: &'a Watch,
+    side: Side,
+    /// The kernel reports a reset only once. After that, a read returns what looks like an EOF.
+    had_error: Cell<bool>,
+}
+
+impl<'a> Socket<'a> {
+    pub(super) fn new(side: Side, stream: &'a TcpStream, watch: &'a Watch) -> Socket<'a> {
         Socket {
             stream,
             watch,
             side,
+            had_error: Cell::new(false),
         }
     }
 
-    fn write(
+    fn aborted(&self) -> CloseReason {
+        self.had_error.set(true);
+        match self.side {
+            Side::Client => CloseReason::ClientAbort,
+            Side::Server => CloseReason::ServerAbort,
+        }
+    }
+
+    /// Appends to `input` and returns the number of bytes, or 0 at a clean EOF. Cancel-safe.
+    pub(super) async fn read(&self, input: &mut Vec<u8>) -> Result<usize, CloseReason> {
+        self.read_with_room(input, BUFFER).await
+    }
+
+    async fn read_with_room(&self, input: &mut Vec<u8>, room: usize) -> Result<usize, CloseReason> {
+        loop {
+            // Unlike `readable`, this yields to other sessions when the task's budget is spent.
+            poll_fn(|cx| self.stream.poll_read_ready(cx))
+                .await
+                .map_err(|_| self.aborted())?;
+            input.reserve_exact(room.saturating_sub(input.len()).max(HEAD_READ));
+            match self.stream.try_read_buf(input) {
+                Err(e) if e.kind() == ErrorKind::WouldBlock => {}
+                Err(_) => return Err(self.aborted()),
+                Ok(0)
+                    if self.had_error.get()
+                        && !tcp_state::received_fin(self.stream.as_raw_fd()) =>
+                {
+                    return Err(self.aborted());
+                }
+                Ok(0) => return Ok(0),
+                Ok(length) => {
+                    if input.len() < input.capacity() {
+                        // The socket is drained. Clearing its readiness saves a system call.
+                        let drained = || Err::<(), _>(ErrorKind::WouldBlock.into());
+                        let _ = self.stream.try_io(Interest::READABLE, drained);
+                    }
+                    let worker = &self.watch.worker;
+                    worker
+                        .sweep
+                        .count(&self.watch.entry, self.side, length, worker.coarse());
+                    return Ok(length);
+                }
+            }
+        }
+    }
+
+    /// Reads a header section and leaves what follows it in `input`. Cancel-safe.
+    pub(super) async fn read_head<T>(
         &self,
-        cx: &mut Context<'_>,
-        write: impl Fn(&TcpStream) -> io::Result<usize>,
-    ) -> Poll<io::Result<usize>> {
+        input: &mut Vec<u8>,
+        parse: fn(&[u8]) -> Parsed<T>,
+    ) -> Result<T, HeadError> {
+        let mut seen = 0;
         loop {
-            match self.stream.poll_write_ready(cx) {
-                Poll::Ready(ready) => ready?,
-                Poll::Pending => {
-                    self.note_blocked(true);
-                    return Poll::Pending;
+            skip_empty_lines(input);
+            // Headers that trickle in are parsed once per line, not once per byte.
+            let is_due = seen == 0 || input.len() >= HEAD_MOST || input[seen..].contains(&b'\n');
+            if is_due && !input.is_empty() {
+                if self.side == Side::Client {
+                    self.watch.note_heard();
+                }
+                if let Some((head, length)) = parse(input).map_err(HeadError::Invalid)? {
+                    input.drain(..length);
+                    return Ok(head);
                 }
             }
-            match write(&self.stream) {
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
-                Err(e) => return Poll::Ready(Err(e)),
-                Ok(n) => {
-                    self.note_blocked(false);
-                    let watch = &self.watch;
+            seen = input.len();
+            if self
+                .read_with_room(input, HEAD_READ)
+                .await
+                .map_err(HeadError::Aborted)?
+                == 0
+            {
+                return Err(HeadError::Eof);
+            }
+        }
+    }
+
+    /// Hands all of `bytes` to the kernel.
+    pub(super) async fn write(&self, mut bytes: &[u8]) -> Result<(), CloseReason> {
+        let watch = self.watch;
+        while !bytes.is_empty() {
+            if !watch.worker.may_serve() {
+                return Err(CloseReason::LeaseEnded);
+            }
+            match self.stream.try_write(bytes) {
+                Ok(length) => {
+                    bytes = &bytes[length..];
                     watch.entry.touch(self.side, watch.worker.coarse());
-                    return Poll::Ready(Ok(n));
                 }
+                Err(e) if e.kind() == ErrorKind::WouldBlock => {
+                    watch.set_blocked(self.side, true);
+                    let ready = poll_fn(|cx| self.stream.poll_write_ready(cx)).await;
+                    watch.set_blocked(self.side, false);
+                    ready.map_err(|_| self.aborted())?;
+                }
+                Err(_) => return Err(self.aborted()),
             }
         }
+        Ok(())
     }
 
-    fn note_blocked(&self, blocked: bool) {
-        if self.side == Side::Client {
-            self.watch.blocked.set(blocked);
+    pub(super) fn finish_writing(&self) {
+        sys::finish_writing(self.stream);
+    }
+
+    /// Whether the peer has acknowledged everything that was written.
+    pub(super) fn is_delivered(&self) -> bool {
+        tcp_state::unacknowledged(self.stream.as_raw_fd()) == 0
+    }
+
+    /// Waits until the peer has acknowledged everything that was written.
+    pub(super) async fn delivered(&self) -> Result<(), CloseReason> {
+        let stall_limit = match self.side {
+            Side::Client => self.watch.client_timeout(),
+            // The server's idle timer runs for the whole exchange.
+            Side::Server => Duration::ZERO,
+        };
+        match delivered(self.stream.as_raw_fd(), stall_limit).await {
+            Ok(()) => Ok(()),
+            Err(Undelivered::Stalled) => Err(CloseReason::ClientTimeout),
+            Err(Undelivered::Lost(_)) => Err(self.aborted()),
         }
     }
-}
 
-impl Read for Socket {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        mut room: ReadBufCursor<'_>,
-    ) -> Poll<io::Result<()>> {
-        let (stream, watch) = (&self.stream, &self.watch);
-        let worker = &watch.worker;
-        loop {
-            ready!(stream.poll_read_ready(cx))?;
-            let mut buffer = worker.buffer.borrow_mut();
-            let most = room.remaining().min(buffer.len());
-            match stream.try_read(&mut buffer[..most]) {
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
-                Err(e) => return Poll::Ready(Err(e)),
-                Ok(0) => return Poll::Ready(Ok(())),
-                Ok(n) => {
-                    if n < most {
-                        // Nothing is left, so the next look would say "would block": this does without the call. What
-                        // comes from now on makes it ready again, and an end of file that was seen stays seen.
-                        let nothing = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
-                        let _ = stream.try_io(Interest::READABLE, nothing);
-                    }
-                    room.put_slice(&buffer[..n]);
-                    if self.side == Side::Client {
-                        watch.note_heard();
-                    }
-                    let entry = &watch.entry;
-                    worker.sweep.count(entry, self.side, n, worker.coarse());
-                    return Poll::Ready(Ok(()));
-                }
-            }
-        }
-    }
-}
-
-impl Write for Socket {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        self.write(cx, |stream| stream.try_write(bytes))
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        true
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        parts: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        self.write(cx, |stream| stream.try_write_vectored(parts))
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
+    /// Like [`Socket::delivered`], but the kernel continues the delivery if the agent stops
+    /// meanwhile. This is for a complete upload whose client already has its response.
+    pub(super) async fn deliver_upload(&self) -> Result<(), CloseReason> {
+        sys::fin_on_close(self.stream);
+        let result = self.delivered().await;
+        sys::reset_on_close(self.stream);
+        result
     }
 }

@@ -24,8 +24,8 @@ use tokio::net::TcpStream;
 /// What is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// The head of a request, since then, in the worker's milliseconds.
-    Awaiting { since: u32 },
+    /// The proxy waits for the headers of a request.
+    Awaiting,
     /// A server is looked for, or has the request in part or in whole; nothing was said to the client.
     Asking,
     /// The answer is on its way to the client.
@@ -40,13 +40,11 @@ pub(crate) struct Watch {
     pub(super) number: usize,
     phase: Cell<Phase>,
     /// Something of the next request has come.
-    pub(super) heard: Cell<bool>,
+    heard: Cell<bool>,
     /// Something is to be written to the client, which takes nothing.
-    pub(super) blocked: Cell<bool>,
+    blocked: Cell<bool>,
     /// What ended the session, where its end says it badly.
     broken: Cell<Option<CloseReason>>,
-    /// All of the present request has come, and was passed on.
-    said_all: Cell<bool>,
     client_timeout: Cell<Duration>,
     server_timeout: Cell<Duration>,
     /// When the first byte of the present request came, in the worker's milliseconds.
@@ -71,11 +69,10 @@ impl Watch {
             worker,
             entry,
             number,
-            phase: Cell::new(Phase::Awaiting { since }),
+            phase: Cell::new(Phase::Awaiting),
             heard: Cell::new(false),
             blocked: Cell::new(false),
             broken: Cell::new(None),
-            said_all: Cell::new(false),
             client_timeout: Cell::new(client_timeout),
             server_timeout: Cell::new(Duration::ZERO),
             heard_at: Cell::new(since),
@@ -135,7 +132,7 @@ impl Watch {
             end.to_journal();
         }
         // So were requests; what is left is one that never came whole.
-        let awaited = matches!(self.phase.get(), Phase::Awaiting { .. });
+        let awaited = matches!(self.phase.get(), Phase::Awaiting);
         if awaited && (self.heard.get() || !self.any.get()) {
             let status = end.without_request(told);
             if let Some(status) = status.filter(|_| self.heard.get()) {
@@ -151,25 +148,36 @@ impl Watch {
         }
     }
 
-    /// A server gets the request: its time runs, and the client's while it has more to say.
-    pub(super) fn sending(&self, with_body: bool) {
-        self.said_all.set(!with_body);
-        if with_body {
-            self.runs(Side::Client, self.client_timeout.get());
-        }
+    /// Starts both idle timers.
+    pub(super) fn start_exchange(&self) {
+        self.runs(Side::Client, self.client_timeout.get());
         self.runs(Side::Server, self.server_timeout.get());
     }
 
-    /// All of the request has come: the client has nothing to say until it is answered.
-    pub(super) fn heard_all(&self) {
-        self.said_all.set(true);
+    /// Stops the client's timer until the response starts.
+    pub(super) fn end_upload(&self) {
         if self.phase.get() == Phase::Asking {
             self.entry.stop(Side::Client);
         }
     }
 
-    pub(super) fn said_all(&self) -> bool {
-        self.said_all.get()
+    /// Records whether a write waits. Between exchanges, only that makes the client's timer run.
+    pub(super) fn set_blocked(&self, side: Side, blocked: bool) {
+        if side == Side::Client {
+            self.blocked.set(blocked);
+            match self.phase.get() {
+                Phase::Awaiting if !blocked => self.entry.stop(side),
+                Phase::Awaiting | Phase::Asking if blocked => {
+                    self.runs(side, self.client_timeout.get())
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Whether the client has received no part of a response to the current request.
+    pub(super) fn may_send_page(&self) -> bool {
+        self.phase.get() == Phase::Asking && !self.blocked.get()
     }
 
     /// The answer has begun.
@@ -180,9 +188,12 @@ impl Watch {
 
     /// The answer is over, and the next request may come.
     pub(super) fn answered(&self) {
-        let since = self.worker.coarse();
-        self.phase.set(Phase::Awaiting { since });
+        self.phase.set(Phase::Awaiting);
         self.heard.set(false);
+        self.stop_timers();
+    }
+
+    pub(super) fn stop_timers(&self) {
         self.entry.stop(Side::Client);
         self.entry.stop(Side::Server);
     }
@@ -209,7 +220,7 @@ impl Watch {
     /// page, if it was told.
     pub(crate) fn last_words(&self, client: &TcpStream, reason: CloseReason) -> Option<u16> {
         let waits = match self.phase.get() {
-            Phase::Awaiting { .. } => reason == CloseReason::RequestTimeout && self.heard.get(),
+            Phase::Awaiting => reason == CloseReason::RequestTimeout && self.heard.get(),
             Phase::Asking => true,
             Phase::Answering => false,
         };

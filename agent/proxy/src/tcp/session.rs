@@ -195,7 +195,7 @@ impl Session {
                 (self.requests, self.upgraded_by) = (None, by);
                 self.held = held;
                 self.held.server = Some(server);
-                self.carry(said.map(Vec::from)).await
+                self.carry(said).await
             }
         }
     }

@@ -11,7 +11,10 @@ mod lab;
 
 mod big;
 mod client;
+mod compatibility;
+mod delivery;
 mod ends;
+mod haproxy;
 mod requests;
 mod servers;
 mod smuggling;

@@ -159,7 +159,61 @@ const TRICKS: &[(&str, &str, Option<u16>)] = &[
         "GET /first HTTP/1.1\r\nHost: print\r\nHost: other\r\n\r\n",
         Some(400),
     ),
-    ("no host", "GET /first HTTP/1.1\r\n\r\n", Some(400)),
+    (
+        "a folded length",
+        "POST /first HTTP/1.1\r\nHost: print\r\nContent-Length: 3\r\n 7\r\n\r\nGET /second HTTP/1.1\r\nHost: print\r\n\r\n",
+        Some(400),
+    ),
+    (
+        "a folded host",
+        "POST /first HTTP/1.1\r\nHost: print\r\n other\r\n\r\n",
+        Some(400),
+    ),
+    (
+        "an empty length",
+        "POST /first HTTP/1.1\r\nHost: print\r\nContent-Length:\r\n\r\nGET /second HTTP/1.1\r\nHost: print\r\n\r\n",
+        Some(400),
+    ),
+    (
+        "an empty chunk size",
+        "POST /first HTTP/1.1\r\nHost: print\r\nTransfer-Encoding: chunked\r\n\r\n\r\n\r\nGET /second HTTP/1.1\r\nHost: print\r\n\r\n",
+        Some(400),
+    ),
+    (
+        "a request in the trailers",
+        "POST /first HTTP/1.1\r\nHost: print\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nGET /second HTTP/1.1\r\nHost: print\r\n\r\n",
+        Some(400),
+    ),
+    (
+        "trailers that end with a bare line feed",
+        "POST /first HTTP/1.1\r\nHost: print\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\nGET /second HTTP/1.1\r\nHost: print\r\n\r\n",
+        Some(400),
+    ),
+    (
+        "a bare carriage return in a chunk extension",
+        "POST /first HTTP/1.1\r\nHost: print\r\nTransfer-Encoding: chunked\r\n\r\n1;\rx\r\na\r\n0\r\n\r\nGET /second HTTP/1.1\r\nHost: print\r\n\r\n",
+        Some(400),
+    ),
+    (
+        "trailers that claim a length and an address",
+        "POST /first HTTP/1.1\r\nHost: print\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nContent-Length: 37\r\nX-Forwarded-For: 192.0.2.1\r\n\r\n",
+        None,
+    ),
+    (
+        "another port in the URL",
+        "GET http://print:443/first HTTP/1.1\r\nHost: print\r\n\r\n",
+        Some(400),
+    ),
+    (
+        "the host as a user name",
+        "GET http://print@other/first HTTP/1.1\r\nHost: print\r\n\r\n",
+        Some(400),
+    ),
+    (
+        "a backslash in the authority",
+        "GET http://other\\@print/first HTTP/1.1\r\nHost: print\r\n\r\n",
+        Some(400),
+    ),
     (
         "a host that is not the one of the address",
         "GET http://other/first HTTP/1.1\r\nHost: print\r\n\r\n",
@@ -173,7 +227,7 @@ const TRICKS: &[(&str, &str, Option<u16>)] = &[
     (
         "two spaces in the first line",
         "GET  /first HTTP/1.1\r\nHost: print\r\n\r\n",
-        Some(400),
+        None,
     ),
     (
         "a request of HTTP/0.9",
