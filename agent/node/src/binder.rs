@@ -46,6 +46,9 @@ struct Waiting {
     waiters: Vec<oneshot::Sender<()>>,
     /// Since when, once it is.
     committed_at: Option<Instant>,
+    /// A later use that `entry` does not cover, and the sessions that wait for it. It follows `entry`
+    /// into the log, because the stick table ignores a refresh of a binding that differs from its own.
+    refresh: Option<(StickEntry, Vec<oneshot::Sender<()>>)>,
 }
 
 impl Pending {
@@ -72,7 +75,7 @@ impl Pending {
         entry: StickEntry,
         waiters: Vec<oneshot::Sender<()>>,
     ) -> bool {
-        if self.by_key.len() >= PENDING_MAX {
+        if self.by_key.len() >= PENDING_MAX && !self.by_key.contains_key(&key) {
             return false;
         }
         self.by_key.insert(
@@ -81,6 +84,7 @@ impl Pending {
                 entry,
                 waiters,
                 committed_at: None,
+                refresh: None,
             },
         );
         self.queue.push_back(key);
@@ -153,7 +157,11 @@ impl LogBinder {
             for waiter in waiting.waiters.drain(..) {
                 waiter.send(()).ok();
             }
-            pending.recent.push_back((now, key.clone()));
+            if let Some((entry, waiters)) = waiting.refresh.take() {
+                pending.queue(key.clone(), entry, waiters);
+            } else {
+                pending.recent.push_back((now, key.clone()));
+            }
         }
     }
 }
@@ -183,25 +191,31 @@ impl LogBinder {
         if known.is_some_and(|w| w.committed_at.is_some() && is_over(w)) {
             pending.by_key.remove(&key);
         }
+        let mut entry = proposal;
         if let Some(waiting) = pending.by_key.get_mut(&key) {
-            if waiting.committed_at.is_some() {
-                tell.send(()).ok();
-            } else {
-                waiting.waiters.push(tell);
+            entry = waiting.entry;
+            if !entry.wants_refresh(proposal.used_at) {
+                if waiting.committed_at.is_some() {
+                    tell.send(()).ok();
+                } else {
+                    waiting.waiters.push(tell);
+                }
+                return Binding { entry, committed };
             }
-            return Binding {
-                entry: waiting.entry,
-                committed,
-            };
+            // After a slow commit the binding would end less than `expire` after this use.
+            entry.used_at = proposal.used_at;
+            if waiting.committed_at.is_none() {
+                let (refresh, waiters) = waiting.refresh.get_or_insert((entry, Vec::new()));
+                refresh.used_at = refresh.used_at.max(entry.used_at);
+                waiters.push(tell);
+                return Binding { entry, committed };
+            }
         }
-        if pending.queue(key, proposal, vec![tell]) {
+        if pending.queue(key, entry, vec![tell]) {
             drop(pending);
             self.wake.notify_one();
         }
-        Binding {
-            entry: proposal,
-            committed,
-        }
+        Binding { entry, committed }
     }
 
     /// Has a use of a binding recorded. Several calls for one key may come in a row. What is on its way for the key, or
@@ -352,6 +366,43 @@ mod tests {
             binding.committed.try_recv(),
             Err(oneshot::error::TryRecvError::Closed)
         );
+    }
+
+    /// A session three seconds after `entry`, which is more than a quarter of `expire`.
+    fn late_session(binder: &LogBinder) -> Binding {
+        let at = Timestamp(3000);
+        let proposal = StickEntry {
+            bound_at: at,
+            used_at: at,
+            ..entry(2)
+        };
+        binder.bind(key(1), proposal, Remembered::Counts)
+    }
+
+    #[test]
+    fn a_use_during_or_just_after_a_slow_commit_extends_the_binding() {
+        for during in [true, false] {
+            let binder = LogBinder::new(|| Instant(0));
+            let mut first = binder.bind(key(1), entry(1), Remembered::Counts);
+            let late = during.then(|| late_session(&binder));
+            let batch = binder.next_batch();
+            assert_eq!(batch, [(key(1), entry(1))]);
+            binder.answer(&batch, true);
+            assert_eq!(first.committed.try_recv(), Ok(()));
+
+            let mut late = late.unwrap_or_else(|| late_session(&binder));
+            let extended = StickEntry {
+                used_at: Timestamp(3000),
+                ..entry(1)
+            };
+            let batch = binder.next_batch();
+            assert_eq!(batch, [(key(1), extended)], "during: {during}");
+            assert_eq!(late.entry, extended);
+            assert!(late.committed.try_recv().is_err());
+            binder.answer(&batch, true);
+            assert_eq!(late.committed.try_recv(), Ok(()));
+            assert_eq!(binder.next_batch(), []);
+        }
     }
 
     #[test]
