@@ -14,6 +14,7 @@ mod action;
 mod age;
 mod answers;
 mod campaign;
+mod check_quorum;
 mod checks;
 mod drains;
 mod event;
@@ -21,6 +22,7 @@ mod gone;
 mod growing;
 mod handover;
 mod hold;
+mod links;
 mod lost;
 mod membership;
 mod outages;
@@ -52,10 +54,12 @@ use crate::time::{Instant, Timestamp};
 use crate::view::Overlay;
 use age::Learned;
 use campaign::Campaign;
+use check_quorum::CheckQuorum;
 use checks::Checks;
 use drains::Drains;
 use growing::Growing;
 use handover::Handover;
+use links::Links;
 use planned::Planned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -72,6 +76,8 @@ pub struct Controller {
     facts: Arc<Facts>,
     own: Arc<NodeReport>,
     hold: Hold,
+    links: Links,
+    quorum_check: CheckQuorum,
     holding: Option<Holding>,
     /// It has held since it started.
     has_held: bool,
@@ -124,6 +130,8 @@ impl Controller {
             facts: Arc::default(),
             own: Arc::default(),
             hold: Hold::default(),
+            links: Links::default(),
+            quorum_check: CheckQuorum::new(now),
             holding: None,
             has_held: false,
             handover: None,
@@ -166,6 +174,7 @@ impl Controller {
                 result,
                 report,
             } => {
+                self.links.on_reply(from, lease.sent);
                 if result.is_ok() {
                     self.on_lease_answered(from, lease);
                 }
@@ -264,7 +273,7 @@ impl Controller {
     /// When [`Event::Tick`] is wanted at the latest.
     pub fn next_deadline(&self, now: Instant) -> Instant {
         let mut at = now + Duration::from_millis(250);
-        if self.leads() && self.asks_for_promises(now) {
+        if self.leads() && self.polls_peers(now) {
             at = at.min(self.next_lease);
         }
         if let Some(h) = self.holding {

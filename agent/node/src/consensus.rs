@@ -52,7 +52,7 @@ use second_disk::SecondDisk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::marker::PhantomData;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use terms::Terms;
@@ -77,6 +77,8 @@ pub struct Consensus<R: Runtime> {
     acknowledged: Acknowledged,
     second_disk: Arc<SecondDisk>,
     terms: Arc<Terms>,
+    /// The term in which this leader replicates nothing, or 0.
+    paused_term: Arc<AtomicU64>,
     /// What the library last said of itself.
     news: watch::Receiver<RaftNews>,
     /// The library has ended, also by a panic.
@@ -100,6 +102,7 @@ impl<R: Runtime> Clone for Consensus<R> {
             acknowledged: self.acknowledged.clone(),
             second_disk: self.second_disk.clone(),
             terms: self.terms.clone(),
+            paused_term: self.paused_term.clone(),
             news: self.news.clone(),
             over: self.over.clone(),
             promise_length: self.promise_length,
@@ -134,7 +137,9 @@ impl<R: Runtime> Consensus<R> {
         let whereabouts = Whereabouts::new(move || reads.facts());
         let acknowledged = Acknowledged::default();
         let (complaints, terms) = (Arc::<Complaints>::default(), Arc::<Terms>::default());
+        let paused_term = Arc::<AtomicU64>::default();
         let peers = Network {
+            paused_term: paused_term.clone(),
             whereabouts: whereabouts.clone(),
             complaints: complaints.clone(),
             terms: terms.clone(),
@@ -163,6 +168,7 @@ impl<R: Runtime> Consensus<R> {
             second_disk: Arc::new(SecondDisk::waiting_for(settings.promise)),
             complaints,
             terms,
+            paused_term,
             news,
             over,
             promise_length: settings.promise,
@@ -303,6 +309,12 @@ impl<R: Runtime> Consensus<R> {
         if let Err(e) = self.raft.trigger().elect(true).await {
             tracing::warn!(error = %e, "no election could be begun");
         }
+    }
+
+    /// Holds back the entries, heartbeats and snapshots of `term`. `None` resumes sending.
+    pub(crate) fn pause_replication(&self, term: Option<u64>) {
+        tracing::debug!(paused = term.is_some(), "quorum check changed replication");
+        self.paused_term.store(term.unwrap_or(0), Ordering::Relaxed);
     }
 
     /// Hands leadership to `to`. The address must have been released before.

@@ -6,6 +6,7 @@ use crate::driver::DriverHandle;
 use crate::outside::Call;
 use ha_core::controller::Event;
 use ha_core::id::NodeId;
+use ha_core::lease::Lease;
 use ha_core::recorder::Sight;
 use std::io;
 
@@ -21,7 +22,14 @@ pub async fn hear<R: Runtime>(
     body: &[u8],
 ) -> io::Result<Vec<u8>> {
     let answer = consensus.handle(from, call, body).await?;
-    if call == Call::Lease && consensus.promised_to() == Some(from) {
+    // A ping renews no promise, so it must not postpone this node's campaign.
+    let is_ping = || {
+        matches!(
+            consensus.versions().hear(from, body),
+            Ok(Lease { term: 0, .. })
+        )
+    };
+    if call == Call::Lease && consensus.promised_to() == Some(from) && !is_ping() {
         driver.tell(Event::Promised { to: from });
     }
     if call == Call::Release {

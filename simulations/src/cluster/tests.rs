@@ -309,3 +309,27 @@ fn who_leads_decides_however_long_the_promise_is() {
     }
     assert!(done > 40 && refused == 0, "{refused} beside {done}");
 }
+
+/// The leader's messages arrive, but most or all of the replies are lost.
+#[test]
+fn a_leader_that_receives_no_replies_is_replaced() {
+    // An even `into` selects inbound loss: 66 drops 96 % and 70 drops everything.
+    for (nodes, promise, into) in [(3, PROMISE, 70), (3, LONG_PROMISE, 70), (5, PROMISE, 66)] {
+        let loss = Fault {
+            at: 5 * SECONDS,
+            kind: Kind::OneWayLoss,
+            lasts: 13 * SECONDS,
+            node: None,
+            into,
+        };
+        let outcome = run(Run {
+            nodes,
+            promise,
+            theme: Theme::OneWay,
+            faults: Some(vec![loss]),
+            ..short(0)
+        });
+        assert_eq!(outcome.violation, None, "{nodes} nodes, {promise} ms");
+        assert!(outcome.counts.of["elections"] > 1);
+    }
+}

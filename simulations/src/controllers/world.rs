@@ -248,6 +248,7 @@ impl World {
                     self.tell(i, answered(me, lease, Ok(())), story);
                 }
             }
+            Action::Ping { ping, to } => self.send_all(i, &to, || Message::Lease(ping)),
             Action::SendRelease { release, to } => {
                 let me = self.nodes[i].id;
                 if let Some(r) = &mut self.nodes[i].running {

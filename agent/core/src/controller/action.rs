@@ -16,6 +16,13 @@ pub enum Action {
         lease: Lease,
         to: BTreeSet<NodeId>,
     },
+    /// Send a `Lease` of term 0, which every peer refuses. The replies come as events.
+    Ping {
+        ping: Lease,
+        to: BTreeSet<NodeId>,
+    },
+    /// Send no entries, heartbeats or snapshots as leader of this term. `None` resumes sending.
+    PauseReplication(Option<u64>),
     /// End the own promise, then tell the others; answers come as events.
     SendRelease {
         release: Lease,

@@ -9,7 +9,7 @@ use crate::time::Instant;
 
 impl Controller {
     pub(super) fn send_lease(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        if now < self.next_lease || !self.asks_for_promises(now) {
+        if now < self.next_lease || !self.polls_peers(now) {
             return;
         }
         self.next_lease = now + self.settings.lease_every;
@@ -18,6 +18,12 @@ impl Controller {
             .other_voters()
             .chain(self.raft.learners.iter().copied())
             .collect();
+        self.links.on_sent(now, &to);
+        if self.quorum_check.is_paused() {
+            let ping = Lease { term: 0, sent: now };
+            actions.push(Action::Ping { ping, to });
+            return;
+        }
         actions.push(Action::SendLease {
             lease: Lease {
                 term: self.raft.term,

@@ -1,6 +1,9 @@
 //! What is looked at after every event, in which order; and where the address should be.
 
-use super::{Action, Checks, Controller, DropReason, Growing, Handover, HandoverReason, RaftNews};
+use super::{
+    Action, CheckQuorum, Checks, Controller, DropReason, Growing, Handover, HandoverReason, Links,
+    RaftNews,
+};
 use crate::command::Command;
 use crate::id::NodeId;
 use crate::lease::Hold;
@@ -31,6 +34,8 @@ impl Controller {
             self.hold = Hold::new(self.raft.term);
             self.handover = None;
             self.reports.clear();
+            self.links = Links::default();
+            self.quorum_check = CheckQuorum::new(now);
         }
         if self.leads() && (!was_leader || new_term) {
             (
@@ -99,6 +104,7 @@ impl Controller {
             }
             return;
         }
+        self.check_quorum(now, actions);
         self.send_lease(now, actions);
         self.regulate_hold(now, actions);
         self.regulate_handover(now, actions);
@@ -187,6 +193,7 @@ impl Controller {
             || self.handover.is_some()
             || to == self.settings.me
             || !(self.raft.votes_throughout(to) || self.can_be_given_the_vote(now, to))
+            || (reason != HandoverReason::Shutdown && self.vote_transfer_may_stall(to))
         {
             return;
         }
@@ -307,9 +314,9 @@ impl Controller {
             .any(|n| self.reports.get(&n).is_some_and(|r| r.eligible))
     }
 
-    /// Else there is no next `Lease` to wake up for.
-    pub(super) fn asks_for_promises(&self, now: Instant) -> bool {
-        !self.hold.is_released() && !self.log_is_stuck(now)
+    /// Whether the leader has a next `Lease` or ping to wake up for.
+    pub(super) fn polls_peers(&self, now: Instant) -> bool {
+        self.quorum_check.is_paused() || (!self.hold.is_released() && !self.log_is_stuck(now))
     }
 
     fn log_is_stuck(&self, now: Instant) -> bool {

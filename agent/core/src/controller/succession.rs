@@ -3,6 +3,7 @@
 use super::Controller;
 use crate::id::NodeId;
 use crate::model::AdminState;
+use crate::time::Instant;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -18,7 +19,12 @@ impl Controller {
         // The one with the most of the log can take over fastest.
         self.successors().min_by_key(|n| {
             let matched = self.raft.matched.get(n).copied().unwrap_or(0);
-            (self.facts.admin_of(*n), Reverse(matched), *n)
+            (
+                self.facts.admin_of(*n),
+                self.vote_transfer_may_stall(*n),
+                Reverse(matched),
+                *n,
+            )
         })
     }
 
@@ -43,6 +49,9 @@ impl Controller {
             Some(report) if !report.eligible => Err(format!(
                 "{name} may not hold the address: {}",
                 report.why_not
+            )),
+            Some(_) if self.vote_transfer_may_stall(node) => Err(format!(
+                "the link to {name} is unstable or has only just recovered: try again in a few seconds"
             )),
             Some(_) if !self.unreachable().contains(&node) => Ok(()),
             _ => Err(format!(
@@ -90,10 +99,21 @@ impl Controller {
 
     /// Whether this node votes alone and `node` follows it closely, by what is newest of it.
     fn is_successor_without_vote(&self, node: NodeId) -> bool {
-        let newest = self
-            .hold
+        self.can_be_given_the_vote(self.newest_lease(), node)
+    }
+
+    /// Whether a handover would move the only vote over an unstable link. That change cannot be
+    /// undone, and the VIP is down until both nodes have committed it.
+    pub(super) fn vote_transfer_may_stall(&self, to: NodeId) -> bool {
+        self.is_only_voter()
+            && !self
+                .links
+                .is_stable(self.newest_lease(), to, self.settings.promise)
+    }
+
+    fn newest_lease(&self) -> Instant {
+        self.hold
             .newest(&self.raft.voters)
-            .unwrap_or(self.led_since);
-        self.can_be_given_the_vote(newest, node)
+            .unwrap_or(self.led_since)
     }
 }

@@ -1,4 +1,5 @@
 //! When a node holds, when it gives up, and in which order it hands over.
+mod check_quorum;
 mod handover;
 mod looking;
 mod suspicion;

@@ -24,6 +24,7 @@ use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use std::future::Future;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// A snapshot of tens of megabytes over a slow link; progress is not seen inside one call.
@@ -51,6 +52,7 @@ pub struct Network<R> {
     pub(super) acknowledged: Acknowledged,
     pub(super) complaints: Arc<Complaints>,
     pub(super) terms: Arc<Terms>,
+    pub(super) paused_term: Arc<AtomicU64>,
 }
 
 /// The way to one peer.
@@ -64,6 +66,7 @@ pub struct Peer<R> {
     acknowledged: Acknowledged,
     complaints: Arc<Complaints>,
     terms: Arc<Terms>,
+    paused_term: Arc<AtomicU64>,
     to: Addressee,
 }
 
@@ -90,6 +93,7 @@ impl<R: Runtime> RaftNetworkFactory<Types<R>> for Network<R> {
             acknowledged: self.acknowledged.clone(),
             complaints: self.complaints.clone(),
             terms: self.terms.clone(),
+            paused_term: self.paused_term.clone(),
             to: Addressee {
                 node: id,
                 at: node.addr.clone(),
@@ -111,6 +115,12 @@ impl<R: Runtime> Peer<R> {
         Q: Recorded,
         A: Recorded<Record: Plausible>,
     {
+        let replicates = matches!(call, Call::AppendEntries | Call::InstallSnapshot);
+        if replicates && term == self.paused_term.load(Ordering::Relaxed) {
+            // `Unreachable` makes the library back off before it retries.
+            let paused = CallError::Unreachable("replication is paused: no quorum".to_owned());
+            return Err(RPCError::Unreachable(Unreachable::new(&paused)));
+        }
         let failed = |e: RecordError| RPCError::Network(NetworkError::new(&e));
         let record = question.to_record(self.versions.writes());
         let body = self.versions.tell(self.to.node, &record).map_err(failed)?;

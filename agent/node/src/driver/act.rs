@@ -36,6 +36,8 @@ impl<R: Runtime> Actor<'_, R> {
         match action {
             Action::Refresh => return true,
             Action::SendLease { lease, to } => self.send_lease(lease, &to),
+            Action::Ping { ping, to } => self.send_to_peers(ping, &to),
+            Action::PauseReplication(term) => self.consensus.pause_replication(term),
             Action::SendRelease { release, to } => self.send_release(release, &to),
             Action::Hold { until, .. } => self.outside.addresses.hold(until, self.look_first),
             Action::Drop { why, number } => self.drop_addresses(why, number),
@@ -113,9 +115,12 @@ impl<R: Runtime> Actor<'_, R> {
             result: own,
             report: Arc::default(),
         });
-        if refused {
-            return;
+        if !refused {
+            self.send_to_peers(lease, to);
         }
+    }
+
+    fn send_to_peers(&self, lease: Lease, to: &BTreeSet<NodeId>) {
         let answers = self.answers.clone();
         self.call_all(
             Call::Lease,

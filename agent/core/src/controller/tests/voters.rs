@@ -397,3 +397,42 @@ fn a_leader_that_votes_no_more_does_not_say_by_itself_what_is() {
     led.tell_news();
     assert!(!is_current(&led));
 }
+
+/// A sole voter whose learner answers one `Lease` in three, including the latest.
+fn sole_voter_with_lossy_learner() -> Led {
+    let mut led = Led::of(&[1], &[2]);
+    for _ in 0..5 {
+        led.live = vec![1];
+        led.pass(200);
+        led.live = vec![1, 2];
+        led.pass(120);
+    }
+    led
+}
+
+#[test]
+fn a_sole_voter_keeps_the_vip_until_the_link_to_its_successor_is_stable() {
+    let order = || Event::MoveLeader {
+        to: Some(n(2)),
+        reason: HandoverReason::Operator("alice".into()),
+    };
+    let mut led = sole_voter_with_lossy_learner();
+    led.node.tell(order());
+    assert!(led.node.c.holding().is_some());
+    let refusal = led.node.c.may_take_over(n(2)).unwrap_err();
+    assert!(refusal.contains("node-2 is unstable"), "{refusal}");
+    led.pass(480);
+    assert_eq!(led.node.c.may_take_over(n(2)), Ok(()));
+    led.node.tell(order());
+    assert_eq!(led.node.c.handing_over_to(), Some(n(2)));
+}
+
+#[test]
+fn a_sole_voter_that_shuts_down_hands_over_even_on_a_lossy_link() {
+    let mut led = sole_voter_with_lossy_learner();
+    led.node.tell(Event::MoveLeader {
+        to: led.node.c.last_successor(),
+        reason: HandoverReason::Shutdown,
+    });
+    assert_eq!(led.node.c.handing_over_to(), Some(n(2)));
+}
