@@ -46,9 +46,9 @@ fn backup_restores(fixture: &Fixture) {
 
 fn cluster_resumes(fixture: &Fixture, order: [u8; 3], users: &[&str]) {
     let before = fixture.backup().facts;
-    let _majority = [order[0], order[1]].map(|node| fixture.start(node, &["run"]));
+    let majority = [order[0], order[1]].map(|node| fixture.start(node, &["run"]));
     converged(fixture, &order[..2], &before);
-    let _last = fixture.start(order[2], &["run"]);
+    let last = fixture.start(order[2], &["run"]);
     let state = converged(fixture, &order, &before);
 
     let facts = &state.facts;
@@ -69,6 +69,11 @@ fn cluster_resumes(fixture: &Fixture, order: [u8; 3], users: &[&str]) {
     wait_for("the VIP", || {
         TcpStream::connect(format!("{}.100:9131", fixture.net)).ok()
     });
+
+    drop((majority, last));
+    for node in order {
+        migration::assert_snapshot_covers_imported_entries(&fixture.data_dir(node));
+    }
 }
 
 /// Waits until a new leader's log is on all `nodes`, and checks that their states are identical.

@@ -6,7 +6,11 @@ use ha_agent::identity::Identity;
 use ha_agent::migrate::{open_backup, upgrade_data_dir};
 use ha_agent::store::SledStore;
 use ha_core::model::ClusterConfig;
+use ha_core::version::CURRENT;
 use ha_node::log_store::{Batch, LogStore, Meta};
+use ha_record::decode;
+use ha_record::entry::{Entry, Payload};
+use ha_record::snapshot::Header;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -21,6 +25,20 @@ fn original(data_dir: &Path) -> PathBuf {
         .collect();
     assert_eq!(kept.len(), 1, "{kept:?}");
     data_dir.join(&kept[0])
+}
+
+/// A joining node receives the entries after the snapshot, and 0.2.0 cannot apply imported ones.
+pub fn assert_snapshot_covers_imported_entries(data_dir: &Path) {
+    let store = SledStore::open(data_dir).unwrap();
+    let snapshot = store.load_snapshot().unwrap().unwrap();
+    let header: Header = decode(CURRENT, &snapshot.header).unwrap();
+    for bytes in store
+        .read(header.last.unwrap().index + 1..u64::MAX)
+        .unwrap()
+    {
+        let entry: Entry = decode(CURRENT, &bytes).unwrap();
+        assert!(!matches!(entry.payload, Payload::Command(c) if c.is_imported()));
+    }
 }
 
 #[test]
