@@ -23,11 +23,15 @@ pub const LIFETIME_PROMISE_MIN: Duration = Duration::from_millis(1600);
 const OVERRUN_PARTS: (u32, u32) = (9, 10);
 /// News of the kernel that may wait to be told.
 const NEWS_MAX: usize = 256;
+/// How long a stopping agent waits for its sessions to be reset, and how often it checks.
+const RESET_WITHIN: Duration = Duration::from_millis(100);
+const RESET_POLL: Duration = Duration::from_millis(1);
 
 /// What holds addresses, and the kernel behind it.
 #[derive(Clone)]
 pub struct Hands {
     addresses: Arc<dyn VirtualIps>,
+    gate: Arc<WatchedGate>,
     proxy_port: u16,
     interfaces: Arc<BTreeMap<String, String>>,
 }
@@ -46,9 +50,10 @@ impl Hands {
         promise: Duration,
         lease: Duration,
     ) -> Result<(Hands, VipNews), Failure> {
-        let traffic = Arc::new(ProxyTraffic(gate));
+        let traffic = Arc::new(ProxyTraffic(gate.clone()));
         let hands = |addresses| Hands {
             addresses,
+            gate: gate.clone(),
             proxy_port: config.proxy_port,
             interfaces: Arc::new(config.interfaces.clone()),
         };
@@ -81,12 +86,31 @@ impl Hands {
 
     /// Drops the addresses and waits until they are away, for at most `within`.
     pub async fn drop_now(&self, within: Duration) {
+        self.reset_sessions().await;
         let (done, away) = tokio::sync::oneshot::channel();
         self.release(
             Release::Ended,
             Box::new(move || done.send(()).unwrap_or(())),
         );
         tokio::time::timeout(within, away).await.ok();
+    }
+
+    /// Resets all sessions while the fence is still open. A closed fence drops the resets, and
+    /// clients would wait for their own timeouts.
+    async fn reset_sessions(&self) {
+        if self.gate.sessions() == 0 {
+            return;
+        }
+        let reset = async {
+            while self.gate.sessions() > 0 {
+                // A lease renewal may have reopened the gate.
+                self.gate.close();
+                tokio::time::sleep(RESET_POLL).await;
+            }
+            // A session's sockets close just after it leaves the count.
+            tokio::time::sleep(RESET_POLL).await;
+        };
+        tokio::time::timeout(RESET_WITHIN, reset).await.ok();
     }
 
     fn vips(&self, virtual_ips: &[VirtualIp]) -> Vec<Vip> {

@@ -1,4 +1,4 @@
-//! A job arrives whole or ends in an error. The tests use one agent on loopback.
+//! A job arrives whole or ends in an error. Most tests use one agent on loopback.
 
 mod differential;
 
@@ -8,8 +8,11 @@ use std::os::fd::AsRawFd;
 use std::thread::sleep;
 use std::time::Duration;
 
+use ha_tests::client::Session;
+use ha_tests::cluster::{Cluster, Plan};
 use ha_tests::site::Site;
-use ha_tests::{sys, wait};
+use ha_tests::system::System;
+use ha_tests::{require_root, sys, wait};
 
 const BOUND: Duration = Duration::from_secs(60);
 /// More than a receiver's buffer holds, and less than the agent's send queue holds on loopback.
@@ -314,4 +317,27 @@ fn a_server_that_only_writes_is_reset_after_its_client_has_left() {
         error.unwrap().kind(),
         ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
     ));
+}
+
+#[test]
+fn resets_pass_the_fence_when_the_only_node_stops() {
+    require_root!();
+    for signal in [libc::SIGTERM, libc::SIGKILL] {
+        let mut cluster = Cluster::machines_only(Plan::beside_others());
+        cluster.start_server(1);
+        cluster.init(1);
+        let (machine, vip) = (cluster.topology().client(1), cluster.address());
+        wait::until("a client to be served", BOUND, || {
+            Session::open(machine, vip, Duration::from_secs(1)).map_err(|e| e.to_string())
+        });
+        let clients = [(); 50].map(|()| {
+            let mut client = with_timeouts(machine.connect(vip, BOUND).unwrap());
+            client.read_exact(&mut [0]).unwrap();
+            client
+        });
+        cluster.agent(1).signal(signal);
+        for client in &clients {
+            assert_eq!(receive(client).1, RESET, "signal {signal}");
+        }
+    }
 }
