@@ -38,6 +38,7 @@ impl Upgrade {
         self.run.served_again();
         self.write();
         self.verify();
+        println!("  so far: {}", self.run.client.history());
     }
 
     fn write(&mut self) {
@@ -79,6 +80,7 @@ fn three_nodes_upgrade_roll_back_and_upgrade_under_traffic() {
         tokens: Vec::new(),
     };
     upgrade.verify();
+    println!("before the upgrade: {}", upgrade.run.client.history());
     let active_version = |cluster: &Cluster| {
         json(cluster, &["status"])["active_version"]
             .as_u64()
