@@ -93,7 +93,10 @@ fn the_nodes_file_has_a_usual_place() {
         "{help}"
     );
     let help = said(&agent(dir.path(), &["cleanup", "--help"]));
-    assert!(!help.contains("--config"), "{help}");
+    assert!(
+        help.contains("Ignored") && !help.contains("agent.toml"),
+        "{help}"
+    );
 }
 
 #[test]

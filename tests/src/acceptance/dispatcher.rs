@@ -111,7 +111,11 @@ pub(super) fn run(looks: &mut Looks) {
                 (0..DEVICES).find_map(|n| visit(client, many::address(n), on(5022), true).ok());
             let by = device.ok_or("connections are taken, and nobody answers")?;
             if gap > Duration::from_secs(2) {
-                return Err(format!("silent for {} ms", gap.as_millis()));
+                return Err(format!(
+                    "{}: no service for {} ms",
+                    super::TOO_SLOW,
+                    gap.as_millis()
+                ));
             }
             Ok(format!(
                 "silent for {} ms, then {by} answers",

@@ -166,6 +166,9 @@ fn machines(nodes: u8, agent_says: Vec<(u8, String)>) -> Cluster {
     })
 }
 
+/// Starts the error of a check whose only failure is a time limit. Tests may retry such a check.
+pub const TOO_SLOW: &str = "too slow";
+
 /// Until it is so, at most for `bound`: how long that took, or what was seen last.
 fn within(bound: Duration, look: impl FnMut() -> Result<(), String>) -> Result<Duration, String> {
     let began = std::time::Instant::now();

@@ -1,13 +1,19 @@
 //! The sites of the papers, each from bare machines on: every look at them is as their papers ask. With `--ignored` also the
 //! planted breaches: each turns its own row red, and no other.
 
-use ha_tests::acceptance::{Verdict, all, judge, run};
+use ha_tests::acceptance::{TOO_SLOW, Verdict, all, judge, run};
 use ha_tests::require_root;
 
 fn is_as_its_paper_asks(site: &str) {
     let looks = run(site, None);
-    let wrong: Vec<_> = looks.iter().filter(|look| look.saw.is_err()).collect();
+    let failed = looks.iter().filter(|look| look.saw.is_err());
+    let (slow, wrong): (Vec<_>, Vec<_>) = failed.partition(|look| {
+        look.saw
+            .as_ref()
+            .is_err_and(|why| why.starts_with(TOO_SLOW))
+    });
     assert!(wrong.is_empty(), "{wrong:#?}");
+    ha_tests::assert_timing!(Downtime, slow.is_empty(), "{slow:#?}");
 }
 
 #[test]

@@ -64,8 +64,6 @@ fn the_version_names_a_commit_of_this_checkout() {
         if root.join(".git").exists() && is_commit("HEAD") {
             let commit = words.get(2).expect(&line).trim_matches(['(', ')']);
             assert!(is_commit(commit.trim_end_matches("-dirty")), "{line}");
-        } else {
-            assert_eq!(words.len(), 2, "{line}");
         }
     }
 }

@@ -158,7 +158,10 @@ pub(super) fn run(looks: &mut Looks) {
             }
             let longest = longest.as_millis();
             if longest > 2000 {
-                return Err(format!("a terminal was not answered for {longest} ms"));
+                return Err(format!(
+                    "{}: a terminal waited {longest} ms",
+                    super::TOO_SLOW
+                ));
             }
             Ok(format!(
                 "devices are shown the new one ({met}); the slowest request took {longest} ms"

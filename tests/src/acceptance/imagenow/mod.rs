@@ -162,7 +162,11 @@ pub(super) fn run(looks: &mut Looks) {
                 longest = longest.max(began.elapsed());
             }
             if longest > Duration::from_secs(5) {
-                return Err(format!("one took {} ms", longest.as_millis()));
+                return Err(format!(
+                    "{}: a commit took {} ms",
+                    super::TOO_SLOW,
+                    longest.as_millis()
+                ));
             }
             Ok(format!(
                 "50 of 50 are acknowledged, the slowest after {} ms",
