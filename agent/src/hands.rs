@@ -3,14 +3,17 @@
 
 use crate::config::AgentConfig;
 use crate::error::Failure;
+use crate::wire::history::seal_beacon;
 use ha_address::{
     Bound, Intercept, Release as Leaving, Traffic, Vip, VipError, VipEvent, VirtualIps, platform,
 };
 use ha_core::clientip::{ClientIps, Lacks};
+use ha_core::history::{Beacon, Survey};
 use ha_core::model::{Protocol, VirtualIp};
 use ha_core::time::Instant;
-use ha_node::outside::{Addresses, Intercepted, Release};
+use ha_node::outside::{Addresses, Boxed, Intercepted, Release};
 use ha_proxy::WatchedGate;
+use ha_trust::store::TrustStore;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -30,6 +33,7 @@ const RESET_POLL: Duration = Duration::from_millis(1);
 /// What holds addresses, and the kernel behind it.
 #[derive(Clone)]
 pub struct Hands {
+    trust: Arc<TrustStore>,
     addresses: Arc<dyn VirtualIps>,
     gate: Arc<WatchedGate>,
     proxy_port: u16,
@@ -47,11 +51,13 @@ impl Hands {
     pub fn start(
         config: &AgentConfig,
         gate: Arc<WatchedGate>,
+        trust: Arc<TrustStore>,
         promise: Duration,
         lease: Duration,
     ) -> Result<(Hands, VipNews), Failure> {
         let traffic = Arc::new(ProxyTraffic(gate.clone()));
         let hands = |addresses| Hands {
+            trust,
             addresses,
             gate: gate.clone(),
             proxy_port: config.proxy_port,
@@ -185,6 +191,19 @@ impl Addresses for Hands {
 
     fn announce(&self) {
         self.addresses.announce();
+    }
+
+    fn survey(&self, neighbours: Vec<IpAddr>) -> Boxed<Survey> {
+        let addresses = self.addresses.clone();
+        let probing = tokio::task::spawn_blocking(move || addresses.survey(&neighbours));
+        Box::pin(async { probing.await.unwrap_or(Survey::Silent) })
+    }
+
+    fn broadcast(&self, beacon: Beacon) {
+        if let Some(payload) = seal_beacon(&self.trust.live().keyring.seal, beacon) {
+            let addresses = self.addresses.clone();
+            tokio::task::spawn_blocking(move || addresses.broadcast(&payload));
+        }
     }
 
     fn fence(&self) -> String {

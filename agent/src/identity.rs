@@ -127,7 +127,15 @@ impl Identity {
                 });
             }
             Err(IdentityError::Missing(_)) => {}
-            Err(other) => return Err(other),
+            // An identity of 0.1 does not load until `run` has migrated it.
+            Err(other) => {
+                return Err(
+                    node_id_in(data_dir).map_or(other, |id| IdentityError::Taken {
+                        path: data_dir.to_owned(),
+                        id,
+                    }),
+                );
+            }
         }
         if data_dir.exists() {
             check_own_directory(data_dir).map_err(|error| IdentityError::Io {
@@ -180,6 +188,13 @@ impl Identity {
     }
 }
 
+/// The node id from an identity file of any release.
+fn node_id_in(data_dir: &Path) -> Option<NodeId> {
+    let identity: serde_json::Value =
+        serde_json::from_slice(&fs::read(file(data_dir)).ok()?).ok()?;
+    NodeId::deserialize(identity.get("node_id")?).ok()
+}
+
 fn file(data_dir: &Path) -> PathBuf {
     data_dir.join("identity.json")
 }
@@ -215,6 +230,12 @@ mod tests {
         );
         id.save(dir.path()).unwrap();
         assert_eq!(Identity::load(dir.path()).unwrap(), id);
+        assert!(matches!(
+            Identity::claim(dir.path()),
+            Err(IdentityError::Taken { .. })
+        ));
+        let of_0_1 = serde_json::json!({ "format": 1, "node_id": id.node_id });
+        fs::write(dir.path().join("identity.json"), of_0_1.to_string()).unwrap();
         assert!(matches!(
             Identity::claim(dir.path()),
             Err(IdentityError::Taken { .. })

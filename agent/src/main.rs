@@ -11,6 +11,7 @@ use ha_agent::error::Failure;
 use ha_agent::preflight::{self, Inspection, Moment};
 use ha_agent::run;
 use ha_agent::run::belonging::SomebodyMustAct;
+use ha_agent::run::fenced::Fenced;
 use ha_agent::stderr;
 use ha_agent::sys::platform;
 use ha_agent::threads;
@@ -36,14 +37,15 @@ pub(crate) fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let result = match threads::control() {
-        Ok(runtime) => {
-            let result = runtime.block_on(act(args.command, args.output));
-            runtime.shutdown_timeout(std::time::Duration::from_secs(1));
-            result
-        }
-        Err(e) => Err(e.into()),
-    };
+    let result = block_on(act(args.command, args.output)).or_else(|error| {
+        let fenced = error.downcast::<Fenced>()?;
+        // A new runtime ensures that no task of the stale node is still running.
+        block_on(async {
+            let stop = CancellationToken::new();
+            platform::process::stop_on_signal(&stop)?;
+            fenced.report(stop).await
+        })
+    });
     lines.end(std::time::Duration::from_secs(1));
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -69,6 +71,13 @@ pub(crate) fn main() -> ExitCode {
             ExitCode::from(if wrong_file { 8 } else { 1 })
         }
     }
+}
+
+fn block_on(task: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    let runtime = threads::control()?;
+    let result = runtime.block_on(task);
+    runtime.shutdown_timeout(std::time::Duration::from_secs(1));
+    result
 }
 
 async fn act(what: AgentCommand, output: Output) -> Result<(), Failure> {

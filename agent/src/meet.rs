@@ -149,6 +149,7 @@ fn understood(reply: MeetReply) -> Option<Heard> {
             name,
             known,
             removed,
+            original: reply.original.parse().ok(),
         },
     ))
 }

@@ -5,6 +5,7 @@ use crate::threads::Handles;
 use crate::wire::channels::PeerChannels;
 use ha_check::Machine;
 use ha_core::check::{CheckResult, Probe};
+use ha_core::history::{HistoryReply, HistoryRequest};
 use ha_core::id::NodeId;
 use ha_core::time::{Instant, Timestamp};
 use ha_node::log_store::LogStore;
@@ -149,6 +150,16 @@ impl Peers for Network {
     ) -> Boxed<Result<Vec<u8>, CallError>> {
         let peers = self.0.clone();
         Box::pin(async move { peers.call(to, call, body, within).await })
+    }
+
+    fn history(
+        &self,
+        to: Addressee,
+        request: HistoryRequest,
+        within: Duration,
+    ) -> Boxed<Result<Option<HistoryReply>, CallError>> {
+        let peers = self.0.clone();
+        Box::pin(async move { peers.history(&to, &request, within).await })
     }
 }
 

@@ -41,6 +41,7 @@ pub const TABLE: &[(&str, Permission)] = {
         ("Consensus/Lease", Member),
         ("Consensus/Heartbeats", Member),
         ("Consensus/Release", Member),
+        ("Consensus/History", Member),
         // Who asks shows a node's certificate, which may count no more.
         ("Consensus/Meet", Nothing),
         ("Control/Numbers", Member),

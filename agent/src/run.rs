@@ -12,6 +12,7 @@ pub mod belonging;
 mod binder;
 mod certificates;
 mod dns;
+pub mod fenced;
 mod hooks;
 mod journal;
 mod kernel_news;
@@ -44,11 +45,11 @@ use crate::store::SledStore;
 use crate::sys::{boot_now, platform, wall_now};
 use crate::threads::{Handles, Threads};
 use crate::written;
-use belonging::SomebodyMustAct;
 use binder::ProxyBinder;
 use ha_core::check::Kind;
 use ha_core::controller::ControllerSettings;
 use ha_core::id::NodeId;
+use ha_core::meeting::Outdated;
 use ha_core::model::Member;
 use ha_core::version::CURRENT;
 use ha_node::consensus::{ConsensusSettings, SNAPSHOT_EVERY};
@@ -87,7 +88,7 @@ pub async fn run(config: AgentConfig, stop: CancellationToken) -> Result<(), Fai
     }
     let identity = Identity::load(&config.data_dir)?;
     if let Some(why) = &identity.outdated {
-        return Err(SomebodyMustAct(why.clone()).into());
+        return Err(belonging::refusal(&config, why.clone()));
     }
     written::check(&config.data_dir)?;
     looks::at_machine(&config).await;
@@ -107,15 +108,15 @@ async fn run_on(
     let settings = settings(&config, &identity);
     let (promise, lease) = (settings.controller.promise, settings.controller.lease);
     let gate = WatchedGate::new();
-    let (for_hands, opens) = (config.clone(), gate.clone());
+    let trust = Arc::new(TrustStore::open(&config.data_dir)?);
+    let (for_hands, opens, keys) = (config.clone(), gate.clone(), trust.clone());
     // Threads of the fence are preferred as those are that start them.
-    let start_hands = move || Hands::start(&for_hands, opens, promise, lease);
+    let start_hands = move || Hands::start(&for_hands, opens, keys, promise, lease);
     let (hands, kernel_news) = threads.lease.spawn_blocking(start_hands).await??;
     let addresses: Arc<dyn Addresses> = Arc::new(hands.clone());
     let store: Arc<dyn LogStore> =
         Arc::new(SledStore::open_known(&config.data_dir, identity.store)?);
     written::note(&config.data_dir)?;
-    let trust = Arc::new(TrustStore::open(&config.data_dir)?);
     let me = identity.node_id;
     let disk = OnDisk::read(&*store)?;
     belonging::check(&config, &identity, &trust, &disk).await?;
@@ -169,6 +170,7 @@ async fn run_on(
         consensus: node.consensus.clone(),
         driver: node.driver.clone(),
         on_claim: config.on_claim,
+        trust: trust.clone(),
     };
     let noting = stalls::note(outside.clone(), node.consensus.clone(), node.driver.clone());
     outside.tasks.spawn("stalls", Box::pin(noting));
@@ -217,6 +219,9 @@ async fn run_on(
     );
     outside.tasks.spawn("former", Box::pin(telling));
     outside.tasks.spawn("moved", Box::pin(moving));
+    outside
+        .tasks
+        .spawn("recheck", Box::pin(belonging::recheck(operations.clone())));
     let standing_in = stand_in::keep(config.clone(), operations.clone());
     outside.tasks.spawn("stand-in", Box::pin(standing_in));
     let told = operations.clone();
@@ -241,11 +246,17 @@ async fn run_on(
             writers.end().await;
             return Err(why_ended(&node).into());
         }
-        why = told.told.heard() => {
+        why = node.consensus.history().fenced() => {
             tracing::error!("{why}");
+            node.stop();
             hands.drop_now(STOP_WITHIN).await;
+            let refusal = belonging::note(&config, &identity, &why);
+            let durable = Identity::load(&config.data_dir).is_ok_and(|i| i.outdated.is_some());
+            if durable && matches!(why, Outdated::Diverged { .. }) {
+                node.consensus.surrender_vote().await;
+            }
             writers.end().await;
-            return Err(belonging::note(&config, &identity, &why));
+            return Err(refusal);
         }
     }
     tracing::info!("stopping: leadership is handed over first");
@@ -282,6 +293,7 @@ fn settings(config: &AgentConfig, identity: &Identity) -> NodeSettings {
         },
         controller: ControllerSettings::of(me, config.role, promise),
         cluster: Some(identity.cluster_id),
+        listen: config.listen,
         agent_version: env!("CARGO_PKG_VERSION").to_owned(),
         knock_every: KNOCK_EVERY,
     }

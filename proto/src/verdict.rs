@@ -53,7 +53,9 @@ impl Verdict {
 /// Where clients get nothing.
 fn not_served(status: &StatusReply) -> Vec<String> {
     if status.holder.is_empty() && !status.virtual_ips.is_empty() {
-        return vec!["nobody holds the virtual IPs".to_owned()];
+        // The cause is usually among the warnings.
+        let outage = "nobody holds the virtual IPs".to_owned();
+        return [vec![outage], status.warnings.clone()].concat();
     }
     let stopped = status.frontends.iter();
     stopped

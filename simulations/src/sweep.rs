@@ -219,6 +219,7 @@ impl Total {
                 .map(|(_, _, word, _)| *word)
                 .chain(MUST_HAPPEN)
                 .collect(),
+            Some(theme) if theme.copies_machines() => vec!["claims", "recoveries"],
             Some(_) => {
                 let planned = self.planned.iter().copied();
                 planned.chain(MUST_HAPPEN_IN_A_THEME).collect()

@@ -2,6 +2,7 @@
 
 use crate::{Intercept, Release, Taken, Traffic, Vip, VirtualIps};
 use ha_core::clientip::{ClientIps, Lacks};
+use ha_core::history::Survey;
 use ha_core::time::Instant;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -37,6 +38,13 @@ impl VirtualIps for Bound {
     }
 
     fn announce(&self) {}
+
+    fn survey(&self, _: &[IpAddr]) -> Survey {
+        // This mode claims no address on a segment.
+        Survey::Free
+    }
+
+    fn broadcast(&self, _: &[u8]) {}
 
     fn fence(&self) -> String {
         "agent (vip = \"bind\": one process binds the address)".to_owned()

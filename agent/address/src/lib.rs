@@ -27,10 +27,11 @@ pub use types::{
 };
 
 use ha_core::clientip::{ClientIps, Lacks};
+use ha_core::history::Survey;
 use ha_core::time::Instant;
 use std::net::IpAddr;
 
-/// The virtual IPs of one node. No method blocks.
+/// The virtual IPs of one node. A method blocks only if it says so.
 pub trait VirtualIps: Send + Sync + 'static {
     /// Which addresses are managed, and which of their ports are intercepted. Called at each change.
     fn configure(&self, vips: Vec<Vip>, intercepts: Vec<Intercept>);
@@ -44,6 +45,11 @@ pub trait VirtualIps: Send + Sync + 'static {
     fn release(&self, why: Release, done: Box<dyn FnOnce() + Send>);
     /// Tells the neighbours again.
     fn announce(&self);
+    /// Probes the segment for the virtual IPs, and `neighbours` for signs of life. Blocks for up
+    /// to 1.5 s.
+    fn survey(&self, neighbours: &[IpAddr]) -> Survey;
+    /// Sends up to 128 bytes that other agents receive as [`VipEvent::Beacon`]. May block briefly.
+    fn broadcast(&self, payload: &[u8]);
     /// What enforces the lease beside the agent, in words.
     fn fence(&self) -> String;
     /// Why this node cannot hold them, if it cannot.

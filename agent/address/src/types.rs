@@ -205,6 +205,8 @@ pub struct Intercept {
 /// News from the kernel. Lost when the channel is full: what is wrong is also mended here.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VipEvent {
+    /// A broadcast from the segment. The receiver must authenticate it.
+    Beacon { payload: Vec<u8> },
     /// An interface of ours got or lost its carrier.
     Carrier {
         interface: String,

@@ -81,6 +81,8 @@ pub struct Controller {
     holding: Option<Holding>,
     /// It has held since it started.
     has_held: bool,
+    /// See [`Controller::permit_claim`].
+    claim_permitted: bool,
     handover: Option<Handover>,
     drops: u64,
     next_lease: Instant,
@@ -134,6 +136,7 @@ impl Controller {
             quorum_check: CheckQuorum::new(now),
             holding: None,
             has_held: false,
+            claim_permitted: true,
             handover: None,
             drops: 0,
             next_lease: now,

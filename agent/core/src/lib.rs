@@ -30,6 +30,7 @@ pub mod dns;
 pub mod endpoints;
 pub mod events;
 pub mod gate;
+pub mod history;
 pub mod hooks;
 pub mod human;
 pub mod id;

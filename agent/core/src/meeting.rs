@@ -4,6 +4,11 @@ use crate::id::NodeId;
 use crate::state::Facts;
 use crate::time::Timestamp;
 use std::fmt;
+use std::net::SocketAddr;
+
+/// Begins the stored reason of a node with a stale log. The reason is the only field of
+/// `identity.json` that can mark such a node without making the file unreadable for 0.2.
+pub const FENCED_PREFIX: &str = "this node is fenced: ";
 
 /// How a node knows its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,11 +38,17 @@ pub struct Met {
     pub known: Known,
     /// Who asks was removed from it.
     pub removed: bool,
+    /// Set if the asking node is a clone: the address at which its original answers.
+    pub original: Option<SocketAddr>,
 }
 
 /// Why a node must take no part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outdated {
+    /// The node's log is stale compared with that of the member `peer` at `listen`.
+    Diverged { peer: String, listen: String },
+    /// The node is a copy of a member that still answers.
+    Cloned { original: SocketAddr },
     /// The cluster went on without it.
     Superseded {
         /// The cluster's own by now.
@@ -71,6 +82,19 @@ impl Outdated {
 impl fmt::Display for Outdated {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Outdated::Diverged { peer, listen } => write!(
+                f,
+                "{FENCED_PREFIX}its data is older than that of {peer}, probably because a snapshot was reverted. \
+                 The data is kept. To repair the node, run `ha-cli token create` on {peer}; then stop the agent here, \
+                 run `ha-agent rejoin {listen} --token TOKEN` and start the agent. \
+                 If {peer} has no quorum, first see `ha-agent recover --help` there"
+            ),
+            Outdated::Cloned { original } => write!(
+                f,
+                "this machine is a clone of the member that is running at {original}, so the agent does not start. \
+                 To add it as a new node, set another `name` in agent.toml, empty its `data_dir` and run `ha-agent join`. \
+                 To replace the original, stop the original and run `ha-agent rejoin` here"
+            ),
             Outdated::Superseded {
                 generation,
                 by,
@@ -110,6 +134,9 @@ pub fn judge(own: &Known, met: &[Met]) -> Option<Outdated> {
             own: own.generation,
         });
     }
+    if let Some(original) = met.iter().find_map(|m| m.original) {
+        return Some(Outdated::Cloned { original });
+    }
     let mut same = met.iter().filter(|m| m.known.generation == own.generation);
     let id = |k: &Known| k.recovered.as_ref().map(|(id, ..)| *id);
     // Who has just joined has no log yet that says by whom.
@@ -146,6 +173,7 @@ mod tests {
             name: "node-9".into(),
             known: known(generation, by),
             removed,
+            original: None,
         }
     }
 

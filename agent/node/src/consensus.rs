@@ -12,6 +12,7 @@ mod acknowledged;
 mod complaints;
 pub mod convert;
 mod hear;
+pub mod history;
 pub mod log;
 pub mod machine;
 mod membership;
@@ -21,6 +22,7 @@ pub mod plausible;
 mod read;
 mod second_disk;
 mod settings;
+mod takeover;
 pub mod terms;
 mod ticks;
 pub mod types;
@@ -42,6 +44,7 @@ use ha_core::lease::{Lease, Promise, Refusal};
 use ha_core::model::Role;
 use ha_core::time::Instant;
 use ha_core::version::RecordVersion;
+use history::HistoryGuard;
 use log::Log;
 use machine::{AppliedState, Listener, Machine};
 use network::Network;
@@ -51,7 +54,6 @@ use openraft::{BasicNode, Config, Raft, ServerState, SnapshotPolicy, StepDownPol
 use second_disk::SecondDisk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
@@ -86,6 +88,7 @@ pub struct Consensus<R: Runtime> {
     promise_length: Duration,
     heartbeat: Duration,
     whereabouts: Whereabouts,
+    history: Arc<HistoryGuard<R>>,
 }
 
 impl<R: Runtime> Clone for Consensus<R> {
@@ -108,6 +111,7 @@ impl<R: Runtime> Clone for Consensus<R> {
             promise_length: self.promise_length,
             heartbeat: self.heartbeat,
             whereabouts: self.whereabouts.clone(),
+            history: self.history.clone(),
         }
     }
 }
@@ -138,13 +142,20 @@ impl<R: Runtime> Consensus<R> {
         let acknowledged = Acknowledged::default();
         let (complaints, terms) = (Arc::<Complaints>::default(), Arc::<Terms>::default());
         let paused_term = Arc::<AtomicU64>::default();
+        let history = Arc::new(HistoryGuard::new(
+            settings.me,
+            settings.speaks,
+            outside.clone(),
+            machine.clone(),
+            whereabouts.clone(),
+        ));
         let peers = Network {
             paused_term: paused_term.clone(),
             whereabouts: whereabouts.clone(),
             complaints: complaints.clone(),
             terms: terms.clone(),
             outside: outside.clone(),
-            runtime: PhantomData,
+            history: history.clone(),
             me: settings.me,
             promise: promise.clone(),
             versions: versions.clone(),
@@ -174,7 +185,18 @@ impl<R: Runtime> Consensus<R> {
             promise_length: settings.promise,
             heartbeat: settings.timing.heartbeat(),
             whereabouts,
+            history,
         })
+    }
+
+    /// The protection against reverted and cloned nodes.
+    pub fn history(&self) -> &HistoryGuard<R> {
+        &self.history
+    }
+
+    /// Sets the address at which this process listens. No Raft message is sent before.
+    pub(crate) fn listen_at(&self, listen: std::net::SocketAddr) {
+        self.history.attach(self.raft.metrics(), listen);
     }
 
     /// Makes a new cluster of this node alone.
@@ -191,6 +213,9 @@ impl<R: Runtime> Consensus<R> {
     /// See [`ProposeError`]. What is too large is refused here: the log could only end this node over it.
     pub async fn propose(&self, stamped: Stamped) -> Result<Answer, ProposeError> {
         self.own_term_applied().await?;
+        self.history
+            .refuse_if_fenced()
+            .map_err(|e| ProposeError::Ended(e.to_string()))?;
         let version = match &stamped.command {
             // Before them there is no cluster that writes at a version.
             Command::Found { version, .. } => *version,

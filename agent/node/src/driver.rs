@@ -186,6 +186,8 @@ impl<R: Runtime> Driver<R> {
         );
         let now = self.outside.clock.now();
         self.recorder.hear(now, &event);
+        self.controller
+            .permit_claim(self.consensus.history().may_claim());
         let actions = self.controller.step(now, self.outside.clock.wall(), event);
         self.recorder.follow(now, &actions, &self.controller);
         for seen in self.recorder.take() {

@@ -19,6 +19,7 @@ pub mod consensus;
 pub mod driver;
 pub mod fin_timeouts;
 pub mod founding;
+mod history_watch;
 pub mod incidents;
 pub mod incoming;
 pub mod knock;

@@ -13,6 +13,7 @@ use crate::binder::LogBinder;
 use crate::consensus::types::Runtime;
 use crate::consensus::{Consensus, ConsensusSettings};
 use crate::driver::{self, Driver, DriverHandle, Inbox};
+use crate::history_watch;
 use crate::knock::Knocks;
 use crate::outside::{Boxed, Outside, SelfCheck};
 use crate::publisher::Publisher;
@@ -23,6 +24,7 @@ use ha_core::stick::StickTable;
 use ha_core::time::Instant;
 use ha_core::view::View;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use thiserror::Error;
@@ -48,6 +50,8 @@ pub struct Node<R: Runtime> {
 
 /// How a node is to run.
 pub struct NodeSettings {
+    /// Where this process listens for peers.
+    pub listen: SocketAddr,
     /// Who takes part, and how fast.
     pub consensus: ConsensusSettings,
     /// What the controller goes by.
@@ -153,6 +157,8 @@ impl<R: Runtime> Node<R> {
         {
             return Err(StartError::OtherCluster(found));
         }
+        consensus.listen_at(settings.listen);
+        let previous_address = consensus.history().previous_address();
         let node = Node {
             consensus,
             driver,
@@ -179,6 +185,16 @@ impl<R: Runtime> Node<R> {
             settings.knock_every,
         );
         node.spawn("knock", knocking);
+        let watching = history_watch::run(
+            node.consensus.clone(),
+            node.outside.clone(),
+            node.driver.clone(),
+            settings.listen,
+            previous_address,
+        );
+        node.outside
+            .tasks
+            .spawn_aside("history", node.essential(Box::pin(watching)));
         node.spawn("driver", driver.run(Box::pin(node.stopped())));
         // It shares a lock with every worker of the data plane.
         let binding = node.essential(Box::pin(binder.run(binding, clock)));

@@ -10,6 +10,7 @@ use crate::log_store::LogStore;
 use ha_core::check::{CheckResult, Probe};
 use ha_core::clientip::{ClientIps, Lacks};
 use ha_core::controller::Stalls;
+use ha_core::history::{Beacon, HistoryReply, HistoryRequest, Survey};
 use ha_core::hooks::NodeSaid;
 use ha_core::id::{NodeId, ServerId};
 use ha_core::model::{PortRange, VirtualIp};
@@ -127,6 +128,13 @@ pub trait Peers: Send + Sync + 'static {
         body: Vec<u8>,
         within: Duration,
     ) -> Boxed<Result<Vec<u8>, CallError>>;
+    /// Sends a history request. `None`: the peer runs 0.2, which does not know the request.
+    fn history(
+        &self,
+        to: Addressee,
+        request: HistoryRequest,
+        within: Duration,
+    ) -> Boxed<Result<Option<HistoryReply>, CallError>>;
 }
 
 /// The way to the servers.
@@ -167,6 +175,13 @@ pub trait Addresses: Send + Sync + 'static {
     fn release(&self, why: Release, done: Box<dyn FnOnce() + Send>);
     /// Tell the neighbours again.
     fn announce(&self);
+    /// Probes the segment for the virtual IPs, and `neighbours` for signs of life. The default is
+    /// for addresses that are on no segment.
+    fn survey(&self, _neighbours: Vec<IpAddr>) -> Boxed<Survey> {
+        Box::pin(std::future::ready(Survey::Free))
+    }
+    /// Sends a beacon to the other members on the segment.
+    fn broadcast(&self, _: Beacon) {}
     /// What enforces the lease beside the agent, in words.
     fn fence(&self) -> String;
     /// Which servers see the addresses of clients, and who connects to them. Called at each change.

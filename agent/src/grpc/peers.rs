@@ -5,6 +5,7 @@ use super::streams::{Answers, Asked};
 use crate::operate::Operations;
 use crate::outside::Consensus;
 use crate::permissions::Caller;
+use crate::wire::history;
 use futures_util::StreamExt as _;
 use futures_util::future::Shared;
 use ha_core::id::NodeId;
@@ -12,7 +13,9 @@ use ha_node::driver::DriverHandle;
 use ha_node::incoming::hear;
 use ha_node::outside::{Boxed, Call, MESSAGE_MAX};
 use ha_proto::consensus::consensus_server::{Consensus as Service, ConsensusServer};
-use ha_proto::consensus::{Envelope, MeetReply, MeetRequest, Numbered, SnapshotPiece};
+use ha_proto::consensus::{
+    Envelope, HistoryReply, HistoryRequest, MeetReply, MeetRequest, Numbered, SnapshotPiece,
+};
 use ha_record::RECORD_MAX;
 use std::io;
 use std::sync::Arc;
@@ -149,7 +152,24 @@ impl Service for PeerService {
     }
     async fn meet(&self, r: Request<MeetRequest>) -> Result<Response<MeetReply>, Status> {
         let shows = principal(&r)?.shows;
-        Ok(Response::new(self.node.meet(&shows, r.get_ref())?))
+        Ok(Response::new(self.node.meet(&shows, r.get_ref()).await?))
+    }
+    async fn history(&self, r: Request<HistoryRequest>) -> Result<Response<HistoryReply>, Status> {
+        let Caller::Member(from) = principal(&r)?.caller else {
+            return Err(Status::permission_denied("only members compare logs"));
+        };
+        let request = history::decode_request(from, r.get_ref())
+            .ok_or_else(|| Status::invalid_argument("malformed history request"))?;
+        // The answer reads the log, and the lease thread must not wait for a disk.
+        let consensus = self.consensus.clone();
+        let answering = self
+            .large
+            .spawn(async move { consensus.answer_history(from, request).await });
+        let reply = answering
+            .await
+            .unwrap_or_else(|e| Err(io::Error::other(e)))
+            .map_err(status)?;
+        Ok(Response::new(history::encode_reply(&reply)))
     }
     async fn install_snapshot(
         &self,

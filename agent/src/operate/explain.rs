@@ -44,6 +44,7 @@ impl Operations {
                 holder: String::new(),
             });
         }
+        let unconfirmed = self.consensus.history().confirmation().describe(me);
         match (&facts.holder, left) {
             (Some(h), Some(left)) if h.node == self.member.id => {
                 lines.push(format!(
@@ -58,11 +59,13 @@ impl Operations {
                 ));
                 lines.push(format!("enforced by: {}", self.outside.addresses.fence()));
             }
+            _ if unconfirmed.is_some() => lines.push("is not held".to_owned()),
             _ => lines.push(format!(
                 "is held by nobody: {me} leads, but {}",
                 why_not_held(&facts, &seen, self.member.id)
             )),
         }
+        lines.extend(unconfirmed);
         lines.push(match &facts.config.failback {
             Failback::Never => "it stays where it is until that node fails or an operator moves it (failback = \"never\")".to_owned(),
             Failback::Manual => "it moves only by `ha-cli move-leader` (failback = \"manual\")".to_owned(),

@@ -13,39 +13,9 @@ use ha_proto::consensus::{MeetReply, MeetRequest};
 use ha_trust::identity::Subject;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use tokio::sync::watch;
 
 /// Letters of a name that is believed.
 const NAME_MAX: usize = 63;
-
-/// That this node must take no part any more, once somebody has said so.
-pub struct Told(watch::Sender<Option<Outdated>>);
-
-impl Default for Told {
-    fn default() -> Self {
-        Told(watch::channel(None).0)
-    }
-}
-
-impl Told {
-    pub fn note(&self, why: Outdated) {
-        self.0.send_replace(Some(why));
-    }
-
-    /// Returns when it was said.
-    pub async fn heard(&self) -> Outdated {
-        let mut told = self.0.subscribe();
-        loop {
-            if let Some(why) = told.borrow_and_update().clone() {
-                return why;
-            }
-            if told.changed().await.is_err() {
-                // The sender is here: that does not happen.
-                std::future::pending::<()>().await;
-            }
-        }
-    }
-}
 
 impl Operations {
     /// How this node knows the cluster. A node that has just joined knows from its identity, before it has the log.
@@ -56,7 +26,7 @@ impl Operations {
     }
 
     /// Answers who shows a node's certificate of this cluster, good or not any more.
-    pub(crate) fn meet(
+    pub(crate) async fn meet(
         self: &Arc<Self>,
         shows: &Presented,
         r: &MeetRequest,
@@ -78,8 +48,14 @@ impl Operations {
         };
         let removed = facts.trust.removed.contains_key(&asks);
         let known = self.known();
+        let mut original = None;
         if !removed && NodeId::from_slice(&r.cluster) == Some(live.identity.cluster) {
-            self.take_from(asks, &known, r)?;
+            if let Ok(claimed) = r.listen.parse() {
+                original = self.consensus.history().find_original(asks, claimed).await;
+            }
+            if original.is_none() {
+                self.take_from(asks, &known, r)?;
+            }
         }
         let (by, at, node) = match known.recovered {
             Some((id, by, at)) => (by, at.0, id.0.as_bytes().to_vec()),
@@ -93,6 +69,7 @@ impl Operations {
             recovered_by: by,
             recovered_at_ms: at,
             recovered_node: node,
+            original: original.map_or_else(String::new, |at| at.to_string()),
             removed,
         })
     }
@@ -114,6 +91,7 @@ impl Operations {
                 recovered: None,
             },
             removed: false,
+            original: None,
         };
         // Of a rival only who has an id to compare can tell; this is for those of an earlier generation.
         if r.generation > known.generation
@@ -122,7 +100,7 @@ impl Operations {
             }) = judge(known, &[says])
         {
             let (by, at) = (r.recovered_by.clone(), Timestamp(r.recovered_at_ms));
-            self.told.note(Outdated::Superseded {
+            self.consensus.history().fence(Outdated::Superseded {
                 generation,
                 by,
                 at,

@@ -48,7 +48,6 @@ mod witnesses;
 pub use audit::audit;
 pub(crate) use journal::{Cursor, merged, page_size};
 pub use journal::{LocalJournal, Writes};
-pub use meet::Told;
 pub use members::Removal;
 pub use numbers::ToldUpTo;
 pub use traffic::{events, line as told};
@@ -115,8 +114,6 @@ pub struct Operations {
     looks: Semaphore,
     /// Of the cluster when this node came to it.
     generation: u64,
-    /// That this node must take no part any more.
-    pub told: Told,
     /// What is wrong with certificates of servers, as this node found it while it led.
     certificates: Mutex<Vec<String>>,
     copies: Mutex<among::Copies>,
@@ -164,7 +161,6 @@ impl Operations {
             reading: Reading::default(),
             looks: Semaphore::new(LOOKS_MAX),
             generation,
-            told: Told::default(),
             certificates: Mutex::default(),
             copies: Mutex::default(),
             telling: Mutex::default(),

@@ -113,6 +113,12 @@ impl Operations {
         }
         warnings.extend(heavy::warnings(&heaviest, &counters));
         warnings.extend(self.unheard());
+        warnings.extend(
+            self.consensus
+                .history()
+                .confirmation()
+                .describe(&self.member.name),
+        );
         let name = |id: Option<NodeId>| id.map_or_else(String::new, |id| facts.node_name(id));
         let lease_left = seen
             .lease_until

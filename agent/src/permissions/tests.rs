@@ -65,6 +65,7 @@ const CELLS: &str = "
     Consensus/Lease           -----m---
     Consensus/Heartbeats      -----m---
     Consensus/Release         -----m---
+    Consensus/History         -----m---
     Consensus/Meet            svoalmVOA
     Control/Numbers           -----m---
     Control/Join              svoalmVOA

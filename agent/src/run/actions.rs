@@ -24,7 +24,7 @@ fn ready(action: &ActionConfig) -> Result<Action, SomebodyMustAct> {
     let user = user.map(|user| user_ids(user).ok_or_else(|| unknown(user)));
     if let (Some(Ok(_)), Some(name), false) = (&user, &action.user, may_become_others()) {
         return Err(SomebodyMustAct(format!(
-            "action {}: this agent may not run anything as {name}: leave `user` out, or give the service CAP_SETUID and CAP_SETGID (`systemctl edit ha-agent`: AmbientCapabilities= and CapabilityBoundingSet=)",
+            "action {}: this agent may not run anything as {name}: leave `user` out, or give the service CAP_KILL, CAP_SETUID and CAP_SETGID (`systemctl edit ha-agent`: AmbientCapabilities= and CapabilityBoundingSet=)",
             action.name
         )));
     }

@@ -1,14 +1,15 @@
 //! Whether this node still belongs to its cluster: asked of all known members before it takes part, and told while it
 //! runs to who may not know it. Also where it is reached, if that has changed.
 
+use super::fenced::Fenced;
 use crate::config::AgentConfig;
 use crate::error::Failure;
 use crate::identity::Identity;
-use crate::meet::{self, Heard, known, places};
+use crate::meet::{self, Heard, Place, known, places};
 use crate::operate::Operations;
 use ha_core::controller::RaftRole;
 use ha_core::id::NodeId;
-use ha_core::meeting::{Known, Outdated, judge};
+use ha_core::meeting::{FENCED_PREFIX, Known, Outdated, judge};
 use ha_core::state::Facts;
 use ha_node::recovery::OnDisk;
 use ha_proto::consensus::MeetRequest;
@@ -20,6 +21,8 @@ use std::time::Duration;
 const START_WITHIN: Duration = Duration::from_secs(1);
 /// Between two looks whether those of an earlier generation are back.
 const FORMER_EVERY: Duration = Duration::from_secs(5);
+/// How often a sole voter repeats the start check with members that it cannot compare logs with.
+const RECHECK_EVERY: Duration = Duration::from_secs(1);
 /// Before a move that the log does not have yet is said again.
 const MOVED_AGAIN: Duration = Duration::from_millis(500);
 
@@ -39,13 +42,17 @@ pub async fn check(
     same_node(config, identity, facts)?;
     let known = known(identity, facts);
     let question = announcement(config, identity.cluster_id, &known);
-    let heard = meet::ask(
-        trust,
-        &places(facts, identity.node_id),
-        &question,
-        START_WITHIN,
-    )
-    .await;
+    let mut places = places(facts, identity.node_id);
+    // If this machine is a clone, its original answers at the logged address.
+    let moved = facts
+        .members
+        .get(&identity.node_id)
+        .filter(|m| m.listen != config.listen);
+    places.extend(moved.map(|m| Place {
+        name: m.name.clone(),
+        listen: m.listen,
+    }));
+    let heard = meet::ask(trust, &places, &question, START_WITHIN).await;
     match judge(&known, &meet::met(heard)) {
         None => Ok(()),
         Some(why) => Err(note(config, identity, &why)),
@@ -72,7 +79,42 @@ pub fn note(config: &AgentConfig, identity: &Identity, why: &Outdated) -> Failur
             tracing::error!(%error, "that this node must not serve any more could not be noted");
         }
     }
-    SomebodyMustAct(words).into()
+    refusal(config, words)
+}
+
+/// The error with which an agent ends that must not serve for `reason`.
+pub fn refusal(config: &AgentConfig, reason: String) -> Failure {
+    if reason.starts_with(FENCED_PREFIX) {
+        Fenced::new(config, reason).into()
+    } else {
+        SomebodyMustAct(reason).into()
+    }
+}
+
+/// Repeats the start check on a sole voter. If the node was removed or the cluster was recovered
+/// after its snapshot was taken, the members refuse to compare logs with it.
+pub async fn recheck(node: Arc<Operations>) {
+    let guard = node.consensus.history();
+    loop {
+        node.outside.clock.rest(RECHECK_EVERY).await;
+        let unverified = guard.unverified_members();
+        if unverified.is_empty() {
+            continue;
+        }
+        let (facts, known) = (node.consensus.facts(), node.known());
+        let places = unverified.iter().filter_map(|member| {
+            Some(Place {
+                name: facts.node_name(member.node),
+                listen: member.at.parse().ok()?,
+            })
+        });
+        let places: Vec<Place> = places.collect();
+        let question = meet::question(facts.cluster_id, &known);
+        let heard = meet::ask(&node.trust, &places, &question, START_WITHIN).await;
+        if let Some(reason) = judge(&known, &meet::met(heard)).filter(Outdated::is_for_good) {
+            guard.fence(reason);
+        }
+    }
 }
 
 /// Name and role cannot change under the same id: servers are said to be on a node by its name, and a witness never

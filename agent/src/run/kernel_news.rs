@@ -2,6 +2,7 @@
 
 use crate::operate::claims;
 use crate::outside::Consensus;
+use crate::wire::history::open_beacon;
 use ha_address::{OnClaim, VipEvent, mac_words};
 use ha_core::command::{Command, Stamped};
 use ha_core::controller::Event;
@@ -9,8 +10,10 @@ use ha_core::recorder::Sight;
 use ha_core::time::Instant;
 use ha_node::driver::DriverHandle;
 use ha_node::outside::Outside;
+use ha_trust::store::TrustStore;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -23,6 +26,7 @@ pub struct KernelNews {
     pub(super) consensus: Consensus,
     pub(super) driver: DriverHandle,
     pub(super) on_claim: OnClaim,
+    pub(super) trust: Arc<TrustStore>,
 }
 
 impl KernelNews {
@@ -41,7 +45,14 @@ impl KernelNews {
                 VipEvent::Announced { at } => {
                     self.driver.saw(Instant::from(at), Sight::Announced);
                 }
+                VipEvent::Beacon { payload } => {
+                    if let Some(beacon) = open_beacon(&self.trust.live().keyring.seal, &payload) {
+                        self.consensus.history().on_beacon(beacon);
+                    }
+                }
                 VipEvent::ForeignClaim { address, mac } => {
+                    self.consensus.history().on_foreign_claim();
+                    self.driver.tell(Event::Tick);
                     let text = self.claim(address, mac);
                     tracing::warn!("{text}");
                     let now = self.outside.clock.now().since_boot();
@@ -63,8 +74,10 @@ impl KernelNews {
 
     fn claim(&self, address: IpAddr, mac: [u8; 6]) -> String {
         let done = match self.on_claim {
-            OnClaim::Defend => "announced again",
-            OnClaim::Yield => "given up here",
+            OnClaim::Defend if self.consensus.history().confirmation().may_claim() => {
+                "announced again"
+            }
+            OnClaim::Defend | OnClaim::Yield => "given up here",
         };
         let facts = self.consensus.facts();
         let of_address = facts

@@ -91,6 +91,9 @@ pub mod manager {
     /// Tells nobody: there is no service manager.
     pub fn stopping() {}
 
+    /// Does nothing: there is no service manager.
+    pub async fn alive(_: String) {}
+
     /// Returns at once, since there is no service manager.
     pub async fn keep_telling(_: &dyn Clock, _: DriverHandle) {}
 }

@@ -1,8 +1,10 @@
 //! The one place where channels and servers are made, and the peer protocol over them. Every channel is TLS;
 //! what comes in comes by `entrance`.
 
+use super::history;
 use super::kept::KeptChannels;
 use super::streams::{Carries, KeptStreams};
+use ha_core::history::{HistoryReply, HistoryRequest};
 use ha_core::id::NodeId;
 use ha_node::outside::{Addressee, Call, CallError, MESSAGE_MAX};
 use ha_proto::consensus::consensus_client::ConsensusClient;
@@ -168,6 +170,29 @@ impl PeerChannels {
                     to.at
                 )))
             }
+        }
+    }
+
+    /// Sends a history request. `None`: the peer runs 0.2, which does not know the request.
+    pub async fn history(
+        &self,
+        to: &Addressee,
+        request: &HistoryRequest,
+        within: Duration,
+    ) -> Result<Option<HistoryReply>, CallError> {
+        let asking = async {
+            self.client(to)?
+                .history(history::encode_request(request))
+                .await
+        };
+        let failed = |what| CallError::NoAnswer(format!("{}: {what}", to.at));
+        match tokio::time::timeout(within, asking).await {
+            Ok(Ok(reply)) => history::decode_reply(to.node, reply.get_ref())
+                .map(Some)
+                .ok_or_else(|| failed("malformed history")),
+            Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(None),
+            Ok(Err(status)) => Err(call_error(&status)),
+            Err(_) => Err(failed("timed out")),
         }
     }
 

@@ -1,5 +1,5 @@
-//! Opens data that released binaries wrote. `fixtures/releases/README.md` describes the data, and
-//! the expected values come from the commands in `fixtures/releases/generate`.
+//! Opens data that released binaries wrote. `agent/tests/fixtures/releases/README.md` describes
+//! the data, and the expected values come from the commands in `fixtures/releases/generate`.
 
 #![allow(clippy::unwrap_used)]
 

@@ -8,7 +8,9 @@ use futures_util::{Stream, StreamExt as _};
 use ha_core::model::VirtualIp;
 use ha_node::outside::{Addresses, Intercepted, Release};
 use ha_proto::consensus::consensus_server::Consensus;
-use ha_proto::consensus::{Envelope, MeetReply, MeetRequest, Numbered, SnapshotPiece};
+use ha_proto::consensus::{
+    Envelope, HistoryReply, HistoryRequest, MeetReply, MeetRequest, Numbered, SnapshotPiece,
+};
 use tonic::{Request, Response, Status, Streaming};
 
 /// The number of the stream of heartbeats.
@@ -77,6 +79,9 @@ impl Consensus for Echo {
     }
     async fn release(&self, r: Request<Envelope>) -> Result<Response<Envelope>, Status> {
         Echo::answer(5, r)
+    }
+    async fn history(&self, _: Request<HistoryRequest>) -> Result<Response<HistoryReply>, Status> {
+        Err(Status::unimplemented("the echo server has no log"))
     }
     async fn meet(&self, _: Request<MeetRequest>) -> Result<Response<MeetReply>, Status> {
         Err(Status::unimplemented("nobody asks that here"))

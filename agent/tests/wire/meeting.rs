@@ -75,6 +75,7 @@ fn who_shows_no_certificate_of_a_node_hears_nothing_and_who_was_removed_hears_th
                 name,
                 known,
                 removed,
+                original: None,
             },
         )
     };
@@ -108,34 +109,36 @@ fn who_shows_no_certificate_of_a_node_hears_nothing_and_who_was_removed_hears_th
 }
 
 #[test]
-fn a_member_is_dialled_where_it_says_that_it_is() {
+fn a_member_is_dialled_at_a_new_address_once_the_old_one_is_silent() {
     let issuer = Cluster::new();
-    let nodes = cluster(&issuer);
+    let mut nodes = cluster(&issuer);
     let leads = holder(&nodes).expect("one holds");
     let moves = (leads + 1) % nodes.len();
     let consensus = nodes[leads].node.consensus.clone();
     let (who, trust) = (id(moves as u128 + 1), nodes[moves].trust.clone());
+    let (leader, threads) = ([place(&nodes[leads])], nodes[leads].others.handle().clone());
     let said = |listen: SocketAddr| {
         let question = ha_proto::consensus::MeetRequest {
             listen: listen.to_string(),
             address: listen.ip().to_string(),
             ..question(id(9), &known(1))
         };
-        let leader = [place(&nodes[leads])];
-        nodes[0]
-            .others
-            .block_on(ask(&trust, &leader, &question, WITHIN));
+        threads.block_on(ask(&trust, &leader, &question, WITHIN));
     };
     let elsewhere = SocketAddr::from(([127, 0, 0, 7], 7400));
+    let original = nodes[moves].at;
+    said(elsewhere);
+    assert_eq!(
+        consensus.news().addresses[&who],
+        original.to_string(),
+        "a clone is refused"
+    );
+    drop(nodes.remove(moves));
     said(elsewhere);
     assert_eq!(consensus.news().addresses[&who], elsewhere.to_string());
     let logged = || consensus.facts().members[&who].listen;
     until("the log to have it", || logged() == elsewhere);
     // It is not there, so back it is found only by its own word.
-    said(nodes[moves].at);
-    until("the log to have it again", || logged() == nodes[moves].at);
-    until("it to answer again", || {
-        let news = consensus.news();
-        news.matched.get(&who).copied() == Some(news.last_log)
-    });
+    said(original);
+    until("the log to have it again", || logged() == original);
 }

@@ -168,7 +168,7 @@ fn proxy(parts: &Parts<openraft_rt_tokio::TokioRuntime>) -> Arc<Proxy> {
     Arc::new(Proxy::start(settings, view, gate, binder, clock, events).expect("a proxy"))
 }
 
-fn settings(node: u128) -> NodeSettings {
+fn settings(node: u128, listen: SocketAddr) -> NodeSettings {
     let (me, role, promise) = (id(node), Role::Server, Timing::Lan.promise());
     NodeSettings {
         consensus: ConsensusSettings {
@@ -182,6 +182,7 @@ fn settings(node: u128) -> NodeSettings {
         },
         controller: ControllerSettings::of(me, role, promise),
         cluster: None,
+        listen,
         agent_version: String::new(),
         knock_every: KNOCK_EVERY,
     }
@@ -209,7 +210,7 @@ async fn start(
     );
     let others = outside::with_tasks_on(&threads.others, &kept);
     let proxy = proxy(&parts);
-    let starting = Node::start(parts, kept.clone(), settings(node), Arc::new(Well));
+    let starting = Node::start(parts, kept.clone(), settings(node, listen), Arc::new(Well));
     let started = threads.consensus.spawn(starting).await.expect("no panic");
     let started = started.expect("it starts");
     let operations = Operations::new(

@@ -23,6 +23,7 @@ use ha_core::check::Kind;
 use ha_core::command::{Command, Stamped};
 use ha_core::controller::{Behind, ControllerSettings};
 use ha_core::id::NodeId;
+use ha_core::meeting::Outdated;
 use ha_core::model::{Member, Role, Timing};
 use ha_core::version::Speaks;
 use ha_node::Node;
@@ -30,6 +31,7 @@ use ha_node::consensus::ConsensusSettings;
 use ha_node::founding::write_first;
 use ha_node::log_store::LogStore as _;
 use ha_node::node::{NodeSettings, Parts, StartError};
+use ha_node::outside::{Addresses as _, Release};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,7 +52,7 @@ pub fn start(universe: &Arc<Universe>, node: usize, founding: bool) {
     if !is_free {
         return;
     }
-    if alone::must_not_serve(universe, node) {
+    if universe.with(|s| s.nodes[node].fenced) || alone::must_not_serve(universe, node) {
         return universe.kill(node);
     }
     let universe = universe.clone();
@@ -134,7 +136,25 @@ async fn run(universe: Arc<Universe>, me: usize, founding: bool) -> std::io::Res
         })
     });
     story::note(&format!("node-{me} runs"));
-    node.ended().await;
+    let fenced = tokio::select! {
+        biased;
+        () = node.ended() => None,
+        reason = node.consensus.history().fenced() => Some(reason),
+    };
+    if let Some(reason) = fenced {
+        node.stop();
+        hands.release(Release::Ended, Box::new(|| {}));
+        universe.with(|s| {
+            s.nodes[me].fenced = true;
+            if !universe.theme.copies_machines() {
+                s.check(Err(format!("fencing: node-{me} is no copy, yet {reason}")));
+            }
+        });
+        if matches!(reason, Outdated::Diverged { .. }) {
+            node.consensus.surrender_vote().await;
+        }
+        return Ok(reason.to_string());
+    }
     if node.consensus.versions().halted().is_some() {
         let noted = world.disk.active().ok().flatten();
         universe.with(|s| {
@@ -178,6 +198,7 @@ fn settings(
         },
         controller,
         cluster: None,
+        listen: universe.listen_of(me),
         agent_version: version_of(speaks),
         knock_every: KNOCK_EVERY,
     }

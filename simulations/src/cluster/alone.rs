@@ -159,6 +159,7 @@ pub fn must_not_serve(universe: &Universe, me: usize) -> bool {
                 name: format!("node-{n}"),
                 known: Known::of(&facts),
                 removed: facts.trust.removed.contains_key(&id),
+                original: None,
             })
         })
         .collect();

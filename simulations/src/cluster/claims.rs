@@ -23,6 +23,7 @@ impl Universe {
                 Some(at_most) if s.segment.is_woken(me) && !others.is_empty() => {
                     clocks::overlaps(me, until, *at_most)
                 }
+                _ if s.segment.overlap_allowed => Ok(()),
                 _ => one_holder::on_claim(me, &others),
             };
             s.check(outcome);
@@ -39,6 +40,9 @@ impl Universe {
         ));
         self.with(|s| {
             s.counts.add("claims");
+            if self.theme.copies_machines() {
+                return;
+            }
             let is_witness = s.nodes[me].role == Role::Witness;
             let Invariants {
                 epochs,

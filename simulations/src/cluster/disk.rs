@@ -151,6 +151,14 @@ impl Disk {
         };
     }
 
+    /// A new disk with everything that was written to this one.
+    pub fn duplicate(&self) -> Disk {
+        let (copy, image) = (Disk::new(self.planted), self.lock().seen.clone());
+        copy.lock().durable = image.clone();
+        copy.lock().seen = image;
+        copy
+    }
+
     /// What is durable now can be put back later.
     pub fn keep_copy(&self) {
         let mut s = self.lock();

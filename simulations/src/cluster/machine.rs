@@ -78,4 +78,8 @@ pub struct Node {
     pub inbox_full: bool,
     /// How often it came to another address.
     pub moves: u8,
+    /// The last byte of its address. `None`: the machine is not on the network.
+    pub host: Option<usize>,
+    /// The agent has fenced itself and does not start again.
+    pub fenced: bool,
 }

@@ -19,6 +19,7 @@ pub mod bounds;
 mod claims;
 mod clocks;
 mod configuration;
+mod copies;
 pub mod counts;
 pub mod disk;
 mod disks;
@@ -154,7 +155,11 @@ impl Run {
 }
 
 /// Runs it, on a thread of its own: nothing of another run is there.
-pub fn run(run: Run) -> Outcome {
+pub fn run(mut run: Run) -> Outcome {
+    if run.theme.copies_machines() {
+        // One node has no member to diverge from, and two nodes always have a sole voter.
+        run.nodes = run.nodes.max(2);
+    }
     panics::say_where();
     let name = format!("seed {}", run.seed);
     let panicked = |run: &Run| Outcome {
@@ -207,7 +212,10 @@ fn on_this_thread(run: &Run) -> Outcome {
                     _ => (drawn % (2 * DRIFT_PPM as u64 + 1)) as i64 - DRIFT_PPM,
                 }
             };
-            scheduler::begin(run.seed, &(1..=run.nodes).map(drift).collect::<Vec<_>>());
+            scheduler::begin(
+                run.seed,
+                &(1..=run.nodes + 1).map(drift).collect::<Vec<_>>(),
+            );
             let universe = Universe::new(run);
             let found = tokio::time::timeout(
                 std::time::Duration::from_millis(JOINED_WITHIN),
@@ -246,6 +254,13 @@ fn on_this_thread(run: &Run) -> Outcome {
 
 async fn live(universe: &Arc<Universe>, faults: &[Fault]) {
     story::note("the cluster is complete");
+    if universe.theme.copies_machines() {
+        return tokio::select! {
+            biased;
+            () = watch_for_errors(universe.clone()) => {}
+            () = copies::run(universe) => {}
+        };
+    }
     let served = traffic::start(universe);
     // Where an operator drains a holder that has another reason to lose the address.
     if !matches!(universe.theme, Theme::Quiet | Theme::Stalls) {

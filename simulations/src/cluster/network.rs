@@ -2,11 +2,13 @@
 //! cut in one or both directions. Calls are answered by the product's own code.
 
 use super::lies;
+use super::planted::Planted;
 use super::scheduler::{self, WORLD};
 use super::stalls::DRIVER;
 use super::story;
 use super::tamper;
 use super::universe::Universe;
+use ha_core::history::{HistoryReply, HistoryRequest};
 use ha_core::id::NodeId;
 use ha_node::incoming::hear;
 use ha_node::outside::{Addressee, Call, CallError};
@@ -120,6 +122,55 @@ pub async fn call(
     };
     let late = |_| Err(CallError::NoAnswer("in time".to_owned()));
     tokio::time::timeout(scheduler::in_world(within), answer)
+        .await
+        .unwrap_or_else(late)
+}
+
+/// Carries a history request and its reply, for at most `within` on the sender's clock.
+pub async fn history(
+    universe: Arc<Universe>,
+    from: Sender,
+    to: Addressee,
+    request: HistoryRequest,
+    within: Duration,
+) -> Result<Option<HistoryReply>, CallError> {
+    let refused = || CallError::Unreachable("connection refused".to_owned());
+    match (universe.planted, &request) {
+        (Planted::HistoriesNotCompared, HistoryRequest::Compare { .. }) => return Ok(None),
+        (Planted::OriginalNotAsked, HistoryRequest::Query)
+        | (Planted::VoteNotSurrendered, HistoryRequest::TakeOver { .. }) => return Err(refused()),
+        _ => {}
+    }
+    let target = universe.node_at(&to.at).ok_or_else(refused)?;
+    let hop = |from: usize, to: usize| {
+        let takes = universe.with(|s| s.network.hop(from, to).filter(|_| s.nodes[to].powered));
+        async move {
+            match takes {
+                Some(takes) => tokio::time::sleep(takes).await,
+                None => std::future::pending().await,
+            }
+        }
+    };
+    let exchange = async {
+        hop(from.node, target).await;
+        let peer = universe
+            .running(target)
+            .filter(|r| r.consensus.me() == to.node)
+            .ok_or_else(refused)?
+            .consensus;
+        let reply = scheduler::spawn_on(target, async move {
+            peer.answer_history(from.id, request).await
+        })
+        .await;
+        hop(target, from.node).await;
+        reply
+            .ok()
+            .and_then(Result::ok)
+            .map(Some)
+            .ok_or_else(refused)
+    };
+    let late = |_| Err(CallError::NoAnswer("in time".to_owned()));
+    tokio::time::timeout(scheduler::in_world(within.min(KEEPALIVE)), exchange)
         .await
         .unwrap_or_else(late)
 }

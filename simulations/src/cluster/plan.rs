@@ -206,6 +206,7 @@ fn next_of(theme: Theme, dice: &mut Dice, nodes: usize, at: u64) -> Option<(Vec<
             let fault = fault_of(dice, kind, nodes, at);
             Some((vec![fault], at + fault.lasts + dice.between(200, 2500)))
         }
+        Theme::Reverts | Theme::Clones => None,
         Theme::Evil => Some(evil::next(dice, at)),
         Theme::Alone => {
             let (mut faults, at) = one_of(theme.kinds(), dice, nodes, at);

@@ -124,6 +124,18 @@ pub enum Planted {
     TwoRunners,
     /// Who was given up starts again without asking anybody.
     ReturnsUnasked,
+    /// A sole voter takes a silent network for a free one.
+    ClaimsOnSilence,
+    /// A sole voter replicates without comparing logs.
+    HistoriesNotCompared,
+    /// Diverged nodes meet only over the peer port.
+    BeaconsLost,
+    /// A fenced sole voter keeps its vote.
+    VoteNotSurrendered,
+    /// A node at a new address is accepted although its original answers.
+    OriginalNotAsked,
+    /// An unconfirmed sole voter ignores other claims.
+    UnconfirmedDefends,
 }
 
 impl Planted {

@@ -9,10 +9,12 @@ use super::scheduler::{self, world_now};
 use super::story;
 use super::universe::Universe;
 use ha_core::gate::Gate;
+use ha_core::history::{Beacon, Survey};
 use ha_core::model::VirtualIp;
 use ha_core::time::Instant;
-use ha_node::outside::{Addresses, Intercepted, Release};
+use ha_node::outside::{Addresses, Boxed, Intercepted, Release};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -29,9 +31,26 @@ pub struct Segment {
     pub woken: BTreeMap<usize, u64>,
     /// Whom each client's packets go to.
     pub neighbour: Vec<Option<usize>>,
+    /// A machine that is not on this segment, and whether it hears other hosts where it is.
+    pub isolated: Option<(usize, bool)>,
+    /// A copied machine has had no chance yet to notice the holder.
+    pub overlap_allowed: bool,
 }
 
 impl Segment {
+    fn connects(&self, one: usize, other: usize) -> bool {
+        one != other
+            && self
+                .isolated
+                .is_none_or(|(node, _)| node != one && node != other)
+    }
+
+    pub fn sees_another_holder(&self, me: usize) -> bool {
+        self.holders()
+            .into_iter()
+            .any(|holder| self.connects(me, holder))
+    }
+
     /// Nodes whose kernel answers now.
     pub fn holders(&self) -> Vec<usize> {
         let now = world_now();
@@ -143,6 +162,44 @@ impl Addresses for Hands {
         story::mark(&[b"announce", &[self.me as u8]]);
         if let Some(universe) = self.universe.upgrade() {
             universe.announce(self.me);
+        }
+    }
+
+    fn survey(&self, _: Vec<IpAddr>) -> Boxed<Survey> {
+        let (me, universe, planted) = (self.me, self.universe.clone(), self.planted);
+        Box::pin(async move {
+            scheduler::sleep(Duration::from_millis(250)).await;
+            let Some(universe) = universe.upgrade() else {
+                return Survey::Silent;
+            };
+            universe.with(|s| {
+                if s.segment.isolated == Some((me, false)) && planted != Planted::ClaimsOnSilence {
+                    Survey::Silent
+                } else if s.segment.sees_another_holder(me) {
+                    Survey::Claimed
+                } else {
+                    Survey::Free
+                }
+            })
+        })
+    }
+
+    fn broadcast(&self, beacon: Beacon) {
+        let Some(universe) = self
+            .universe
+            .upgrade()
+            .filter(|_| self.planted != Planted::BeaconsLost)
+        else {
+            return;
+        };
+        for node in (1..=universe.spare()).filter(|n| {
+            universe.with(|s| s.segment.connects(self.me, *n) && s.nodes[*n].host.is_some())
+        }) {
+            if let Some(running) = universe.running(node) {
+                scheduler::spawn_on(node, async move {
+                    running.consensus.history().on_beacon(beacon)
+                });
+            }
         }
     }
 

@@ -106,6 +106,12 @@ fn planted_bugs_are_found() {
         "done-lost",
         "two-runners",
         "returns-unasked",
+        "claims-on-silence",
+        "histories-not-compared",
+        "beacons-lost",
+        "vote-not-surrendered",
+        "original-not-asked",
+        "unconfirmed-defends",
         "no-wait-after-restart",
         "releases-from-anyone",
     ] {
@@ -331,5 +337,30 @@ fn a_leader_that_receives_no_replies_is_replaced() {
         });
         assert_eq!(outcome.violation, None, "{nodes} nodes, {promise} ms");
         assert!(outcome.counts.of["elections"] > 1);
+    }
+}
+
+#[test]
+fn reverted_and_cloned_nodes_do_no_harm() {
+    let mut exercised = std::collections::BTreeSet::new();
+    for (theme, seeds) in [(Theme::Reverts, 40), (Theme::Clones, 15)] {
+        for seed in 0..seeds {
+            let outcome = run(Run {
+                theme,
+                ..short(seed)
+            });
+            assert_eq!(outcome.violation, None, "{theme:?}, seed {seed}");
+            exercised.extend(outcome.counts.of.into_keys());
+        }
+    }
+    for case in [
+        "memory snapshots",
+        "disk snapshots",
+        "sole voters reverted",
+        "votes surrendered",
+        "sole voters cloned",
+        "other nodes cloned",
+    ] {
+        assert!(exercised.contains(case), "no seed covers: {case}");
     }
 }

@@ -73,6 +73,8 @@ impl Universe {
             pre_voted: 0,
             inbox_full: false,
             moves: 0,
+            host: (i <= run.nodes).then_some(i),
+            fenced: false,
         };
         let state = State {
             network: Network::default(),
@@ -80,12 +82,12 @@ impl Universe {
                 neighbour: vec![None; CLIENTS],
                 ..Segment::default()
             },
-            nodes: (0..=run.nodes).map(node).collect(),
+            nodes: (0..=run.nodes + 1).map(node).collect(),
             invariants: Invariants::default(),
             counts: Counts::default(),
             violation: None,
         };
-        let ids = (0..=run.nodes)
+        let ids = (0..=run.nodes + 1)
             .map(|i| NodeId::from_random(u128::from(mix(i as u64)) << 64 | i as u128))
             .collect();
         let (planted, theme) = (run.planted, run.theme);
@@ -127,7 +129,7 @@ impl Universe {
 
     /// Packets in a thousand that are lost when nothing is wrong.
     pub fn usual_loss(&self) -> u64 {
-        if matches!(self.theme, Theme::Quiet | Theme::Draining) {
+        if matches!(self.theme, Theme::Quiet | Theme::Draining) || self.theme.copies_machines() {
             0
         } else {
             LOSS
@@ -144,6 +146,22 @@ impl Universe {
         self.size
     }
 
+    /// A machine that is not a member and receives copies.
+    pub fn spare(&self) -> usize {
+        self.size + 1
+    }
+
+    /// Gives the spare machine the identity and disk of `node`, and the address of machine `host`.
+    pub fn copy_to_spare(&self, node: usize, host: usize) {
+        let (id, spare) = (self.id_of(node), self.spare());
+        self.ids.lock().unwrap_or_else(PoisonError::into_inner)[spare] = id;
+        self.with(|s| {
+            s.nodes[spare].disk = s.nodes[node].disk.duplicate();
+            s.nodes[spare].role = s.nodes[node].role;
+            s.nodes[spare].host = Some(host);
+        });
+    }
+
     /// How many of them vote: all, but in a crowd five.
     pub fn voters_max(&self) -> usize {
         if self.size <= 7 { self.size } else { 5 }
@@ -152,7 +170,11 @@ impl Universe {
     /// After how long a silent voter loses its vote; zero: never. Much sooner than in the product.
     pub fn voter_timeout(&self) -> Duration {
         match self.theme {
-            Theme::LastOfThree | Theme::Targets | Theme::OneWay => VOTER_TIMEOUT,
+            Theme::Reverts
+            | Theme::Clones
+            | Theme::LastOfThree
+            | Theme::Targets
+            | Theme::OneWay => VOTER_TIMEOUT,
             _ => Duration::ZERO,
         }
     }
@@ -163,6 +185,7 @@ impl Universe {
             s.nodes
                 .iter()
                 .skip(1)
+                .take(self.size)
                 .filter(|n| n.role == Role::Server)
                 .count()
         })
@@ -197,8 +220,8 @@ impl Universe {
 
     /// The address of a node, where it is at the moment.
     pub fn address_of(&self, node: usize) -> IpAddr {
-        let moves = self.with(|s| s.nodes[node].moves);
-        IpAddr::from([10, 0, 1 + moves, node as u8])
+        let (moves, host) = self.with(|s| (s.nodes[node].moves, s.nodes[node].host));
+        IpAddr::from([10, 0, 1 + moves, host.unwrap_or(0) as u8])
     }
 
     /// Where a node listens.
@@ -208,12 +231,12 @@ impl Universe {
 
     pub fn node_at(&self, listen: &str) -> Option<usize> {
         let listen: SocketAddr = listen.parse().ok()?;
-        (1..=self.size()).find(|n| self.listen_of(*n) == listen)
+        (1..=self.spare()).find(|n| self.listen_of(*n) == listen)
     }
 
     /// Who has that address.
     pub fn node_with(&self, address: IpAddr) -> Option<usize> {
-        (1..=self.size()).find(|n| self.address_of(*n) == address)
+        (1..=self.spare()).find(|n| self.address_of(*n) == address)
     }
 
     /// The process of a node.
@@ -240,6 +263,9 @@ impl Universe {
 
     /// A node has applied an entry.
     pub fn on_applied(&self, me: usize, consensus: &Consensus<NodeRuntime>) {
+        if self.theme.copies_machines() {
+            return;
+        }
         let applied = consensus.read();
         let placed = placement::all(&applied.facts).filter_map(|p| Some((p.id, p.node_id()?)));
         let (mut maintenance, mut draining) = (Vec::new(), Vec::new());

@@ -9,6 +9,7 @@ use super::segment::Hands;
 use super::tamper;
 use super::universe::{EPOCH_MS, Universe};
 use ha_core::check::{CheckResult, Probe};
+use ha_core::history::{HistoryReply, HistoryRequest};
 use ha_core::id::NodeId;
 use ha_core::time::{Instant, Timestamp};
 use ha_node::outside::{Addressee, Boxed, Call, CallError, Clock, Outside, Peers, Prober, Tasks};
@@ -83,6 +84,25 @@ impl Tasks for NodeWorld {
 }
 
 impl Peers for NodeWorld {
+    fn history(
+        &self,
+        to: Addressee,
+        request: HistoryRequest,
+        within: Duration,
+    ) -> Boxed<Result<Option<HistoryReply>, CallError>> {
+        let from = Sender {
+            node: self.me,
+            id: self.id,
+        };
+        Box::pin(network::history(
+            self.universe.clone(),
+            from,
+            to,
+            request,
+            within,
+        ))
+    }
+
     fn call(
         &self,
         to: Addressee,

@@ -1,6 +1,7 @@
 //! The address moves: its holder fails, the network fails, an operator moves it; it stays in a flood. The peer goes through the same.
 
 mod both_families;
+mod copies;
 mod counters;
 mod datagrams;
 mod flood;

@@ -26,13 +26,10 @@ const WALLS: &[(&str, &[&str])] = &[
         "agent/node",
         &["ha-core", "ha-record", "openraft", "openraft-rt", "tokio"],
     ),
-    (
-        "agent/proxy",
-        &["ha-core", "socket2", "tokio", "libc", "hyper"],
-    ),
+    ("agent/proxy", &["ha-core", "socket2", "tokio", "libc"]),
     (
         "agent/check",
-        &["ha-core", "hyper", "rustls", "socket2", "tokio"],
+        &["ha-core", "hyper", "libc", "rustls", "socket2", "tokio"],
     ),
     ("agent/notify", &["ha-core", "hyper", "rustls", "tokio"]),
     (

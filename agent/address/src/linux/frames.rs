@@ -7,6 +7,7 @@ pub(super) type Mac = [u8; 6];
 const BROADCAST: Mac = [0xff; 6];
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 const ALL_NODES_MAC: Mac = [0x33, 0x33, 0, 0, 0, 1];
+const BEACON_MAGIC: &[u8] = b"ha-agent";
 const ICMPV6: u8 = 58;
 const SOLICITATION: u8 = 135;
 const ADVERTISEMENT: u8 = 136;
@@ -67,6 +68,19 @@ pub(super) fn correction(address: Ipv4Addr, its: Mac, ours: Mac) -> Vec<u8> {
     let mut frame = arp(1, its, address, [0; 6], address);
     frame[6..12].copy_from_slice(&ours);
     frame.to_vec()
+}
+
+/// An ARP probe for 0.0.0.0, which hosts ignore, followed by `payload`. ARP passes the filters
+/// that block the peer port, on IPv6 segments too.
+pub(super) fn beacon(mac: Mac, payload: &[u8]) -> Vec<u8> {
+    let probe = question(Ipv4Addr::UNSPECIFIED.into(), mac);
+    [&probe, BEACON_MAGIC, &[payload.len() as u8], payload].concat()
+}
+
+/// The payload of a [`beacon`].
+pub(super) fn read_beacon(frame: &[u8]) -> Option<&[u8]> {
+    let (length, rest) = frame.get(42..)?.strip_prefix(BEACON_MAGIC)?.split_first()?;
+    rest.get(..usize::from(*length))
 }
 
 /// Reads an ARP request.

@@ -10,11 +10,13 @@ use super::clock::boot_now;
 use super::examine;
 use super::gateway::Gateway;
 use super::kernel::Kernel;
+use super::survey;
 use crate::types::{
     ActiveFence, Done, Intercept, OnClaim, Taken, Vip, VipError, VipEvent, VipSettings, mac_words,
 };
 use crate::{Release, Traffic, VirtualIps};
 use ha_core::clientip::{ClientIps, Lacks};
+use ha_core::history::Survey;
 use ha_core::time::Instant;
 use std::net::IpAddr;
 use std::sync::mpsc;
@@ -356,6 +358,22 @@ impl VirtualIps for KernelAddresses {
 
     fn announce(&self) {
         self.kernel.announce();
+    }
+
+    fn survey(&self, neighbours: &[IpAddr]) -> Survey {
+        if !lock(&self.state).configured {
+            return Survey::Silent;
+        }
+        survey::survey(&self.kernel.plan(), neighbours).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot probe the network for the virtual IP");
+            Survey::Silent
+        })
+    }
+
+    fn broadcast(&self, payload: &[u8]) {
+        if let Err(error) = survey::broadcast(&self.kernel.plan(), payload) {
+            tracing::debug!(%error, "cannot send a beacon");
+        }
     }
 
     fn show_clients(&self, wanted: ClientIps) {

@@ -115,6 +115,10 @@ impl Kernel {
         &self.shared.settings
     }
 
+    pub(super) fn plan(&self) -> Arc<Plan> {
+        self.shared.plan()
+    }
+
     /// What is really in force.
     pub fn fence(&self) -> ActiveFence {
         self.shared.fence

@@ -64,6 +64,7 @@ mod ruleset;
 mod segments;
 mod shared;
 mod stand_in;
+mod survey;
 mod tables_thread;
 mod trial;
 pub mod warden;

@@ -16,6 +16,8 @@ pub(super) enum Hears {
     /// ARP requests and replies, for IPv4.
     Arp,
     Advertisements,
+    /// All frames, including those that the fence drops.
+    Everything,
     /// TCP SYNs that come to this machine on one interface. Unlike the others it hears them before
     /// the fence drops them: the kernel serves sockets for all protocols before the ingress chain,
     /// and sockets for one protocol after it.
@@ -28,7 +30,7 @@ impl Hears {
             Hears::Nothing => 0,
             Hears::Arp => libc::ETH_P_ARP as u16,
             Hears::Advertisements => libc::ETH_P_IPV6 as u16,
-            Hears::Syns(_) => libc::ETH_P_ALL as u16,
+            Hears::Everything | Hears::Syns(_) => libc::ETH_P_ALL as u16,
         }
     }
 
@@ -78,7 +80,7 @@ impl PacketSocket {
                     &SYN_BUFFER,
                 )?;
             }
-            Hears::Nothing | Hears::Arp => {}
+            Hears::Nothing | Hears::Arp | Hears::Everything => {}
         }
         let socket = Self { fd };
         if hears != Hears::Nothing {

@@ -12,7 +12,7 @@ use netlink_sys::{Socket, SocketAddr};
 
 use super::addresses::{self, RTM_DELADDR};
 use super::clock::boot_now;
-use super::frames::{Claim, read_advertisement, read_arp};
+use super::frames::{Claim, read_advertisement, read_arp, read_beacon};
 use super::links::{self, Link, RTM_DELLINK};
 use super::netlink::Netlink;
 use super::packet::{EQUAL, PacketSocket, filter, op};
@@ -27,6 +27,8 @@ const RTMGRP_IPV6_IFADDR: u32 = 0x100;
 const LOOK_EVERY_MS: libc::c_int = 1000;
 /// Frames read in a row before the other sockets get their turn.
 const BURST: usize = 64;
+/// Beacons passed on per second. A flood must not crowd out other events.
+const BEACONS_PER_SECOND: u32 = 50;
 
 /// Everything that is listened to.
 pub(super) struct Ears {
@@ -80,6 +82,7 @@ pub(super) fn run(shared: &Arc<Shared>, ears: Ears) {
     let mut watch = Watch {
         shared: shared.clone(),
         links: Vec::new(),
+        beacons: (0, 0),
         buffer: vec![0; 64 * 1024],
         ears,
     };
@@ -108,6 +111,8 @@ pub(super) fn poll_in(fd: libc::c_int) -> libc::pollfd {
 }
 
 struct Watch {
+    /// A second since boot, and the beacons passed on in it.
+    beacons: (u64, u32),
     shared: Arc<Shared>,
     links: Vec<Link>,
     buffer: Vec<u8>,
@@ -188,6 +193,9 @@ impl Watch {
                 break;
             };
             self.judge_claim(index, read_arp(frame));
+            if let Some(payload) = read_beacon(frame) {
+                self.pass_on_beacon(payload);
+            }
         }
         for _ in 0..BURST {
             let Some(socket) = &self.ears.advertisements else {
@@ -197,6 +205,18 @@ impl Watch {
                 break;
             };
             self.judge_claim(index, read_advertisement(frame));
+        }
+    }
+
+    fn pass_on_beacon(&mut self, payload: &[u8]) {
+        let second = boot_now().as_secs();
+        if self.beacons.0 != second {
+            self.beacons = (second, 0);
+        }
+        if self.beacons.1 < BEACONS_PER_SECOND {
+            self.beacons.1 += 1;
+            let payload = payload.to_vec();
+            self.shared.tell(VipEvent::Beacon { payload });
         }
     }
 

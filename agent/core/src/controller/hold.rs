@@ -8,6 +8,12 @@ use crate::model::Role;
 use crate::time::Instant;
 
 impl Controller {
+    /// Sets whether a lease suffices to hold the virtual IP. It does not on a fenced node, or on a
+    /// sole voter without [evidence](crate::history::Confirmation). Takes effect at the next step.
+    pub const fn permit_claim(&mut self, permitted: bool) {
+        self.claim_permitted = permitted;
+    }
+
     pub(super) fn send_lease(&mut self, now: Instant, actions: &mut Vec<Action>) {
         if now < self.next_lease || !self.polls_peers(now) {
             return;
@@ -95,7 +101,8 @@ impl Controller {
     /// A leader may hold once it has applied its first own entry: then it knows everything that was acknowledged.
     /// Who holds already and cannot serve any more hands over, in order; it does not let go by itself.
     fn may_hold(&self) -> bool {
-        self.settings.role == Role::Server
+        self.claim_permitted
+            && self.settings.role == Role::Server
             && self.raft.applied_term == self.raft.term
             && self.handover.is_none()
             && (self.own.eligible || self.holding.is_some() || self.last_successor().is_none())

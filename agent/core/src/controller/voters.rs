@@ -162,7 +162,7 @@ impl Controller {
 
     /// Whether this node is the only one that votes.
     pub fn is_only_voter(&self) -> bool {
-        matches!(self.raft.voters.as_slice(), [set] if set.len() == 1 && set.contains(&self.settings.me))
+        crate::history::is_sole_voter(&self.raft.voters, self.settings.me)
     }
 
     /// It acknowledged a `Lease` that was sent within one promise.

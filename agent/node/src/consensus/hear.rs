@@ -27,6 +27,7 @@ impl<R: Runtime> Consensus<R> {
         if let Some(why) = self.versions.halted() {
             return Err(io::Error::other(why));
         }
+        self.history.refuse_if_fenced()?;
         match call {
             Call::AppendEntries => {
                 let mut request: AppendEntriesRequest<Types<R>> = self.heard(from, call, body)?;
@@ -34,6 +35,7 @@ impl<R: Runtime> Consensus<R> {
                     let known = AppendEntriesResponse::<Types<R>>::HigherVote(higher);
                     return self.answer(from, &known);
                 }
+                self.history.admit_leader(&request.vote)?;
                 self.bound_commit(&mut request);
                 let asked = self.raft.append_entries(request).await;
                 self.answer(from, &asked.map_err(io::Error::other)?)
@@ -52,6 +54,7 @@ impl<R: Runtime> Consensus<R> {
                 if let Some(vote) = self.beyond(&vote) {
                     return self.answer(from, &SnapshotResponse::<Types<R>> { vote });
                 }
+                self.history.admit_leader(&vote)?;
                 // Who was elected anew sends what it has now, for a moment with its vote of before. The library would end over
                 // that; it comes again with the new one.
                 let newest = meta.last_log_id.as_ref().map(|id| id.leader_id.term);

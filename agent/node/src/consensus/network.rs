@@ -3,6 +3,7 @@
 use super::acknowledged::Acknowledged;
 use super::complaints::Complaints;
 use super::convert::Recorded;
+use super::history::HistoryGuard;
 use super::plausible::{Implausible, Plausible};
 use super::terms::Terms;
 use super::types::{Runtime, Snapshot, SnapshotMeta, Types, Vote};
@@ -22,7 +23,6 @@ use openraft::raft::{
 use openraft::type_config::alias::LogIdOf;
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use std::future::Future;
-use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -42,9 +42,9 @@ fn time_for(bytes: usize) -> Duration {
 }
 
 /// Makes a client for each peer.
-pub struct Network<R> {
+pub struct Network<R: Runtime> {
     pub(super) outside: Outside,
-    pub(super) runtime: PhantomData<fn() -> R>,
+    pub(super) history: Arc<HistoryGuard<R>>,
     pub(super) me: NodeId,
     pub(super) promise: SharedPromise,
     pub(super) versions: Versions,
@@ -56,9 +56,9 @@ pub struct Network<R> {
 }
 
 /// The way to one peer.
-pub struct Peer<R> {
+pub struct Peer<R: Runtime> {
     outside: Outside,
-    runtime: PhantomData<fn() -> R>,
+    history: Arc<HistoryGuard<R>>,
     me: NodeId,
     promise: SharedPromise,
     versions: Versions,
@@ -85,7 +85,7 @@ impl<R: Runtime> RaftNetworkFactory<Types<R>> for Network<R> {
     async fn new_client(&mut self, id: NodeId, node: &BasicNode) -> Peer<R> {
         Peer {
             outside: self.outside.clone(),
-            runtime: PhantomData,
+            history: self.history.clone(),
             me: self.me,
             promise: self.promise.clone(),
             versions: self.versions.clone(),
@@ -129,9 +129,13 @@ impl<R: Runtime> Peer<R> {
             at: self.whereabouts.of(self.to.node, &self.to.at),
         };
         let within = within + time_for(body.len());
-        let answer = self.outside.peers.call(to, call, body, within).await;
+        let answer = match self.history.admit_outgoing(&to, within).await {
+            Ok(()) => self.outside.peers.call(to, call, body, within).await,
+            Err(refused) => Err(refused),
+        };
         let answer = answer.map_err(|e| {
             self.versions.forget(self.to.node);
+            self.history.on_call_failed(self.to.node);
             match e {
                 CallError::Unreachable(_) => RPCError::Unreachable(Unreachable::new(&e)),
                 CallError::NoAnswer(_) => RPCError::Network(NetworkError::new(&e)),

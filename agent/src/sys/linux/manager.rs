@@ -35,14 +35,19 @@ pub async fn keep_telling(clock: &dyn Clock, driver: DriverHandle) {
     let every =
         sd_notify::watchdog_enabled().map_or(EVERY, |within| (within / PER_WATCHDOG).min(EVERY));
     while let Some(words) = driver.ask(summary).await {
-        // Sending blocks where nobody reads; this loop may wait for ever then, the agent's threads must not.
-        tokio::task::spawn_blocking(move || {
-            tell(&[NotifyState::Watchdog, NotifyState::Status(&words)])
-        })
-        .await
-        .ok();
+        alive(words).await;
         clock.sleep(every).await;
     }
+}
+
+/// Resets the watchdog and sets the line that `systemctl status` shows.
+pub async fn alive(status: String) {
+    // Sending blocks if the service manager does not read.
+    tokio::task::spawn_blocking(move || {
+        tell(&[NotifyState::Watchdog, NotifyState::Status(&status)])
+    })
+    .await
+    .ok();
 }
 
 fn tell(what: &[NotifyState]) {

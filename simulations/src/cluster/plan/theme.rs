@@ -57,11 +57,15 @@ pub enum Theme {
     Once,
     /// All machines are lost, one goes on alone, and the others come back.
     Alone,
+    /// A node is reverted to a disk or memory snapshot.
+    Reverts,
+    /// A copy of a node starts at another address.
+    Clones,
 }
 
 impl Theme {
     /// All, with their words.
-    pub const ALL: [(&'static str, Theme); 24] = [
+    pub const ALL: [(&'static str, Theme); 26] = [
         ("anything", Theme::Anything),
         ("restart-all", Theme::RestartAll),
         ("blinks", Theme::Blinks),
@@ -86,7 +90,14 @@ impl Theme {
         ("tracked", Theme::Tracked),
         ("once", Theme::Once),
         ("alone", Theme::Alone),
+        ("reverts", Theme::Reverts),
+        ("clones", Theme::Clones),
     ];
+
+    /// Whether a run is one scenario with a copied machine instead of a plan of faults.
+    pub const fn copies_machines(self) -> bool {
+        matches!(self, Theme::Reverts | Theme::Clones)
+    }
 
     /// The one with that word.
     pub fn named(word: &str) -> Option<Theme> {

@@ -9,6 +9,42 @@ const ONE_HOLDER: &[&str] = &["one holder", "epoch grows"];
 /// Each with the theme in which it shows, and what must find it.
 pub const ALL: &[Bug] = &[
     bug(
+        "claims-on-silence",
+        Planted::ClaimsOnSilence,
+        Theme::Reverts,
+        ONE_HOLDER,
+    ),
+    bug(
+        "histories-not-compared",
+        Planted::HistoriesNotCompared,
+        Theme::Reverts,
+        &["one holder", "fencing", "what was acknowledged survives"],
+    ),
+    bug(
+        "beacons-lost",
+        Planted::BeaconsLost,
+        Theme::Reverts,
+        ONE_HOLDER,
+    ),
+    bug(
+        "vote-not-surrendered",
+        Planted::VoteNotSurrendered,
+        Theme::Reverts,
+        &["liveness"],
+    ),
+    bug(
+        "original-not-asked",
+        Planted::OriginalNotAsked,
+        Theme::Clones,
+        &["clone", "one holder"],
+    ),
+    bug(
+        "unconfirmed-defends",
+        Planted::UnconfirmedDefends,
+        Theme::Clones,
+        ONE_HOLDER,
+    ),
+    bug(
         "trusts-failed-flush",
         Planted::TrustsFailedFlush,
         Theme::Disks,

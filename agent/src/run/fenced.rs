@@ -1,0 +1,92 @@
+//! The agent of a node whose log is stale. It takes no part in the cluster and only reports the
+//! problem on the local socket, so that `ha-cli status --check` is CRITICAL and names the repair.
+
+use super::serve::socket_path;
+use crate::config::AgentConfig;
+use crate::entrance::local_socket;
+use crate::error::Failure;
+use crate::sys::{platform, wall_now};
+use crate::wire::channels;
+use ha_proto::control::{StatusReply, StatusRequest};
+use std::convert::Infallible;
+use std::future::ready;
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio_stream::wrappers::UnixListenerStream;
+use tokio_util::sync::CancellationToken;
+use tonic::body::Body;
+use tonic::server::Grpc;
+use tonic::{Request, Response, Status};
+use tower::service_fn;
+
+const WATCHDOG_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The error with which [`run`](super::run) ends on a stale node. The caller stops the agent's
+/// remaining tasks and then calls [`Fenced::report`].
+#[derive(Debug, thiserror::Error)]
+#[error("{reason}")]
+pub struct Fenced {
+    reason: String,
+    node: String,
+    socket: PathBuf,
+}
+
+impl Fenced {
+    pub(super) fn new(config: &AgentConfig, reason: String) -> Self {
+        Fenced {
+            reason,
+            node: config.name.clone(),
+            socket: socket_path(config),
+        }
+    }
+
+    /// Answers on the local socket until `stop`.
+    ///
+    /// # Errors
+    /// The socket cannot be opened.
+    pub async fn report(&self, stop: CancellationToken) -> Result<(), Failure> {
+        tracing::error!("{self}");
+        let listener = local_socket(&self.socket)
+            .map_err(|e| format!("cannot open {}: {e}", self.socket.display()))?;
+        let status = StatusReply {
+            answered_by: self.node.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            cut_off: self.reason.clone(),
+            cut_off_since_ms: wall_now().0,
+            ..StatusReply::default()
+        };
+        let service = service_fn(move |request| answer(status.clone(), request));
+        let server =
+            channels::server().serve_with_incoming(service, UnixListenerStream::new(listener));
+        platform::manager::ready();
+        let watchdog = async {
+            loop {
+                platform::manager::alive(self.reason.clone()).await;
+                tokio::time::sleep(WATCHDOG_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => {}
+            ended = server => ended?,
+            () = watchdog => {}
+        }
+        std::fs::remove_file(&self.socket).ok();
+        Ok(())
+    }
+}
+
+async fn answer(
+    status: StatusReply,
+    request: http::Request<Body>,
+) -> Result<http::Response<Body>, Infallible> {
+    if !request.uri().path().ends_with("Control/Status") {
+        return Ok(Status::failed_precondition(status.cut_off).into_http());
+    }
+    let reply = service_fn(move |_: Request<StatusRequest>| {
+        ready(Ok::<_, Status>(Response::new(status.clone())))
+    });
+    Ok(Grpc::new(tonic_prost::ProstCodec::default())
+        .unary(reply, request)
+        .await)
+}
