@@ -14,7 +14,7 @@ use ha_trust::keyring::Keyring;
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 #[test]
 fn release_0_1_opens_whole() {
@@ -157,12 +157,15 @@ fn assert_sticky_sessions(fixture: &Fixture, state: &ClusterState) {
 }
 
 fn wait_for<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(120);
+    let deadline = ha_agent::sys::boot_now() + Duration::from_secs(120);
     loop {
         if let Some(found) = probe() {
             return found;
         }
-        assert!(Instant::now() < deadline, "timed out waiting for {what}");
+        assert!(
+            ha_agent::sys::boot_now() < deadline,
+            "timed out waiting for {what}"
+        );
         std::thread::sleep(Duration::from_millis(500));
     }
 }

@@ -51,7 +51,9 @@ struct Scenario<'a> {
 type Checked<T = ()> = Result<T, String>;
 
 pub async fn run(universe: &Arc<Universe>) {
-    scheduler::spawn_on(WORLD, announce(universe.clone()));
+    if universe.planted != Planted::UnconfirmedDefends {
+        scheduler::spawn_on(WORLD, announce(universe.clone()));
+    }
     let mut scenario = Scenario {
         universe,
         spare: universe.spare(),
@@ -66,7 +68,7 @@ pub async fn run(universe: &Arc<Universe>) {
 
 /// Holders on one segment hear each other's announcements.
 async fn announce(universe: Arc<Universe>) {
-    while universe.planted != Planted::UnconfirmedDefends {
+    loop {
         world_ms(ANNOUNCE_INTERVAL).await;
         for holder in universe.with(|s| s.segment.holders()) {
             let contested = universe.with(|s| s.segment.sees_another_holder(holder));
