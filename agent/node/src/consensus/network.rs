@@ -179,6 +179,18 @@ impl<R: Runtime> Peer<R> {
         Err(self.not_believed(Call::AppendEntries, why))
     }
 
+    /// A node that resumes from a memory snapshot may learn that it leads a later term. The library
+    /// would adopt that vote and lead without an election, with a log that lacks committed entries.
+    fn refuse_forgotten_vote(&self, vote: &Vote<R>, term: u64) -> Result<(), RPCError<Types<R>>> {
+        let vote = vote.to_record(self.versions.writes());
+        if vote.node == self.me && vote.term > term {
+            return Err(RPCError::Network(NetworkError::from_string(
+                "the peer voted for this node in a later term",
+            )));
+        }
+        Ok(())
+    }
+
     /// While this node is promised to another, its own votes stay here.
     async fn ask_for_vote(
         &self,
@@ -272,6 +284,9 @@ impl<R: Runtime> RaftNetworkV2<Types<R>> for Peer<R> {
             .ask(Call::AppendEntries, &rpc, sent.term, option.soft_ttl())
             .await?;
         self.check_answer(&rpc, &answer)?;
+        if let AppendEntriesResponse::HigherVote(vote) = &answer {
+            self.refuse_forgotten_vote(vote, sent.term)?;
+        }
         self.note_answer(&sent, &answer)?;
         Ok(answer)
     }
@@ -313,6 +328,10 @@ impl<R: Runtime> RaftNetworkV2<Types<R>> for Peer<R> {
         };
         self.ask(Call::InstallSnapshot, &question, term, SNAPSHOT_WITHIN)
             .await
+            .and_then(|answer: SnapshotResponse<Types<R>>| {
+                self.refuse_forgotten_vote(&answer.vote, term)
+                    .map(|()| answer)
+            })
             .inspect(heard)
             .map_err(|e| match e {
                 RPCError::Unreachable(e) => StreamingError::Unreachable(e),
