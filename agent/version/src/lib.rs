@@ -34,7 +34,7 @@ pub fn version(_: TokenStream) -> TokenStream {
 }
 
 fn git(args: &[&str]) -> Option<String> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent()?;
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2)?;
     // A source archive may have been unpacked inside an unrelated repository.
     if !root.join(".git").exists() {
         return None;
