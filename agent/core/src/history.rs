@@ -5,6 +5,7 @@
 //! replicates to them, and it needs evidence before it claims the virtual IP after a start. See
 //! "Reverted and cloned nodes" in `docs/design.md`.
 
+use crate::events::EventLog;
 use crate::id::NodeId;
 use crate::lease::VoterSets;
 use crate::time::Timestamp;
@@ -34,6 +35,8 @@ pub struct History {
     pub applied: u64,
     /// `None` if the last applied entry has been compacted.
     pub fingerprint: Option<Fingerprint>,
+    /// Number and time of the newest event. Number 0 means that there is none.
+    pub last_event: (u64, Timestamp),
 }
 
 impl History {
@@ -71,6 +74,15 @@ impl History {
             && peer.membership_index > self.membership_index
             && !peer.depends_on(self.node);
         differs || peer.applied > last_index || vote_has_moved
+    }
+
+    /// Whether another node's `events` have a different event under this node's newest number.
+    /// Events outlive log compaction, so this finds a divergence that the entries no longer show.
+    pub fn contradicts(&self, events: &EventLog) -> bool {
+        let (seq, at) = self.last_event;
+        events
+            .kept()
+            .any(|event| event.seq == seq && event.at != at)
     }
 
     /// Of two diverged nodes, whether this one must fence itself. Exactly one of them does.
@@ -222,6 +234,7 @@ mod tests {
                 .collect(),
             applied,
             fingerprint: entry(1),
+            last_event: (0, Timestamp(0)),
         }
     }
 

@@ -63,6 +63,8 @@ fn encode(history: &History) -> pb::LogSummary {
             .map(|set| set.iter().flat_map(|id| *id.0.as_bytes()).collect())
             .collect(),
         applied: history.applied,
+        last_event: history.last_event.0,
+        last_event_at_ms: history.last_event.1.0,
         applied_term: history.fingerprint.map(|f| f.term),
         applied_proposed_at_ms: history.fingerprint.map_or(0, |f| f.proposed_at.0),
     }
@@ -84,6 +86,7 @@ fn decode(node: NodeId, summary: &pb::LogSummary) -> Option<History> {
             .map(|set| set.chunks(16).map(NodeId::from_slice).collect())
             .collect::<Option<_>>()?,
         applied: summary.applied,
+        last_event: (summary.last_event, Timestamp(summary.last_event_at_ms)),
         fingerprint: summary
             .applied_term
             .map(|term| Fingerprint { term, proposed_at }),

@@ -291,7 +291,7 @@ impl<R: Runtime> HistoryGuard<R> {
     /// Returns whether the logs have diverged, and fences this node if it is the stale one.
     pub(super) fn judge(&self, peer: &History, reported: bool) -> io::Result<bool> {
         let own = self.summary()?;
-        let diverged = reported || {
+        let diverged = reported || peer.contradicts(&self.machine.facts().events) || {
             let ahead = peer.applied > own.applied;
             let last = if ahead {
                 self.last_entry()?.index
@@ -419,6 +419,13 @@ impl<R: Runtime> HistoryGuard<R> {
     pub(super) fn summary(&self) -> io::Result<History> {
         let starting = || io::Error::other("the node is starting");
         let (metrics, listen) = self.running.get().ok_or_else(starting)?;
+        let last_event = self
+            .machine
+            .facts()
+            .events
+            .kept()
+            .last()
+            .map(|e| (e.seq, e.at));
         let mut history = {
             let m = metrics.borrow_watched();
             let membership = *m.membership_config.log_id();
@@ -431,6 +438,7 @@ impl<R: Runtime> HistoryGuard<R> {
                 voters: m.membership_config.membership().get_joint_config().clone(),
                 applied: m.last_applied.map_or(0, |id| id.index),
                 fingerprint: None,
+                last_event: last_event.unwrap_or_default(),
             }
         };
         history.fingerprint = self.fingerprint(history.applied)?;
