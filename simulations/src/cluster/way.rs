@@ -220,7 +220,9 @@ impl<'a> Way<'a> {
         self.chosen(id, false);
         attempted(self.universe, self.me, server);
         let reached = reach(self.universe, self.me, server).await;
-        let denied = self.universe.planted == Planted::RedispatchesUsable && scheduler::happens(50);
+        // A client leaves its server only if every retry is denied too.
+        let denied =
+            self.universe.planted == Planted::RedispatchesUsable && scheduler::happens(500);
         match reached {
             Reached::Accepted if denied => {
                 self.slot = None;
