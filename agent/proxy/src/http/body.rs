@@ -1,4 +1,4 @@
-//! Decodes the framing of a body and writes it anew, without I/O.
+//! Decodes the framing of a body and re-encodes it, without I/O.
 //!
 //! The receiver never sees the sender's chunk sizes or extensions. It gets the last chunk only
 //! after the whole body, trailers included, has proved valid.

@@ -6,7 +6,7 @@
 //!                          without I/O: request, response, body, heads, syntax
 //! ```
 //!
-//! `httparse` splits the headers. The proxy writes all headers and framing anew from what it
+//! `httparse` splits the headers. The proxy rebuilds all headers and framing from what it
 //! parsed, so a server cannot find other message boundaries than the proxy did. An HTTP client
 //! library does not fit here: a relay must continue an upload after any response, read a response
 //! after a failed write, and forward targets that are not valid URIs.

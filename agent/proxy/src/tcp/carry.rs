@@ -161,7 +161,7 @@ pub(super) async fn carry(
 }
 
 /// Forwards the client's EOF. The upload is complete, so the kernel may go on delivering it even
-/// if the agent dies: the client may have disconnected and could not be told of a failure.
+/// if the agent dies: the client may have disconnected and would not see a failure.
 fn finish_upload(server: &TcpStream) {
     sys::fin_on_close(server);
     sys::finish_writing(server);
