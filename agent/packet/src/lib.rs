@@ -1,0 +1,1 @@
+//! Packet mode.
