@@ -140,3 +140,44 @@ pub fn check(result: i32) -> io::Result<()> {
         Ok(())
     }
 }
+
+/// Binds a packet socket to one interface and EtherType. Returns the interface's MAC address.
+pub fn bind_to_link(
+    socket: &impl AsRawFd,
+    interface: &std::ffi::CStr,
+    ethertype: u16,
+) -> io::Result<[u8; 6]> {
+    let mut length = size_of::<libc::sockaddr_ll>() as libc::socklen_t;
+    // SAFETY: all zeros are a valid address, which outlives both calls and has this length.
+    unsafe {
+        let mut address: libc::sockaddr_ll = std::mem::zeroed();
+        address.sll_family = libc::AF_PACKET as u16;
+        address.sll_protocol = ethertype.to_be();
+        address.sll_ifindex = libc::if_nametoindex(interface.as_ptr()) as i32;
+        let (fd, at) = (socket.as_raw_fd(), (&raw mut address).cast());
+        check(libc::bind(fd, at, length))?;
+        check(libc::getsockname(fd, at, &raw mut length))?;
+        Ok(std::array::from_fn(|index| address.sll_addr[index]))
+    }
+}
+
+/// Turns off checksum, segmentation and coalescing offloads of an interface in this thread's
+/// namespace, so that it carries frames as a wire does.
+pub fn disable_offloads(interface: &str) -> io::Result<()> {
+    // ETHTOOL_STSO, SGSO, SGRO, STXCSUM and SRXCSUM from `linux/ethtool.h`.
+    const COMMANDS: [u32; 5] = [0x1f, 0x24, 0x2c, 0x17, 0x15];
+    let socket = std::os::unix::net::UnixDatagram::unbound()?;
+    COMMANDS.into_iter().try_for_each(|command| {
+        let mut setting = [command, 0];
+        // SAFETY: the request is zeroed, holds a terminated name, and points to an `ethtool_value`.
+        unsafe {
+            let mut request: libc::ifreq = std::mem::zeroed();
+            for (to, from) in request.ifr_name.iter_mut().zip(interface.bytes().take(15)) {
+                *to = from as libc::c_char;
+            }
+            request.ifr_ifru.ifru_data = setting.as_mut_ptr().cast();
+            let fd = socket.as_raw_fd();
+            check(libc::ioctl(fd, libc::SIOCETHTOOL as _, &mut request))
+        }
+    })
+}

@@ -14,6 +14,11 @@ pub trait System {
 
     fn address(&self) -> SocketAddr;
 
+    /// The nodes that have the VIP.
+    fn holders(&self) -> Vec<u8> {
+        self.topology().who_has(self.address().ip())
+    }
+
     /// The VIP owner, if there is exactly one.
     fn holder(&self) -> Option<u8>;
 
@@ -35,9 +40,8 @@ pub trait System {
     #[track_caller]
     fn wait_for_holder(&self, bound: Duration) -> u8 {
         wait::until("exactly one node to have the address", bound, || {
-            self.holder().ok_or_else(|| {
-                format!("{:?} have it", self.topology().who_has(self.address().ip()))
-            })
+            self.holder()
+                .ok_or_else(|| format!("{:?} have it", self.holders()))
         })
     }
 
@@ -48,11 +52,7 @@ pub trait System {
             &format!("another node than node-{old} to have the address"),
             bound,
             || {
-                let others = self
-                    .topology()
-                    .who_has(self.address().ip())
-                    .into_iter()
-                    .filter(|&node| node != old);
+                let others = self.holders().into_iter().filter(|&node| node != old);
                 others.min().ok_or_else(|| "no other has it".into())
             },
         )

@@ -8,6 +8,7 @@ pub mod http;
 pub mod iterations;
 pub mod load;
 pub mod proxies;
+pub mod random_faults;
 pub mod usage;
 
 use std::time::Duration;

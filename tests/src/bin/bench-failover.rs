@@ -10,16 +10,19 @@ use ha_tests::guard;
 use ha_tests::peer::{self, Adverts, Peer};
 use ha_tests::system::System;
 
-const USAGE: &str = "usage: bench-failover [--runs N] [--timing lan|fast] [--only ours|theirs] \
+const USAGE: &str = "usage: bench-failover [--runs N] [--timing lan|fast] [--vip kernel|packet] [--only ours|theirs] \
 [--fault machine-lost|process-killed|process-stopped|graceful-move] [--output table|json]
 
 Needs root (network namespaces). The gap is the longest time between the starts of
 two consecutive successful connections of a client that makes one every 5 ms.
-theirs: keepalived (advert_int 1 with --timing lan, 0.1 with fast) + HAProxy.";
+theirs: keepalived (advert_int 1 with --timing lan, 0.1 with fast) + HAProxy.
+With --vip packet, ours is packet mode and theirs is ha-agent in kernel mode.";
 
 fn main() -> ExitCode {
     refuse_unknown(
-        &["--runs", "--timing", "--only", "--fault", "--output"],
+        &[
+            "--runs", "--timing", "--vip", "--only", "--fault", "--output",
+        ],
         USAGE,
     );
     if !guard::ready(&["ip", "nft"]) {
@@ -27,6 +30,11 @@ fn main() -> ExitCode {
     }
     let runs = option("--runs").map_or(10, |text| text.parse().expect("--runs takes a number"));
     let fast = option("--timing").as_deref() == Some("fast");
+    let is_packet = option("--vip").as_deref() == Some("packet");
+    let agents = |vip| {
+        let plan = Plan::timed(if fast { Timing::Fast } else { Timing::Lan });
+        Cluster::start(Plan { vip, ..plan })
+    };
     let only = option("--only");
     let wanted = option("--fault");
     let faults: Vec<_> = Fault::ALL
@@ -41,6 +49,9 @@ fn main() -> ExitCode {
     let mut results = BTreeMap::<&str, Results>::new();
     if only.as_deref() != Some("ours") {
         match peer::available() {
+            _ if is_packet => {
+                results.insert("theirs", measure(&mut agents("kernel"), &faults, runs));
+            }
             Ok(()) => {
                 let adverts = if fast {
                     Adverts::Fast
@@ -56,11 +67,8 @@ fn main() -> ExitCode {
         }
     }
     if only.as_deref() != Some("theirs") {
-        let timing = if fast { Timing::Fast } else { Timing::Lan };
-        results.insert(
-            "ours",
-            measure(&mut Cluster::start(Plan::timed(timing)), &faults, runs),
-        );
+        let vip = if is_packet { "packet" } else { "kernel" };
+        results.insert("ours", measure(&mut agents(vip), &faults, runs));
     }
     match option("--output").as_deref() {
         Some("json") => println!(

@@ -39,7 +39,7 @@ pub struct Plan {
     pub witnesses: Vec<u8>,
     /// `auto`, `nftables` or `lifetime`.
     pub fence: &'static str,
-    /// `kernel`, or `bind` for addresses that the machines have already.
+    /// `kernel`, `packet`, or `bind` for addresses that the machines have already.
     pub vip: &'static str,
     /// The measuring client uses the first of these sample server ports.
     pub ports: Vec<u16>,
@@ -135,7 +135,7 @@ pub struct Agent {
     pub name: String,
     pub data_dir: PathBuf,
     pub listen: String,
-    /// `kernel` or `bind`.
+    /// `kernel`, `packet` or `bind`.
     pub vip: &'static str,
     /// `auto`, `nftables` or `lifetime`.
     pub fence: &'static str,

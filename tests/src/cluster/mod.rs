@@ -336,9 +336,18 @@ impl System for Cluster {
         self.address_on(self.plan.ports[0])
     }
 
+    fn holders(&self) -> Vec<u8> {
+        match self.plan.vip() {
+            IpAddr::V4(vip) if self.plan.vip == "packet" => {
+                self.topology.who_answers(vip, Duration::from_millis(100))
+            }
+            vip => self.topology.who_has(vip),
+        }
+    }
+
     fn holder(&self) -> Option<u8> {
-        let kernel = self.topology.who_has(self.plan.vip());
-        (kernel.len() == 1).then(|| kernel[0])
+        let holders = self.holders();
+        (holders.len() == 1).then(|| holders[0])
     }
 
     fn kill_machine(&mut self, node: u8) -> Instant {

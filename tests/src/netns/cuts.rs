@@ -31,6 +31,15 @@ impl Topology {
         self.cut(&[self.node(number)], &others);
     }
 
+    /// Drops this share of all IPv4 frames at random, in both directions.
+    pub fn lose_frames(&self, percent: u8) {
+        let rule = format!("ether type ip numgen random mod 100 < {percent} drop");
+        nft(
+            &self.switch,
+            &format!("add rule bridge cuts forward {rule}\n"),
+        );
+    }
+
     pub fn heal(&self) {
         nft(&self.switch, "flush chain bridge cuts forward\n");
     }

@@ -1,5 +1,6 @@
 //! Creates and removes the switch and the machines, including leftovers of a crashed run.
 
+mod arp;
 mod cuts;
 mod family;
 mod machine;
@@ -120,6 +121,20 @@ impl Topology {
             .filter(|node| node.has_address(address))
             .map(|node| node.number)
             .collect()
+    }
+
+    /// Makes every link carry frames of the MTU with complete checksums, as a wire does.
+    pub fn disable_offloads(&self) {
+        for machine in self.nodes.iter().chain(&self.clients) {
+            let ends = [
+                (machine.namespace(), "eth0"),
+                (&self.switch, &machine.port()),
+            ];
+            for (namespace, interface) in ends {
+                let done = sys::in_netns(namespace, || sys::disable_offloads(interface));
+                done.flatten().expect("offloads are turned off");
+            }
+        }
     }
 
     fn build_switch(&self) {

@@ -31,9 +31,7 @@ impl Proxied {
     /// The arguments are additional lines for the frontend and the backend.
     fn start(frontend: &str, backend: &str) -> Proxied {
         let site = Site::start();
-        let server = TcpListener::bind("127.0.0.1:0").unwrap();
-        server.set_nonblocking(true).unwrap();
-        shrink_receive_buffer(&server);
+        let server = listen_like_a_printer(("127.0.0.1", 0));
         let front = free_address("127.0.0.99");
         let file = site.data().with_file_name("cluster.toml");
         let text = format!(
@@ -56,8 +54,7 @@ impl Proxied {
     }
 
     fn accept(&self) -> TcpStream {
-        let accept = || self.server.accept().map_err(|e| e.to_string());
-        with_timeouts(wait::until("a connection at the server", BOUND, accept).0)
+        accept(&self.server)
     }
 
     /// The client's and the server's end of a new TCP session.
@@ -93,6 +90,18 @@ impl Proxied {
                 .ok_or_else(|| "it is listed".to_owned())
         });
     }
+}
+
+fn listen_like_a_printer(at: (&str, u16)) -> TcpListener {
+    let server = TcpListener::bind(at).unwrap();
+    server.set_nonblocking(true).unwrap();
+    shrink_receive_buffer(&server);
+    server
+}
+
+fn accept(server: &TcpListener) -> TcpStream {
+    let accept = || server.accept().map_err(|e| e.to_string());
+    with_timeouts(wait::until("a connection at the server", BOUND, accept).0)
 }
 
 fn free_address(ip: &str) -> SocketAddr {

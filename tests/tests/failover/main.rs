@@ -11,6 +11,7 @@ mod handover;
 mod holder;
 mod http2_flood;
 mod last_of_three;
+mod packet_mode;
 mod partition;
 mod peer;
 mod reports;

@@ -1,19 +1,27 @@
 //! Sends the same seeded traffic directly, through HAProxy and through the agent with its default
-//! settings. `HA_SEED` sets the first seed, and `HA_FULL=1` runs more seeds.
+//! settings, on loopback and in packet mode. `HA_SEED` sets the first seed, and `HA_FULL=1` runs
+//! more seeds.
 
 use std::io::{ErrorKind, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
 use std::process::Command;
 use std::thread::{JoinHandle, sleep, spawn};
 use std::time::{Duration, Instant};
 
+use ha_tests::cluster::{Cluster, Config, Plan, Timing};
 use ha_tests::guard::{find_program, say};
 use ha_tests::process::Process;
-use ha_tests::{require_root, sys};
+use ha_tests::system::System as _;
+use ha_tests::{require_root, sys, wait};
+use socket2::{SockRef, TcpKeepalive};
 
-use super::{BOUND, Proxied, connect, free_address, is_acknowledged};
+use super::{
+    BOUND, Proxied, accept, connect, free_address, is_acknowledged, listen_like_a_printer,
+};
 
-const BATCH: u64 = 10;
+/// The seeds that run at the same time.
+const CONCURRENT: usize = 10;
 /// The payload repeats with this period, a prime, so that lost or swapped blocks are noticed.
 const PERIOD: usize = 65_521;
 
@@ -205,15 +213,24 @@ struct Findings {
     disguised: [usize; 3],
 }
 
+/// The three ways to one server.
+struct Paths<'a> {
+    server: &'a TcpListener,
+    /// The server itself, HAProxy and the agent.
+    addresses: [SocketAddr; 3],
+    /// TCP does not repeat a lost reset, so on a lossy network each peer needs keepalive.
+    is_lossy: bool,
+}
+
 impl Case {
-    fn start(
-        name: String,
-        scripts: [Script; 2],
-        proxied: &Proxied,
-        paths: [SocketAddr; 3],
-    ) -> Case {
-        let peers = paths.map(|path| {
-            let (mut client, mut server) = (connect(path), proxied.accept());
+    fn start(name: String, scripts: [Script; 2], paths: &Paths) -> Case {
+        let peers = paths.addresses.map(|path| {
+            let (mut client, mut server) = (connect(path), accept(paths.server));
+            for stream in [&client, &server].into_iter().filter(|_| paths.is_lossy) {
+                let second = Duration::from_secs(1);
+                let keepalive = TcpKeepalive::new().with_time(second).with_interval(second);
+                SockRef::from(stream).set_tcp_keepalive(&keepalive).unwrap();
+            }
             // One byte confirms that the proxy has finished connecting before a script can abort.
             server.write_all(b"+").unwrap();
             client.read_exact(&mut [0]).unwrap();
@@ -265,42 +282,38 @@ impl Case {
     }
 }
 
-#[test]
-fn complete_streams_arrive_whole_and_cut_streams_end_in_an_error() {
-    require_root!("haproxy");
-    let proxied = Proxied::start("", "");
-    let (direct, haproxy) = (
-        proxied.server.local_addr().unwrap(),
-        free_address("127.0.0.98"),
-    );
-    let file = proxied.site.data().with_file_name("haproxy.cfg");
+/// Starts HAProxy with `command` in front of `server`. `options` are further lines of its section.
+fn start_haproxy(
+    mut command: Command,
+    dir: &Path,
+    [at, server]: [SocketAddr; 2],
+    options: &str,
+) -> Process {
+    let file = dir.join("haproxy.cfg");
     let config = format!(
-        "global\n maxconn 200\nlisten jobs\n mode tcp\n bind {haproxy}\n timeout connect 5s\n \
-         timeout client 35m\n timeout server 35m\n server printer {direct}\n"
+        "global\n maxconn 200\nlisten jobs\n mode tcp\n bind {at}\n timeout connect 5s\n \
+         timeout client 35m\n timeout server 35m\n server printer {server}\n{options}"
     );
     std::fs::write(&file, config).unwrap();
-    let mut command = Command::new(find_program("haproxy").unwrap());
     command.args(["-db", "-f"]).arg(&file);
-    let _haproxy = Process::start("haproxy", command, &file.with_extension("log"));
-    let start =
-        |name, scripts| Case::start(name, scripts, &proxied, [direct, haproxy, proxied.front]);
+    Process::start("haproxy", command, &file.with_extension("log"))
+}
 
+/// Runs the slow scripts and `seeds` seeded ones, or 2000 with `HA_FULL=1`.
+fn compare(paths: &Paths, seeds: u64) {
     let first: u64 = std::env::var("HA_SEED").map_or(0, |seed| seed.parse().unwrap());
-    let seeds = if std::env::var_os("HA_FULL").is_some() {
-        2000
-    } else {
-        200
-    };
+    let seeds = std::env::var("HA_FULL").map_or(seeds, |_| 2000);
+    let start = |name, scripts| Case::start(name, scripts, paths);
     let mut findings = Findings::default();
     let slow = slow_scripts().map(|scripts| start("slow receiver".to_owned(), scripts));
-    for batch in (first..first + seeds).step_by(BATCH as usize) {
-        let seeded = |seed| start(format!("seed {seed}"), scripts(seed));
-        let cases: Vec<Case> = (batch..batch + BATCH).map(seeded).collect();
-        for case in cases {
-            case.check(&mut findings);
+    let mut running = std::collections::VecDeque::new();
+    for seed in first..first + seeds {
+        running.push_back(start(format!("seed {seed}"), scripts(seed)));
+        if running.len() > CONCURRENT {
+            running.pop_front().unwrap().check(&mut findings);
         }
     }
-    for case in slow {
+    for case in running.into_iter().chain(slow) {
         case.check(&mut findings);
     }
     say(&format!(
@@ -312,5 +325,87 @@ fn complete_streams_arrive_whole_and_cut_streams_end_in_an_error() {
         "{}",
         findings.failures.join("\n")
     );
+}
+
+#[test]
+fn complete_streams_arrive_whole_and_cut_streams_end_in_an_error() {
+    require_root!("haproxy");
+    let proxied = Proxied::start("", "");
+    let direct = proxied.server.local_addr().unwrap();
+    let haproxy = free_address("127.0.0.98");
+    let (command, data) = (
+        Command::new(find_program("haproxy").unwrap()),
+        proxied.site.data(),
+    );
+    let _haproxy = start_haproxy(command, data.parent().unwrap(), [haproxy, direct], "");
+    let paths = Paths {
+        server: &proxied.server,
+        addresses: [direct, haproxy, proxied.front],
+        is_lossy: false,
+    };
+    compare(&paths, 200);
     proxied.wait_for_no_session();
+}
+
+#[test]
+fn streams_in_packet_mode_arrive_whole_or_end_in_an_error() {
+    require_root!("haproxy");
+    in_packet_mode(0, 40);
+}
+
+#[test]
+fn streams_in_packet_mode_arrive_whole_or_end_in_an_error_under_loss() {
+    require_root!("haproxy");
+    in_packet_mode(3, 20);
+}
+
+/// The client is on another machine, and the server listens on a wildcard address of the owner.
+fn in_packet_mode(loss_percent: u8, seeds: u64) {
+    const PORT: u16 = 9100;
+    let is_lossy = loss_percent > 0;
+    let mut config = Config::simple(PORT, &[1]);
+    config.timing = Timing::Wan;
+    // A health check would be taken for a case's connection.
+    config.backends[0].settings.clear();
+    let mut options = "";
+    if is_lossy {
+        config.frontends[0].settings = "keepalive = \"15s\"\n".to_owned();
+        options = " option clitcpka\n clitcpka-idle 15s\n clitcpka-intvl 5s\n";
+    }
+    let mut cluster = Cluster::machines_only(Plan {
+        nodes: 1,
+        first_members: 1,
+        vip: "packet",
+        ports: vec![PORT],
+        config,
+        ..Plan::beside_others()
+    });
+    if is_lossy {
+        // Otherwise the switch would lose whole batches of segments.
+        cluster.topology().disable_offloads();
+    }
+    cluster.init(1);
+    cluster.wait_for_holder(BOUND);
+    let (topology, node) = (cluster.topology(), cluster.machine(1));
+    let server = sys::in_netns(node.namespace(), || {
+        listen_like_a_printer(("0.0.0.0", PORT))
+    });
+    let [direct, haproxy] = [PORT, PORT + 1].map(|port| SocketAddr::new(node.ip(), port));
+    let command = node.command(find_program("haproxy").unwrap());
+    let _haproxy = start_haproxy(command, node.dir(), [haproxy, direct], options);
+    let paths = Paths {
+        server: &server.unwrap(),
+        addresses: [direct, haproxy, cluster.address()],
+        is_lossy,
+    };
+    if is_lossy {
+        topology.lose_frames(loss_percent);
+    }
+    sys::in_netns(topology.client(1).namespace(), || compare(&paths, seeds)).unwrap();
+    wait::until("the sessions to end", BOUND, || {
+        let sessions = cluster.cli(&["sessions"])?;
+        (!sessions.contains("\"front\""))
+            .then_some(())
+            .ok_or(sessions)
+    });
 }

@@ -1,0 +1,147 @@
+//! Injects a seeded series of faults on the VIP owner while the observer watches for two owners.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread::sleep;
+use std::time::Duration;
+
+use rand::rngs::SmallRng;
+use rand::{RngExt as _, SeedableRng as _};
+
+use crate::client::{GapClient, Session};
+use crate::guard::say;
+use crate::observer::Observer;
+use crate::system::System;
+
+const BOUND: Duration = Duration::from_secs(120);
+/// Consecutive connections that show that clients are served.
+const STEADY: usize = 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fault {
+    PowerLoss,
+    Kill,
+    /// Lasts until another node owns the VIP.
+    Suspension,
+    /// Ends around the time at which the lease does, so the VIP may or may not move.
+    ShortSuspension,
+    Handover,
+    /// The clients still reach every node.
+    Partition,
+    /// The owner's messages arrive, but the replies do not.
+    OneWayPartition,
+    Unplugged,
+}
+
+impl Fault {
+    pub const ALL: [Fault; 8] = [
+        Fault::Suspension,
+        Fault::Kill,
+        Fault::Partition,
+        Fault::Handover,
+        Fault::ShortSuspension,
+        Fault::PowerLoss,
+        Fault::OneWayPartition,
+        Fault::Unplugged,
+    ];
+}
+
+/// A series of faults.
+#[derive(Clone, Copy, Debug)]
+pub struct Series<'a> {
+    pub seed: u64,
+    pub count: usize,
+    /// The series begins with each of these once, and continues with a random choice.
+    pub faults: &'a [Fault],
+    /// The cluster's failover timeout, from which the lengths of the faults are derived.
+    pub failover_timeout: Duration,
+}
+
+impl Series<'_> {
+    /// Panics if two nodes answer for the VIP, or if the clients are not served after a fault.
+    pub fn run(&self, system: &mut dyn System) {
+        let mut random = SmallRng::seed_from_u64(self.seed);
+        let (mut counts, mut moves) = (BTreeMap::<Fault, usize>::new(), 0);
+        for index in 0..self.count {
+            let any = self.faults[random.random_range(0..self.faults.len())];
+            let fault = self.faults.get(index).copied().unwrap_or(any);
+            let pause = self.failover_timeout.mul_f64(random.random_range(0.3..1.5));
+            eprintln!("seed {}, fault {index}: {fault:?}, {pause:?}", self.seed);
+            moves += once(system, fault, pause);
+            *counts.entry(fault).or_default() += 1;
+        }
+        say(&format!(
+            "seed {}: {counts:?}, {moves} changes of owner, never two owners",
+            self.seed
+        ));
+    }
+}
+
+/// Returns how often the VIP moved.
+fn once(system: &mut dyn System, fault: Fault, pause: Duration) -> usize {
+    let (old, address) = (system.wait_for_holder(BOUND), system.address());
+    let observer = Observer::start(system.topology(), &[address.ip()]);
+    let client = GapClient::start(system.topology().client(1), address);
+    client.wait_for_service(STEADY, BOUND);
+    // The old owner has a session to reset, and requests to answer, when it comes back.
+    let _session = Session::open(system.topology().client(1), address, BOUND).expect("a session");
+
+    inject(system, fault, old);
+    if fault != Fault::ShortSuspension {
+        system.wait_for_other_holder(old, BOUND);
+    }
+    ask_during(system, || sleep(pause));
+    system.topology().heal();
+    if fault == Fault::Unplugged {
+        system.topology().node(old).plug();
+    }
+    system.restore(old);
+    ask_during(system, || client.wait_for_service(STEADY, BOUND));
+
+    let report = observer.finish();
+    report.assert_single_holder();
+    let moves = report.changes_of_hand(address.ip());
+    assert!(moves > 0 || fault == Fault::ShortSuspension, "{report}");
+    moves
+}
+
+fn inject(system: &mut dyn System, fault: Fault, node: u8) {
+    let topology = system.topology();
+    match fault {
+        Fault::PowerLoss => _ = system.kill_machine(node),
+        Fault::Kill => _ = system.kill_process(node),
+        Fault::Suspension | Fault::ShortSuspension => _ = system.stop_process(node),
+        Fault::Handover => _ = system.graceful_move(node),
+        Fault::Partition => topology.cut_from_peers(node),
+        Fault::OneWayPartition => {
+            let others = topology.nodes().iter().filter(|n| n.number != node);
+            topology.cut_one_way(&others.collect::<Vec<_>>(), &[topology.node(node)]);
+        }
+        Fault::Unplugged => _ = topology.node(node).unplug(),
+    }
+}
+
+/// Broadcasts ARP requests for the VIP during `work`, so that a second owner would show itself.
+fn ask_during(system: &dyn System, work: impl FnOnce()) {
+    let IpAddr::V4(vip) = system.address().ip() else {
+        panic!("random faults need an IPv4 VIP");
+    };
+    /// Also ends the requests if `work` panics.
+    struct Done<'a>(&'a AtomicBool);
+    impl Drop for Done<'_> {
+        fn drop(&mut self) {
+            self.0.store(true, Relaxed);
+        }
+    }
+    let (topology, done) = (system.topology(), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !done.load(Relaxed) {
+                topology.who_answers(vip, Duration::from_millis(10));
+            }
+        });
+        let _done = Done(&done);
+        work();
+    });
+}
