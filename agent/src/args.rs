@@ -234,11 +234,22 @@ pub enum AgentCommand {
         /// The output directory. It is created if necessary.
         directory: PathBuf,
     },
+    /// Try to write the files listed on standard input. Started by `preflight` as the service's user.
+    #[command(hide = true)]
+    TryWrite,
     /// Remove the virtual IPs when the agent's heartbeats on standard input stop. Started by `run`.
     #[command(hide = true)]
     Warden {
         /// The mark that identifies the managed addresses.
         mark: u8,
+    },
+    /// Suspend the parent process and resume it. Started by `run` during `ha-cli drill`.
+    #[command(hide = true)]
+    SuspendParent {
+        /// The ID of the parent process.
+        pid: u32,
+        /// The length of the suspension.
+        milliseconds: u64,
     },
     /// Remove virtual IPs and nftables rules that a crashed agent left. Needs no configuration.
     #[command(hide = WINDOWS)]

@@ -3,6 +3,7 @@
 //! A failed check stops the commands that create a node. At startup it is only logged, because a
 //! degraded node is better than none.
 
+mod hooks;
 #[cfg(target_os = "linux")]
 mod linux;
 mod machine;
@@ -10,6 +11,8 @@ mod member;
 #[cfg(target_os = "linux")]
 mod network;
 pub mod windows;
+
+pub use hooks::answer_try_write;
 
 #[cfg(target_os = "linux")]
 use linux::check as check_machine;
@@ -146,6 +149,7 @@ type Check = (&'static str, fn(&PreflightContext) -> CheckOutcome);
 /// lookup. An unreachable member adds 3 s, and before a join the join timeout as well.
 pub async fn run_all(context: &PreflightContext<'_>) -> Vec<Finding> {
     let mut findings = check_machine(context);
+    findings.push(finding("hooks", hooks::files(context)));
     findings.extend(check_member(context).await);
     findings
 }

@@ -29,8 +29,14 @@ pub enum EditError {
     Value(String, String),
     #[error("the file has a UTF-16 byte order mark but is not valid UTF-16")]
     InvalidUtf16,
-    #[error("the value of `{0}` continues on the next line: put it on one line")]
-    ContinuedLine(String),
+    #[error(
+        "the file contains zero bytes, as in UTF-16 without a byte order mark, so it is left unchanged: save it as UTF-8 or with a mark"
+    )]
+    UnmarkedUtf16,
+    #[error(
+        "the value {0:?} ends in a backslash, which would continue the line: write it as two backslashes"
+    )]
+    Backslash(String),
     #[error("the file has {0} bytes; the limit is {FILE_MAX}")]
     TooLarge(usize),
     #[error("the list has {0} nodes; the limit is {NODES_MAX}")]

@@ -1,4 +1,7 @@
-//! Replaces a file atomically, preserving its owner and its mode or ACL.
+//! Replaces the content of a file, preserving its owner, mode and ACL.
+//!
+//! A new file is renamed over the old one if the process may give it the same owner. Otherwise the
+//! file is written in place, after an undo record from which [`repair`] restores it.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -6,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 use crate::editor::FILE_MAX;
 use ha_os::fs::{AtomicFile, FileMode, remove_if_exists, sync_directory};
+
+const BEFORE: &str = ".before-ha";
 
 /// Reads a regular file. An oversized file is read just past the limit, so that
 /// [`crate::Editor::edit`] rejects it.
@@ -19,30 +24,26 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     Ok(content)
 }
 
-/// Replaces the content `old` with `new`, and keeps the previous file as `NAME.before-ha`.
+/// Replaces the content `old` with `new`, and keeps the previous content as `NAME.before-ha`.
+///
+/// `undo` is a path in a private directory. Pass the same path to [`repair`] after a restart.
 ///
 /// # Errors
-/// Fails, leaving the file unchanged, on an I/O error or if it no longer contains `old`.
-pub fn replace(path: &Path, old: &[u8], new: &[u8]) -> io::Result<()> {
+/// Fails on an I/O error or if the file no longer contains `old`. The file is then unchanged, or
+/// [`repair`] restores it.
+pub fn replace(path: &Path, old: &[u8], new: &[u8], undo: &Path) -> io::Result<()> {
     // Follow symbolic links, so that the target changes and the link stays.
     let path = fs::canonicalize(path)?;
-    let beside = |end: &str| -> io::Result<PathBuf> {
-        let name = path
-            .file_name()
-            .ok_or_else(|| io::Error::other("the path has no file name"))?;
-        let mut name = name.to_owned();
-        name.push(end);
-        Ok(path.with_file_name(name))
-    };
-    let (fresh, before) = (beside(".ha-new")?, beside(".before-ha")?);
-    let written = AtomicFile::create(&path, &fresh, FileMode::LikeTarget).and_then(|mut file| {
+    let (fresh, before) = (beside(&path, ".ha-new"), beside(&path, BEFORE));
+    let created = AtomicFile::create(&path, &fresh, FileMode::LikeTarget);
+    if created.as_ref().is_err_and(is_denied) {
+        let _ = fs::remove_file(&fresh);
+        return overwrite(&path, old, new, undo);
+    }
+    let written = created.and_then(|mut file| {
         file.write_all(new)?;
         file.file().sync_all()?;
-        if read(&path)? != old {
-            return Err(io::Error::other(
-                "another program changed the file during the update",
-            ));
-        }
+        expect(&path, old)?;
         remove_if_exists(&before)?;
         // Copy the file where hard links are not supported.
         fs::hard_link(&path, &before).or_else(|_| fs::copy(&path, &before).map(drop))?;
@@ -55,4 +56,132 @@ pub fn replace(path: &Path, old: &[u8], new: &[u8]) -> io::Result<()> {
     // Make the rename durable.
     let directory = path.parent().unwrap_or(Path::new("/"));
     sync_directory(directory)
+}
+
+/// Checks that this process may [`replace`] the file. The file does not change.
+///
+/// # Errors
+/// The reason why the file cannot be read or written.
+pub fn try_write(path: &Path) -> io::Result<()> {
+    read(path)?;
+    let path = fs::canonicalize(path)?;
+    open_to_write(&path).map(drop).or_else(|refused| {
+        let trial = beside(&path, ".ha-try");
+        let created = AtomicFile::create(&path, &trial, FileMode::LikeTarget).map(drop);
+        let _ = fs::remove_file(&trial);
+        created.map_err(|_| refused)
+    })
+}
+
+/// Restores the old content if a crash or an I/O error interrupted [`replace`] during a write in
+/// place. Returns whether it changed the file.
+///
+/// # Errors
+/// An I/O error. A later call tries again.
+pub fn repair(path: &Path, undo: &Path) -> io::Result<bool> {
+    let record = match fs::read(undo) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        record => record?,
+    };
+    let now = read(path)?;
+    let torn = parse_undo(&record).filter(|(old, new)| is_torn(&now, old, new));
+    if let Some((old, _)) = torn {
+        write_over(&mut open_to_write(path)?, old)?;
+    }
+    remove_if_exists(undo)?;
+    Ok(torn.is_some())
+}
+
+/// Writes into the existing file, whose owner, mode and ACL therefore stay.
+fn overwrite(path: &Path, old: &[u8], new: &[u8], undo: &Path) -> io::Result<()> {
+    let mut file = open_to_write(path)?;
+    write_private(&beside(path, BEFORE), old)
+        .or_else(|_| write_private(&undo.with_extension(&BEFORE[1..]), old))?;
+    write_private(undo, &undo_record(old, new))?;
+    if let Err(changed) = expect(path, old) {
+        return remove_if_exists(undo).and(Err(changed));
+    }
+    if let Err(error) = write_over(&mut file, new) {
+        // If this fails too, the record stays for the next attempt.
+        let _ = repair(path, undo);
+        return Err(error);
+    }
+    remove_if_exists(undo)?;
+    sync_directory(undo.parent().unwrap_or(Path::new("/")))
+}
+
+/// The length of the old content, the old content and the new content.
+pub(crate) fn undo_record(old: &[u8], new: &[u8]) -> Vec<u8> {
+    [&(old.len() as u64).to_be_bytes()[..], old, new].concat()
+}
+
+fn parse_undo(record: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, contents) = record.split_first_chunk()?;
+    contents.split_at_checked(usize::try_from(u64::from_be_bytes(*length)).ok()?)
+}
+
+/// Whether `now` can be an unfinished write of `new` over `old`. Any other content is somebody's
+/// later edit, which must stay. After a power failure, bytes that extend a file may read as zero.
+fn is_torn(now: &[u8], old: &[u8], new: &[u8]) -> bool {
+    let fits = |(at, byte): (usize, &u8)| {
+        *byte == old.get(at).copied().unwrap_or(0) || Some(byte) == new.get(at)
+    };
+    let lengths = old.len().min(new.len())..=old.len().max(new.len());
+    now != old && now != new && lengths.contains(&now.len()) && now.iter().enumerate().all(fits)
+}
+
+/// Truncates last, so that a reader never sees an empty file.
+fn write_over(file: &mut File, content: &[u8]) -> io::Result<()> {
+    file.write_all(content)?;
+    file.set_len(content.len() as u64)?;
+    file.sync_all()
+}
+
+fn open_to_write(path: &Path) -> io::Result<File> {
+    File::options().write(true).open(path).map_err(|error| {
+        let remedy = match error.kind() {
+            _ if ha_os::WINDOWS => return error,
+            io::ErrorKind::PermissionDenied => {
+                "make the file writable for a group of the agent's user"
+            }
+            io::ErrorKind::ReadOnlyFilesystem => {
+                "add its directory to `ReadWritePaths=` with `systemctl edit ha-agent`"
+            }
+            _ => return error,
+        };
+        let message = format!("cannot write the file: {error}: {remedy}");
+        io::Error::new(error.kind(), message)
+    })
+}
+
+fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
+    let temporary = beside(path, ".ha-new");
+    let written = AtomicFile::create(path, &temporary, FileMode::Private).and_then(|mut file| {
+        file.write_all(content)?;
+        file.commit()
+    });
+    written.inspect_err(|_| drop(fs::remove_file(&temporary)))
+}
+
+fn expect(path: &Path, old: &[u8]) -> io::Result<()> {
+    if read(path)? == old {
+        return Ok(());
+    }
+    let message = "another program changed the file during the update";
+    Err(io::Error::other(message))
+}
+
+/// An owner that the process's user namespace does not map gives `InvalidInput`.
+fn is_denied(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
+    matches!(
+        error.kind(),
+        PermissionDenied | ReadOnlyFilesystem | InvalidInput
+    )
+}
+
+fn beside(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
 }

@@ -4,14 +4,15 @@
 //!   nodes + format (`Editor`) --edit--> new content and a diff --`file::replace`--> the file
 //! ```
 //!
-//! Files are treated as bytes. Order, comments, unknown keys, line endings, byte order mark and
-//! encoding are preserved, as are list items that someone else added.
+//! Files have the syntax of Java properties. Order, comments, unknown keys, line endings, byte
+//! order mark and encoding are preserved, as are list items that someone else added.
 
 mod editor;
 pub mod file;
 mod lines;
 mod list;
 mod numbered;
+mod properties;
 mod template;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,8 @@
-//! A comma-separated list of nodes on one line: `servers=10.0.0.1,10.0.0.2`.
+//! A comma-separated list of nodes under one key: `servers=10.0.0.1,10.0.0.2`.
 
 use crate::lines::TextFile;
-use crate::template::{parts, values};
+use crate::properties::{KeySyntax, items, unescape};
+use crate::template::{canonical, parts, values};
 use crate::{EditError, NodeEntry};
 use std::collections::BTreeSet;
 
@@ -29,45 +30,42 @@ impl ListEditor {
         ours: &BTreeSet<String>,
     ) -> Result<BTreeSet<String>, EditError> {
         let wanted = values(&self.item, nodes)?;
-        // The last of duplicate keys wins, as in Java properties.
-        let position = lines.all.iter().rposition(|line| {
-            line.parts()
-                .is_some_and(|(key, _)| key == self.key.as_bytes())
+        let syntax = KeySyntax::of([self.key.as_str()].into_iter());
+        let key = unescape(self.key.as_bytes());
+        // The last of duplicate keys wins.
+        let found = lines.all.iter().enumerate().rev().find_map(|(at, line)| {
+            let entry = line.entry(syntax).filter(|e| unescape(e.key) == key)?;
+            Some((at, entry.value.to_vec()))
         });
-        let Some(position) = position else {
+        let Some((position, value)) = found else {
             if !wanted.is_empty() {
                 let line = format!("{}={}", self.key, wanted.join(","));
                 lines.insert(lines.all.len(), &line);
             }
             return Ok(wanted.into_iter().collect());
         };
-        let line = &mut lines.all[position];
-        if line.is_continued() {
-            return Err(EditError::ContinuedLine(self.key.clone()));
-        }
-        let value = line.parts().map_or(&b""[..], |(_, value)| value).to_vec();
-        let items: Vec<&[u8]> = value.split(|b| *b == b',').collect();
+        let items = items(&value);
         let separator: &[u8] = if value.windows(2).any(|two| two == b", ") {
             b", "
         } else {
             b","
         };
-        let is = |item: &&[u8], name: &String| item.trim_ascii() == name.as_bytes();
-        let is_removed =
-            |item: &&[u8]| ours.iter().any(|o| is(item, o)) && !wanted.iter().any(|w| is(item, w));
-        let missing: Vec<_> = wanted
-            .iter()
-            .filter(|w| !items.iter().any(|item| is(item, w)))
-            .collect();
+        let id = |item: &[u8]| canonical(&self.key, &self.item, item);
+        let listed: BTreeSet<_> = items.iter().map(|item| id(item)).collect();
+        let mut removed: BTreeSet<_> = ours.iter().map(|item| id(item.as_bytes())).collect();
+        let mut missing = Vec::new();
+        for item in wanted.iter().map(String::as_bytes) {
+            removed.remove(&id(item));
+            if !listed.contains(&id(item)) {
+                missing.push(item);
+            }
+        }
         // Do not reformat a list that is already correct.
-        if !missing.is_empty() || items.iter().any(&is_removed) {
-            let kept = items.iter().filter(|item| !is_removed(item));
-            let all: Vec<&[u8]> = kept
-                .map(|item| item.trim_ascii())
-                .filter(|item| !item.is_empty())
-                .chain(missing.iter().map(|name| name.as_bytes()))
-                .collect();
-            line.set_value(&all.join(separator));
+        if !missing.is_empty() || !listed.is_disjoint(&removed) {
+            let kept = items.into_iter();
+            let kept = kept.filter(|item| !item.is_empty() && !removed.contains(&id(item)));
+            let all: Vec<&[u8]> = kept.chain(missing).collect();
+            lines.all[position].set_value(syntax, &all.join(separator));
         }
         Ok(wanted.into_iter().collect())
     }

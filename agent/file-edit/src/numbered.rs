@@ -10,7 +10,8 @@
 //! lines, and its entry stays as the installer wrote it.
 
 use crate::lines::TextFile;
-use crate::template::{parts, values};
+use crate::properties::{KeySyntax, unescape};
+use crate::template::{canonical, parts, values};
 use crate::{EditError, NodeEntry};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +25,7 @@ const FIRST: u32 = 2;
 pub struct NumberedEditor {
     /// The keys, without their number, and the value templates. Never empty.
     lines: Vec<(String, String)>,
+    syntax: KeySyntax,
 }
 
 /// For one number: the positions in the file of each template's lines.
@@ -37,11 +39,13 @@ impl NumberedEditor {
             let prefix = prefix.ok_or_else(|| EditError::Template(line.clone()))?;
             Ok((prefix.to_owned(), value.to_owned()))
         };
-        let lines: Vec<_> = lines.iter().map(line).collect::<Result<_, EditError>>()?;
+        let lines: Vec<(String, String)> =
+            lines.iter().map(line).collect::<Result<_, EditError>>()?;
         if lines.is_empty() {
             return Err(EditError::Template(String::new()));
         }
-        Ok(NumberedEditor { lines })
+        let syntax = KeySyntax::of(lines.iter().map(|(key, _)| key.as_str()));
+        Ok(NumberedEditor { lines, syntax })
     }
 
     pub fn edit(
@@ -56,9 +60,11 @@ impl NumberedEditor {
             .map(|(_, value)| values(value, nodes))
             .collect::<Result<_, EditError>>()?;
         let ids = &columns[0];
+        let id = |name: &String| self.canonical(0, name.as_bytes());
+        let wanted: Vec<Vec<u8>> = ids.iter().map(id).collect();
         for (at, name) in ids.iter().enumerate() {
             // The second node would overwrite the first.
-            if let Some(before) = ids[..at].iter().position(|known| known == name) {
+            if let Some(before) = wanted[..at].iter().position(|known| *known == wanted[at]) {
                 let [one, other] = [before, at].map(|n| nodes[n].facts.get("name"));
                 let called = |name: Option<&String>| name.cloned().unwrap_or_default();
                 return Err(EditError::DuplicateId(
@@ -68,27 +74,22 @@ impl NumberedEditor {
                 ));
             }
         }
-        let existing = self.numbers(lines)?;
+        let existing = self.numbers(lines);
         let highest = existing.keys().next_back().map_or(0, |n| n + 1);
-        self.remove(lines, &existing, |name| {
-            ours.contains(name) && !ids.iter().any(|known| known == name)
-        });
+        let removed = ours.iter().map(id).filter(|id| !wanted.contains(id));
+        self.remove(lines, &existing, &removed.collect());
 
         let mut next = highest.max(FIRST);
-        for (node, name) in ids.iter().enumerate() {
-            let existing = self.numbers(lines)?;
+        for (node, id) in wanted.iter().enumerate() {
+            let existing = self.numbers(lines);
             let number = existing
                 .iter()
-                .find(|(_, positions)| self.is(lines, positions, name));
+                .find(|(_, positions)| self.id(lines, positions).as_ref() == Some(id));
             if let Some((number, positions)) = number {
                 self.correct(lines, *number, positions, &columns, node);
                 continue;
             }
-            let elsewhere = |line: &crate::lines::Line| {
-                line.parts()
-                    .is_some_and(|(_, value)| value == name.as_bytes())
-            };
-            if lines.all.iter().any(elsewhere) {
+            if self.is_a_value(lines, id) {
                 continue;
             }
             let last = existing.values().flat_map(BTreeMap::values).flatten().max();
@@ -103,18 +104,19 @@ impl NumberedEditor {
     }
 
     /// Finds the lines of each number. A key without a number counts as number 1.
-    fn numbers(&self, lines: &TextFile) -> Result<BTreeMap<u32, LinePositions>, EditError> {
+    fn numbers(&self, lines: &TextFile) -> BTreeMap<u32, LinePositions> {
         let mut numbers: BTreeMap<u32, LinePositions> = BTreeMap::new();
         for (at, line) in lines.all.iter().enumerate() {
-            let Some((key, _)) = line.parts() else {
+            let Some(entry) = line.entry(self.syntax) else {
                 continue;
             };
+            let key = unescape(entry.key);
             let found = self
                 .lines
                 .iter()
                 .enumerate()
                 .find_map(|(column, (own, _))| {
-                    let digits = key.strip_prefix(own.as_bytes())?;
+                    let digits = key.strip_prefix(&unescape(own.as_bytes())[..])?;
                     let digits = std::str::from_utf8(digits).ok()?;
                     if digits.is_empty() {
                         return Some((column, 1));
@@ -126,38 +128,44 @@ impl NumberedEditor {
                     ))
                 });
             if let Some((column, number)) = found {
-                if line.is_continued() {
-                    return Err(EditError::ContinuedLine(
-                        String::from_utf8_lossy(key).into_owned(),
-                    ));
-                }
                 let positions = numbers.entry(number).or_default();
                 positions.entry(column).or_default().push(at);
             }
         }
-        Ok(numbers)
+        numbers
     }
 
-    /// Whether these lines belong to the node identified by `name`.
-    fn is(&self, lines: &TextFile, positions: &LinePositions, name: &str) -> bool {
-        // The last of duplicate keys wins.
-        let last = positions.get(&0).and_then(|positions| positions.last());
-        let value = last.and_then(|at| Some(lines.all[*at].parts()?.1));
-        value == Some(name.as_bytes())
+    fn canonical(&self, column: usize, value: &[u8]) -> Vec<u8> {
+        let (key, template) = &self.lines[column];
+        canonical(key, template, value)
+    }
+
+    /// The identifier of the node to which these lines belong. The last of duplicate keys wins.
+    fn id(&self, lines: &TextFile, positions: &LinePositions) -> Option<Vec<u8>> {
+        let entry = lines.all[*positions.get(&0)?.last()?].entry(self.syntax)?;
+        Some(self.canonical(0, entry.value))
+    }
+
+    /// Whether the application reads `id` as the value of any key.
+    fn is_a_value(&self, lines: &TextFile, id: &[u8]) -> bool {
+        let mut seen = BTreeSet::new();
+        let entries = lines.all.iter().rev().filter_map(|l| l.entry(self.syntax));
+        let mut effective = entries.filter(|entry| seen.insert(unescape(entry.key)));
+        effective.any(|entry| self.canonical(0, entry.value) == id)
     }
 
     fn remove(
         &self,
         lines: &mut TextFile,
         existing: &BTreeMap<u32, LinePositions>,
-        is_removed: impl Fn(&str) -> bool,
+        removed: &BTreeSet<Vec<u8>>,
     ) {
         let mut gone = BTreeSet::new();
         for positions in existing.range(FIRST..).map(|(_, positions)| positions) {
-            let last = positions.get(&0).and_then(|positions| positions.last());
-            let value = last.and_then(|at| Some(lines.all[*at].parts()?.1));
-            let name = value.map(String::from_utf8_lossy);
-            if name.is_some_and(|name| is_removed(&name)) {
+            if self
+                .id(lines, positions)
+                .is_some_and(|id| removed.contains(&id))
+            {
                 gone.extend(positions.values().flatten().copied());
             }
         }
@@ -184,8 +192,11 @@ impl NumberedEditor {
             {
                 Some(at) => {
                     let line = &mut lines.all[*at];
-                    if line.parts().is_some_and(|(_, now)| now != value.as_bytes()) {
-                        line.set_value(value.as_bytes());
+                    let now = line
+                        .entry(self.syntax)
+                        .map(|e| self.canonical(column, e.value));
+                    if now != Some(self.canonical(column, value.as_bytes())) {
+                        line.set_value(self.syntax, value.as_bytes());
                     }
                 }
                 // Add nothing to the first entry, which the installer wrote.

@@ -1,5 +1,6 @@
 //! Line templates, whose `{name}` placeholders are filled in for each node.
 
+use crate::properties::{ends_in_escape, unescape};
 use crate::{EditError, NodeEntry};
 
 /// Splits and validates a `KEY=VALUE` template.
@@ -11,6 +12,18 @@ pub fn parts(line: &str) -> Result<(&str, &str), EditError> {
         return Err(wrong());
     }
     Ok((key.trim(), value.trim()))
+}
+
+/// The form in which two values of the line `KEY=VALUE` are compared: as the application reads
+/// them, and a GUID in lower case. A GUID is recognised by its name or by its hexadecimal digits.
+pub fn canonical(key: &str, template: &str, value: &[u8]) -> Vec<u8> {
+    let mut value = unescape(value).trim_ascii().to_vec();
+    let names_guid = |text: &str| text.to_ascii_lowercase().contains("guid");
+    let is_hex = |b: &u8| b.is_ascii_hexdigit() || b"-:{}".contains(b);
+    if names_guid(key) || names_guid(template) || value.iter().all(is_hex) {
+        value.make_ascii_lowercase();
+    }
+    value
 }
 
 /// Expands a value template for each node.
@@ -40,5 +53,8 @@ fn fill(template: &str, nodes: &NodeEntry) -> Result<String, EditError> {
         rest = tail;
     }
     filled.push_str(rest);
+    if ends_in_escape(filled.as_bytes()) {
+        return Err(EditError::Backslash(filled));
+    }
     Ok(filled)
 }

@@ -1,5 +1,8 @@
 //! Tests with the vendor's documented files, and with thousands of generated ones.
 
+mod java;
+mod vendor_files;
+
 use super::*;
 use rand::rngs::StdRng;
 use rand::{Rng as _, RngExt as _, SeedableRng as _};
@@ -134,8 +137,8 @@ fn a_list_in_one_line_keeps_its_order_and_its_blanks() {
         assert_eq!(text(&edited), after);
     }
     let is_continued = b"infrastructureServiceAddresses=10.0.0.3,\\\n  10.0.0.1\n";
-    let refused = editor.edit(is_continued, &nodes, &known(&[])).unwrap_err();
-    assert!(refused.to_string().contains("one line"), "{refused}");
+    let edited = editor.edit(is_continued, &nodes, &known(&[])).unwrap();
+    assert_eq!(edited.content, is_continued);
 }
 
 #[test]
@@ -254,7 +257,8 @@ fn a_file_is_replaced_atomically() {
     fs::write(&real, "old").unwrap();
     fs::set_permissions(&real, fs::Permissions::from_mode(0o640)).unwrap();
     symlink(&real, &link).unwrap();
-    file::replace(&link, b"old", b"new").unwrap();
+    let undo = dir.path().join("undo");
+    file::replace(&link, b"old", b"new", &undo).unwrap();
     assert_eq!(fs::read(&real).unwrap(), b"new");
     assert!(link.is_symlink());
     assert_eq!(
@@ -266,7 +270,7 @@ fn a_file_is_replaced_atomically() {
         b"old"
     );
 
-    let changed = file::replace(&real, b"old", b"newer").unwrap_err();
+    let changed = file::replace(&real, b"old", b"newer", &undo).unwrap_err();
     assert!(changed.to_string().contains("another program"), "{changed}");
     assert_eq!(fs::read(&real).unwrap(), b"new");
     assert_eq!(

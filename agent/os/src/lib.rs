@@ -12,12 +12,14 @@ compile_error!("only Linux and Windows are supported");
 mod acl;
 pub mod clock;
 pub mod desktop;
+pub mod fault;
 pub mod fs;
 pub mod ipc;
 pub mod machine;
 pub mod paths;
 pub mod process;
 pub mod service;
+pub mod text;
 pub mod users;
 #[cfg(windows)]
 pub mod windows;

@@ -80,6 +80,18 @@ impl ManagedFiles {
         let this = Arc::new(self);
         let me = this.cx.member.id;
         let mut done = HookResults::new();
+        // A file needs its repair even if no hook refers to it any more.
+        let starting = this.clone();
+        let repairing = tokio::task::spawn_blocking(move || {
+            for error in starting
+                .files
+                .values()
+                .filter_map(|f| starting.repair(f).err())
+            {
+                tracing::error!("{error}");
+            }
+        });
+        repairing.await.ok();
         loop {
             this.cx.env.clock.rest(INSPECT_INTERVAL).await;
             let facts = this.cx.consensus.facts();
@@ -162,9 +174,23 @@ impl ManagedFiles {
                 hook.file, hook.label
             )
         })?;
+        self.repair(file)?;
         let old = file::read(&file.path);
         let old = old.map_err(|error| format!("{}: {error}", file.path.display()))?;
         Ok((file, old))
+    }
+
+    fn undo_path(&self, file: &FileConfig) -> PathBuf {
+        self.kept.with_file_name(format!("hook-{}.undo", file.name))
+    }
+
+    fn repair(&self, file: &FileConfig) -> Result<(), String> {
+        let path = file.path.display();
+        let repaired = file::repair(&file.path, &self.undo_path(file));
+        if repaired.map_err(|e| format!("cannot repair {path} after an interrupted write: {e}"))? {
+            tracing::warn!(file = %path, "restored the file after an interrupted write");
+        }
+        Ok(())
     }
 
     /// Writes the file, runs the action, and waits until the local servers have been checked again.
@@ -205,7 +231,7 @@ impl ManagedFiles {
             // file.
             of_hook.extend(edited.ours.iter().cloned());
             self.save_managed(&ours)?;
-            let replaced = file::replace(&file.path, &old, &edited.content);
+            let replaced = file::replace(&file.path, &old, &edited.content, &self.undo_path(file));
             replaced.map_err(|e| format!("{}: {e}", file.path.display()))?;
             tracing::info!(hook = %hook.name, file = %file.path.display(), "hook updated the file:\n{}", edited.diff);
         }

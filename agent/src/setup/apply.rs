@@ -153,6 +153,8 @@ impl Work<'_> {
             match finding.verdict {
                 // This is the shell's open file limit. The service has its own.
                 Verdict::Warning if finding.check == "files" => {}
+                // A later step grants these permissions.
+                Verdict::Warning if finding.check == "hooks" => {}
                 Verdict::Warning => note(&finding.to_string()),
                 Verdict::Failed => failed += &format!("\n{finding}"),
                 Verdict::Ok | Verdict::Skipped => {}

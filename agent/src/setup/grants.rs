@@ -76,7 +76,9 @@ pub(super) fn linux(config: &AgentConfig, machine: &Machine) -> Result<Vec<Step>
             steps.extend(share(path, access, *needed, &mut groups));
         }
     }
-    let writable = needs.iter().filter(|(_, needed)| *needed & WRITE != 0);
+    let writable = needs
+        .iter()
+        .filter(|(_, needed)| **needed == READ | WRITE | ENTER);
     let writable: Vec<&Path> = writable.map(|(path, _)| *path).collect();
     let units: BTreeSet<&str> = machine.services.values().map(String::as_str).collect();
     let mut write = |path: &str, text: String, what: String| {
@@ -96,11 +98,7 @@ pub(super) fn linux(config: &AgentConfig, machine: &Machine) -> Result<Vec<Step>
         for group in groups.values() {
             what += &format!(", as a member of group {group}");
         }
-        let keeps_owners = !config.files.is_empty();
-        if keeps_owners {
-            what += ", with CAP_CHOWN to keep each file's owner";
-        }
-        write(DROP_IN, drop_in(&list, &groups, keeps_owners), what);
+        write(DROP_IN, drop_in(&list, &groups), what);
     }
     if !units.is_empty() {
         let list = units.iter().copied().collect::<Vec<_>>().join(", ");
@@ -115,16 +113,17 @@ pub(super) fn linux(config: &AgentConfig, machine: &Machine) -> Result<Vec<Step>
     Ok(steps)
 }
 
-/// The permission bits that the service needs on each path. A hook replaces its file, so it writes
-/// to the directory and only reads the file.
+/// The permission bits that the service needs on each path. A hook writes its file in place, and
+/// keeps the previous version in the same directory.
 fn needs<'a>(config: &AgentConfig, machine: &'a Machine) -> BTreeMap<&'a Path, u32> {
     let mut needs = BTreeMap::new();
     for path in application_paths(config) {
         let Some(real) = machine.paths.get(path) else {
             continue;
         };
-        let is_file = config.files.iter().any(|file| file.path == *path);
-        let first = is_file.then_some(READ).into_iter();
+        let files = config.files.iter().filter(|file| file.path == *path);
+        let first = files.map(|file| file.editor.as_ref().map_or(READ, |_| READ | WRITE));
+        let first = first.max().into_iter();
         let bits = first
             .chain([READ | WRITE | ENTER])
             .chain(std::iter::repeat(ENTER));
@@ -176,7 +175,7 @@ fn share(
     steps
 }
 
-fn drop_in(writable: &[String], groups: &BTreeMap<u32, String>, keeps_owners: bool) -> String {
+fn drop_in(writable: &[String], groups: &BTreeMap<u32, String>) -> String {
     let mut text = "# Written by `ha-agent setup`.\n[Service]\n".to_owned();
     for directory in writable {
         // With `-` the agent still starts while the directory is missing.
@@ -185,9 +184,6 @@ fn drop_in(writable: &[String], groups: &BTreeMap<u32, String>, keeps_owners: bo
     }
     for (gid, name) in groups {
         text += &format!("# {name}\nSupplementaryGroups={gid}\n");
-    }
-    if keeps_owners {
-        text += "# A hook gives the new file the owner of the old one.\nAmbientCapabilities=CAP_CHOWN\nCapabilityBoundingSet=CAP_CHOWN\n";
     }
     text
 }

@@ -225,7 +225,7 @@ fn a_hook_edit_keeps_the_acl_and_the_encoding() {
             set_acl(&path, others);
             let (before, old) = (security(&path), ha_file_edit::file::read(&path).unwrap());
             let new = editor.edit(&old, &nodes, &[].into()).unwrap().content;
-            ha_file_edit::file::replace(&path, &old, &new).unwrap();
+            ha_file_edit::file::replace(&path, &old, &new, &dir.path().join("undo")).unwrap();
             let expected = encode("# Büro\r\nservers=10.0.0.1,10.0.0.2\r\nend=1\r\n");
             assert_eq!(fs::read(&path).unwrap(), expected);
             assert_eq!(security(&path), before, "{others}");

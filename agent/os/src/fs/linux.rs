@@ -2,7 +2,7 @@
 
 use super::{FileMode, denied};
 use crate::users::{self, UserId};
-use rustix::fs::{FlockOperation, Mode, OFlags};
+use rustix::fs::{FlockOperation, Mode, OFlags, XattrFlags};
 use rustix::io::Errno;
 use std::fs::{self, File, Metadata, OpenOptions, Permissions};
 use std::io;
@@ -48,25 +48,24 @@ fn apply_mode(file: &File, mode: FileMode, target: &Path) -> io::Result<()> {
         FileMode::Default | FileMode::Private => return Ok(()),
         FileMode::Readable => Permissions::from_mode(0o644),
         FileMode::Executable => Permissions::from_mode(0o755),
-        FileMode::LikeTarget => {
-            let (new, old) = (file.metadata()?, fs::metadata(target)?);
-            return copy_ownership(file, &new, &old);
-        }
+        FileMode::LikeTarget => return copy_ownership(file, target),
     })
 }
 
 /// Changes the owner last: a process with only `CAP_CHOWN` cannot set the mode afterwards.
-fn copy_ownership(file: &File, new: &Metadata, old: &Metadata) -> io::Result<()> {
+fn copy_ownership(file: &File, target: &Path) -> io::Result<()> {
+    let (new, old) = (file.metadata()?, fs::metadata(target)?);
     let explain = |error: io::Error| {
         let (user, group) = (old.uid(), old.gid());
         let message = format!(
-            "cannot give the new file the owner {user} and the group {group} of the old one ({error}): grant the agent CAP_CHOWN, as docs/actions.md describes"
+            "cannot give the new file the owner {user} and the group {group} of the old one: {error}"
         );
         io::Error::new(error.kind(), message)
     };
     if new.gid() != old.gid() {
         fchown(file, None, Some(old.gid())).map_err(explain)?;
     }
+    copy_acl(file, target)?;
     file.set_permissions(old.permissions())?;
     if new.uid() != old.uid() {
         fchown(file, Some(old.uid()), None).map_err(explain)?;
@@ -76,6 +75,22 @@ fn copy_ownership(file: &File, new: &Metadata, old: &Metadata) -> io::Result<()>
         }
     }
     Ok(())
+}
+
+/// If `target` has no POSIX ACL, this removes the one that `file` inherited from its directory.
+fn copy_acl(file: &File, target: &Path) -> io::Result<()> {
+    const ACL: &str = "system.posix_acl_access";
+    // The kernel's limit for an extended attribute.
+    let mut acl = vec![0_u8; 64 << 10];
+    let copied = match rustix::fs::getxattr(target, ACL, &mut acl[..]) {
+        Ok(length) => rustix::fs::fsetxattr(file, ACL, &acl[..length], XattrFlags::empty()),
+        Err(Errno::NODATA) => rustix::fs::fremovexattr(file, ACL),
+        Err(error) => Err(error),
+    };
+    match copied {
+        Ok(()) | Err(Errno::NODATA | Errno::NOTSUP) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Creates a new file for writing that only its owner can open.
@@ -269,6 +284,26 @@ mod tests {
         let file = AtomicFile::create(&target, &temporary, FileMode::LikeTarget).unwrap();
         file.rename().unwrap();
         assert_eq!(fs::metadata(&target).unwrap().mode() & 0o7777, 0o6755);
+    }
+
+    #[test]
+    fn a_replacement_keeps_the_acl() {
+        const ACL: &str = "system.posix_acl_access";
+        // Version 2, then tag, permissions and id: user::rw-, user:7:rw-, group::r--, mask::rw-,
+        // other::---.
+        let acl = b"\x02\0\0\0\x01\0\x06\0\xff\xff\xff\xff\x02\0\x06\0\x07\0\0\0\x04\0\x04\0\xff\xff\xff\xff\x10\0\x06\0\xff\xff\xff\xff\x20\0\0\0\xff\xff\xff\xff";
+        let dir = tempfile::tempdir().unwrap();
+        let (target, temporary) = (dir.path().join("t"), dir.path().join("n"));
+        fs::write(&target, "old").unwrap();
+        match rustix::fs::setxattr(&target, ACL, acl, XattrFlags::empty()) {
+            Err(Errno::NOTSUP) => return eprintln!("skipped: the file system has no ACLs"),
+            set => set.unwrap(),
+        }
+        let file = AtomicFile::create(&target, &temporary, FileMode::LikeTarget).unwrap();
+        file.rename().unwrap();
+        let mut kept = [0_u8; 100];
+        let length = rustix::fs::getxattr(&target, ACL, &mut kept[..]).unwrap();
+        assert_eq!(&kept[..length], acl);
     }
 
     #[test]

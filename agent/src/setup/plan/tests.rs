@@ -40,6 +40,7 @@ impl Case {
             name: "node-1".to_owned(),
             listen: "10.0.0.1:7400".parse().unwrap(),
             role: Role::Server,
+            vip_mode: None,
             template: NodeTemplate::new(&labels, &Platform::Linux),
             labels,
             settings: pairs(&[
@@ -139,14 +140,20 @@ fn a_first_node_gets_its_files_grants_and_cluster() {
         (CONFIG, "labels = [\"dispatcher\", \"spoc\"]"),
         (DROP_IN, "ReadWritePaths=\"-/opt/paragon/SPOC/ims\"\n"),
         (DROP_IN, "SupplementaryGroups=990\n"),
-        (DROP_IN, "AmbientCapabilities=CAP_CHOWN\n"),
         (POLKIT_RULE, r#"["ims.service","spoc.service"].indexOf"#),
     ] {
         let text = files[Path::new(file)];
         assert!(text.contains(expected), "{expected}: {text}");
     }
+    let drop_in = files[Path::new(DROP_IN)];
+    assert!(!drop_in.contains("Capabilit") && !drop_in.contains("spoc.conf"));
     case.machine.service = Some(Status::NotInstalled);
     assert!(case.verbs().starts_with("check install write"));
+    case.own(&format!("{MODULES}/spoc.conf"), "paragon", 990, 0o644);
+    assert_eq!(
+        case.commands()[0],
+        format!("chmod g+w -- {MODULES}/spoc.conf")
+    );
 }
 
 #[test]
@@ -250,7 +257,15 @@ fn windows_opens_the_port_before_preflight_and_needs_no_grants() {
             format!("{netsh} delete rule name=ha-agent-cluster-7400"),
         ]
     );
-    assert!(case.plan().unwrap().notes[0].contains("cannot own the virtual IP"));
+    assert!(case.plan().unwrap().notes[0].contains("needs Npcap"));
+    case.request.vip_mode = Some("none".to_owned());
+    assert!(
+        case.plan()
+            .unwrap()
+            .notes
+            .iter()
+            .all(|n| !n.contains("Npcap"))
+    );
     case.machine.has_firewall_rule = true;
     assert!(case.commands().is_empty());
 }
@@ -309,6 +324,7 @@ fn a_doubtful_name_or_address_is_not_guessed() {
         name: "v".to_owned(),
         address: "10.0.0.100".parse().unwrap(),
         prefix: 24,
+        floating: Default::default(),
     };
     let choose = |source: &str| choose_address(source.parse().ok(), Some(&virtual_ip));
     assert_eq!(choose("10.0.0.1").unwrap().to_string(), "10.0.0.1");

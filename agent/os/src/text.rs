@@ -1,0 +1,260 @@
+//! Reads the text files that people save, in the encodings that their editors and shells write.
+//!
+//! UTF-8 and UTF-16 with a byte order mark give the same text as plain UTF-8. Line endings are left
+//! to the parsers, because they are data in a TOML string and in a file that a hook writes back.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::Path;
+use std::{error, fmt};
+
+/// The number of bytes from which the encoding is detected.
+const SAMPLE: usize = 64;
+const SAVE_AS_UTF8: &str = "save the file as UTF-8";
+
+/// The encoding of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encoding {
+    /// UTF-8 or another superset of ASCII.
+    Bytes,
+    Utf16Le,
+    Utf16Be,
+}
+
+impl Encoding {
+    /// Returns the encoding and the length of the byte order mark. Without a mark, UTF-16 is a
+    /// guess from the zero bytes that it gives Latin letters.
+    pub fn detect(bytes: &[u8]) -> (Encoding, usize) {
+        let (pairs, _) = bytes[..bytes.len().min(SAMPLE)].as_chunks::<2>();
+        let is_mostly_zero = |half: usize| {
+            let zero = pairs.iter().filter(|p| p[half] == 0 && p[1 - half] != 0);
+            zero.count() * 2 > pairs.len()
+        };
+        match bytes {
+            [0xef, 0xbb, 0xbf, ..] => (Encoding::Bytes, 3),
+            [0xff, 0xfe, ..] => (Encoding::Utf16Le, 2),
+            [0xfe, 0xff, ..] => (Encoding::Utf16Be, 2),
+            _ if is_mostly_zero(1) => (Encoding::Utf16Le, 0),
+            _ if is_mostly_zero(0) => (Encoding::Utf16Be, 0),
+            _ => (Encoding::Bytes, 0),
+        }
+    }
+
+    /// Converts UTF-16 to UTF-8, and passes other bytes through.
+    ///
+    /// # Errors
+    /// The bytes are not valid UTF-16.
+    pub fn decode(self, bytes: &[u8]) -> Result<Vec<u8>, ReadError> {
+        let unit = match self {
+            Encoding::Bytes => return Ok(bytes.to_vec()),
+            Encoding::Utf16Le => u16::from_le_bytes,
+            Encoding::Utf16Be => u16::from_be_bytes,
+        };
+        let (pairs, rest) = bytes.as_chunks::<2>();
+        let invalid = |before: &str| ReadError::after(before.as_bytes(), "invalid UTF-16".into());
+        let mut text = String::with_capacity(pairs.len());
+        for c in char::decode_utf16(pairs.iter().copied().map(unit)) {
+            text.push(c.map_err(|_| invalid(&text))?);
+        }
+        match rest {
+            [] => Ok(text.into_bytes()),
+            _ => Err(invalid(&text)),
+        }
+    }
+
+    /// Reverses [`Encoding::decode`].
+    pub fn encode(self, text: &[u8]) -> Vec<u8> {
+        let bytes = match self {
+            Encoding::Bytes => return text.to_vec(),
+            Encoding::Utf16Le => u16::to_le_bytes,
+            Encoding::Utf16Be => u16::to_be_bytes,
+        };
+        let text = String::from_utf8_lossy(text);
+        text.encode_utf16().flat_map(bytes).collect()
+    }
+}
+
+/// Why a file gives no text. The caller adds the file's name.
+#[derive(Debug)]
+pub enum ReadError {
+    Io(io::Error),
+    Content {
+        /// Counted from 1; 0 for the whole file.
+        line: usize,
+        found: String,
+        remedy: &'static str,
+    },
+}
+
+impl ReadError {
+    /// An encoding error in the line that follows the text `before`.
+    fn after(before: &[u8], found: String) -> ReadError {
+        ReadError::Content {
+            line: before.iter().filter(|b| **b == b'\n').count() + 1,
+            found,
+            remedy: SAVE_AS_UTF8,
+        }
+    }
+}
+
+impl fmt::Display for ReadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ReadError::Io(error) => error.fmt(f),
+            ReadError::Content {
+                line,
+                found,
+                remedy,
+            } => {
+                if *line > 0 {
+                    write!(f, "line {line}: ")?;
+                }
+                write!(f, "found {found}; {remedy}")
+            }
+        }
+    }
+}
+
+impl error::Error for ReadError {}
+
+impl From<io::Error> for ReadError {
+    fn from(error: io::Error) -> ReadError {
+        ReadError::Io(error)
+    }
+}
+
+/// Reads a file of at most `max` bytes, counted in UTF-8.
+///
+/// # Errors
+/// The file is unreadable or too large, or its encoding is ambiguous.
+pub fn read(path: &Path, max: usize) -> Result<String, ReadError> {
+    utf8(read_bytes(File::open(path)?, max)?)
+}
+
+/// Opens a file, or standard input for `-`.
+///
+/// # Errors
+/// The file cannot be opened.
+pub fn open_argument(path: &Path) -> io::Result<Box<dyn Read>> {
+    Ok(match path.as_os_str() == "-" {
+        true => Box::new(io::stdin()),
+        false => Box::new(File::open(path)?),
+    })
+}
+
+/// Like [`read`], but also accepts a code page, for formats whose comments may use one.
+///
+/// # Errors
+/// The source is unreadable, too large, or UTF-16 that is invalid or has no byte order mark.
+pub fn read_bytes(source: impl Read, max: usize) -> Result<Vec<u8>, ReadError> {
+    let saved = read_saved(source, max)?;
+    let (encoding, mark) = Encoding::detect(&saved);
+    if encoding != Encoding::Bytes && mark == 0 {
+        let found = "zero bytes, as in UTF-16 without a byte order mark";
+        return Err(ReadError::after(b"", found.to_owned()));
+    }
+    let text = encoding.decode(&saved[mark..])?;
+    if text.len() > max {
+        return Err(too_large(max));
+    }
+    Ok(text)
+}
+
+/// Reads the undecoded bytes of a text that has at most `max` bytes in UTF-8.
+///
+/// # Errors
+/// The source is unreadable or too large in any encoding.
+pub fn read_saved(source: impl Read, max: usize) -> Result<Vec<u8>, ReadError> {
+    // UTF-16 doubles the size, and a mark adds up to 3 bytes. One more detects an endless source.
+    let (mut saved, limit) = (Vec::new(), 2 * max as u64 + 4);
+    if source.take(limit).read_to_end(&mut saved)? as u64 == limit {
+        return Err(too_large(max));
+    }
+    Ok(saved)
+}
+
+/// Like [`read_bytes`], for a log of any length. Only UTF-16 is held in memory and limited.
+///
+/// # Errors
+/// As for [`read_bytes`].
+pub fn stream(
+    mut source: impl Read + 'static,
+    utf16_max: usize,
+) -> Result<Box<dyn BufRead>, ReadError> {
+    let mut head = Vec::new();
+    (&mut source).take(SAMPLE as u64).read_to_end(&mut head)?;
+    if let (Encoding::Bytes, mark) = Encoding::detect(&head) {
+        let head = io::Cursor::new(head.split_off(mark));
+        return Ok(Box::new(BufReader::new(head.chain(source))));
+    }
+    let text = read_bytes(head.as_slice().chain(source), utf16_max)?;
+    Ok(Box::new(io::Cursor::new(text)))
+}
+
+/// Requires UTF-8. The code page of other text cannot be known.
+///
+/// # Errors
+/// Names the first line that is not UTF-8. The text may be secret, so the error quotes none of it.
+pub fn utf8(text: Vec<u8>) -> Result<String, ReadError> {
+    String::from_utf8(text).map_err(|error| {
+        let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let found = "text that is not UTF-8, probably in a Windows code page such as 1252 (ANSI)";
+        ReadError::after(before, found.to_owned())
+    })
+}
+
+/// Removes the byte order mark and the line ending that `$(cat FILE)` leaves in a one-line value.
+pub fn trim_saved(value: &str) -> &str {
+    let value = value.strip_prefix('\u{feff}').unwrap_or(value);
+    let value = value.strip_suffix('\n').unwrap_or(value);
+    value.strip_suffix('\r').unwrap_or(value)
+}
+
+fn too_large(max: usize) -> ReadError {
+    ReadError::Content {
+        line: 0,
+        found: format!("more than {max} bytes"),
+        remedy: "check the path: no file of this kind is that large",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn text(saved: &[u8], max: usize) -> Result<String, String> {
+        let text = read_bytes(saved, max).and_then(utf8);
+        text.map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn marked_encodings_give_the_same_text_within_the_same_limit() {
+        for saved in [
+            &b"a\xc3\xa4\r\n"[..],
+            b"\xef\xbb\xbfa\xc3\xa4\r\n",
+            b"\xff\xfea\0\xe4\0\r\0\n\0",
+            b"\xfe\xff\0a\0\xe4\0\r\0\n",
+        ] {
+            assert_eq!(text(saved, 5).as_deref(), Ok("aä\r\n"));
+            assert!(text(saved, 4).unwrap_err().contains("more than 4 bytes"));
+            let streamed = io::read_to_string(stream(saved, 5).unwrap());
+            assert_eq!(streamed.unwrap(), "aä\r\n");
+        }
+        assert_eq!(text(b"", 5).as_deref(), Ok(""));
+        assert!(read_bytes(io::repeat(b'a'), 5).is_err());
+    }
+
+    #[test]
+    fn an_ambiguous_encoding_is_reported_with_its_line() {
+        for (saved, message) in [
+            (&b"a\n# B\xfcro\n"[..], "line 2: found text that is not"),
+            (b"a\0", "line 1: found zero bytes, as in UTF-16"),
+            (b"\0a\0\n", "line 1: found zero bytes, as in UTF-16"),
+            (b"\xff\xfea", "line 1: found invalid UTF-16"),
+            (b"\xff\xfe\n\0\0\xd8a\0", "line 2: found invalid UTF-16"),
+        ] {
+            let error = text(saved, 100).unwrap_err();
+            assert!(error.starts_with(message), "{error}");
+        }
+    }
+}
