@@ -67,8 +67,13 @@ pub async fn create(
         timing,
         cluster.promise.unwrap_or_else(|| timing.promise()),
     );
+    // A failure or a crash then leaves only a directory that the next attempt discards.
+    let staged = AgentConfig {
+        data_dir: staging::stage(&config.data_dir)?,
+        ..config.clone()
+    };
     let create_authority =
-        create_authority(config, &identity, cluster.config.certificate_lifetime)?;
+        create_authority(&staged, &identity, cluster.config.certificate_lifetime)?;
     let commands = [
         Command::Found {
             cluster_id: identity.cluster_id,
@@ -83,7 +88,9 @@ pub async fn create(
             expect: None,
         },
     ];
-    write_cluster(config, identity, commands, "init", None).await
+    let identity = write_cluster(&staged, identity, commands, "init", None).await?;
+    staging::commit(&config.data_dir, wall_now())?;
+    Ok(identity)
 }
 
 /// Writes a new cluster's Raft log, and then the identity. `after` is the last known term of the

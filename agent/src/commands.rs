@@ -9,7 +9,9 @@ use super::args::{AgentCommand, Args, Output};
 use clap::CommandFactory as _;
 use ha_agent::BoxError;
 use ha_agent::preflight::{self, PreflightContext, PreflightStage};
-use ha_config::{AgentConfig, parse_cluster};
+use ha_config::{
+    AgentConfig, ClusterFile, NodeNames, Problems, agent_warnings, cluster_warnings, parse_cluster,
+};
 use ha_core::model::ClusterConfig;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -65,7 +67,13 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
             let output = if json { Output::Json } else { output };
             let agent = read_agent(&config)?;
             let cluster = cluster
-                .map(|path| parse_cluster(&path.display().to_string(), &ha_config::read(&path)?))
+                .map(|path| {
+                    cluster_of(
+                        &agent,
+                        &path.display().to_string(),
+                        &ha_config::read(&path)?,
+                    )
+                })
                 .transpose()?;
             let findings = preflight::run_all(&PreflightContext {
                 config: &agent,
@@ -97,7 +105,10 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
             }
         }
         AgentCommand::Run { config, .. } => {
-            let agent = read_agent(&config)?;
+            let (agent, warnings) = agent_and_warnings(&config)?;
+            for warning in warnings {
+                tracing::warn!("{warning}");
+            }
             let stop = CancellationToken::new();
             stop_on_signal(&stop)?;
             let data_dir = agent.data_dir.clone();
@@ -109,17 +120,24 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
         AgentCommand::Check { config, cluster } => {
             let problems = ha_config::check(config.as_deref(), cluster.as_deref());
             if !problems.is_empty() {
-                return Err(ha_config::Problems(problems).into());
+                return Err(Problems(problems).into());
             }
             let (mut unchecked, mut notes) = (Vec::new(), Vec::new());
+            let agent = config.as_deref().map(agent_and_warnings).transpose()?;
+            let (agent, warnings) = agent.unzip();
+            let mut warnings = warnings.unwrap_or_default();
             if let Some(path) = &cluster {
-                let text = ha_config::read(path)?;
-                let cluster = parse_cluster(&path.display().to_string(), &text)?.config;
+                let (file, text) = (path.display().to_string(), ha_config::read(path)?);
+                let cluster = parse_cluster(&file, &text)?.config;
                 unchecked = nodes_of(&cluster);
-                let agent = config.as_deref().map(read_agent).transpose()?;
+                let names = agent.as_ref().map(NodeNames::of_agent).unwrap_or_default();
+                warnings.extend(cluster_warnings(&file, &text, &names));
                 notes = ha_config::exposed_port_warnings(&cluster, agent.as_ref());
             }
             let mut message = "the configuration is valid".to_owned();
+            for warning in &warnings {
+                message += &format!("\nwarning: {warning}");
+            }
             for note in &notes {
                 message += &format!("\nnote: {note}");
             }
@@ -132,7 +150,7 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
             print_result(
                 output,
                 &message,
-                &serde_json::json!({ "ok": true, "nodes": unchecked, "notes": notes }),
+                &serde_json::json!({ "ok": true, "nodes": unchecked, "notes": notes, "warnings": warnings }),
             );
         }
         AgentCommand::Install {
@@ -178,7 +196,12 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
                 &directory,
             )?;
         }
+        AgentCommand::TryWrite => preflight::answer_try_write()?,
         AgentCommand::Warden { mark } => ha_agent::platform::run_warden(mark, std::io::stdin())?,
+        AgentCommand::SuspendParent { pid, milliseconds } => {
+            let length = std::time::Duration::from_millis(milliseconds);
+            ha_os::fault::suspend_parent(pid, length.min(ha_core::control::drill::SUSPENSION_MAX))?;
+        }
         AgentCommand::Cleanup { for_restart, .. } => cleanup(for_restart, output)?,
     }
     Ok(())
@@ -244,8 +267,30 @@ fn cleanup(for_restart: bool, output: Output) -> Result<(), BoxError> {
     }
 }
 
-fn read_agent(path: &Path) -> Result<AgentConfig, ha_config::Problems> {
-    AgentConfig::parse(&path.display().to_string(), &ha_config::read(path)?)
+fn agent_and_warnings(path: &Path) -> Result<(AgentConfig, Vec<String>), Problems> {
+    let (file, text) = (path.display().to_string(), ha_config::read(path)?);
+    let agent = AgentConfig::parse(&file, &text)?;
+    Ok((agent, agent_warnings(&file, &text)))
+}
+
+/// Reads an `agent.toml` and prints its warnings.
+fn read_agent(path: &Path) -> Result<AgentConfig, Problems> {
+    let (agent, warnings) = agent_and_warnings(path)?;
+    print_warnings(&warnings);
+    Ok(agent)
+}
+
+/// Parses the `cluster.toml` for this node and prints its warnings.
+fn cluster_of(agent: &AgentConfig, file: &str, text: &str) -> Result<ClusterFile, Problems> {
+    let cluster = parse_cluster(file, text)?;
+    print_warnings(&cluster_warnings(file, text, &NodeNames::of_agent(agent)));
+    Ok(cluster)
+}
+
+fn print_warnings(warnings: &[String]) {
+    for warning in warnings {
+        eprintln!("warning: {warning}");
+    }
 }
 
 fn print_steps(output: Output, done: &[String]) {

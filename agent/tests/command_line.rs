@@ -118,3 +118,78 @@ fn usage_errors_use_the_requested_format() {
     assert_eq!(wrong.status.code(), Some(2));
     assert!(text(&wrong).contains("Usage:"), "{}", text(&wrong));
 }
+
+const INIT: [&str; 4] = [
+    "init",
+    "--config=agent.toml",
+    "--cluster=cluster.toml",
+    "--skip-preflight",
+];
+
+#[test]
+fn check_and_init_agree_on_a_saved_file() {
+    let marked = format!("\u{feff}{}", CLUSTER.replace('\n', "\r\n"));
+    let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let bare = CLUSTER.replace("5022", "5022, probe_interval = 15");
+    let invisible = format!("# \u{200e}{CLUSTER}");
+    for (content, code, message) in [
+        (marked.into_bytes(), 0, ""),
+        (utf16, 0, ""),
+        (bare.into_bytes(), 0, "warning: cluster.toml:6: probe_int"),
+        (invisible.into_bytes(), 8, "cluster.toml:1: "),
+        (b"\n# B\xfcro\r\n".to_vec(), 8, "cluster.toml:2: "),
+    ] {
+        let dir = files("127.0.0.1:7400");
+        std::fs::write(dir.path().join("cluster.toml"), content).expect("a file");
+        for args in [&["check", "--cluster=cluster.toml"][..], &INIT] {
+            let ran = agent(dir.path(), args);
+            let is_right = ran.status.code() == Some(code) && text(&ran).contains(message);
+            assert!(is_right, "{args:?}: {}", text(&ran));
+        }
+    }
+}
+
+#[test]
+fn a_failed_init_does_not_block_the_next() {
+    let dir = files("127.0.0.1:7400");
+    let long = format!("# {}{CLUSTER}", "x".repeat(100_000));
+    std::fs::write(dir.path().join("cluster.toml"), long).expect("a file");
+    // The file size limit kills the process while it writes the Raft log.
+    let killed = Command::new("sh")
+        .current_dir(dir.path())
+        .args(["-c", "ulimit -c 0; ulimit -f 64; exec \"$0\" \"$@\""])
+        .arg(env!("CARGO_BIN_EXE_ha-agent"))
+        .args(INIT)
+        .output();
+    assert!(!killed.expect("it runs").status.success());
+    let again = agent(dir.path(), &INIT);
+    assert!(again.status.success(), "{}", text(&again));
+    assert!(!dir.path().join("data/next-node").exists());
+}
+
+#[test]
+fn a_backup_whose_passphrase_included_a_byte_order_mark_opens() {
+    let (dir, typed) = (files("127.0.0.1:7400"), "made up for this test");
+    let at = |name: &str| dir.path().join(name);
+    std::fs::write(at("saved"), format!("\u{feff}{typed}\r\n")).expect("a file");
+    let export = [
+        "export",
+        "new",
+        "--config=agent.toml",
+        "--passphrase-file=saved",
+    ];
+    for args in [INIT, export] {
+        let ran = agent(dir.path(), &args);
+        assert!(ran.status.success(), "{}", text(&ran));
+    }
+    let new = std::fs::read(at("new")).expect("a backup");
+    let content = ha_trust::passphrase::decrypt(typed, &new).expect("the typed passphrase");
+    let old = ha_trust::passphrase::encrypt(&format!("\u{feff}{typed}"), &content);
+    let old = old.expect("a backup as 0.2 made it");
+    ha_agent::migrate::open_backup(typed, &old).expect("the typed passphrase");
+    std::fs::write(at("old"), old).expect("a file");
+    std::fs::remove_dir_all(at("data")).expect("the data directory");
+    let restore = ["restore", "old", export[2], export[3], "--skip-preflight"];
+    let restored = agent(dir.path(), &restore);
+    assert!(restored.status.success(), "{}", text(&restored));
+}

@@ -42,6 +42,9 @@ struct OnDisk {
 
 const FORMAT: u32 = 1;
 
+/// A credentials file has a few kilobytes.
+const FILE_MAX: usize = 1 << 20;
+
 impl Context {
     /// Reads a credentials file.
     ///
@@ -54,7 +57,7 @@ impl Context {
                 format!("cannot load credentials file {}: {found}", path.display()),
             )
         };
-        let text = std::fs::read_to_string(path).map_err(|e| {
+        let text = ha_os::text::read(path, FILE_MAX).map_err(|e| {
             wrong(e.to_string())
                 .remedy("ask an admin to create one with `ha-cli user add NAME --role ROLE`")
         })?;
@@ -184,6 +187,7 @@ mod tests {
     use ha_core::base::id::NodeId;
     use ha_core::base::time::Timestamp;
     use ha_core::state::trust::Access;
+    use ha_os::text::Encoding;
     use ha_trust::authority::{Authority, request};
     use std::time::Duration;
 
@@ -225,6 +229,11 @@ mod tests {
         context.credentials().unwrap();
         assert!(ha_os::fs::is_private(&path));
         let text = std::fs::read_to_string(&path).unwrap();
+        for encoding in [Encoding::Bytes, Encoding::Utf16Le] {
+            let marked = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+            std::fs::write(&path, encoding.encode(marked.as_bytes())).unwrap();
+            assert_eq!(Context::load(&path).unwrap(), context);
+        }
         for cut in [0, 1, text.len() / 2, text.len() - 1] {
             std::fs::write(&path, &text[..cut]).unwrap();
             assert_eq!(Context::load(&path).unwrap_err().exit, Exit::Usage);

@@ -8,7 +8,8 @@ use crate::context::Context;
 use crate::error::{RequestError, rejection_error};
 use crate::work_queue::{QueuePermit, WorkQueue};
 use ha_config::{
-    ClusterFile, PROBLEMS_MAX, Problem, node_address_problems, parse_cluster, virtual_ip_problem,
+    ClusterFile, NodeNames, PROBLEMS_MAX, Problem, cluster_warnings, node_address_problems,
+    parse_cluster, virtual_ip_problem,
 };
 use ha_core::base::time::format_duration;
 use ha_core::model::diff::{changes, reword};
@@ -91,6 +92,7 @@ impl ConfigService {
                 changes: valid.changes,
                 problems: Vec::new(),
                 notes: valid.notes,
+                warnings: valid.warnings,
             });
         }
         let (config, text) = fin_timeouts::proposal(&facts, valid.config, text);
@@ -103,6 +105,7 @@ impl ConfigService {
         let outcome = self.cx.propose_once(&r.by, r.asked.as_ref(), command);
         Ok(pb::ApplyReply {
             notes: valid.notes,
+            warnings: valid.warnings,
             ..self.configured(&outcome.await?)
         })
     }
@@ -237,6 +240,7 @@ struct ValidatedConfig {
     config: ClusterConfig,
     changes: Vec<String>,
     notes: Vec<String>,
+    warnings: Vec<String>,
 }
 
 /// Parses and validates a file. This is slow for large files.
@@ -254,7 +258,9 @@ fn validate(
     if !problems.is_empty() {
         return Err(problems);
     }
+    let names = NodeNames::of_cluster(facts);
     Ok(ValidatedConfig {
+        warnings: [cluster_warnings(file, text, &names), names.case_warnings()].concat(),
         changes: reworded(changes(&fin_timeouts::current(facts), &parsed.config)),
         notes: apply_notes(facts, &parsed.config, now),
         config: parsed.config,

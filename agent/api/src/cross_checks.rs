@@ -43,10 +43,18 @@ pub(crate) fn unused_labels(facts: &Facts, written: &ClusterConfig) -> Vec<Strin
     let meshes = meshes.map(|m| (format!("connectivity check {}", m.name), &m.label));
     let sames = written.sames.iter();
     let sames = sames.map(|s| (format!("consistency check {}", s.name), &s.label));
+    let all = servers.chain(meshes).chain(sames);
+    all.filter_map(|(what, label)| Some(format!("{what}: {}", unknown_label(facts, label)?)))
+        .collect()
+}
+
+/// If no node has `label`, says so and lists the labels that the nodes have.
+pub(crate) fn unknown_label(facts: &Facts, label: &str) -> Option<String> {
     let labels = facts.belongings.values().flat_map(|of| &of.labels);
+    if labels.clone().any(|known| known == label) {
+        return None;
+    }
     let known: BTreeSet<&str> = labels.map(String::as_str).collect();
-    let lost = servers.chain(meshes).chain(sames);
-    let lost = lost.filter(|(_, label)| !known.contains(label.as_str()));
     let there = match known.is_empty() {
         true => "no node sets `labels` in agent.toml".to_owned(),
         false => format!(
@@ -54,8 +62,7 @@ pub(crate) fn unused_labels(facts: &Facts, written: &ClusterConfig) -> Vec<Strin
             known.iter().copied().collect::<Vec<_>>().join(", ")
         ),
     };
-    lost.map(|(what, label)| format!("{what}: no node has the label {label} ({there})"))
-        .collect()
+    Some(format!("no node has the label {label} ({there})"))
 }
 
 fn reports<'a>(snapshot: &'a ControllerStatus) -> impl Fn(NodeId) -> Option<&'a CrossCheckReport> {

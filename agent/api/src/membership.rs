@@ -175,6 +175,7 @@ impl Membership {
             cluster_generation: meet::cluster_lineage(&self.cx).generation,
             notes: two_node_warning(&facts, &self.cx.member.name)
                 .into_iter()
+                .chain(ha_config::NodeNames::of_cluster(&facts).case_warnings())
                 .collect(),
         })
     }

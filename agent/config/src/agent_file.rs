@@ -16,7 +16,7 @@ pub use log::LogConfig;
 pub use runtime_socket::RuntimeSocket;
 pub use web::WebConfig;
 
-use self::platform::{is_absolute, path_remedy};
+use self::platform::{INTERFACE_REMEDY, is_absolute, is_interface_name, path_remedy};
 use crate::problems::{Checker, Problems};
 use crate::values::NAME_REMEDY;
 use action::RawAction;
@@ -40,11 +40,8 @@ const AGENT_FILE_MAX: usize = 64 << 10;
 const PROXY_PORT: u16 = 15_000;
 /// Each gateway is probed every second.
 const GATEWAYS_MAX: usize = 8;
-/// The kernel's limit for an interface name.
-const INTERFACE_MAX: usize = 15;
 /// Applies separately to labels, facts and files.
 const ENTRIES_MAX: usize = 64;
-const INTERFACE_REMEDY: &str = "write an interface name from `ip link`, e.g. \"eth0\", or one per virtual IP: { print = \"eth0.20\" }";
 
 /// How this node receives traffic for a virtual IP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,14 +49,31 @@ pub enum VipMode {
     /// The agent adds the address to an interface, and the kernel redirects traffic to the proxy.
     /// Needs privileges.
     Kernel,
+    /// The agent answers for the address itself, from raw frames. The operating system never has
+    /// the address. Needs Npcap on Windows, and `CAP_NET_RAW` on Linux.
+    Packet,
+    /// This node never owns a virtual IP.
+    None,
     /// The proxy binds to an address that already exists, such as a loopback address. Needs no
     /// privileges.
     Bind,
 }
 
+impl VipMode {
+    /// The value in `agent.toml`.
+    pub const fn word(self) -> &'static str {
+        match self {
+            VipMode::Kernel => "kernel",
+            VipMode::Packet => "packet",
+            VipMode::None => "none",
+            VipMode::Bind => "bind",
+        }
+    }
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RawAgent {
+pub(crate) struct RawAgent {
     name: Spanned<String>,
     data_dir: Spanned<std::path::PathBuf>,
     listen: Spanned<String>,
@@ -140,7 +154,15 @@ pub struct AgentConfig {
 impl AgentConfig {
     /// Whether this node adds virtual IPs to an interface, which needs privileges.
     pub fn manages_kernel_addresses(&self) -> bool {
-        self.vip == VipMode::Kernel && self.role == Role::Server
+        self.vip_mode() == VipMode::Kernel
+    }
+
+    /// The mode that is in effect: a witness ignores `vip`.
+    pub fn vip_mode(&self) -> VipMode {
+        match self.role {
+            Role::Server => self.vip,
+            Role::Witness => VipMode::None,
+        }
     }
 
     /// Returns the virtual IPs that are this node's own addresses.
@@ -224,12 +246,8 @@ impl AgentConfig {
                 parsed
             }
         };
-        let vip = c.choice(
-            "vip",
-            raw.vip.as_ref(),
-            &[("kernel", VipMode::Kernel), ("bind", VipMode::Bind)],
-            VipMode::Kernel,
-        );
+        let modes = platform::VIP_MODES;
+        let vip = c.choice("vip", raw.vip.as_ref(), modes, modes[0].1);
         let names = [
             ("on_conflict", &raw.on_conflict),
             ("on_claim", &raw.on_claim),
@@ -390,10 +408,7 @@ impl Checker<'_> {
     }
 
     fn interface(&mut self, at: usize, name: &str) -> Option<String> {
-        let fits = (1..=INTERFACE_MAX).contains(&name.len())
-            && name
-                .bytes()
-                .all(|b| b.is_ascii_graphic() && !b"\"\\*$/".contains(&b));
+        let fits = is_interface_name(name);
         if !fits {
             self.problem(at, "interface", format!("{name:?}"), INTERFACE_REMEDY);
         }

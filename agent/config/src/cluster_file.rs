@@ -3,6 +3,7 @@
 mod backend;
 mod certificate;
 mod check;
+mod check_connect;
 mod cluster;
 mod consistency_check;
 mod frontend;
@@ -18,12 +19,14 @@ mod trigger;
 mod virtual_ip;
 
 use crate::bounded_list::BoundedList;
+use crate::document::{Leaf, leaves};
 use crate::problems::{Checker, Problems, listed};
 use backend::{BACKENDS_MAX, RawBackend};
 use cluster::RawClusterTable;
 use consistency_check::{CONSISTENCY_CHECKS_MAX, RawConsistencyCheck};
 use frontend::{FRONTENDS_MAX, LISTENERS_MAX, RawFrontend};
 use group::{GROUPS_MAX, RawGroup};
+use ha_core::base::text::{is_control, validate_strings, validation_error};
 use ha_core::model::{Backend, ClusterConfig, Frontend, Group, Timing};
 use hook::{HOOKS_MAX, RawHook};
 use mesh::{MESH_PORTS_MAX, MESHES_MAX, RawMesh};
@@ -59,7 +62,7 @@ pub struct ClusterFile {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RawCluster {
+pub(crate) struct RawCluster {
     cluster: Option<RawClusterTable>,
     #[serde(default)]
     virtual_ip: BoundedList<RawVirtualIp, VIRTUAL_IPS_MAX>,
@@ -146,6 +149,7 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
     let trigger = |raw| c.trigger(&triggers.key, raw, &backends);
     let whens = triggers.tables().iter().filter_map(trigger).collect();
     c.check_port_overlap(&raw.frontend, &frontends);
+    c.check_local_ports(&raw.virtual_ip, &virtual_ips, &frontends);
     let meshes = raw.mesh.iter().map(|m| c.mesh(m)).collect();
     let sames = consistency
         .tables()
@@ -168,7 +172,9 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
     };
     c.check_http_mode(&raw.frontend, &raw.backend, &config);
     c.check_fullconn(&raw.backend, &config);
+    c.check_active_passive(&raw.backend, &config);
     c.check_client_source(&raw.backend, &config);
+    c.check_storable(&config);
     c.finish(Some(ClusterFile {
         config,
         timing,
@@ -208,6 +214,27 @@ impl<'a> KnownNames<'a> {
 }
 
 impl Checker<'_> {
+    /// Applies the Raft log's rules for text, so that `check` accepts only what `init` and `apply`
+    /// can store.
+    fn check_storable(&mut self, config: &ClusterConfig) {
+        let is_refused = |(_, c): &(usize, char)| is_control(*c) && !"\n\r\t".contains(*c);
+        if let Some((at, c)) = self.text.char_indices().find(is_refused) {
+            let found = format!("the invisible character U+{:04X}", u32::from(c));
+            self.problem(at, "the file", found, "remove it, or type the line again");
+        }
+        if self.has_problems() {
+            return;
+        }
+        if let Err(invalid) = validate_strings(config) {
+            let has_it = |l: &Leaf| validation_error(&l.value).as_ref() == Some(&invalid.why);
+            let candidates = leaves(self.text).into_iter().filter(has_it);
+            let leaf = candidates.max_by_key(|leaf| leaf.key == invalid.field);
+            let (at, key) = leaf.map_or((0, invalid.field), |leaf| (leaf.span.start, leaf.key));
+            let remedy = "a backslash needs single quotes around the value";
+            self.problem(at, &key, format!("a text that {}", invalid.why), remedy);
+        }
+    }
+
     /// Checks the size limits before the text is parsed.
     fn text_fits(&mut self) -> bool {
         let (size, max) = (self.text.len(), FILE_MAX);
@@ -253,6 +280,11 @@ impl Checker<'_> {
             geo_networks.filter_map(|m| Some(m.clients.as_ref()?.get_ref().all().len()));
         let counted = [
             ("virtual_ip", raw.virtual_ip.found(), VIRTUAL_IPS_MAX),
+            (
+                "virtual_ip.local_ports",
+                raw.virtual_ip.iter().map(RawVirtualIp::listed_ports).sum(),
+                LISTENERS_MAX,
+            ),
             ("frontend", raw.frontend.found(), FRONTENDS_MAX),
             ("frontend.listeners", listeners.sum(), LISTENERS_MAX),
             ("backend", raw.backend.found(), BACKENDS_MAX),

@@ -11,10 +11,13 @@ pub mod agent_file;
 mod bounded_list;
 pub mod cluster_file;
 mod defaults;
+mod document;
+mod mistakes;
 mod problems;
 pub mod units;
 mod validate;
 mod values;
+mod warnings;
 
 pub use agent_file::{
     ActionConfig, AgentConfig, BackupConfig, FileConfig, LogConfig, RuntimeSocket, VipMode,
@@ -24,50 +27,36 @@ pub use cluster_file::{ClusterFile, parse_cluster};
 pub use defaults::default_values;
 pub use problems::{PROBLEMS_MAX, Problem, Problems};
 pub use values::is_name;
+pub use warnings::{NodeNames, agent_warnings, cluster_warnings};
 
 use ha_core::model::node_address::NodeAddressClash;
 use ha_core::model::{ClusterConfig, exposed_ports, node_address};
-use std::fs::File;
-use std::io::{self, Read as _};
+use ha_os::text::{self, ReadError};
 use std::net::IpAddr;
 use std::path::Path;
 
 /// Reads a configuration file as text.
 ///
 /// # Errors
-/// Returns one problem if the file is unreadable or too large.
+/// Returns one problem if the file is unreadable or too large, or its encoding is ambiguous.
 pub fn read(path: &Path) -> Result<String, Problems> {
-    let whole = |found: String, remedy: &str| {
+    text::read(path, cluster_file::FILE_MAX).map_err(|error| {
+        let (line, found, remedy) = match error {
+            ReadError::Io(error) => (0, error.to_string(), "give the path of a readable file"),
+            ReadError::Content {
+                line,
+                found,
+                remedy,
+            } => (line, found, remedy),
+        };
         Problems(vec![Problem {
             file: path.display().to_string(),
-            line: 0,
+            line: u32::try_from(line).unwrap_or(u32::MAX),
             key: "file".to_owned(),
             found,
             remedy: remedy.to_owned(),
         }])
-    };
-    let refused = |e: io::Error| match e.kind() {
-        io::ErrorKind::InvalidData => whole(
-            "text that is not UTF-8".to_owned(),
-            "save the file as UTF-8 (`>` in Windows PowerShell 5 writes UTF-16)",
-        ),
-        _ => whole(e.to_string(), "give the path of a readable file"),
-    };
-    let file = File::open(path).map_err(refused)?;
-    let mut text = String::new();
-    // Reading one extra byte detects a file that is too large, even an endless one.
-    let limit = cluster_file::FILE_MAX as u64 + 1;
-    file.take(limit)
-        .read_to_string(&mut text)
-        .map_err(refused)?;
-    if text.len() as u64 == limit {
-        let found = format!("more than {} bytes", cluster_file::FILE_MAX);
-        return Err(whole(
-            found,
-            "check the path: no configuration file is this large",
-        ));
-    }
-    Ok(text)
+    })
 }
 
 /// Validates either file, or both and their combination, and returns the problems.

@@ -1,5 +1,6 @@
 //! Collects the problems of one file, with a bound on their number and length.
 
+use crate::mistakes::{self, BACKSLASH_REMEDY, has_escaped_path};
 use crate::units::{NOT_A_DURATION, NOT_A_SIZE, TOO_LONG};
 use ha_core::base::text::printable;
 use std::fmt;
@@ -59,7 +60,7 @@ pub(crate) struct Checker<'a> {
     pub(crate) text: &'a str,
     /// The offsets of the line ends, computed on first use.
     ends: Vec<usize>,
-    problems: Vec<Problem>,
+    pub(crate) problems: Vec<Problem>,
     more: usize,
 }
 
@@ -86,13 +87,16 @@ impl<'a> Checker<'a> {
             self.more += 1;
             return;
         }
-        let line = self.line(at);
+        let (line, mut remedy) = (self.line(at), remedy.to_string());
+        if remedy != BACKSLASH_REMEDY && has_escaped_path(self.line_text(at)) {
+            remedy = format!("{remedy}; {BACKSLASH_REMEDY}");
+        }
         self.problems.push(Problem {
             file: self.file.to_owned(),
             line,
             key: cut(key, FOUND_MAX),
             found: cut(&found.to_string(), FOUND_MAX),
-            remedy: cut(&remedy.to_string(), REMEDY_MAX),
+            remedy: cut(&remedy, REMEDY_MAX),
         });
     }
 
@@ -109,6 +113,17 @@ impl<'a> Checker<'a> {
 
     pub(crate) fn file_problem(&mut self, found: impl fmt::Display, remedy: impl fmt::Display) {
         self.problem(0, "the file", found, remedy);
+    }
+
+    pub(crate) fn has_problems(&self) -> bool {
+        !self.problems.is_empty()
+    }
+
+    /// The line that contains the byte offset `at`.
+    fn line_text(&self, at: usize) -> &str {
+        let before = self.text.get(..at).unwrap_or(self.text);
+        let start = before.rfind('\n').map_or(0, |n| n + 1);
+        self.text[start..].lines().next().unwrap_or("")
     }
 
     fn line(&mut self, at: usize) -> u32 {
@@ -162,20 +177,15 @@ impl Checker<'_> {
     /// Records an error of the TOML parser.
     pub(crate) fn syntax(&mut self, e: &toml::de::Error) {
         let at = e.span().map_or(0, |s| s.start);
-        let before = self.text.get(..at).unwrap_or(self.text);
-        let line_start = before.rfind('\n').map_or(0, |n| n + 1);
-        let whole_line = self.text[line_start..].lines().next().unwrap_or("");
+        let whole_line = self.line_text(at);
         let key = whole_line.split('=').next().unwrap_or("");
         let key = key.trim().trim_matches(['[', ']']);
         let key = cut(if key.is_empty() { "syntax" } else { key }, KEY_SHOWN);
         let message = cut(&e.message().replace('\n', " "), MESSAGE_SHOWN);
-        let remedy = if whole_line.contains(":\\")
-            && (message.contains("escape") || message.contains("unicode"))
-        {
-            r"write a Windows path in single quotes, as in 'C:\ProgramData'".to_owned()
-        } else {
-            remedy_for(&message)
-        };
+        if let Some((found, remedy)) = mistakes::explain(whole_line, &message) {
+            return self.problem(at, &key, found, remedy);
+        }
+        let remedy = remedy_for(&message);
         // The remedy lists the valid keys.
         let found = message.split(", expected").next().unwrap_or(&message);
         let found = found.replacen("unknown field", "unknown key", 1);

@@ -13,6 +13,7 @@ pub(crate) mod modes;
 mod names;
 mod profiles;
 mod remedies;
+mod saved_files;
 mod triggers;
 
 const GOOD: &str = r#"[cluster]

@@ -59,17 +59,18 @@ pub async fn restore(
         .ok_or("the backup contains no certificate authority")?;
     let authority = Authority::open(&signing.certificate, &signing.sealed_key, &seal)?;
     let lifetime = backup.facts.config.certificate_lifetime;
-    // Use a temporary keyring, so that the data directory stays empty if a former member answers.
+    // A failure or a crash then leaves nothing that blocks the next attempt.
     let staged = AgentConfig {
         data_dir: staging::stage(&config.data_dir)?,
         ..config.clone()
     };
-    write_first_keyring(&staged, &identity, &authority, seal.clone(), 0, lifetime)?;
-    let answers = check_members_unreachable(&staged, &backup.facts, me).await;
-    ha_os::fs::remove_dir_all(&staged.data_dir)?;
-    answers?;
     // The agent updates the keyring from the Raft log when it runs.
-    write_first_keyring(config, &identity, &authority, seal, 0, lifetime)?;
+    write_first_keyring(&staged, &identity, &authority, seal, 0, lifetime)?;
+    let answers = check_members_unreachable(&staged, &backup.facts, me).await;
+    if answers.is_err() {
+        ha_os::fs::remove_dir_all(&staged.data_dir)?;
+    }
+    answers?;
     // The VIP owner's epoch is the only term in a backup. There is none if the owner was just
     // removed.
     let holder = backup.facts.holder.as_ref();
@@ -93,7 +94,9 @@ pub async fn restore(
     };
     let commands = std::iter::once(restore).chain(bindings(&backup.bindings));
     let commands = commands.chain(servers_down);
-    write_cluster(config, identity, commands, "restore", Some(term)).await
+    let identity = write_cluster(&staged, identity, commands, "restore", Some(term)).await?;
+    staging::commit(&config.data_dir, ha_os::wall_now())?;
+    Ok(identity)
 }
 
 /// # Errors

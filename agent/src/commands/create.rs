@@ -1,12 +1,11 @@
 //! The `init` and `join` commands, which run the preflight checks and then create a node.
 
 use super::super::args::Output;
-use super::{print_result, read_agent};
+use super::{cluster_of, print_result, read_agent};
 use ha_agent::BoxError;
 use ha_agent::bootstrap::{self, JoinOutcome};
 use ha_agent::identity::Identity;
 use ha_agent::preflight::{self, Finding, PreflightContext, PreflightStage, Verdict};
-use ha_config::parse_cluster;
 use ha_core::base::id::NodeId;
 use ha_core::model::node_address::REMEDY as OWN_REMEDY;
 use ha_trust::token::Token;
@@ -57,7 +56,7 @@ pub(super) async fn init(
     // This comes before preflight, which would report the existing node's own ports as in use.
     Identity::check_unclaimed(&agent.data_dir)?;
     let (name, text) = source.read()?;
-    let parsed = parse_cluster(&name, &text)?;
+    let parsed = cluster_of(&agent, &name, &text)?;
     let promise = Some(
         parsed
             .promise

@@ -23,12 +23,20 @@ const SALT_LEN: usize = 16;
 /// # Errors
 /// Fails on a wrong passphrase, a corrupt file, or a backup of a newer record version.
 pub fn open_backup(passphrase: &str, file: &[u8]) -> Result<Backup, String> {
-    let content = if file.starts_with(PREFIX) {
-        decrypt(passphrase, file).ok_or("wrong passphrase or corrupt backup file")?
-    } else {
-        Zeroizing::new(passphrase::decrypt(passphrase, file)?)
+    let open = |spelling: &String| -> Result<_, String> {
+        if file.starts_with(PREFIX) {
+            return Ok(decrypt(spelling, file).ok_or("wrong passphrase or corrupt backup file")?);
+        }
+        passphrase::decrypt(spelling, file).map(Zeroizing::new)
     };
-    decode_backup(&content)
+    let mut error = String::new();
+    for spelling in passphrase::spellings(passphrase).iter() {
+        match open(spelling) {
+            Ok(content) => return decode_backup(&content),
+            Err(why) => error = why,
+        }
+    }
+    Err(error)
 }
 
 /// Decodes the decrypted content of a backup.

@@ -8,6 +8,7 @@ use ha_api::grpc::web_ui::WebUi;
 use ha_config::WebConfig;
 use ha_core::base::time::Instant;
 use ha_os::boot_now;
+use ha_os::text::{self, ReadError};
 use ha_proxy::Proxy;
 use ha_trust::tls::{self, ServerConfig, TlsAcceptor};
 use ha_web::{ByteStream, ConnectionCounts, ListenerOptions, TlsHandshake, serve};
@@ -20,6 +21,7 @@ use tokio::runtime::Handle;
 
 /// A renewed certificate takes effect within this time, without a restart.
 const READ_AGAIN: Duration = Duration::from_secs(60);
+const PEM_MAX: usize = 4 << 20;
 
 /// The base URL of the web UI: the name in its certificate, or else its address.
 pub fn base_url(web: &WebConfig, own: IpAddr) -> String {
@@ -32,7 +34,7 @@ pub fn base_url(web: &WebConfig, own: IpAddr) -> String {
     let Some((certificate, _)) = &web.tls_files else {
         return format!("http://{at}");
     };
-    let name = std::fs::read(certificate).ok();
+    let name = read_pem(certificate).ok();
     match name.and_then(|pem| tls::first_dns_name(&pem)) {
         Some(name) => format!("https://{name}:{}", at.port()),
         None => format!("https://{at}"),
@@ -120,13 +122,19 @@ impl TlsFiles {
     }
 }
 
+/// The text outside the PEM blocks may be in any code page.
+fn read_pem(path: &Path) -> Result<Vec<u8>, ReadError> {
+    text::read_bytes(std::fs::File::open(path)?, PEM_MAX)
+}
+
 fn read(certificate: &Path, key: &Path) -> Result<Arc<ServerConfig>, BoxError> {
     let read = |name: &str, path: &Path| {
-        std::fs::read(path).map_err(|e| {
-            format!(
-                "cannot read web.{name} = {}: {e}; check that the agent's user can read the file",
-                path.display()
-            )
+        read_pem(path).map_err(|e| {
+            let remedy = match e {
+                ReadError::Io(_) => "; check that the agent's user can read the file",
+                ReadError::Content { .. } => "",
+            };
+            format!("cannot read web.{name} = {}: {e}{remedy}", path.display())
         })
     };
     let (chain, secret) = (read("certificate", certificate)?, read("key", key)?);

@@ -15,6 +15,8 @@ pub(super) struct Request {
     pub name: String,
     pub listen: SocketAddr,
     pub role: Role,
+    /// The value of `vip`, unless it is the platform's default.
+    pub vip_mode: Option<String>,
     pub labels: Vec<String>,
     /// The labels whose files and actions the profile defines, with their settings.
     pub template: NodeTemplate,
@@ -62,9 +64,11 @@ pub(super) fn describe(request: &Request, layout: &Layout) -> Result<Node, Strin
         .iter()
         .map(|l| quoted(l).to_string())
         .collect();
+    let vip = request.vip_mode.as_deref().map(quoted);
+    let vip = vip.map_or_else(String::new, |mode| format!("vip = {mode}\n"));
     let tables = request.template.write(&request.settings);
     let text = format!(
-        "{ORIGIN}{origin}\n# Keep the line above. Restart the agent after you edit this file.\nname = {}\ndata_dir = {}\nlisten = \"{}\"\nrole = \"{}\"\nlabels = [{}]\n{}",
+        "{ORIGIN}{origin}\n# Keep the line above. Restart the agent after you edit this file.\nname = {}\ndata_dir = {}\nlisten = \"{}\"\nrole = \"{}\"\n{vip}labels = [{}]\n{}",
         quoted(&request.name),
         quoted(&layout.data_dir.to_string_lossy()),
         request.listen,
@@ -73,15 +77,15 @@ pub(super) fn describe(request: &Request, layout: &Layout) -> Result<Node, Strin
         tables.map_err(|problems| problems.to_string())?
     );
     let config = AgentConfig::parse("the generated agent.toml", &text);
-    let config =
-        config.map_err(|problems| format!("{problems}\ncheck --name, --labels and --set"))?;
+    let config = config
+        .map_err(|problems| format!("{problems}\ncheck --name, --vip-mode, --labels and --set"))?;
     Ok(Node { text, config })
 }
 
 /// How an existing `agent.toml` contradicts the planned one. Additions by the user do not count.
 pub(super) fn differences(existing: &str, planned: &Node) -> Vec<String> {
     let origin = |text: &str| {
-        let mut lines = text.trim_start_matches('\u{feff}').lines();
+        let mut lines = text.lines();
         lines.find_map(|line| line.strip_prefix(ORIGIN).map(str::to_owned))
     };
     let Some(before) = origin(existing) else {
@@ -106,6 +110,7 @@ pub(super) fn differences(existing: &str, planned: &Node) -> Vec<String> {
             ("name", config.name.clone()),
             ("listen", config.listen.to_string()),
             ("role", config.role.word().to_owned()),
+            ("vip", config.vip.word().to_owned()),
             ("labels", format!("[{}]", labels.join(", "))),
         ]
     };

@@ -3,10 +3,10 @@
 use super::node::{Layout, Membership, Request};
 use super::options::{CLUSTER_PORT, Options, listen_address};
 use super::platform;
-use super::terminal::Terminal;
+use super::terminal::{Terminal, note};
 use crate::BoxError;
 use ha_config::agent_file::is_name;
-use ha_config::{AgentConfig, parse_cluster};
+use ha_config::{AgentConfig, NodeNames, cluster_warnings, parse_cluster};
 use ha_core::base::network::Network;
 use ha_core::model::{Role, VirtualIp};
 use ha_profile::{NodeTemplate, Platform, Profile, Setting, SettingKind};
@@ -57,6 +57,7 @@ pub(super) fn request(
         name,
         listen,
         role,
+        vip_mode: options.vip_mode.clone(),
         labels,
         template,
         settings,
@@ -193,7 +194,11 @@ fn membership(
         }
         (None, Some(file)) => {
             let text = ha_config::read(file)?;
-            parse_cluster(&file.display().to_string(), &text)?;
+            let name = file.display().to_string();
+            parse_cluster(&name, &text)?;
+            for warning in cluster_warnings(&name, &text, &NodeNames::default()) {
+                note(&format!("warning: {warning}"));
+            }
             let digest = ha_trust::digest(text.as_bytes()).short();
             (format!("the file with digest {digest}"), text)
         }

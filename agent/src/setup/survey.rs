@@ -6,7 +6,9 @@ use super::plan::Machine;
 use super::{platform, system};
 use crate::identity::{Identity, IdentityError};
 use ha_config::AgentConfig;
+use ha_config::cluster_file::FILE_MAX;
 use ha_os::service::COMMANDS;
+use ha_os::text::{self, ReadError};
 use ha_profile::Platform;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -31,9 +33,9 @@ pub(super) fn check_privileges() -> Result<(), String> {
 }
 
 pub(super) fn read_if_exists(path: &Path) -> Result<Option<String>, String> {
-    match fs::read_to_string(path) {
+    match text::read(path, FILE_MAX) {
         Ok(text) => Ok(Some(text)),
-        Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(ReadError::Io(why)) if why.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(why) => Err(format!("cannot read {}: {why}", path.display())),
     }
 }
@@ -75,7 +77,7 @@ pub(super) fn machine(
     machine.has_polkit = Path::new(POLKIT_RULE).parent().is_some_and(Path::exists);
     // Only root can read these, which a dry run may not be.
     for path in [DROP_IN, POLKIT_RULE] {
-        let text = fs::read_to_string(path).ok();
+        let text = text::read(Path::new(path), FILE_MAX).ok();
         machine.files.extend(text.map(|text| (path.into(), text)));
     }
     for path in machine.paths.values().flat_map(|path| path.ancestors()) {

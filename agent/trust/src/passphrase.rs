@@ -6,7 +6,9 @@
 
 use crate::random;
 use argon2::{Algorithm, Argon2, Params, Version};
+use ha_os::text::{self, Encoding, ReadError};
 use ring::aead;
+use std::fs::File;
 use std::path::Path;
 use zeroize::Zeroizing;
 
@@ -26,6 +28,7 @@ const SALT: usize = 16;
 const HEADER_LEN: usize = MAGIC.len() + 1 + 8 + SALT + aead::NONCE_LEN;
 /// The shortest passphrase, in characters. Shorter ones can be guessed at any cost.
 pub const LETTERS_MIN: usize = 12;
+const FILE_MAX: usize = 16 << 20;
 
 #[derive(Clone, Copy)]
 struct KdfCost {
@@ -41,11 +44,11 @@ struct KdfCost {
 /// Fails if the file is unreadable, there is no terminal, or the two entries differ.
 pub fn ask(file: Option<&Path>, twice: bool) -> Result<String, String> {
     if let Some(file) = file {
-        let text = std::fs::read_to_string(file).map_err(|e| format!("{}: {e}", file.display()))?;
-        return Ok(text.lines().next().unwrap_or_default().to_owned());
+        return from_file(file).map_err(|e| format!("{}: {e}", file.display()));
     }
     if let Ok(passphrase) = std::env::var("HA_PASSPHRASE") {
-        return Ok(passphrase);
+        let plain = text::trim_saved(&passphrase).to_owned();
+        return Ok(prefer_plain(plain, Some(passphrase)));
     }
     let prompt = |text: &str| {
         rpassword::prompt_password(text).map_err(|e| {
@@ -59,6 +62,53 @@ pub fn ask(file: Option<&Path>, twice: bool) -> Result<String, String> {
         return Err("the passphrases do not match".to_owned());
     }
     Ok(passphrase)
+}
+
+/// Accepts UTF-16 without a byte order mark too, because backups exist that were made with it.
+fn from_file(file: &Path) -> Result<String, ReadError> {
+    let saved = Zeroizing::new(text::read_saved(File::open(file)?, FILE_MAX)?);
+    let (encoding, mark) = Encoding::detect(&saved);
+    let text = Zeroizing::new(text::utf8(encoding.decode(&saved[mark..])?)?);
+    let line = text.lines().next().unwrap_or_default();
+    let plain = line.strip_suffix('\r').unwrap_or(line).to_owned();
+    Ok(prefer_plain(plain, undecoded_line(&saved)))
+}
+
+/// A passphrase that reaches the minimum length only with its byte order mark stays usable.
+fn prefer_plain(plain: String, undecoded: Option<String>) -> String {
+    let is_needed = |line: &String| check_length(&plain).is_err() && check_length(line).is_ok();
+    undecoded.filter(is_needed).unwrap_or(plain)
+}
+
+/// The passphrase that releases up to 0.2 took from a file.
+fn undecoded_line(saved: &[u8]) -> Option<String> {
+    Some(str::from_utf8(saved).ok()?.lines().next()?.to_owned())
+}
+
+/// Returns `passphrase`, followed by what releases up to 0.2 read when it was saved in other ways.
+/// Their backups are encrypted with the file's byte order mark, zero bytes or carriage return.
+///
+/// The list also allows for the blank that `echo WORDS > FILE` appends in `cmd.exe`.
+pub fn spellings(passphrase: &str) -> Zeroizing<Vec<String>> {
+    let mut all = Zeroizing::new(vec![passphrase.to_owned()]);
+    for (mark, encoding) in [
+        ("\u{feff}", Encoding::Bytes),
+        ("", Encoding::Bytes),
+        ("", Encoding::Utf16Le),
+        ("", Encoding::Utf16Be),
+    ] {
+        for end in ["", "\n", "\r\n", "\r"] {
+            let text = Zeroizing::new(format!("{mark}{passphrase}{end}"));
+            let line = undecoded_line(&Zeroizing::new(encoding.encode(text.as_bytes())));
+            let line = line.filter(|line| !all.contains(line));
+            all.extend(line);
+        }
+    }
+    all.push(match passphrase.strip_suffix(' ') {
+        Some(without_blank) => without_blank.to_owned(),
+        None => format!("{passphrase} "),
+    });
+    all
 }
 
 /// Prompts on the terminal without echo.
@@ -161,6 +211,38 @@ fn key(passphrase: &str, cost: KdfCost, salt: &[u8]) -> Result<aead::LessSafeKey
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_saved_passphrase_equals_the_typed_one_and_opens_older_backups() {
+        let (dir, typed) = (tempfile::tempdir().unwrap(), "made up for this test");
+        let file = dir.path().join("passphrase");
+        let read = |saved: &[u8]| {
+            std::fs::write(&file, saved).unwrap();
+            ask(Some(&file), false)
+        };
+        for encoding in [Encoding::Bytes, Encoding::Utf16Le, Encoding::Utf16Be] {
+            for mark in ["", "\u{feff}"] {
+                for end in ["", "\n", "\r\n", "\r", "\r\nsecond line"] {
+                    let saved = encoding.encode(format!("{mark}{typed}{end}").as_bytes());
+                    assert_eq!(read(&saved).as_deref(), Ok(typed), "{saved:?}");
+                    // This is how 0.2 read the file.
+                    if let Ok(old) = std::fs::read_to_string(&file) {
+                        let old = old.lines().next().unwrap().to_owned();
+                        assert!(spellings(typed).contains(&old), "{saved:?}");
+                    }
+                }
+            }
+        }
+        let echoed = read(format!("{typed} \r\n").as_bytes()).unwrap();
+        assert!(echoed.ends_with(' ') && spellings(typed).contains(&echoed));
+        assert!(spellings(&echoed).iter().any(|spelling| spelling == typed));
+        check_length(&read("\u{feff}eleven long".as_bytes()).unwrap()).unwrap();
+        let error = read(b"B\xfcro in a code page").unwrap_err();
+        assert!(
+            error.contains("line 1") && !error.contains("ro in"),
+            "{error}"
+        );
+    }
 
     #[test]
     fn decryption_needs_the_passphrase_and_an_intact_file() {

@@ -86,7 +86,7 @@ impl FromStr for Token {
                 "invalid join token ({what}): copy the whole token that `ha-cli token create` printed, from {PREFIX} to the end"
             )
         };
-        let letters = text
+        let letters = ha_os::text::trim_saved(text)
             .trim()
             .strip_prefix(PREFIX)
             .ok_or_else(|| damaged(&format!("it does not begin with {PREFIX}")))?;
@@ -143,6 +143,8 @@ mod tests {
             token,
             "surrounding whitespace"
         );
+        let from_a_file = format!("\u{feff}{text}\r");
+        assert_eq!(from_a_file.parse::<Token>().unwrap(), token);
         for at in 0..text.len() {
             let mut other = text.clone().into_bytes();
             other[at] = if other[at] == b'x' { b'y' } else { b'x' };

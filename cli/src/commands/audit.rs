@@ -1,10 +1,10 @@
 //! `audit`: prints and verifies the audit log.
 
-use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Read};
+use std::io::BufRead as _;
 use std::path::{Path, PathBuf};
 
 use ha_core::base::text::printable;
+use ha_os::text::{self, ReadError};
 use ha_trust::audit::{self, AuditVerifier};
 use serde_json::json;
 use tokio_stream::StreamExt as _;
@@ -14,6 +14,9 @@ use crate::args::AuditCommand;
 use crate::exit::{Exit, Failure};
 use crate::output::Output;
 use crate::paint::Tint;
+
+/// The limit for a copy in UTF-16, which is decoded in memory.
+const UTF16_MAX: usize = 512 << 20;
 
 pub(super) async fn run(ctx: &mut Context, command: AuditCommand) -> Result<Exit, Failure> {
     match command {
@@ -76,17 +79,15 @@ fn from_file(
     path: &Path,
     each: &mut dyn FnMut(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let wrong = |e: io::Error| {
+    let wrong = |e: ReadError| {
         Failure::new(Exit::Usage, format!("{}: {e}", path.display()))
             .remedy("give a readable copy of the audit log, or no file to read the node's log")
     };
-    let source: Box<dyn Read> = if path.as_os_str() == "-" {
-        Box::new(io::stdin())
-    } else {
-        Box::new(File::open(path).map_err(wrong)?)
-    };
-    for line in BufReader::new(source).split(b'\n') {
-        each(&String::from_utf8_lossy(&line.map_err(wrong)?))?;
+    let source = text::open_argument(path).map_err(|e| wrong(e.into()))?;
+    for line in text::stream(source, UTF16_MAX).map_err(wrong)?.split(b'\n') {
+        each(&String::from_utf8_lossy(
+            &line.map_err(|e| wrong(e.into()))?,
+        ))?;
     }
     Ok(())
 }

@@ -61,7 +61,7 @@ pub(super) async fn run(ctx: &mut Context, file: Option<PathBuf>) -> Result<Exit
         progress.show(program, program);
         section(&mut text, program, &output(program).await);
     }
-    if let Ok(agent) = std::fs::read_to_string(ha_os::paths::agent_config()) {
+    if let Ok(agent) = ha_os::text::read(ha_os::paths::agent_config().as_ref(), 1 << 20) {
         section(
             &mut text,
             ha_os::paths::agent_config(),

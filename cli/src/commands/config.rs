@@ -1,13 +1,13 @@
 //! `apply`, `diff`, `rollback` and `config`.
 
-use std::io::{self, Read};
 use std::path::Path;
 
 use ha_core::base::units::{ago, count};
+use ha_os::text;
 use ha_proto::control::{ConfigProblem, ConfigVersion};
 
 use super::stale::{note_if_stale, warn_if_stale};
-use super::{Context, confirm};
+use super::{Context, confirm, input};
 use crate::client::Applied;
 use crate::clock;
 use crate::exit::{Exit, Failure};
@@ -197,34 +197,8 @@ pub(super) async fn show(ctx: &mut Context, version: Option<u64>) -> Result<Exit
 
 /// Returns the file's text and its name for messages.
 fn read(file: &Path) -> Result<(String, String), Failure> {
-    if file == Path::new("-") {
-        let mut text = String::new();
-        io::stdin()
-            .read_to_string(&mut text)
-            .map_err(|why| unreadable("standard input", &why))?;
-        return Ok((text, "standard input".into()));
-    }
-    let name = file.display().to_string();
-    let text = std::fs::read_to_string(file).or_else(|why| {
-        // Windows PowerShell writes UTF-16 for `ha-cli config show > cluster.toml`.
-        let bytes = ha_os::WINDOWS.then(|| std::fs::read(file).ok()).flatten();
-        bytes.as_deref().and_then(from_utf16).ok_or(why)
-    });
-    Ok((text.map_err(|why| unreadable(&name, &why))?, name))
-}
-
-/// Decodes little-endian UTF-16 that has a byte order mark.
-fn from_utf16(bytes: &[u8]) -> Option<String> {
-    let (units, []) = bytes.strip_prefix(&[0xff, 0xfe])?.as_chunks::<2>() else {
-        return None;
-    };
-    let units = units.iter().map(|unit| u16::from_le_bytes(*unit));
-    char::decode_utf16(units).collect::<Result<_, _>>().ok()
-}
-
-fn unreadable(name: &str, why: &io::Error) -> Failure {
-    Failure::new(Exit::Usage, format!("cannot read {name}: {why}"))
-        .remedy("check the path and the file's permissions")
+    let text = text::utf8(input::read(file)?).map_err(|why| input::unreadable(file, why))?;
+    Ok((text, input::name(file)))
 }
 
 /// Prints the changes or the errors.
@@ -236,6 +210,7 @@ fn report(ctx: &Context, applied: &Applied) -> Result<Exit, Failure> {
             ctx.out.line(&problem_line(problem))?;
         }
     } else if applied.reply.changes.is_empty() {
+        print_remarks(ctx, "warning", &applied.reply.warnings)?;
         ctx.out.line(&format!(
             "no changes from version {}",
             applied.reply.version
@@ -268,9 +243,14 @@ fn print_changes(ctx: &Context, applied: &Applied) -> Result<(), Failure> {
         ctx.out
             .line(&format!("  {}", ctx.out.painter.paint(change, tint)))?;
     }
-    for note in &applied.reply.notes {
-        let note = ctx.out.painter.paint(&format!("note: {note}"), Tint::Warn);
-        ctx.out.line(&note)?;
+    print_remarks(ctx, "warning", &applied.reply.warnings)?;
+    print_remarks(ctx, "note", &applied.reply.notes)
+}
+
+fn print_remarks(ctx: &Context, kind: &str, remarks: &[String]) -> Result<(), Failure> {
+    for remark in remarks {
+        let remark = format!("{kind}: {remark}");
+        ctx.out.line(&ctx.out.painter.paint(&remark, Tint::Warn))?;
     }
     Ok(())
 }
@@ -297,13 +277,6 @@ fn problem_line(problem: &ConfigProblem) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn powershell_redirection_is_decoded() {
-        assert_eq!(from_utf16(b"\xff\xfea\0\xe4\0").as_deref(), Some("aä"));
-        assert_eq!(from_utf16(b"\xff\xfea"), None);
-        assert_eq!(from_utf16(b"a\0"), None);
-    }
 
     #[test]
     fn a_problem_names_file_line_key_and_remedy() {

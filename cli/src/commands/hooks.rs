@@ -61,6 +61,15 @@ pub(super) async fn run(ctx: &mut Context, command: HooksCommand) -> Result<Exit
 fn table(hooks: &[HookStatus]) -> Table {
     let mut table = Table::new(&["HOOK", "LISTED NODES", "NODE", "FILE", "STATE"]);
     for hook in hooks {
+        if hook.nodes.is_empty() {
+            table.row([
+                hook.name.as_str().into(),
+                hook.named.join(", ").into(),
+                "-".into(),
+                hook.file.as_str().into(),
+                Cell::tinted(why_no_nodes(hook).to_owned(), Tint::Bad),
+            ]);
+        }
         for node in &hook.nodes {
             let is_turn = hook.turn == node.node;
             let (state, tint) = if !node.heard {
@@ -92,7 +101,18 @@ fn table(hooks: &[HookStatus]) -> Table {
     table
 }
 
+/// An agent of 0.2 does not name the label.
+fn why_no_nodes(hook: &HookStatus) -> &str {
+    match hook.trouble.as_str() {
+        "" => "no node has the hook's label",
+        trouble => trouble,
+    }
+}
+
 fn preview(hook: &HookStatus) -> String {
+    if hook.nodes.is_empty() {
+        return format!("({})\n", why_no_nodes(hook));
+    }
     let mut text = String::new();
     for node in &hook.nodes {
         let what = match (node.heard, node.trouble.as_str(), node.differs.as_str()) {

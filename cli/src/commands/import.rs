@@ -1,13 +1,15 @@
 //! `import`: reads haproxy.cfg and keepalived.conf, and reports their conversion by `ha-import`.
 
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use ha_core::base::units::count;
 use ha_import::{Finding, FindingLevel, ImportRequest, ImportResult, InputFile};
+use ha_os::text::ReadError;
 use serde::Serialize;
 
 use super::Context;
+use super::input::{self, unreadable};
 use crate::args::ImportArgs;
 use crate::exit::{Exit, Failure};
 use crate::output::note;
@@ -69,7 +71,7 @@ fn texts(paths: &[PathBuf]) -> Result<Vec<(String, String)>, Failure> {
             continue;
         }
         let listed = std::fs::read_dir(path).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-        let listed = listed.map_err(|why| unreadable(path, &why))?;
+        let listed = listed.map_err(|why| unreadable(path, why.into()))?;
         let mut files: Vec<PathBuf> = listed.into_iter().map(|entry| entry.path()).collect();
         files.retain(|file| file.extension().is_some_and(|e| e == "cfg"));
         files.sort();
@@ -82,22 +84,27 @@ fn texts(paths: &[PathBuf]) -> Result<Vec<(String, String)>, Failure> {
 
 /// Decodes lossily, because comments may be in any encoding.
 fn text(path: &Path) -> Result<String, Failure> {
-    let mut bytes = Vec::new();
-    let read = if path == Path::new("-") {
-        io::stdin().read_to_end(&mut bytes).map(drop)
-    } else {
-        std::fs::read(path).map(|read| bytes = read)
+    let bytes = input::read(path)?;
+    // The file would read as one line, which a leading comment hides entirely.
+    if bytes.trim_ascii_end().contains(&b'\r') && !bytes.contains(&b'\n') {
+        let why = ReadError::Content {
+            line: 1,
+            found: "a carriage return without a line feed".to_owned(),
+            remedy: "save the file with LF or CRLF line endings",
+        };
+        return Err(unreadable(path, why));
+    }
+    let is_damaged = |line: &[u8]| {
+        let before_comment = line.split(|b| b"#!".contains(b)).next();
+        str::from_utf8(before_comment.unwrap_or_default()).is_err()
     };
-    read.map_err(|why| unreadable(path, &why))?;
+    if let Some(at) = bytes.split(|b| *b == b'\n').position(is_damaged) {
+        let (name, line) = (input::name(path), at + 1);
+        eprintln!(
+            "warning: {name}:{line}: characters that are not UTF-8, probably in a Windows code page, were replaced: save the file as UTF-8 and import it again"
+        );
+    }
     Ok(String::from_utf8_lossy(&bytes).into_owned())
-}
-
-fn unreadable(path: &Path, why: &io::Error) -> Failure {
-    Failure::new(
-        Exit::Usage,
-        format!("cannot read {}: {why}", path.display()),
-    )
-    .remedy("check the path and the file's permissions")
 }
 
 fn files(texts: &[(String, String)]) -> Vec<InputFile<'_>> {

@@ -26,12 +26,14 @@ mod confirm;
 mod connectivity;
 mod consistency;
 mod drain;
+mod drill;
 mod events;
 mod export;
 mod failovers;
 mod history;
 mod hooks;
 mod import;
+mod input;
 mod leader;
 mod member;
 mod notify;
@@ -178,6 +180,7 @@ async fn dispatch(command: Command, ctx: &mut Context) -> Result<Exit, Failure> 
         Command::Status { check: true, .. } => status::check(ctx).await,
         Command::Status { .. } => status::once(ctx).await,
         Command::Drain(args) => state::drain(ctx, args).await,
+        Command::Drill(args) => drill::run(ctx, args).await,
         Command::RollingRestart(args) => {
             let work = rolling::Work::Command(args.command, args.command_within);
             rolling::run(ctx, work, args.steps).await
@@ -189,6 +192,7 @@ async fn dispatch(command: Command, ctx: &mut Context) -> Result<Exit, Failure> 
         Command::Override(args) => adjust::override_health(ctx, args).await,
         Command::Weight { target, weight } => adjust::weight(ctx, target, &weight).await,
         Command::ClearSticky { client, yes } => adjust::unbind(ctx, client, yes.yes).await,
+        Command::Activate { server } => adjust::activate(ctx, server).await,
         Command::Pin { clients, server } => adjust::pin(ctx, clients, server).await,
         Command::Unpin { clients, backend } => adjust::unpin(ctx, clients, backend).await,
         Command::Maintenance(args) => maintenance(ctx, args).await,

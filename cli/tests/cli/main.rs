@@ -19,6 +19,7 @@ mod profile;
 mod quorum;
 mod rolling;
 mod runs;
+mod saved_files;
 mod secrets_and_audit;
 mod states;
 mod trust;

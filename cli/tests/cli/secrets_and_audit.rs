@@ -5,6 +5,7 @@ use std::process::Stdio;
 
 use ha_core::base::time::Timestamp;
 use ha_core::state::notify::AuditHead;
+use ha_os::text::Encoding;
 use ha_proto::control::{AuditPiece, NotifyTestReply};
 use ha_trust::audit::{self, AuditEntry};
 
@@ -111,6 +112,12 @@ fn audit_log_is_verified_on_the_node_and_in_a_file() {
 
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("trail.log");
+    let redirected = format!("\u{feff}{}", whole.replace('\n', "\r\n"));
+    for encoding in [Encoding::Bytes, Encoding::Utf16Le] {
+        std::fs::write(&file, encoding.encode(redirected.as_bytes())).unwrap();
+        let ran = mock.run(&["audit", "verify", file.to_str().unwrap()]);
+        ran.assert_success(&["entries 1 to 30"]);
+    }
     std::fs::write(&file, whole.replacen("alice", "mallory", 1)).unwrap();
     let (code, value) = mock.json(&["audit", "verify", file.to_str().unwrap()]);
     assert_eq!((code, &value["good"]), (1, &false.into()));

@@ -2,6 +2,7 @@
 
 use super::condition::{Evaluation, evaluate};
 use super::tokenizer::{SplitLine, TokenizeError, tokenize};
+use super::words::Statement;
 use crate::findings::{Ledger, LineId};
 use crate::value::{Table, TableExt as _, parse_table};
 use std::collections::BTreeMap;
@@ -12,15 +13,6 @@ const NESTED_MAX: usize = 16;
 const CHARS_MAX: usize = 8 << 20;
 /// The prefix of an annotation: a comment in which `ha-cli export` stores `cluster.toml` keys.
 pub(crate) const ANNOTATION_PREFIX: &str = "@ ";
-
-/// An active line.
-#[derive(Clone, Debug)]
-pub(crate) struct Statement {
-    pub at: LineId,
-    pub words: Vec<String>,
-    /// The keys of its `#@` annotation.
-    pub annotation: Table,
-}
 
 /// Environment variables, with the changes made by `setenv` and related directives.
 pub(crate) struct Variables<'a> {
@@ -36,20 +28,21 @@ impl Variables<'_> {
         }
     }
 
-    /// Applies the line if it changes variables, and returns whether it does.
+    /// Applies the line if it is a valid change of variables, and returns whether it is.
     fn change(&mut self, words: &[String]) -> bool {
-        let names = words.iter().skip(1);
-        match words.first().map(String::as_str) {
-            Some("setenv" | "presetenv") => {
-                if let [command, name, value, ..] = words
-                    && (command == "setenv" || self.get(name).is_none())
-                {
+        match words {
+            [command, name, value] if command == "setenv" || command == "presetenv" => {
+                if command == "setenv" || self.get(name).is_none() {
                     self.changed.insert(name.clone(), Some(value.clone()));
                 }
             }
-            Some("unsetenv") => self.changed.extend(names.map(|n| (n.clone(), None))),
-            // The environment cannot be listed, so the other variables cannot be removed.
-            Some("resetenv") => {}
+            [command, names @ ..] if command == "unsetenv" => {
+                self.changed.extend(names.iter().map(|n| (n.clone(), None)));
+            }
+            [command, kept @ ..] if command == "resetenv" => {
+                self.changed = kept.iter().map(|n| (n.clone(), self.get(n))).collect();
+                self.environment = &|_| None;
+            }
             _ => return false,
         }
         true
@@ -110,15 +103,6 @@ impl<'a, 'b> Preprocessor<'a, 'b> {
                 Err(why) => self.ledger.refuse(at, why.to_string(), "fix the syntax"),
                 Ok(split) => found.extend(self.statement(at, split)),
             }
-        }
-        if !text.is_empty() && !text.ends_with('\n') {
-            let at = self.ledger.line(text.lines().count() as u32, &[]);
-            let message = "the last line has no newline, so the file may be truncated and HAProxy rejects it too";
-            self.ledger.refuse(
-                at,
-                message,
-                "check that the file is complete, and end it with a newline",
-            );
         }
         for block in std::mem::take(&mut self.blocks) {
             let message = "this block has no `.endif` in the same file";
@@ -195,17 +179,18 @@ impl<'a, 'b> Preprocessor<'a, 'b> {
         if super::sections::begins(first) {
             self.section = split.words.get(1).unwrap_or(&split.words[0]).clone();
         }
-        Some(Statement {
-            at,
-            words: split.words,
-            annotation,
-        })
+        Some(Statement::new(at, split.words, annotation))
     }
 
     /// Handles a preprocessor directive. Returns false for any other line.
     fn directive(&mut self, at: LineId, words: &[String]) -> bool {
         let condition = words[1..].join(" ");
         match words[0].as_str() {
+            ".else" | ".endif" if words.len() > 1 => {
+                let message = "this directive takes no argument";
+                self.ledger
+                    .refuse(at, message, "remove the argument, or use `.elif`");
+            }
             ".if" => {
                 let enclosing = self.blocks.iter().all(|block| block.is_true);
                 if self.blocks.len() >= NESTED_MAX {

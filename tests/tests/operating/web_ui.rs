@@ -176,6 +176,11 @@ fn one_address_of_the_page_follows_the_holder() {
     require_root!("curl", "openssl", "ss");
     let dir = tempfile::tempdir().expect("a directory");
     let [certificate, key] = certificate(dir.path(), &format!("IP:{VIP4}"));
+    // The key is in UTF-16, as `>` in Windows PowerShell writes it.
+    let pem = std::fs::read_to_string(&key).expect("the key");
+    let pem = format!("\u{feff}{}", pem.replace('\n', "\r\n"));
+    let saved: Vec<u8> = pem.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(&key, saved).expect("the key");
     let web = format!(
         "web = {{ listen = \"127.0.0.1:8404\", virtual_ip = \"print\", certificate = {certificate:?}, key = {key:?}, plain = [\"10.77.0.0/24\"] }}\n"
     );

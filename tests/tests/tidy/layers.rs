@@ -15,7 +15,7 @@ const ALLOWED: &str = "
     agent/os: ha-core tokio
     agent/record: ha-core
     agent/file-edit: ha-os
-    agent/config: ha-core ha-file-edit
+    agent/config: ha-core ha-file-edit ha-os
     agent/journal: ha-core ha-os
     agent/node: ha-core ha-record openraft openraft-rt tokio
     agent/proxy: ha-core libc socket2 tokio
@@ -185,6 +185,19 @@ fn crates_list_only_allowed_dependencies() {
         }
     }
     none(complaints);
+}
+
+#[test]
+fn files_that_people_save_are_read_by_ha_os() {
+    let dirs = "cli/src/ import/src/ agent/config/src/ agent/src/commands agent/src/setup";
+    let mut readers = sources();
+    readers.retain(|(path, text)| {
+        dirs.split(' ').any(|dir| path.starts_with(dir))
+            && !path.contains("tests")
+            && product_code(text).any(|line| line.contains("fs::read_to_string("))
+    });
+    let complaint = |(path, _)| format!("{path} assumes plain UTF-8: use `ha_os::text::read`");
+    none(readers.into_iter().map(complaint).collect());
 }
 
 #[test]

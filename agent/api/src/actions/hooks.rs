@@ -2,6 +2,7 @@
 
 use crate::context::quorum::ControllerStatus;
 use crate::context::{Context, internal_command};
+use crate::cross_checks::unknown_label;
 use ha_core::control::hooks::{
     self, INSPECT_INTERVAL, NodeDetails, SettleTimer, awaited_nodes, is_written_on, listed_nodes,
 };
@@ -53,6 +54,9 @@ pub(crate) fn hook_statuses(facts: &Facts, snapshot: &ControllerStatus) -> Vec<p
                 .into_iter()
                 .map(str::to_owned)
                 .collect(),
+            trouble: unknown_label(facts, &hook.label)
+                .or_else(|| unknown_label(facts, &hook.of))
+                .unwrap_or_default(),
             nodes,
         }
     };

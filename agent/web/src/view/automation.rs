@@ -18,7 +18,10 @@ pub(super) fn hooks(snapshot: &Snapshot) -> Markup {
             } }
             @if hook.nodes.is_empty() { tr {
                 th scope="row" { (hook.name) }
-                td.quiet colspan="4" { "No node has this file." }
+                td.quiet colspan="4" {
+                    @if hook.trouble.is_empty() { "No node has this file." }
+                    @else { (hook.trouble) }
+                }
             } }
         }
     };

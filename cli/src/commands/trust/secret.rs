@@ -1,8 +1,9 @@
 //! `secret`: manages the write-only passwords and keys that the configuration refers to.
 
-use std::io::{self, IsTerminal as _, Read as _};
+use std::io::{self, IsTerminal as _};
 
 use ha_core::base::units::ago;
+use ha_os::text;
 use ha_trust::passphrase::prompt_hidden;
 use zeroize::Zeroizing;
 
@@ -15,7 +16,7 @@ use crate::exit::{Exit, Failure};
 use crate::table::Table;
 
 /// Maximum bytes to read; larger than any valid secret.
-const READ_MAX: u64 = 64 << 10;
+const READ_MAX: usize = 64 << 10;
 
 pub(in crate::commands) async fn run(
     ctx: &mut Context,
@@ -54,12 +55,13 @@ fn value(name: &str) -> Result<Zeroizing<String>, Failure> {
         }
         return Ok(value);
     }
-    let mut text = Zeroizing::new(String::new());
-    io::stdin().take(READ_MAX).read_to_string(&mut text)?;
-    let length = text.strip_suffix('\n').map_or(text.len(), str::len);
-    text.truncate(length);
-    let length = text.strip_suffix('\r').map_or(text.len(), str::len);
-    text.truncate(length);
+    let read = text::read_bytes(io::stdin(), READ_MAX).and_then(text::utf8);
+    let read = read.map_err(|why| usage_error(format!("cannot read standard input: {why}")))?;
+    let text = Zeroizing::new(
+        Zeroizing::new(read)
+            .trim_end_matches(['\r', '\n'])
+            .to_owned(),
+    );
     if text.is_empty() {
         return Err(usage_error("standard input is empty".to_owned())
             .remedy("run it in a terminal, or pipe the value: `ha-cli secret set NAME < FILE`"));
