@@ -10,6 +10,7 @@ pub mod belonging;
 mod cross_checks;
 pub mod data_plane;
 mod dead_hosts;
+mod drill;
 pub mod fenced;
 mod hooks;
 mod host_check;
@@ -20,6 +21,7 @@ mod rehearsal;
 pub mod serve;
 mod stalls;
 mod startup_checks;
+mod vip_actions;
 mod vip_events;
 mod vip_probe;
 mod web;
@@ -233,6 +235,8 @@ async fn run_on(
         "files",
         Box::pin(hooks::ManagedFiles::new(&config, cx(), details).run()),
     );
+    let drill_host = drill::Host::new(&config, cx(), vips.addresses(), probe_results.subscribe());
+    api.drills.attach(drill_host);
     spawn(
         "vip-probe",
         Box::pin(vip_probe::run(
@@ -243,6 +247,7 @@ async fn run_on(
         )),
     );
     actions::start(&action_runs, &node, &env);
+    let vip_actions = vip_actions::VipActions::start(&config, cx(), vips.gate(), &stop);
     spawn(
         "dead-hosts",
         Box::pin(dead_hosts::answer_for_dead(config.clone(), cx())),
@@ -262,6 +267,7 @@ async fn run_on(
         () = node.ended() => {
             vips.release_and_wait(STOP_WITHIN).await;
             writers.end().await;
+            vip_actions.finish().await;
             return Err(why_ended(&node).into());
         }
         why = node.consensus.history().fenced() => {
@@ -274,6 +280,7 @@ async fn run_on(
                 node.consensus.surrender_vote().await;
             }
             writers.end().await;
+            vip_actions.finish().await;
             return Err(refusal);
         }
     }
@@ -288,6 +295,7 @@ async fn run_on(
     api_tasks.flush().await;
     writers.end().await;
     node.stop();
+    vip_actions.finish().await;
     std::fs::remove_file(serve::socket_path(&config)).ok();
     tokio::time::timeout(STOP_WITHIN, node.consensus.shutdown())
         .await

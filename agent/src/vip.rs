@@ -7,9 +7,9 @@ use ha_address::{
 };
 use ha_config::AgentConfig;
 use ha_core::base::time::Instant;
-use ha_core::control::controller::NO_VIP_SUPPORT;
+use ha_core::control::controller::NEVER_OWNS_VIP;
 use ha_core::control::history::{Beacon, SegmentProbe};
-use ha_core::model::{Protocol, Role, VirtualIp};
+use ha_core::model::{LocalPorts, PortRange, Protocol, Role, VirtualIp};
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use ha_node::environment::{Addresses, Boxed, InterceptedPorts, ReleaseReason};
 use ha_proxy::WatchedGate;
@@ -17,7 +17,8 @@ use ha_transport::history::seal_beacon;
 use ha_trust::store::TrustStore;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -40,6 +41,9 @@ pub struct VipManager {
     gate: Arc<WatchedGate>,
     proxy_port: u16,
     interfaces: Arc<BTreeMap<String, String>>,
+    manages_kernel_addresses: bool,
+    /// The name of a virtual IP with `local_ports`.
+    with_local_ports: Arc<Mutex<Option<String>>>,
     unsupported: bool,
 }
 
@@ -78,6 +82,8 @@ impl VipManager {
             gate: gate.clone(),
             proxy_port: config.proxy_port,
             interfaces: Arc::new(config.interfaces.clone()),
+            manages_kernel_addresses: config.manages_kernel_addresses(),
+            with_local_ports: Arc::default(),
             unsupported: is_unsupported(config),
         };
         // These nodes never add an address, so they need no privileges.
@@ -140,12 +146,30 @@ impl VipManager {
         vips(&self.interfaces, virtual_ips)
     }
 
+    /// The implementation for this node's `vip` mode.
+    pub(crate) fn addresses(&self) -> Arc<dyn VirtualIps> {
+        self.addresses.clone()
+    }
+
     /// Why this node cannot own the virtual IP, if it cannot.
     pub fn obstacle(&self) -> Option<String> {
         if self.unsupported {
-            return Some(NO_VIP_SUPPORT.to_owned());
+            return Some(NEVER_OWNS_VIP.to_owned());
+        }
+        let with_local_ports = self.with_local_ports.lock();
+        if let Some(name) = &*with_local_ports.unwrap_or_else(PoisonError::into_inner)
+            && !self.manages_kernel_addresses
+        {
+            return Some(format!(
+                "virtual IP {name} has `local_ports`, which only a Linux node with `vip = \"kernel\"` can serve: change `vip` in agent.toml, or use a frontend for these ports"
+            ));
         }
         self.addresses.obstacle()
+    }
+
+    /// The gate that is open while this node owns the virtual IPs.
+    pub fn gate(&self) -> Arc<WatchedGate> {
+        self.gate.clone()
     }
 }
 
@@ -160,28 +184,40 @@ pub fn vips(interfaces: &BTreeMap<String, String>, virtual_ips: &[VirtualIp]) ->
     virtual_ips.iter().map(vip).collect()
 }
 
+/// Divides the ports of `vip` between the proxy, local programs and rejection. Returns `None` if
+/// everything goes to local programs, so that only the fence sees the traffic.
+fn intercept(vip: &VirtualIp, listeners: &[PortRange], to_port: u16) -> Option<Intercept> {
+    let is_open = vip.floating.local_ports == LocalPorts::All;
+    let local = vip.floating.local_ports.ranges(listeners);
+    let of = |ranges: &[PortRange], protocol| -> Vec<RangeInclusive<u16>> {
+        let ranges = ranges.iter().filter(|r| r.protocol == protocol);
+        ranges.map(|r| r.first..=r.last).collect()
+    };
+    (!is_open || !listeners.is_empty()).then(|| Intercept {
+        address: vip.address,
+        ports: of(listeners, Protocol::Tcp),
+        udp_ports: of(listeners, Protocol::Udp),
+        to_port,
+        local: ha_address::LocalTraffic {
+            tcp: of(&local, Protocol::Tcp),
+            udp: of(&local, Protocol::Udp),
+            other_protocols: is_open,
+        },
+    })
+}
+
 impl Addresses for VipManager {
     fn configure(&self, virtual_ips: &[VirtualIp], intercepted: &[InterceptedPorts]) {
         let vips = self.vips(virtual_ips);
-        // An address without frontends gets an entry too, because it still needs the fence.
-        let mut by_address: BTreeMap<IpAddr, Intercept> = BTreeMap::new();
-        for i in intercepted {
-            let entry = by_address.entry(i.address).or_insert_with(|| Intercept {
-                address: i.address,
-                ports: Vec::new(),
-                udp_ports: Vec::new(),
-                to_port: self.proxy_port,
-            });
-            for range in &i.ports {
-                let ports = match range.protocol {
-                    Protocol::Tcp => &mut entry.ports,
-                    Protocol::Udp => &mut entry.udp_ports,
-                };
-                ports.push(range.first..=range.last);
-            }
-        }
-        self.addresses
-            .configure(vips, by_address.into_values().collect());
+        let intercepts = virtual_ips.iter().filter_map(|vip| {
+            let ports = intercepted.iter().find(|i| i.address == vip.address)?;
+            intercept(vip, &ports.ports, self.proxy_port)
+        });
+        self.addresses.configure(vips, intercepts.collect());
+        let has_local_ports = |v: &&VirtualIp| v.floating.local_ports != LocalPorts::None;
+        let name = virtual_ips.iter().find(has_local_ports).map(|v| &v.name);
+        let with_local_ports = self.with_local_ports.lock();
+        *with_local_ports.unwrap_or_else(PoisonError::into_inner) = name.cloned();
     }
 
     fn taken(&self, virtual_ips: &[VirtualIp]) -> Vec<(String, String)> {

@@ -19,9 +19,11 @@ mod types;
 pub use bind::BindAddresses;
 #[cfg(target_os = "linux")]
 pub use linux as platform;
+pub use types::{ARP_WATCH_INTERVAL, ArpAnswer};
 pub use types::{
     ActiveFence, AddressInUse, ConflictPolicy, DoneCallback, FenceMode, Intercept, Interface,
-    Interference, NFT_MIN, OwningProcess, Vip, VipError, VipEvent, VipSettings, format_mac,
+    Interference, LocalTraffic, NFT_MIN, OwningProcess, Vip, VipError, VipEvent, VipSettings,
+    format_mac,
 };
 
 use ha_core::base::time::Instant;
@@ -47,6 +49,20 @@ pub trait VirtualIps: Send + Sync + 'static {
     /// Probes the segment for the virtual IPs, and `neighbours` for signs of life. Blocks for up
     /// to 1.5 s.
     fn probe_segment(&self, neighbours: &[IpAddr]) -> SegmentProbe;
+    /// Sends an ARP probe for the managed `address` every [`ARP_WATCH_INTERVAL`], and blocks until
+    /// `report` returns false. After each interval, `report` gets the replies and announcements
+    /// that other machines have sent for the address, in order of arrival.
+    ///
+    /// # Errors
+    /// This node cannot send or receive frames on the address's segment.
+    fn watch_arp(
+        &self,
+        _address: IpAddr,
+        _report: &mut dyn FnMut(&[ArpAnswer]) -> bool,
+    ) -> std::io::Result<()> {
+        let text = "the agent has no access to the network adapter in this `vip` mode";
+        Err(std::io::Error::new(std::io::ErrorKind::Unsupported, text))
+    }
     /// Sends up to 128 bytes that other agents receive as [`VipEvent::Beacon`]. May block briefly.
     fn broadcast(&self, payload: &[u8]);
     /// Describes the mechanisms that enforce the lease.

@@ -173,11 +173,22 @@ pub fn format_mac(mac: [u8; 6]) -> String {
     mac.map(|b| format!("{b:02x}")).join(":")
 }
 
+/// The interval between the probes of [`crate::VirtualIps::watch_arp`].
+pub const ARP_WATCH_INTERVAL: std::time::Duration = std::time::Duration::from_millis(25);
+
+/// Another machine's statement, by ARP or neighbour advertisement, that it has an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ArpAnswer {
+    pub mac: [u8; 6],
+    /// A gratuitous ARP, whose target address is its sender address.
+    pub is_announcement: bool,
+}
+
 /// The ports of one VIP that are redirected to transparent sockets on loopback.
 ///
-/// All other ports of the address are rejected: TCP with a reset and UDP with port unreachable.
-/// ICMP passes. This also applies if no ports are listed. An address without an `Intercept` is left
-/// alone, and the proxy binds it directly.
+/// All other ports of the address, except those in `local`, are rejected: TCP with a reset and UDP
+/// with port unreachable. ICMP passes. This also applies if no ports are listed. An address without
+/// an `Intercept` is fenced, but otherwise left alone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Intercept {
     /// A configured virtual IP.
@@ -189,6 +200,17 @@ pub struct Intercept {
     /// Port of the proxy's `IP_TRANSPARENT` sockets on 127.0.0.1 or ::1: a TCP listener and, if
     /// there are UDP ports, a UDP socket.
     pub to_port: u16,
+    pub local: LocalTraffic,
+}
+
+/// The traffic for one VIP that reaches this machine's own programs, with connection tracking.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LocalTraffic {
+    /// Must not overlap the intercepted ports.
+    pub tcp: Vec<RangeInclusive<u16>>,
+    pub udp: Vec<RangeInclusive<u16>>,
+    /// Whether protocols other than TCP, UDP and ICMP pass.
+    pub other_protocols: bool,
 }
 
 /// An event from the kernel. Events are dropped when the channel is full; repairs do not depend on

@@ -7,6 +7,7 @@ mod backend;
 pub mod check;
 pub mod diff;
 pub mod exposed_ports;
+mod floating;
 mod frontend;
 mod group;
 mod history;
@@ -29,6 +30,7 @@ pub use backend::{
     Persistence, Pin, SendProxy, Source,
 };
 pub use check::{AgentCheck, Check, SeenBy};
+pub use floating::{Floating, LocalPorts, OnAllDown};
 pub use frontend::{
     ClientLimit, ForwardFor, Frontend, HttpMode, Mode, REQUEST_TIMEOUT, UDP_TIMEOUT,
 };
@@ -134,6 +136,7 @@ pub struct VirtualIp {
     pub address: IpAddr,
     /// The prefix length of its subnet, as configured.
     pub prefix: u8,
+    pub floating: Floating,
 }
 
 /// Whether the virtual IP returns to a preferred node.

@@ -363,6 +363,12 @@ impl<R: Runtime> Consensus<R> {
         }
     }
 
+    /// Whether this node reports itself as eligible for the virtual IP.
+    pub fn is_eligible(&self) -> bool {
+        let report = self.report.read().unwrap_or_else(PoisonError::into_inner);
+        report.eligible
+    }
+
     /// Marks this node as ineligible for the virtual IP and keeps the rest of the report.
     pub fn report_unable(&self, why_not: &str) {
         let mut report = self.report.write().unwrap_or_else(PoisonError::into_inner);

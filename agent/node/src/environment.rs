@@ -203,6 +203,10 @@ pub trait SelfCheck: Send + Sync + 'static {
     fn data_plane(&self) -> Boxed<Option<String>>;
     /// Why this node cannot own the virtual IPs at present, if it cannot.
     fn obstacle(&self) -> Option<String>;
+    /// Whether this node answers for the virtual IPs.
+    fn owns_vip(&self) -> bool {
+        false
+    }
     /// Sessions and queued clients, by server.
     fn sessions(&self) -> BTreeMap<ServerId, u32>;
     /// The node's trusted CAs and its own certificate.

@@ -30,6 +30,7 @@ pub mod node;
 mod publisher;
 pub mod recovery;
 mod report;
+mod vip_checks;
 pub mod voter_ping;
 
 pub use node::Node;

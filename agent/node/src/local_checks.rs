@@ -1,5 +1,6 @@
-//! Checks the servers on this machine. Besides the scheduled checks, cheap probes run once per
-//! second, so that other nodes learn of a failure early.
+//! Checks the servers on this machine, and the services that the virtual IPs follow. Besides the
+//! scheduled checks, cheap probes of the servers run once per second, so that other nodes learn of
+//! a failure early.
 //!
 //! ```text
 //!   CheckRun --due--> Prober --result--> CheckRun --> down: counted by rise and fall
@@ -7,6 +8,7 @@
 //! ```
 
 use crate::environment::{Boxed, Clock, Prober};
+use crate::vip_checks::VipProbes;
 use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ha_core::base::id::{NodeId, ServerId};
@@ -36,6 +38,7 @@ pub(crate) struct LocalChecks {
     clock: Arc<dyn Clock>,
     servers: BTreeMap<ServerId, LocalServer>,
     in_flight: FuturesUnordered<Boxed<LocalProbe>>,
+    pub(crate) vips: VipProbes,
     config_version: u64,
 }
 
@@ -73,6 +76,7 @@ pub(crate) struct LocalHealth {
 impl LocalChecks {
     pub(crate) fn new(prober: Arc<dyn Prober>, clock: Arc<dyn Clock>) -> LocalChecks {
         LocalChecks {
+            vips: VipProbes::new(prober.clone(), clock.clone()),
             prober,
             clock,
             servers: BTreeMap::new(),
@@ -85,6 +89,7 @@ impl LocalChecks {
     pub(crate) fn begin_due(&mut self, facts: &Facts, me: NodeId) {
         let now = self.clock.now();
         self.config_version = facts.config_version;
+        self.vips.begin_due(facts, me);
         let mut wanted = BTreeSet::new();
         for place in placement::on_node(facts, me) {
             let (Some(check), Some(probe)) = (place.check(), place.probe(ProbeOrigin::Node)) else {
@@ -174,9 +179,13 @@ impl LocalChecks {
     /// Waits for a probe and records its result. Never completes if none is running. Cancel-safe.
     pub(crate) async fn next(&mut self) {
         if self.in_flight.is_empty() {
-            std::future::pending::<()>().await;
+            return self.vips.next().await;
         }
-        if let Some(done) = self.in_flight.next().await {
+        let done = match select(self.in_flight.next(), std::pin::pin!(self.vips.next())).await {
+            Either::Left((done, _)) => done,
+            Either::Right(_) => None,
+        };
+        if let Some(done) = done {
             self.take(done);
         }
     }

@@ -58,6 +58,9 @@ pub(crate) struct Reporter<R: Runtime> {
 pub(crate) struct SelfCheckResult {
     fault: Option<String>,
     servers: LocalHealth,
+    /// Why the checks of the virtual IPs make this node ineligible, for the configuration version
+    /// in `servers`.
+    vip_check: Option<String>,
 }
 
 impl<R: Runtime> Reporter<R> {
@@ -69,6 +72,7 @@ impl<R: Runtime> Reporter<R> {
         let found = SelfCheckResult {
             fault,
             servers: servers.health(),
+            vip_check: self.vip_check(servers),
         };
         self.publish(&found);
         found
@@ -76,6 +80,10 @@ impl<R: Runtime> Reporter<R> {
 
     pub(crate) fn local_checks(&self) -> LocalChecks {
         LocalChecks::new(self.env.prober.clone(), self.env.clock.clone())
+    }
+
+    fn vip_check(&self, servers: &LocalChecks) -> Option<String> {
+        servers.vips.obstacle(self.self_check.owns_vip())
     }
 
     fn begin_due(&self, servers: &mut LocalChecks) {
@@ -101,9 +109,9 @@ impl<R: Runtime> Reporter<R> {
                     self.begin_due(&mut servers);
                     continue;
                 }
-                let health = servers.health();
-                if health != found.servers {
-                    found.servers = health;
+                let (health, vip_check) = (servers.health(), self.vip_check(&servers));
+                if health != found.servers || vip_check != found.vip_check {
+                    (found.servers, found.vip_check) = (health, vip_check);
                     self.publish(&found);
                 }
             }
@@ -111,7 +119,7 @@ impl<R: Runtime> Reporter<R> {
                 found.fault = self.self_check.data_plane().await;
             }
             self.begin_due(&mut servers);
-            found.servers = servers.health();
+            (found.servers, found.vip_check) = (servers.health(), self.vip_check(&servers));
             self.publish(&found);
             self.driver
                 .send(Event::Sessions(self.self_check.sessions()));
@@ -127,14 +135,16 @@ impl<R: Runtime> Reporter<R> {
             return;
         }
         let witness = (self.role == Role::Witness).then(|| {
-            // A server that can never own the VIP also runs as a witness.
+            // A server with `vip = "none"` also runs as a witness.
             let unsupported = self.self_check.obstacle();
             let unsupported =
-                unsupported.filter(|why| why == ha_core::control::controller::NO_VIP_SUPPORT);
+                unsupported.filter(|why| why == ha_core::control::controller::NEVER_OWNS_VIP);
             unsupported.unwrap_or_else(|| "it is a witness".to_owned())
         });
         let fault = found.fault.as_ref();
+        // The controller reads the state of the checks from this text, so no fault may hide it.
         let why_not = witness
+            .or_else(|| found.vip_check.clone())
             .or_else(|| fault.map(|f| format!("its proxy has failed: {f}")))
             .or_else(|| self.own_address())
             .or_else(|| self.self_check.obstacle());

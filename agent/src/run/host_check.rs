@@ -41,6 +41,10 @@ impl SelfCheck for HostCheck {
         self.vips.obstacle()
     }
 
+    fn owns_vip(&self) -> bool {
+        self.proxy.gate().is_open(ha_os::boot_now())
+    }
+
     fn sessions(&self) -> BTreeMap<ServerId, u32> {
         let counters = self.proxy.counters();
         counters

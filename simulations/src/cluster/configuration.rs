@@ -49,6 +49,7 @@ pub fn of(universe: &Universe, weight: u64) -> (ClusterConfig, String) {
             name: "print".to_owned(),
             address: VIP,
             prefix: 24,
+            floating: Default::default(),
         }],
         frontends: vec![frontend(universe)],
         backends: backends(universe, weight),

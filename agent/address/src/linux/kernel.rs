@@ -390,7 +390,8 @@ pub(crate) fn validate(vips: &[Vip], intercepts: &[Intercept]) -> Result<(), Vip
                 intercept.address
             ));
         }
-        let mut all = intercept.ports.iter().chain(&intercept.udp_ports);
+        let local = intercept.local.tcp.iter().chain(&intercept.local.udp);
+        let mut all = local.chain(&intercept.ports).chain(&intercept.udp_ports);
         if all.any(|r| *r.start() == 0 || r.start() > r.end()) {
             return invalid(format!(
                 "a port range of {} is empty or includes port 0",
@@ -425,6 +426,7 @@ mod tests {
             address: address.parse().expect("valid address"),
             ports: vec![ports.clone()],
             udp_ports: vec![ports],
+            local: Default::default(),
             to_port,
         };
         let (a, b) = ("10.0.0.100", "fd00::64");

@@ -20,6 +20,7 @@ fn intercept(address: &str) -> Intercept {
         ports: vec![],
         udp_ports: vec![PORT..=PORT, 5000..=5010],
         to_port: 15000,
+        local: Default::default(),
     }
 }
 

@@ -25,6 +25,7 @@ mod intercept;
 mod interfaces;
 mod lifecycle;
 mod local_clients;
+mod local_ports;
 mod neighbours;
 mod nft;
 mod notifications;

@@ -18,6 +18,7 @@ pub fn intercepts(addresses: &[&str]) -> Vec<Intercept> {
         ports: vec![PORT..=PORT],
         udp_ports: vec![PORT..=PORT],
         to_port: PROXY_PORT,
+        local: Default::default(),
     };
     addresses.iter().map(intercept).collect()
 }

@@ -45,6 +45,7 @@ pub fn tcp_intercept(address: &str, ports: &[RangeInclusive<u16>]) -> Intercept 
         ports: ports.to_vec(),
         udp_ports: vec![],
         to_port: 15000,
+        local: Default::default(),
     }
 }
 

@@ -44,6 +44,7 @@ pub struct RawFrontend {
     pub allow: Option<Spanned<RawNetworks>>,
     pub deny: Option<Spanned<RawNetworks>>,
     pub forwardfor: Option<Spanned<String>>,
+    pub forwardfor_except: Option<Spanned<RawNetworks>>,
     pub http_request_timeout: Option<Spanned<ConfigDuration>>,
     pub accept_proxy: Option<Spanned<RawNetworks>>,
     pub log: Option<Spanned<String>>,
@@ -138,6 +139,8 @@ impl Checker<'_> {
             log: self.log(f, mode),
             log_sample: self.log_sample(f).unwrap_or(default.log_sample),
             names: self.frontend_names(f),
+            forwardfor_except: self
+                .optional_networks("frontend.forwardfor_except", f.forwardfor_except.as_ref()),
         }
     }
 
@@ -198,8 +201,10 @@ impl Checker<'_> {
         }
         let forwardfor = f.forwardfor.as_ref().map(|s| s.span().start);
         let timeout = f.http_request_timeout.as_ref().map(|s| s.span().start);
+        let except = f.forwardfor_except.as_ref().map(|s| s.span().start);
         for (key, at) in [
             ("frontend.forwardfor", forwardfor),
+            ("frontend.forwardfor_except", except),
             ("frontend.http_request_timeout", timeout),
         ] {
             if let Some(at) = at {
@@ -402,14 +407,15 @@ fn tls_evidence(backend: &Backend) -> Option<String> {
     }
     let of_servers = backend.servers.iter().filter_map(|s| s.check.as_ref());
     let checks = backend.check.as_ref().into_iter().chain(of_servers);
-    let mut kinds = checks.flat_map(|c| c.kind.leaves()).map(CheckKind::name);
+    let leaves = checks.flat_map(|c| c.kind.leaves());
+    let mut kinds = leaves.map(CheckKind::plain).map(CheckKind::name);
     let kind = kinds.find(|kind| ["https", "tls"].contains(kind))?;
     Some(format!("which is checked by {kind}"))
 }
 
 /// Parses a port or range, which is TCP unless it has a protocol prefix. The error is the invalid
 /// value.
-fn port_range(raw: &RawPorts) -> Result<PortRange, String> {
+pub(super) fn port_range(raw: &RawPorts) -> Result<PortRange, String> {
     let port = |n: i64| u16::try_from(n).ok().filter(|p| *p > 0);
     match raw {
         RawPorts::One(n) => port(*n).map(PortRange::tcp).ok_or_else(|| n.to_string()),

@@ -1,7 +1,10 @@
 //! `[[virtual_ip]]`: the addresses that move between nodes.
 
+use super::check::SpannedCheck;
+use super::frontend::{LISTENERS_MAX, PortMap, RawPorts, port_range};
+use crate::bounded_list::BoundedList;
 use crate::problems::Checker;
-use ha_core::model::VirtualIp;
+use ha_core::model::{Check, Floating, Frontend, LocalPorts, OnAllDown, VirtualIp};
 use serde::Deserialize;
 use std::net::IpAddr;
 use toml::Spanned;
@@ -14,9 +17,133 @@ pub(crate) const VIRTUAL_IPS_MAX: usize = 256;
 pub struct RawVirtualIp {
     pub name: Spanned<String>,
     pub address: Spanned<String>,
+    pub local_ports: Option<Spanned<RawLocalPorts>>,
+    pub check: Option<SpannedCheck>,
+    pub on_all_down: Option<Spanned<String>>,
+    pub on_gain: Option<Spanned<String>>,
+    pub on_loss: Option<Spanned<String>>,
 }
 
+#[derive(Debug, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "expected \"all\", or a list of ports such as [5432, \"udp/53\"]"
+)]
+pub enum RawLocalPorts {
+    Word(String),
+    Listed(BoundedList<RawPorts, LISTENERS_MAX>),
+}
+
+impl RawVirtualIp {
+    /// The number of entries in `local_ports`.
+    pub fn listed_ports(&self) -> usize {
+        match self.local_ports.as_ref().map(Spanned::get_ref) {
+            Some(RawLocalPorts::Listed(ports)) => ports.found(),
+            _ => 0,
+        }
+    }
+}
+
+const LOCAL_PORTS: &str = "virtual_ip.local_ports";
+const PORTS_REMEDY: &str =
+    "write \"all\", or list ports and ranges, e.g. [5432, \"6000-6010\", \"udp/53\"]";
+
 impl Checker<'_> {
+    fn floating(&mut self, raw: &RawVirtualIp) -> Floating {
+        let (key, found) = ("virtual_ip.on_all_down", raw.on_all_down.as_ref());
+        if let (Some(found), None) = (found, &raw.check) {
+            let remedy = "add the `check` that the address follows, or remove the key";
+            self.problem(found.span().start, key, "a setting without `check`", remedy);
+        }
+        let words = [OnAllDown::Keep, OnAllDown::Release].map(|o| (o.word(), o));
+        let local_ports = raw.local_ports.as_ref().map(|p| self.local_ports(p));
+        Floating {
+            local_ports: local_ports.unwrap_or_default(),
+            check: raw.check.as_ref().map(|check| self.own_check(check)),
+            on_all_down: self.choice(key, found, &words, OnAllDown::default()),
+            on_gain: (raw.on_gain.as_ref()).map(|a| self.name("virtual_ip.on_gain", a)),
+            on_loss: (raw.on_loss.as_ref()).map(|a| self.name("virtual_ip.on_loss", a)),
+        }
+    }
+
+    fn local_ports(&mut self, found: &Spanned<RawLocalPorts>) -> LocalPorts {
+        let at = found.span().start;
+        let listed = match found.get_ref() {
+            RawLocalPorts::Word(word) if word == "all" => return LocalPorts::All,
+            RawLocalPorts::Word(word) => {
+                self.problem(at, LOCAL_PORTS, format!("{word:?}"), PORTS_REMEDY);
+                return LocalPorts::None;
+            }
+            RawLocalPorts::Listed(listed) if listed.is_empty() => return LocalPorts::None,
+            RawLocalPorts::Listed(listed) => listed,
+        };
+        let (mut ranges, mut taken) = (Vec::new(), PortMap::default());
+        for raw in listed.iter() {
+            match port_range(raw).map(|range| (range, taken.take(range, ()))) {
+                Ok((range, Ok(()))) => ranges.push(range),
+                Ok((range, Err((existing, ())))) => {
+                    let found = format!("{range}, which overlaps {existing}");
+                    self.problem(at, LOCAL_PORTS, found, "list each port once");
+                }
+                Err(found) => self.problem(at, LOCAL_PORTS, found, PORTS_REMEDY),
+            }
+        }
+        ranges.sort_unstable();
+        LocalPorts::Listed(ranges)
+    }
+
+    /// Validates the check that each node runs against itself.
+    fn own_check(&mut self, spanned: &SpannedCheck) -> Check {
+        let first = self.problems.len();
+        let check = self.check(spanned, &[]);
+        // The parser of checks names the keys as those of a backend.
+        for problem in &mut self.problems[first..] {
+            problem.key = problem.key.replacen("backend.", "virtual_ip.", 1);
+        }
+        let leaves = check.kind.leaves();
+        if leaves.iter().any(|k| k.has_a_port() && k.port().is_none()) {
+            let remedy = "add the port to the check, e.g. `tcp = 5432`";
+            self.problem(spanned.span().start, "virtual_ip.check", "no port", remedy);
+        }
+        for (key, at) in spanned.get_ref().schedule() {
+            if ["agent", "seen_by"].contains(&key) {
+                let (key, found) = (format!("virtual_ip.check.{key}"), "a key for servers");
+                self.problem(at, &key, found, "remove it: each node checks only itself");
+            }
+        }
+        check
+    }
+
+    /// Reports a listed local port on which a frontend listens.
+    pub(crate) fn check_local_ports(
+        &mut self,
+        raw: &[RawVirtualIp],
+        virtual_ips: &[VirtualIp],
+        frontends: &[Frontend],
+    ) {
+        for vip in virtual_ips {
+            let LocalPorts::Listed(ranges) = &vip.floating.local_ports else {
+                continue;
+            };
+            let on_it = frontends
+                .iter()
+                .filter(|f| f.virtual_ips.contains(&vip.name));
+            let mut listeners = on_it.flat_map(|f| f.listeners.iter().map(move |l| (f, l)));
+            let clash = listeners.find(|(_, l)| ranges.iter().any(|r| r.overlaps(**l)));
+            let key = raw.iter().find(|r| *r.name.get_ref() == vip.name);
+            if let (Some((frontend, listener)), Some(key)) =
+                (clash, key.and_then(|r| r.local_ports.as_ref()))
+            {
+                self.problem(
+                    key.span().start,
+                    LOCAL_PORTS,
+                    format!("a port of {listener}, where frontend {} listens", frontend.name),
+                    "remove the port from one of them, or write \"all\" for all ports without a frontend",
+                );
+            }
+        }
+    }
+
     pub(crate) fn virtual_ips(&mut self, raw: &[RawVirtualIp]) -> Vec<VirtualIp> {
         let mut found: Vec<VirtualIp> = Vec::new();
         for v in raw {
@@ -55,6 +182,7 @@ impl Checker<'_> {
                 name: v.name.get_ref().clone(),
                 address,
                 prefix,
+                floating: self.floating(v),
             });
         }
         found
@@ -72,4 +200,51 @@ fn unusable_ipv6(address: IpAddr) -> Option<String> {
     six.is_unicast_link_local().then(|| {
         "a link-local address is valid on one interface only: use a routable address, e.g. \"fd00::100/64\"".to_owned()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn floating(lines: &str) -> Result<Floating, String> {
+        let text = format!(
+            "[[virtual_ip]]\nname = \"v\"\naddress = \"10.0.0.100\"\n{lines}\n\
+             [[frontend]]\nname = \"f\"\nvirtual_ip = \"v\"\nlisteners = [80]\nbackend = \"b\"\n\
+             [[backend]]\nname = \"b\"\n[[backend.server]]\nname = \"s\"\naddress = \"10.0.0.1\"\n"
+        );
+        let mut file = crate::parse_cluster("c", &text).map_err(|e| e.to_string())?;
+        Ok(file.config.virtual_ips.remove(0).floating)
+    }
+
+    #[test]
+    fn local_ports_are_a_list_or_all() {
+        let ports = |text| {
+            floating(&format!("local_ports = {text}"))
+                .unwrap()
+                .local_ports
+        };
+        assert_eq!(ports("\"all\""), LocalPorts::All);
+        assert_eq!(ports("[]"), LocalPorts::None);
+        let listed = ports("[\"udp/80\", \"81-90\"]").ranges(&[]);
+        let listed: Vec<String> = listed.iter().map(ToString::to_string).collect();
+        assert_eq!(listed, ["81-90", "udp/80"]);
+    }
+
+    #[test]
+    fn invalid_settings_name_their_key() {
+        for (lines, words) in [
+            ("local_ports = \"any\"", "write \"all\""),
+            ("local_ports = [0]", "virtual_ip.local_ports"),
+            ("local_ports = [5, \"1-9\"]", "overlaps"),
+            ("local_ports = [\"1-100\"]", "frontend f"),
+            ("on_all_down = \"release\"", "without `check`"),
+            ("on_gain = \"/bin/sh -c x\"", "virtual_ip.on_gain"),
+            ("check = { inter = \"1s\" }", "no port"),
+            ("check = { tcp = 1, rise = 0 }", "virtual_ip.check.rise"),
+            ("check = { tcp = 1, agent = 2 }", "virtual_ip.check.agent"),
+        ] {
+            let problems = floating(lines).unwrap_err();
+            assert!(problems.contains(words), "{lines}: {problems}");
+        }
+    }
 }

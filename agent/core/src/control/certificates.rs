@@ -180,6 +180,7 @@ mod tests {
             name: "v".into(),
             address: ours,
             prefix: 24,
+            floating: Default::default(),
         }];
         let mut frontend = crate::testing::frontend("f", "b", 5022);
         frontend.virtual_ips = vec!["v".into()];

@@ -192,12 +192,15 @@ differences!(of_trigger, Trigger {
 } but name);
 differences!(of_mesh, Mesh { label as shown, ports as shown, within as shown } but name);
 differences!(of_consistency_check, ConsistencyCheck { copy as copy, label as shown, every as shown } but name);
-differences!(of_virtual_ip, VirtualIp { address as shown, prefix as shown } but name);
+differences!(of_virtual_ip, VirtualIp { address as shown, prefix as shown, floating as floating } but name);
+differences!(of_floating, Floating {
+    local_ports as shown, check as check, on_all_down as shown, on_gain as shown, on_loss as shown,
+} but);
 differences!(of_frontend, Frontend {
     virtual_ips("virtual_ip") as shown, listeners as shown, backend as shown, maxconn as shown,
     limit as limit, client_timeout as shown, client_fin_timeout as shown, keepalive as shown,
     mode as mode, accept_proxy as shown, udp_timeout as shown, allow as shown, deny as shown,
-    log as shown, log_sample as percent, names as shown,
+    log as shown, log_sample as percent, names as shown, forwardfor_except as shown,
 } but name);
 differences!(of_journal, Journal { keep as shown, size as shown, mask_v4 as shown, mask_v6 as shown } but);
 differences!(of_limit, ClientLimit { sessions as shown, rate as shown, mask_v4 as shown, mask_v6 as shown } but);
@@ -258,6 +261,11 @@ fn check(field: &str, old: &Option<Check>, new: &Option<Check>) -> Vec<String> {
         (Some(old), Some(new)) => within(field, of_check(old, new)),
         _ => shown(field, old, new),
     }
+}
+
+/// These are keys of the virtual IP itself.
+fn floating(_: &str, old: &Floating, new: &Floating) -> Vec<String> {
+    of_floating(old, new)
 }
 
 /// The options are keys of the channel itself.

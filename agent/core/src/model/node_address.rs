@@ -80,6 +80,7 @@ mod tests {
                 name: "print".to_owned(),
                 address: address.parse().unwrap(),
                 prefix: 24,
+                floating: Default::default(),
             }];
             let found = clashes(&virtual_ips, members.iter().flat_map(of));
             assert_eq!(
@@ -96,6 +97,7 @@ mod tests {
             name: "demo".to_owned(),
             address: "127.0.0.1".parse().unwrap(),
             prefix: 8,
+            floating: Default::default(),
         }];
         let here = [("node-1", "127.0.0.1".parse().unwrap())];
         assert_eq!(clashes(&virtual_ips, here), []);

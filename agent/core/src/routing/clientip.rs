@@ -90,6 +90,7 @@ mod tests {
             name: "v".to_owned(),
             address: [10, 0, 0, 100].into(),
             prefix: 24,
+            floating: Default::default(),
         }];
         let names = config.backends[0].servers.iter().zip(1..);
         let ids = names.map(|(s, id)| (("b".to_owned(), s.name.clone()), ServerId(id)));

@@ -78,6 +78,7 @@ mod tests {
             name: "v".into(),
             address: [10, 0, 0, 100].into(),
             prefix: 24,
+            floating: Default::default(),
         }];
         apply(&mut state, configure(config));
         let names = |state: &ClusterState| -> Vec<String> {

@@ -130,6 +130,7 @@ pub(super) fn check_kinds<'a>(
     config: &ClusterConfig,
     mut members: impl Iterator<Item = &'a Member>,
 ) -> Result<(), Rejection> {
+    let of_vips = config.virtual_ips.iter().flat_map(|v| &v.floating.check);
     let used: BTreeSet<&str> = config
         .backends
         .iter()
@@ -137,6 +138,7 @@ pub(super) fn check_kinds<'a>(
             let own = b.servers.iter().filter_map(|s| s.check.as_ref());
             b.check.iter().chain(own)
         })
+        .chain(of_vips)
         .flat_map(|check| {
             let mut names = check.kind.names();
             names.extend(check.agent.map(|_| "agent"));

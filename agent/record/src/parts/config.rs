@@ -12,6 +12,7 @@ use ha_core::model::{
     OnUp, Persistence, Pin, PortRange, Protocol, Rate, SeenBy, SendProxy, Server, ServerName,
     SessionLog, Source, Trigger, VirtualIp,
 };
+use ha_core::model::{Floating, LocalPorts, OnAllDown};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -45,7 +46,16 @@ structs! {
     }
     CertificateRule { port: Option<u16>, days: u16, wildcard: bool }
     Journal { keep: Duration, size: u64, mask_v4: u8, mask_v6: u8 }
-    VirtualIp { name: String, address: IpAddr, prefix: u8 }
+    // `floating` takes no bytes at version 1. Its fields have the marks, so that a refusal names
+    // the key.
+    VirtualIp { name: String, address: IpAddr, prefix: u8, floating: Floating }
+    Floating {
+        [2] local_ports: LocalPorts,
+        [2] check: Option<Check>,
+        [2] on_all_down: OnAllDown,
+        [2] on_gain: Option<String>,
+        [2] on_loss: Option<String>,
+    }
     Frontend {
         name: String,
         virtual_ips: Vec<String>,
@@ -64,6 +74,7 @@ structs! {
         log: SessionLog,
         log_sample: u8,
         names: Vec<String>,
+        [2] forwardfor_except: Vec<Network>,
     }
     HttpMode { forwardfor: ForwardFor, request_timeout: Duration }
     Network { address: IpAddr, prefix: u8 }
@@ -137,7 +148,9 @@ structs! {
 enums! {
     DigestSource { 0 => Action(name: String), 1 => File(name: String) }
     Protocol { 0 => Tcp, 1 => Udp }
-    Balance { 0 => RoundRobin, 1 => LeastConn, 2 => Source, 3 => First, 4 => Random, 5 => Hash(of: HashKey) }
+    LocalPorts { 0 => None, [2] 1 => Listed(ranges: Vec<PortRange>), [2] 2 => All }
+    OnAllDown { 0 => Keep, [2] 1 => Release }
+    Balance { 0 => RoundRobin, 1 => LeastConn, 2 => Source, 3 => First, 4 => Random, 5 => Hash(of: HashKey), [2] 6 => ActivePassive }
     HashKey { 0 => Src, 1 => Dst, 2 => Both }
     OnUp { 0 => Keep, 1 => Return, 2 => ShutdownBackupSessions }
     GroupBalance { 0 => RoundRobin, 1 => Priority, 2 => Geo }

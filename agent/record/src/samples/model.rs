@@ -65,6 +65,31 @@ pub(super) fn member(i: u8, role: Role) -> Member {
     }
 }
 
+fn virtual_ips(at: RecordVersion) -> Vec<VirtualIp> {
+    let vip = |name: &str, host, floating| VirtualIp {
+        name: name.to_owned(),
+        address: [10, 0, 0, host].into(),
+        prefix: 24,
+        floating,
+    };
+    let mut all = vec![vip("print", 100, Floating::default())];
+    if at >= RecordVersion(2) {
+        let listed = Floating {
+            local_ports: LocalPorts::Listed(vec![PortRange::tcp(5432)]),
+            check: Some(Check::of(CheckKind::Icmp)),
+            on_all_down: OnAllDown::Release,
+            on_gain: Some("promote".to_owned()),
+            on_loss: Some("demote".to_owned()),
+        };
+        let open = Floating {
+            local_ports: LocalPorts::All,
+            ..Floating::default()
+        };
+        all.extend([vip("db", 101, listed), vip("dns", 102, open)]);
+    }
+    all
+}
+
 pub(super) fn config(at: RecordVersion) -> ClusterConfig {
     let backend = |name: &str, balance, on_down, persistence, check| Backend {
         name: name.to_owned(),
@@ -119,11 +144,7 @@ pub(super) fn config(at: RecordVersion) -> ClusterConfig {
     let (purge, keep) = (OnDown::Purge, OnDown::Keep);
     ClusterConfig {
         name: "site".to_owned(),
-        virtual_ips: vec![VirtualIp {
-            name: "print".to_owned(),
-            address: [10, 0, 0, 100].into(),
-            prefix: 24,
-        }],
+        virtual_ips: virtual_ips(at),
         frontends: modes()
             .map(|mode| Frontend {
                 name: "paragon".to_owned(),
@@ -164,9 +185,10 @@ pub(super) fn config(at: RecordVersion) -> ClusterConfig {
                 },
                 log_sample: 10,
                 names: vec!["print.example.org".to_owned()],
+                forwardfor_except: Vec::from_iter((at.0 >= 2).then(network)),
             })
             .into(),
-        backends: vec![
+        backends: [
             backend(
                 "a",
                 Balance::RoundRobin,
@@ -185,7 +207,10 @@ pub(super) fn config(at: RecordVersion) -> ClusterConfig {
             backend("d", Balance::First, purge, None, None),
             backend("e", Balance::Random, purge, None, None),
             backend("f", Balance::Hash(HashKey::Both), purge, None, None),
-        ],
+        ]
+        .into_iter()
+        .chain((at.0 >= 2).then(|| backend("g", Balance::ActivePassive, purge, None, None)))
+        .collect(),
         groups: GroupBalance::ALL
             .map(|balance| Group {
                 name: balance.word().to_owned(),

@@ -46,6 +46,7 @@ impl Site {
                 name: "v".into(),
                 address: VIP.into(),
                 prefix: 24,
+                floating: Default::default(),
             }],
             frontends: vec![Frontend {
                 virtual_ips: vec!["v".into()],

@@ -1,9 +1,9 @@
-//! Aborts the connections of local programs to a virtual IP that has left this node.
+//! Aborts the connections of local programs whose own end is a virtual IP that has left this node.
 //!
-//! Such a connection uses the virtual IP as its source address too. Once the address is gone, the
-//! socket can neither send nor receive, so no reset from the proxy or from the next active node
-//! can reach it. This module closes the socket in the kernel, as `ss --kill` does, and the program
-//! gets `ECONNABORTED`. The message formats are described in sock_diag(7).
+//! These are local clients, which use the virtual IP as their source, and services on local ports.
+//! No reset can reach such a socket, and an IPv6 socket would send from the address again once a
+//! stopping agent has removed the fence. This module closes the socket in the kernel, as
+//! `ss --kill` does, and the program gets `ECONNABORTED`. See sock_diag(7) for the formats.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,13 +11,17 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::linux::netlink::Netlink;
-use crate::linux::netlink::addresses::{full_prefix, ip, with_bytes};
+use crate::linux::netlink::addresses::{full_prefix, with_bytes};
+use crate::linux::netlink::message::attributes;
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const SOCK_DESTROY: u16 = 21;
 const INET_DIAG_REQ_BYTECODE: u16 = 1;
 const INET_DIAG_BC_JMP: u8 = 1;
-const INET_DIAG_BC_D_COND: u8 = 8;
+const INET_DIAG_BC_S_COND: u8 = 7;
+/// The attribute with `struct inet_diag_sockopt` (Linux 5.10), and its bit for `IP_TRANSPARENT`.
+const INET_DIAG_SOCKOPT: u16 = 22;
+const TRANSPARENT: u8 = 1 << 5;
 /// ESTABLISHED, SYN_SENT, FIN_WAIT1, FIN_WAIT2 and CLOSE_WAIT: a program can block in these.
 const OPEN_STATES: u32 = (1 << 1) | (1 << 2) | (1 << 4) | (1 << 5) | (1 << 8);
 /// Position of `idiag_inode` in `struct inet_diag_msg`.
@@ -29,9 +33,10 @@ const BATCH: usize = 256;
 /// `struct inet_diag_sockid`: two ports, two addresses, the interface and the socket's cookie.
 type SocketId = [u8; 48];
 
-/// Aborts every TCP connection that has one of `addresses` at both ends.
+/// Aborts every TCP connection that has one of `addresses` at this end.
 ///
-/// Connections from this node's own address to another active node are not affected.
+/// The proxy resets its own sessions. Connections from this node's own address to another active
+/// node are not affected.
 pub(crate) fn abort(addresses: &BTreeSet<IpAddr>) -> io::Result<()> {
     let addresses: Vec<IpAddr> = addresses.iter().copied().collect();
     addresses
@@ -47,20 +52,22 @@ pub(crate) fn abort(addresses: &BTreeSet<IpAddr>) -> io::Result<()> {
 
 fn abort_batch(addresses: &[IpAddr]) -> io::Result<()> {
     let mut netlink = Netlink::open(libc::NETLINK_SOCK_DIAG as isize, TIMEOUT)?;
-    let filter = destination_filter(addresses);
+    let filter = source_filter(addresses);
     // An IPv6 socket can be connected to an IPv4 address, so both families are always searched.
-    for (family, length) in [(libc::AF_INET as u8, 4), (libc::AF_INET6 as u8, 16)] {
+    for family in [libc::AF_INET as u8, libc::AF_INET6 as u8] {
         let sockets = netlink.dump(
             SOCK_DIAG_BY_FAMILY,
             &request(family, &[0; 48]),
             |out| out.put(INET_DIAG_REQ_BYTECODE, &filter),
             |message| {
                 let id: &SocketId = message.payload.get(4..)?.first_chunk()?;
-                let source = ip(&id[4..4 + length])?.to_canonical();
+                let is_proxy = attributes(message.payload.get(INODE.end..)?).any(|(kind, bits)| {
+                    kind == INET_DIAG_SOCKOPT && bits.first().is_some_and(|b| b & TRANSPARENT != 0)
+                });
                 // A socket without an inode belongs to no program. Older kernels refuse to destroy
                 // some of those.
                 let has_owner = message.payload.get(INODE)? != [0; 4];
-                (has_owner && addresses.contains(&source)).then_some(*id)
+                (has_owner && !is_proxy).then_some(*id)
             },
         )?;
         for id in sockets {
@@ -82,9 +89,9 @@ fn request(family: u8, id: &SocketId) -> Vec<u8> {
     request
 }
 
-/// Builds bytecode that selects sockets by destination, so that the kernel does not report every
-/// session of a busy proxy. A jump to the end accepts a socket; a jump past the end rejects it.
-fn destination_filter(addresses: &[IpAddr]) -> Vec<u8> {
+/// Builds bytecode that selects sockets by their local address. A jump to the end accepts a socket;
+/// a jump past the end rejects it.
+fn source_filter(addresses: &[IpAddr]) -> Vec<u8> {
     let operation = |code: u8, if_true: usize, if_false: usize| {
         [[code, if_true as u8], (if_false as u16).to_ne_bytes()].concat()
     };
@@ -101,7 +108,7 @@ fn destination_filter(addresses: &[IpAddr]) -> Vec<u8> {
         condition.extend((-1_i32).to_ne_bytes());
         with_bytes(address, |bytes| condition.extend(bytes));
         let length = 4 + condition.len();
-        let compare = operation(INET_DIAG_BC_D_COND, length, length + 4);
+        let compare = operation(INET_DIAG_BC_S_COND, length, length + 4);
         let accept = operation(INET_DIAG_BC_JMP, 4, 4 + program.len());
         program = [compare, condition, accept, program].concat();
     }

@@ -8,8 +8,9 @@
 //!   including loopback. Before a handover it also drops SYNs, which `fence::parking` buffers.
 //! - `netdev ha_fence` repeats the rules on the interfaces that carry VIPs, where they also cover
 //!   packet sockets. Kernels before 5.16 have no egress hook.
-//! - `inet ha_intercept` sends the configured ports to the proxy and rejects the rest. It disables
-//!   connection tracking for this traffic so that NAT rules cannot rewrite it.
+//! - `inet ha_intercept` sends the frontends' ports to the proxy, leaves the local ports alone and
+//!   rejects the rest. Except for the local ports, it disables connection tracking so that NAT
+//!   rules cannot rewrite the traffic.
 //! - `ip ha_intercept` and `ip6 ha_intercept`: see [`reinjection`].
 //!
 //! All rulesets must parse with nft 0.9.8, in which `in` and `out` are reserved words.
@@ -20,7 +21,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use super::sets::ports_set;
+use super::sets::{local_set, ports_set};
 use crate::types::Intercept;
 
 /// Name of the three fence tables (families arp, inet and netdev).
@@ -204,6 +205,13 @@ pub(crate) fn intercept(before: &Targets, now: &Targets) -> String {
     };
     set("guarded4", "type ipv4_addr;");
     set("guarded6", "type ipv6_addr;");
+    for (ipv4, address) in [(true, "ipv4_addr"), (false, "ipv6_addr")] {
+        set(&local_set("other", ipv4), &format!("type {address};"));
+        for protocol in PROTOCOLS {
+            let kind = format!("type {address} . inet_service; flags interval;");
+            set(&local_set(protocol, ipv4), &kind);
+        }
+    }
     for (ipv4, to_port) in now {
         let address = if *ipv4 { "ipv4_addr" } else { "ipv6_addr" };
         for protocol in PROTOCOLS {
@@ -240,6 +248,9 @@ pub(crate) fn intercept(before: &Targets, now: &Targets) -> String {
         );
         rules.add(&format!("iif lo {ip} saddr . udp sport @{ports} accept"));
     }
+    accept_local(&mut rules, "", "daddr");
+    // The replies to a local client, whose own port is not listed.
+    accept_local(&mut rules, "iif lo ", "saddr");
     for (ipv4, ip, guarded) in [(true, "ip", "guarded4"), (false, "ip6", "guarded6")] {
         let to = format!("{ip} daddr @{guarded}");
         // Only the proxy's sockets are transparent. A packet that matched another application's
@@ -304,6 +315,24 @@ pub(crate) fn reinjection(targets: &Targets) -> String {
     text
 }
 
+/// Accepts packets to (`daddr`) or from (`saddr`) the local ports that also match `only`.
+fn accept_local(rules: &mut Chain<'_>, only: &str, side: &str) {
+    let port = if side == "daddr" { "dport" } else { "sport" };
+    for (ipv4, ip) in [(true, "ip"), (false, "ip6")] {
+        for protocol in PROTOCOLS {
+            let ports = local_set(protocol, ipv4);
+            rules.add(&format!(
+                "{only}{ip} {side} . {protocol} {port} @{ports} accept"
+            ));
+        }
+        let others = local_set("other", ipv4);
+        rules.add(&format!(
+            "{only}{ip} {side} @{others} meta l4proto != tcp meta l4proto != udp \
+             meta l4proto != icmp meta l4proto != icmpv6 accept"
+        ));
+    }
+}
+
 /// Disables connection tracking for guarded addresses. This keeps NAT rules, such as a port
 /// redirect on all addresses, from applying, and keeps the conntrack table from filling up.
 /// Outgoing packets to a VIP are exempt only on loopback, because another node may serve a local
@@ -315,12 +344,16 @@ fn untracked(text: &mut String) {
     ] {
         let base = format!("type filter hook {hook} priority raw");
         let mut rules = Chain::open(text, "inet", INTERCEPT, chain, &base);
+        let only = |side: &str| match (hook, side) {
+            ("output", "daddr") => "oif lo ",
+            _ => "",
+        };
+        // The host's firewall and NAT rules for its own services depend on tracking.
         for side in matches {
-            let local = if (hook, *side) == ("output", "daddr") {
-                "oif lo "
-            } else {
-                ""
-            };
+            accept_local(&mut rules, only(side), side);
+        }
+        for side in matches {
+            let local = only(side);
             rules.add(&format!("{local}ip {side} @guarded4 notrack"));
             rules.add(&format!("{local}ip6 {side} @guarded6 notrack"));
         }

@@ -54,6 +54,12 @@ pub(crate) fn ports_set(protocol: &str, ipv4: bool, to_port: u16) -> String {
     format!("{protocol}{}_{to_port}", if ipv4 { 4 } else { 6 })
 }
 
+/// The name of the set with the local ports of `tcp` or `udp`, or with the addresses on which
+/// `other` protocols pass.
+pub(crate) fn local_set(protocol: &str, ipv4: bool) -> String {
+    format!("local_{protocol}{}", if ipv4 { 4 } else { 6 })
+}
+
 /// The sets of the fence tables for a plan.
 pub(crate) fn of_fence(plan: &VipPlan, features: Features) -> SetContents {
     let mut contents = SetContents::new();
@@ -125,14 +131,25 @@ pub(crate) fn of_intercepts(intercepts: &[Intercept]) -> SetContents {
             .map(of_address)
             .collect();
         contents.insert(at(name.to_owned()), elements);
+        for protocol in ["tcp", "udp", "other"] {
+            contents.insert(at(local_set(protocol, ipv4)), BTreeSet::new());
+        }
     }
     for intercept in intercepts {
         let (ipv4, to_port) = (intercept.address.is_ipv4(), intercept.to_port);
-        for (protocol, ports) in [("tcp", &intercept.ports), ("udp", &intercept.udp_ports)] {
-            let set = at(ports_set(protocol, ipv4, to_port));
+        for (set, ports) in [
+            (ports_set("tcp", ipv4, to_port), &intercept.ports),
+            (ports_set("udp", ipv4, to_port), &intercept.udp_ports),
+            (local_set("tcp", ipv4), &intercept.local.tcp),
+            (local_set("udp", ipv4), &intercept.local.udp),
+        ] {
             let ranges = merged(ports).into_iter();
             let elements = ranges.map(|range| of_ports(intercept.address, range));
-            contents.entry(set).or_default().extend(elements);
+            contents.entry(at(set)).or_default().extend(elements);
+        }
+        if intercept.local.other_protocols {
+            let set = contents.entry(at(local_set("other", ipv4))).or_default();
+            set.insert(of_address(intercept.address));
         }
     }
     contents
@@ -294,6 +311,7 @@ mod tests {
             address: IpAddr::from(A),
             ports: ranges.to_vec(),
             udp_ports: Vec::new(),
+            local: Default::default(),
             to_port: 15000,
         }])
     }
@@ -395,6 +413,7 @@ mod tests {
             address: address.parse().expect("valid address"),
             ports: vec![80..=80],
             udp_ports: vec![137..=138],
+            local: Default::default(),
             to_port: 1,
         };
         let (have, wanted) = (

@@ -4,6 +4,7 @@ use super::{Action, Controller, DropReason, HolderState};
 use crate::base::id::{Epoch, NodeId};
 use crate::base::time::Instant;
 use crate::control::lease::Lease;
+use crate::control::vip_check::VipCheckState;
 use crate::model::Role;
 use crate::state::command::Command;
 
@@ -68,7 +69,7 @@ impl Controller {
         let Some(until) = until else {
             return self.release_vip(DropReason::LeaseRanOut, actions);
         };
-        if !self.may_own_vip() {
+        if !self.may_own_vip() || !self.checks_permit_vip(now) {
             return self.release_vip(DropReason::NotEligible, actions);
         }
         let epoch = Epoch(self.raft.term);
@@ -85,6 +86,7 @@ impl Controller {
                     until,
                     since: now,
                     alone: !self.has_held && self.other_voters().next().is_none(),
+                    last_resort: !self.own.eligible,
                 });
                 self.has_held = true;
                 actions.push(Action::Hold { epoch, until });
@@ -108,6 +110,29 @@ impl Controller {
             && self.raft.applied_term == self.raft.term
             && self.handover.is_none()
             && (self.own.eligible || self.holding.is_some() || self.fallback_successor().is_none())
+    }
+
+    /// Whether the checks of the virtual IPs let this node own them. Taking them runs `on_gain`,
+    /// so this node must not do that on a guess.
+    fn checks_permit_vip(&self, now: Instant) -> bool {
+        let state = VipCheckState::of(&self.own.why_not);
+        if self.holding.is_some() {
+            return state != Some(VipCheckState::Barred);
+        }
+        let mut vips = self.facts.config.virtual_ips.iter();
+        if vips.any(|v| v.floating.check.is_some())
+            && self.own.config_version != self.facts.config_version
+        {
+            return false;
+        }
+        match state {
+            None => true,
+            // By then every running node has reported whether it can take over.
+            Some(VipCheckState::Failing) => {
+                now.saturating_since(self.led_since) > self.settings.promise * 2
+            }
+            Some(VipCheckState::Pending | VipCheckState::Barred) => false,
+        }
     }
 
     /// Whether to probe for an IP address conflict before answering for the VIPs. This applies if

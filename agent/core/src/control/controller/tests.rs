@@ -2,6 +2,7 @@
 mod handover;
 mod possible_owners;
 mod suspicion;
+mod vip_check;
 mod voters;
 
 use super::*;

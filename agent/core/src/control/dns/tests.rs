@@ -28,6 +28,7 @@ fn named(names: &[String]) -> ClusterState {
         name: "print".to_owned(),
         address: ip(100),
         prefix: 24,
+        floating: Default::default(),
     }];
     let mut state = ClusterState::default();
     apply(&mut state, configure(config));

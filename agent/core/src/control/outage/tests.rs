@@ -36,6 +36,7 @@ fn site_config(check: Check) -> ClusterConfig {
             name: "v".into(),
             address: [10, 0, 0, 100].into(),
             prefix: 24,
+            floating: Default::default(),
         }],
         frontends: vec![frontend("f", "b", 515)],
         ..config(vec![checked])

@@ -25,6 +25,7 @@ impl Standby {
             name: "v".into(),
             address: vip.parse().unwrap(),
             prefix: 24,
+            floating: Default::default(),
         }];
         config.frontends = (5000..5010).map(|p| frontend("f", "b", p)).collect();
         let mut facts = Facts::clone(&three_members().facts);

@@ -39,6 +39,12 @@ show! {
         Balance::Hash(HashKey::Both) => "hash [src, dst]",
         other => other.word(),
     }.to_owned();
+    LocalPorts: |p| match p {
+        LocalPorts::None => "none".to_owned(),
+        LocalPorts::Listed(ranges) => ranges.show(),
+        LocalPorts::All => "all".to_owned(),
+    };
+    OnAllDown: |o| o.word().to_owned();
     OnUp: |o| o.word().to_owned();
     OnDown: |o| o.word().to_owned();
     Mode: |m| m.word().to_owned();

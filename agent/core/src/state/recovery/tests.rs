@@ -290,6 +290,7 @@ fn address_change_moves_the_bindings() {
         name: "print".to_owned(),
         address: virtual_ip,
         prefix: 24,
+        floating: Default::default(),
     });
     assert!(matches!(
         apply(&mut state, to(node(2), (virtual_ip, 7400).into())),

@@ -1,0 +1,70 @@
+//! Tests of a leader on which the check of a virtual IP does not pass.
+use super::*;
+use crate::model::{Check, Floating, VirtualIp};
+
+const FAILING: &str = "the check of virtual IP db fails";
+const BARRED: &str = "the required check of virtual IP db fails";
+const PENDING: &str = "the first check of virtual IP db is still running";
+
+fn ineligible(why: &str) -> Arc<NodeReport> {
+    Arc::new(NodeReport {
+        why_not: why.to_owned(),
+        ..NodeReport::default()
+    })
+}
+
+#[test]
+fn when_the_check_fails_everywhere_only_a_required_check_releases_the_vip() {
+    for (why, owns) in [(FAILING, true), (BARRED, false)] {
+        let mut node = Node::holding();
+        node.healthy = ineligible(why);
+        node.renew(&[1, 2, 3]);
+        node.tell(Event::Own(ineligible(why)));
+        for _ in 0..10 {
+            node.renew(&[1, 2, 3]);
+        }
+        assert_eq!(node.c.holding().is_some(), owns, "{why}");
+    }
+}
+
+#[test]
+fn a_new_leader_waits_for_the_other_reports_before_it_overrides_its_check() {
+    for (why, owns) in [(FAILING, true), (BARRED, false), (PENDING, false)] {
+        let mut node = Node::new(Role::Server);
+        node.healthy = ineligible(why);
+        node.tell(Event::Own(ineligible(why)));
+        let lease = sent(&node.lead(5)).unwrap();
+        node.answer_all(&[1, 2], lease);
+        assert_eq!(node.c.holding(), None, "{why}");
+        for _ in 0..10 {
+            node.renew(&[1, 2]);
+        }
+        assert_eq!(node.c.holding().is_some(), owns, "{why}");
+    }
+}
+
+#[test]
+fn a_report_from_before_the_check_was_configured_does_not_permit_a_takeover() {
+    let mut node = Node::new(Role::Server);
+    let mut state = state_with(node.c.facts());
+    let facts = Arc::make_mut(&mut state.facts);
+    facts.config_version = 7;
+    Arc::make_mut(&mut facts.config).virtual_ips = vec![VirtualIp {
+        name: "db".to_owned(),
+        address: [10, 0, 0, 100].into(),
+        prefix: 24,
+        floating: Floating {
+            check: Some(Check::default()),
+            ..Floating::default()
+        },
+    }];
+    node.tell(Event::Applied(state.facts));
+    let lease = sent(&node.lead(5)).unwrap();
+    node.answer_all(&[1, 2], lease);
+    assert_eq!(node.c.holding(), None);
+    node.tell(Event::Own(Arc::new(NodeReport {
+        config_version: 7,
+        ..NodeReport::clone(&node.healthy)
+    })));
+    assert!(node.c.holding().is_some());
+}
