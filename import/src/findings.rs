@@ -11,7 +11,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The index of a line among all lines that were read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LineId(pub(crate) usize);
 
 /// Maximum notes, and refusals, per line. A malicious file can cause thousands.
@@ -67,6 +67,8 @@ struct LineStatus {
     /// The line whose finding covers this one.
     part_of: Option<LineId>,
     inert: Option<String>,
+    /// Why some arguments of a converted line have no effect.
+    unneeded: BTreeSet<String>,
     notes: BTreeSet<(String, String)>,
     refused: BTreeSet<(String, String)>,
 }
@@ -84,8 +86,11 @@ struct SourceLine {
 pub(crate) struct Ledger {
     files: Vec<String>,
     lines: Vec<SourceLine>,
+    has_refusals: bool,
     /// Lines to add to each node's `agent.toml`.
     agent: BTreeSet<String>,
+    /// The lines of tables, which must follow those.
+    agent_tables: Vec<String>,
     /// Commands to run once the cluster is up.
     commands: Vec<String>,
 }
@@ -139,6 +144,26 @@ impl Ledger {
         }
     }
 
+    /// Marks a `defaults` line as used, so that it is refused unless it gets an outcome.
+    pub(crate) fn awaited(&mut self, at: LineId) {
+        if let Some(status) = self.status(at) {
+            status.idle = false;
+        }
+    }
+
+    /// Says why a part of a converted line has no effect.
+    pub(crate) fn unneeded(&mut self, at: LineId, why: &str) {
+        if let Some(status) = self.status(at)
+            && status.unneeded.len() < FINDINGS_MAX
+        {
+            status.unneeded.insert(why.to_owned());
+        }
+    }
+
+    pub(crate) fn has_refusals(&self) -> bool {
+        self.has_refusals
+    }
+
     /// Marks a line as overridden by a later line of the same section.
     pub(crate) fn replaced(&mut self, at: LineId, by: LineId) {
         let why = format!("overridden by {}", self.name(by, at));
@@ -181,6 +206,7 @@ impl Ledger {
         message: impl Into<String>,
         remedy: impl Into<String>,
     ) {
+        self.has_refusals = true;
         if let Some(status) = self.status(at)
             && status.refused.len() < FINDINGS_MAX
         {
@@ -201,6 +227,11 @@ impl Ledger {
         }
     }
 
+    pub(crate) fn agent_table(&mut self, header: &str, keys: impl Iterator<Item = String>) {
+        self.agent_tables.push(header.to_owned());
+        self.agent_tables.extend(keys);
+    }
+
     pub(crate) fn agent(&mut self, line: impl Into<String>) {
         self.agent.insert(line.into());
     }
@@ -215,10 +246,7 @@ impl Ledger {
     /// Returns the findings, ordered by severity and then by line.
     pub(crate) fn into_report(mut self) -> ImportReport {
         // After a refusal, other lines of the same section may not have been evaluated.
-        let has_refusals = self
-            .lines
-            .iter()
-            .any(|line| !line.status.refused.is_empty());
+        let has_refusals = self.has_refusals;
         for line in &mut self.lines {
             let status = &mut line.status;
             let has_outcome = status.taken || status.inert.is_some() || status.part_of.is_some();
@@ -265,6 +293,9 @@ impl Ledger {
                 });
             } else if status.taken {
                 count.taken += 1;
+                for why in &status.unneeded {
+                    report_line(FindingLevel::Inert, why, "");
+                }
                 status
                     .notes
                     .iter()
@@ -281,7 +312,7 @@ impl Ledger {
         ImportReport {
             findings,
             count,
-            agent: self.agent.into_iter().collect(),
+            agent: self.agent.into_iter().chain(self.agent_tables).collect(),
             commands: self.commands,
         }
     }

@@ -87,11 +87,9 @@ fn read(request: &ImportRequest<'_>, vips: &mut VipTable, ledger: &mut Ledger) -
     for ip in request.virtual_ips {
         vips.declare(ip.clone());
     }
-    for file in request.keepalived {
-        if fits(file, ledger) {
-            keepalived::read(file, request.nodes, vips, &mut draft, ledger);
-        }
-    }
+    let files = request.keepalived.iter().filter(|file| fits(file, ledger));
+    let files: Vec<&InputFile<'_>> = files.collect();
+    keepalived::read(&files, request, vips, &mut draft, ledger);
     let mut variables = Variables {
         environment: request.variable,
         changed: BTreeMap::new(),

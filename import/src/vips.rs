@@ -24,6 +24,7 @@ pub(crate) struct VipTable {
     declared: usize,
     /// Reserved port ranges: (virtual IP, UDP, first port) to (last port, frontend).
     taken: BTreeMap<(usize, bool, u16), (u16, String)>,
+    keys: BTreeMap<IpAddr, Table>,
 }
 
 /// The reason why an address cannot be a virtual IP, if there is one.
@@ -93,6 +94,11 @@ impl VipTable {
         family.map(|(at, _)| at).collect()
     }
 
+    /// The keys of a virtual IP other than its name and address.
+    pub(crate) fn keys(&mut self, address: IpAddr) -> &mut Table {
+        self.keys.entry(address).or_default()
+    }
+
     pub(crate) fn has(&self, address: IpAddr) -> bool {
         self.all.iter().any(|v| v.address == address)
     }
@@ -140,6 +146,9 @@ impl VipTable {
                     None => v.address.to_string(),
                 },
             );
+            if let Some(keys) = self.keys.get(&v.address) {
+                table.merge(keys);
+            }
             table
         };
         self.all.iter().map(table).collect()

@@ -3,6 +3,10 @@
 //! ```text
 //! text --preprocessor--> Statement --> Section --> Proxy --assemble--> ClusterDraft
 //! ```
+//!
+//! Nothing can be lost silently, because each step refuses what the next one did not take: the
+//! unread words of a line (`words`), the unread settings of a section (`proxy`), the unread options
+//! of a server (`server`), and lines without an outcome (`findings`).
 
 mod access;
 mod acl;
@@ -13,13 +17,16 @@ mod checks;
 mod condition;
 mod global;
 mod keywords;
+mod page;
 mod preprocessor;
 mod proxy;
 mod routing;
+mod rules;
 mod sections;
 mod server;
 mod stick;
 mod tokenizer;
+mod words;
 
 pub(crate) use acl::networks;
 pub(crate) use assemble::assemble;

@@ -1,552 +1,401 @@
-//! Converts a `virtual_server` (LVS) and its health checks to frontends and a backend.
+//! Converts a `virtual_server` (LVS) to frontends and a backend.
 
 use super::Importer;
+use super::checker::{CHECKERS, Inherited};
+use super::line::{Handled, Ignored, Line, Outcome, Refusal, changed, refusal, replaced};
 use super::parser::Entry;
 use crate::draft::Backend;
-use crate::findings::{LineId, MAIL, UNKNOWN, UNKNOWN_REMEDY};
-use crate::haproxy::networks;
+use crate::findings::{LineId, MAIL};
 use crate::value::{IntoToml as _, Table, TableExt as _, Value};
 use crate::vips::invalid_vip_reason;
-use ha_core::model::Protocol;
-use std::net::IpAddr;
+use std::cmp::Reverse;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 /// The default of `persistence_timeout`.
 const PERSISTENCE: Duration = Duration::from_secs(6 * 60);
+/// The limit of `cluster.toml`. LVS allows 65535.
+const WEIGHT_MAX: u32 = 256;
 
-const SCRIPT: &str = "scripts that run when a server goes up or down are not imported";
-
-/// Parses seconds, which may have a fraction.
-fn seconds(text: &str) -> Option<Duration> {
-    let seconds: f64 = text.parse().ok()?;
-    let fits = (0.0..86_400.0).contains(&seconds);
-    fits.then(|| Duration::from_millis((seconds * 1000.0).round() as u64))
-}
+const IGNORED: &Ignored = &[
+    (
+        "ha_suspend omega warmup snmp_name ip_family hashed sh-fallback mh-fallback flag-1 \
+         sorry_server_inhibit",
+        "specific to LVS, which the agent does not use",
+    ),
+    ("nat_mask", "keepalived ignores this obsolete keyword"),
+    ("smtp_alert", MAIL),
+];
 
 /// The settings that apply to all servers of a `virtual_server`.
-#[derive(Default)]
-struct Service {
-    is_weighted: bool,
+struct Service<'a> {
+    scheduler: &'a str,
+    /// The method is DR or TUN, which cannot change the port.
+    is_direct: bool,
     keeps_sessions: bool,
-    starts_down: bool,
-    /// Keys for the servers' checks.
-    times: Table,
-    host: Option<String>,
+    weight: u32,
+    persistence: Option<Table>,
+    checks: Inherited<'a>,
 }
 
-fn word(entry: &Entry, at: usize) -> &str {
-    entry.words.get(at).map_or("", String::as_str)
+struct Server {
+    at: LineId,
+    keys: Table,
+    /// `None` for the sorry server.
+    weight: Option<u32>,
 }
 
-/// Parses the optional boolean after a keyword.
-fn is_on(value: &str) -> bool {
-    !["false", "off", "no"].contains(&value)
-}
-
-const OTHER_ADDRESS: &str = "connecting to or from another address is not imported";
-const OTHER_ADDRESS_REMEDY: &str =
-    "to check another host, set `addr = \"ADDRESS\"` in the check (docs/checks.md)";
-
-/// Applies a check timing option. Returns false if the option or its value is invalid.
-fn set_timing(name: &str, value: &str, times: &mut Table) -> bool {
-    let positive = seconds(value).filter(|t| !t.is_zero());
-    match name {
-        "delay_loop" => positive.map(|t| times.set("inter", t)).is_some(),
-        "connect_timeout" => positive.map(|t| times.set("timeout", t)).is_some(),
-        "delay_before_retry" => positive.map(|t| times.set("fastinter", t)).is_some(),
-        // keepalived counts the retries after the first attempt.
-        "retry" | "nb_get_retry" => {
-            let tries = value.parse::<u32>().ok().filter(|n| *n < 1000);
-            tries.map(|n| times.set("fall", n + 1)).is_some()
+fn method(line: &mut Line<'_>, is_direct: &mut bool) -> Handled {
+    match line.word()? {
+        "NAT" => {
+            *is_direct = false;
+            return Ok(Outcome::Converted);
         }
-        _ => false,
+        "DR" => {}
+        // The options describe the tunnel, which a proxy does not need.
+        "TUN" => drop(line.rest()),
+        other => return Err(line.invalid(other)),
+    }
+    *is_direct = true;
+    changed(
+        "the agent connects to each server's own address, and replies pass through the VIP owner",
+        "make the service listen on that address, and remove the virtual IP from the server's loopback or tunnel interface",
+    )
+}
+
+fn scripts_refusal() -> Refusal {
+    refusal(
+        "scripts that every host runs when a server goes up or down are not imported",
+        "use a `[[trigger]]`, which runs once in the cluster (docs/actions.md); if the script stops keepalived to move the address, give the virtual IP a `check` instead",
+    )
+}
+
+fn balance(scheduler: &str) -> Option<&'static str> {
+    match scheduler {
+        "rr" | "wrr" => Some("roundrobin"),
+        "lc" | "wlc" | "sed" | "nq" | "lblc" | "lblcr" | "twos" => Some("leastconn"),
+        "sh" | "mh" => Some("source"),
+        "fo" | "ovf" => Some("first"),
+        _ => None,
     }
 }
 
 impl<'a> Importer<'a> {
-    pub(super) fn service(&mut self, entry: &'a Entry) {
-        let at = self.at(entry);
-        let lines = entry.block.as_deref().unwrap_or_default();
-        let udp = lines
-            .iter()
-            .any(|l| word(l, 0) == "protocol" && word(l, 1).eq_ignore_ascii_case("udp"));
-        let listeners = self.listeners(entry, at, udp);
+    pub(super) fn service(&mut self, line: &mut Line<'a>) -> Handled {
+        let block = line.block();
+        let protocol = block.iter().rfind(|entry| entry.word(0) == "protocol");
+        let udp = protocol.is_some_and(|entry| entry.word(1).eq_ignore_ascii_case("udp"));
+        let mut listeners = Vec::new();
+        let name = match line.word()? {
+            "group" => {
+                let name = line.word()?;
+                let group = self.lookup("virtual_server_group", name)?;
+                self.each(group, |this, line| {
+                    let address = line.keyword;
+                    listeners.push(this.listener(line, address, udp)?);
+                    Ok(Outcome::Converted)
+                });
+                format!("lvs-group-{name}")
+            }
+            address => {
+                let listener = self.listener(line, address, udp)?;
+                let name = format!("lvs-{address}-{}", listener.1);
+                listeners.push(listener);
+                name
+            }
+        };
         if listeners.is_empty() {
-            return self.cover_block(entry.block.as_deref(), at);
+            let remedy = "list each address and port that clients connect to";
+            return Err(refusal("the group has no usable address", remedy));
         }
         let mut service = Service {
-            is_weighted: true,
-            ..Service::default()
+            scheduler: "wlc",
+            is_direct: false,
+            keeps_sessions: false,
+            weight: 1,
+            persistence: None,
+            checks: Inherited::default(),
         };
-        service.times.set("inter", Duration::from_secs(60));
-        service.times.set("rise", 1_u32);
-        service.times.set("fall", 2_u32);
-        let name = format!("lvs-{}-{}", word(entry, 1), word(entry, 2));
-        let udp_too = if udp { "-udp" } else { "" };
-        let name = crate::names::clean(&format!("{}{udp_too}", name.trim_end_matches('-')));
-        let mut keys = Table::of("name", name.as_str());
-        keys.set("balance", "leastconn");
-        let of_servers = |l: &&Entry| ["real_server", "sorry_server"].contains(&word(l, 0));
-        for line in lines.iter().filter(|l| !of_servers(l)) {
-            self.setting(line, &mut service, &mut keys);
-        }
+        let is_server = |entry: &&Entry| ["real_server", "sorry_server"].contains(&entry.word(0));
+        let settings = block.iter().filter(|entry| !is_server(entry));
+        self.each(settings, |_, line| service.read(line));
         let mut servers = Vec::new();
-        for line in lines.iter().filter(of_servers) {
-            servers.extend(self.server(line, &service, servers.len()));
-        }
+        self.each(block.iter().filter(is_server), |this, line| {
+            this.server(line, &service, &mut servers)
+        });
         if servers.is_empty() {
             let message = "the virtual server has no real servers";
-            return self
-                .ledger
-                .refuse(at, message, "add a `real_server`, or remove the block");
+            return Err(refusal(message, "add a `real_server`, or remove the block"));
+        }
+        let name = name + if udp { "-udp" } else { "" };
+        let name = self.backend_names.allocate(&name);
+        let mut keys = Table::of("name", name.as_str());
+        keys.set("balance", balance(service.scheduler).unwrap_or_default());
+        if let Some(persistence) = service.persistence {
+            keys.set("persistence", persistence);
         }
         if service.keeps_sessions {
             keys.set("on_down", "keep");
         }
-        let message = "servers will see the VIP owner's address instead of the client's";
-        self.ledger.advise(
-            at,
-            message,
-            "if they need the client's address, see docs/client-addresses.md",
-        );
-        for (number, (virtual_ip, listeners)) in listeners.into_iter().enumerate() {
+        for (number, (virtual_ip, port)) in listeners.into_iter().enumerate() {
             let own = match number {
                 0 => name.clone(),
-                _ => format!("{name}-{}", number + 1),
+                _ => self.backend_names.allocate(&name),
+            };
+            let listener: Value = match udp {
+                true => format!("udp/{port}").into_toml(),
+                false => port.into_toml(),
             };
             let mut frontend = Table::of("name", own);
             frontend.set("virtual_ip", virtual_ip);
-            frontend.set("listeners", vec![listeners]);
+            frontend.set("listeners", vec![listener]);
             frontend.set("backend", name.as_str());
             self.draft.frontends.push(frontend);
         }
+        let servers = self.weighted(servers, service.scheduler);
         self.draft.backends.push(Backend {
             keys,
             servers,
             pins: Vec::new(),
         });
+        changed(
+            "servers will see the VIP owner's address instead of the client's",
+            "if they need the client's address, see docs/client-addresses.md",
+        )
     }
 
-    /// The service's virtual IPs and ports. Empty if they are refused.
-    fn listeners(&mut self, entry: &'a Entry, at: LineId, udp: bool) -> Vec<(String, Value)> {
-        let endpoints: Vec<&[String]> = match word(entry, 1) {
-            "fwmark" => {
-                let message = "firewall marks are not supported";
-                self.ledger.refuse(
-                    at,
-                    message,
-                    "use the address and port that clients connect to",
-                );
-                return Vec::new();
-            }
-            "group" => {
-                let group = self.groups.get(word(entry, 2)).copied();
-                group
-                    .unwrap_or_default()
-                    .iter()
-                    .map(|e| e.words.as_slice())
-                    .collect()
-            }
-            _ => vec![&entry.words[1..]],
+    /// Reads the port that follows `address`, and returns it with the name of the virtual IP.
+    fn listener(
+        &mut self,
+        line: &mut Line<'a>,
+        address: &str,
+        udp: bool,
+    ) -> Result<(String, u16), Refusal> {
+        let remedy = "list each address and port that clients connect to";
+        if address == "fwmark" {
+            return Err(refusal("firewall marks are not supported", remedy));
+        }
+        let port = line.optional().and_then(|port| port.parse::<u16>().ok());
+        let (Ok(address), Some(port @ 1..)) = (address.parse::<IpAddr>(), port) else {
+            return Err(refusal("the address or port is missing or invalid", remedy));
         };
-        let mut found = Vec::new();
-        for endpoint in endpoints {
-            let address = endpoint.first().and_then(|a| a.parse::<IpAddr>().ok());
-            let port = endpoint
-                .get(1)
-                .and_then(|p| p.parse::<u16>().ok())
-                .filter(|p| *p > 0);
-            let (Some(address), Some(port)) = (address, port) else {
-                let message = "the address or port is missing or invalid";
-                let remedy = "list each address and port that clients connect to";
-                self.ledger.refuse(at, message, remedy);
-                return Vec::new();
-            };
-            if let Some(why) = invalid_vip_reason(address) {
-                self.ledger.refuse(at, why, "use another address");
-                return Vec::new();
-            }
-            let Some(ip) = self.vips.find_or_add(address) else {
-                let message = "the limit of 256 virtual IPs is exceeded";
-                self.ledger.refuse(at, message, "remove some addresses");
-                return Vec::new();
-            };
-            let owner = format!("lvs {address}:{port}");
-            if self.vips.reserve(ip, udp, (port, port), &owner).is_err() {
-                let message = "another service already uses this port";
-                self.ledger.refuse(at, message, "remove one of them");
-                return Vec::new();
-            }
-            let listener = match udp {
-                true => format!("{}/{port}", Protocol::Udp.word()).into_toml(),
-                false => port.into_toml(),
-            };
-            found.push((self.vips.name(ip).to_owned(), listener));
+        if let Some(why) = invalid_vip_reason(address) {
+            return Err(refusal(why, "use another address"));
         }
-        if found.is_empty() {
-            self.ledger.refuse(
-                at,
-                "the group is not defined or is empty",
-                "use an existing `virtual_server_group`",
+        if !self.vips.has(address) {
+            let message = format!(
+                "no instance has {address}: it becomes a virtual IP, whose ports without a frontend are refused"
             );
+            let remedy = "remove it from the host's own addresses, and see `local_ports` in docs/floating-ip.md";
+            self.ledger.advise(line.at, message, remedy);
         }
-        found
+        let too_many = || {
+            refusal(
+                "the limit of 256 virtual IPs is exceeded",
+                "remove some addresses",
+            )
+        };
+        let ip = self.vips.find_or_add(address).ok_or_else(too_many)?;
+        // The owner is unique, so that even an identical service is a conflict.
+        let owner = format!("lvs {address}:{port} ({})", self.draft.backends.len());
+        if self.vips.reserve(ip, udp, (port, port), &owner).is_err() {
+            let message = "another service already uses this port";
+            return Err(refusal(message, "remove one of them"));
+        }
+        Ok((self.vips.name(ip).to_owned(), port))
     }
 
-    fn setting(&mut self, line: &'a Entry, service: &mut Service, keys: &mut Table) {
-        let at = self.at(line);
-        let (name, value) = (word(line, 0), word(line, 1));
-        let valid = match name {
-            "lb_algo" | "lvs_sched" => {
-                service.is_weighted = value.starts_with('w') || value == "sh" || value == "mh";
-                let balance = match value {
-                    "rr" | "wrr" => "roundrobin",
-                    "lc" | "wlc" | "sed" | "nq" | "lblc" | "lblcr" | "twos" => "leastconn",
-                    "sh" | "mh" => "source",
-                    "fo" | "ovf" => "first",
-                    _ => "",
-                };
-                keys.set("balance", balance);
-                !balance.is_empty()
-            }
-            "persistence_timeout" => {
-                let expire = if value.is_empty() {
-                    Some(PERSISTENCE)
-                } else {
-                    seconds(value)
-                };
-                let expire = expire.filter(|e| !e.is_zero());
-                let mut persistence = match keys.remove("persistence") {
-                    Some(Value::InlineTable(table)) => table,
-                    _ => Table::default(),
-                };
-                persistence.set("expire", expire.unwrap_or(PERSISTENCE));
-                keys.set("persistence", persistence);
-                expire.is_some()
-            }
-            "persistence_granularity" => {
-                let network = networks(&[&format!("0.0.0.0/{value}")]);
-                let mask = network.map(|n| u32::from(n[0].prefix));
-                let mut persistence = match keys.remove("persistence") {
-                    Some(Value::InlineTable(table)) => table,
-                    _ => Table::of("expire", PERSISTENCE),
-                };
-                persistence.set("mask", mask.unwrap_or(32));
-                keys.set("persistence", persistence);
-                mask.is_some()
-            }
-            "protocol" => ["TCP", "UDP"].contains(&value.to_ascii_uppercase().as_str()),
-            "virtualhost" => {
-                service.host = Some(value.to_owned());
-                !value.is_empty()
-            }
-            "alpha" => {
-                service.starts_down = true;
-                true
-            }
-            "inhibit_on_failure" => {
-                service.keeps_sessions = true;
-                true
-            }
-            "delay_loop" | "connect_timeout" | "retry" | "delay_before_retry" => {
-                set_timing(name, value, &mut service.times)
-            }
-            "lb_kind"
-            | "lvs_method"
-            | "ops"
-            | "ha_suspend"
-            | "omega"
-            | "warmup"
-            | "snmp_name"
-            | "persistence_engine"
-            | "ip_family"
-            | "hysteresis"
-            | "flag-1"
-            | "flag-2"
-            | "flag-3"
-            | "sh-port"
-            | "sh-fallback"
-            | "mh-port"
-            | "mh-fallback"
-            | "sorry_server_inhibit"
-            | "sorry_server_lvs_method" => {
-                return self
-                    .ledger
-                    .inert(at, "specific to LVS, which the agent does not use");
-            }
-            "quorum" => {
-                let why = "the service stays available while any server is up";
-                return self.ledger.inert(at, why);
-            }
-            "smtp_alert" => return self.ledger.inert(at, MAIL),
-            "quorum_up" | "quorum_down" => {
-                return self.refuse(line, SCRIPT, super::vrrp::SCRIPT_REMEDY);
-            }
-            _ => return self.refuse(line, UNKNOWN, UNKNOWN_REMEDY),
-        };
-        if valid {
-            self.ledger.taken(at);
-        } else {
-            let message = format!("{value:?} is not a supported value for `{name}`");
-            self.ledger.refuse(
-                at,
-                message,
-                "see docs/configuration.md for the backend settings",
-            );
+    fn server(
+        &mut self,
+        line: &mut Line<'a>,
+        service: &Service<'a>,
+        servers: &mut Vec<Server>,
+    ) -> Handled {
+        let address: IpAddr = line.value()?;
+        let port = line.optional_value::<u16>()?.filter(|port| *port > 0);
+        let is_sorry = line.keyword == "sorry_server";
+        if is_sorry && servers.iter().any(|server| server.weight.is_none()) {
+            return Err(refusal("the sorry server is set twice", "remove one"));
         }
-    }
-
-    fn server(&mut self, entry: &'a Entry, service: &Service, number: usize) -> Option<Table> {
-        let at = self.at(entry);
-        let is_sorry = word(entry, 0) == "sorry_server";
-        let address = word(entry, 1).parse::<IpAddr>().ok();
-        let port = word(entry, 2).parse::<u16>().ok().filter(|p| *p > 0);
-        let Some(address) = address else {
-            self.refuse(
-                entry,
-                "the address is missing or invalid",
-                "write ADDRESS PORT",
-            );
-            return None;
+        let mut keys = match is_sorry {
+            true => Table::of("name", "sorry"),
+            false => Table::of("name", format!("server-{}", servers.len() + 1)),
         };
-        self.ledger.taken(at);
-        let name = if is_sorry {
-            "sorry".to_owned()
-        } else {
-            format!("server-{}", number + 1)
-        };
-        let mut keys = Table::of("name", name);
-        match self.nodes.iter().find(|n| n.address == address) {
+        match self.request.nodes.iter().find(|n| n.address == address) {
             Some(node) => keys.set("node", node.name.as_str()),
             None => keys.set("address", address.to_string()),
         }
-        if let Some(port) = port {
+        let (mut weight, mut is_direct) = (service.weight, service.is_direct);
+        let (mut checks, mut limit) = (service.checks, 0_u32);
+        let block = if is_sorry { &[][..] } else { line.block() };
+        let is_checker = |entry: &&Entry| CHECKERS.contains(&entry.word(0));
+        self.each(block.iter().filter(|e| !is_checker(e)), |_, line| {
+            match line.keyword {
+                "weight" => weight = line.value::<u16>()?.into(),
+                "lvs_method" => return method(line, &mut is_direct),
+                "uthreshold" => {
+                    limit = line.value()?;
+                    let message = "when all servers are full, clients wait in a queue instead of being refused";
+                    return changed(message, "shorten `queue_timeout` if they must not wait");
+                }
+                "lthreshold" => {
+                    line.value::<u32>()?;
+                    return replaced("a full server gets clients as soon as one has left", "");
+                }
+                "inhibit_on_failure" => {
+                    if line.switch()? == service.keeps_sessions {
+                        return Ok(Outcome::Converted);
+                    }
+                    return Err(refusal(
+                        "`inhibit_on_failure` is supported only for all servers of a service",
+                        "set it on the `virtual_server` instead, or remove it",
+                    ));
+                }
+                "notify_up" | "notify_down" => return Err(scripts_refusal()),
+                _ => return checks.read(line, IGNORED),
+            }
+            Ok(Outcome::Converted)
+        });
+        // Without a port, a server gets the one that the client connected to.
+        if let Some(port) = port.filter(|_| !is_direct) {
             keys.set("port", port);
+        }
+        if limit > 0 {
+            keys.set("maxconn", limit);
         }
         if is_sorry {
             keys.set("backup", true);
-            return Some(keys);
+        } else {
+            let checkers = block.iter().filter(is_checker);
+            keys.merge(&self.checkers(checkers, checks, address, port));
         }
-        if service.starts_down {
-            keys.set("init_state", "down");
-        }
-        let mut times = service.times.clone();
-        let mut probes = Vec::new();
-        for line in entry.block.as_deref().unwrap_or_default() {
-            let at = self.at(line);
-            let (name, value) = (word(line, 0), word(line, 1));
-            match (name, value.parse::<u32>()) {
-                ("weight", Ok(weight @ 0..=256)) => {
-                    self.ledger.taken(at);
-                    if weight != 1 && (service.is_weighted || weight == 0) {
-                        keys.set("weight", weight);
-                    }
-                }
-                ("uthreshold", Ok(max)) => {
-                    self.ledger.taken(at);
-                    keys.set("maxconn", max);
-                }
-                ("inhibit_on_failure", _) if is_on(value) == service.keeps_sessions => {
-                    self.ledger.taken(at)
-                }
-                ("inhibit_on_failure", _) => {
-                    let message =
-                        "`inhibit_on_failure` is supported only for all servers of a service";
-                    let remedy = "set it on the `virtual_server` instead, or remove it";
-                    self.refuse(line, message, remedy);
-                }
-                ("alpha", _) => {
-                    self.ledger.taken(at);
-                    keys.remove("init_state");
-                    if is_on(value) {
-                        keys.set("init_state", "down");
-                    }
-                }
-                ("lthreshold" | "lvs_method" | "snmp_name" | "warmup" | "virtualhost", _) => {
-                    self.ledger
-                        .inert(at, "specific to LVS, which the agent does not use");
-                }
-                ("notify_up" | "notify_down", _) => {
-                    self.refuse(line, SCRIPT, super::vrrp::SCRIPT_REMEDY);
-                }
-                ("smtp_alert", _) => self.ledger.inert(at, MAIL),
-                ("delay_loop" | "connect_timeout" | "retry" | "delay_before_retry", _)
-                    if set_timing(name, value, &mut times) =>
-                {
-                    self.ledger.taken(at);
-                }
-                _ if name.ends_with("_CHECK") || name.ends_with("_GET") => {
-                    probes.extend(self.check(line, port, address, service, &mut times));
-                }
-                _ => self.refuse(line, UNKNOWN, UNKNOWN_REMEDY),
-            }
-        }
-        let mut check = match probes.len() {
-            0 => return Some(keys),
-            1 => probes.remove(0),
-            _ => Table::of("all", probes),
-        };
-
-        check.merge(&times);
-        keys.set("check", check);
-        Some(keys)
+        servers.push(Server {
+            at: line.at,
+            keys,
+            weight: (!is_sorry).then_some(weight),
+        });
+        Ok(Outcome::Converted)
     }
 
-    /// Converts one checker to its probes.
-    fn check(
-        &mut self,
-        entry: &'a Entry,
-        port: Option<u16>,
-        server: IpAddr,
-        service: &Service,
-        times: &mut Table,
-    ) -> Vec<Table> {
-        let at = self.at(entry);
-        self.ledger.taken(at);
-        let lines = entry.block.as_deref().unwrap_or_default();
-        let kind = word(entry, 0);
-        let mut port = port;
-        let mut hello = "localhost".to_owned();
-        let mut sent = None;
-        let mut urls = Vec::new();
-        let mut host = service.host.clone();
-        for line in lines {
-            let at = self.at(line);
-            let (name, value) = (word(line, 0), word(line, 1));
-            let valid = match name {
-                "connect_port" => {
-                    port = value.parse().ok();
-                    port.is_some()
-                }
-                "connect_ip" if value.parse() == Ok(server) => true,
-                "connect_ip" | "host" | "bindto" | "bind_to" | "bind_if" | "fwmark" => {
-                    self.refuse(line, OTHER_ADDRESS, OTHER_ADDRESS_REMEDY);
-                    continue;
-                }
-                "helo_name" => {
-                    value.clone_into(&mut hello);
-                    !value.is_empty() && !value.contains(['\r', '\n'])
-                }
-                "virtualhost" => {
-                    host = Some(value.to_owned());
-                    !value.is_empty()
-                }
-                "payload" => {
-                    sent = ha_core::model::check::hex::read(value).map(|_| value.to_owned());
-                    sent.is_some()
-                }
-                "url" => {
-                    urls.push(line);
-                    true
-                }
-                "warmup" | "alpha" | "log_all_failures" | "http_protocol" | "fast_recovery"
-                | "enable_sni" => true,
-                name => set_timing(name, value, times),
+    /// Expresses the weights as the scheduler uses them: as shares, as an order or not at all.
+    fn weighted(&mut self, mut servers: Vec<Server>, scheduler: &str) -> Vec<Table> {
+        let is_order = balance(scheduler) == Some("first");
+        if is_order {
+            servers.sort_by_key(|server| Reverse(server.weight));
+        }
+        let highest = servers.iter().filter_map(|server| server.weight).max();
+        let divisor = highest.unwrap_or_default().div_ceil(WEIGHT_MAX).max(1);
+        let mut previous = None;
+        for server in &mut servers {
+            let Some(weight) = server.weight else {
+                continue;
             };
-            if valid {
-                self.ledger.taken(at);
-            } else {
-                self.refuse(
-                    line,
-                    "unsupported or invalid check option",
-                    "see docs/checks.md for the supported options",
-                );
-            }
-        }
-        let Some(port) = port.or((kind == "PING_CHECK").then_some(1)) else {
-            self.ledger
-                .refuse(at, "the check has no port", "add `connect_port PORT`");
-            return Vec::new();
-        };
-        match kind {
-            "TCP_CHECK" => vec![Table::of("tcp", port)],
-            "PING_CHECK" => vec![Table::of("icmp", true)],
-            "HTTP_GET" | "SSL_GET" => {
-                let kind = if kind == "SSL_GET" { "https" } else { "http" };
-                urls.into_iter()
-                    .filter_map(|url| self.url(url, kind, port, host.as_deref()))
-                    .collect()
-            }
-            "SMTP_CHECK" => {
-                let mut steps = vec![Table::of("expect", "^220")];
-                for (command, reply) in [
-                    (format!("HELO {hello}\r\n"), "^250"),
-                    ("QUIT\r\n".to_owned(), "^221"),
-                ] {
-                    let mut step = Table::of("send", command);
-                    step.set("expect", reply);
-                    steps.push(step);
+            if weight == 0 {
+                server.keys.set("weight", weight);
+            } else if is_order {
+                if previous.replace(weight) == Some(weight) {
+                    let message =
+                        "of servers with the same weight, the first in the file is preferred";
+                    let remedy = "put the server that has the clients today first";
+                    self.ledger.advise(server.at, message, remedy);
                 }
-                let mut check = Table::of("exchange", port);
-                check.set("steps", steps);
-                vec![check]
-            }
-            "UDP_CHECK" if sent.is_some() => {
-                let mut check = Table::of("udp", port);
-                check.set("send_hex", sent.unwrap_or_default());
-                vec![check]
-            }
-            "UDP_CHECK" => {
-                let message = "the UDP check has no payload for the server to answer";
-                self.ledger.refuse(
-                    at,
-                    message,
-                    "add `payload`, with two hexadecimal digits per byte",
-                );
-                Vec::new()
-            }
-            _ => {
-                let message = "unsupported check type";
-                let remedy = "see docs/checks.md for the supported types, or define your own program as an action in agent.toml";
-                self.ledger.refuse(at, message, remedy);
-                Vec::new()
+                if scheduler == "ovf" {
+                    let limit = server.keys.get("maxconn").and_then(Value::as_integer);
+                    if limit.is_none_or(|limit| limit > i64::from(weight)) {
+                        server.keys.set("maxconn", weight);
+                    }
+                }
+            } else if !["rr", "lc"].contains(&scheduler) {
+                if !weight.is_multiple_of(divisor) {
+                    let message = format!("weights are scaled to at most {WEIGHT_MAX} and rounded");
+                    self.ledger.note(server.at, message);
+                }
+                if weight.div_ceil(divisor) != 1 {
+                    server.keys.set("weight", weight.div_ceil(divisor));
+                }
             }
         }
+        servers.into_iter().map(|server| server.keys).collect()
     }
+}
 
-    fn url(
-        &mut self,
-        entry: &'a Entry,
-        kind: &str,
-        port: u16,
-        host: Option<&str>,
-    ) -> Option<Table> {
-        let mut check = Table::of(kind, port);
-        let mut status = vec!["200-299".into_toml()];
-        if let Some(host) = host {
-            check.set("host", host);
-        }
-        let mut valid = true;
-        for line in entry.block.as_deref().unwrap_or_default() {
-            let at = self.at(line);
-            let (name, value) = (word(line, 0), word(line, 1));
-            match name {
-                "path" if value.starts_with('/') => check.set("path", value),
-                "virtualhost" => check.set("host", value),
-                "status_code" => {
-                    let code = |text: &String| match text.parse::<u16>() {
-                        Ok(code) => code.into_toml(),
-                        Err(_) => text.as_str().into_toml(),
-                    };
-                    status = line.words[1..].iter().map(code).collect();
-                }
-                _ => {
-                    let message = match name {
-                        "digest" => "comparing the page's MD5 digest is not supported",
-                        _ => "unsupported or invalid check option",
-                    };
-                    let remedy = "set `expect = \"TEXT\"` to a text that the healthy page contains";
-                    self.ledger.refuse(at, message, remedy);
-                    valid = false;
-                    continue;
+impl<'a> Service<'a> {
+    fn read(&mut self, line: &mut Line<'a>) -> Handled {
+        let default = || Table::of("expire", PERSISTENCE);
+        match line.keyword {
+            "lb_algo" | "lvs_sched" => {
+                let scheduler = line.word()?;
+                let balance = balance(scheduler).ok_or_else(|| line.invalid(scheduler))?;
+                self.scheduler = scheduler;
+                if !["rr", "wrr", "lc", "wlc", "fo"].contains(&scheduler) {
+                    let message = format!(
+                        "the closest algorithm is `{balance}`, which can choose another server than `{scheduler}`"
+                    );
+                    return changed(message, "see docs/load-balancing.md");
                 }
             }
-            self.ledger.taken(at);
+            "lb_kind" | "lvs_method" => return method(line, &mut self.is_direct),
+            "persistence_timeout" => {
+                let seconds = line.optional_value::<u32>()?;
+                let expire = seconds.map_or(PERSISTENCE, |s| Duration::from_secs(s.into()));
+                if expire.is_zero() {
+                    return Ok(Outcome::NoEffect("0 means no persistence"));
+                }
+                if expire > crate::value::TIMER_MAX {
+                    return Err(line.invalid(&expire.as_secs().to_string()));
+                }
+                (self.persistence.get_or_insert_with(default)).set("expire", expire);
+            }
+            "persistence_granularity" => {
+                let word = line.word()?;
+                let mask = word.parse::<Ipv4Addr>().map(u32::from);
+                let (key, bits) = match (mask, word.parse::<u32>()) {
+                    (Ok(mask @ 1..), _) if mask.leading_ones() == mask.count_ones() => {
+                        ("mask", mask.count_ones())
+                    }
+                    (_, Ok(bits @ 1..=128)) => ("mask6", bits),
+                    _ => return Err(line.invalid(word)),
+                };
+                self.persistence.get_or_insert_with(default).set(key, bits);
+            }
+            "protocol" => {
+                let word = line.word()?;
+                if !["TCP", "UDP"].contains(&word.to_ascii_uppercase().as_str()) {
+                    return Err(line.invalid(word));
+                }
+            }
+            "weight" => self.weight = line.value::<u16>()?.into(),
+            "inhibit_on_failure" => self.keeps_sessions = line.switch()?,
+            "quorum" | "hysteresis" => {
+                if line.value::<u32>()? > u32::from(line.keyword == "quorum") {
+                    return Err(refusal(
+                        "a backend serves while any server is up, whatever their total weight",
+                        "remove the line if that is acceptable",
+                    ));
+                }
+                return Ok(Outcome::NoEffect("this is the default"));
+            }
+            "ops" => {
+                let message = "all datagrams from one client port go to the same server";
+                return replaced(message, "shorten `udp_timeout` to rebalance sooner");
+            }
+            "sh-port" | "mh-port" | "flag-2" => {
+                let message = "the hash covers the client's address, but not its port";
+                return replaced(
+                    message,
+                    "use `roundrobin` to spread one client's connections",
+                );
+            }
+            "persistence_engine" | "sorry_server_lvs_method" | "flag-3" => {
+                let message = "the agent has no equivalent for this setting";
+                return Err(refusal(
+                    message,
+                    "remove it if the service does not need it",
+                ));
+            }
+            "quorum_up" | "quorum_down" => return Err(scripts_refusal()),
+            _ => return self.checks.read(line, IGNORED),
         }
-        match status.len() {
-            1 => check.set("status", status.remove(0)),
-            _ => check.set("status", status),
-        }
-        valid.then_some(check)
+        Ok(Outcome::Converted)
     }
 }

@@ -1,162 +1,182 @@
-//! Imports keepalived.conf: its virtual IPs and its LVS services (`virtual_server`).
+//! Imports keepalived.conf: its virtual IPs with their scripts, and its LVS services.
 //!
-//! Election, peer discovery and failure detection settings are not needed, because the cluster
-//! provides these. Scripts and routes that follow the virtual IP are refused.
+//! Every entry passes through [`line`], which refuses whatever a handler has not read. Scripts
+//! become actions, which the report lists for `agent.toml`.
 
+mod checker;
+mod global;
+mod line;
 mod lvs;
+mod notify;
 mod parser;
+mod script;
+mod track;
 mod vrrp;
 
-use crate::Node;
 use crate::draft::ClusterDraft;
-use crate::findings::{Ledger, LineId, MAIL, UNKNOWN, UNKNOWN_REMEDY};
+use crate::findings::{Ledger, LineId};
+use crate::names::NameAllocator;
 use crate::vips::VipTable;
+use crate::{ImportRequest, InputFile};
+use line::{Handled, Ignored, Line, refusal};
 use parser::Entry;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-const BUILT_IN: &str = "the cluster manages its own membership and elects the VIP owner";
+const PROCESS: &str =
+    "configures the keepalived process (the agent uses agent.toml and its systemd unit)";
+const IGNORED: &Ignored = &[(
+    "instance namespace_with_ipsets use_pid_dir child_wait_time linkbeat_use_polling \
+     linkbeat_interfaces garp_group",
+    PROCESS,
+)];
 
-const STATIC_ROUTES: &str = "static addresses, routes and rules are not imported";
-const STATIC_ROUTES_REMEDY: &str =
-    "move this to the host's network configuration before you remove keepalived";
-
-/// The state for importing one file.
+/// The state for importing all files, which share their definitions.
 struct Importer<'a> {
     ledger: &'a mut Ledger,
-    nodes: &'a [Node],
+    request: &'a ImportRequest<'a>,
     vips: &'a mut VipTable,
     draft: &'a mut ClusterDraft,
-    /// The entries of each `virtual_server_group`.
-    groups: BTreeMap<&'a str, &'a [Entry]>,
-    /// The registered lines by number. Several entries may share a line.
-    lines: BTreeMap<u32, LineId>,
+    /// The top-level entries by keyword and name. The first of several with one name counts.
+    named: BTreeMap<(&'a str, &'a str), &'a Entry>,
+    /// The definitions that another line has referred to, by keyword and name.
+    used: BTreeSet<(&'a str, &'a str)>,
+    global: global::Global<'a>,
+    actions: script::Actions,
+    vrrp: vrrp::State<'a>,
+    backend_names: NameAllocator,
+    /// How many more entries may be read by reference. It bounds the work for a hostile file.
+    budget: usize,
 }
 
-impl Importer<'_> {
-    /// Returns an entry's line, and registers it on first use.
-    fn at(&mut self, entry: &Entry) -> LineId {
-        if let Some(at) = self.lines.get(&entry.line) {
-            return *at;
-        }
-        let at = self.ledger.line(entry.line, &entry.words);
-        self.lines.insert(entry.line, at);
-        at
-    }
-
-    /// Lets the finding for `whole` cover everything in its block.
-    fn cover_block(&mut self, block: Option<&[Entry]>, whole: LineId) {
-        for entry in block.unwrap_or_default() {
-            let at = self.at(entry);
-            if at != whole {
-                self.ledger.part_of(at, whole);
-            }
-            self.cover_block(entry.block.as_deref(), whole);
-        }
-    }
-
-    fn inert(&mut self, entry: &Entry, why: &str) {
-        let at = self.at(entry);
-        self.ledger.inert(at, why);
-        self.cover_block(entry.block.as_deref(), at);
-    }
-
-    fn refuse(&mut self, entry: &Entry, message: &str, remedy: &str) {
-        let at = self.at(entry);
-        self.ledger.refuse(at, message, remedy);
-        self.cover_block(entry.block.as_deref(), at);
-    }
-}
-
-/// Imports a file's virtual IPs and services.
+/// Imports the virtual IPs and services of `files`.
 pub(crate) fn read(
-    file: &crate::InputFile<'_>,
-    nodes: &[Node],
+    files: &[&InputFile<'_>],
+    request: &ImportRequest<'_>,
     vips: &mut VipTable,
     draft: &mut ClusterDraft,
     ledger: &mut Ledger,
 ) {
-    ledger.file(file.name);
-    let (entries, errors) = parser::read(file.text);
-    let groups = entries.iter().filter_map(|e| match e.words.as_slice() {
-        [word, name, ..] if word == "virtual_server_group" => {
-            Some((name.as_str(), e.block.as_deref().unwrap_or_default()))
+    let mut entries = Vec::new();
+    for file in files {
+        ledger.file(file.name);
+        let (mut found, errors) = parser::read(file.text);
+        for error in errors {
+            let at = ledger.line(error.line, &[]);
+            ledger.refuse(at, error.message, "fix the syntax");
         }
-        _ => None,
-    });
+        register(&mut found, ledger, &mut BTreeMap::new());
+        entries.extend(found);
+    }
+    let named = entries.iter().rev().map(|e| ((e.word(0), e.word(1)), e));
     let mut importer = Importer {
-        groups: groups.collect(),
         ledger,
-        nodes,
+        request,
         vips,
         draft,
-        lines: BTreeMap::new(),
+        named: named.collect(),
+        used: BTreeSet::new(),
+        global: global::Global::default(),
+        actions: script::Actions::default(),
+        vrrp: vrrp::State::default(),
+        backend_names: NameAllocator::default(),
+        budget: 100_000,
     };
-    for error in errors {
-        let at = importer.ledger.line(error.line, &[]);
-        importer.ledger.refuse(at, error.message, "fix the syntax");
+    // Each kind of block needs only the kinds before it. Definitions are read where they are used.
+    let stage = |entry: &Entry| match entry.word(0) {
+        "global_defs" => 0,
+        "vrrp_sync_group" => 1,
+        "vrrp_instance" => 2,
+        "virtual_server" => 3,
+        _ => 4,
+    };
+    let mut ordered: Vec<&Entry> = entries.iter().collect();
+    ordered.sort_by_key(|entry| stage(entry));
+    for entry in ordered {
+        importer.each([entry], |importer, line| importer.top(line, entry));
     }
-    for entry in &entries {
-        importer.top(entry);
+    importer.write_actions();
+}
+
+/// Gives each entry its line in the ledger. Several entries may share a line.
+fn register(entries: &mut [Entry], ledger: &mut Ledger, lines: &mut BTreeMap<u32, LineId>) {
+    for entry in entries {
+        let at = lines.entry(entry.line).or_insert_with(|| {
+            let words = entry.words.iter().map(|word| script::masked(word));
+            ledger.line(entry.line, &words.collect::<Vec<_>>())
+        });
+        entry.at = Some(*at);
+        register(
+            entry.block.as_deref_mut().unwrap_or_default(),
+            ledger,
+            lines,
+        );
     }
 }
 
 impl<'a> Importer<'a> {
-    fn top(&mut self, entry: &'a Entry) {
-        let word = entry.words.first().map_or("", String::as_str);
-        match word {
-            "vrrp_instance" => self.instance(entry),
-            "vrrp_sync_group" => self.sync_group(entry),
-            "virtual_server" => self.service(entry),
-            "virtual_server_group" => {
-                let at = self.at(entry);
-                self.ledger.taken(at);
-                self.cover_block(entry.block.as_deref(), at);
-            }
-            "global_defs" => self.global(entry),
-            "vrrp_script" => self.script(entry),
-            "vrrp_track_process" => {
-                self.inert(
-                    entry,
-                    "a node whose agent or proxy is unresponsive always loses the VIP",
-                );
-            }
-            "vrrp_track_file" => {
-                let remedy = "make the script that writes the file run `ha-cli maintenance NODE` or `ha-cli move-leader`";
-                self.refuse(entry, "tracking a file is not supported", remedy);
-            }
-            "bfd_instance" => self.inert(entry, BUILT_IN),
-            "static_ipaddress" | "static_routes" | "static_rules" => {
-                self.refuse(entry, STATIC_ROUTES, STATIC_ROUTES_REMEDY);
-            }
-            "net_namespace" | "instance" | "namespace_with_ipsets" | "use_pid_dir" => {
-                let why = "configures the keepalived process (the agent uses agent.toml and its systemd unit)";
-                self.inert(entry, why);
-            }
-            word if word.starts_with("include") => {
-                self.refuse(
-                    entry,
-                    "included files are not read",
-                    "pass each one with another --keepalived FILE",
-                );
-            }
-            _ => self.refuse(entry, UNKNOWN, UNKNOWN_REMEDY),
+    fn top(&mut self, line: &mut Line<'a>, entry: &'a Entry) -> Handled {
+        match line.keyword {
+            "global_defs" => self.global_defs(line),
+            "vrrp_sync_group" => self.sync_group(line),
+            "vrrp_instance" => self.instance(line),
+            "virtual_server" => self.service(line),
+            "vrrp_script"
+            | "vrrp_track_process"
+            | "virtual_server_group"
+            | "track_file"
+            | "vrrp_track_file" => self.definition(line, entry),
+            "static_ipaddress" | "static_routes" | "static_rules" | "track_group" => Err(refusal(
+                "static addresses, routes and rules are not imported",
+                "move this to the host's network configuration before you remove keepalived",
+            )),
+            "net_namespace" | "net_namespace_ipvs" => Err(refusal(
+                "the agent does not enter a network namespace by itself",
+                "set `NetworkNamespacePath=` in its systemd unit, and remove the line",
+            )),
+            "bfd_instance" | "interface_up_down_delays" | "SSL" => Err(refusal(
+                "the agent has no equivalent for this block",
+                "remove it if the service does not need it",
+            )),
+            word if word.starts_with("include") => Err(refusal(
+                "included files are not read",
+                "pass each one with another --keepalived FILE, and remove the line",
+            )),
+            _ => line.otherwise(IGNORED),
         }
     }
 
-    fn global(&mut self, entry: &'a Entry) {
-        let at = self.at(entry);
-        self.ledger.inert(
-            at,
-            "configures the keepalived process (the agent uses agent.toml and its systemd unit)",
-        );
-        for line in entry.block.as_deref().unwrap_or_default() {
-            let word = line.words.first().map_or("", String::as_str);
-            let mail = word.starts_with("notification_") || word.starts_with("smtp_");
-            if word == "notify_fifo" || word == "vrrp_notify_fifo" {
-                self.refuse(line, vrrp::SCRIPT, vrrp::SCRIPT_REMEDY);
-            } else {
-                self.inert(line, if mail { MAIL } else { BUILT_IN });
-            }
+    /// Reports on a definition, after every line that can refer to it has been read.
+    fn definition(&mut self, line: &mut Line<'a>, entry: &'a Entry) -> Handled {
+        let key = (entry.word(0), entry.word(1));
+        let first = self.named.get(&key).copied().unwrap_or(entry);
+        if entry.children().iter().any(|e| e.word(0) == "init_file") {
+            let remedy = "create the file by other means, and remove `init_file`";
+            Err(refusal("the agent does not create this file", remedy))
+        } else if !self.used.contains(&key) {
+            line.no_effect("nothing refers to it, so keepalived does not use it")
+        } else if std::ptr::eq(first, entry) {
+            // `Importer::lookup` has returned the block to its reader.
+            line.word()?;
+            line.block();
+            Ok(line::Outcome::Converted)
+        } else if first.says_the_same_as(entry) {
+            line.no_effect("it repeats an earlier definition")
+        } else {
+            let message = "an earlier definition has the same name";
+            Err(refusal(message, "remove or rename one of them"))
         }
+    }
+
+    /// Returns the block of a definition, which the caller must read.
+    fn lookup(&mut self, keyword: &'a str, name: &'a str) -> Result<&'a [Entry], line::Refusal> {
+        let Some(entry) = self.named.get(&(keyword, name)).copied() else {
+            let message = format!("there is no `{keyword}` with the name {name}");
+            return Err(refusal(message, "define it, or remove the line"));
+        };
+        self.used.insert((keyword, name));
+        let left = self.budget.checked_sub(entry.children().len());
+        let too_many = || refusal("the file has too many references", "split the file");
+        self.budget = left.ok_or_else(too_many)?;
+        Ok(entry.children())
     }
 }

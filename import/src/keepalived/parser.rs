@@ -3,6 +3,7 @@
 //! `#` and `!` start comments, quotes preserve spaces, `$NAME=..` defines a variable, `$NAME` and
 //! `${NAME}` expand it, and `@HOST` starts a line that applies to one host only.
 
+use crate::findings::LineId;
 use std::collections::BTreeMap;
 
 /// Maximum block nesting. keepalived itself uses four levels.
@@ -12,6 +13,7 @@ const CHARS_MAX: usize = 64 * 1024;
 /// Maximum tokens per file, and its maximum size after variable expansion.
 const NODES_MAX: usize = 200_000;
 const TOTAL_CHARS_MAX: usize = 4 << 20;
+const ERRORS_MAX: usize = 100;
 
 /// A line and its block, if it has one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,6 +24,28 @@ pub(crate) struct Entry {
     pub block: Option<Vec<Entry>>,
     /// The only host that the line applies to or, after `^`, the only host that ignores it.
     pub only: Option<String>,
+    /// Its `{` touches the keyword, which keepalived then does not recognise.
+    pub is_glued: bool,
+    /// Set once the entry is in the ledger.
+    pub at: Option<LineId>,
+}
+
+impl Entry {
+    /// Returns "" if there are fewer words.
+    pub(crate) fn word(&self, at: usize) -> &str {
+        self.words.get(at).map_or("", String::as_str)
+    }
+
+    pub(crate) fn children(&self) -> &[Entry] {
+        self.block.as_deref().unwrap_or_default()
+    }
+
+    pub(crate) fn says_the_same_as(&self, other: &Entry) -> bool {
+        let mut pairs = self.children().iter().zip(other.children());
+        (&self.words, &self.only) == (&other.words, &other.only)
+            && self.children().len() == other.children().len()
+            && pairs.all(|(own, other)| own.says_the_same_as(other))
+    }
 }
 
 /// An error that keepalived would also report.
@@ -34,11 +58,14 @@ pub(crate) struct SyntaxError {
 #[derive(Debug, PartialEq, Eq)]
 enum Token {
     Word(String),
-    Open,
+    /// `is_glued`: it is the end of a word.
+    Open {
+        is_glued: bool,
+    },
     Close,
 }
 
-/// Splits a line. A brace is a token only if it is a separate word.
+/// Splits a line. A brace is a token if it is a separate word; `{` also at the end of a word.
 fn tokens(line: &str) -> Result<Vec<Token>, &'static str> {
     let mut found = Vec::new();
     let (mut word, mut in_word, mut quote) = (String::new(), false, None);
@@ -46,11 +73,14 @@ fn tokens(line: &str) -> Result<Vec<Token>, &'static str> {
     let mut end = |word: &mut String, in_word: &mut bool, quoted: bool| {
         if std::mem::take(in_word) {
             let word = std::mem::take(word);
-            found.push(match word.as_str() {
-                "{" if !quoted => Token::Open,
-                "}" if !quoted => Token::Close,
-                _ => Token::Word(word),
-            });
+            match word.strip_suffix('{').filter(|_| !quoted) {
+                Some("") => found.push(Token::Open { is_glued: false }),
+                Some(name) => {
+                    found.extend([Token::Word(name.to_owned()), Token::Open { is_glued: true }]);
+                }
+                None if word == "}" && !quoted => found.push(Token::Close),
+                None => found.push(Token::Word(word)),
+            }
         }
     };
     let mut quoted = false;
@@ -58,7 +88,12 @@ fn tokens(line: &str) -> Result<Vec<Token>, &'static str> {
         match (quote, symbol) {
             (Some(q), _) if q == symbol => quote = None,
             (None, '"' | '\'') => (quote, in_word, quoted) = (Some(symbol), true, true),
-            (Some('"'), '\\') => word.extend(chars.next()),
+            (Some('"'), '\\') => {
+                // Other escapes keep their backslash, so that a reader can refuse them.
+                let next = chars.next();
+                word.extend((next != Some('"')).then_some('\\'));
+                word.extend(next);
+            }
             (None, '#' | '!') => break,
             (None, blank) if blank.is_whitespace() => {
                 end(&mut word, &mut in_word, quoted);
@@ -167,10 +202,11 @@ impl Reader<'_> {
                 match token {
                     Token::Word(word) if self.nodes <= NODES_MAX => entry.words.push(word),
                     Token::Word(_) => {}
-                    Token::Open => {
+                    Token::Open { is_glued } => {
+                        entry.is_glued = is_glued && entry.words.len() == 1;
                         // The brace may be on the line after the block's name.
                         let head = if entry.words.is_empty() {
-                            here.pop()
+                            here.pop_if(|last| last.block.is_none())
                         } else {
                             None
                         };
@@ -186,7 +222,13 @@ impl Reader<'_> {
                     Token::Close => {
                         here.extend(finished(&mut entry, number));
                         let Some((mut head, before)) = open.pop() else {
-                            self.report(number, "`}` has no matching `{`");
+                            // The search for a missing brace must not repeat without limit.
+                            if self.errors.len() >= ERRORS_MAX {
+                                return here;
+                            }
+                            if !close_without_brace(&mut here) {
+                                self.report(number, "`}` has no matching `{`");
+                            }
                             continue;
                         };
                         head.block = Some(std::mem::replace(&mut here, before));
@@ -215,7 +257,7 @@ impl Reader<'_> {
     }
 
     fn report(&mut self, line: u32, message: &'static str) {
-        if self.errors.len() < 100 {
+        if self.errors.len() < ERRORS_MAX {
             self.errors.push(SyntaxError { line, message });
         }
     }
@@ -253,6 +295,17 @@ impl Reader<'_> {
             Vec::new()
         })
     }
+}
+
+/// Ends a top-level block whose `{` is missing, as keepalived does. Returns false if there is none.
+fn close_without_brace(top: &mut Vec<Entry>) -> bool {
+    let is_head = |entry: &Entry| ["virtual_server", "vrrp_instance"].contains(&entry.word(0));
+    let head = top.iter().rposition(is_head);
+    let Some(head) = head.filter(|head| top[*head].block.is_none()) else {
+        return false;
+    };
+    top[head].block = Some(top.split_off(head + 1));
+    true
 }
 
 /// Takes the entry if it has any words, and leaves an empty one.

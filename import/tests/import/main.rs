@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test that caused it")]
 
 mod fixtures;
+mod keepalived;
 mod mutated;
 mod packaged;
 mod round_trip;

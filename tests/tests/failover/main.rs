@@ -5,6 +5,8 @@ mod busy_api;
 mod counters;
 mod datagrams;
 mod dead_hosts;
+mod drill;
+mod floating;
 mod flood;
 mod followers;
 mod handover;

@@ -1,0 +1,339 @@
+//! Converts what an instance tracks (scripts, processes and interfaces) to a virtual IP's check.
+
+use super::Importer;
+use super::line::{Handled, Line, Outcome, Refusal, changed, refusal, replaced};
+use super::script::{Action, owned};
+use crate::findings::LineId;
+use crate::value::{Table, TableExt as _};
+use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
+/// The limit for the parts of an `all` check.
+const PARTS_MAX: usize = 16;
+/// The kernel shortens the name of a process to this many bytes.
+const PROCESS_NAME_MAX: usize = 15;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Schedule {
+    inter: Duration,
+    timeout: Duration,
+    rise: u16,
+    fall: u16,
+}
+
+const EVERY_SECOND: Schedule = Schedule {
+    inter: SECOND,
+    timeout: SECOND,
+    rise: 1,
+    fall: 1,
+};
+
+#[derive(Clone)]
+pub(super) struct Tracker {
+    at: LineId,
+    /// The kind of check and its argument.
+    probe: (&'static str, String),
+    schedule: Schedule,
+    /// It has no weight, so a failure means FAULT.
+    is_required: bool,
+}
+
+/// A `vrrp_script` or `vrrp_track_process`.
+struct Definition {
+    action: Action,
+    schedule: Schedule,
+    weight: i16,
+    /// What the block names, as the file has it.
+    subject: Vec<String>,
+}
+
+fn weight(line: &mut Line<'_>) -> Result<i16, Refusal> {
+    let weight = line.value_if(|weight| (-254..=254).contains(weight))?;
+    if line.flag("reverse") {
+        let remedy = "track a script that succeeds on a node that may own the address";
+        return Err(refusal("a reversed weight is not supported", remedy));
+    }
+    line.flag("noreverse");
+    Ok(weight)
+}
+
+fn count(line: &mut Line<'_>) -> Result<u16, Refusal> {
+    line.value_if(|count| (1..=1000).contains(count))
+}
+
+fn escaped(text: &str) -> String {
+    let escape = |c: char| match "\\.[]{}()*+?^$|".contains(c) {
+        true => format!("\\{c}"),
+        false => c.to_string(),
+    };
+    text.chars().map(escape).collect()
+}
+
+/// The unit in `systemctl is-active UNIT`, which a `service` check tests without privileges.
+fn service(command: &[String]) -> Option<&str> {
+    let words = command.iter().map(String::as_str);
+    let words = words.filter(|word| !["/usr/bin/env", "-q", "--quiet"].contains(word));
+    match words.collect::<Vec<_>>()[..] {
+        [program, "is-active", unit]
+            if program.rsplit('/').next() == Some("systemctl")
+                && crate::names::clean(unit) == unit =>
+        {
+            Some(unit)
+        }
+        _ => None,
+    }
+}
+
+impl<'a> Importer<'a> {
+    /// Reads a `track_*` block. `own` is the interface of the instance.
+    pub(super) fn track(
+        &mut self,
+        line: &mut Line<'a>,
+        own: Option<&str>,
+        trackers: &mut Vec<Tracker>,
+    ) -> Handled {
+        let kind = line.keyword;
+        self.each(line.block(), |this, line| {
+            let name = line.keyword;
+            let weight = line.flag("weight").then(|| weight(line)).transpose()?;
+            let definition = match kind {
+                "track_script" => this.script(name)?,
+                "track_process" => this.process(name)?,
+                "track_interface" if own == Some(name) => {
+                    return Ok(Outcome::NoEffect(
+                        "a node without a carrier on the interface of a virtual IP is never eligible",
+                    ));
+                }
+                "track_interface" => interface(name),
+                _ => {
+                    return Err(refusal(
+                        "tracking a file or a BFD session is not supported",
+                        "track a script that tests the same condition",
+                    ));
+                }
+            };
+            this.tracker(line, weight, definition, trackers)
+        });
+        Ok(Outcome::Converted)
+    }
+
+    fn tracker(
+        &mut self,
+        line: &Line<'a>,
+        weight: Option<i16>,
+        definition: Definition,
+        trackers: &mut Vec<Tracker>,
+    ) -> Handled {
+        let names_haproxy = |word: &String| word.to_ascii_lowercase().contains("haproxy");
+        if !self.request.haproxy.is_empty() {
+            if definition.subject.iter().any(names_haproxy) {
+                return replaced(
+                    "the check appears to test HAProxy, which the agent replaces, so it is left out: a node whose proxy fails is never eligible",
+                    "if it tests something else too, give the virtual IP a `check` for that",
+                );
+            }
+            let message = "the check is kept, although the agent replaces HAProxy";
+            let remedy = "remove it if it needs HAProxy, or it fails on every node";
+            self.ledger.advise(line.at, message, remedy);
+        } else if definition.subject.iter().any(names_haproxy) {
+            let message = "HAProxy keeps running on each node, and the address follows it";
+            let remedy = "to replace HAProxy too, add --haproxy FILE";
+            self.ledger.advise(line.at, message, remedy);
+        }
+        if trackers.len() >= PARTS_MAX {
+            let message = format!("a virtual IP can follow at most {PARTS_MAX} checks");
+            return Err(refusal(message, "combine some in one script"));
+        }
+        let probe = match service(&definition.action.command) {
+            Some(unit) => ("service", unit.to_owned()),
+            None => {
+                if definition.action.user.is_some() {
+                    self.advise_on_privileges(line);
+                }
+                let action = Action {
+                    timeout: Some(definition.schedule.timeout),
+                    ..definition.action
+                };
+                ("command", self.actions.define(line.keyword, action)?)
+            }
+        };
+        let is_required = weight.unwrap_or(definition.weight) == 0;
+        trackers.push(Tracker {
+            at: line.at,
+            probe,
+            schedule: definition.schedule,
+            is_required,
+        });
+        if is_required {
+            return Ok(Outcome::Converted);
+        }
+        changed(
+            "a failure moves the address whenever another node passes; keepalived moves it only if the weight outweighs the difference in priority and the peer may preempt, and ignores weights in a sync group or at priority 255",
+            "remove the check if it is not meant to move the address",
+        )
+    }
+
+    fn script(&mut self, name: &'a str) -> Result<Definition, Refusal> {
+        let (mut command, mut user, mut own_weight) = (None, None, 0);
+        let (mut schedule, mut timeout) = (EVERY_SECOND, None);
+        let block = self.lookup("vrrp_script", name)?;
+        self.each(block, |this, line| {
+            match line.keyword {
+                "script" => command = Some(this.command(line)?),
+                "interval" => schedule.inter = line.positive_seconds()?,
+                "timeout" => timeout = Some(line.seconds()?).filter(|time| !time.is_zero()),
+                "rise" => schedule.rise = count(line)?,
+                "fall" => schedule.fall = count(line)?,
+                "weight" => own_weight = weight(line)?,
+                "user" => user = this.user(line)?,
+                "init_fail" => {
+                    let message = "a starting node is eligible after the first success, not after `rise` of them";
+                    return replaced(message, "");
+                }
+                _ => return line.otherwise(&[]),
+            }
+            Ok(Outcome::Converted)
+        });
+        let message = format!("vrrp_script {name} has no usable `script`");
+        let command = command.ok_or_else(|| refusal(message, "add one, or remove the line"))?;
+        schedule.timeout = timeout.unwrap_or(schedule.inter);
+        Ok(Definition {
+            subject: command.clone(),
+            action: Action {
+                command,
+                user: Some(self.script_user(user)),
+                timeout: None,
+            },
+            schedule,
+            weight: own_weight,
+        })
+    }
+
+    fn process(&mut self, name: &'a str) -> Result<Definition, Refusal> {
+        let (mut words, mut end, mut is_full): (&[String], _, _) = (&[], None, false);
+        let (mut least, mut most, mut own_weight) = (None, None, 0);
+        let mut schedule = EVERY_SECOND;
+        let block = self.lookup("vrrp_track_process", name)?;
+        self.each(block, |_, line| {
+            match line.keyword {
+                "process" => {
+                    words = line.rest();
+                    return changed("the check runs `pgrep` every second", "install procps");
+                }
+                "param_match" => {
+                    end = Some(match line.optional() {
+                        None => "$",
+                        Some("partial") => "( |$)",
+                        Some("initial") => "",
+                        Some(other) => return Err(line.invalid(other)),
+                    });
+                }
+                "full_command" => is_full = true,
+                "quorum" => least = Some(line.value::<u16>()?),
+                "quorum_max" => most = Some(line.value::<u16>()?),
+                "weight" => own_weight = weight(line)?,
+                keyword @ ("delay" | "fork_delay" | "terminate_delay") => {
+                    let checks = line.seconds()?.as_millis().div_ceil(1000) + 1;
+                    let checks = u16::try_from(checks).ok().filter(|n| *n <= 1000);
+                    let checks = checks.ok_or_else(|| line.invalid("more than 999"))?;
+                    if keyword != "terminate_delay" {
+                        schedule.rise = checks;
+                    }
+                    if keyword != "fork_delay" {
+                        schedule.fall = checks;
+                    }
+                }
+                _ => return line.otherwise(&[]),
+            }
+            Ok(Outcome::Converted)
+        });
+        let (flag, pattern) = match words {
+            [name] if !is_full && end.is_none() && name.len() <= PROCESS_NAME_MAX => {
+                ("-x", escaped(name))
+            }
+            [_, parameters @ ..] if is_full || end.is_some() || !parameters.is_empty() => {
+                let end = end.unwrap_or(if parameters.is_empty() { "( |$)" } else { "$" });
+                ("-f", format!("^{}{end}", escaped(&words.join(" "))))
+            }
+            _ => {
+                return Err(refusal(
+                    format!(
+                        "vrrp_track_process {name} needs a `process` of 1 to {PROCESS_NAME_MAX} bytes"
+                    ),
+                    "write the name that `ps -o comm` shows, or add `full_command`",
+                ));
+            }
+        };
+        let least = least.unwrap_or(u16::from(most != Some(0)));
+        let command = if (least, most) == (1, None) {
+            owned(&["/usr/bin/pgrep", flag, "--", &pattern])
+        } else {
+            let most = most.map_or_else(String::new, |most| format!(" -a \"$n\" -le {most}"));
+            let test = format!("n=$(pgrep -c \"$@\"); test \"$n\" -ge {least}{most}");
+            owned(&["/bin/sh", "-c", &test, "sh", flag, "--", &pattern])
+        };
+        Ok(Definition {
+            action: Action {
+                command,
+                user: Some("root".to_owned()),
+                timeout: None,
+            },
+            schedule,
+            weight: own_weight,
+            subject: words.to_vec(),
+        })
+    }
+
+    /// Returns the keys `check` and `on_all_down` for these trackers.
+    pub(super) fn check_keys(&mut self, trackers: &[Tracker]) -> Table {
+        let Some(first) = trackers.first() else {
+            return Table::default();
+        };
+        let mut schedule = first.schedule;
+        for tracker in trackers.iter().filter(|t| t.schedule != first.schedule) {
+            schedule.inter = schedule.inter.min(tracker.schedule.inter);
+            schedule.timeout = schedule.timeout.max(tracker.schedule.timeout);
+            schedule.rise = schedule.rise.max(tracker.schedule.rise);
+            schedule.fall = schedule.fall.max(tracker.schedule.fall);
+            let message = "the checks of a virtual IP share one schedule: the shortest interval, and the highest timeout, rise and fall";
+            self.ledger.note(tracker.at, message);
+        }
+        let is_required = trackers.iter().all(|t| t.is_required);
+        for tracker in trackers.iter().filter(|t| t.is_required && !is_required) {
+            let message = "if this check fails on every node, one of them keeps the address, because another check has a weight";
+            let remedy =
+                "to release it when any check fails everywhere, set `on_all_down = \"release\"`";
+            self.ledger.advise(tracker.at, message, remedy);
+        }
+        let probe = |t: &Tracker| Table::of(t.probe.0, t.probe.1.as_str());
+        let mut check = match trackers {
+            [one] => probe(one),
+            all => Table::of("all", all.iter().map(probe).collect::<Vec<_>>()),
+        };
+        check.set("inter", schedule.inter);
+        if schedule.timeout != schedule.inter {
+            check.set("timeout", schedule.timeout);
+        }
+        check.set("rise", schedule.rise);
+        check.set("fall", schedule.fall);
+        let mut keys = Table::of("check", check);
+        if is_required {
+            keys.set("on_all_down", "release");
+        }
+        keys
+    }
+}
+
+fn interface(name: &str) -> Definition {
+    let carrier = format!("/sys/class/net/{name}/carrier");
+    Definition {
+        action: Action {
+            command: owned(&["/bin/grep", "-qx", "1", &carrier]),
+            user: None,
+            timeout: None,
+        },
+        schedule: EVERY_SECOND,
+        weight: 0,
+        subject: Vec::new(),
+    }
+}

@@ -1,0 +1,253 @@
+//! The meaning of imported keepalived files, as keepalived.conf(5) describes it.
+
+use super::{imported, read, refused};
+use ha_core::model::check::CheckKind;
+use ha_core::model::{Balance, ClusterConfig, Floating, LocalPorts, OnAllDown};
+use ha_import::{ImportResult, InputFile};
+use std::process::Command;
+
+const SPOOL: &str = "vrrp_script spool {\n script \"/usr/local/bin/spooler-alive\"\n}\n";
+const TRACK: &str = "track_script {\n spool\n }";
+
+fn instance(lines: &str) -> String {
+    format!(
+        "vrrp_instance print {{\n state BACKUP\n interface eth0\n virtual_router_id 7\n \
+         virtual_ipaddress {{\n 10.0.0.100/24\n }}\n {lines}\n}}\n"
+    )
+}
+
+fn service(lines: &str, weights: [u32; 2]) -> String {
+    let [a, b] = weights;
+    format!(
+        "virtual_server 10.0.0.100 53 {{\n protocol TCP\n {lines}\n \
+         real_server 10.0.0.11 9100 {{\n weight {a}\n }}\n \
+         real_server 10.0.0.12 9100 {{\n weight {b}\n }}\n}}\n"
+    )
+}
+
+fn of(text: &str) -> ImportResult {
+    let name = "keepalived.conf";
+    imported(&[], &[InputFile { name, text }])
+}
+
+#[track_caller]
+fn config(found: &ImportResult) -> ClusterConfig {
+    assert!(refused(found).is_empty(), "{:#?}", refused(found));
+    read("keepalived.conf", &found.cluster)
+}
+
+#[track_caller]
+fn floating(found: &ImportResult) -> Floating {
+    config(found).virtual_ips.remove(0).floating
+}
+
+/// The command of an action in the report, as the agent reads it.
+fn command(found: &ImportResult, name: &str) -> Vec<String> {
+    let head = "name = \"n\"\ndata_dir = \"/d\"\nlisten = \"10.0.0.1:7000\"\n";
+    let text = head.to_owned() + &found.agent.join("\n");
+    let mut actions = ha_config::AgentConfig::parse("agent.toml", &text)
+        .unwrap()
+        .actions;
+    actions.retain(|action| action.name == name);
+    actions.remove(0).command
+}
+
+fn says(found: &ImportResult, words: &str) -> bool {
+    let mut findings = found.findings.iter();
+    findings.any(|f| f.message.contains(words) || f.remedy.contains(words))
+}
+
+#[test]
+fn an_address_without_a_service_is_served_by_its_owner_and_follows_the_script() {
+    let found = of(&(SPOOL.to_owned() + &instance(TRACK)));
+    let floating = floating(&found);
+    assert_eq!(floating.local_ports, LocalPorts::All);
+    assert_eq!(floating.on_all_down, OnAllDown::Release);
+    let (check, action) = (floating.check.unwrap(), "spool".to_owned());
+    assert_eq!(check.kind, CheckKind::Command { action });
+    assert_eq!((check.inter.as_secs(), check.rise, check.fall), (1, 1, 1));
+    assert_eq!(command(&found, "spool"), ["/usr/local/bin/spooler-alive"]);
+}
+
+#[test]
+fn the_other_ports_of_an_address_with_a_service_stay_with_the_machine() {
+    let found = of(&(instance("") + &service("lb_algo rr", [1, 1])));
+    assert_eq!(floating(&found).local_ports, LocalPorts::All);
+    assert_eq!(config(&found).frontends.len(), 1);
+    assert!(says(&found, "all other ports"));
+    let strict = of(&format!(
+        "global_defs {{\n vrrp_strict\n}}\n{}",
+        instance("")
+    ));
+    assert_eq!(floating(&strict).local_ports, LocalPorts::None);
+    assert!(says(&strict, "are refused"));
+}
+
+#[test]
+fn a_script_with_the_word_ping_is_a_check_like_any_other() {
+    let script =
+        "vrrp_script spool {\n script \"/usr/bin/mysqladmin -pgeheim ping\"\n weight -20\n}\n";
+    let found = of(&(script.to_owned() + &instance(TRACK)));
+    assert_eq!(floating(&found).on_all_down, OnAllDown::Keep);
+    let expected = ["/usr/bin/mysqladmin", "-pPASSWORD", "ping"];
+    assert_eq!(command(&found, "spool"), expected);
+    assert!(!says(&found, "gateway") && !format!("{found:?}").contains("geheim"));
+}
+
+#[test]
+fn a_check_of_haproxy_is_kept_unless_haproxy_is_imported_too() {
+    let text =
+        "vrrp_script spool {\n script \"killall -0 haproxy\"\n}\n".to_owned() + &instance(TRACK);
+    let expected = ["/usr/bin/env", "killall", "-0", "haproxy"];
+    assert_eq!(command(&of(&text), "spool"), expected);
+    let file = |text| [InputFile { name: "f", text }];
+    let both = imported(
+        &file("listen a\n bind *:80\n server s 10.0.0.1\n"),
+        &file(&text),
+    );
+    assert_eq!(floating(&both).check, None);
+}
+
+#[test]
+fn processes_services_and_other_interfaces_become_one_check() {
+    let text = "vrrp_track_process db {\n process a.out\n}\n\
+                vrrp_script spool {\n script \"systemctl is-active -q cups\"\n}\n";
+    let tracks = "track_process {\n db\n }\n track_interface {\n eth0\n eth1\n }\n";
+    let found = of(&(text.to_owned() + &instance(&format!("{tracks}{TRACK}"))));
+    let kind = floating(&found).check.unwrap().kind;
+    let name = "cups".to_owned();
+    assert_eq!(kind.parts()[2..], [CheckKind::Service { name }]);
+    assert_eq!(
+        command(&found, "db"),
+        ["/usr/bin/pgrep", "-x", "--", "a\\.out"]
+    );
+    assert_eq!(command(&found, "eth1")[3], "/sys/class/net/eth1/carrier");
+}
+
+#[test]
+fn notify_scripts_get_keepaliveds_arguments_in_its_order() {
+    let group = "vrrp_sync_group all {\n group {\n print\n }\n notify /bin/echo\n}\n";
+    let scripts = "priority 90\n notify_master \"/bin/echo 'a b'\"\n notify_backup \"echo backup\"\n \
+                   notify_fault \"/bin/echo fault\"\n notify \"/bin/echo any\"";
+    let found = of(&(instance(scripts) + group));
+    let floating = floating(&found);
+    let output = |action: &Option<String>, cause| {
+        let words = command(&found, action.as_ref().unwrap());
+        let mut run = Command::new(&words[0]);
+        let output = run.args(&words[1..]).env("HA_CAUSE", cause).output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+    let both =
+        |first, state| format!("{first}\nany INSTANCE print {state} 90\nGROUP all {state} 0\n");
+    assert_eq!(output(&floating.on_gain, "move"), both("a b", "MASTER"));
+    assert_eq!(output(&floating.on_loss, "move"), both("backup", "BACKUP"));
+    assert_eq!(output(&floating.on_loss, "fault"), both("fault", "FAULT"));
+    let stop = "backup\nany INSTANCE print STOP 90\n";
+    assert_eq!(output(&floating.on_loss, "stop"), stop);
+}
+
+#[test]
+fn weights_and_ports_mean_what_the_scheduler_and_method_make_of_them() {
+    let backend = |lines, weights| config(&of(&service(lines, weights))).backends.remove(0);
+    let failover = backend("lb_algo fo", [2, 100]);
+    assert_eq!(failover.balance, Balance::First);
+    assert_eq!(failover.servers[0].address, Some([10, 0, 0, 12].into()));
+    for (lines, written, expected) in [
+        ("lb_algo rr", [2, 100], [1, 1]),
+        ("lb_algo wrr", [2, 100], [2, 100]),
+        ("lb_algo wlc", [1000, 500], [250, 125]),
+    ] {
+        let weights = backend(lines, written)
+            .servers
+            .into_iter()
+            .map(|s| s.weight);
+        assert_eq!(weights.collect::<Vec<_>>(), expected, "{lines}");
+    }
+    assert_eq!(backend("lb_kind NAT", [1, 1]).servers[0].port, Some(9100));
+    let direct = backend(
+        "lb_kind DR\n persistence_timeout 0\n nat_mask 255.0.0.0",
+        [1, 1],
+    );
+    assert_eq!((direct.servers[0].port, direct.persistence), (None, None));
+}
+
+#[test]
+fn a_brace_may_touch_a_name_or_be_missing_after_it() {
+    let text = instance("") + &service("lb_algo rr", [1, 1]);
+    for (from, to) in [("print {", "print{"), ("53 {", "53")] {
+        assert_eq!(
+            config(&of(&text.replace(from, to))),
+            config(&of(&text)),
+            "{to}"
+        );
+    }
+    assert!(says(&of(&text.replace("address {", "address{")), "touches"));
+}
+
+#[test]
+fn what_cannot_be_converted_is_refused() {
+    for (text, words) in [
+        (instance(TRACK), "no `vrrp_script`"),
+        (
+            SPOOL.to_owned() + &instance("track_script {\n spool weight 0 reverse\n }"),
+            "reversed",
+        ),
+        (instance("track_file {\n f\n }"), "tracking a file"),
+        (instance("@one notify_master /bin/true"), "some hosts only"),
+        (instance("notify_master \"/bin/echo \\n\""), "escape"),
+        (
+            instance("notify_backup /a root\n notify_fault /b nobody"),
+            "different users",
+        ),
+        (
+            instance("") + &instance("notify /a"),
+            "other checks or scripts",
+        ),
+        (
+            instance("").replace("/24", "/24 peer 10.0.0.9"),
+            "address option",
+        ),
+        (instance("").replace("/24", "/33"), "invalid"),
+        (service("quorum 2", [1, 1]), "total weight"),
+        (service("", [1, 1]).repeat(2), "already uses"),
+        (
+            "global_defs {\n startup_script /a\n}\n".to_owned(),
+            "no script",
+        ),
+        (
+            "global_defs {\n new_feature\n}\n".to_owned(),
+            "unknown keyword",
+        ),
+    ] {
+        let found = of(&text);
+        let mut lost = refused(&found).into_iter();
+        assert!(
+            lost.any(|f| f.message.contains(words)),
+            "{text}\n{found:#?}"
+        );
+    }
+}
+
+/// Every line of this file has an effect.
+#[test]
+fn an_extra_argument_or_block_on_any_converted_line_is_refused() {
+    let text = "vrrp_script s {\nscript /a\ninterval 2\nweight 2\nrise 2\nuser a b\n}\n\
+        vrrp_instance v {\ninterface eth0\nvirtual_ipaddress {\n10.0.0.100/24 dev eth0\n}\n\
+        track_script {\ns weight 3\n}\nnotify /a b c\n}\n\
+        virtual_server 10.0.0.100 80 {\nlb_algo wrr\nlb_kind DR\npersistence_timeout 5\n\
+        sorry_server 10.0.0.9 80\nreal_server 10.0.0.1 80 {\nweight 2\nHTTP_GET {\nretry 2\n\
+        url {\npath /\nstatus_code 200\n}\n}\n}\n}\n";
+    config(&of(text));
+    let lines: Vec<&str> = text.lines().collect();
+    for (at, line) in lines.iter().enumerate().filter(|(_, line)| **line != "}") {
+        let edits = match line.strip_suffix('{') {
+            Some(head) => [format!("{head}extra {{"), format!("{line}\nextra")],
+            None => [format!("{line} extra"), format!("{line} {{\nextra\n}}")],
+        };
+        for edit in edits {
+            let mut lines = lines.clone();
+            lines[at] = &edit;
+            assert!(!refused(&of(&lines.join("\n"))).is_empty(), "{edit}");
+        }
+    }
+}
