@@ -298,7 +298,10 @@ impl Flow {
         let mut wanted = sizes;
         // Without scaling, the window cannot exceed 64 KiB.
         let usable = self.agreement.options.scale.is_some() || sizes.receive == SMALLEST;
-        if usable && self.read - self.read_at_start >= sizes.receive as i64 / 2 {
+        if usable
+            && !self.received_fin()
+            && self.read - self.read_at_start >= sizes.receive as i64 / 2
+        {
             wanted.receive = budget::grown(sizes.receive);
         }
         if self.sent - self.acked > sizes.send as i64 * 3 / 4 {

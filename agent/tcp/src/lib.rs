@@ -16,6 +16,8 @@ mod recovery;
 mod segment;
 mod shared;
 mod stack;
+#[cfg(test)]
+mod tests;
 
 pub use connection::{Connection, Handle, SendQueue};
 pub use stack::Stack;

@@ -97,10 +97,11 @@ impl Flow {
                 true => beyond > 0,
                 false => segment.segment_len() == 0 && window == self.window,
             };
-        if progress || self.window == 0 && window > 0 {
-            self.timers.restart_probing();
+        if self.window == 0 && window > 0 {
+            self.timers.probe_at(self.now);
         }
         if progress {
+            self.timers.restart_probing();
             (self.timers.moved, self.timers.used) = (self.now, self.now);
         }
         // A new window would restart smoltcp's count of duplicates, and so repeat the repair.

@@ -53,6 +53,11 @@ impl Timers {
         (self.heard, self.unanswered) = (now, 0);
     }
 
+    /// Brings the repetition of a FIN forward, as a closed window may have refused it.
+    pub(super) fn probe_at(&mut self, now: Duration) {
+        self.probe = self.probe.map(|(_, pause)| (now, pause));
+    }
+
     pub(super) const fn restart_probing(&mut self) {
         self.probe = None;
     }
