@@ -375,6 +375,14 @@ pub(crate) fn server_status(
         forced_until_ms: forced.and_then(|f| f.until).map_or(0, |until| until.0),
         throttle: throttle.map_or(0, u32::from),
         dns_name: s.dns_name.clone().unwrap_or_default(),
+        role: match b.balance {
+            ha_core::model::Balance::ActivePassive if facts.active_server(b) == Some(id) => {
+                "active"
+            }
+            ha_core::model::Balance::ActivePassive => "standby",
+            _ => "",
+        }
+        .to_owned(),
     }
 }
 

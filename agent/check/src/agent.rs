@@ -13,7 +13,7 @@ pub(crate) async fn probe(asked: &Probe) -> CheckResult {
         progress.enter(ProbePhase::Answer);
         let mut line = Vec::new();
         let mut part = [0; AGENT_LINE_MAX];
-        while line.len() < AGENT_LINE_MAX && !line.contains(&b'\n') {
+        while line.len() < AGENT_LINE_MAX && !line.iter().any(|b| b"\r\n".contains(b)) {
             let room = AGENT_LINE_MAX - line.len();
             let read = stream.read(&mut part[..room]).await.map_err(|e| {
                 CheckResult::of(CheckStatus::L7Rsp).with_text(&format!("connection lost: {e}"))
@@ -25,7 +25,11 @@ pub(crate) async fn probe(asked: &Probe) -> CheckResult {
         }
         let line = String::from_utf8_lossy(&line);
         let line = line.split(['\r', '\n']).next().unwrap_or_default();
-        Ok(CheckResult::of(CheckStatus::L7Ok).with_text(line))
+        // `with_text` would cut off the words at the end of a long line.
+        Ok(CheckResult {
+            text: line.replace(char::is_control, " "),
+            ..CheckResult::of(CheckStatus::L7Ok)
+        })
     })
     .await
 }

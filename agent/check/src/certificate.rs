@@ -2,7 +2,7 @@
 
 use crate::CheckContext;
 use crate::tcp::connect;
-use crate::tls::handshake;
+use crate::tls::{TlsRequest, handshake};
 use ha_core::base::time::Timestamp;
 use ha_core::control::certificates::ServerCertificate;
 use ha_core::model::check::Probe;
@@ -30,7 +30,11 @@ impl CheckContext {
     ) -> Result<ServerCertificate, FetchError> {
         let asking = async {
             let stream = connect(probe).await.map_err(|_| FetchError::Unreachable)?;
-            let stream = handshake(stream, probe.to(), name, false, &self.tls).await;
+            let request = TlsRequest {
+                sni: name,
+                verify: false,
+            };
+            let stream = handshake(stream, probe, request, &self.tls).await;
             stream.map_err(|found| FetchError::NoTls(found.text))
         };
         let stream = tokio::time::timeout(probe.within, asking).await;

@@ -46,12 +46,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The local resources of checks: actions, services and TLS configurations.
+/// The local resources of checks: actions, services and trusted certificates.
 #[derive(Default)]
 pub struct CheckContext {
     actions: BTreeMap<String, command::ActionSlot>,
     services: platform::Services,
-    tls: tls::TlsConfigs,
+    tls: tls::TrustStores,
 }
 
 impl CheckContext {
@@ -136,9 +136,10 @@ pub fn probe(
 ) -> Pin<Box<dyn Future<Output = CheckResult> + Send>> {
     Box::pin(async move {
         let (to, within) = (probe.to(), probe.within);
-        match &probe.kind {
+        match probe.kind.plain() {
             CheckKind::Tcp { close, .. } => tcp::probe(&probe, *close).await,
-            CheckKind::Exchange { steps, .. } => exchange::probe(&probe, steps).await,
+            CheckKind::Exchange { steps, .. } => exchange::probe(&probe, steps, &context.tls).await,
+            CheckKind::TlsHello { sni, .. } => tls::hello::probe(&probe, sni.as_deref()).await,
             CheckKind::Http(http) => http::probe(&probe, http, &context.tls).await,
             CheckKind::Tls { sni, days, .. } => {
                 tls::probe(&probe, sni.as_deref(), *days, &context.tls).await
@@ -159,7 +160,9 @@ pub fn probe(
             CheckKind::Any(_) => combined::any(&probe, &context).await,
             // An unknown kind. `apply` rejects a configuration with kinds that a node does not
             // support.
-            CheckKind::Other { .. } => CheckResult::of(CheckStatus::SockErr),
+            CheckKind::Other { .. } | CheckKind::Connect(..) => {
+                CheckResult::of(CheckStatus::SockErr)
+            }
         }
     })
 }

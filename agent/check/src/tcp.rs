@@ -34,7 +34,7 @@ pub(crate) async fn connect(asked: &Probe) -> Result<TcpStream, CheckResult> {
         _ => CheckResult::refused().with_text(&e.to_string()),
     };
     let mut stream = socket.connect(to).await.map_err(failed)?;
-    let greeting = asked.greeting();
+    let greeting = asked.greeting(stream.local_addr().map_err(failed)?);
     if !greeting.is_empty() {
         stream.write_all(&greeting).await.map_err(failed)?;
     }

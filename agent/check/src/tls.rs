@@ -1,37 +1,42 @@
-//! The `tls` check, and the handshake of the `https` check.
+//! The `tls` check, and the handshake of the other checks that use TLS.
+
+pub(crate) mod hello;
+mod trust;
+mod verifier;
+
+pub(crate) use trust::TrustStores;
 
 use crate::progress::{ProbePhase, ProbeProgress, with_timeout};
 use crate::tcp::connect;
-use ha_core::model::check::{CheckResult, CheckStatus, Probe};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::WebPkiSupportedAlgorithms;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
-use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use ha_core::model::check::{CheckResult, CheckStatus, Probe, VerifyHost};
+use rustls::client::Resumption;
+use rustls::pki_types::{ServerName, UnixTime};
+use rustls::{CertificateError, ClientConfig};
+use std::io;
+use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use verifier::Verifier;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-/// TLS client configurations, built on first use.
-#[derive(Default)]
-pub(crate) struct TlsConfigs {
-    verifying: OnceLock<Arc<ClientConfig>>,
-    non_verifying: OnceLock<Arc<ClientConfig>>,
+/// The settings that a kind has in addition to its connection options.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TlsRequest<'a> {
+    pub(crate) sni: Option<&'a str>,
+    pub(crate) verify: bool,
 }
 
 pub(crate) async fn probe(
     asked: &Probe,
     sni: Option<&str>,
     days: u16,
-    trust: &TlsConfigs,
+    stores: &TrustStores,
 ) -> CheckResult {
     let progress = ProbeProgress::default();
     with_timeout(asked.within, &progress, async {
-        let stream = connect(asked).await?;
-        progress.enter(ProbePhase::Handshake);
-        let stream = handshake(stream, asked.to(), sni, false, trust).await?;
+        let request = TlsRequest { sni, verify: false };
+        let stream = open(asked, request, stores, &progress).await?;
         let found = CheckResult::of(CheckStatus::L6Ok);
         Ok(match days_left(&stream) {
             Some(left) if left < 0 => {
@@ -46,23 +51,99 @@ pub(crate) async fn probe(
     .await
 }
 
-/// Runs the TLS handshake on an open connection.
+/// Connects and runs the handshake.
+pub(crate) async fn open(
+    asked: &Probe,
+    request: TlsRequest<'_>,
+    stores: &TrustStores,
+    progress: &ProbeProgress,
+) -> Result<TlsStream<TcpStream>, CheckResult> {
+    let stream = connect(asked).await?;
+    progress.enter(ProbePhase::Handshake);
+    handshake(stream, asked, request, stores).await
+}
+
+/// Runs the handshake on an open connection.
 pub(crate) async fn handshake(
     stream: TcpStream,
-    to: SocketAddr,
-    name: Option<&str>,
-    verify: bool,
-    trust: &TlsConfigs,
+    asked: &Probe,
+    request: TlsRequest<'_>,
+    stores: &TrustStores,
 ) -> Result<TlsStream<TcpStream>, CheckResult> {
-    let failed = |text: &str| CheckResult::of(CheckStatus::L6Rsp).with_text(text);
-    let name = match name {
-        None => ServerName::from(to.ip()),
-        Some(name) => ServerName::try_from(name.to_owned())
-            .map_err(|_| failed(&format!("{name} is not a valid TLS server name")))?,
+    let local = |text: &str| CheckResult::of(CheckStatus::SockErr).with_text(text);
+    let sni = match request.sni {
+        None => ServerName::from(asked.address),
+        Some(name) => server_name(name)?,
     };
-    let connector = TlsConnector::from(trust.config(verify)?);
-    let connected = connector.connect(name, stream).await;
-    connected.map_err(|e| failed(&e.to_string()))
+    let options = asked.kind.options().cloned().unwrap_or_default();
+    let name = match &options.verify_host {
+        VerifyHost::Requested => Some(sni.clone()),
+        VerifyHost::Named(name) => Some(server_name(name)?),
+        VerifyHost::Any => None,
+    };
+    let trusted = if request.verify || options.verify {
+        let store = stores.get(options.ca_file.as_deref()).await;
+        Some(store.map_err(|why| local(&why))?)
+    } else {
+        None
+    };
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = Verifier {
+        trusted,
+        name: name.clone(),
+        algorithms: provider.signature_verification_algorithms,
+    };
+    let mut config = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|e| local(&e.to_string()))?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_no_client_auth();
+    // A resumed session would show the certificate of an earlier check.
+    config.resumption = Resumption::disabled();
+    let connector = TlsConnector::from(Arc::new(config));
+    let error = match connector.connect(sni, stream).await {
+        Ok(stream) => return Ok(stream),
+        Err(error) => error,
+    };
+    let cause = match certificate_problem(&error, name.as_ref()) {
+        Some(problem) => Some(problem),
+        None => hello::outdated(asked, request.sni).await,
+    };
+    Err(failed(&cause.unwrap_or_else(|| error.to_string())))
+}
+
+fn failed(text: &str) -> CheckResult {
+    CheckResult::of(CheckStatus::L6Rsp).with_text(text)
+}
+
+fn server_name(name: &str) -> Result<ServerName<'static>, CheckResult> {
+    ServerName::try_from(name.to_owned())
+        .map_err(|_| failed(&format!("{name} is not a valid TLS server name")))
+}
+
+/// Describes the error if the certificate caused it.
+fn certificate_problem(error: &io::Error, name: Option<&ServerName<'_>>) -> Option<String> {
+    use CertificateError as E;
+    let rustls::Error::InvalidCertificate(problem) = error.get_ref()?.downcast_ref()? else {
+        return None;
+    };
+    Some(match (problem, name) {
+        (E::UnknownIssuer | E::BadSignature, _) => {
+            "certificate is not trusted: set `ca_file` to a file with its CA, or with itself if it is self-signed".to_owned()
+        }
+        (E::NotValidForName | E::NotValidForNameContext { .. }, Some(name)) => format!(
+            "certificate is not valid for {}: set `verifyhost` to one of its names",
+            name.to_str()
+        ),
+        (E::Expired | E::ExpiredContext { .. }, _) => {
+            "certificate has expired: renew it on the server".to_owned()
+        }
+        (E::NotValidYet | E::NotValidYetContext { .. }, _) => {
+            "certificate is not valid yet: compare the clocks of this node and the server".to_owned()
+        }
+        _ => error.to_string(),
+    })
 }
 
 fn days_left(stream: &TlsStream<TcpStream>) -> Option<i64> {
@@ -72,82 +153,4 @@ fn days_left(stream: &TlsStream<TcpStream>) -> Option<i64> {
     let end = certificate.validity().not_after.timestamp();
     let now = i64::try_from(UnixTime::now().as_secs()).ok()?;
     Some((end - now).div_euclid(86_400))
-}
-
-impl TlsConfigs {
-    fn config(&self, verify: bool) -> Result<Arc<ClientConfig>, CheckResult> {
-        let slot = if verify {
-            &self.verifying
-        } else {
-            &self.non_verifying
-        };
-        if let Some(config) = slot.get() {
-            return Ok(config.clone());
-        }
-        let made =
-            configured(verify).map_err(|e| CheckResult::of(CheckStatus::SockErr).with_text(&e))?;
-        Ok(slot.get_or_init(|| Arc::new(made)).clone())
-    }
-}
-
-fn configured(verify: bool) -> Result<ClientConfig, String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let algorithms = provider.signature_verification_algorithms;
-    let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|e| e.to_string())?;
-    if !verify {
-        let non_verifying = Arc::new(NoVerifier(algorithms));
-        let builder = builder
-            .dangerous()
-            .with_custom_certificate_verifier(non_verifying);
-        return Ok(builder.with_no_client_auth());
-    }
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    if roots.is_empty() {
-        return Err("the system CA trust store is empty".to_owned());
-    }
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
-}
-
-/// Accepts any certificate, like HAProxy's `verify none`. Without `verify`, a check tests whether
-/// the server works and not its identity: old devices present certificates that no library would
-/// accept. Checks send nothing confidential.
-#[derive(Debug)]
-struct NoVerifier(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for NoVerifier {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
-    }
 }

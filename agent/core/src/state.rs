@@ -10,6 +10,7 @@
 //! randomness, so nodes that apply the same log have byte-identical states. That includes every
 //! text that it stores: see [`stored_text`].
 
+mod active_server;
 mod admin;
 pub mod command;
 mod configure;
@@ -288,6 +289,7 @@ impl ClusterState {
             #[cfg(feature = "next")]
             Command::Rehearse { text } => Ok(next.rehearse(text, at, by)),
         }?;
+        next.choose_active_servers(&self.facts.config, at);
         let servers_changed = !Arc::ptr_eq(&next.server_ids, &self.facts.server_ids);
         self.facts = Arc::new(next);
         if let Command::Relocate { node, address, .. } = command {

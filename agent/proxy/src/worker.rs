@@ -18,7 +18,7 @@ use ha_core::routing::journal::JournalEntry;
 use ha_core::routing::session_log::LogLine;
 use ha_core::routing::view::{CutReason, Routes, View};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -115,7 +115,7 @@ impl Worker {
         } else {
             old.stats.clone()
         };
-        let routes = view.routes.clone();
+        let (routes, before) = (view.routes.clone(), old.view.routes.clone());
         self.counted.replace(Rc::new(CountedView { view, stats }));
         drop(old);
         if changed {
@@ -124,7 +124,19 @@ impl Worker {
                 .borrow_mut()
                 .keep_only(|name| routes.has_balancer(name));
             self.cut_servers(&routes);
+            self.cut_inactive_servers(&routes, &before);
             self.routes_changed.notify_waiters();
+        }
+    }
+
+    /// Ends the sessions that would keep a second server of an active/passive backend in use.
+    fn cut_inactive_servers(&self, routes: &Routes, before: &Routes) {
+        let inactive: BTreeSet<_> = routes.inactive_servers(before).collect();
+        if !inactive.is_empty() {
+            self.table.cut(|entry| {
+                let is_inactive = inactive.contains(&entry.held_server()?);
+                is_inactive.then_some(CloseReason::ServerInactive)
+            });
         }
     }
 

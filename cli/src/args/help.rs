@@ -26,9 +26,11 @@ const GROUPS: &[(&str, &[&str])] = &[
             "maintenance",
             "ready",
             "move-leader",
+            "drill",
             "rolling-restart",
             "override",
             "weight",
+            "activate",
         ],
     ),
     (

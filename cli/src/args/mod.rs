@@ -9,6 +9,7 @@ use ha_core::base::units::parse_duration;
 use crate::exit;
 use crate::output::Format;
 
+mod drill;
 mod help;
 mod history;
 mod import;
@@ -16,6 +17,7 @@ mod run;
 mod states;
 mod subcommands;
 
+pub use drill::DrillArgs;
 pub use help::command;
 use help::examples;
 pub use history::{HistoryArgs, HistoryCommand};
@@ -141,6 +143,16 @@ pub enum Command {
     Actions {
         #[command(subcommand)]
         command: Option<ActionsCommand>,
+    },
+    /// Move all clients of an active/passive backend to another server
+    ///
+    /// The sessions on the previously active server are reset. `status` shows the active server.
+    #[command(after_help = examples![
+        "ha-cli activate database/db-2",
+    ])]
+    Activate {
+        /// BACKEND/SERVER
+        server: String,
     },
     /// Send clients to one server only, overriding load balancing and sticky sessions
     #[command(after_help = examples![
@@ -294,6 +306,12 @@ pub enum Command {
               default_missing_value = "30s", value_parser = parse_duration)]
         wait: Option<Duration>,
     },
+    /// Test failover: take the VIP from each node by handover, suspension and kill
+    #[command(after_help = examples![
+        "ha-cli drill",
+        "ha-cli drill --node node-2 --step suspend --yes",
+    ])]
+    Drill(DrillArgs),
     /// List open sessions
     #[command(after_help = examples![
         "ha-cli sessions --server spoc/server-1",

@@ -1,4 +1,5 @@
-//! `override`, `weight`, `clear-sticky`, `pin` and `unpin`: runtime changes outside cluster.toml.
+//! `override`, `weight`, `activate`, `clear-sticky`, `pin` and `unpin`: runtime changes outside
+//! cluster.toml.
 
 use ha_core::base::units::{millis, span};
 
@@ -105,6 +106,27 @@ pub(super) async fn unbind(ctx: &mut Context, client: String, yes: bool) -> Resu
     };
     ctx.out.line(&line)?;
     Ok(Exit::Done)
+}
+
+/// The active server is a pin of all clients, so any other kind of backend must be refused here.
+pub(super) async fn activate(ctx: &mut Context, server: String) -> Result<Exit, Failure> {
+    let status = ctx.cluster.status().await?;
+    let Some(found) = status.servers.iter().find(|s| s.path() == server) else {
+        let failure = Failure::new(Exit::NotFound, format!("server {server} not found"));
+        return Err(failure.remedy("write BACKEND/SERVER as `ha-cli status` lists it"));
+    };
+    let backend = &found.backend;
+    if found.role.is_empty() {
+        let message = format!("cannot activate {server}: backend {backend} is not active/passive");
+        let remedy = "set `balance = \"active-passive\"` in the backend, or use `ha-cli pin`";
+        return Err(Failure::new(Exit::Refused, message).remedy(remedy));
+    }
+    ctx.cluster
+        .pin("0.0.0.0/0".to_owned(), server.clone(), true)
+        .await?;
+    let line =
+        format!("{server} is the active server; sessions on other servers of {backend} are reset");
+    pinned(ctx, &json!({ "backend": backend, "server": server }), &line)
 }
 
 pub(super) async fn pin(

@@ -260,6 +260,9 @@ fn note_of(server: &ServerStatus, now_ms: u64) -> String {
     if !server.dns_name.is_empty() {
         notes.push(server.dns_name.clone());
     }
+    if !server.role.is_empty() {
+        notes.push(server.role.clone());
+    }
     if server.backup {
         notes.push("backup".to_string());
     }

@@ -1,11 +1,13 @@
 //! Tests of the client's view: load balancing, drains, real programs and malformed input.
 
+mod active_passive;
 mod addresses;
 mod affinity;
 mod beside;
 mod checks;
 mod clientip;
 mod delivery;
+mod differential;
 mod dns;
 mod groups;
 mod hostile;

@@ -25,6 +25,16 @@ pub(super) fn problem(
         ..Facts::default()
     };
     let (key, line, what, needs) = match ha_record::encode(active, &facts) {
+        Err(RecordError::NotYet {
+            what: "ActivePassive",
+            needs,
+            ..
+        }) => {
+            let has_word = |l: &str| l.contains("balance") && l.contains("active-passive");
+            let line = text.lines().zip(1..).find(|(line, _)| has_word(line));
+            let what = "\"active-passive\", a value".to_owned();
+            ("balance", line.map_or(0, |(_, number)| number), what, needs)
+        }
         Err(RecordError::NotYet { what, needs, .. }) => {
             (what, line_of(text, what), "a setting".to_owned(), needs)
         }
@@ -58,6 +68,16 @@ fn new_event_name(config: &ClusterConfig) -> Option<&String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn active_passive_is_refused_until_version_2_is_active() {
+        let text = "[[backend]]\nname = 'b'\nbalance = 'active-passive'\n\
+                    [[backend.server]]\nname = 's'\naddress = '10.0.0.1'";
+        let config = ha_config::parse_cluster("c", text).unwrap().config;
+        let at = |version| problem("c", text, &config, RecordVersion(version));
+        let found = at(1).map(|problem| (problem.key, problem.line));
+        assert_eq!((found, at(2)), (Some(("balance".to_owned(), 3)), None));
+    }
 
     #[test]
     fn new_keys_are_refused_until_version_2_is_active() {

@@ -10,6 +10,8 @@ mod local;
 mod network;
 mod peers;
 mod privileges;
+mod responses;
+mod tls;
 
 use ha_check::{CheckContext, probe};
 use ha_core::model::check::{CheckKind, CheckResult, Probe};

@@ -100,6 +100,10 @@ async fn each_kind_detects_healthy_faulty_slow_and_silent_servers() {
         tls: Some(HttpsCheck::default()),
         ..HttpCheck::default()
     });
+    let hello = CheckKind::TlsHello {
+        port: None,
+        sni: None,
+    };
     let agent = CheckKind::Agent { port: 1 };
     let ok = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello";
     let broken = "HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n";
@@ -159,6 +163,9 @@ async fn each_kind_detects_healthy_faulty_slow_and_silent_servers() {
         (&http(None), HangsUp, WITHIN, L7Rsp, ""),
         (&tls, Says("220 mail\r\n"), WITHIN, L6Rsp, ""),
         (&tls, Silent, SHORT, L6Tout, ""),
+        (&hello, Says("220 mail\r\n"), WITHIN, L6Rsp, "not TLS"),
+        (&hello, HangsUp, WITHIN, L6Rsp, ""),
+        (&hello, Silent, SHORT, L6Tout, ""),
         (&agent, Says("75% drain\nup"), WITHIN, L7Ok, "75% drain"),
         (&agent, Silent, SHORT, L7Tout, ""),
         // The start of a handshake, and of a line that would report the server as up.

@@ -13,11 +13,11 @@ use std::time::Duration;
 
 const SHORT: Duration = Duration::from_millis(500);
 
-struct Peer(Child);
+pub(super) struct Peer(Child);
 
 impl Peer {
     /// `None`: the program is not installed, and the test may be skipped.
-    fn start(program: &str, arguments: &[&str]) -> Option<Peer> {
+    pub(super) fn start(program: &str, arguments: &[&str]) -> Option<Peer> {
         let mut command = Command::new(program);
         command
             .args(arguments)
@@ -48,7 +48,7 @@ impl Drop for Peer {
 }
 
 /// Polls until the check passes.
-async fn comes_up(kind: &CheckKind, port: u16) {
+pub(super) async fn comes_up(kind: &CheckKind, port: u16) {
     let up = async {
         while !found(kind, port, WITHIN).await.passed() {
             tokio::time::sleep(Duration::from_millis(20)).await;

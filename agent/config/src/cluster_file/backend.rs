@@ -149,6 +149,7 @@ impl Checker<'_> {
             ("source", Balance::Source),
             ("first", Balance::First),
             ("random", Balance::Random),
+            ("active-passive", Balance::ActivePassive),
             ("hash", Balance::Hash(of.unwrap_or(HashKey::Src))),
         ];
         let found = b.balance.as_ref();
@@ -230,6 +231,46 @@ impl Checker<'_> {
     fn source(&mut self, b: &RawBackend) -> Source {
         let words = Source::ALL.map(|s| (s.word(), s));
         self.choice(SOURCE_KEY, b.source.as_ref(), &words, Source::default())
+    }
+
+    /// Refuses everything that could send a client of an active/passive backend to a second server.
+    pub(crate) fn check_active_passive(&mut self, raw: &[RawBackend], config: &ClusterConfig) {
+        for (raw, b) in raw.iter().zip(&config.backends) {
+            let found = raw.balance.as_ref();
+            let Some(found) = found.filter(|_| b.balance == Balance::ActivePassive) else {
+                continue;
+            };
+            let has_substitute = b.servers.iter().any(|s| s.instead_of.is_some());
+            let in_group =
+                (config.groups.iter().flat_map(|g| &g.members)).any(|m| m.backend == b.name);
+            for (conflicts, what, remedy) in [
+                (
+                    b.persistence.is_some(),
+                    "`persistence`",
+                    "remove `persistence`: all clients already stay on one server",
+                ),
+                (
+                    !b.pins.is_empty(),
+                    "a pin",
+                    "remove [[backend.pin]]; `ha-cli activate` moves all clients",
+                ),
+                (
+                    has_substitute,
+                    "`backup_server`",
+                    "list that server as a [[backend.server]] with `backup = true`",
+                ),
+                (
+                    in_group,
+                    "membership of a group",
+                    "put all servers into this backend, and name it in the frontend",
+                ),
+            ] {
+                if conflicts {
+                    let text = format!("\"active-passive\" together with {what}");
+                    self.problem(found.span().start, "backend.balance", text, remedy);
+                }
+            }
+        }
     }
 
     /// A server with `minconn` needs a `fullconn`, explicit or derived, at which it reaches

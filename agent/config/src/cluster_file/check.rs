@@ -1,5 +1,6 @@
 //! `[backend.check]`, and `check` of a server: the kind of health check and its schedule.
 
+use super::check_connect::RawVerifyHost;
 use crate::bounded_list::BoundedList;
 use crate::problems::Checker;
 use crate::units::ConfigDuration;
@@ -22,19 +23,54 @@ const SEND_MAX: usize = 4096;
 const SPREAD_MAX: u8 = 50;
 /// The options of each kind.
 const KIND_KEYS: &[(&str, &[&str])] = &[
-    ("tcp", &["close"]),
+    ("tcp", &["close", "send_proxy"]),
     (
         "exchange",
-        &["steps", "send", "send_hex", "expect", "within"],
+        &[
+            "steps",
+            "send",
+            "send_hex",
+            "expect",
+            "within",
+            "send_proxy",
+            "ssl",
+            "sni",
+            "verify",
+            "ca_file",
+            "verifyhost",
+        ],
     ),
-    ("http", &["method", "path", "host", "status", "expect"]),
+    (
+        "http",
+        &["method", "path", "host", "status", "expect", "send_proxy"],
+    ),
     (
         "https",
         &[
-            "method", "path", "host", "status", "expect", "verify", "sni",
+            "method",
+            "path",
+            "host",
+            "status",
+            "expect",
+            "verify",
+            "sni",
+            "ca_file",
+            "verifyhost",
+            "send_proxy",
         ],
     ),
-    ("tls", &["sni", "days"]),
+    (
+        "tls",
+        &[
+            "sni",
+            "days",
+            "verify",
+            "ca_file",
+            "verifyhost",
+            "send_proxy",
+        ],
+    ),
+    ("tls_hello", &["sni", "send_proxy"]),
     ("udp", &["send", "send_hex", "expect"]),
     ("icmp", &[]),
     ("service", &[]),
@@ -68,6 +104,7 @@ pub struct RawCheck {
     pub http: Option<Spanned<u16>>,
     pub https: Option<Spanned<u16>>,
     pub tls: Option<Spanned<u16>>,
+    pub tls_hello: Option<Spanned<u16>>,
     pub udp: Option<Spanned<u16>>,
     pub icmp: Option<Spanned<bool>>,
     pub service: Option<Spanned<String>>,
@@ -89,6 +126,10 @@ pub struct RawCheck {
     pub verify: Option<Spanned<bool>>,
     pub sni: Option<Spanned<String>>,
     pub days: Option<Spanned<u16>>,
+    pub send_proxy: Option<Spanned<String>>,
+    pub ssl: Option<Spanned<bool>>,
+    pub ca_file: Option<Spanned<String>>,
+    pub verifyhost: Option<Spanned<RawVerifyHost>>,
     // Schedule and origin.
     pub agent: Option<Spanned<u16>>,
     pub agent_inter: Option<Spanned<ConfigDuration>>,
@@ -111,19 +152,20 @@ pub struct RawCheck {
 impl RawCheck {
     /// A valid check has at most one.
     pub fn kinds(&self) -> PresentKeys {
-        present!(self: tcp, exchange, http, https, tls, udp, icmp, service, command, always, all, any)
+        present!(self: tcp, exchange, http, https, tls, tls_hello, udp, icmp, service, command, always, all, any)
     }
 
     pub fn options(&self) -> PresentKeys {
         present!(
             self: close, steps, send, send_hex, expect, within, method, path, host, status, verify, sni, days,
+            send_proxy, ssl, ca_file, verifyhost,
         )
     }
 
     /// The keys that only the outermost check may have.
     pub fn schedule(&self) -> PresentKeys {
         present!(
-            self: agent, agent_inter, inter, fastinter, downinter, timeout, rise, fall, spread, seen_by, addr,
+            self: agent, agent_inter, inter, fastinter, downinter, timeout, rise, fall, spread, seen_by,
         )
     }
 }
@@ -254,7 +296,7 @@ impl Checker<'_> {
         })
     }
 
-    fn addr(&mut self, found: &Spanned<String>) -> Option<IpAddr> {
+    pub(super) fn addr(&mut self, found: &Spanned<String>) -> Option<IpAddr> {
         let address = found.get_ref().parse().ok();
         if address.is_none() {
             self.invalid(
@@ -337,7 +379,19 @@ impl Checker<'_> {
                 "move it up, next to `all` or `any`",
             );
         }
-        self.kind_named(name, spanned, depth)
+        let kind = self.kind_named(name, spanned, depth);
+        if let Some(addr) = raw.addr.as_ref().filter(|_| depth > 0)
+            && !kind.has_a_port()
+            && kind != CheckKind::Icmp
+        {
+            self.problem(
+                addr.span().start,
+                "backend.check.addr",
+                format!("`addr` in a nested {name} check"),
+                "set it in each network check that needs it, or move it to the outermost check",
+            );
+        }
+        self.with_connect_options(raw, kind, depth > 0)
     }
 
     fn kind_named(&mut self, name: &str, spanned: &SpannedCheck, depth: usize) -> CheckKind {
@@ -357,6 +411,10 @@ impl Checker<'_> {
                     .days
                     .as_ref()
                     .map_or(CheckKind::DEFAULT_TLS_DAYS, |d| *d.get_ref()),
+            },
+            "tls_hello" => CheckKind::TlsHello {
+                port: self.check_port("tls_hello", raw.tls_hello.as_ref()),
+                sni: self.server_name("sni", raw.sni.as_ref()),
             },
             "udp" => {
                 let port = self.check_port("udp", raw.udp.as_ref());
@@ -453,27 +511,34 @@ impl Checker<'_> {
             let remedy = "write a method such as GET, HEAD or OPTIONS";
             self.invalid(&key("method"), method, remedy);
         }
-        for (field, found) in [("host", &raw.host), ("sni", &raw.sni)] {
-            if let Some(name) = found
-                && (name.get_ref().is_empty() || !is_visible(name.get_ref()))
-            {
-                let remedy = "write a name such as \"print.example.org\"";
-                self.invalid(&key(field), name, remedy);
-            }
-        }
+        let host = self.server_name("host", raw.host.as_ref());
+        let sni = self.server_name("sni", raw.sni.as_ref());
         let status = raw.status.as_ref().map(|s| self.statuses(s));
         HttpCheck {
             port: self.check_port(name, port),
             tls: tls.then(|| HttpsCheck {
                 verify: raw.verify.as_ref().is_some_and(|v| *v.get_ref()),
-                sni: text(&raw.sni),
+                sni,
             }),
             method: text(&raw.method).unwrap_or(default.method),
             path: text(&raw.path).unwrap_or(default.path),
-            host: text(&raw.host),
+            host,
             status: status.unwrap_or(default.status),
             expect: self.pattern(raw.expect.as_ref()),
         }
+    }
+
+    pub(super) fn server_name(
+        &mut self,
+        field: &str,
+        found: Option<&Spanned<String>>,
+    ) -> Option<String> {
+        let name = found?;
+        if name.get_ref().is_empty() || !is_visible(name.get_ref()) {
+            let remedy = "write a name such as \"print.example.org\"";
+            self.invalid(&key(field), name, remedy);
+        }
+        Some(name.get_ref().clone())
     }
 
     fn statuses(&mut self, found: &Spanned<RawStatuses>) -> Vec<(u16, u16)> {

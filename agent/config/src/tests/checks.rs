@@ -108,6 +108,67 @@ fn each_kind_is_parsed_and_round_trips_through_its_record() {
 }
 
 #[test]
+fn connection_options_are_parsed_and_round_trip_through_their_record() {
+    for (settings, options) in [
+        ("tcp = 1, send_proxy = 'off'", r#"{ send_proxy = "off" }"#),
+        (
+            "tls_hello = 1, sni = 'a', send_proxy = 'v2'",
+            r#"{ send_proxy = "v2" }"#,
+        ),
+        (
+            "tls = 1, verify = true, verifyhost = 'a.b'",
+            r#"{ verify = true, verifyhost = "a.b" }"#,
+        ),
+        (
+            "https = 1, sni = 'a', ca_file = '/ca.pem'",
+            r#"{ verify = true, ca_file = "/ca.pem" }"#,
+        ),
+        (
+            r"exchange = 1, expect = 'a', ssl = true, sni = 'b', ca_file = 'C:\ca.cer', verifyhost = false",
+            r#"{ ssl = true, sni = "b", verify = true, ca_file = "C:\\ca.cer", verifyhost = false }"#,
+        ),
+        (
+            "all = [{ tcp = 1 }, { any = [{ exchange = 2, expect = 'a', addr = '192.0.2.12' }] }]",
+            r#"{ addr = "192.0.2.12" }"#,
+        ),
+    ] {
+        let kind = parsed(settings).kind;
+        assert!(kind.settings().contains(options), "{}", kind.settings());
+        assert!(
+            kind.names().contains("connect-options"),
+            "0.2.0 must refuse it"
+        );
+        assert_eq!(CheckKind::from_record(kind.name(), &kind.settings()), kind);
+    }
+}
+
+#[test]
+fn active_passive_refuses_every_way_to_a_second_server() {
+    let parse = |backend: &str, rest: &str| {
+        let text = format!(
+            "[[backend]]\nname = 'b'\nbalance = 'active-passive'\n{backend}\n\
+             [[backend.server]]\nname = 's'\naddress = '10.0.0.1'\nport = 1\n{rest}\n"
+        );
+        parse_cluster("c", &text)
+            .map(drop)
+            .map_err(|e| e.to_string())
+    };
+    assert_eq!(parse("", ""), Ok(()));
+    for (backend, rest) in [
+        ("persistence = {}", ""),
+        ("", "backup_server = '10.0.0.2:1'"),
+        ("", "[[backend.pin]]\nclients = ['10.0.0.9']\nserver = 's'"),
+        ("", "[[group]]\nname = 'g'\n[[group.member]]\nbackend = 'b'"),
+    ] {
+        let found = parse(backend, rest).unwrap_err();
+        assert!(
+            found.contains("\"active-passive\" together with"),
+            "{found}"
+        );
+    }
+}
+
+#[test]
 fn check_schedule_and_origin_are_parsed() {
     let check = parsed(
         "tcp = 1, inter = \"1s\", spread = \"20%\", seen_by = \"holder\", addr = \"10.0.0.40\", agent = 8081, agent_inter = \"3s\"",
@@ -173,6 +234,11 @@ pub(super) const BROKEN: &[Broken] = &[
     ("tcp = 5022", "exchange = 6000, send = \"a\", steps = [{ send = \"b\" }]", 16, "backend.check.steps", "together with", "additional step"),
     ("tcp = 5022", "exchange = 6000, steps = [{ send = \"b\", within = 0, expect = \"c\" }]", 16, "backend.check.within", "0", "1 to 65536"),
     ("tcp = 5022", "exchange = 6000, send = \"a\", send_hex = \"00\"", 16, "backend.check.send_hex", "both `send` and", "keep one"),
+    ("tcp = 5022", "exchange = 636, expect = 'a', verify = true", 16, "backend.check.verify", "without TLS", "ssl = true"),
+    ("tcp = 5022", "tls = 443, ca_file = 'ca.pem'", 16, "backend.check.ca_file", "ca.pem", "absolute path"),
+    ("tcp = 5022", "tls = 443, ca_file = '/ca.pem', verify = false", 16, "backend.check.ca_file", "verify = false", "remove one"),
+    ("tcp = 5022", "tls = 443, verifyhost = 'a'", 16, "backend.check.verifyhost", "not verified", "ca_file"),
+    ("tcp = 5022", "all = [{ service = 'a', addr = '10.0.0.1' }]", 16, "backend.check.addr", "nested service check", "each network check"),
     ("tcp = 5022", "udp = 161", 16, "backend.check.udp", "nothing to send", "send_hex"),
     ("tcp = 5022", "udp = 161, send_hex = \"abc\"", 16, "backend.check.send_hex", "abc", "two hexadecimal digits"),
     ("tcp = 5022", "service = \"\"", 16, "backend.check.service", "\"\"", "its name"),

@@ -136,6 +136,8 @@ pub enum Balance {
     Random,
     /// A consistent hash of the given addresses.
     Hash(HashKey),
+    /// One server for all clients, without failback. The replicated state names it.
+    ActivePassive,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -156,6 +158,7 @@ impl Balance {
             Balance::First => "first",
             Balance::Random => "random",
             Balance::Hash(_) => "hash",
+            Balance::ActivePassive => "active-passive",
         }
     }
 

@@ -6,6 +6,7 @@
 pub mod hex;
 
 mod agent_line;
+mod connect;
 mod health;
 mod kind;
 mod reason;
@@ -15,13 +16,14 @@ mod run;
 mod settings;
 
 pub use agent_line::{AGENT_LINE_MAX, AgentCheckState};
+pub use connect::{ConnectOptions, VerifyHost};
 pub use health::{ServerHealth, Transition};
 pub use kind::{CheckKind, ExchangeStep, HttpCheck, HttpsCheck, WITHIN_DEFAULT, WITHIN_MAX};
 pub use reason::HealthReason;
 pub use result::{CheckResult, CheckStatus};
 pub use run::{CheckRun, LOST_AFTER};
 
-use crate::model::proxy_header::for_local;
+use crate::model::proxy_header::{ProxiedAddresses, for_client, for_local};
 use crate::model::{PortRange, Protocol, SendProxy};
 use serde::Serialize;
 use std::net::{IpAddr, SocketAddr};
@@ -167,7 +169,7 @@ pub struct Probe {
     pub header: Option<ProbeHeader>,
 }
 
-/// The PROXY header of a probe, which has no client address.
+/// The PROXY header of a probe whose check sets none of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProbeHeader {
     pub version: SendProxy,
@@ -190,12 +192,21 @@ impl Probe {
         }
     }
 
-    /// Returns the bytes to send first: a PROXY header, or nothing.
-    pub fn greeting(&self) -> Vec<u8> {
+    /// Returns the bytes to send first on a connection from `source`: a PROXY header, or nothing.
+    /// As in HAProxy, version 1 has the connection's own addresses and version 2 has none.
+    pub fn greeting(&self, source: SocketAddr) -> Vec<u8> {
         let here = |ports: &PortRange| ports.contains(Protocol::Tcp, self.port);
         let header = self.header.as_ref();
         let header = header.filter(|h| h.ports.iter().any(here));
-        header.map_or_else(Vec::new, |h| for_local(h.version))
+        let own = self.kind.options().and_then(|o| o.send_proxy);
+        let ends = ProxiedAddresses {
+            source,
+            destination: self.to(),
+        };
+        match own.or(header.map(|h| h.version)).unwrap_or_default() {
+            SendProxy::V1 => for_client(SendProxy::V1, ends),
+            other => for_local(other),
+        }
     }
 
     /// Limits the timeout to `bound`.
@@ -212,7 +223,8 @@ impl Probe {
         self.kind.parts().iter().map(|kind| Probe {
             kind: kind.clone(),
             port: kind.port().unwrap_or(self.port),
-            header: self.header.clone(),
+            address: kind.addr().unwrap_or(self.address),
+            header: self.header.clone().filter(|_| kind.addr().is_none()),
             ..*self
         })
     }

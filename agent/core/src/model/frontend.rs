@@ -44,6 +44,8 @@ pub struct Frontend {
     pub log_sample: u8,
     /// The DNS names that clients use.
     pub names: Vec<String>,
+    /// In HTTP mode, the requests of these clients are treated as with [`ForwardFor::Keep`].
+    pub forwardfor_except: Vec<Network>,
 }
 
 impl Default for Frontend {
@@ -66,6 +68,7 @@ impl Default for Frontend {
             log: SessionLog::default(),
             log_sample: 100,
             names: Vec::new(),
+            forwardfor_except: Vec::new(),
         }
     }
 }

@@ -232,7 +232,8 @@ fn by_balance(
 ) -> Option<usize> {
     let servers = &backend.servers;
     match (backend.balance, from) {
-        (_, []) => None,
+        // All clients of an active/passive backend are pinned, so none may be balanced.
+        (Balance::ActivePassive, _) | (_, []) => None,
         (_, [only]) => Some(*only),
         (Balance::First, _) => from.first().copied(),
         (Balance::RoundRobin, _) => turns.of_servers(servers, from),

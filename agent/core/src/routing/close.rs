@@ -55,6 +55,8 @@ pub enum CloseReason {
     Internal,
     /// The connection would have reached an agent's port.
     AgentsPort,
+    /// The server is no longer the active server of its active/passive backend.
+    ServerInactive,
 }
 
 /// The phase in which a session or request ended.
@@ -72,7 +74,7 @@ pub enum Phase {
     Data,
 }
 
-const ALL: [CloseReason; 27] = {
+const ALL: [CloseReason; 28] = {
     use CloseReason::*;
     [
         Finished,
@@ -102,6 +104,7 @@ const ALL: [CloseReason; 27] = {
         Resources,
         Internal,
         AgentsPort,
+        ServerInactive,
     ]
 };
 
@@ -129,6 +132,7 @@ impl CloseReason {
             CloseReason::Maintenance
             | CloseReason::Drained
             | CloseReason::Killed
+            | CloseReason::ServerInactive
             | CloseReason::Shutdown => "K-",
             CloseReason::ActiveServerUp => "U-",
             CloseReason::LeaseEnded => "ND",
@@ -162,6 +166,7 @@ impl CloseReason {
             CloseReason::Drained => "drain ended",
             CloseReason::Killed => "ended by a user",
             CloseReason::ActiveServerUp => "active server recovered",
+            CloseReason::ServerInactive => "another server became active",
             CloseReason::LeaseEnded => "node released the VIP",
             CloseReason::Shutdown => "agent stopped",
             CloseReason::Resources => "node out of resources",

@@ -1,7 +1,7 @@
 //! The immutable snapshot that the proxy and the API read, derived from the replicated state.
 
 use crate::base::id::ServerId;
-use crate::base::network::mask;
+use crate::base::network::{Network, mask};
 use crate::base::network_map::{AccessList, NetworkMap};
 use crate::base::time::Timestamp;
 use crate::model::{
@@ -12,7 +12,7 @@ use crate::state::overlay::Overlay;
 use crate::state::stick::{StickKey, StickTable};
 use crate::state::{Facts, placement, server_status};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -265,6 +265,22 @@ impl Routes {
         })
     }
 
+    /// The servers of active/passive backends that must have no session: the standbys, and those
+    /// that were removed or got another address or port since `before`.
+    pub fn inactive_servers<'a>(&'a self, before: &'a Routes) -> impl Iterator<Item = ServerId> {
+        let servers = |routes: &'a Routes| {
+            let backends = routes.backends.iter();
+            let backends = backends.filter(|b| b.balance == Balance::ActivePassive);
+            backends.flat_map(|b| b.servers.iter().map(move |s| (b, s)))
+        };
+        let standbys = servers(self).filter(|(b, s)| b.is_standby(s.id));
+        let replaced = servers(before).filter(move |(_, old)| {
+            let now = self.server(old.id).map(|(_, s)| (s.address, s.port));
+            now != Some((old.address, old.port))
+        });
+        standbys.chain(replaced).map(|(_, s)| s.id)
+    }
+
     /// The groups that frontends use, by name.
     fn groups(&self) -> impl Iterator<Item = (&str, &Arc<GroupView>)> {
         let groups = self.frontends.iter().filter_map(|f| match &f.to {
@@ -346,6 +362,12 @@ impl BackendView {
     /// balancing.
     pub fn pinned(&self, client: IpAddr) -> Option<usize> {
         self.pins.get(client).copied()
+    }
+
+    /// Whether the backend is active/passive and `server` is not its active server.
+    pub fn is_standby(&self, server: ServerId) -> bool {
+        let active = || self.servers.get(self.pinned(Ipv4Addr::UNSPECIFIED.into())?);
+        self.balance == Balance::ActivePassive && active().is_none_or(|s| s.id != server)
     }
 
     /// Whether new bindings are committed before the first byte.
@@ -591,6 +613,13 @@ fn serves(server: &ServerView) -> bool {
 
 /// Maps pinned clients to server indexes. A pin to a missing server blocks its clients.
 fn pin_map(facts: &Facts, b: &Backend, servers: &[ServerView]) -> NetworkMap<usize> {
+    if b.balance == Balance::ActivePassive {
+        let active = facts.active_server(b);
+        let place = servers.iter().position(|s| Some(s.id) == active);
+        let all: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+        let pin = |any| (Network::of(any, 0), place.unwrap_or(usize::MAX));
+        return all.into_iter().map(pin).collect();
+    }
     let place = |name: &str| servers.iter().position(|s| s.name == name);
     let of_pin = |pin: &Pin| {
         let server = place(&pin.server).unwrap_or(usize::MAX);

@@ -311,12 +311,14 @@ mod tests {
                 ..check(kind)
             });
             let place = on_node(&facts, node(1)).next().unwrap();
-            place.probe(ProbeOrigin::Holder).unwrap().greeting()
+            let source = SocketAddr::from(([10, 0, 0, 2], 40_000));
+            place.probe(ProbeOrigin::Holder).unwrap().greeting(source)
         };
-        let (v1, line) = (SendProxy::V1, b"PROXY UNKNOWN\r\n");
-        assert_eq!(said(Some(80), None, None, v1), line);
-        assert_eq!(said(Some(80), Some(80), None, v1), line);
-        assert_eq!(said(None, Some(5012), None, v1), line);
+        let v1 = SendProxy::V1;
+        let line = |port| format!("PROXY TCP4 10.0.0.2 10.0.0.1 40000 {port}\r\n").into_bytes();
+        assert_eq!(said(Some(80), None, None, v1), line(80));
+        assert_eq!(said(Some(80), Some(80), None, v1), line(80));
+        assert_eq!(said(None, Some(5012), None, v1), line(5012));
         let v2 = said(Some(80), None, None, SendProxy::V2);
         assert!(v2.starts_with(b"\r\n\r\n\0\r\nQUIT\n\x20") && v2.len() == 16);
         let elsewhere = Some([10, 0, 0, 9].into());

@@ -223,6 +223,9 @@ impl Facts {
         let Some((backend, name)) = self.server_name(server) else {
             return Err(Rejection::ServerUnknown(server));
         };
+        if self.is_active_passive(backend) {
+            return self.activate_server(clients, server, at, by);
+        }
         let (key, name) = ((backend.to_owned(), clients), format!("{backend}/{name}"));
         if self.pins.len() >= PINS_MAX && !self.pins.contains_key(&key) {
             return Err(Rejection::TooMany("pins".to_owned(), PINS_MAX as u64));
@@ -248,6 +251,9 @@ impl Facts {
         at: Timestamp,
         by: &str,
     ) -> CommandResult {
+        if self.is_active_passive(backend) {
+            return Err(Rejection::ActivePassive(backend.to_owned()));
+        }
         let key = (backend.to_owned(), clients);
         let Some(record) = self.pins.get(&key) else {
             return Err(Rejection::NotPinned(clients.to_string(), key.0));

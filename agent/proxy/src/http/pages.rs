@@ -112,6 +112,7 @@ pub(super) fn page_of(reason: CloseReason) -> Option<ErrorPage> {
         | C::Drained
         | C::Killed
         | C::ActiveServerUp
+        | C::ServerInactive
         | C::Resources => ErrorPage::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "No server is available to handle this request.",

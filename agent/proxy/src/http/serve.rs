@@ -12,7 +12,7 @@ use crate::dispatch::ServerHold;
 use crate::entry::Side;
 use crate::tcp::relay::CloseMode;
 use futures_util::FutureExt as _;
-use ha_core::model::HttpMode;
+use ha_core::model::{ForwardFor, HttpMode};
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::session_log::HttpLogFields;
 use std::future::poll_fn;
@@ -45,13 +45,26 @@ pub(crate) struct Upgraded {
     pub(crate) by: Option<Box<HttpLogFields>>,
 }
 
+/// Whether the client is in its frontend's `forwardfor_except`.
+fn is_excepted(timers: &HttpTimers) -> bool {
+    let (entry, counted) = (&timers.entry, timers.worker.counted_view());
+    let frontend = counted.view.routes.frontend_at(entry.protocol, entry.local);
+    let mut networks = frontend.into_iter().flat_map(|f| &f.spec.forwardfor_except);
+    networks.any(|network| network.contains(entry.client().ip()))
+}
+
 /// Serves a client's requests.
 pub(crate) async fn serve(
     timers: Rc<HttpTimers>,
     client: Rc<TcpStream>,
     mode: HttpMode,
 ) -> HttpOutcome {
-    let Some(forwarded_headers) = ForwardedHeaders::of(mode.forwardfor, timers.entry.ends()) else {
+    let forwardfor = if is_excepted(&timers) {
+        ForwardFor::Keep
+    } else {
+        mode.forwardfor
+    };
+    let Some(forwarded_headers) = ForwardedHeaders::of(forwardfor, timers.entry.ends()) else {
         return HttpOutcome::Ended(CloseReason::Internal, CloseMode::Reset);
     };
     let session = HttpSession::new(timers.clone(), client.clone(), forwarded_headers);

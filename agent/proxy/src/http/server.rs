@@ -104,7 +104,8 @@ impl ServerConnection {
     fn is_still_eligible(&self) -> bool {
         let (worker, entry) = (&self.timers.worker, &self.timers.entry);
         let view = &worker.counted_view().view;
-        let Some((_, server)) = view.routes.server(self.id) else {
+        let found = view.routes.server(self.id);
+        let Some((_, server)) = found.filter(|(backend, _)| !backend.is_standby(self.id)) else {
             return false;
         };
         let now = (worker.shared.clock.wall)();

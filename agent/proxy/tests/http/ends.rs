@@ -212,6 +212,21 @@ async fn the_next_request_avoids_a_drained_or_cut_server() {
 }
 
 #[tokio::test]
+async fn an_idle_connection_to_the_former_active_server_is_not_reused() {
+    let (a, heard_a) = echoing_paths().await;
+    let (b, heard_b) = echoing_paths().await;
+    let all_to = |i| std::sync::Arc::new([("0.0.0.0/0".parse().unwrap(), i)].into_iter().collect());
+    let mut behind = backend("b", vec![server(1, a), server(2, b)]);
+    (behind.balance, behind.pins) = (Balance::ActivePassive, all_to(0));
+    let (lab, at) = http_lab(HttpMode::default(), behind).await;
+    let mut client = Client::of(at).await;
+    assert_eq!(client.get("/").await.status, 200);
+    lab.change(|_, b| b.pins = all_to(1));
+    assert_eq!(client.get("/").await.status, 200);
+    assert_eq!((heard_a.all().len(), heard_b.all().len()), (1, 1));
+}
+
+#[tokio::test]
 async fn cutting_a_server_aborts_its_active_requests() {
     let at = handling(|mut reader| async move {
         let request = reader.head().await?.unwrap();

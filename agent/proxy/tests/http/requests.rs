@@ -77,6 +77,17 @@ async fn a_clients_forwarding_headers_are_kept_or_replaced() {
 }
 
 #[tokio::test]
+async fn an_excepted_client_gets_no_forwarding_header() {
+    let (server_at, heard) = echoing_paths().await;
+    let (lab, at) = in_front_of(server_at).await;
+    for (except, lines) in [("127.0.0.0/8", 0), ("192.0.2.0/24", 1)] {
+        lab.change(|f, _| f.spec.forwardfor_except = vec![except.parse().unwrap()]);
+        Client::of(at).await.get("/").await;
+        assert_eq!(heard.last().values("x-forwarded-for").len(), lines);
+    }
+}
+
+#[tokio::test]
 async fn bodies_pass_both_ways_chunked_or_with_a_length() {
     let (at, heard) = answering(|request| match request.path.as_str() {
         "/chunked" => {

@@ -106,6 +106,8 @@ enums! {
         30 => AddressOfVirtualIp(address: String, virtual_ip: String),
         31 => NotBound(client: IpAddr),
         32 => NotPinned(clients: String, backend: String),
+        [2] 70 => ActivePassive(backend: String),
+        [2] 71 => CannotActivate(server: String),
         60 => PlanUnderWay(target: String),
         61 => NothingPlanned(target: String),
         62 => ToldMeanwhile(notify: String),

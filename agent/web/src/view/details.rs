@@ -72,7 +72,7 @@ pub fn server(
                 div { dt { "Address" } dd {
                     span.mono { (s.address) }
                     @if !s.node.is_empty() { span.line { "on " a href={ "/nodes/" (encoded(&s.node)) } { (s.node) } } }
-                    span.line { "weight " (s.weight) @if s.backup { ", backup" } }
+                    span.line { "weight " (s.weight) @if s.backup { ", backup" } @if !s.role.is_empty() { ", " (s.role) } }
                 } }
             }
             div.trend { (sparkline(history.of(s.id))) }

@@ -204,6 +204,7 @@ fn cells(snapshot: &Snapshot, kind: Kind, proxy: &str, s: &Stats, trend: Markup)
                     Kind::Backend => { "Backend" }
                     Kind::Server => {
                         a href={ "/servers/" (encoded(proxy)) "/" (encoded(&s.name)) } { (s.name) }
+                        @if let Some(role) = role(snapshot, proxy, &s.name) { " (" (role) ")" }
                     }
                 }
             }
@@ -253,6 +254,17 @@ fn state(snapshot: &Snapshot, kind: Kind, s: &Stats) -> Markup {
             }
         }
     }
+}
+
+/// `active` or `standby` for a server of an active/passive backend.
+fn role<'a>(snapshot: &'a Snapshot, backend: &str, server: &str) -> Option<&'a str> {
+    let mut with_role = snapshot
+        .status
+        .servers
+        .iter()
+        .filter(|s| !s.role.is_empty());
+    let found = with_role.find(|s| s.backend == backend && s.server == server)?;
+    Some(&found.role)
 }
 
 /// Renders a numeric cell. Zeros are dimmed.

@@ -18,8 +18,8 @@ pub struct AgentCheckState {
     pub down: Option<String>,
 }
 
-/// HAProxy's weights end at 256.
-const PERCENT_MAX: u16 = 256;
+/// The percentage that raises a weight of 1 to the highest weight. Larger ones count as this.
+const PERCENT_MAX: u16 = 25_600;
 /// The maximum number of bytes read from a reply.
 pub const AGENT_LINE_MAX: usize = 1024;
 
@@ -64,8 +64,9 @@ impl AgentCheckState {
             return reported.is_some();
         }
         let word = word.strip_prefix("weight:").unwrap_or(word);
-        let percent = word.strip_suffix('%').and_then(|n| n.parse::<u16>().ok());
-        let reported = percent.filter(|p| *p <= PERCENT_MAX);
+        let is_number = |n: &&str| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit());
+        let digits = word.strip_suffix('%').filter(is_number);
+        let reported = digits.map(|n| n.parse().unwrap_or(u16::MAX).min(PERCENT_MAX));
         self.weight = reported.or(self.weight);
         reported.is_some()
     }
@@ -101,13 +102,27 @@ mod tests {
         assert_eq!(after(&["weight:10%"]).weight, Some(10));
     }
 
+    /// HAProxy 2.6 turns a weight of 10 into 30, 256 and 5.
+    #[test]
+    fn a_percentage_may_exceed_100() {
+        for (line, percent) in [
+            ("300%", 300),
+            ("99999999999999999999%", 25_600),
+            ("050%", 50),
+        ] {
+            assert_eq!(after(&[line]).weight, Some(percent), "{line}");
+        }
+    }
+
     #[test]
     fn unknown_words_are_ignored() {
         let before = after(&["75% drain"]);
         for line in [
             "",
             "hello",
-            "999%",
+            "+50%",
+            "50.5%",
+            "50%x",
             "-5%",
             "%",
             "maxconn:",

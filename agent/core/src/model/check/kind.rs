@@ -1,6 +1,6 @@
 //! The kinds of health check and their settings.
 
-use super::{CheckClose, Probe, ProbeOrigin};
+use super::{CheckClose, ConnectOptions, Probe, ProbeOrigin};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -29,6 +29,14 @@ pub enum CheckKind {
         /// The result mentions an expiry within this many days, but the check still passes.
         days: u16,
     },
+    /// Sends a ClientHello and reads the start of the reply (HAProxy's `ssl-hello-chk`).
+    TlsHello {
+        port: Option<u16>,
+        sni: Option<String>,
+    },
+    /// A simple network check with options for its connection. It is a kind of its own, so that the
+    /// cluster refuses the options until every member supports them.
+    Connect(Box<ConnectOptions>, Box<CheckKind>),
     /// Sends one datagram.
     Udp {
         port: Option<u16>,
@@ -113,8 +121,21 @@ impl CheckKind {
     /// The names of the kinds that this release supports.
     pub const fn known() -> &'static [&'static str] {
         &[
-            "tcp", "always", "exchange", "http", "https", "tls", "udp", "icmp", "service",
-            "command", "all", "any", "agent",
+            "tcp",
+            "always",
+            "exchange",
+            "http",
+            "https",
+            "tls",
+            "udp",
+            "icmp",
+            "service",
+            "command",
+            "all",
+            "any",
+            "agent",
+            "tls_hello",
+            "connect-options",
         ]
     }
 
@@ -131,6 +152,8 @@ impl CheckKind {
             CheckKind::Http(HttpCheck { tls: None, .. }) => "http",
             CheckKind::Http(_) => "https",
             CheckKind::Tls { .. } => "tls",
+            CheckKind::TlsHello { .. } => "tls_hello",
+            CheckKind::Connect(..) => "connect-options",
             CheckKind::Udp { .. } => "udp",
             CheckKind::Icmp => "icmp",
             CheckKind::Service { .. } => "service",
@@ -146,8 +169,28 @@ impl CheckKind {
     /// Returns its name and those of all nested kinds.
     pub fn names(&self) -> BTreeSet<&str> {
         let mut names: BTreeSet<&str> = self.parts().iter().flat_map(CheckKind::names).collect();
-        names.insert(self.name());
+        names.extend([self.name(), self.plain().name()]);
         names
+    }
+
+    /// Returns the kind without its connection options.
+    pub fn plain(&self) -> &CheckKind {
+        match self {
+            CheckKind::Connect(_, kind) => kind,
+            kind => kind,
+        }
+    }
+
+    pub fn options(&self) -> Option<&ConnectOptions> {
+        match self {
+            CheckKind::Connect(options, _) => Some(options),
+            _ => None,
+        }
+    }
+
+    /// Returns the address that overrides the server's.
+    pub fn addr(&self) -> Option<IpAddr> {
+        self.options()?.addr
     }
 
     /// Returns the direct parts of an `all` or `any`, and nothing for other kinds.
@@ -172,10 +215,12 @@ impl CheckKind {
             CheckKind::Tcp { .. } => Some(self.clone()),
             CheckKind::Exchange { port, .. }
             | CheckKind::Tls { port, .. }
+            | CheckKind::TlsHello { port, .. }
             | CheckKind::Http(HttpCheck { port, .. }) => Some(CheckKind::Tcp {
                 port: *port,
                 close: CheckClose::Rst,
             }),
+            CheckKind::Connect(options, kind) if options.addr.is_none() => kind.connects(),
             CheckKind::All(parts) => parts.iter().find_map(CheckKind::connects),
             CheckKind::Any(parts) if parts.len() == 1 => parts[0].connects(),
             _ => None,
@@ -187,7 +232,7 @@ impl CheckKind {
     pub fn quick(&self) -> Option<(CheckKind, Duration)> {
         const CONNECT_EVERY: Duration = Duration::from_secs(1);
         const ASK_EVERY: Duration = Duration::from_millis(250);
-        match self {
+        match self.plain() {
             CheckKind::Tcp { .. } => Some((self.clone(), CONNECT_EVERY)),
             CheckKind::Service { .. } => Some((self.clone(), ASK_EVERY)),
             CheckKind::All(parts) => {
@@ -227,11 +272,12 @@ impl CheckKind {
     }
 
     /// Returns the port that overrides the server's.
-    pub const fn port(&self) -> Option<u16> {
-        match self {
+    pub fn port(&self) -> Option<u16> {
+        match self.plain() {
             CheckKind::Tcp { port, .. }
             | CheckKind::Exchange { port, .. }
             | CheckKind::Tls { port, .. }
+            | CheckKind::TlsHello { port, .. }
             | CheckKind::Udp { port, .. } => *port,
             CheckKind::Http(http) => http.port,
             CheckKind::Agent { port } => Some(*port),
@@ -240,12 +286,13 @@ impl CheckKind {
     }
 
     /// Whether the kind uses a port.
-    pub const fn has_a_port(&self) -> bool {
+    pub fn has_a_port(&self) -> bool {
         matches!(
-            self,
+            self.plain(),
             CheckKind::Tcp { .. }
                 | CheckKind::Exchange { .. }
                 | CheckKind::Tls { .. }
+                | CheckKind::TlsHello { .. }
                 | CheckKind::Udp { .. }
                 | CheckKind::Http(_)
                 | CheckKind::Agent { .. }
@@ -280,6 +327,10 @@ impl CheckKind {
 /// For example `tcp 5022`, `http 80 /health` or `service spooler`.
 impl fmt::Display for CheckKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let CheckKind::Connect(options, kind) = self {
+            write!(f, "{kind}{}", if options.ssl { " ssl" } else { "" })?;
+            return options.addr.map_or(Ok(()), |addr| write!(f, " at {addr}"));
+        }
         f.write_str(self.name())?;
         if let Some(port) = self.port() {
             write!(f, " {port}")?;

@@ -2,7 +2,7 @@
 
 use super::kind::{CheckKind, ExchangeStep, HttpCheck, HttpsCheck, WITHIN_DEFAULT, WITHIN_MAX};
 use super::settings::{SettingsText, Value};
-use super::{CheckClose, hex};
+use super::{CheckClose, ConnectOptions, hex};
 
 /// Allows `all` of `any`, or `any` of `all`.
 const NESTED_MAX: usize = 2;
@@ -44,6 +44,10 @@ fn table(kind: &CheckKind) -> SettingsText {
         CheckKind::Tls { sni, days, .. } => settings
             .with("sni", sni.as_deref().and_then(some))
             .with("days", Some(Value::Number((*days).into()))),
+        CheckKind::TlsHello { sni, .. } => settings.with("sni", sni.as_deref().and_then(some)),
+        CheckKind::Connect(options, kind) => table(kind)
+            .with("check", some(kind.name()))
+            .with("connect", Some(Value::Table(options.settings()))),
         CheckKind::Udp { send, expect, .. } => {
             bytes(settings, send).with("expect", expect.as_deref().and_then(some))
         }
@@ -124,6 +128,20 @@ fn read(name: &str, mut given: SettingsText, depth: usize) -> Result<CheckKind, 
             sni: given.text("sni")?,
             days: given.number("days", 0)?.unwrap_or_default(),
         },
+        "tls_hello" => CheckKind::TlsHello {
+            port: port(&mut given)?,
+            sni: given.text("sni")?,
+        },
+        "connect-options" => {
+            let Some(Value::Table(options)) = given.take("connect") else {
+                return Err(());
+            };
+            let name = given.text("check")?.ok_or(())?;
+            // At this depth, `all` and `any` are refused.
+            let kind = read(&name, given, NESTED_MAX)?;
+            let options = ConnectOptions::read(options)?;
+            return Ok(CheckKind::Connect(Box::new(options), Box::new(kind)));
+        }
         "udp" => CheckKind::Udp {
             port: port(&mut given)?,
             send: read_bytes(&mut given)?,

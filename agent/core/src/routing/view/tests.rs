@@ -1,5 +1,6 @@
 //! Tests of ending sessions, substitutes and sharing between views.
 
+mod active_passive;
 mod commands;
 
 use super::*;

@@ -89,6 +89,14 @@ pub enum Rejection {
     )]
     NotPinned(String, String),
     #[error(
+        "backend {0} is active/passive, so all its clients use one server: move them with `ha-cli activate {0}/SERVER`"
+    )]
+    ActivePassive(String),
+    #[error(
+        "cannot activate server {0}: it is down, drained, in maintenance or has weight 0; `ha-cli status` shows which"
+    )]
+    CannotActivate(String),
+    #[error(
         "planned maintenance of {0} is in progress: end it first with `ha-cli maintenance {0} --cancel`"
     )]
     PlanUnderWay(String),

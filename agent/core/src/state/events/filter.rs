@@ -64,6 +64,7 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
     ("node-eligible", "a node can own them again"),
     ("redundancy-lost", "one more failure would cause an outage"),
     ("redundancy-restored", "any one node can fail again"),
+    ("active-server", "a backend has another active server"),
     ("hook-failed", "a hook failed"),
     ("hook-recovered", "a hook works again"),
     ("notify-dropped", "a notification was undeliverable"),
@@ -98,6 +99,7 @@ pub fn classify(what: &EventKind) -> (&str, Severity) {
         | EventKind::MemberDescribed { .. } => ("", Info),
         EventKind::Note { kind, .. } => match kind.as_str() {
             "claim" => ("", Critical),
+            "active-server" => ("", Warning),
             "action-failed" | "certificate" | "dns" | "mesh" | "notify-dropped" | "same"
             | "stall" => ("", Warning),
             _ => ("", Notice),

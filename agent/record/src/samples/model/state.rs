@@ -63,7 +63,7 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
             nodes: BTreeMap::from([(node(2), 9)]),
             servers: BTreeMap::from([(ServerId(1), 4)]),
         }),
-        answers: Arc::new(answers()),
+        answers: Arc::new(answers(at)),
         health: Arc::new(BTreeMap::from([(ServerId(1), health())])),
         adjusted: Arc::new(adjusted()),
         pins: Arc::new(
@@ -166,7 +166,7 @@ fn trust() -> TrustState {
 }
 
 /// One response for each kind of outcome and rejection.
-fn answers() -> ResponseCache {
+fn answers(at: RecordVersion) -> ResponseCache {
     let text = || "a text".to_owned();
     let refusals = [
         Rejection::ConfigMoved {
@@ -248,10 +248,15 @@ fn answers() -> ResponseCache {
             number: 9,
         },
     ];
+    let since_2 = [
+        Rejection::ActivePassive(text()),
+        Rejection::CannotActivate(text()),
+    ];
+    let since_2 = since_2.into_iter().filter(|_| at.0 >= 2);
     let all = outcomes
         .into_iter()
         .map(Ok)
-        .chain(refusals.into_iter().map(Err));
+        .chain(refusals.into_iter().chain(since_2).map(Err));
     let kept = all.enumerate().map(|(n, answer)| CachedResponse {
         id: RequestId([n as u8; 16]),
         at: NOW,
