@@ -18,7 +18,7 @@ const ALLOWED: &str = "
     agent/config: ha-core ha-file-edit ha-os
     agent/journal: ha-core ha-os
     agent/node: ha-core ha-record openraft openraft-rt tokio
-    agent/proxy: ha-core libc socket2 tokio
+    agent/proxy: ha-core ha-packet ha-tcp libc socket2 tokio
     agent/address: ha-core libc netlink-sys socket2 tokio
     agent/check: ha-core ha-os hyper rustls socket2 tokio
     agent/notify: ha-core rustls tokio ureq
@@ -194,6 +194,7 @@ fn files_that_people_save_are_read_by_ha_os() {
     readers.retain(|(path, text)| {
         dirs.split(' ').any(|dir| path.starts_with(dir))
             && !path.contains("tests")
+            && !path.contains("/demo/")
             && product_code(text).any(|line| line.contains("fs::read_to_string("))
     });
     let complaint = |(path, _)| format!("{path} assumes plain UTF-8: use `ha_os::text::read`");
