@@ -9,12 +9,15 @@
 //! ensures that the machine answers for the VIPs until then and no longer. The data plane
 //! ([`Traffic`]) is opened and closed with the VIPs.
 //!
-//! Only Linux has a `platform` module. Other systems have the types and [`BindAddresses`].
+//! Only Linux has a `platform` module. Other systems have the types, [`BindAddresses`] and the
+//! [`segment`] rules, on which packet mode builds.
 
 mod bind;
 #[cfg(target_os = "linux")]
 pub mod linux;
+pub mod segment;
 mod types;
+mod validate;
 
 pub use bind::BindAddresses;
 #[cfg(target_os = "linux")]
@@ -25,6 +28,7 @@ pub use types::{
     Interference, LocalTraffic, NFT_MIN, OwningProcess, Vip, VipError, VipEvent, VipSettings,
     format_mac,
 };
+pub use validate::validate;
 
 use ha_core::base::time::Instant;
 use ha_core::control::history::SegmentProbe;

@@ -8,7 +8,8 @@
 //! - `fence`: renews the lease in the kernel, and forwards SYNs during a handover.
 //! - `address`: assigns VIPs to interfaces, then adds, announces and removes them.
 //! - `nftables`: generates, installs and repairs the fence and interception tables.
-//! - `monitor`, `conflict`, `gateway`: detect link changes, address conflicts and lost gateways.
+//! - `monitor`, `conflict`: detect link changes and address conflicts.
+//! - [`inventory`]: lists the interfaces for packet mode.
 //! - `clientip`, `dead_host_responder`: implement `source = "clientip"` and `answer_for_dead`.
 //! - [`preflight`]: checks the machine and its firewall without changing anything.
 //! - [`watchdog`], `cleanup`, `instance_lock`: clean up after a crash and exclude a second agent.
@@ -44,8 +45,8 @@ mod clock;
 mod conflict;
 mod dead_host_responder;
 mod fence;
-mod gateway;
 mod instance_lock;
+pub mod inventory;
 mod kernel;
 mod monitor;
 mod netlink;

@@ -1,7 +1,8 @@
 //! Packet sockets that send and receive Ethernet frames, and the frame formats that they use.
 
-pub(crate) mod frames;
 pub(crate) mod tcp;
+
+pub(crate) use crate::segment::frames;
 
 use std::io;
 use std::net::Ipv4Addr;

@@ -9,8 +9,8 @@ use tokio::sync::mpsc::Sender;
 
 use super::address::plan::VipPlan;
 use super::clock::boot_now;
-use super::conflict::ConflictTracker;
 use super::fence::parking::Parking;
+use crate::segment::conflict::ConflictTracker;
 use crate::types::{ActiveFence, VipEvent, VipSettings};
 
 /// Minimum interval between reports of the same failure.

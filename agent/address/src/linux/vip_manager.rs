@@ -8,9 +8,9 @@
 
 use super::clock::boot_now;
 use super::conflict::segment;
-use super::gateway::GatewayStatus;
 use super::kernel::Kernel;
 use super::preflight;
+use crate::segment::gateway::GatewayStatus;
 use crate::types::{
     ActiveFence, AddressInUse, ConflictPolicy, DoneCallback, Intercept, Vip, VipError, VipEvent,
     VipSettings, format_mac,
@@ -112,9 +112,13 @@ impl VipManager {
         std::thread::Builder::new()
             .name("ha-configure".to_owned())
             .spawn(move || worker.run(&inbox))?;
+        let settings = kernel.settings().clone();
+        let gateway = GatewayStatus::watch(kernel.settings(), move |gateways, wait| {
+            preflight::remote_conflicts(&settings, gateways, wait).is_ok_and(|a| !a.is_empty())
+        })?;
         Ok(VipManager {
             traffic,
-            gateway: GatewayStatus::watch(kernel.settings())?,
+            gateway,
             kernel,
             state,
             requests,
@@ -370,6 +374,14 @@ impl VirtualIps for VipManager {
             tracing::warn!(%error, "cannot probe the network for the virtual IP");
             SegmentProbe::Silent
         })
+    }
+
+    fn watch_arp(
+        &self,
+        address: IpAddr,
+        report: &mut dyn FnMut(&[crate::ArpAnswer]) -> bool,
+    ) -> std::io::Result<()> {
+        super::conflict::watch::watch(&self.kernel.plan(), address, report)
     }
 
     fn broadcast(&self, payload: &[u8]) {

@@ -1,72 +1,11 @@
-//! Schedules and sends gratuitous ARP and unsolicited neighbour advertisements.
-//!
-//! A VIP is announced when it is acquired and after any event that may have corrupted neighbour
-//! caches: an address conflict, a link that came up, or a new MAC address. Announcements repeat
-//! every second for 10 s and then every 2 s, so a wrong cache entry is corrected within 2.5 s.
-//! Keepalived calls this `garp_master_refresh`.
+//! Sends gratuitous ARP and unsolicited neighbour advertisements.
 
 use std::io;
-use std::time::Duration;
 
 use super::plan::PlacedVip;
 use crate::linux::netlink::links::Link;
 use crate::linux::packet::PacketSocket;
-use crate::linux::packet::frames::announcements;
-
-const BURST_INTERVAL: Duration = Duration::from_secs(1);
-const BURST_LENGTH: Duration = Duration::from_secs(10);
-const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The announcement schedule for one period of ownership. Does no I/O.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct AnnounceSchedule {
-    claimed: Duration,
-    /// Start of the latest burst of frequent announcements.
-    burst_start: Duration,
-    due: Duration,
-}
-
-impl AnnounceSchedule {
-    /// Starts a schedule whose first announcement is due immediately.
-    pub(crate) fn claimed(now: Duration) -> Self {
-        Self {
-            claimed: now,
-            burst_start: now,
-            due: now,
-        }
-    }
-
-    /// Time since the VIPs were acquired.
-    pub(crate) fn age(&self, now: Duration) -> Duration {
-        now.saturating_sub(self.claimed)
-    }
-
-    pub(crate) fn due(&self) -> Duration {
-        self.due
-    }
-
-    /// Whether nothing has been announced yet.
-    pub(crate) fn is_first(&self) -> bool {
-        self.due == self.claimed
-    }
-
-    /// Records an announcement and schedules the next.
-    pub(crate) fn announced(&mut self, now: Duration) {
-        let in_burst = now < self.burst_start + BURST_LENGTH;
-        self.due = now
-            + if in_burst {
-                BURST_INTERVAL
-            } else {
-                REFRESH_INTERVAL
-            };
-    }
-
-    /// Starts a new burst, because neighbour caches may be wrong.
-    pub(crate) fn restart_burst(&mut self, now: Duration) {
-        self.burst_start = now;
-        self.due = now;
-    }
-}
+use crate::segment::frames::announcements;
 
 /// Announces one address. Does nothing on an interface without a MAC address or without carrier.
 /// The announcement is repeated when the link comes up.
@@ -83,34 +22,4 @@ pub(crate) fn announce(
         socket.send(placed.index, &frame)?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn announces_every_second_in_a_burst_and_then_every_2_s() {
-        let start = Duration::from_secs(100);
-        let mut schedule = AnnounceSchedule::claimed(start);
-        let mut sent = Vec::new();
-        assert!(schedule.is_first());
-        for _ in 0..13 {
-            let now = schedule.due();
-            sent.push((now - start).as_secs());
-            schedule.announced(now);
-            assert!(!schedule.is_first());
-        }
-        assert_eq!(sent, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 14]);
-        let burst_start = start + Duration::from_millis(14_700);
-        schedule.restart_burst(burst_start);
-        assert_eq!(schedule.due(), burst_start, "at once");
-        for _ in 0..10 {
-            schedule.announced(schedule.due());
-        }
-        let burst_end = burst_start + BURST_LENGTH;
-        assert_eq!(schedule.due(), burst_end);
-        schedule.announced(schedule.due());
-        assert_eq!(schedule.due(), burst_end + REFRESH_INTERVAL);
-    }
 }

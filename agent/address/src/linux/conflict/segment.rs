@@ -86,7 +86,7 @@ pub(crate) fn broadcast(plan: &VipPlan, payload: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-fn all_links() -> io::Result<Vec<Link>> {
+pub(super) fn all_links() -> io::Result<Vec<Link>> {
     links::list(&mut Netlink::open(
         libc::NETLINK_ROUTE as isize,
         Duration::from_millis(500),
@@ -121,7 +121,7 @@ fn is_from_a_host(frame: &[u8]) -> bool {
 }
 
 /// The IPv4 gateways and ARP cache entries of this machine.
-fn known_hosts() -> Vec<IpAddr> {
+pub fn known_hosts() -> Vec<IpAddr> {
     let column = |table: &str, number: usize, parse: fn(&str) -> Option<Ipv4Addr>| {
         let text = std::fs::read_to_string(format!("/proc/thread-self/net/{table}"));
         let text = text.unwrap_or_default();

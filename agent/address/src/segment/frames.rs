@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use etherparse::icmpv6::NeighborAdvertisementHeader;
 use etherparse::{EtherType, Ethernet2Header, Icmpv6Header, Icmpv6Type, IpNumber, Ipv6Header};
 
-pub(crate) type Mac = [u8; 6];
+pub type Mac = [u8; 6];
 
 const BROADCAST: Mac = [0xff; 6];
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
@@ -17,22 +17,22 @@ const TARGET_LINK_ADDRESS: u8 = 2;
 
 /// A host's statement that `address` is at `mac`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct AddressClaim {
-    pub(crate) address: IpAddr,
-    pub(crate) mac: Mac,
+pub struct AddressClaim {
+    pub address: IpAddr,
+    pub mac: Mac,
 }
 
 /// An ARP request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct NeighbourQuery {
+pub struct NeighbourQuery {
     /// Unspecified in a probe from a host that is about to use the address (RFC 5227).
-    pub(crate) from: Ipv4Addr,
-    pub(crate) from_mac: Mac,
-    pub(crate) about: Ipv4Addr,
+    pub from: Ipv4Addr,
+    pub from_mac: Mac,
+    pub about: Ipv4Addr,
 }
 
 /// Builds the gratuitous ARP or neighbour advertisement frames for `address`.
-pub(crate) fn announcements(address: IpAddr, mac: Mac) -> Vec<Vec<u8>> {
+pub fn announcements(address: IpAddr, mac: Mac) -> Vec<Vec<u8>> {
     match address {
         IpAddr::V4(v4) => vec![
             arp(1, mac, v4, [0; 6], v4).to_vec(),
@@ -46,7 +46,7 @@ pub(crate) fn announcements(address: IpAddr, mac: Mac) -> Vec<Vec<u8>> {
 }
 
 /// Builds a probe that any host with `address` must answer.
-pub(crate) fn probe(address: IpAddr, mac: Mac) -> Vec<u8> {
+pub fn probe(address: IpAddr, mac: Mac) -> Vec<u8> {
     match address {
         IpAddr::V4(v4) => arp(1, mac, Ipv4Addr::UNSPECIFIED, [0; 6], v4).to_vec(),
         IpAddr::V6(v6) => solicitation(v6, mac),
@@ -54,7 +54,7 @@ pub(crate) fn probe(address: IpAddr, mac: Mac) -> Vec<u8> {
 }
 
 /// Builds a unicast ARP reply that maps the requested address to `mac`.
-pub(crate) fn arp_reply(request: NeighbourQuery, mac: Mac) -> Vec<u8> {
+pub fn arp_reply(request: NeighbourQuery, mac: Mac) -> Vec<u8> {
     let NeighbourQuery {
         from,
         from_mac,
@@ -67,7 +67,7 @@ pub(crate) fn arp_reply(request: NeighbourQuery, mac: Mac) -> Vec<u8> {
 
 /// Builds a gratuitous ARP that maps `address` to `its`. The Ethernet source is `ours`, because
 /// switches learn ports from that field.
-pub(crate) fn correction(address: Ipv4Addr, its: Mac, ours: Mac) -> Vec<u8> {
+pub fn correction(address: Ipv4Addr, its: Mac, ours: Mac) -> Vec<u8> {
     let mut frame = arp(1, its, address, [0; 6], address);
     frame[6..12].copy_from_slice(&ours);
     frame.to_vec()
@@ -75,19 +75,19 @@ pub(crate) fn correction(address: Ipv4Addr, its: Mac, ours: Mac) -> Vec<u8> {
 
 /// An ARP probe for 0.0.0.0, which hosts ignore, followed by `payload`. ARP passes the filters
 /// that block the peer port, on IPv6 segments too.
-pub(crate) fn beacon(mac: Mac, payload: &[u8]) -> Vec<u8> {
+pub fn beacon(mac: Mac, payload: &[u8]) -> Vec<u8> {
     let probe = probe(Ipv4Addr::UNSPECIFIED.into(), mac);
     [&probe, BEACON_MAGIC, &[payload.len() as u8], payload].concat()
 }
 
 /// The payload of a [`beacon`].
-pub(crate) fn read_beacon(frame: &[u8]) -> Option<&[u8]> {
+pub fn read_beacon(frame: &[u8]) -> Option<&[u8]> {
     let (length, rest) = frame.get(42..)?.strip_prefix(BEACON_MAGIC)?.split_first()?;
     rest.get(..usize::from(*length))
 }
 
 /// Parses an ARP request.
-pub(crate) fn read_arp_request(frame: &[u8]) -> Option<NeighbourQuery> {
+pub fn read_arp_request(frame: &[u8]) -> Option<NeighbourQuery> {
     let arp: &[u8; 28] = frame.get(14..)?.first_chunk()?;
     let is_request = frame[12..14] == [0x08, 0x06] && arp[..8] == [0, 1, 8, 0, 6, 4, 0, 1];
     is_request.then(|| NeighbourQuery {
@@ -98,7 +98,7 @@ pub(crate) fn read_arp_request(frame: &[u8]) -> Option<NeighbourQuery> {
 }
 
 /// Parses the sender of an ARP packet.
-pub(crate) fn read_arp(frame: &[u8]) -> Option<AddressClaim> {
+pub fn read_arp(frame: &[u8]) -> Option<AddressClaim> {
     let arp: &[u8; 28] = frame.get(14..)?.first_chunk()?;
     if frame[12..14] != [0x08, 0x06] || arp[..6] != [0, 1, 8, 0, 6, 4] {
         return None;
@@ -112,7 +112,7 @@ pub(crate) fn read_arp(frame: &[u8]) -> Option<AddressClaim> {
 }
 
 /// Parses a neighbour advertisement.
-pub(crate) fn read_advertisement(frame: &[u8]) -> Option<AddressClaim> {
+pub fn read_advertisement(frame: &[u8]) -> Option<AddressClaim> {
     let ip: &[u8; 40] = frame.get(14..)?.first_chunk()?;
     let icmp: &[u8; 24] = frame.get(54..)?.first_chunk()?;
     // A hop limit of 255 proves that the packet was not routed.
@@ -132,7 +132,7 @@ pub(crate) fn read_advertisement(frame: &[u8]) -> Option<AddressClaim> {
 }
 
 /// Builds an ARP request for `about` from the host with `mac` and `from`.
-pub(crate) fn arp_request(mac: Mac, from: Ipv4Addr, about: Ipv4Addr) -> Vec<u8> {
+pub fn arp_request(mac: Mac, from: Ipv4Addr, about: Ipv4Addr) -> Vec<u8> {
     arp(1, mac, from, [0; 6], about).to_vec()
 }
 

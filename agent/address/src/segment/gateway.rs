@@ -3,7 +3,6 @@
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use super::preflight;
 use crate::types::{Vip, VipSettings};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,23 +41,27 @@ impl GatewayMonitor {
 
 /// The latest result of the gateway check.
 #[derive(Default)]
-pub(crate) struct GatewayStatus(Mutex<Option<String>>);
+pub struct GatewayStatus(Mutex<Option<String>>);
 
 impl GatewayStatus {
     /// Starts a thread that probes until the result is dropped. Starts none without gateways.
-    pub(crate) fn watch(settings: &VipSettings) -> std::io::Result<Arc<GatewayStatus>> {
+    /// `probe` returns whether one of the addresses answers within the given time.
+    pub fn watch(
+        settings: &VipSettings,
+        probe: impl Fn(&[Vip], Duration) -> bool + Send + 'static,
+    ) -> std::io::Result<Arc<GatewayStatus>> {
         let gateway = Arc::<GatewayStatus>::default();
         if !settings.gateways.is_empty() {
             let (settings, found) = (settings.clone(), Arc::downgrade(&gateway));
             std::thread::Builder::new()
                 .name("ha-gateway".to_owned())
-                .spawn(move || run(&settings, &found))?;
+                .spawn(move || run(&settings, &found, probe))?;
         }
         Ok(gateway)
     }
 
     /// Returns the reason why this node cannot reach its clients, if any.
-    pub(crate) fn obstacle(&self) -> Option<String> {
+    pub fn obstacle(&self) -> Option<String> {
         self.0
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -66,7 +69,11 @@ impl GatewayStatus {
     }
 }
 
-fn run(settings: &VipSettings, found: &Weak<GatewayStatus>) {
+fn run(
+    settings: &VipSettings,
+    found: &Weak<GatewayStatus>,
+    probe: impl Fn(&[Vip], Duration) -> bool,
+) {
     let names: Vec<String> = settings.gateways.iter().map(ToString::to_string).collect();
     let vips: Vec<Vip> = settings
         .gateways
@@ -80,8 +87,7 @@ fn run(settings: &VipSettings, found: &Weak<GatewayStatus>) {
         .collect();
     let mut monitor = GatewayMonitor::default();
     while let Some(gateway) = found.upgrade() {
-        let answered = preflight::remote_conflicts(settings, &vips, PROBE_TIMEOUT)
-            .is_ok_and(|a| !a.is_empty());
+        let answered = probe(&vips, PROBE_TIMEOUT);
         if monitor.record(answered) {
             tracing::info!(gateways = ?names, reached = answered, "gateway reachability changed");
             let message = format!(

@@ -1,0 +1,6 @@
+//! The rules on an Ethernet segment that kernel mode and packet mode share.
+
+pub mod announce;
+pub mod conflict;
+pub mod frames;
+pub mod gateway;

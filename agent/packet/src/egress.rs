@@ -1,0 +1,80 @@
+//! The way out for every thread: the open adapters behind the fence.
+
+use crate::counters::Totals;
+use crate::engine::packets::{Fragmenter, Message};
+use crate::fence::Fence;
+use crate::link::Link;
+use crate::sync::{Alarm, lock};
+use ha_tcp::{Hop, Wire};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+
+pub(crate) type Links = Arc<[Arc<Link>]>;
+
+pub(crate) struct Egress {
+    pub(crate) fence: Fence,
+    pub(crate) totals: Totals,
+    pub(crate) fragmenter: Mutex<Fragmenter>,
+    /// Wakes the `ha-packet-timer` thread.
+    pub(crate) timer: Alarm,
+    links: RwLock<Links>,
+}
+
+impl Egress {
+    pub(crate) fn new() -> Egress {
+        Egress {
+            fence: Fence::default(),
+            totals: Totals::default(),
+            fragmenter: Mutex::new(Fragmenter::new(rand::random())),
+            timer: Alarm::default(),
+            links: RwLock::default(),
+        }
+    }
+
+    pub(crate) fn links(&self) -> Links {
+        let links = self.links.read();
+        links.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_links(&self, new: Links) {
+        let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
+        let old = std::mem::replace(&mut *links, new);
+        // Closing a device takes milliseconds.
+        drop(links);
+        drop(old);
+    }
+
+    /// Calls `queue` with the adapter's link. Counts a lost frame if the adapter is not open.
+    pub(crate) fn with_link(&self, adapter: u16, queue: impl FnOnce(&Link)) {
+        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        match links.iter().find(|link| link.own.adapter == adapter) {
+            Some(link) => queue(link),
+            None => self.totals.send_errors.add(1),
+        }
+    }
+
+    /// Queues a UDP or ICMP message.
+    pub(crate) fn queue_message(&self, hop: Hop, message: &Message) {
+        let now = ha_os::boot_now().since_boot();
+        let packets = lock(&self.fragmenter).packets(message, hop.mtu, now);
+        for packet in packets {
+            self.send(hop, &packet);
+        }
+    }
+}
+
+impl Wire for Egress {
+    fn send(&self, hop: Hop, packet: &[u8]) {
+        let totals = &self.totals;
+        self.with_link(hop.adapter, |l| l.queue_packet(hop.mac, packet, totals));
+    }
+
+    fn flush(&self) {
+        for link in self.links().iter() {
+            link.flush(&self.fence, &self.totals);
+        }
+    }
+
+    fn wake(&self) {
+        self.timer.ring();
+    }
+}

@@ -1,0 +1,225 @@
+//! An open adapter: its reader thread and its queue of outgoing frames.
+
+use crate::adapter::Adapter;
+use crate::counters::Totals;
+use crate::device::Batch;
+use crate::engine::{self, ARP, Frame, IPV4};
+use crate::fence::Fence;
+use crate::platform::{self, Capture, Transmitter};
+use crate::sync::lock;
+use ha_address::segment::frames::{self, AddressClaim, Mac};
+use ha_core::base::time::Instant;
+use ha_tcp::Hop;
+use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::mpsc::{SyncSender, TrySendError};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+/// Bytes that may wait for the adapter. Further frames are lost, as in any transmit queue.
+const QUEUE_MAX: usize = 4 << 20;
+/// An adapter that accepts no frame for this long is opened again.
+const SEND_FAILURE_MAX: Duration = Duration::from_secs(3);
+
+/// Receives what a reader thread reads.
+pub(crate) trait Sink: Send + 'static {
+    fn frame(&self, own: Hop, frame: Frame<'_>);
+    fn end_of_batch(&self);
+    fn link_failed(&self);
+}
+
+/// An ARP frame that was received during a probe.
+pub(crate) struct Heard {
+    pub(crate) adapter: u16,
+    pub(crate) source: Mac,
+    pub(crate) claim: Option<AddressClaim>,
+    /// Whether the target address is the sender's.
+    pub(crate) is_announcement: bool,
+}
+
+pub(crate) struct Link {
+    /// The adapter's number, MAC address and MTU.
+    pub(crate) own: Hop,
+    pub(crate) name: String,
+    pub(crate) vips: Vec<Ipv4Addr>,
+    pub(crate) opened: Instant,
+    id: String,
+    queue: Mutex<Batch>,
+    /// Locked during a send, so frames leave in order while other threads fill `queue`.
+    sender: Mutex<Sender>,
+    listeners: Mutex<Vec<SyncSender<Heard>>>,
+    failure: OnceLock<String>,
+    is_closed: AtomicBool,
+}
+
+struct Sender {
+    transmitter: Transmitter,
+    batch: Batch,
+    failing_since: Option<Instant>,
+}
+
+impl Link {
+    /// Opens an Ethernet adapter. Frames collect in the [`Capture`] until [`Link::start`].
+    pub(crate) fn open(
+        number: u16,
+        adapter: &Adapter,
+        vips: &[Ipv4Addr],
+    ) -> Result<(Arc<Link>, Capture), String> {
+        let mac = adapter.mac.unwrap_or_default();
+        let (capture, transmitter) = platform::open(adapter, mac, vips)?;
+        let link = Link {
+            own: Hop {
+                adapter: number,
+                mac,
+                mtu: adapter.mtu,
+            },
+            name: adapter.name.clone(),
+            vips: vips.to_vec(),
+            opened: ha_os::boot_now(),
+            id: adapter.id.clone(),
+            queue: Mutex::default(),
+            sender: Mutex::new(Sender {
+                transmitter,
+                batch: Batch::default(),
+                failing_since: None,
+            }),
+            listeners: Mutex::default(),
+            failure: OnceLock::new(),
+            is_closed: AtomicBool::new(false),
+        };
+        Ok((Arc::new(link), capture))
+    }
+
+    /// Starts the reader thread, which runs until [`Link::close`] or a failure.
+    pub(crate) fn start(self: &Arc<Self>, capture: Capture, sink: impl Sink) {
+        let link = self.clone();
+        let thread = std::thread::Builder::new().name("ha-packet".to_owned());
+        if let Err(error) = thread.spawn(move || link.read(capture, &sink)) {
+            self.fail(format!("cannot start a thread: {error}"));
+        }
+    }
+
+    fn read(&self, mut capture: Capture, sink: &impl Sink) {
+        // A reader that panics must not leave an owner that answers nobody.
+        let read = std::panic::AssertUnwindSafe(|| {
+            while !self.is_closed() {
+                let mut has_frames = false;
+                capture.receive(&mut |frame| {
+                    if !self.is_closed() {
+                        has_frames = true;
+                        self.tell_listeners(frame.bytes);
+                        sink.frame(self.own, frame);
+                    }
+                })?;
+                if has_frames {
+                    sink.end_of_batch();
+                }
+            }
+            Ok(())
+        });
+        let panicked = |_| Err("the reader thread panicked".to_owned());
+        if let Err(error) = std::panic::catch_unwind(read).unwrap_or_else(panicked) {
+            self.fail(error);
+            sink.link_failed();
+        }
+    }
+
+    fn tell_listeners(&self, frame: &[u8]) {
+        let frame = engine::without_priority_tag(frame);
+        if let Some((_, source, ARP)) = engine::ethernet(&frame) {
+            lock(&self.listeners).retain(|listener| {
+                let heard = Heard {
+                    adapter: self.own.adapter,
+                    source,
+                    claim: frames::read_arp(&frame),
+                    is_announcement: frame.get(28..32) == frame.get(38..42),
+                };
+                !matches!(listener.try_send(heard), Err(TrySendError::Disconnected(_)))
+            });
+        }
+    }
+
+    /// Reports ARP frames to `listener` until its receiver is dropped.
+    pub(crate) fn listen(&self, listener: SyncSender<Heard>) {
+        /// Only an ARP frame removes ended listeners, and a dead segment has none.
+        const LISTENERS_MAX: usize = 64;
+        let mut listeners = lock(&self.listeners);
+        if listeners.len() == LISTENERS_MAX {
+            listeners.remove(0);
+        }
+        listeners.push(listener);
+    }
+
+    /// Whether this link was opened for the adapter in its present state.
+    pub(crate) fn is_for(&self, adapter: &Adapter) -> bool {
+        self.id == adapter.id && Some(self.own.mac) == adapter.mac && self.own.mtu == adapter.mtu
+    }
+
+    /// Stops the reader. Its thread ends with its next frame or timeout.
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, Relaxed);
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Relaxed)
+    }
+
+    fn fail(&self, why: String) {
+        self.failure.get_or_init(|| why);
+    }
+
+    pub(crate) fn failure(&self) -> Option<&String> {
+        self.failure.get()
+    }
+
+    /// Queues the frame that consists of `parts`.
+    pub(crate) fn queue(&self, parts: &[&[u8]], totals: &Totals) {
+        let mut queue = lock(&self.queue);
+        if queue.size() < QUEUE_MAX {
+            queue.push(parts);
+        } else {
+            totals.send_errors.add(1);
+        }
+    }
+
+    pub(crate) fn queue_packet(&self, to: Mac, packet: &[u8], totals: &Totals) {
+        self.queue(&[&to, &self.own.mac, &IPV4, packet], totals);
+    }
+
+    /// Sends the queued frames while the lease is valid, and discards the rest.
+    pub(crate) fn flush(&self, fence: &Fence, totals: &Totals) {
+        if lock(&self.queue).count() == 0 {
+            return;
+        }
+        let sender = &mut *lock(&self.sender);
+        std::mem::swap(&mut sender.batch, &mut lock(&self.queue));
+        let result = fence.guard(|is_allowed| sender.transmitter.send(&sender.batch, is_allowed));
+        totals.sent.add(result.sent);
+        totals.send_errors.add(result.failed);
+        let fenced = sender.batch.count() - result.sent - result.failed;
+        totals.fenced.add(fenced);
+        sender.batch.clear();
+        if result.sent > 0 {
+            sender.failing_since = None;
+        } else if let Some(error) = result.error {
+            let now = ha_os::boot_now();
+            let since = *sender.failing_since.get_or_insert(now);
+            if now.saturating_since(since) > SEND_FAILURE_MAX {
+                self.fail(format!("cannot send: {error}"));
+            }
+        }
+    }
+
+    /// Sends ARP probes or beacons. Their sender address is 0.0.0.0, so they need no lease.
+    pub(crate) fn send_anonymous(&self, frames: impl IntoIterator<Item = Vec<u8>>) {
+        let mut batch = Batch::default();
+        for frame in frames {
+            debug_assert!(frames::read_arp(&frame).is_none());
+            batch.push(&[&frame]);
+        }
+        let result = lock(&self.sender).transmitter.send(&batch, &|| true);
+        if let Some(error) = result.error {
+            tracing::debug!(interface = self.name, error, "cannot send a probe");
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! The `ha-adapters` thread, which applies the configuration, keeps the adapters open and finds out
+//! what prevents this node from owning the VIPs.
+
+use crate::adapter::{self, Adapter, Plan};
+use crate::engine::{Service, Setup};
+use crate::link::Link;
+use crate::plane::Plane;
+use crate::platform::{self, Watcher};
+use crate::probe::{self, Target, VIP_PROBE};
+use crate::sync::lock;
+use ha_address::{Intercept, Vip, VipEvent, format_mac};
+use ha_os::boot_now;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// The interval between checks. The system reports most changes at once, but not the installation
+/// of a driver or a change of IP forwarding.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// An adapter that keeps failing is opened at most this often.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum interval between warnings about checksums.
+const WARNING_INTERVAL: Duration = Duration::from_secs(300);
+
+/// What the callers of [`VirtualIps`](ha_address::VirtualIps) share with this thread. The lock is
+/// held only to copy data.
+#[derive(Default)]
+pub(crate) struct Status {
+    pub(crate) wanted: Option<Arc<(Vec<Vip>, Vec<Intercept>)>>,
+    /// Every VIP has an adapter.
+    pub(crate) is_configured: bool,
+    /// These adapters are also open.
+    pub(crate) is_open: bool,
+    pub(crate) first_use: FirstUse,
+    pub(crate) obstacle: Option<String>,
+    pub(crate) is_stopping: bool,
+}
+
+/// The state of the conflict probe that precedes the cluster's first use of the VIPs.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum FirstUse {
+    #[default]
+    NotRequested,
+    /// The probe is running, or another machine has answered it.
+    Pending,
+    Free,
+}
+
+pub(crate) const NOT_CONFIGURED: &str = "the virtual IPs are not configured yet";
+
+pub(crate) fn run(plane: Arc<Plane>, status: &Mutex<Status>) {
+    let woken = plane.clone();
+    let _watcher = Watcher::start(Box::new(move || woken.monitor.ring())).inspect_err(|error| {
+        tracing::warn!(%error, "cannot subscribe to adapter changes; polling instead");
+    });
+    let mut monitor = Monitor {
+        plane,
+        numbers: Vec::new(),
+        carriers: BTreeMap::new(),
+        bad_checksums: (0, Duration::ZERO),
+    };
+    while !lock(status).is_stopping {
+        monitor.check(status);
+        monitor.warn_of_bad_checksums();
+        std::thread::park_timeout(INTERVAL);
+    }
+    monitor.replace_links(Vec::new());
+}
+
+struct Monitor {
+    plane: Arc<Plane>,
+    /// The names of the adapters used so far. Connections refer to an adapter by its position
+    /// here, so they survive when it is opened again.
+    numbers: Vec<String>,
+    /// The carrier of the adapters in use.
+    carriers: BTreeMap<String, bool>,
+    /// The total at the last warning, and the earliest time of the next.
+    bad_checksums: (u64, Duration),
+}
+
+impl Monitor {
+    fn check(&mut self, status: &Mutex<Status>) {
+        let wanted = lock(status).wanted.clone();
+        let is_wanted = wanted.is_some();
+        let (vips, intercepts) = &*wanted.unwrap_or_default();
+        let listed = ha_address::validate(vips, intercepts)
+            .map_err(|error| format!("cannot configure the virtual IPs: {error}"))
+            .and_then(|()| platform::adapters());
+        let adapters = match listed {
+            Ok(adapters) => adapters,
+            Err(obstacle) => return publish(status, Some(obstacle)),
+        };
+        let plan = adapter::plan(&self.plane.settings, vips, &adapters);
+        let setup = self.setup(&plan, intercepts, &adapters);
+        self.plane.configure(setup);
+        let failure = platform::driver().and_then(|_| self.open(&plan)).err();
+        self.report_carriers(&plan, &adapters);
+        let is_configured = is_wanted && plan.is_complete;
+        let is_open = is_configured && failure.is_none();
+        let first_use = {
+            let mut status = lock(status);
+            (status.is_configured, status.is_open) = (is_configured, is_open);
+            status.first_use
+        };
+        let mut obstacle = failure.or(plan.obstacles.into_iter().next());
+        if !is_wanted {
+            obstacle.get_or_insert_with(|| NOT_CONFIGURED.to_owned());
+        }
+        if obstacle.is_none() && first_use == FirstUse::Pending {
+            obstacle = self.probe_first_use(vips, &adapters);
+            if obstacle.is_none() {
+                lock(status).first_use = FirstUse::Free;
+            }
+        }
+        publish(status, obstacle);
+        self.recheck_conflicts(&adapters);
+    }
+
+    fn number(&mut self, adapter: &Adapter) -> u16 {
+        let known = self.numbers.iter().position(|name| *name == adapter.name);
+        known.unwrap_or_else(|| {
+            self.numbers.push(adapter.name.clone());
+            self.numbers.len() - 1
+        }) as u16
+    }
+
+    fn setup(&mut self, plan: &Plan, intercepts: &[Intercept], adapters: &[Adapter]) -> Setup {
+        let addresses = adapters.iter().flat_map(|adapter| &adapter.addresses);
+        let mut setup = Setup {
+            vips: BTreeMap::new(),
+            own_macs: adapters.iter().filter_map(|adapter| adapter.mac).collect(),
+            own_addresses: addresses.map(|(address, _)| *address).collect(),
+        };
+        for (adapter, vips) in &plan.adapters {
+            for vip in vips {
+                let own = intercepts.iter().filter(|i| i.address == *vip);
+                let service = Service {
+                    adapter: self.number(adapter),
+                    tcp: own.clone().flat_map(|i| i.ports.clone()).collect(),
+                    udp: own.flat_map(|i| i.udp_ports.clone()).collect(),
+                };
+                setup.vips.insert(*vip, service);
+            }
+        }
+        setup
+    }
+
+    /// Opens the adapters that are new, have changed or have failed. Returns the first problem.
+    fn open(&mut self, plan: &Plan) -> Result<(), String> {
+        let before = self.plane.egress.links();
+        let (mut links, mut problems) = (Vec::new(), Vec::new());
+        let mut captures = Vec::new();
+        for (adapter, vips) in &plan.adapters {
+            let (name, number) = (&adapter.name, self.number(adapter));
+            let old = before.iter().find(|link| link.own.adapter == number);
+            if let Some(link) = old.filter(|link| link.is_for(adapter) && link.vips == *vips) {
+                let is_recent = boot_now().saturating_since(link.opened) < REOPEN_INTERVAL;
+                match link.failure() {
+                    None => {
+                        links.push(link.clone());
+                        continue;
+                    }
+                    Some(error) if is_recent => {
+                        problems.push(format!("interface {name} has failed: {error}; the agent keeps trying to open it"));
+                        links.push(link.clone());
+                        continue;
+                    }
+                    Some(error) => tracing::warn!(interface = name, error, "interface failed"),
+                }
+            }
+            match Link::open(number, adapter, vips) {
+                Ok((link, capture)) => {
+                    if old.is_some_and(|old| old.vips == *vips) {
+                        tracing::info!(interface = name, "interface opened again");
+                        self.plane.egress.totals.reopened.add(1);
+                    }
+                    captures.push((link.clone(), capture));
+                    links.push(link);
+                }
+                Err(problem) => problems.push(problem),
+            }
+        }
+        self.replace_links(links);
+        for (link, capture) in captures {
+            link.start(capture, self.plane.clone());
+            self.plane.announce();
+        }
+        problems.into_iter().next().map_or(Ok(()), Err)
+    }
+
+    fn replace_links(&self, links: Vec<Arc<Link>>) {
+        for old in self.plane.egress.links().iter() {
+            if !links.iter().any(|link| Arc::ptr_eq(link, old)) {
+                old.close();
+            }
+        }
+        self.plane.egress.set_links(links.into());
+    }
+
+    fn report_carriers(&mut self, plan: &Plan, adapters: &[Adapter]) {
+        for (interface, was_up) in &self.carriers {
+            let up = adapters.iter().any(|a| a.name == *interface && a.carrier);
+            if up != *was_up {
+                tracing::info!(interface, up, "carrier changed");
+                let interface = interface.clone();
+                self.plane.emit(VipEvent::Carrier { interface, up });
+                self.plane.announce();
+            }
+        }
+        let used = plan.adapters.iter();
+        self.carriers = used.map(|(a, _)| (a.name.clone(), a.carrier)).collect();
+    }
+
+    fn targets(&self) -> Vec<Target> {
+        let links = self.plane.egress.links();
+        let of_link = |link: &Arc<Link>| -> Vec<Target> {
+            let vips = link.vips.iter();
+            vips.map(|vip| (link.clone(), IpAddr::V4(*vip))).collect()
+        };
+        links.iter().flat_map(of_link).collect()
+    }
+
+    fn probe_first_use(&self, vips: &[Vip], adapters: &[Adapter]) -> Option<String> {
+        let found = probe::answers(&self.targets(), adapters, VIP_PROBE);
+        vips.iter().find_map(|Vip { name, address, .. }| {
+            let mac = format_mac(*found.get(address)?);
+            Some(format!("{address} is used by another machine ({mac}): remove it from that machine, or give virtual_ip {name} another address"))
+        })
+    }
+
+    /// Checks whether the machines to which this node has yielded still use the addresses.
+    fn recheck_conflicts(&self, adapters: &[Adapter]) {
+        let due = lock(&self.plane.conflicts).due(boot_now().since_boot());
+        for (address, mac) in due {
+            let mut targets = self.targets();
+            targets.retain(|(_, vip)| *vip == address);
+            // A reply from a different MAC address comes from the member that owns the VIP.
+            let persists =
+                probe::answers(&targets, adapters, VIP_PROBE).get(&address) == Some(&mac);
+            let now = boot_now().since_boot();
+            lock(&self.plane.conflicts).record_probe(address, persists, now);
+        }
+    }
+
+    fn warn_of_bad_checksums(&mut self) {
+        let total = self.plane.egress.totals.bad_checksums.get();
+        let (now, (reported, earliest)) = (boot_now().since_boot(), self.bad_checksums);
+        if total > reported && now >= earliest {
+            self.bad_checksums = (total, now + WARNING_INTERVAL);
+            tracing::warn!(
+                frames = total - reported,
+                "dropped frames with a wrong checksum; if clients stall, disable receive segment coalescing and receive checksum offload on the adapter"
+            );
+        }
+    }
+}
+
+fn publish(status: &Mutex<Status>, obstacle: Option<String>) {
+    let before = std::mem::replace(&mut lock(status).obstacle, obstacle.clone());
+    if let Some(obstacle) = obstacle.filter(|o| o != NOT_CONFIGURED && Some(o) != before.as_ref()) {
+        tracing::warn!(%obstacle, "this node cannot own the virtual IP");
+    }
+}

@@ -1,0 +1,138 @@
+//! Acquires and releases the VIPs, and runs the `ha-packet-timer` thread, which finishes releases.
+//!
+//! ```text
+//!   handover: ignore new clients --> drain (2 to 10 ms) --+
+//!   end of the lease -------------------------------------+--> close the proxy, reset connections
+//!                                                              --> shut the fence --> `done`
+//! ```
+
+use crate::fence::Phase;
+use crate::plane::Plane;
+use crate::sync::lock;
+use ha_address::{ReleaseReason, Traffic};
+use ha_core::base::time::Instant;
+use ha_os::boot_now;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// The minimum lets handshakes complete. The maximum allows a round trip and a short response.
+const DRAIN_MIN: Duration = Duration::from_millis(2);
+const DRAIN_MAX: Duration = Duration::from_millis(10);
+const DRAIN_POLL: Duration = Duration::from_micros(500);
+
+pub(crate) struct Ownership {
+    plane: Arc<Plane>,
+    traffic: Arc<dyn Traffic>,
+    /// Orders the changes of the fence's phase. It is never held during a system call that waits.
+    release: Mutex<Release>,
+    is_stopping: AtomicBool,
+}
+
+#[derive(Default)]
+struct Release {
+    /// Counts the calls of `hold`, each of which cancels a release in progress.
+    holds: u64,
+    drain_start: Instant,
+    waiting: Vec<Box<dyn FnOnce() + Send>>,
+}
+
+impl Ownership {
+    pub(crate) fn new(plane: Arc<Plane>, traffic: Arc<dyn Traffic>) -> Ownership {
+        Ownership {
+            plane,
+            traffic,
+            release: Mutex::default(),
+            is_stopping: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn hold(&self, until: Instant) {
+        let (mut release, egress) = (lock(&self.release), &self.plane.egress);
+        release.holds += 1;
+        // Calling these would tell another node that it may take the VIPs.
+        release.waiting.clear();
+        self.traffic.open(until);
+        let was_serving = egress.fence.phase() == Phase::Serving;
+        if egress.fence.open(until, boot_now()) || !was_serving {
+            egress.timer.ring();
+        }
+    }
+
+    pub(crate) fn release(&self, why: ReleaseReason, done: Box<dyn FnOnce() + Send>) {
+        let (mut release, egress) = (lock(&self.release), &self.plane.egress);
+        release.waiting.push(done);
+        match (why, egress.fence.phase()) {
+            (ReleaseReason::Handover, Phase::Draining) => {}
+            (ReleaseReason::Handover, Phase::Serving) => {
+                release.drain_start = boot_now();
+                egress.fence.set_phase(Phase::Draining);
+            }
+            _ => self.close(),
+        }
+        egress.timer.ring();
+    }
+
+    /// The caller holds the lock.
+    fn close(&self) {
+        self.plane.egress.fence.set_phase(Phase::Closing);
+        self.traffic.close();
+    }
+
+    /// Stops sending at once, and ends the timer thread.
+    pub(crate) fn stop(&self) {
+        self.is_stopping.store(true, SeqCst);
+        self.traffic.close();
+        self.plane.egress.fence.shut();
+        self.plane.egress.timer.ring();
+    }
+
+    pub(crate) fn run_timer_thread(&self) {
+        let fence = &self.plane.egress.fence;
+        loop {
+            let is_last_round = self.is_stopping.load(SeqCst);
+            if fence.phase() == Phase::Draining {
+                self.end_drain_if_due();
+            }
+            if fence.phase() == Phase::Closing {
+                self.finish_release();
+            }
+            let wait = self.plane.run_timers();
+            match wait {
+                _ if is_last_round => return,
+                _ if fence.phase() == Phase::Draining => std::thread::park_timeout(DRAIN_POLL),
+                Some(wait) => std::thread::park_timeout(wait),
+                None => std::thread::park(),
+            }
+        }
+    }
+
+    fn end_drain_if_due(&self) {
+        let release = lock(&self.release);
+        let elapsed = boot_now().saturating_since(release.drain_start);
+        let is_due = elapsed >= DRAIN_MAX || elapsed >= DRAIN_MIN && self.traffic.sessions() == 0;
+        if is_due && self.plane.egress.fence.phase() == Phase::Draining {
+            self.close();
+        }
+    }
+
+    fn finish_release(&self) {
+        let fence = &self.plane.egress.fence;
+        let holds = {
+            let release = lock(&self.release);
+            if fence.phase() != Phase::Closing {
+                return;
+            }
+            release.holds
+        };
+        let current = || Some(lock(&self.release)).filter(|release| release.holds == holds);
+        self.plane.reset_connections();
+        match current() {
+            Some(_release) => fence.shut(),
+            None => return,
+        }
+        fence.wait_for_senders();
+        let waiting = current().map(|mut release| std::mem::take(&mut release.waiting));
+        waiting.into_iter().flatten().for_each(|done| done());
+    }
+}

@@ -1,0 +1,191 @@
+//! Implements [`VirtualIps`] for packet mode.
+
+use crate::clients::Clients;
+use crate::counters::{self, Counters};
+use crate::monitor::{self, FirstUse, Status};
+use crate::ownership::Ownership;
+use crate::plane::Plane;
+use crate::probe;
+use crate::sync::lock;
+use ha_address::segment::frames;
+use ha_address::segment::gateway::GatewayStatus;
+use ha_address::{
+    AddressInUse, ArpAnswer, Intercept, ReleaseReason, Traffic, Vip, VipError, VipEvent,
+    VipSettings, VirtualIps,
+};
+use ha_core::base::time::Instant;
+use ha_core::control::history::SegmentProbe;
+use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use tokio::sync::mpsc::Sender;
+
+/// The VIPs of a node in packet mode. Dropping it silences the node and ends its threads.
+pub struct PacketVips {
+    plane: Arc<Plane>,
+    ownership: Arc<Ownership>,
+    status: Arc<Mutex<Status>>,
+    gateway: Arc<GatewayStatus>,
+    needs_clientip: AtomicBool,
+}
+
+impl PacketVips {
+    /// Starts the threads, which deliver connections and datagrams to `clients`.
+    ///
+    /// It also succeeds without the driver or the privileges. [`VirtualIps::obstacle`] then names
+    /// what is missing, until a later check finds it.
+    ///
+    /// # Errors
+    /// A thread cannot be started.
+    pub fn start(
+        settings: VipSettings,
+        traffic: Arc<dyn Traffic>,
+        events: Sender<VipEvent>,
+        clients: Clients,
+    ) -> Result<Arc<PacketVips>, VipError> {
+        let failed = |source| VipError::Kernel {
+            what: "start a thread",
+            source,
+        };
+        let plane = Arc::new(Plane::new(settings, clients, events));
+        let prober = plane.clone();
+        let gateway = GatewayStatus::watch(&plane.settings, move |gateways, wait| {
+            probe::remote_users(&prober.settings, gateways, &prober.egress.links(), wait)
+                .is_ok_and(|found| !found.is_empty())
+        });
+        let vips = Arc::new(PacketVips {
+            ownership: Arc::new(Ownership::new(plane.clone(), traffic)),
+            status: Arc::new(Mutex::new(Status {
+                obstacle: Some(monitor::NOT_CONFIGURED.to_owned()),
+                ..Status::default()
+            })),
+            gateway: gateway.map_err(failed)?,
+            needs_clientip: AtomicBool::new(false),
+            plane: plane.clone(),
+        });
+        let (ownership, status) = (vips.ownership.clone(), vips.status.clone());
+        let (timer, adapters) = (&vips.plane.egress.timer, &vips.plane.monitor);
+        timer
+            .spawn("ha-packet-timer", move || ownership.run_timer_thread())
+            .and_then(|()| adapters.spawn("ha-adapters", move || monitor::run(plane, &status)))
+            .map_err(failed)?;
+        Ok(vips)
+    }
+
+    /// The queues that were passed to [`PacketVips::start`].
+    pub fn clients(&self) -> Clients {
+        self.plane.clients.clone()
+    }
+
+    /// The totals of frames.
+    pub fn counters(&self) -> Counters {
+        counters::read(&self.plane.egress.totals)
+    }
+
+    /// The gauges and totals of the TCP stack.
+    pub fn tcp_counters(&self) -> ha_tcp::Counters {
+        self.plane.stack.counters()
+    }
+}
+
+impl Drop for PacketVips {
+    fn drop(&mut self) {
+        self.ownership.stop();
+        lock(&self.status).is_stopping = true;
+        self.plane.monitor.ring();
+    }
+}
+
+impl VirtualIps for PacketVips {
+    fn configure(&self, vips: Vec<Vip>, intercepts: Vec<Intercept>) {
+        let wanted = Arc::new((vips, intercepts));
+        lock(&self.status).wanted = Some(wanted);
+        self.plane.monitor.ring();
+    }
+
+    fn hold(&self, until: Instant, probe_first: bool) {
+        let mut status = lock(&self.status);
+        if !status.is_configured || status.first_use == FirstUse::Pending {
+            return;
+        }
+        if probe_first && status.first_use == FirstUse::NotRequested {
+            status.first_use = FirstUse::Pending;
+            return self.plane.monitor.ring();
+        }
+        drop(status);
+        self.ownership.hold(until);
+    }
+
+    fn find_conflicts(&self, vips: &[Vip]) -> Vec<(IpAddr, AddressInUse)> {
+        let links = self.plane.egress.links();
+        let (found, error) = probe::conflicts(&self.plane.settings, vips, &links);
+        if let Some(error) = error {
+            tracing::warn!(%error, "cannot check whether another machine uses the virtual IPs");
+        }
+        found
+    }
+
+    fn release(&self, why: ReleaseReason, done: Box<dyn FnOnce() + Send>) {
+        self.ownership.release(why, done);
+    }
+
+    fn announce(&self) {
+        self.plane.announce();
+    }
+
+    fn probe_segment(&self, neighbours: &[IpAddr]) -> SegmentProbe {
+        if !lock(&self.status).is_open {
+            return SegmentProbe::Silent;
+        }
+        probe::survey(&self.plane.egress.links(), neighbours).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot probe the network for the virtual IP");
+            SegmentProbe::Silent
+        })
+    }
+
+    fn watch_arp(
+        &self,
+        address: IpAddr,
+        report: &mut dyn FnMut(&[ArpAnswer]) -> bool,
+    ) -> std::io::Result<()> {
+        probe::watch(&self.plane.egress.links(), address, report)
+    }
+
+    fn broadcast(&self, payload: &[u8]) {
+        let links = self.plane.egress.links();
+        for link in links.iter().filter(|link| !link.vips.is_empty()) {
+            link.send_anonymous([frames::beacon(link.own.mac, payload)]);
+        }
+    }
+
+    fn fence(&self) -> String {
+        "agent (vip = \"packet\": the lease is checked before each frame)".to_owned()
+    }
+
+    fn obstacle(&self) -> Option<String> {
+        let obstacle = lock(&self.status).obstacle.clone();
+        let clientip = "packet mode does not support source = \"clientip\": remove that setting, or let a Linux node in kernel mode own the virtual IPs";
+        obstacle
+            .or_else(|| {
+                self.needs_clientip
+                    .load(Relaxed)
+                    .then(|| clientip.to_owned())
+            })
+            .or_else(|| lock(&self.plane.conflicts).obstacle())
+            .or_else(|| self.gateway.obstacle())
+    }
+
+    fn configure_clientip(&self, wanted: ClientIpConfig) {
+        let is_needed = !wanted.servers.is_empty();
+        self.needs_clientip.store(is_needed, Relaxed);
+    }
+
+    fn clientip_problem(&self) -> Option<ClientIpProblem> {
+        Some(ClientIpProblem {
+            why: "its agent has vip = \"packet\", which does not support source = \"clientip\""
+                .to_owned(),
+            for_all: true,
+        })
+    }
+}
