@@ -2,9 +2,8 @@
 //!
 //! Only the session's worker writes it. The API reads it.
 
-use crate::platform::handle::SocketHandle;
-use crate::platform::{sockets as sys, tcp_state};
 use crate::stats::{FrontendStats, ServerStats};
+use crate::tcp::state::{StreamHandle, is_draining};
 use crate::timer_wheel::HORIZON;
 use ha_core::base::hash::mix;
 use ha_core::base::id::ServerId;
@@ -72,8 +71,8 @@ struct ServerLink {
 }
 
 impl ServerLink {
-    fn socket(&self, side: Side) -> Option<SocketHandle> {
-        (side == Side::Client || self.server_open).then_some(self.ends[side as usize].socket)
+    fn socket(&self, side: Side) -> Option<&StreamHandle> {
+        (side == Side::Client || self.server_open).then_some(&self.ends[side as usize].socket)
     }
 
     /// Whether `side` has sent everything and the other side is still receiving it. The delivery
@@ -83,8 +82,8 @@ impl ServerLink {
             Side::Client => Side::Server,
             Side::Server => Side::Client,
         });
-        self.socket(side).is_some_and(tcp_state::peer_is_done)
-            && other.is_some_and(|other| tcp_state::send_queue(other).waiting() > 0)
+        self.socket(side).is_some_and(StreamHandle::peer_is_done)
+            && other.is_some_and(|other| is_draining(other.send_queue()))
     }
 }
 
@@ -223,7 +222,7 @@ impl SessionEntry {
         self.flush_bytes();
         self.stop(Side::Server);
         if let Some(link) = &mut *self.link() {
-            link.ends[Side::Server as usize].keepalive = Duration::ZERO;
+            link.ends[Side::Server as usize].keepalive = 0;
             link.server_open = false;
         }
         self.wait_for(None);
@@ -304,10 +303,10 @@ impl SessionEntry {
         for side in [Side::Client, Side::Server] {
             let (end, watched) = (self.side(side), &link.ends[side as usize]);
             if first {
-                sys::keep_alive(watched.socket, watched.keepalive);
+                watched.socket.keep_alive(watched.keepalive());
             }
-            if !watched.keepalive.is_zero() {
-                next = next.min(in_ms(watched.keepalive));
+            if watched.keepalive > 0 {
+                next = next.min(watched.keepalive);
                 let outstanding = match (end.has_unacknowledged(watched, now), side) {
                     (Ok(outstanding), _) => outstanding,
                     (Err(DeadPeer), _) if link.outlives(side) => true,
@@ -315,7 +314,7 @@ impl SessionEntry {
                     (Err(DeadPeer), Side::Server) => return Err(CloseReason::ServerAbort),
                 };
                 if outstanding {
-                    next = next.min(in_ms(watched.keepalive / 2));
+                    next = next.min(watched.keepalive / 2);
                 }
             }
         }
@@ -329,7 +328,7 @@ impl SessionEntry {
     }
 
     /// Returns the milliseconds until the next check, or the timeout that ends the session. The
-    /// kernel's send queues are read only when a timer appears to have expired.
+    /// send queues are read only when a timer appears to have expired.
     fn check_timeouts(&self, link: &ServerLink, now: u32) -> Result<u32, CloseReason> {
         match self.ends.iter().filter_map(|end| end.left(now)).min() {
             Some(0) if self.protocol == Protocol::Udp => return Err(CloseReason::Idle),
@@ -380,12 +379,23 @@ impl SessionEntry {
 struct DeadPeer;
 
 /// The socket and keepalive setting of one side.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct SocketWatch {
     /// Open for as long as the session is in the table.
-    pub(crate) socket: SocketHandle,
-    /// The idle time before keepalive probes start. Zero disables them.
-    pub(crate) keepalive: Duration,
+    socket: StreamHandle,
+    /// Milliseconds of idle time before keepalive probes start. Zero disables them.
+    keepalive: u32,
+}
+
+impl SocketWatch {
+    pub(crate) fn new(socket: StreamHandle, keepalive: Duration) -> SocketWatch {
+        let keepalive = in_ms(keepalive);
+        SocketWatch { socket, keepalive }
+    }
+
+    fn keepalive(&self) -> Duration {
+        Duration::from_millis(self.keepalive.into())
+    }
 }
 
 /// The counters and timers of one side.
@@ -429,10 +439,10 @@ impl SideState {
     }
 
     /// Reads the send queue of `socket`, if one is open, and records its progress as activity.
-    fn activity(&self, socket: Option<SocketHandle>, now: u32) -> Activity {
+    fn activity(&self, socket: Option<&StreamHandle>, now: u32) -> Activity {
         let active_at = self.active_at.load(Relaxed);
         let mut idle = now.wrapping_sub(active_at);
-        let queue = socket.map(tcp_state::send_queue);
+        let queue = socket.map(StreamHandle::send_queue);
         // With the same length and no write in between, the kernel has only retransmitted.
         let seen = self.seen.each_ref().map(|value| value.load(Relaxed));
         if let Some(queue) = queue.filter(|queue| [queue.bytes, active_at] != seen) {
@@ -445,7 +455,7 @@ impl SideState {
             timeout: self.timeout.load(Relaxed),
             fin_timeout: self.fin_timeout.load(Relaxed),
             half_closed: self.half_closed.load(Relaxed),
-            queued: queue.is_some_and(|queue| queue.waiting() > 0),
+            queued: queue.is_some_and(is_draining),
             idle,
         }
     }
@@ -463,8 +473,8 @@ impl SideState {
         if (active_since_clear as i32) < 0 {
             return Ok(false);
         }
-        match tcp_state::silent_for(watched.socket) {
-            Some(silent) if silent >= watched.keepalive * 2 => Err(DeadPeer),
+        match watched.socket.silent_for() {
+            Some(silent) if silent >= watched.keepalive() * 2 => Err(DeadPeer),
             Some(_) => Ok(true),
             None => {
                 // Plus one, so that activity in this millisecond does not cause another query.
@@ -490,7 +500,7 @@ struct Activity {
     fin_timeout: u32,
     /// The other side has finished sending to this side.
     half_closed: bool,
-    /// Bytes for this side wait in the kernel's send queue.
+    /// Bytes for this side wait in the send queue.
     queued: bool,
     /// Time since data last moved to or from this side.
     idle: u32,

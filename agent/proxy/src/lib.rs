@@ -13,7 +13,8 @@
 //!                  +-- one worker per core; a session stays on its worker
 //! ```
 //!
-//! A UDP session is a flow of datagrams; see `udp`.
+//! A UDP session is a flow of datagrams; see `udp`. In packet mode, clients come from `ha-packet`
+//! instead of kernel sockets, and `tcp::stream` hides the difference from the sessions.
 //!
 //! | resource | limit |
 //! |---|---|
@@ -51,6 +52,7 @@ mod tcp;
 mod timer_wheel;
 mod trace;
 mod udp;
+mod vip_listener;
 #[cfg(windows)]
 mod windows;
 mod worker;
@@ -71,6 +73,7 @@ pub use outbox::{DropCounter, OutboxReader};
 
 pub use settings::{Clock, ListenMode, ProxyError, ProxySettings};
 pub use tcp::PROXY_HEADER_TIMEOUT;
+pub use vip_listener::VipListener;
 
 #[cfg(target_os = "linux")]
 pub(crate) use linux as platform;
@@ -91,7 +94,7 @@ use run::{SharedListeners, WorkerInit};
 use shared::Shared;
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc as std_mpsc;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -151,7 +154,11 @@ impl Proxy {
             limits.sessions
         };
         let shared = Arc::new(Shared {
-            intercepts: settings.listen_mode != ListenMode::Bind,
+            intercepts: matches!(settings.listen_mode, ListenMode::Transparent { .. }),
+            packets: match &settings.listen_mode {
+                ListenMode::Packet(clients) => Some(clients.clone()),
+                ListenMode::Transparent { .. } | ListenMode::Bind => None,
+            },
             clock,
             stats: stats::Stats::new(gate.counter()),
             probes: Default::default(),
@@ -168,7 +175,7 @@ impl Proxy {
             last_ticks: (0..workers).map(|_| Default::default()).collect(),
         });
         let (binds, tcp, udp) = (
-            settings.listen_mode == ListenMode::Bind,
+            matches!(settings.listen_mode, ListenMode::Bind),
             watch::Sender::default(),
             watch::Sender::default(),
         );
@@ -181,14 +188,17 @@ impl Proxy {
             health: ProxyHealth::default(),
             feeds: Mutex::new(Some(SessionFeeds { journal, log })),
         };
+        let packets = shared.packets.iter();
+        let mut queues = packets.flat_map(|clients| clients.datagram_queues(workers));
         for (index, (journal, log)) in journals.into_iter().zip(logs).enumerate() {
-            let own = WorkerListeners::open(settings.listen_mode)?;
+            let own = WorkerListeners::open(&settings.listen_mode)?;
             proxy.health.add_listeners(own.at.iter().copied());
             let start = WorkerInit {
                 index,
                 shared: shared.clone(),
                 view: view.clone(),
                 own,
+                datagrams: queues.next(),
                 journal,
                 log,
                 tcp: SharedListeners::of(&tcp, binds && index == 0),
@@ -203,6 +213,7 @@ impl Proxy {
         let (mode, proxy_port) = match settings.listen_mode {
             ListenMode::Transparent { port } => ("transparent", Some(port)),
             ListenMode::Bind => ("bind", None),
+            ListenMode::Packet(_) => ("packet", None),
         };
         tracing::info!(workers, sessions_max = shared.sessions_max, %mode, proxy_port, "data plane started");
         Ok(proxy)
@@ -225,13 +236,11 @@ impl Proxy {
     ///
     /// # Errors
     /// The errors of `bind`.
-    pub fn listen_on_vip(&self, at: SocketAddr) -> io::Result<TcpListener> {
-        let listener = if self.shared.intercepts {
-            sys::listen_transparent(at)
-        } else {
-            sys::listen(at)
-        };
-        listener.inspect(sys::fin_on_close)
+    ///
+    /// # Panics
+    /// The caller is not in a tokio runtime.
+    pub fn listen_on_vip(&self, at: SocketAddr) -> io::Result<VipListener> {
+        VipListener::open(&self.shared, at)
     }
 
     /// A snapshot of all counters.

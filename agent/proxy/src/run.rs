@@ -23,6 +23,7 @@ use ha_core::routing::close::CloseReason;
 use ha_core::routing::journal::JournalEntry;
 use ha_core::routing::session_log::LogLine;
 use ha_core::routing::view::View;
+use ha_packet::Datagrams;
 use std::net::{TcpListener, UdpSocket};
 use std::pin::pin;
 use std::sync::Arc;
@@ -44,6 +45,8 @@ pub(super) struct WorkerInit {
     pub(super) shared: Arc<Shared>,
     pub(super) view: watch::Receiver<Arc<View>>,
     pub(super) own: WorkerListeners,
+    /// This worker's share of the datagrams, in packet mode.
+    pub(super) datagrams: Option<Datagrams>,
     pub(super) journal: Outbox<JournalEntry>,
     pub(super) log: Outbox<LogLine>,
     pub(super) tcp: SharedListeners<TcpListener>,
@@ -93,6 +96,13 @@ pub(super) fn run(start: WorkerInit) -> std::io::Result<()> {
         for socket in start.own.datagrams {
             let receiving = receiver.clone().run(socket, SocketRole::Anywhere);
             essential.push(spawn_local(receiving));
+        }
+        if let Some(clients) = worker.shared.packets.clone() {
+            let accepting = accept::accept_packet_clients(worker.clone(), clients);
+            essential.push(spawn_local(accepting));
+        }
+        if let Some(queue) = start.datagrams {
+            essential.push(spawn_local(receiver.clone().run_packet_queue(queue)));
         }
         essential.push(spawn_local(listen::follow(start.tcp.open, {
             let worker = worker.clone();

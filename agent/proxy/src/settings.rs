@@ -1,6 +1,7 @@
 //! The proxy's startup settings and startup errors.
 
 use ha_core::base::time::{Instant, Timestamp};
+use ha_packet::Clients;
 
 /// The proxy's time source. These functions are called on every accept and must be cheap.
 #[derive(Clone, Copy, Debug)]
@@ -11,8 +12,8 @@ pub struct Clock {
     pub wall: fn() -> Timestamp,
 }
 
-/// How client connections reach the proxy's sockets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How client connections reach the proxy.
+#[derive(Clone, Debug)]
 pub enum ListenMode {
     /// The kernel (`tproxy`) redirects all configured ports to one transparent TCP listener and one
     /// UDP socket per worker, on 127.0.0.1 and `::1`. While the gate is closed, the listeners stay
@@ -24,10 +25,12 @@ pub enum ListenMode {
     /// Listeners on the frontends' own addresses, open only while the gate is open. They are
     /// exclusive: a second process gets `EADDRINUSE`.
     Bind,
+    /// Connections and datagrams come from `ha-packet`. The kernel has no socket on a virtual IP.
+    Packet(Clients),
 }
 
 /// The proxy's startup settings.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct ProxySettings {
     /// Worker threads, clamped to 1..=64.
     pub workers: usize,

@@ -8,6 +8,7 @@ use super::recent_clients::RecentClients;
 use super::settings::Clock;
 use super::stats::Stats;
 use super::table::Table;
+use ha_packet::Clients;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use tokio_util::sync::CancellationToken;
@@ -15,6 +16,8 @@ use tokio_util::sync::CancellationToken;
 pub(super) struct Shared {
     /// The kernel redirects clients to the proxy, so no exclusive bind protects the address.
     pub(super) intercepts: bool,
+    /// The source of clients in packet mode.
+    pub(super) packets: Option<Clients>,
     pub(super) clock: Clock,
     pub(super) gate: Arc<WatchedGate>,
     pub(super) binder: Arc<dyn Binder>,

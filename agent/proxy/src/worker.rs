@@ -7,9 +7,9 @@ use super::shared::Shared;
 use super::stats::RouteStats;
 use super::sweep::Sweep;
 use super::table::Table;
-use crate::platform::handle::AsSocket;
-use crate::platform::sockets::{self as sys, ReserveFd};
+use crate::platform::sockets::ReserveFd;
 use crate::platform::splice::Pipes;
+use crate::tcp::stream::Accepted;
 use ha_core::base::hash::mix;
 use ha_core::model::{OnDown, Protocol};
 use ha_core::routing::balance::RoundRobinStates;
@@ -214,10 +214,10 @@ impl Worker {
     }
 
     /// Prepares to abort a client's connection. Closing it sends a reset, or nothing if the lease
-    /// has expired.
-    pub(super) fn prepare_abort(&self, client: &impl AsSocket) {
+    /// has expired. Packet mode needs no help with that: it checks the lease before every frame.
+    pub(super) fn prepare_abort(&self, client: &impl Accepted) {
         if self.shared.intercepts && self.shared.gate.has_lapsed((self.shared.clock.now)()) {
-            sys::silent_on_close(client);
+            client.silent_on_close();
         }
     }
 

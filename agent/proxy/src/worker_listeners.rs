@@ -19,15 +19,15 @@ pub(super) struct WorkerListeners {
 impl WorkerListeners {
     /// # Errors
     /// A socket cannot be opened. IPv6 sockets are skipped on a machine without IPv6.
-    pub(super) fn open(reach: ListenMode) -> Result<WorkerListeners, ProxyError> {
+    pub(super) fn open(reach: &ListenMode) -> Result<WorkerListeners, ProxyError> {
         let mut own = WorkerListeners::default();
         let port = match reach {
-            ListenMode::Bind => {
+            ListenMode::Bind | ListenMode::Packet(_) => {
                 let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
                 own.listen(address, sys::listen(address), |_| ListenerKind::Check)?;
                 return Ok(own);
             }
-            ListenMode::Transparent { port } => port,
+            ListenMode::Transparent { port } => *port,
         };
         own.open_transparent(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))?;
         match own.open_transparent(SocketAddr::from((Ipv6Addr::LOCALHOST, port))) {

@@ -36,8 +36,8 @@ mod view;
 pub use host::{ClientFactory, Host, WebUser};
 pub use response::{Body, HttpResponse};
 pub use server::{
-    BODY_MAX, ByteStream, CONNECTIONS_MAX, ConnectionCounts, HEADERS_MAX, ListenerOptions,
-    READ_TIMEOUT, TlsHandshake, WRITE_TIMEOUT, serve,
+    BODY_MAX, ByteStream, CONNECTIONS_MAX, ConnectionCounts, HEADERS_MAX, Listener,
+    ListenerOptions, READ_TIMEOUT, TlsHandshake, WRITE_TIMEOUT, serve,
 };
 pub use sign_in::{LINK_TTL, SESSION_TTL, SIGN_IN_FAILURE_WINDOW, SIGN_IN_FAILURES_MAX};
 pub use site::{Ingress, Site};

@@ -19,13 +19,15 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader, ReadBuf,
+};
+use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{Sleep, sleep, timeout};
@@ -51,9 +53,27 @@ const HTTPS_REQUIRED: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/p
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
 
+/// A source of connections.
+pub trait Listener: Send {
+    /// Waits for a connection, and returns it with the client's address. The connection must not
+    /// delay small writes.
+    fn next_client(
+        &mut self,
+    ) -> impl Future<Output = io::Result<(Box<dyn ByteStream>, SocketAddr)>> + Send;
+}
+
+impl Listener for TcpListener {
+    async fn next_client(&mut self) -> io::Result<(Box<dyn ByteStream>, SocketAddr)> {
+        let (stream, from) = self.accept().await?;
+        // A failure here would also show in the first read.
+        let _ = stream.set_nodelay(true);
+        Ok((Box::new(stream), from))
+    }
+}
+
 type Handshake = Pin<Box<dyn Future<Output = io::Result<Box<dyn ByteStream>>> + Send>>;
 /// Performs the TLS handshake. The agent provides the implementation.
-pub type TlsHandshake = Arc<dyn Fn(TcpStream) -> Handshake + Send + Sync>;
+pub type TlsHandshake = Arc<dyn Fn(Box<dyn ByteStream>) -> Handshake + Send + Sync>;
 
 /// The access settings of a listener.
 #[derive(Clone)]
@@ -67,11 +87,16 @@ pub struct ListenerOptions {
 }
 
 /// Accepts connections and serves them on the runtime `on`. Dropping the future closes them.
-pub async fn serve(listener: TcpListener, door: ListenerOptions, site: Arc<Site>, on: Handle) {
+pub async fn serve(
+    mut listener: impl Listener,
+    door: ListenerOptions,
+    site: Arc<Site>,
+    on: Handle,
+) {
     let (mut connections, door) = (JoinSet::new(), Arc::new(door));
     loop {
         while connections.try_join_next().is_some() {}
-        let (stream, from) = match listener.accept().await {
+        let (stream, from) = match listener.next_client().await {
             Ok((stream, from)) => (stream, from.ip().to_canonical()),
             Err(error) => {
                 tracing::debug!(%error, "web connection accept failed");
@@ -94,24 +119,22 @@ pub async fn serve(listener: TcpListener, door: ListenerOptions, site: Arc<Site>
 }
 
 async fn serve_stream(
-    stream: TcpStream,
+    stream: Box<dyn ByteStream>,
     from: IpAddr,
     door: &ListenerOptions,
     site: Arc<Site>,
 ) -> io::Result<()> {
-    stream.set_nodelay(true)?;
     let anonymous = door.plain.iter().any(|network| network.contains(from));
-    let mut first = [0];
     let (wire, open, tls): (Box<dyn ByteStream>, bool, bool) = match &door.secure {
-        None => (Box::new(stream), false, false),
+        None => (stream, false, false),
         Some(secure) => {
-            timeout(READ_TIMEOUT, stream.peek(&mut first)).await??;
-            if first[0] == HANDSHAKE {
+            // The buffer only holds the first byte for a look. Larger reads bypass it.
+            let mut stream = Box::new(BufReader::with_capacity(1, stream));
+            if timeout(READ_TIMEOUT, stream.fill_buf()).await?? == [HANDSHAKE] {
                 (timeout(READ_TIMEOUT, secure(stream)).await??, false, true)
             } else if anonymous {
-                (Box::new(stream), true, false)
+                (stream, true, false)
             } else {
-                let mut stream = stream;
                 return timeout(READ_TIMEOUT, stream.write_all(HTTPS_REQUIRED)).await?;
             }
         }

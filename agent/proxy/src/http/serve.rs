@@ -11,6 +11,7 @@ use super::timers::{HttpTimers, Phase};
 use crate::dispatch::ServerHold;
 use crate::entry::Side;
 use crate::tcp::relay::CloseMode;
+use crate::tcp::stream::Stream;
 use futures_util::FutureExt as _;
 use ha_core::model::{ForwardFor, HttpMode};
 use ha_core::routing::close::CloseReason;
@@ -19,7 +20,6 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// How long input is discarded after an invalid request.
@@ -37,8 +37,8 @@ pub(crate) enum HttpOutcome {
 
 /// A session that continues in TCP mode.
 pub(crate) struct Upgraded {
-    pub(crate) server: TcpStream,
-    pub(crate) held: ServerHold<TcpStream>,
+    pub(crate) server: Stream,
+    pub(crate) held: ServerHold<Stream>,
     /// The bytes from the client and from the server that have yet to be forwarded.
     pub(crate) buffered: [Vec<u8>; 2],
     /// The request, for the session log.
@@ -56,7 +56,7 @@ fn is_excepted(timers: &HttpTimers) -> bool {
 /// Serves a client's requests.
 pub(crate) async fn serve(
     timers: Rc<HttpTimers>,
-    client: Rc<TcpStream>,
+    client: Rc<Stream>,
     mode: HttpMode,
 ) -> HttpOutcome {
     let forwardfor = if is_excepted(&timers) {

@@ -3,11 +3,10 @@
 use super::timers::HttpTimers;
 use crate::dispatch::ServerHold;
 use crate::entry::{Side, SocketWatch};
-use crate::platform::handle::SocketHandle;
-use crate::platform::sockets as sys;
 use crate::pool::Acquired;
 use crate::records;
 use crate::tcp::connect::{find, send_proxy_header};
+use crate::tcp::stream::Stream;
 use crate::trace::SessionTrace;
 use ha_core::base::id::ServerId;
 use ha_core::routing::close::CloseReason;
@@ -17,14 +16,12 @@ use std::io::ErrorKind;
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
-use tokio::io::ReadBuf;
-use tokio::net::TcpStream;
 
 /// Dropping the connection closes the socket and then frees the slot.
 pub(super) struct ServerConnection {
     /// `None` after an upgrade.
-    pub(super) socket: Option<Rc<TcpStream>>,
-    held: ServerHold<TcpStream>,
+    pub(super) socket: Option<Rc<Stream>>,
+    held: ServerHold<Stream>,
     id: ServerId,
     /// The connection is closed after the current response.
     pub(super) closes: bool,
@@ -37,7 +34,7 @@ impl ServerConnection {
     /// Selects a server for the client, takes a slot and connects.
     pub(super) async fn connect(
         timers: &Rc<HttpTimers>,
-        client: &TcpStream,
+        client: &Stream,
     ) -> Result<ServerConnection, CloseReason> {
         let (worker, entry) = (&timers.worker, &timers.entry);
         let mut held = ServerHold::default();
@@ -55,10 +52,9 @@ impl ServerConnection {
         }
         send_proxy_header(entry, &forward, &mut stream).await?;
         let ends = [
-            (SocketHandle::of(client), forward.client_keepalive),
-            (SocketHandle::of(&stream), forward.server_keepalive),
-        ]
-        .map(|(socket, keepalive)| SocketWatch { socket, keepalive });
+            SocketWatch::new(client.handle(), forward.client_keepalive),
+            SocketWatch::new(stream.handle(), forward.server_keepalive),
+        ];
         let now = worker.coarse();
         entry.attach_server(stats, &forward, ends, now);
         timers.set_timeouts(forward.client_timeout, forward.server_timeout);
@@ -67,7 +63,7 @@ impl ServerConnection {
         entry.stop(Side::Client);
         entry.stop(Side::Server);
         // Headers and body are separate writes, which Nagle's algorithm would delay.
-        let undelayed = stream.set_nodelay(true);
+        let undelayed = stream.set_nodelay();
         undelayed.map_err(|_| CloseReason::ServerAbort)?;
         Ok(ServerConnection {
             socket: Some(Rc::new(stream)),
@@ -82,7 +78,7 @@ impl ServerConnection {
     /// Completes when an idle connection has data, an EOF or an error.
     pub(super) fn poll_unusable(&self, cx: &mut Context<'_>) -> Poll<()> {
         match &self.socket {
-            Some(socket) => socket.poll_peek(cx, &mut ReadBuf::new(&mut [0])).map(drop),
+            Some(socket) => socket.poll_peek(cx, &mut [0]).map(drop),
             None => Poll::Ready(()),
         }
     }
@@ -94,7 +90,7 @@ impl ServerConnection {
         let peeked = self
             .socket
             .as_deref()
-            .map(|socket| sys::peek(socket, &mut [0]));
+            .map(|socket| socket.peek_now(&mut [0]));
         let alive = matches!(peeked, Some(Err(e)) if e.kind() == ErrorKind::WouldBlock);
         alive && self.is_still_eligible() && self.take_slot()
     }
@@ -146,7 +142,7 @@ impl ServerConnection {
     }
 
     /// Gives up the socket and the slot after an upgrade.
-    pub(super) fn into_parts(mut self) -> Option<(TcpStream, ServerHold<TcpStream>)> {
+    pub(super) fn into_parts(mut self) -> Option<(Stream, ServerHold<Stream>)> {
         let stream = Rc::try_unwrap(self.socket.take()?).ok()?;
         Some((stream, std::mem::take(&mut self.held)))
     }
@@ -158,7 +154,7 @@ impl Drop for ServerConnection {
             return;
         };
         if !self.busy {
-            sys::fin_on_close(&*socket);
+            socket.fin_on_close();
         }
         let (worker, entry) = (&self.timers.worker, &self.timers.entry);
         let broken = entry.cut().or(self.timers.broken());

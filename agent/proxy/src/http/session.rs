@@ -3,15 +3,15 @@
 use super::headers::ForwardedHeaders;
 use super::server::ServerConnection;
 use super::timers::HttpTimers;
+use crate::tcp::stream::Stream;
 use ha_core::routing::close::CloseReason;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::task::Context;
-use tokio::net::TcpStream;
 
 pub(super) struct HttpSession {
     pub(super) timers: Rc<HttpTimers>,
-    client: Rc<TcpStream>,
+    client: Rc<Stream>,
     pub(super) forwarded_headers: ForwardedHeaders,
     pub(super) server: RefCell<Option<ServerConnection>>,
     /// Both sides have switched to another protocol.
@@ -21,7 +21,7 @@ pub(super) struct HttpSession {
 impl HttpSession {
     pub(super) fn new(
         timers: Rc<HttpTimers>,
-        client: Rc<TcpStream>,
+        client: Rc<Stream>,
         forwarded_headers: ForwardedHeaders,
     ) -> Rc<HttpSession> {
         Rc::new(HttpSession {
@@ -50,7 +50,7 @@ impl HttpSession {
     }
 
     /// Returns the server's socket, and whether it is closed after the response.
-    pub(super) fn begin_request(&self) -> Option<(Rc<TcpStream>, bool)> {
+    pub(super) fn begin_request(&self) -> Option<(Rc<Stream>, bool)> {
         let mut server = self.server.borrow_mut();
         let server = server.as_mut()?;
         server.busy = true;

@@ -4,17 +4,14 @@ use super::HEADERS_MAX;
 use super::syntax::{InvalidHttp, Parsed, skip_empty_lines};
 use super::timers::HttpTimers;
 use crate::entry::Side;
-use crate::platform::handle::SocketHandle;
-use crate::platform::{sockets as sys, tcp_state};
 use crate::tcp::delivery::{DeliveryError, delivered};
+use crate::tcp::stream::Stream;
 use crate::worker::BUFFER;
 use ha_core::routing::close::CloseReason;
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::time::Duration;
-use tokio::io::Interest;
-use tokio::net::TcpStream;
 
 /// The size of a read while headers are expected.
 const HEAD_READ: usize = 8 * 1024;
@@ -27,7 +24,7 @@ pub(super) enum HeadError {
 }
 
 pub(super) struct Socket<'a> {
-    stream: &'a TcpStream,
+    stream: &'a Stream,
     timers: &'a HttpTimers,
     side: Side,
     /// The kernel reports a reset only once. After that, a read returns what looks like an EOF.
@@ -35,7 +32,7 @@ pub(super) struct Socket<'a> {
 }
 
 impl<'a> Socket<'a> {
-    pub(super) fn new(side: Side, stream: &'a TcpStream, timers: &'a HttpTimers) -> Socket<'a> {
+    pub(super) fn new(side: Side, stream: &'a Stream, timers: &'a HttpTimers) -> Socket<'a> {
         Socket {
             stream,
             timers,
@@ -64,22 +61,14 @@ impl<'a> Socket<'a> {
                 .await
                 .map_err(|_| self.aborted())?;
             input.reserve_exact(room.saturating_sub(input.len()).max(HEAD_READ));
-            match self.stream.try_read_buf(input) {
+            match self.stream.try_append(input) {
                 Err(e) if e.kind() == ErrorKind::WouldBlock => {}
                 Err(_) => return Err(self.aborted()),
-                Ok(0)
-                    if (self.had_error.get() || tcp_state::VERIFY_EVERY_EOF)
-                        && !tcp_state::received_fin(SocketHandle::of(self.stream)) =>
-                {
+                Ok(0) if self.stream.is_false_eof(self.had_error.get()) => {
                     return Err(self.aborted());
                 }
                 Ok(0) => return Ok(0),
                 Ok(length) => {
-                    if input.len() < input.capacity() {
-                        // The socket is drained. Clearing its readiness saves a system call.
-                        let drained = || Err::<(), _>(ErrorKind::WouldBlock.into());
-                        let _ = self.stream.try_io(Interest::READABLE, drained);
-                    }
                     let worker = &self.timers.worker;
                     worker
                         .sweep
@@ -122,7 +111,7 @@ impl<'a> Socket<'a> {
         }
     }
 
-    /// Hands all of `bytes` to the kernel.
+    /// Puts all of `bytes` in the send queue.
     pub(super) async fn write(&self, mut bytes: &[u8]) -> Result<(), CloseReason> {
         let timers = self.timers;
         while !bytes.is_empty() {
@@ -147,12 +136,12 @@ impl<'a> Socket<'a> {
     }
 
     pub(super) fn finish_writing(&self) {
-        sys::finish_writing(self.stream);
+        self.stream.finish_writing();
     }
 
     /// Whether the peer has acknowledged everything that was written.
     pub(super) fn is_delivered(&self) -> bool {
-        tcp_state::unacknowledged(SocketHandle::of(self.stream)) == 0
+        self.stream.handle().unacknowledged() == 0
     }
 
     /// Waits until the peer has acknowledged everything that was written.
@@ -162,7 +151,7 @@ impl<'a> Socket<'a> {
             // The server's idle timer runs for the whole exchange.
             Side::Server => Duration::ZERO,
         };
-        match delivered(SocketHandle::of(self.stream), stall_limit).await {
+        match delivered(&self.stream.handle(), stall_limit).await {
             Ok(()) => Ok(()),
             Err(DeliveryError::Stalled) => Err(CloseReason::ClientTimeout),
             Err(DeliveryError::Lost(_)) => Err(self.aborted()),
@@ -172,9 +161,9 @@ impl<'a> Socket<'a> {
     /// Like [`Socket::delivered`], but the kernel continues the delivery if the agent stops
     /// meanwhile. This is for a complete upload whose client already has its response.
     pub(super) async fn deliver_upload(&self) -> Result<(), CloseReason> {
-        sys::fin_on_close(self.stream);
+        self.stream.fin_on_close();
         let result = self.delivered().await;
-        sys::reset_on_close(self.stream);
+        self.stream.reset_on_close();
         result
     }
 }

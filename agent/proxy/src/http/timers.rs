@@ -9,8 +9,8 @@
 
 use super::pages::{class_of, page_of};
 use crate::entry::{SessionEntry, Side};
-use crate::platform::sockets as sys;
 use crate::records;
+use crate::tcp::stream::Stream;
 use crate::trace::SessionTrace;
 use crate::worker::Worker;
 use ha_core::routing::close::CloseReason;
@@ -20,7 +20,6 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
@@ -218,7 +217,7 @@ impl HttpTimers {
 
     /// Sends an error page if the client has received no part of a response. Returns its status if
     /// it was sent.
-    pub(crate) fn send_error_page(&self, client: &TcpStream, reason: CloseReason) -> Option<u16> {
+    pub(crate) fn send_error_page(&self, client: &Stream, reason: CloseReason) -> Option<u16> {
         let waits = match self.phase.get() {
             Phase::AwaitingRequest => {
                 reason == CloseReason::RequestTimeout && self.request_started.get()
@@ -227,9 +226,9 @@ impl HttpTimers {
             Phase::Responding => false,
         };
         let page = page_of(reason).filter(|_| waits && !self.blocked.get())?;
-        // The page fits: the kernel has accepted all earlier writes.
+        // The page fits: the send queue has accepted all earlier writes.
         let written = client.try_write(page.whole().as_bytes());
-        sys::finish_writing(client);
+        client.finish_writing();
         written.ok().map(|_| page.status.as_u16())
     }
 }

@@ -115,16 +115,7 @@ pub(crate) async fn aborted(socket: &tokio::net::TcpStream) {
 
 /// Copies received bytes without consuming them. Returns 0 at EOF.
 pub(crate) fn peek(socket: &impl AsFd, room: &mut [u8]) -> io::Result<usize> {
-    receive_as(socket, room, RecvFlags::PEEK)
-}
-
-/// Reads received bytes. Returns 0 at EOF.
-pub(crate) fn receive(socket: &impl AsFd, room: &mut [u8]) -> io::Result<usize> {
-    receive_as(socket, room, RecvFlags::empty())
-}
-
-fn receive_as(socket: &impl AsFd, room: &mut [u8], flags: RecvFlags) -> io::Result<usize> {
-    Ok(rustix::net::recv(socket, room, flags)?.0)
+    Ok(rustix::net::recv(socket, room, RecvFlags::PEEK)?.0)
 }
 
 /// Sends a FIN after the queued bytes.

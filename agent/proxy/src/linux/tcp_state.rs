@@ -4,6 +4,7 @@
 
 use super::handle::SocketHandle;
 use super::sockets::set_int;
+use ha_tcp::SendQueue;
 use std::time::Duration;
 
 // Values of `tcpi_state`, from `include/net/tcp_states.h`.
@@ -15,24 +16,6 @@ const CLOSING: u8 = 11;
 
 /// Whether every EOF needs [`received_fin`], and not only one that follows a failed write.
 pub(crate) const VERIFY_EVERY_EOF: bool = false;
-
-/// The send queue of a connection.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SendQueue {
-    /// Bytes that were written and that the peer has not acknowledged.
-    pub(crate) bytes: u32,
-    /// The connection has ended, so these bytes will never arrive.
-    pub(crate) closed: bool,
-    /// Milliseconds since data last moved to the peer. Zero-window probes do not count.
-    pub(crate) moved_ago: u32,
-}
-
-impl SendQueue {
-    /// Bytes that the kernel is still trying to deliver.
-    pub(crate) const fn waiting(&self) -> u32 {
-        if self.closed { 0 } else { self.bytes }
-    }
-}
 
 pub(crate) fn send_queue(socket: SocketHandle) -> SendQueue {
     // The state is read first: once it says CLOSE, the length cannot change.

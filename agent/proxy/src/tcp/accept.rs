@@ -13,9 +13,10 @@
 //!
 //! Accepting continues when file descriptors run out: a spare one is used to accept and reset. In
 //! `bind` mode, a frontend at its `maxconn` leaves new connections in the kernel's backlog. In
-//! transparent mode all frontends share a listener, so they wait in the proxy; see `session`.
+//! the other modes all frontends share a listener, so they wait in the proxy; see `session`.
 
 use super::session::{self, Admission};
+use super::stream::{Accepted, Stream};
 use super::vip_probe;
 use crate::client_limits::ClientPermit;
 use crate::health::BANNER;
@@ -25,7 +26,9 @@ use crate::pool::{Acquired, Slot};
 use crate::worker::Worker;
 use ha_core::control::vip_probe::ClientPath;
 use ha_core::model::Protocol;
+use ha_packet::Clients;
 use std::io::{self, Write};
+use std::iter;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -72,7 +75,7 @@ pub(crate) async fn accept_loop(
             }
             let place = place(&worker, kind).await;
             match sys::accept(&listener) {
-                Ok((stream, client)) => admit(&worker, stream, client, kind, place),
+                Ok((stream, client)) => admit_socket(&worker, stream, client, kind, place),
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
                     ready.clear_ready();
                     break;
@@ -94,6 +97,23 @@ pub(crate) async fn accept_loop(
                     tokio::time::sleep(ERROR_PAUSE).await;
                 }
             }
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Accepts the connections of packet mode until the task is aborted. All workers share the queue.
+pub(crate) async fn accept_packet_clients(worker: Rc<Worker>, clients: Clients) {
+    loop {
+        let first = clients.accept().await;
+        let waiting = iter::once(first).chain(iter::from_fn(|| clients.try_accept()));
+        for (accepted, connection) in (1..=BATCH).zip(waiting) {
+            if accepted == BATCH {
+                let shared = &worker.shared;
+                shared.probes.note_backlog((shared.clock.now)());
+            }
+            let (client, local) = (connection.peer_addr(), connection.local_addr());
+            admit(&worker, Stream::Packet(connection), client, local, None);
         }
         tokio::task::yield_now().await;
     }
@@ -126,7 +146,7 @@ async fn place(worker: &Worker, kind: ListenerKind) -> Option<Slot> {
     }
 }
 
-fn admit(
+fn admit_socket(
     worker: &Rc<Worker>,
     stream: TcpStream,
     client: SocketAddr,
@@ -142,6 +162,16 @@ fn admit(
             Err(_) => return,
         },
     };
+    admit(worker, stream, client, local, place);
+}
+
+fn admit(
+    worker: &Rc<Worker>,
+    stream: impl Accepted,
+    client: SocketAddr,
+    local: SocketAddr,
+    place: Option<Slot>,
+) {
     if !vip_probe::is_candidate(worker, client) {
         return admit_client(worker, stream, client, local, place);
     }
@@ -153,7 +183,7 @@ fn admit(
 
 fn admit_client(
     worker: &Rc<Worker>,
-    stream: TcpStream,
+    stream: impl Accepted,
     client: SocketAddr,
     local: SocketAddr,
     place: Option<Slot>,

@@ -1,5 +1,6 @@
 //! Opens a TCP connection to a server, with a timeout, and gives up if the client aborts.
 
+use super::stream::Stream;
 use crate::dispatch::{self, ConnectError, Connector, ServerHold, find_server};
 use crate::entry::SessionEntry;
 use crate::platform::sockets as sys;
@@ -11,11 +12,11 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpSocket;
 use tokio::time::sleep;
 
-impl Connector for TcpStream {
-    type Server = TcpStream;
+impl Connector for Stream {
+    type Server = Stream;
     const PROVES_LIVENESS: bool = true;
 
     async fn connect(
@@ -23,12 +24,12 @@ impl Connector for TcpStream {
         address: SocketAddr,
         source: Option<IpAddr>,
         within: Duration,
-    ) -> Result<TcpStream, ConnectError> {
+    ) -> Result<Stream, ConnectError> {
         connect(address, source, within, self).await
     }
 
     async fn gone(&self) {
-        sys::aborted(self).await;
+        self.aborted().await;
     }
 }
 
@@ -36,8 +37,8 @@ impl Connector for TcpStream {
 pub(crate) async fn find(
     worker: &Worker,
     entry: &SessionEntry,
-    client: &TcpStream,
-    held: &mut ServerHold<TcpStream>,
+    client: &Stream,
+    held: &mut ServerHold<Stream>,
 ) -> Result<Forward, CloseReason> {
     let mut dispatch = dispatch::begin(entry);
     find_server(
@@ -55,14 +56,14 @@ pub(crate) async fn find(
 pub(crate) async fn send_proxy_header(
     entry: &SessionEntry,
     forward: &Forward,
-    server: &mut TcpStream,
+    server: &mut Stream,
 ) -> Result<(), CloseReason> {
     let header = proxy_header::for_client(forward.send_proxy, entry.ends());
     if header.is_empty() {
         return Ok(());
     }
     // The data follows in a second write, which must not wait for this one's ACK.
-    let undelayed = server.set_nodelay(true);
+    let undelayed = server.set_nodelay();
     undelayed.map_err(|_| CloseReason::ServerAbort)?;
     // A new connection has room for the header, so this does not wait.
     let written = server.write_all(&header).await;
@@ -74,8 +75,8 @@ async fn connect(
     address: SocketAddr,
     source: Option<IpAddr>,
     bound: Duration,
-    client: &TcpStream,
-) -> Result<TcpStream, ConnectError> {
+    client: &Stream,
+) -> Result<Stream, ConnectError> {
     let socket = new_socket(address).map_err(ConnectError::Resources)?;
     sys::reset_on_close(&socket);
     if let Some(source) = source {
@@ -84,8 +85,8 @@ async fn connect(
     }
     tokio::select! {
         biased;
-        connected = socket.connect(address) => connected.map_err(classify),
-        () = sys::aborted(client) => Err(ConnectError::ClientGone),
+        connected = socket.connect(address) => connected.map(Stream::Kernel).map_err(classify),
+        () = client.aborted() => Err(ConnectError::ClientGone),
         () = sleep(bound) => Err(ConnectError::TimedOut),
     }
 }

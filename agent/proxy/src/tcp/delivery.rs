@@ -1,11 +1,10 @@
 //! Waits until a peer has acknowledged the bytes that were written to it.
 //!
-//! A successful write only queues bytes in the kernel. A session therefore keeps its sockets and
-//! its slot until the queues are empty, so that drains, limits and handovers still see it. Tokio
-//! has no event for an empty send queue, so the functions here poll.
+//! A successful write only queues bytes. A session therefore keeps its connections and its slot
+//! until the queues are empty, so that drains, limits and handovers still see it. Tokio has no
+//! event for an empty send queue, so the functions here poll.
 
-use crate::platform::handle::SocketHandle;
-use crate::platform::tcp_state;
+use super::state::StreamHandle;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -27,12 +26,12 @@ pub(crate) enum DeliveryError {
 
 /// Waits until the send queue is empty. A `stall_limit` of zero means no limit.
 pub(crate) async fn delivered(
-    socket: SocketHandle,
+    socket: &StreamHandle,
     stall_limit: Duration,
 ) -> Result<(), DeliveryError> {
     let (mut pause, mut stalled, mut before) = (FIRST_POLL, Duration::ZERO, 0);
     loop {
-        let queue = tcp_state::send_queue(socket);
+        let queue = socket.send_queue();
         if queue.bytes == 0 {
             return Ok(());
         }
@@ -53,11 +52,11 @@ pub(crate) async fn delivered(
 
 /// Completes when a peer whose output has nowhere to go has also stopped reading. Such a peer is
 /// blocked in a write and will not read again until it is reset.
-pub(super) async fn deadlocked(socket: SocketHandle) {
+pub(super) async fn deadlocked(socket: &StreamHandle) {
     loop {
         sleep(SLOWEST_POLL).await;
-        let stalled = Duration::from_millis(tcp_state::send_queue(socket).moved_ago.into());
-        if stalled >= ABORT_GRACE && tcp_state::unread(socket) >= BACKLOG {
+        let stalled = Duration::from_millis(socket.send_queue().moved_ago.into());
+        if stalled >= ABORT_GRACE && socket.unread() >= BACKLOG {
             return;
         }
     }

@@ -6,6 +6,8 @@ pub(crate) mod delivery;
 mod proxy_protocol;
 pub(crate) mod relay;
 mod session;
+pub(crate) mod state;
+pub(crate) mod stream;
 pub(crate) mod vip_probe;
 
 pub use proxy_protocol::PROXY_HEADER_TIMEOUT;

@@ -3,12 +3,12 @@
 //!
 //! The header is limited by [`PROXY_HEADER_TIMEOUT`] and by the protocol's maximum length.
 
-use crate::platform::sockets as sys;
+use super::stream::Stream;
 use ha_core::model::proxy_header::{self as header, HeaderParse, ProxiedAddresses, V2_MAX};
+use std::future::poll_fn;
 use std::io;
 use std::time::Duration;
-use tokio::io::Interest;
-use tokio::net::TcpStream;
+use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 
 /// The timeout for the whole PROXY header, counted from the accept.
@@ -18,7 +18,7 @@ pub const PROXY_HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// The header is invalid or late, or the connection ends.
-pub(super) async fn take(client: &TcpStream) -> io::Result<Option<ProxiedAddresses>> {
+pub(super) async fn take(client: &mut Stream) -> io::Result<Option<ProxiedAddresses>> {
     let late = |_| {
         io::Error::new(
             io::ErrorKind::TimedOut,
@@ -30,31 +30,24 @@ pub(super) async fn take(client: &TcpStream) -> io::Result<Option<ProxiedAddress
         .map_err(late)?
 }
 
-async fn take_all(client: &TcpStream) -> io::Result<Option<ProxiedAddresses>> {
+async fn take_all(client: &mut Stream) -> io::Result<Option<ProxiedAddresses>> {
     let mut bytes = vec![0; V2_MAX];
     let mut taken = 0;
-    client
-        .async_io(Interest::READABLE, || {
-            loop {
-                let seen = sys::peek(client, &mut bytes[taken..])?;
-                if seen == 0 {
-                    return Err(io::ErrorKind::UnexpectedEof.into());
-                }
-                let whole = header::read(&bytes[..taken + seen]);
-                // Consume only header bytes. While the header is incomplete, all bytes belong to
-                // it.
-                let until = match whole {
-                    HeaderParse::Invalid(why) => return Err(io::Error::other(why)),
-                    HeaderParse::Incomplete => taken + seen,
-                    HeaderParse::Complete { length, .. } => length,
-                };
-                let got = sys::receive(client, &mut bytes[taken..until])?;
-                taken += got;
-                match whole {
-                    HeaderParse::Complete { length, ends } if taken == length => return Ok(ends),
-                    _ => {}
-                }
-            }
-        })
-        .await
+    loop {
+        let seen = poll_fn(|cx| client.poll_peek(cx, &mut bytes[taken..])).await?;
+        if seen == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        // Consume only header bytes. While the header is incomplete, all bytes belong to it.
+        let (until, complete) = match header::read(&bytes[..taken + seen]) {
+            HeaderParse::Invalid(why) => return Err(io::Error::other(why)),
+            HeaderParse::Incomplete => (taken + seen, None),
+            HeaderParse::Complete { length, ends } => (length, Some(ends)),
+        };
+        // Tokio takes a read that fills its buffer as a sign that more is waiting.
+        taken += client.read_exact(&mut bytes[taken..until]).await?;
+        if let Some(ends) = complete {
+            return Ok(ends);
+        }
+    }
 }

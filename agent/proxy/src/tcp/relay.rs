@@ -3,17 +3,16 @@
 //! ```text
 //!   client --read--> worker's buffer --write--> server     unsent bytes wait in `pending`,
 //!   client <-write-- worker's buffer <--read--- server     and reading pauses meanwhile
-//!          \-- a bulk transfer goes through a pipe instead (splice) --/
+//!          \-- between kernel sockets, a bulk transfer is spliced --/
 //! ```
 //!
 //! An EOF is forwarded as a half-close, and the other direction continues. The session ends when
 //! both peers have acknowledged everything. The worker runs the timers and counters.
 
 use super::delivery::{ABORT_GRACE, DeliveryError, deadlocked, delivered};
+use super::stream::Stream;
 use crate::entry::{SessionEntry, Side};
-use crate::platform::handle::SocketHandle;
 use crate::platform::splice::Pipe;
-use crate::platform::{sockets as sys, tcp_state};
 use crate::worker::{BUFFER, Worker};
 use ha_core::routing::close::CloseReason;
 use std::future::poll_fn;
@@ -96,8 +95,8 @@ impl Nagle {
 pub(super) async fn relay(
     worker: &Worker,
     (entry, place): (&Arc<SessionEntry>, usize),
-    client: &mut TcpStream,
-    server: &mut TcpStream,
+    client: &mut Stream,
+    server: &mut Stream,
     [by_client, by_server]: [Vec<u8>; 2],
 ) -> (CloseReason, CloseMode) {
     let mut inward = Direction::new(Side::Client, by_client);
@@ -125,7 +124,7 @@ pub(super) async fn relay(
             if inwards {
                 finish_upload(to);
             } else if !other.done {
-                sys::finish_writing(to);
+                to.finish_writing();
             }
             worker
                 .sweep
@@ -161,26 +160,24 @@ pub(super) async fn relay(
 
 /// Forwards the client's EOF. The upload is complete, so the kernel may go on delivering it even
 /// if the agent dies: the client may have disconnected and would not see a failure.
-fn finish_upload(server: &TcpStream) {
-    sys::fin_on_close(server);
-    sys::finish_writing(server);
+fn finish_upload(server: &Stream) {
+    server.fin_on_close();
+    server.finish_writing();
 }
 
 /// Waits for both send queues after both sides have finished sending. The idle timers limit the
 /// wait. The upload comes first, because a client takes the EOF as the receipt for its job.
-async fn finish(client: &TcpStream, server: &TcpStream) -> (CloseReason, CloseMode) {
+async fn finish(client: &Stream, server: &Stream) -> (CloseReason, CloseMode) {
     let failed = |result| matches!(result, Err(DeliveryError::Lost(bytes)) if bytes > TRAILER);
-    let (to_client, to_server) = (SocketHandle::of(client), SocketHandle::of(server));
+    let (to_client, to_server) = (&client.handle(), &server.handle());
     // One byte of this queue is the FIN from `finish_upload`.
-    if tcp_state::unacknowledged(to_server) > 1
-        && failed(delivered(to_server, Duration::ZERO).await)
-    {
+    if to_server.unacknowledged() > 1 && failed(delivered(to_server, Duration::ZERO).await) {
         // The client is reset whether or not it accepts the rest of the response.
         let _ = delivered(to_client, ABORT_GRACE).await;
         return (CloseReason::ServerAbort, CloseMode::Reset);
     }
-    if tcp_state::unacknowledged(to_client) > 0 {
-        sys::finish_writing(client);
+    if to_client.unacknowledged() > 0 {
+        client.finish_writing();
         if failed(delivered(to_client, Duration::ZERO).await) {
             return (CloseReason::ClientAbort, CloseMode::Reset);
         }
@@ -230,11 +227,11 @@ impl Direction {
         &mut self,
         worker: &Worker,
         entry: &Arc<SessionEntry>,
-        from: &mut TcpStream,
-        to: &mut TcpStream,
+        from: &mut Stream,
+        to: &mut Stream,
         exhausted: bool,
     ) -> CloseMode {
-        let survivor = SocketHandle::of(to);
+        let survivor = &to.handle();
         let deliver = async {
             let rest = poll_fn(|cx| {
                 if exhausted || !worker.may_serve() {
@@ -272,11 +269,10 @@ impl Direction {
         cx: &mut Context<'_>,
         worker: &Worker,
         entry: &Arc<SessionEntry>,
-        from: &mut TcpStream,
-        to: &mut TcpStream,
+        from: &mut Stream,
+        to: &mut Stream,
         verify_eof: bool,
     ) -> Poll<Result<(), BrokenSide>> {
-        let verify_eof = verify_eof || tcp_state::VERIFY_EVERY_EOF;
         for _ in 0..ROUNDS {
             match ready!(self.flush(cx, worker, entry, to)) {
                 Ok(()) => {}
@@ -290,13 +286,14 @@ impl Direction {
             if self.eof {
                 return Poll::Ready(Ok(()));
             }
-            let read = if self.uses_pipe(worker) {
-                ready!(self.fill_pipe(cx, from))
-            } else {
-                ready!(self.copy(cx, worker, entry, from, to))
+            let read = match (&*from, &*to) {
+                (Stream::Kernel(from), Stream::Kernel(_)) if self.uses_pipe(worker) => {
+                    ready!(self.fill_pipe(cx, from))
+                }
+                _ => ready!(self.copy(cx, worker, entry, from, to)),
             };
             match read {
-                Ok(0) if verify_eof && !tcp_state::received_fin(SocketHandle::of(from)) => {
+                Ok(0) if from.is_false_eof(verify_eof) => {
                     return Poll::Ready(Err(BrokenSide {
                         side: self.from,
                         reading: true,
@@ -320,10 +317,10 @@ impl Direction {
         cx: &mut Context<'_>,
         worker: &Worker,
         entry: &SessionEntry,
-        to: &mut TcpStream,
+        to: &mut Stream,
     ) -> Poll<io::Result<()>> {
         let to_side = self.to();
-        if let Some(pipe) = &mut self.pipe {
+        if let (Some(pipe), Stream::Kernel(to)) = (&mut self.pipe, &*to) {
             while pipe.held() > 0 {
                 ready!(to.poll_write_ready(cx))?;
                 match to.try_io(Interest::WRITABLE, || pipe.drain(to)) {
@@ -354,8 +351,8 @@ impl Direction {
         cx: &mut Context<'_>,
         worker: &Worker,
         entry: &Arc<SessionEntry>,
-        from: &mut TcpStream,
-        to: &mut TcpStream,
+        from: &mut Stream,
+        to: &mut Stream,
     ) -> Poll<Result<usize, BrokenSide>> {
         let mut buffer = worker.buffer.borrow_mut();
         let mut read = ReadBuf::new(&mut buffer);
@@ -370,7 +367,7 @@ impl Direction {
         self.nagle = nagle;
         if switch_off {
             // A failure here would also show in the write.
-            let _ = to.set_nodelay(true);
+            let _ = to.set_nodelay();
         }
         let mut sent = 0;
         while sent < bytes.len() {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   accepted --> PROXY header --> frontend slot --> dispatch --> relay --> closed
-//!                (if required)    (transparent mode)   `-- in HTTP mode: `http::serve`
+//!                (if required)    (not in bind mode)   `-- in HTTP mode: `http::serve`
 //! ```
 //!
 //! A session is aborted by dropping its task. All clean-up is in [`Session`]'s `Drop`, so no exit
@@ -12,13 +12,13 @@ use super::connect::{find, send_proxy_header};
 use super::delivery::{ABORT_GRACE, DeliveryError, delivered};
 use super::proxy_protocol;
 use super::relay::{CloseMode, relay};
+use super::state::is_draining;
+use super::stream::{Accepted, Stream};
 use crate::client_limits::ClientPermit;
 use crate::dispatch::{ServerHold, take_frontend_slot};
 use crate::entry::{SessionEntry, SocketWatch};
 use crate::events;
 use crate::http::{self, HttpOutcome, HttpTimers, Upgraded};
-use crate::platform::handle::SocketHandle;
-use crate::platform::{sockets as sys, tcp_state};
 use crate::pool::Slot;
 use crate::records;
 use crate::stats::FrontendStats;
@@ -34,15 +34,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::task::spawn_local;
 
 /// A session and the resources that it owns.
 pub(super) struct Session {
     pub(super) worker: Rc<Worker>,
     pub(super) entry: Arc<SessionEntry>,
-    pub(super) client: Rc<TcpStream>,
-    held: ServerHold<TcpStream>,
+    pub(super) client: Rc<Stream>,
+    held: ServerHold<Stream>,
     place: Option<Slot>,
     counted: Option<ClientPermit>,
     /// Set if a PROXY header is expected: the limit to apply to the client that it names.
@@ -73,7 +72,7 @@ pub(super) struct Admission {
 /// Starts a session. Returns `false` and closes the connection if that fails.
 pub(super) fn start(
     worker: &Rc<Worker>,
-    stream: std::net::TcpStream,
+    stream: impl Accepted,
     client: SocketAddr,
     local: SocketAddr,
     admitted: Admission,
@@ -87,8 +86,7 @@ pub(super) fn start(
         client_timeout,
         now,
     } = admitted;
-    // The runtime closes a socket that it cannot register for lack of memory.
-    let Ok(stream) = TcpStream::from_std(stream) else {
+    let Ok(stream) = stream.into_stream() else {
         return false;
     };
     let shared = &worker.shared;
@@ -160,13 +158,9 @@ impl Session {
             counted.fetch_add(1, Relaxed);
         }
         send_proxy_header(&self.entry, &forward, server).await?;
-        let watched = |socket: &TcpStream, keepalive| SocketWatch {
-            socket: SocketHandle::of(socket),
-            keepalive,
-        };
         let ends = [
-            watched(&self.client, forward.client_keepalive),
-            watched(server, forward.server_keepalive),
+            SocketWatch::new(self.client.handle(), forward.client_keepalive),
+            SocketWatch::new(server.handle(), forward.server_keepalive),
         ];
         let now = self.worker.coarse();
         self.entry.attach_server(stats.clone(), &forward, ends, now);
@@ -209,8 +203,8 @@ impl Session {
         } else {
             ending
         };
-        let client = SocketHandle::of(&*self.client);
-        if tcp_state::unacknowledged(client) == 0 || !self.worker.may_serve() {
+        let client = &self.client.handle();
+        if client.unacknowledged() == 0 || !self.worker.may_serve() {
             return (reason, ending);
         }
         if ending == CloseMode::Reset {
@@ -218,7 +212,7 @@ impl Session {
             let _ = delivered(client, ABORT_GRACE).await;
             return (reason, ending);
         }
-        sys::finish_writing(&*self.client);
+        self.client.finish_writing();
         match delivered(client, self.client_timeout).await {
             Ok(()) => (reason, ending),
             Err(DeliveryError::Lost(_)) => (reason, CloseMode::Reset),
@@ -242,7 +236,7 @@ impl Session {
     /// server's once the upload is complete.
     fn prepare_close(&self, reason: CloseReason, ending: CloseMode) {
         if ending == CloseMode::Close && self.worker.may_serve() {
-            return sys::fin_on_close(&*self.client);
+            return self.client.fin_on_close();
         }
         self.worker.prepare_abort(&*self.client);
         let Some(server) = self
@@ -255,8 +249,8 @@ impl Session {
         };
         // When this node stops serving, the kernel still delivers a complete upload.
         let node_stops = matches!(reason, CloseReason::LeaseEnded | CloseReason::Shutdown);
-        if !node_stops || tcp_state::send_queue(SocketHandle::of(server)).waiting() == 0 {
-            sys::reset_on_close(server);
+        if !node_stops || !is_draining(server.handle().send_queue()) {
+            server.reset_on_close();
         }
     }
 
@@ -277,7 +271,8 @@ impl Session {
         let Some(limit) = self.announced.take() else {
             return Ok(());
         };
-        let found = proxy_protocol::take(&self.client).await.map_err(|error| {
+        let stream = Rc::get_mut(&mut self.client).ok_or(CloseReason::Internal)?;
+        let found = proxy_protocol::take(stream).await.map_err(|error| {
             tracing::debug!(peer = %self.entry.client(), %error, "no PROXY header");
             CloseReason::NoProxyHeader
         })?;

@@ -3,11 +3,13 @@
 //! Only a connection from a member's address and a probe's source port is inspected. Unless it
 //! begins with a probe's request, it is admitted like any other, with its bytes unread.
 
+use super::stream::{Accepted, Stream};
 use crate::probe_state::Counted;
 use crate::worker::Worker;
 use ha_core::control::vip_probe::{
     FULL_REQUEST, GREETING, PADDING, SMALL_REQUEST, SOURCE_PORTS, STEP_TIMEOUT,
 };
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -15,7 +17,6 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Longer than a probe's own timeouts, so that a slow probe is not taken for a client.
@@ -40,11 +41,11 @@ pub(super) fn is_candidate(worker: &Worker, client: SocketAddr) -> bool {
     sources.contains_key(&ip)
 }
 
-/// Answers a probe, or passes any other connection to `admit`. The stream is non-blocking.
+/// Answers a probe, or passes any other connection to `admit`.
 pub(super) fn inspect(
     worker: Rc<Worker>,
-    stream: std::net::TcpStream,
-    admit: impl FnOnce(&Rc<Worker>, std::net::TcpStream) + 'static,
+    stream: impl Accepted,
+    admit: impl FnOnce(&Rc<Worker>, Stream) + 'static,
 ) {
     let inspections = &worker.shared.probes.inspections;
     if inspections.load(Relaxed) >= INSPECTIONS_MAX {
@@ -53,12 +54,13 @@ pub(super) fn inspect(
     let counted = Counted::new(inspections);
     tokio::task::spawn_local(async move {
         let _counted = counted;
-        let Ok(mut stream) = TcpStream::from_std(stream) else {
+        let Ok(mut stream) = stream.into_stream() else {
             return;
         };
         let mut request = [0; SMALL_REQUEST.len()];
         // A probe sends its request in one segment.
-        match timeout(PATIENCE, stream.peek(&mut request)).await {
+        let peek = poll_fn(|cx| stream.poll_peek(cx, &mut request));
+        match timeout(PATIENCE, peek).await {
             Ok(Ok(_)) if [SMALL_REQUEST, FULL_REQUEST].contains(&&request) => {
                 // The standby judges the result, so an error needs no handling here.
                 let _ = timeout(PATIENCE, answer(&worker, &mut stream)).await;
@@ -66,16 +68,12 @@ pub(super) fn inspect(
             }
             // A probe that has given up has reset the connection.
             Ok(Err(_)) => {}
-            Ok(Ok(_)) | Err(_) => {
-                if let Ok(stream) = stream.into_std() {
-                    admit(&worker, stream);
-                }
-            }
+            Ok(Ok(_)) | Err(_) => admit(&worker, stream),
         }
     });
 }
 
-async fn answer(worker: &Worker, stream: &mut TcpStream) -> io::Result<()> {
+async fn answer(worker: &Worker, stream: &mut Stream) -> io::Result<()> {
     let may_serve = || match worker.may_serve() {
         true => Ok(()),
         false => Err(io::Error::from(io::ErrorKind::ConnectionAborted)),

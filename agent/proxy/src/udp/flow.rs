@@ -20,11 +20,12 @@ use crate::dispatch::{self, ConnectError, Connector, find_server, take_frontend_
 use crate::entry::{SessionEntry, Side, SocketWatch};
 use crate::events;
 use crate::platform::datagrams::{self, AT_ONCE};
-use crate::platform::handle::{self, Registered, SocketHandle};
+use crate::platform::handle::{self, Registered};
 use crate::platform::sockets as sys;
 use crate::platform::udp_sockets;
 use crate::pool::Slot;
 use crate::records;
+use crate::tcp::state::StreamHandle;
 use ha_core::base::id::ServerId;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::dispatch::{BindingState, StepResult};
@@ -51,6 +52,7 @@ pub(super) struct Flow {
     pub(super) entry: Arc<SessionEntry>,
     /// The flow's index in the worker's table.
     pub(super) number: Cell<usize>,
+    pub(super) reply_path: RefCell<ReplyPath>,
     upstream: RefCell<Upstream>,
     /// Fires when sending has found that the server's port is closed.
     refused: Notify,
@@ -67,7 +69,6 @@ struct Upstream {
 pub(super) struct FlowTask {
     pub(super) udp: Rc<UdpWorker>,
     pub(super) flow: Rc<Flow>,
-    pub(super) reply_path: ReplyPath,
     pub(super) held: dispatch::ServerHold<ServerSocket>,
     pub(super) place: Option<Slot>,
     pub(super) counted: Option<ClientPermit>,
@@ -75,10 +76,15 @@ pub(super) struct FlowTask {
 }
 
 impl Flow {
-    pub(super) fn new(udp: &UdpWorker, entry: Arc<SessionEntry>) -> Rc<Flow> {
+    pub(super) fn new(
+        udp: &UdpWorker,
+        entry: Arc<SessionEntry>,
+        reply_path: ReplyPath,
+    ) -> Rc<Flow> {
         Rc::new(Flow {
             entry,
             number: Cell::new(0),
+            reply_path: RefCell::new(reply_path),
             upstream: RefCell::new(Upstream {
                 server: None,
                 held: FlowBuffer::new(&udp.held),
@@ -241,10 +247,8 @@ impl FlowTask {
         else {
             return Err(CloseReason::Internal);
         };
-        let watched = || SocketWatch {
-            socket: SocketHandle::of(server.get_ref()),
-            keepalive: Duration::ZERO,
-        };
+        let watched =
+            || SocketWatch::new(StreamHandle::of_socket(server.get_ref()), Duration::ZERO);
         let now = worker.coarse();
         entry.attach_server(stats, &forward, [watched(), watched()], now);
         worker.sweep.watch(entry, flow.number.get(), now);
@@ -344,8 +348,8 @@ impl FlowTask {
             from: entry.local,
             to: entry.client(),
         };
-        let reply_sockets = &self.udp.reply_sockets;
-        let answered = reply_sockets.answer(worker, &self.reply_path, envelope, &datagrams);
+        let (reply_sockets, path) = (&self.udp.reply_sockets, self.flow.reply_path.borrow());
+        let answered = reply_sockets.answer(worker, &path, envelope, &datagrams);
         answered.map_err(|_| FlowEnd::LeaseEnded)?;
         Ok(count)
     }

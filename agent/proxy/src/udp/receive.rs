@@ -21,9 +21,11 @@ use crate::platform::datagrams::AT_ONCE;
 use crate::platform::handle;
 use ha_core::model::Protocol;
 use ha_core::routing::close::CloseReason;
+use ha_packet::Datagrams;
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::io;
+use std::iter;
 use std::net::{SocketAddr, UdpSocket};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -125,6 +127,24 @@ impl Receiver {
         }
     }
 
+    /// Reads this worker's datagrams of packet mode until the task is aborted.
+    pub(crate) async fn run_packet_queue(self, queue: Datagrams) {
+        loop {
+            let first = queue.recv().await;
+            let waiting = iter::once(first).chain(iter::from_fn(|| queue.try_recv()));
+            for datagram in waiting.take(ROUNDS * AT_ONCE) {
+                let (client, local) = (datagram.client, datagram.local);
+                if self.udp.worker.may_serve() {
+                    let reply_path = ReplyPath::Packet(datagram.hop);
+                    self.route(FlowKey { client, local }, &[&datagram.payload], &reply_path);
+                } else {
+                    self.refuse(1);
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Processes one batch and returns its size. Fewer than [`AT_ONCE`] means the socket is
     /// drained.
     fn receive(
@@ -167,6 +187,10 @@ impl Receiver {
         // An aborted flow counts as gone.
         let flow = known.filter(|f| f.entry.cut().is_none());
         if let Some(flow) = flow.or_else(|| self.begin(ends, datagrams.len(), reply_path)) {
+            // A client's router may change during a flow.
+            if let ReplyPath::Packet(_) = reply_path {
+                flow.reply_path.replace(reply_path.clone());
+            }
             flow.take(&self.udp, datagrams);
         }
     }
@@ -226,7 +250,7 @@ impl Receiver {
         let began = (now, started);
         let entry = SessionEntry::new(id, Protocol::Udp, client, local, frontend.clone(), began);
         let entry = Arc::new(entry);
-        let flow = Flow::new(&self.udp, entry.clone());
+        let flow = Flow::new(&self.udp, entry.clone(), reply_path.clone());
         self.flows.borrow_mut().insert(ends, flow.clone());
         let listed = FlowGuard {
             flows: self.flows.clone(),
@@ -236,17 +260,17 @@ impl Receiver {
         let running = FlowTask {
             udp: self.udp.clone(),
             flow: flow.clone(),
-            reply_path: reply_path.clone(),
             held: dispatch::ServerHold::default(),
             place: None,
             counted: of_client,
             outcome: CloseReason::Shutdown,
         };
-        let (receiver, reply_path) = (self.clone(), reply_path.clone());
+        let receiver = self.clone();
         worker.table.insert(entry, |number| {
             flow.number.set(number);
             let life = async move {
                 let left = running.run().await;
+                let reply_path = listed.flow.reply_path.borrow().clone();
                 drop(listed);
                 if let Some(left) = left {
                     receiver.route(ends, &left.all(), &reply_path);

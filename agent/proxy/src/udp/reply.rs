@@ -5,6 +5,7 @@ use super::datagram::Envelope;
 use crate::platform::datagrams;
 use crate::platform::udp_sockets::{self, RawSocket};
 use crate::worker::Worker;
+use ha_packet::Hop;
 use std::io;
 use std::net::UdpSocket;
 use std::sync::Weak;
@@ -17,13 +18,15 @@ pub(super) struct ReplySockets {
     v6: Option<RawSocket>,
 }
 
-/// The socket that carries a flow's replies.
+/// What carries a flow's replies.
 #[derive(Clone, Debug)]
 pub(crate) enum ReplyPath {
     /// The worker's raw socket.
     Raw,
     /// The listener that received the flow, while it is open.
     Listener(Weak<UdpSocket>),
+    /// In packet mode: the neighbour from which the latest datagram came.
+    Packet(Hop),
 }
 
 /// The lease has ended, so sending stopped.
@@ -58,7 +61,7 @@ impl ReplySockets {
             if !worker.may_serve() {
                 return Err(LeaseExpired);
             }
-            let (sent, error) = self.send(reply_path, envelope, rest);
+            let (sent, error) = self.send(worker, reply_path, envelope, rest);
             rest = &rest[sent..];
             match error.map(|e| e.kind()) {
                 None | Some(io::ErrorKind::Interrupted) => {}
@@ -75,6 +78,7 @@ impl ReplySockets {
 
     fn send(
         &self,
+        worker: &Worker,
         reply_path: &ReplyPath,
         envelope: Envelope,
         datagrams: &[&[u8]],
@@ -84,6 +88,15 @@ impl ReplySockets {
             ReplyPath::Listener(socket) => match socket.upgrade() {
                 Some(socket) => datagrams::send_to(&socket, envelope.to, datagrams),
                 None => closed(),
+            },
+            ReplyPath::Packet(hop) => match (&worker.shared.packets, datagrams.first()) {
+                (Some(clients), Some(bytes)) => {
+                    let error = clients
+                        .send_datagram(envelope.from, envelope.to, *hop, bytes)
+                        .err();
+                    (usize::from(error.is_none()), error)
+                }
+                _ => closed(),
             },
             ReplyPath::Raw => {
                 let v4 = envelope.from.is_ipv4();

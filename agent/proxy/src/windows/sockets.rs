@@ -3,7 +3,7 @@
 use super::handle::{AsSocket, SocketHandle};
 use super::tcp_state;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
-use std::io::{self, Read as _};
+use std::io;
 use std::mem::MaybeUninit;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Mutex, PoisonError};
@@ -89,11 +89,6 @@ pub(crate) fn peek(socket: &impl AsSocket, room: &mut [u8]) -> io::Result<usize>
     // SAFETY: the types have the same layout, and `peek` writes only initialised bytes.
     let room = unsafe { &mut *(std::ptr::from_mut(room) as *mut [MaybeUninit<u8>]) };
     SockRef::from(socket).peek(room)
-}
-
-/// Reads received bytes. Returns 0 at EOF.
-pub(crate) fn receive(socket: &impl AsSocket, room: &mut [u8]) -> io::Result<usize> {
-    (&*SockRef::from(socket)).read(room)
 }
 
 /// Sends a FIN after the queued bytes.

@@ -15,6 +15,7 @@
 
 use super::handle::{AsSocket, SocketHandle};
 use super::{sockets, tcp_table};
+use ha_tcp::SendQueue;
 use socket2::SockRef;
 use std::io::ErrorKind;
 use std::ptr::null_mut;
@@ -33,24 +34,8 @@ const UNKNOWN_LENGTH: u32 = u32::MAX;
 /// has no way to ask whether `shutdown` was called.
 const FINISHED_MARK: Duration = Duration::from_secs(3600);
 
-/// The send queue of a connection.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SendQueue {
-    /// Zero if no written bytes are known to be outstanding. Other values are not exact.
-    pub(crate) bytes: u32,
-    /// The connection has ended, so these bytes may never arrive.
-    pub(crate) closed: bool,
-    /// Milliseconds since the handle was created. Windows does not record when data last moved.
-    pub(crate) moved_ago: u32,
-}
-
-impl SendQueue {
-    /// Bytes that Windows is still trying to deliver.
-    pub(crate) const fn waiting(&self) -> u32 {
-        if self.closed { 0 } else { self.bytes }
-    }
-}
-
+/// Only a length of zero is exact. Windows does not record when data last moved, so `moved_ago`
+/// counts from the creation of the handle.
 pub(crate) fn send_queue(socket: SocketHandle) -> SendQueue {
     let info = tcp_info(socket);
     let bytes = if is_finished(socket) {

@@ -86,7 +86,7 @@ async fn without_the_lease_nothing_is_answered_and_no_flow_is_left() {
 }
 
 #[tokio::test]
-async fn flows_do_not_survive_a_close_that_an_open_follows_at_once() {
+pub async fn flows_do_not_survive_a_close_that_an_open_follows_at_once() {
     let (lab, front, _a) = lab(Duration::from_secs(60)).await;
     let client = speaks_to(front).await;
     asks(&client, "x").await;

@@ -25,7 +25,7 @@ async fn in_front_of(behind: BackendView) -> (Lab, SocketAddr) {
 }
 
 #[tokio::test]
-async fn a_reply_comes_from_the_original_destination() {
+pub async fn a_reply_comes_from_the_original_destination() {
     let (_a, _b, behind) = two().await;
     let (lab, front) = in_front_of(behind).await;
     // A connected socket receives only from its peer.
@@ -48,7 +48,7 @@ async fn a_reply_comes_from_the_original_destination() {
 }
 
 #[tokio::test]
-async fn two_clients_behind_one_address_have_separate_flows() {
+pub async fn two_clients_behind_one_address_have_separate_flows() {
     let (_a, _b, mut behind) = two().await;
     behind.balance = Balance::RoundRobin;
     let (lab, front) = in_front_of(behind).await;
@@ -155,7 +155,7 @@ async fn a_udp_connect_without_a_reply_does_not_prove_liveness() {
 }
 
 #[tokio::test]
-async fn a_port_closed_mid_flow_restarts_the_flow_elsewhere() {
+pub async fn a_port_closed_mid_flow_restarts_the_flow_elsewhere() {
     let (a, _b, behind) = two().await;
     let (lab, front) = in_front_of(behind).await;
     let client = speaks_to(front).await;

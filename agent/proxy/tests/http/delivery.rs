@@ -74,7 +74,7 @@ async fn an_early_challenge_keeps_both_connections() {
 }
 
 #[tokio::test]
-async fn an_upload_that_was_accepted_early_arrives_whole() {
+pub async fn an_upload_that_was_accepted_early_arrives_whole() {
     for status in ["200 OK", "200 OK\r\nConnection: close"] {
         let (server, mut bodies) = early_server(status).await;
         let (_lab, at) = in_front_of(server).await;
@@ -88,7 +88,7 @@ async fn an_upload_that_was_accepted_early_arrives_whole() {
 }
 
 #[tokio::test]
-async fn an_abandoned_upload_resets_the_server() {
+pub async fn an_abandoned_upload_resets_the_server() {
     for status in ["200 OK", "401 Unauthorized"] {
         let (server, mut bodies) = early_server(status).await;
         let (lab, at) = in_front_of(server).await;
@@ -112,7 +112,7 @@ async fn an_upload_that_stalls_after_the_response_times_out() {
 }
 
 #[tokio::test]
-async fn a_server_that_accepts_an_upload_and_dies_resets_the_client() {
+pub async fn a_server_that_accepts_an_upload_and_dies_resets_the_client() {
     let server = handling(|mut reader| async move {
         reader.head().await?;
         reader.send(&whole("200 OK", b"")).await?;
@@ -147,7 +147,7 @@ async fn a_rejection_reaches_a_client_that_is_still_sending() {
 }
 
 #[tokio::test]
-async fn a_truncated_response_resets_the_client() {
+pub async fn a_truncated_response_resets_the_client() {
     for (rest, with_reset) in [
         ("Content-Length: 9\r\n\r\nhalf", false),
         ("Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n", false),

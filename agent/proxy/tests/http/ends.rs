@@ -92,7 +92,7 @@ async fn heads_have_bounds() {
 }
 
 #[tokio::test]
-async fn without_a_server_the_client_gets_an_error_page() {
+pub async fn without_a_server_the_client_gets_an_error_page() {
     let (server_at, _heard) = echoing_paths().await;
     let mut down = server(1, server_at);
     down.up = false;

@@ -8,6 +8,8 @@
 
 #[path = "../lab/mod.rs"]
 mod lab;
+#[path = "../lab/packet.rs"]
+mod packet_lab;
 
 mod big;
 mod client;
@@ -38,4 +40,15 @@ async fn http_lab(mode: HttpMode, behind: BackendView) -> (Lab, SocketAddr) {
 /// Starts an HTTP proxy with default settings in front of one server.
 async fn in_front_of(server_at: SocketAddr) -> (Lab, SocketAddr) {
     http_lab(HttpMode::default(), backend_of(server_at)).await
+}
+
+packet_lab::repeat_in_packet_mode! {
+    delivery::an_upload_that_was_accepted_early_arrives_whole,
+    delivery::an_abandoned_upload_resets_the_server,
+    delivery::a_server_that_accepts_an_upload_and_dies_resets_the_client,
+    delivery::a_truncated_response_resets_the_client,
+    requests::bodies_pass_both_ways_chunked_or_with_a_length,
+    requests::pipelined_requests_are_answered_in_order,
+    ends::without_a_server_the_client_gets_an_error_page,
+    upgrades::a_websocket_echoes_through_it,
 }

@@ -88,7 +88,7 @@ async fn an_excepted_client_gets_no_forwarding_header() {
 }
 
 #[tokio::test]
-async fn bodies_pass_both_ways_chunked_or_with_a_length() {
+pub async fn bodies_pass_both_ways_chunked_or_with_a_length() {
     let (at, heard) = answering(|request| match request.path.as_str() {
         "/chunked" => {
             let mut bytes = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec();
@@ -241,7 +241,7 @@ async fn server_close_uses_one_connection_per_request() {
 }
 
 #[tokio::test]
-async fn pipelined_requests_are_answered_in_order() {
+pub async fn pipelined_requests_are_answered_in_order() {
     let (at, heard) = echoing_paths().await;
     let (_lab, at) = in_front_of(at).await;
     let mut client = Client::of(at).await;

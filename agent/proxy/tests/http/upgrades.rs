@@ -11,7 +11,7 @@ const ASK: &str = "GET /chat HTTP/1.1\r\nHost: print\r\nConnection: keep-alive, 
 const BIG: usize = 4 << 20;
 
 #[tokio::test]
-async fn a_websocket_echoes_through_it() {
+pub async fn a_websocket_echoes_through_it() {
     let at = handling(|mut reader| async move {
         // An ordinary request first, on the same connections.
         while let Some(request) = reader.head().await? {

@@ -29,6 +29,7 @@ use ha_core::routing::proxy_stats::ServerCounters;
 use ha_core::routing::view::{BackendView, FrontendView, Routes, ServerView, Target, View};
 use ha_core::state::stick::{StickEntry, StickIndex, StickKey, StickTable};
 use ha_proxy::{Binder, Binding, Clock, ListenMode, Proxy, ProxyEvent, ProxySettings, WatchedGate};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -41,9 +42,24 @@ use tokio::time::{sleep, timeout};
 /// The timeout for anything that is expected to happen.
 pub const BOUND: Duration = Duration::from_secs(10);
 
-/// A unique address in 127/8, so that tests do not collide.
+/// Replaces loopback for the scenarios that run on this thread.
+#[derive(Clone, Copy)]
+pub struct Network {
+    pub own_address: fn() -> IpAddr,
+    /// Replaces [`Lab::with`].
+    pub start: fn(ProxySettings, Arc<Routes>, Arc<TestBinder>) -> Lab,
+}
+
+thread_local! {
+    pub static NETWORK: Cell<Option<Network>> = const { Cell::new(None) };
+}
+
+/// A unique local address, so that tests do not collide.
 pub fn own_address() -> IpAddr {
     static NEXT: AtomicU8 = AtomicU8::new(1);
+    if let Some(network) = NETWORK.get() {
+        return (network.own_address)();
+    }
     let pid = std::process::id();
     IpAddr::from([
         127,
@@ -274,6 +290,9 @@ impl Lab {
         routes: Arc<Routes>,
         binder: Arc<TestBinder>,
     ) -> Lab {
+        if let Some(network) = NETWORK.get() {
+            return (network.start)(settings, routes, binder);
+        }
         let lab = Lab::closed(settings, routes.clone(), binder);
         lab.gate.open(boot() + Duration::from_secs(3600));
         for f in &routes.frontends {

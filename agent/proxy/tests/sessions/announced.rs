@@ -69,7 +69,7 @@ async fn line(client: &mut TcpStream) -> String {
 }
 
 #[tokio::test]
-async fn the_proxy_header_precedes_the_first_byte() {
+pub async fn the_proxy_header_precedes_the_first_byte() {
     for version in [SendProxy::V1, SendProxy::V2] {
         let mut behind = backend_of(reporting_server().await);
         behind.send_proxy = version;

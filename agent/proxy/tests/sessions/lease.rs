@@ -34,7 +34,7 @@ async fn a_closed_gate_resets_sessions_and_rejects_connections() {
 }
 
 #[tokio::test]
-async fn sessions_do_not_survive_a_close_that_an_open_follows_at_once() {
+pub async fn sessions_do_not_survive_a_close_that_an_open_follows_at_once() {
     let (lab, front) = Lab::in_front_of(2, echo_server("a").await).await;
     let mut clients = sessions(front, 10).await;
     lab.gate.close();
@@ -184,7 +184,7 @@ async fn a_stalled_worker_fails_the_self_check_after_several_readings() {
 }
 
 #[tokio::test]
-async fn shutdown_resets_sessions_and_is_quick() {
+pub async fn shutdown_resets_sessions_and_is_quick() {
     let (lab, front) = Lab::in_front_of(2, echo_server("a").await).await;
     let mut clients = sessions(front, 10).await;
     let begin = tokio::time::Instant::now();

@@ -28,7 +28,7 @@ async fn first<T: Clone>(told: &mut OutboxReader<T>) -> T {
 }
 
 #[tokio::test]
-async fn session_records_have_the_server_and_close_reason() {
+pub async fn session_records_have_the_server_and_close_reason() {
     let address = own_address();
     let [port] = free_ports(address).await;
     let mut front = frontend(address, &[port]);

@@ -33,7 +33,7 @@ async fn say_and_hear(
 }
 
 #[tokio::test]
-async fn every_byte_arrives_in_both_directions_whoever_stops_first() {
+pub async fn every_byte_arrives_in_both_directions_whoever_stops_first() {
     let rows: [(usize, usize, usize); 6] = [
         (8 << 20, 5 << 20, 1 << 20),
         (3 << 20, 9 << 20, 100_000),
@@ -82,7 +82,7 @@ async fn every_byte_arrives_in_both_directions_whoever_stops_first() {
 }
 
 #[tokio::test]
-async fn a_client_that_reads_slowly_gets_everything() {
+pub async fn a_client_that_reads_slowly_gets_everything() {
     let down = noise(7, 6 << 20);
     let answer = down.clone();
     let at = serve(own_address(), move |mut s| {
@@ -107,7 +107,7 @@ async fn a_client_that_reads_slowly_gets_everything() {
 }
 
 #[tokio::test]
-async fn a_reset_is_forwarded_in_both_directions() {
+pub async fn a_reset_is_forwarded_in_both_directions() {
     let (tell, mut told) = tokio::sync::mpsc::channel(1);
     let at = serve(own_address(), move |mut s| {
         let tell = tell.clone();
@@ -140,7 +140,7 @@ async fn a_reset_is_forwarded_in_both_directions() {
 }
 
 #[tokio::test]
-async fn an_answer_given_while_the_client_still_sends_arrives() {
+pub async fn an_answer_given_while_the_client_still_sends_arrives() {
     // As with a 413 response, the server replies, sends EOF and closes with unread data.
     let at = serve(own_address(), |mut s| async move {
         let mut b = [0; 1000];
@@ -196,7 +196,7 @@ async fn an_idle_timeout_on_either_side_resets_the_session() {
 }
 
 #[tokio::test]
-async fn a_half_close_starts_the_fin_timeout() {
+pub async fn a_half_close_starts_the_fin_timeout() {
     // The server sends its name and then stays silent.
     let mute = serve(own_address(), |mut s| async move {
         s.write_all(b"a").await?;

@@ -32,7 +32,7 @@ async fn receive(stream: &mut TcpStream, length: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_probe_ignores_access_rules_and_changes_no_counter() {
+pub async fn a_probe_ignores_access_rules_and_changes_no_counter() {
     let (lab, at, member) = with_member().await;
     // Only this peer may connect.
     lab.change(|f, _| f.spec.accept_proxy = vec!["192.0.2.1/32".parse().unwrap()]);
@@ -58,7 +58,7 @@ async fn clients_on_a_member_are_served_even_from_a_probe_port() {
 }
 
 #[tokio::test]
-async fn a_probe_from_another_address_is_an_ordinary_client() {
+pub async fn a_probe_from_another_address_is_an_ordinary_client() {
     let (_lab, at, _) = with_member().await;
     let mut client = send_from_probe_port(own_address(), at, SMALL_REQUEST).await;
     assert_eq!(name_of(&mut client).await, 'a');

@@ -5,12 +5,12 @@ use ha_api::grpc::web_ui::WebUi;
 use ha_config::WebConfig;
 use ha_core::model::{ClusterConfig, Protocol};
 use ha_os::boot_now;
-use ha_proxy::Proxy;
-use ha_web::{ListenerOptions, serve};
+use ha_proxy::{Proxy, VipListener};
+use ha_web::{ByteStream, Listener, ListenerOptions, serve};
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -19,6 +19,15 @@ use tokio::time::timeout;
 const IDLE_POLL: Duration = Duration::from_secs(1);
 /// Shortest poll interval, however little of the lease is left.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
+
+struct OnVip(VipListener);
+
+impl Listener for OnVip {
+    async fn next_client(&mut self) -> io::Result<(Box<dyn ByteStream>, SocketAddr)> {
+        let (stream, from) = self.0.accept().await?;
+        Ok((Box::new(stream), from))
+    }
+}
 
 /// Opens and closes the listeners as the lease and the configuration change.
 pub(super) async fn follow(
@@ -45,7 +54,7 @@ pub(super) async fn follow(
         open.retain(|at, _| wanted.contains(at));
         let missing = wanted.iter().filter(|at| !open.contains_key(at));
         for at in missing.copied().collect::<Vec<_>>() {
-            match proxy.listen_on_vip(at).and_then(TcpListener::from_std) {
+            match proxy.listen_on_vip(at).map(OnVip) {
                 Ok(listener) => {
                     let mut serving = JoinSet::new();
                     let site = page.site.clone();

@@ -5,6 +5,7 @@ use crate::testing::MockAgent;
 use ha_core::state::trust::Access;
 use std::net::SocketAddr;
 use tokio::io::AsyncReadExt as _;
+use tokio::net::TcpStream;
 
 /// Long enough for a response on a busy machine.
 const WITHIN: Duration = Duration::from_secs(20);
