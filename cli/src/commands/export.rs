@@ -15,6 +15,8 @@ struct Document<'a> {
     haproxy: &'a str,
     /// Servers whose address is not known yet.
     nowhere: &'a [String],
+    /// Settings that HAProxy will not apply exactly.
+    annotated: &'a [String],
 }
 
 /// Exports the active configuration with the servers' current addresses.
@@ -46,10 +48,16 @@ pub(super) async fn run(ctx: &mut Context) -> Result<Exit, Failure> {
             version: config.version,
             haproxy: &exported.haproxy,
             nowhere: &exported.unresolved,
+            annotated: &exported.annotated,
         })?;
         return Ok(exit);
     }
     ctx.out.text(&exported.haproxy)?;
+    for settings in &exported.annotated {
+        note(&format!(
+            "HAProxy will not apply these settings exactly, in {settings}"
+        ));
+    }
     if !exported.unresolved.is_empty() {
         note(&format!(
             "no address is known for {}: their nodes have not joined yet",

@@ -220,9 +220,7 @@ impl ExportContext<'_> {
             let _ = write!(line, " track {track}");
         }
         backend_options(&backend.keys, server, &mut line);
-        if let Some(check) = server.table("check") {
-            super::check::server_options(check, has_method, &mut line);
-        }
+        super::check::server_options(backend, server, has_method, &mut line);
         line
     }
 }
@@ -232,6 +230,12 @@ fn balance(keys: &Table, lines: &mut Lines) {
     let hash = strings(keys.get("hash"));
     match (balance, hash.as_slice()) {
         ("hash", [dst]) if dst == "dst" => lines.line("balance hash dst"),
+        ("active-passive", _) => {
+            lines.line("balance first");
+            // Unlike `dst`, a constant key is the same on every virtual IP.
+            lines.line("stick-table type integer size 1");
+            return lines.line("stick on int(1)");
+        }
         ("source" | "hash", _) => lines.line("balance source"),
         _ => return lines.line(format!("balance {balance}")),
     }

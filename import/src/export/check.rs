@@ -15,9 +15,20 @@ const TIMES: [&str; 3] = ["inter", "fastinter", "downinter"];
 
 /// A check's kind and port, for example `("tcp", Some(80))`.
 fn kind(check: &Table) -> (&'static str, Option<i64>) {
-    const KINDS: [&str; 12] = [
-        "exchange", "http", "https", "tls", "udp", "icmp", "service", "command", "always", "all",
-        "any", "tcp",
+    const KINDS: [&str; 13] = [
+        "exchange",
+        "http",
+        "https",
+        "tls",
+        "tls_hello",
+        "udp",
+        "icmp",
+        "service",
+        "command",
+        "always",
+        "all",
+        "any",
+        "tcp",
     ];
     let found = KINDS.into_iter().find(|kind| check.get(kind).is_some());
     let kind = found.unwrap_or("tcp");
@@ -31,7 +42,11 @@ fn is_portable(expression: &str) -> bool {
 
 /// Writes the check method of the first checked server. Returns false for a plain connect check.
 pub(super) fn method(backend: &Backend, lines: &mut Lines) -> bool {
-    let Some(check) = backend.servers.iter().find_map(|s| s.table("check")) else {
+    let mut checked = backend
+        .servers
+        .iter()
+        .filter_map(|s| Some((s, s.table("check")?)));
+    let Some((server, check)) = checked.next() else {
         return false;
     };
     let timeout = time(check, "timeout", Duration::ZERO);
@@ -45,34 +60,50 @@ pub(super) fn method(backend: &Backend, lines: &mut Lines) -> bool {
                 return false;
             };
             lines.line("option tcp-check");
-            lines.line("tcp-check connect");
+            lines.line("tcp-check connect default");
             steps.iter().for_each(|step| lines.line(step));
             true
         }
-        "all" => all(&tables(check.get("all").cloned()), lines),
+        "all" => all(backend, server, check, lines),
+        "tls_hello" => {
+            lines.line("option ssl-hello-chk");
+            true
+        }
         "tcp" if check.text("close") == Some("fin") => {
             lines.line("option tcp-check");
-            lines.line("tcp-check connect linger");
+            lines.line("tcp-check connect default linger");
             true
         }
         _ => false,
     }
 }
 
-/// Writes an `all` check as a sequence of connections, if every part is `tcp` or `exchange`.
-fn all(parts: &[Table], lines: &mut Lines) -> bool {
+/// Writes an `all` check as a sequence of connections, unless a part has another type.
+fn all(backend: &Backend, server: &Table, check: &Table, lines: &mut Lines) -> bool {
     let mut found = Vec::new();
-    for part in parts {
+    for part in &tables(check.get("all").cloned()) {
         let (kind, port) = kind(part);
-        let (Some(port), "tcp" | "exchange") = (port, kind) else {
+        let (Some(port), "tcp" | "tls" | "exchange") = (port, kind) else {
             return false;
         };
-        let linger = if part.text("close") == Some("fin") {
-            " linger"
-        } else {
-            ""
-        };
-        found.push(format!("tcp-check connect port {port}{linger}"));
+        let mut line = format!("tcp-check connect port {port}");
+        for key in ["addr", "sni"] {
+            if let Some(value) = part.text(key) {
+                let _ = write!(line, " {key} {}", quoted(value));
+            }
+        }
+        let flags = [
+            (" ssl", uses_tls(part)),
+            (" send-proxy", sends_proxy(backend, server, check, part)),
+            (" linger", part.text("close") == Some("fin")),
+        ];
+        line.extend(
+            flags
+                .iter()
+                .filter(|(_, is_set)| *is_set)
+                .map(|(flag, _)| *flag),
+        );
+        found.push(line);
         if kind == "exchange" {
             let Some(steps) = exchange(part) else {
                 return false;
@@ -83,6 +114,34 @@ fn all(parts: &[Table], lines: &mut Lines) -> bool {
     lines.line("option tcp-check");
     found.iter().for_each(|line| lines.line(line));
     true
+}
+
+fn uses_tls(part: &Table) -> bool {
+    matches!(kind(part).0, "tls" | "https") || part.flag("ssl") == Some(true)
+}
+
+/// Whether a check, or one part of it, starts with a PROXY header.
+fn sends_proxy(backend: &Backend, server: &Table, check: &Table, part: &Table) -> bool {
+    if let Some(version) = part.text("send_proxy") {
+        return version != "off";
+    }
+    let ports = (kind(part).1, positive_number(server, "port"));
+    let is_other_port = matches!(ports, (Some(checked), Some(own)) if checked != own);
+    let is_elsewhere = is_other_port || check.contains_key("addr") || part.contains_key("addr");
+    !is_elsewhere && backend.keys.text("send_proxy").is_some_and(|v| v != "off")
+}
+
+/// Appends the options for verifying the server's certificate.
+fn verification(part: &Table, line: &mut String) {
+    let system = (part.flag("verify") == Some(true)).then_some("@system-ca");
+    let Some(file) = part.text("ca_file").or(system) else {
+        return *line += " verify none";
+    };
+    let _ = write!(line, " verify required ca-file {}", quoted(file));
+    let name = part.text("verifyhost").or(part.text("host"));
+    if let Some(name) = name.filter(|_| part.flag("verifyhost") != Some(false)) {
+        let _ = write!(line, " verifyhost {}", quoted(name));
+    }
 }
 
 /// The send and expect lines of an exchange, or `None` if HAProxy cannot express one of them.
@@ -135,7 +194,15 @@ fn http(check: &Table, lines: &mut Lines) -> bool {
 }
 
 /// Appends the check options of a `server` line. `has_method` is the result of [`method`].
-pub(super) fn server_options(check: &Table, has_method: bool, line: &mut String) {
+pub(super) fn server_options(
+    backend: &Backend,
+    server: &Table,
+    has_method: bool,
+    line: &mut String,
+) {
+    let Some(check) = server.table("check") else {
+        return;
+    };
     let (kind, port) = kind(check);
     let leaf = match kind {
         "all" | "any" => {
@@ -149,11 +216,29 @@ pub(super) fn server_options(check: &Table, has_method: bool, line: &mut String)
     let is_checked = kind != "always" && (kind == "tcp" || leaf.is_some());
     if is_checked {
         *line += " check";
-        if let Some(port) = leaf.filter(|_| !(has_method && kind == "all")) {
+        let is_sequence = has_method && kind == "all";
+        // With `port`, HAProxy sends a PROXY header only if `check-send-proxy` says so.
+        let port =
+            leaf.or(
+                positive_number(server, "port").filter(|_| check.text("send_proxy") == Some("off"))
+            );
+        if let Some(port) = port.filter(|_| !is_sequence) {
             let _ = write!(line, " port {port}");
         }
-        if matches!(kind, "tls" | "https") {
-            *line += " check-ssl verify none";
+        if !is_sequence && sends_proxy(backend, server, check, check) {
+            *line += " check-send-proxy";
+        }
+        if uses_tls(check) {
+            *line += " check-ssl";
+            if let Some(sni) = check.text("sni") {
+                let _ = write!(line, " check-sni {}", quoted(sni));
+            }
+            verification(check, line);
+        } else if let Some(part) = tables(check.get("all").cloned())
+            .iter()
+            .find(|p| uses_tls(p))
+        {
+            verification(part, line);
         }
         if let Some(addr) = check.text("addr") {
             let _ = write!(line, " addr {addr}");

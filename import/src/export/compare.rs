@@ -5,7 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 /// Keys whose lists are unordered.
-const SETS: [&str; 5] = ["accept_proxy", "allow", "clients", "deny", "listeners"];
+const SETS: [&str; 6] = [
+    "accept_proxy",
+    "allow",
+    "clients",
+    "deny",
+    "forwardfor_except",
+    "listeners",
+];
 
 fn default_value(key: &str) -> Option<Value> {
     static DEFAULTS: LazyLock<BTreeMap<&str, String>> =
@@ -32,7 +39,10 @@ pub(super) fn canonical(key: &str, value: &Value) -> String {
             };
         }
         Value::InlineTable(table) => {
-            let pairs = table.iter().filter(|(key, value)| !is_default(key, value));
+            // In a check, `send_proxy = "off"` overrides the backend's setting.
+            let pairs = table
+                .iter()
+                .filter(|(key, value)| *key == "send_proxy" || !is_default(key, value));
             let mut pairs: Vec<String> = pairs
                 .map(|(k, v)| format!("{k:?}={}", canonical(k, v)))
                 .collect();

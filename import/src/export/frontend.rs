@@ -107,17 +107,14 @@ impl ExportContext<'_> {
         keepalive(lines, "cli", frontend);
         access_rules(frontend, lines);
         if let Some(limit) = frontend.table("limit") {
-            limits(name, limit, lines);
+            limits(name, client_stage(frontend), limit, lines);
         }
         if http {
             let request = time(frontend, "http_request_timeout", REQUEST_TIMEOUT);
             timeout(lines, "http-request", request);
             let forwardfor = frontend.text("forwardfor").unwrap_or("add");
             if forwardfor != "keep" {
-                lines.line("option forwardfor");
-            }
-            if forwardfor == "replace" {
-                lines.line("http-request del-header X-Forwarded-For");
+                forwarding_header(frontend, forwardfor == "replace", lines);
             }
         }
         self.routing_rules(frontend, lines);
@@ -216,12 +213,42 @@ pub(super) fn positive_number(table: &Table, key: &str) -> Option<i64> {
     Some(number(table, key)).filter(|n| *n > 0)
 }
 
+fn forwarding_header(frontend: &Table, replaces: bool, lines: &mut Lines) {
+    let except = strings(frontend.get("forwardfor_except"));
+    match except.as_slice() {
+        [] => {
+            lines.line("option forwardfor");
+            if replaces {
+                lines.line("http-request del-header X-Forwarded-For");
+            }
+        }
+        [one] if !replaces => lines.line(format!("option forwardfor except {one}")),
+        _ => {
+            let action = if replaces { "set-header" } else { "add-header" };
+            let rule = format!("http-request {action} X-Forwarded-For %[src]");
+            lines.networks(&rule, false, "forwardfor_except", &except);
+        }
+    }
+}
+
+/// The first stage at which HAProxy knows the client, which may be in a PROXY header.
+fn client_stage(frontend: &Table) -> &'static str {
+    match frontend.get("accept_proxy") {
+        Some(_) => "tcp-request session",
+        None => "tcp-request connection",
+    }
+}
+
 fn access_rules(frontend: &Table, lines: &mut Lines) {
-    const REJECT: &str = "tcp-request connection reject";
-    for (key, inside) in [("deny", true), ("allow", false), ("accept_proxy", false)] {
+    let client = client_stage(frontend);
+    for (stage, key, inside) in [
+        ("tcp-request connection", "accept_proxy", false),
+        (client, "deny", true),
+        (client, "allow", false),
+    ] {
         let networks = strings(frontend.get(key));
         if !networks.is_empty() {
-            lines.networks(REJECT, inside, key, &networks);
+            lines.networks(&format!("{stage} reject"), inside, key, &networks);
         }
     }
 }
@@ -238,20 +265,18 @@ pub(super) fn ipmask(table: &Table) -> String {
     }
 }
 
-fn limits(name: &str, limit: &Table, lines: &mut Lines) {
+fn limits(name: &str, stage: &str, limit: &Table, lines: &mut Lines) {
     let table = format!("{name}.limit");
     let mask = ipmask(limit);
-    lines.line(format!(
-        "tcp-request connection track-sc0 src{mask} table {table}"
-    ));
+    lines.line(format!("{stage} track-sc0 src{mask} table {table}"));
     if let Some((max, _)) = rate(limit) {
         lines.line(format!(
-            "tcp-request connection reject if {{ sc0_conn_rate({table}) gt {max} }}"
+            "{stage} reject if {{ sc0_conn_rate({table}) gt {max} }}"
         ));
     }
     if let Some(max) = positive_number(limit, "sessions") {
         lines.line(format!(
-            "tcp-request connection reject if {{ sc0_conn_cur({table}) gt {max} }}"
+            "{stage} reject if {{ sc0_conn_cur({table}) gt {max} }}"
         ));
     }
 }

@@ -15,6 +15,7 @@ use crate::value::{IntoToml as _, Table, TableExt as _};
 use crate::vips::{VipTable, VirtualIp};
 use crate::{ImportRequest, InputFile, read};
 use compare::differences;
+use std::collections::BTreeSet;
 use writer::Lines;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +23,8 @@ pub struct ExportResult {
     pub haproxy: String,
     /// Servers whose address is unknown, as `backend/server`.
     pub unresolved: Vec<String>,
+    /// The settings that HAProxy will not apply exactly, such as `frontend print: log, names`.
+    pub annotated: Vec<String>,
 }
 
 /// The `#@` annotations of each frontend, and of each backend and its servers.
@@ -91,7 +94,39 @@ fn render(
     ExportResult {
         haproxy: lines.text(),
         unresolved: context.unresolved,
+        annotated: annotated(draft, annotation),
     }
+}
+
+/// Lists the keys that are only in annotations, other than those that merely name something.
+fn annotated(draft: &ClusterDraft, annotation: &Annotations) -> Vec<String> {
+    const NAMES: [&str; 5] = ["address", "cluster", "name", "node", "virtual_ip"];
+    let named =
+        |kind: &str, table: &Table| format!("{kind} {}", table.text("name").unwrap_or_default());
+    let mut all = vec![("the cluster".to_owned(), vec![&draft.top])];
+    all.extend(
+        draft
+            .virtual_ips
+            .iter()
+            .map(|ip| (named("virtual IP", ip), vec![ip])),
+    );
+    for (frontend, keys) in draft.frontends.iter().zip(&annotation.frontends) {
+        all.push((named("frontend", frontend), vec![keys]));
+    }
+    for (backend, (keys, servers)) in draft.backends.iter().zip(&annotation.backends) {
+        all.push((
+            named("backend", &backend.keys),
+            servers.iter().chain([keys]).collect(),
+        ));
+    }
+    let describe = |(object, tables): (String, Vec<&Table>)| {
+        let keys = tables
+            .iter()
+            .flat_map(|table| table.iter().map(|(key, _)| key));
+        let keys: BTreeSet<&str> = keys.filter(|key| !NAMES.contains(key)).collect();
+        (!keys.is_empty()).then(|| format!("{object}: {}", Vec::from_iter(keys).join(", ")))
+    };
+    all.into_iter().filter_map(describe).collect()
 }
 
 /// Finds the settings that importing `haproxy` would lose.

@@ -1,21 +1,22 @@
 //! Parses ACL conditions on client address, port, connection counts and backend availability.
 //! Conditions that inspect traffic are not supported.
 
+use super::words::{Parsed, SEE_MANUAL, Words, invalid, unsupported};
 use ha_core::base::network::Network;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// Maximum lines per ACL name. They are parsed again for each rule that uses the name.
 const CRITERIA_MAX: usize = 64;
 
-pub(crate) const ADDRESSES_IN_FILE: &str =
+pub(super) const ADDRESSES_IN_FILE: &str =
     "the condition does not list its addresses inline, and addresses in a file are not imported";
-pub(crate) const ADDRESSES_IN_FILE_REMEDY: &str =
+pub(super) const ADDRESSES_IN_FILE_REMEDY: &str =
     "list them in the rule: `{ src 10.1.0.0/16 10.2.0.0/16 }`";
 
 /// What one term of a condition tests.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Predicate {
+pub(super) enum Predicate {
     Always,
     /// The client's address is in one of these networks.
     From(Vec<Network>),
@@ -23,52 +24,137 @@ pub(crate) enum Predicate {
     Port(Vec<(u16, u16)>),
     /// The backend has no usable server. `None` means the current backend.
     Dead(Option<String>),
-    /// The client exceeded this many connections in a table's period. `None` means the proxy's
-    /// table.
-    Rate(u32, Option<String>),
+    /// The backend has a usable server.
+    Alive(String),
+    /// The client exceeded this many connections in a table's period.
+    Rate(Counter),
     /// The client has more than this many open sessions.
-    Sessions(u32),
+    Sessions(Counter),
     /// An unsupported test, identified by its first word.
     Other(String),
 }
 
+/// A limit on a counter in a stick table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Counter {
+    pub max: u32,
+    pub table: Option<String>,
+    /// `src_*` looks the client up in the table, whereas `sc*` reads the tracked entry.
+    pub is_looked_up: bool,
+}
+
 impl Predicate {
     /// Whether a `use_backend` rule with only this test can be converted.
-    pub(crate) const fn is_routable(&self) -> bool {
+    pub(super) const fn is_routable(&self) -> bool {
         matches!(
             self,
-            Predicate::Always | Predicate::From(_) | Predicate::Port(_) | Predicate::Dead(_)
+            Predicate::Always
+                | Predicate::From(_)
+                | Predicate::Port(_)
+                | Predicate::Dead(_)
+                | Predicate::Alive(_)
         )
     }
 
     /// Whether this is a `src` test whose addresses are not all inline.
-    pub(crate) fn reads_a_file(&self) -> bool {
+    pub(super) fn reads_a_file(&self) -> bool {
         matches!(self, Predicate::Other(word) if word == "src")
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Term {
+pub(super) struct Term {
     pub not: bool,
     pub predicate: Predicate,
 }
 
 /// An OR of ANDs.
-pub(crate) type Condition = Vec<Vec<Term>>;
+pub(super) type Condition = Vec<Vec<Term>>;
 
-/// The `acl` definitions by name. Lines with the same name are ORed.
+/// The ACLs that HAProxy defines itself, other than `METH_*` and `HTTP*`.
+const PREDEFINED: [&str; 6] = [
+    "FALSE",
+    "LOCALHOST",
+    "RDP_COOKIE",
+    "REQ_CONTENT",
+    "TRUE",
+    "WAIT_END",
+];
+
+/// The `acl` definitions of a proxy.
 #[derive(Debug, Default)]
-pub(crate) struct Acls<'a>(BTreeMap<&'a str, Vec<Vec<&'a str>>>);
+pub(super) struct Acls<'a> {
+    /// The section that defines each name, and its lines, which are ORed.
+    named: BTreeMap<&'a str, (usize, Vec<Vec<&'a str>>)>,
+    /// The section that is being read. It cannot use the ACLs of its `defaults`.
+    section: usize,
+}
 
 impl<'a> Acls<'a> {
-    pub(crate) fn define(&mut self, name: &'a str, criterion: &[&'a str]) {
-        self.0.entry(name).or_default().push(criterion.to_vec());
+    pub(super) fn enter_section(&mut self) {
+        self.section += 1;
+    }
+
+    pub(super) fn define(&mut self, name: &'a str, criterion: &[&'a str]) {
+        let entry = self.named.entry(name).or_insert((self.section, Vec::new()));
+        entry.1.push(criterion.to_vec());
+    }
+
+    /// Parses what follows `acl`.
+    pub(super) fn read_definition(&mut self, words: &mut Words<'a>) -> Parsed<()> {
+        let name = words.value("acl")?;
+        let criterion = [vec![words.value("acl")?], words.remainder()].concat();
+        if self
+            .named
+            .get(name)
+            .is_some_and(|(section, _)| *section != self.section)
+        {
+            return unsupported(
+                "`defaults` has an ACL with the same name",
+                "rename one of them",
+            );
+        }
+        self.define(name, &criterion);
+        Ok(())
+    }
+
+    /// Takes the condition at the end of a rule, and checks its syntax and names.
+    pub(super) fn read_condition(&self, words: &mut Words<'a>) -> Parsed<Vec<&'a str>> {
+        if !words.starts_with("if") && !words.starts_with("unless") {
+            return Ok(Vec::new());
+        }
+        let condition = words.remainder();
+        let mut terms = condition[1..]
+            .iter()
+            .map(|word| word.trim_start_matches('!'));
+        while let Some(name) = terms.next() {
+            let is_known = match name {
+                "" | "||" | "or" => true,
+                "{" if terms.any(|word| word == "}") => true,
+                "{" => return invalid("the condition lacks a `}`", SEE_MANUAL),
+                _ if name.starts_with("METH_") || name.starts_with("HTTP") => true,
+                _ => {
+                    PREDEFINED.contains(&name)
+                        || self
+                            .named
+                            .get(name)
+                            .is_some_and(|(section, _)| *section == self.section)
+                }
+            };
+            if !is_known {
+                let message = format!("the ACL `{name}` is not defined before this line");
+                return invalid(message, "define it earlier in the same section");
+            }
+        }
+        Ok(condition)
     }
 
     fn of(&self, name: &str) -> Predicate {
-        let Some(criteria) = self.0.get(name) else {
+        let Some((_, criteria)) = self.named.get(name) else {
             return match name {
                 "TRUE" => Predicate::Always,
+                "FALSE" => Predicate::From(Vec::new()),
+                "LOCALHOST" => criterion(&["src", "127.0.0.0/8", "::1"]),
                 other => Predicate::Other(other.to_owned()),
             };
         };
@@ -94,7 +180,7 @@ impl<'a> Acls<'a> {
     }
 
     /// Parses the condition of a rule: nothing, `if ..` or `unless ..`.
-    pub(crate) fn condition(&self, words: &[&str]) -> Condition {
+    pub(super) fn condition(&self, words: &[&str]) -> Condition {
         let always = Term {
             not: false,
             predicate: Predicate::Always,
@@ -178,20 +264,38 @@ fn criterion(words: &[&str]) -> Predicate {
             (what.or_else(|| name.strip_prefix("src_")), argument)
         }
     };
-    let table = (!table.is_empty()).then(|| table.to_owned());
+    let counter = threshold(values, false).map(|max| Counter {
+        max,
+        table: (!table.is_empty()).then(|| table.to_owned()),
+        is_looked_up: name.starts_with("src_"),
+    });
     match (name, tracked) {
         ("always_true", _) => Predicate::Always,
-        ("src", _) => networks(values).map_or_else(other, Predicate::From),
+        ("src", _) => networks(values).map_or_else(other, |n| Predicate::From(with_ipv4(n))),
         ("dst_port", _) => ports(values).map_or_else(other, Predicate::Port),
         ("nbsrv", _) if threshold(values, true) == Some(0) => {
             Predicate::Dead((!argument.is_empty()).then(|| argument.to_owned()))
         }
-        (_, Some("conn_rate" | "sess_rate")) => {
-            threshold(values, false).map_or_else(other, |max| Predicate::Rate(max, table))
+        ("nbsrv", _) if threshold(values, false) == Some(0) => {
+            Predicate::Alive(argument.to_owned())
         }
-        (_, Some("conn_cur")) => threshold(values, false).map_or_else(other, Predicate::Sessions),
+        (_, Some("conn_rate" | "sess_rate")) => counter.map_or_else(other, Predicate::Rate),
+        (_, Some("conn_cur")) => counter.map_or_else(other, Predicate::Sessions),
         _ => other(),
     }
+}
+
+/// HAProxy also compares an IPv4 client with IPv6 networks, as `::ffff:A.B.C.D`.
+fn with_ipv4(mut networks: Vec<Network>) -> Vec<Network> {
+    let mapped = Ipv4Addr::UNSPECIFIED.to_ipv6_mapped().to_bits();
+    let covers = |n: &Network| match n.address {
+        IpAddr::V6(own) => (own.to_bits() ^ mapped).leading_zeros() >= u32::from(n.prefix),
+        IpAddr::V4(_) => false,
+    };
+    if networks.iter().any(covers) {
+        networks.push(Network::of(Ipv4Addr::UNSPECIFIED.into(), 0));
+    }
+    networks
 }
 
 /// With `below`, the largest number that satisfies `lt N`, `le N` or `N`. Otherwise, the largest
@@ -216,19 +320,19 @@ fn ports(values: &[&str]) -> Option<Vec<(u16, u16)>> {
 }
 
 /// Parses networks as HAProxy does: host bits are ignored, and a netmask may replace the prefix.
-pub(crate) fn networks(values: &[&str]) -> Option<Vec<Network>> {
+pub(super) fn networks(values: &[&str]) -> Option<Vec<Network>> {
     let mut found = Vec::new();
     let mut values = values.iter();
     while let Some(value) = values.next() {
         match *value {
-            "-n" | "-i" | "-u" | "--" => continue,
+            "-n" | "-i" | "--" => continue,
             "-m" if values.next() == Some(&"ip") => continue,
             _ => {}
         }
         let (address, length) = value.split_once('/').unwrap_or((value, ""));
         let address: IpAddr = address.parse().ok()?;
         let max = if address.is_ipv4() { 32 } else { 128 };
-        let length = match (length, length.parse::<std::net::Ipv4Addr>()) {
+        let length = match (length, length.parse::<Ipv4Addr>()) {
             ("", _) => max,
             (_, Ok(mask)) => {
                 let mask = u32::from(mask);
@@ -237,30 +341,16 @@ pub(crate) fn networks(values: &[&str]) -> Option<Vec<Network>> {
             }
             (length, Err(_)) => length.parse().ok().filter(|l| *l <= max)?,
         };
+        let length = match address.to_canonical() == address {
+            true => length,
+            false => length.checked_sub(96)?,
+        };
         let network = Network::of(address, length);
         if !found.contains(&network) {
             found.push(network);
         }
     }
     (!found.is_empty()).then_some(found)
-}
-
-pub(crate) fn intersection(one: &[Network], other: &[Network]) -> Vec<Network> {
-    let inside = |of: &Network, in_: &Network| of.prefix >= in_.prefix && in_.contains(of.address);
-    let mut found = Vec::new();
-    for a in one {
-        for b in other {
-            let smaller = match (inside(a, b), inside(b, a)) {
-                (true, _) => a,
-                (_, true) => b,
-                _ => continue,
-            };
-            if !found.contains(smaller) {
-                found.push(*smaller);
-            }
-        }
-    }
-    found
 }
 
 #[cfg(test)]
@@ -289,7 +379,20 @@ mod tests {
     fn conditions_parse_as_in_haproxy() {
         let valid = from(&["10.0.0.0/8", "192.168.0.0/16"]);
         let other = |word: &str| Predicate::Other(word.to_owned());
+        let counter = |max, table: Option<&str>, is_looked_up| Counter {
+            max,
+            table: table.map(str::to_owned),
+            is_looked_up,
+        };
         for (line, expected) in [
+            (
+                "if { src ::/0 }",
+                vec![vec![(false, from(&["::/0", "0.0.0.0/0"]))]],
+            ),
+            (
+                "if { src ::ffff:10.0.0.0/104 }",
+                vec![vec![(false, from(&["10.0.0.0/8"]))]],
+            ),
             ("", vec![vec![(false, Predicate::Always)]]),
             ("if good", vec![vec![(false, valid.clone())]]),
             ("if ! good", vec![vec![(true, valid.clone())]]),
@@ -315,31 +418,26 @@ mod tests {
             ),
             (
                 "if { src_conn_rate(t) gt 100 }",
-                vec![vec![(false, Predicate::Rate(100, Some("t".to_owned())))]],
+                vec![vec![(
+                    false,
+                    Predicate::Rate(counter(100, Some("t"), true)),
+                )]],
             ),
             (
                 "if { sc0_conn_rate ge 100 }",
-                vec![vec![(false, Predicate::Rate(99, None))]],
+                vec![vec![(false, Predicate::Rate(counter(99, None, false)))]],
             ),
             (
                 "if { sc_conn_rate(0,t) gt 5 }",
-                vec![vec![(false, Predicate::Rate(5, Some("t".to_owned())))]],
+                vec![vec![(false, Predicate::Rate(counter(5, Some("t"), false)))]],
             ),
             (
                 "if { src_conn_cur gt 9 }",
-                vec![vec![(false, Predicate::Sessions(9))]],
+                vec![vec![(false, Predicate::Sessions(counter(9, None, true)))]],
             ),
             ("if { src -f /etc/list }", vec![vec![(false, other("src"))]]),
         ] {
             assert_eq!(parse(line), expected, "{line}");
         }
-    }
-
-    #[test]
-    fn network_lists_intersect() {
-        let list =
-            |text: &str| -> Vec<Network> { text.split(' ').map(|n| n.parse().unwrap()).collect() };
-        let found = intersection(&list("10.0.0.0/8 1.2.3.4"), &list("10.9.0.0/16 1.0.0.0/8"));
-        assert_eq!(found, list("10.9.0.0/16 1.2.3.4"));
     }
 }

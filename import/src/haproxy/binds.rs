@@ -1,13 +1,22 @@
 //! Converts `bind` lines to virtual IPs and ports.
 
 use super::address::{self, Host, Ports};
-use super::proxy::Bind;
+use super::keywords::{NAMES, PROCESS, TUNING};
+use super::words::{Listed, NONE, ONE, Parsed, Words, invalid, unsupported};
 use crate::findings::{Ledger, LineId, UNKNOWN_REMEDY};
 use crate::vips::{VipTable, invalid_vip_reason};
 
+#[derive(Debug)]
+pub(super) struct Bind<'a> {
+    pub at: LineId,
+    pub addresses: Vec<(Host<'a>, (u16, u16))>,
+    pub accept_proxy: bool,
+    v6only: bool,
+}
+
 /// A port range on one virtual IP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BindTarget {
+pub(super) struct BindTarget {
     pub at: LineId,
     pub virtual_ip: usize,
     pub ports: (u16, u16),
@@ -15,127 +24,150 @@ pub(crate) struct BindTarget {
     pub accept_proxy: bool,
 }
 
-/// Options that are not needed, with their number of arguments.
-const IGNORED: &[(&str, usize)] = &[
-    ("backlog", 1),
-    ("defer-accept", 0),
-    ("expose-fd", 1),
-    ("gid", 1),
-    ("group", 1),
-    ("guid-prefix", 1),
-    ("id", 1),
-    ("label", 1),
-    ("level", 1),
-    ("mode", 1),
-    ("mss", 1),
-    ("name", 1),
-    ("nice", 1),
-    ("process", 1),
-    ("proto", 1),
-    ("severity-output", 1),
-    ("shards", 1),
-    ("tcp-ut", 1),
-    ("tfo", 0),
-    ("thread", 1),
-    ("transparent", 0),
-    ("uid", 1),
-    ("user", 1),
-    ("v6only", 0),
+const UNIX: &str = "applies only to Unix sockets and the runtime socket";
+
+const NO_EFFECT: &[Listed] = &[
+    ("alpn", ONE, "applies only with `ssl`"),
+    ("backlog", ONE, TUNING),
+    ("defer-accept", NONE, TUNING),
+    ("expose-fd", ONE, UNIX),
+    ("gid", ONE, UNIX),
+    ("group", ONE, UNIX),
+    ("guid-prefix", ONE, NAMES),
+    ("id", ONE, NAMES),
+    ("label", ONE, NAMES),
+    ("level", ONE, UNIX),
+    ("mode", ONE, UNIX),
+    ("name", ONE, NAMES),
+    ("nice", ONE, PROCESS),
+    ("process", ONE, PROCESS),
+    ("proto h1", NONE, "this is the default"),
+    ("severity-output", ONE, UNIX),
+    ("shards", ONE, PROCESS),
+    ("tfo", NONE, TUNING),
+    ("thread", ONE, PROCESS),
+    (
+        "transparent",
+        NONE,
+        "the agent adds the virtual IP to the node itself",
+    ),
+    ("uid", ONE, UNIX),
+    ("user", ONE, UNIX),
+    ("v4v6", NONE, "an IPv6 wildcard includes IPv4 by default"),
+];
+
+const DIFFERS: &[Listed] = &[
+    (
+        "interface",
+        ONE,
+        "clients are accepted on every interface, so restrict them with `allow` if necessary",
+    ),
+    (
+        "maxconn",
+        ONE,
+        "only the `maxconn` of the whole frontend limits connections",
+    ),
+    ("mss", ONE, "the kernel chooses the segment size"),
+    ("tcp-ut", ONE, "`keepalive` decides when a client is dead"),
 ];
 
 const ADDRESSES_MAX: usize = 64;
 
-/// The virtual IPs and ports that a `bind` line listens on.
-pub(crate) fn endpoints(
-    bind: &Bind<'_>,
+impl<'a> Bind<'a> {
+    /// Parses a list of addresses that are separated by commas.
+    pub(super) fn of(at: LineId, list: &'a str) -> Parsed<Bind<'a>> {
+        let mut addresses = Vec::new();
+        for address in list.split(',') {
+            addresses.push(match address::read(address) {
+                Some((host, Ports::Range(first, last))) => (host, (first, last)),
+                Some((Host::Other, _)) => (Host::Other, (0, 0)),
+                _ => {
+                    let message = format!("{address:?} is not an address with a port");
+                    return invalid(message, "write `bind ADDRESS:PORT`");
+                }
+            });
+        }
+        if addresses.len() > ADDRESSES_MAX {
+            let message = format!("the line has more than {ADDRESSES_MAX} addresses");
+            return unsupported(message, "use a port range, or several `bind` lines");
+        }
+        Ok(Bind {
+            at,
+            addresses,
+            accept_proxy: false,
+            v6only: false,
+        })
+    }
+
+    pub(super) fn read_options(&mut self, words: &mut Words<'a>) -> Parsed<()> {
+        while words.peek().is_some() {
+            if words.skip_option(NO_EFFECT, DIFFERS)? {
+                continue;
+            }
+            match words.value("bind")? {
+                "accept-proxy" => self.accept_proxy = true,
+                "v6only" => self.v6only = true,
+                word if word == "ssl" || words.remainder().contains(&"ssl") => {
+                    let remedy = "install the certificate on the servers and pass TLS through with `mode tcp`, or keep a proxy that terminates TLS behind the virtual IP";
+                    return unsupported("TLS termination is not supported", remedy);
+                }
+                word @ ("accept-netscaler-cip" | "namespace" | "proto") => {
+                    return unsupported(format!("`{word}` is not supported"), UNKNOWN_REMEDY);
+                }
+                word => return invalid(format!("unknown option `{word}`"), UNKNOWN_REMEDY),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The virtual IPs and ports that the `bind` lines of a section listen on.
+pub(super) fn endpoints(
+    binds: &[Bind<'_>],
     vips: &mut VipTable,
     ledger: &mut Ledger,
 ) -> Vec<BindTarget> {
-    let at = bind.at;
-    let Some((addresses, options)) = bind.words.split_first() else {
-        ledger.refuse(at, "the address is missing", "write `bind ADDRESS:PORT`");
-        return Vec::new();
-    };
-    if options.contains(&"ssl") {
-        let message = "TLS termination is not supported";
-        let remedy = "install the certificate on the servers, and remove `ssl` and its options";
-        ledger.refuse(at, message, remedy);
-        return Vec::new();
-    }
-    let (mut accept_proxy, mut dual_stack) = (false, false);
-    let mut words = options.iter().copied();
-    while let Some(word) = words.next() {
-        match word {
-            "accept-proxy" => accept_proxy = true,
-            "v4v6" => dual_stack = true,
-            "interface" => {
-                let name = words.next().unwrap_or_default();
-                let message = format!(
-                    "interface {name} is not imported: each node selects the interface by subnet"
-                );
-                let remedy = format!(
-                    "if that selects the wrong one, set `interface = \"{name}\"` in agent.toml"
-                );
-                ledger.advise(at, message, remedy);
-            }
-            "maxconn" => {
-                words.next();
-                ledger.note(
-                    at,
-                    "`maxconn` is not supported per `bind`: put it on its own line to limit the whole frontend",
-                );
-            }
-            word => match IGNORED.iter().find(|(known, _)| *known == word) {
-                Some((_, values)) => (0..*values).for_each(|_| _ = words.next()),
-                None => {
-                    let message = format!("unknown option `{word}`");
-                    ledger.refuse(at, message, UNKNOWN_REMEDY);
-                }
-            },
-        }
-    }
+    let is_loopback = |host: &Host<'_>| matches!(host, Host::Ip(ip) if ip.is_loopback());
+    let mut hosts = binds.iter().flat_map(|b| &b.addresses);
+    let has_other_hosts = hosts.any(|(host, _)| !is_loopback(host));
     let mut found = Vec::new();
-    for address in addresses.split(',').take(ADDRESSES_MAX) {
-        let ports = match address::read(address) {
-            Some((host, Ports::Range(first, last))) => Some((host, (first, last))),
-            // Refused below with a more specific message.
-            Some((Host::Other, _)) => Some((Host::Other, (1, 1))),
-            _ => None,
-        };
-        let Some((host, ports)) = ports else {
-            let message = format!("{address:?} is not an address with a port");
-            ledger.refuse(at, message, "write `bind ADDRESS:PORT`");
-            continue;
-        };
-        for virtual_ip in virtual_ips(at, &host, dual_stack, vips, ledger) {
-            found.push(BindTarget {
-                at,
-                virtual_ip,
-                ports,
-                accept_proxy,
-            });
+    for bind in binds {
+        for (host, ports) in &bind.addresses {
+            if is_loopback(host) && has_other_hosts {
+                let message = "the loopback address is not imported, so local programs must connect to the virtual IP";
+                ledger.note(bind.at, message);
+                continue;
+            }
+            for virtual_ip in virtual_ips(bind, host, vips, ledger) {
+                ledger.taken(bind.at);
+                found.push(BindTarget {
+                    at: bind.at,
+                    virtual_ip,
+                    ports: *ports,
+                    accept_proxy: bind.accept_proxy,
+                });
+            }
         }
-    }
-    if !found.is_empty() {
-        ledger.taken(at);
     }
     found
 }
 
 fn virtual_ips(
-    at: LineId,
+    bind: &Bind<'_>,
     host: &Host<'_>,
-    dual_stack: bool,
     vips: &mut VipTable,
     ledger: &mut Ledger,
 ) -> Vec<usize> {
+    let at = bind.at;
     let found = match host {
         Host::Any4 => vips.wildcard(true),
-        Host::Any6 if dual_stack => [vips.wildcard(true), vips.wildcard(false)].concat(),
+        // Linux accepts IPv4 clients on an IPv6 wildcard, unless `net.ipv6.bindv6only` is set.
+        Host::Any6 if !bind.v6only => [vips.wildcard(true), vips.wildcard(false)].concat(),
         Host::Any6 => {
             let ipv6 = vips.wildcard(false);
             if ipv6.is_empty() && !vips.wildcard(true).is_empty() {
-                ledger.inert(at, "no IPv6 virtual IP is defined");
+                let message = "IPv6 clients are not served, because no IPv6 virtual IP is defined";
+                ledger.advise(at, message, "if there are any, pass one with --virtual-ip");
                 return ipv6;
             }
             ipv6
@@ -147,12 +179,21 @@ fn virtual_ips(
                 return Vec::new();
             }
             let found = vips.find_or_add(*ip);
-            if found.is_none() {
-                ledger.refuse(
+            let declared = vips.wildcard(ip.is_ipv4());
+            match found {
+                None => ledger.refuse(
                     at,
                     "the limit of 256 virtual IPs is exceeded",
                     "use different ports instead of more addresses",
-                );
+                ),
+                Some(found) if !declared.is_empty() && !declared.contains(&found) => {
+                    let message = format!(
+                        "{ip} becomes a further virtual IP, on which wildcard binds do not listen"
+                    );
+                    let remedy = "to include it in them, pass it with --virtual-ip";
+                    ledger.advise(at, message, remedy);
+                }
+                Some(_) => {}
             }
             return found.into_iter().collect();
         }

@@ -1,8 +1,8 @@
-//! Converts the `global` section and `stats` lines. Most are not needed; some map to `agent.toml`.
+//! Converts the `global` section. Most lines are not needed, and some map to `agent.toml`.
 
 use super::keywords::{HTTP, LOGS, NAMES, PROCESS, STATE, TLS, TUNING};
-use super::preprocessor::Statement;
-use crate::findings::{Ledger, LineId};
+use super::words::{ANY, Listed, NONE, ONE, Outcome, Parsed, SOME, Statement, Words, invalid};
+use crate::findings::{Ledger, UNKNOWN, UNKNOWN_REMEDY};
 use crate::value::{Table, TableExt as _};
 
 /// The `global` keywords that are not needed, by prefix: `tune.` matches every `tune.*` keyword.
@@ -10,7 +10,6 @@ const GLOBAL: &[(&str, &str)] = &[
     ("51degrees-", "device detection is not used"),
     ("deviceatlas-", "device detection is not used"),
     ("wurfl-", "device detection is not used"),
-    ("ca-base", TLS),
     ("crt-base", TLS),
     ("issuers-chain-path", TLS),
     ("key-base", TLS),
@@ -19,11 +18,11 @@ const GLOBAL: &[(&str, &str)] = &[
     ("ssl-", TLS),
     ("busy-polling", TUNING),
     ("max-spread-checks", TUNING),
-    ("maxcomp", TUNING),
+    ("maxcompcpuusage", TUNING),
+    ("maxcomprate", TUNING),
     ("maxpipes", TUNING),
     ("maxzlibmem", TUNING),
     ("no-", TUNING),
-    ("no ", TUNING),
     ("noepoll", TUNING),
     ("noevports", TUNING),
     ("nogetaddrinfo", TUNING),
@@ -36,22 +35,22 @@ const GLOBAL: &[(&str, &str)] = &[
     ("h1-", HTTP),
     ("h2-", HTTP),
     ("httpclient.", HTTP),
-    ("log", LOGS),
+    ("log-", LOGS),
     ("description", NAMES),
     ("node", NAMES),
     ("localpeer", STATE),
     ("server-state-", STATE),
-    ("chroot", PROCESS),
     ("cluster-secret", PROCESS),
     ("cpu-", PROCESS),
-    ("daemon", PROCESS),
+    ("debug", PROCESS),
     ("default-path", PROCESS),
     ("expose-", PROCESS),
     ("external-check", PROCESS),
     ("fd-hard-limit", PROCESS),
     ("gid", PROCESS),
+    ("harden.", PROCESS),
+    ("close-spread-time", PROCESS),
     ("grace", PROCESS),
-    ("group", PROCESS),
     ("hard-stop-after", PROCESS),
     ("insecure-", PROCESS),
     ("limited-quic", PROCESS),
@@ -59,139 +58,134 @@ const GLOBAL: &[(&str, &str)] = &[
     ("master-worker", PROCESS),
     ("mworker-", PROCESS),
     ("nbproc", PROCESS),
-    ("nbthread", PROCESS),
     ("numa-", PROCESS),
-    ("pidfile", PROCESS),
     ("pp2-", PROCESS),
     ("prealloc-fd", PROCESS),
     ("quiet", PROCESS),
     ("set-dumpable", PROCESS),
     ("set-var", "only HAProxy's rules use this variable"),
-    ("stats maxconn", PROCESS),
-    ("stats timeout", PROCESS),
+    ("set-var-fmt", "only HAProxy's rules use this variable"),
+    ("setcap", PROCESS),
     ("strict-limits", PROCESS),
-    ("thread", PROCESS),
+    ("thread-", PROCESS),
     ("uid", PROCESS),
     ("ulimit-n", PROCESS),
     ("unix-bind", PROCESS),
-    ("user", PROCESS),
     ("warn-blocked-traffic-after", PROCESS),
     ("zero-warning", PROCESS),
 ];
 
+/// Keywords that are not needed, and whose number of arguments is checked.
+const COUNTED: &[Listed] = &[
+    ("chroot", ONE, PROCESS),
+    ("daemon", NONE, PROCESS),
+    ("group", ONE, PROCESS),
+    ("log", 2..=usize::MAX, LOGS),
+    ("nbthread", ONE, PROCESS),
+    ("pidfile", ONE, PROCESS),
+    ("stats bind-process", SOME, PROCESS),
+    ("stats maxconn", ONE, PROCESS),
+    ("stats timeout", ONE, PROCESS),
+    ("user", ONE, PROCESS),
+];
+
+const RATES: &str = "the agent has no rate limit for all clients together";
+const DIFFERS: &[Listed] = &[("maxconnrate", ONE, RATES), ("maxsessrate", ONE, RATES)];
+
 /// The global settings that affect other sections.
 #[derive(Debug, Default)]
-pub(crate) struct Global {
+pub(super) struct Global {
     /// The process-wide connection limit, which applies to frontends without their own.
     pub maxconn: Option<u32>,
     /// The jitter of check intervals, in percent.
     pub spread: u32,
+    /// The directory of a relative `ca-file`.
+    pub ca_base: Option<String>,
+    /// Whether `ssl-server-verify none` is set.
+    pub skips_verification: bool,
     /// Keys from `#@` annotations.
     pub annotation: Table,
 }
 
 impl Global {
-    pub(crate) fn take(&mut self, statement: &Statement, ledger: &mut Ledger) {
-        let at = statement.at;
+    pub(super) fn take(&mut self, statement: &Statement, ledger: &mut Ledger) {
         if !statement.annotation.is_empty() {
             self.annotation.merge(&statement.annotation);
-            ledger.taken(at);
+            ledger.taken(statement.at);
         }
-        let words: Vec<&str> = statement.words.iter().map(String::as_str).collect();
-        match words.as_slice() {
-            [] => {}
-            ["maxconn", n] => match n.parse() {
-                Ok(0) | Err(_) => ledger.refuse(
-                    at,
-                    "the value is not a positive number",
-                    "use for example 4000",
-                ),
-                Ok(n) => {
-                    self.maxconn = Some(n);
-                    ledger.inert(at, "each node has its own `sessions_max`, which by default follows its open file limit");
-                }
-            },
-            ["spread-checks", n] => match n.parse() {
-                Ok(n @ 0..=50) => {
-                    self.spread = n;
-                    ledger.taken(at);
-                }
-                _ => ledger.refuse(at, "the value is not a valid percentage", "use 0 to 50"),
-            },
-            ["stats", "socket", path, rest @ ..] => socket(at, path, rest, ledger),
-            words => classify(at, words, ledger),
+        statement
+            .read(|words| self.read(words, ledger))
+            .record(ledger);
+    }
+
+    fn read(&mut self, words: &mut Words<'_>, ledger: &mut Ledger) -> Parsed<Outcome> {
+        if words.eat("maxconn") {
+            self.maxconn = Some(words.number("maxconn", 1..=u32::MAX)?);
+            let why = "each node has its own `sessions_max`, which by default follows its open file limit";
+            return Ok(Outcome::NoEffect(why));
+        } else if words.eat("stats socket") {
+            return socket(words, ledger);
+        } else if words.eat("spread-checks") {
+            self.spread = words.number("spread-checks", 0..=50)?;
+        } else if words.eat("ca-base") {
+            self.ca_base = Some(words.value("ca-base")?.to_owned());
+        } else if words.eat("ssl-server-verify") {
+            let verify = words.one_of("ssl-server-verify", &["none", "required"])?;
+            self.skips_verification = verify == "none";
+        } else if !words.skip_option(&[], DIFFERS)? && words.peek().is_some() {
+            return classify(words);
         }
+        Ok(Outcome::Converted)
     }
 }
 
-/// Marks a line as not needed if its keyword is known.
-fn classify(at: LineId, line: &[&str], ledger: &mut Ledger) {
-    let text = line.join(" ");
-    let begins = |known: &str| match text.strip_prefix(known) {
-        None => false,
-        Some(rest) => rest.is_empty() || rest.starts_with(' ') || known.ends_with(['-', '.', ' ']),
-    };
-    // Some prefixes do not end in a separator: `log` for `log-tag`, `maxcomp` for `maxcomprate`.
-    let family =
-        |known: &str| ["log", "maxcomp", "thread"].contains(&known) && text.starts_with(known);
-    let found = GLOBAL
-        .iter()
-        .find(|(known, _)| begins(known) || family(known));
-    if let Some((_, why)) = found {
-        ledger.inert(at, why);
+/// The outcome of a line that is not needed, whatever its arguments are.
+fn classify(words: &mut Words<'_>) -> Parsed<Outcome> {
+    if let Some(why) = words.listed(COUNTED)? {
+        return Ok(Outcome::NoEffect(why));
     }
+    words.eat("no");
+    let word = words.value("no")?;
+    let matches =
+        |known: &str| word == known || known.ends_with(['-', '.']) && word.starts_with(known);
+    let Some((_, why)) = GLOBAL.iter().find(|(known, _)| matches(known)) else {
+        return invalid(UNKNOWN, UNKNOWN_REMEDY);
+    };
+    drop(words.remainder());
+    Ok(Outcome::NoEffect(why))
 }
 
 /// Converts `stats socket` to `runtime_socket` in `agent.toml`.
-fn socket(at: LineId, path: &str, words: &[&str], ledger: &mut Ledger) {
-    let path = path.strip_prefix("unix@").unwrap_or(path);
-    if !path.starts_with('/') {
-        let why = "the runtime socket must be a Unix socket: set `runtime_socket` in agent.toml";
-        return ledger.inert(at, why);
-    }
-    let argument_of = |word: &str| {
-        let at = words.iter().position(|w| *w == word)?;
-        words.get(at + 1).copied()
-    };
+fn socket(words: &mut Words<'_>, ledger: &mut Ledger) -> Parsed<Outcome> {
+    const OPTIONS: &[Listed] = &[
+        ("expose-fd", ONE, PROCESS),
+        ("gid", ONE, PROCESS),
+        ("mode", ONE, PROCESS),
+        ("name", ONE, NAMES),
+        ("process", ONE, PROCESS),
+        ("severity-output", ONE, PROCESS),
+        ("ssl", ANY, TLS),
+        ("thread", ONE, PROCESS),
+        ("uid", ONE, PROCESS),
+        ("user", ONE, PROCESS),
+        ("v4v6", NONE, TUNING),
+    ];
+    let path = words.value("stats socket")?;
     // The agent's systemd unit cannot create a socket in any other directory.
     let mut keys = Table::of("path", "/run/ha-agent/haproxy.sock");
-    for word in ["level", "group"] {
-        if let Some(value) = argument_of(word) {
-            keys.set(word, value);
+    loop {
+        if let Some(word) = ["level", "group"].into_iter().find(|word| words.eat(word)) {
+            keys.set(word, words.value(word)?);
+        } else if words.listed(OPTIONS)?.is_none() {
+            break;
         }
+    }
+    if !path.strip_prefix("unix@").unwrap_or(path).starts_with('/') {
+        let why = "the runtime socket must be a Unix socket: set `runtime_socket` in agent.toml";
+        return Ok(Outcome::NoEffect(why));
     }
     ledger.agent(format!("runtime_socket = {keys}"));
-    ledger.inert(
-        at,
+    Ok(Outcome::NoEffect(
         "each node has its own socket (`runtime_socket` in agent.toml): point hatop, exporters and other tools at the new path",
-    );
-}
-
-/// Converts the `stats` lines to suggestions for setting up the web UI.
-pub(crate) fn stats(lines: &[&Statement], port: Option<u16>, ledger: &mut Ledger) {
-    let has_admin = lines
-        .iter()
-        .any(|l| l.words.get(1).is_some_and(|w| w == "admin"));
-    let role = if has_admin { "operator" } else { "viewer" };
-    for line in lines {
-        ledger.inert(
-            line.at,
-            "the web UI replaces the stats page: run `ha-cli ui`, or set `web` in agent.toml (docs/web-ui.md)",
-        );
-        if let [_, word, user] = line.words.as_slice()
-            && word == "auth"
-        {
-            // The password is not imported, because the cluster generates its own.
-            let name = user.split(':').next().unwrap_or_default();
-            let plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-            if !name.is_empty() && name.chars().all(plain) {
-                ledger.command(format!("ha-cli user add {name} --role {role} --password"));
-            }
-        }
-    }
-    if let Some(port) = port {
-        ledger.agent(format!(
-            "web = {{ listen = \"127.0.0.1:{port}\" }} # remote access needs a certificate: see docs/web-ui.md"
-        ));
-    }
+    ))
 }

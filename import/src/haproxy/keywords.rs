@@ -1,7 +1,8 @@
 //! Lists the proxy keywords that have no `cluster.toml` key: those that are not needed, and those
 //! that are not supported.
 
-use crate::findings::{Ledger, LineId, MAIL, UNKNOWN, UNKNOWN_REMEDY};
+use super::words::{Listed, NONE, ONE, Outcome, Parsed, SOME, Words, invalid, unsupported};
+use crate::findings::{MAIL, UNKNOWN, UNKNOWN_REMEDY};
 
 pub(super) const LOGS: &str = "logging is not imported: use `ha-cli history`, or set `log = \"tcplog\"` or \"httplog\" on the frontend for HAProxy's log format";
 pub(super) const TUNING: &str = "tunes HAProxy's own sockets and buffers";
@@ -17,108 +18,118 @@ pub(super) const HTTP: &str =
     "tunes HAProxy's HTTP connection handling (for the agent's, see docs/client-addresses.md)";
 
 /// The finding for an HTTP-only keyword in a TCP proxy.
-pub(crate) const IN_TCP: &str = "HAProxy also ignores this in mode tcp";
+pub(super) const IN_TCP: &str = "HAProxy also ignores this in mode tcp";
 
 /// Keywords that are not needed, with the reason.
-const INERT: &[(&str, &str)] = &[
-    ("backlog", TUNING),
-    ("bind-process", PROCESS),
-    ("capture", LOGS),
-    ("clitcpka-cnt", TUNING),
-    ("clitcpka-intvl", TUNING),
-    ("compression", "responses are forwarded without compression"),
-    ("declare capture", LOGS),
-    ("description", NAMES),
-    ("email-alert", MAIL),
-    ("enabled", "this is the default"),
-    ("error-log-format", LOGS),
-    ("errorfile", PAGES),
-    ("errorfiles", PAGES),
-    ("errorloc", PAGES),
-    ("errorloc302", PAGES),
-    ("errorloc303", PAGES),
-    ("external-check", "applies only to `option external-check`"),
-    ("guid", NAMES),
-    ("hash-balance-factor", FULL_SERVER),
-    ("hash-preserve-affinity", FULL_SERVER),
-    ("http-error", PAGES),
-    ("http-reuse", HTTP),
-    ("id", NAMES),
-    ("load-server-state-from-file", STATE),
-    ("log", LOGS),
-    ("log-format", LOGS),
-    ("log-format-sd", LOGS),
-    ("log-steps", LOGS),
-    ("log-tag", LOGS),
-    ("max-keep-alive-queue", HTTP),
-    ("max-session-srv-conns", HTTP),
-    ("no log", LOGS),
+const INERT: &[Listed] = &[
+    ("backlog", ONE, TUNING),
+    ("bind-process", SOME, PROCESS),
+    ("capture", SOME, LOGS),
+    ("clitcpka-cnt", ONE, TUNING),
+    ("clitcpka-intvl", ONE, TUNING),
+    (
+        "compression",
+        SOME,
+        "responses are forwarded without compression",
+    ),
+    ("declare capture", SOME, LOGS),
+    ("description", SOME, NAMES),
+    ("email-alert", SOME, MAIL),
+    ("error-log-format", SOME, LOGS),
+    ("errorfile", 2..=2, PAGES),
+    ("errorfiles", SOME, PAGES),
+    ("errorloc", 2..=2, PAGES),
+    ("errorloc302", 2..=2, PAGES),
+    ("errorloc303", 2..=2, PAGES),
+    (
+        "external-check",
+        SOME,
+        "applies only to `option external-check`",
+    ),
+    ("grace", ONE, PROCESS),
+    ("guid", ONE, NAMES),
+    ("hash-balance-factor", ONE, FULL_SERVER),
+    ("hash-preserve-affinity", ONE, FULL_SERVER),
+    ("http-error", SOME, PAGES),
+    ("http-reuse", ONE, HTTP),
+    ("id", ONE, NAMES),
+    ("load-server-state-from-file", ONE, STATE),
+    ("log", SOME, LOGS),
+    ("log-format", SOME, LOGS),
+    ("log-format-sd", SOME, LOGS),
+    ("log-steps", SOME, LOGS),
+    ("log-tag", SOME, LOGS),
+    ("max-keep-alive-queue", SOME, HTTP),
+    ("max-session-srv-conns", SOME, HTTP),
+    ("no log", NONE, LOGS),
     (
         "option abortonclose",
+        NONE,
         "clients that disconnect always leave the queue",
     ),
-    ("option clitcpka", KEEPALIVE),
-    ("option contstats", LOGS),
-    ("option dontlog-normal", LOGS),
-    ("option dontlognull", LOGS),
-    ("option h1-case-adjust-bogus-client", HTTP),
-    ("option h1-case-adjust-bogus-server", HTTP),
-    ("option http-buffer-request", HTTP),
-    ("option http-drop-request-trailers", HTTP),
-    ("option http-drop-response-trailers", HTTP),
-    ("option http-ignore-probes", HTTP),
-    ("option http-keep-alive", HTTP),
-    ("option http-no-delay", HTTP),
-    ("option http-pretend-keepalive", HTTP),
-    ("option http-restrict-req-hdr-names", HTTP),
-    ("option httplog", LOGS),
-    ("option httpslog", LOGS),
-    ("option idle-close-on-response", HTTP),
-    ("option independent-streams", TUNING),
+    ("option clitcpka", NONE, KEEPALIVE),
+    ("option contstats", NONE, LOGS),
+    ("option disable-h2-upgrade", NONE, HTTP),
+    ("option dontlog-normal", NONE, LOGS),
+    ("option dontlognull", NONE, LOGS),
+    ("option h1-case-adjust-bogus-client", NONE, HTTP),
+    ("option h1-case-adjust-bogus-server", NONE, HTTP),
+    ("option http-buffer-request", NONE, HTTP),
+    ("option http-drop-request-trailers", NONE, HTTP),
+    ("option http-drop-response-trailers", NONE, HTTP),
+    ("option http-ignore-probes", NONE, HTTP),
+    ("option http-no-delay", NONE, HTTP),
+    ("option http-pretend-keepalive", NONE, HTTP),
+    ("option http-restrict-req-hdr-names", ONE, HTTP),
+    ("option http-use-htx", NONE, HTTP),
+    ("option httplog", 0..=1, LOGS),
+    ("option httpslog", NONE, LOGS),
+    ("option idle-close-on-response", NONE, HTTP),
+    ("option independent-streams", NONE, TUNING),
     (
         "option log-health-checks",
+        NONE,
         "health changes are shown by `ha-cli events`",
     ),
-    ("option log-separate-errors", LOGS),
-    ("option logasap", LOGS),
-    ("option nolinger", TUNING),
-    ("option prefer-last-server", HTTP),
-    ("option socket-stats", LOGS),
-    ("option splice-auto", TUNING),
-    ("option splice-request", TUNING),
-    ("option splice-response", TUNING),
-    ("option srvtcpka", KEEPALIVE),
-    ("option tcp-smart-accept", TUNING),
-    ("option tcp-smart-connect", TUNING),
-    ("option tcpka", KEEPALIVE),
-    ("option tcplog", LOGS),
-    (
-        "retry-on",
-        "only failed connects and requests that are safe to repeat are retried",
-    ),
-    ("server-state-file-name", STATE),
-    ("srvtcpka-cnt", TUNING),
-    ("srvtcpka-intvl", TUNING),
-    (
-        "tcp-request inspect-delay",
-        "the agent does not wait for client data to inspect",
-    ),
-    ("timeout tarpit", "the agent has no tarpit"),
-    ("unique-id-format", LOGS),
+    ("option log-separate-errors", NONE, LOGS),
+    ("option logasap", NONE, LOGS),
+    ("option nolinger", NONE, TUNING),
+    ("option prefer-last-server", NONE, HTTP),
+    ("option socket-stats", NONE, LOGS),
+    ("option splice-auto", NONE, TUNING),
+    ("option splice-request", NONE, TUNING),
+    ("option splice-response", NONE, TUNING),
+    ("option srvtcpka", NONE, KEEPALIVE),
+    ("option tcp-smart-accept", NONE, TUNING),
+    ("option tcp-smart-connect", NONE, TUNING),
+    ("option tcpka", NONE, KEEPALIVE),
+    ("option tcplog", NONE, LOGS),
+    ("server-state-file-name", 0..=1, STATE),
+    ("srvtcpka-cnt", ONE, TUNING),
+    ("srvtcpka-intvl", ONE, TUNING),
+    ("unique-id-format", SOME, LOGS),
 ];
 
+/// Keywords that are left out, with the difference that this causes.
+const DIFFERS: &[Listed] = &[(
+    "retry-on",
+    SOME,
+    "the agent retries failed connects, and in mode http requests that are safe to repeat",
+)];
+
 const COOKIES: &str = "cookie persistence is not supported";
-const DOWN_SERVERS: &str = "sending clients to servers that are down is not supported";
+pub(super) const DOWN_SERVERS: &str = "sending clients to servers that are down is not supported";
+pub(super) const DOWN_REMEDY: &str = "remove the line if such clients may move to another server";
 const MONITOR: &str = "frontends cannot answer monitoring requests";
-const MONITOR_REMEDY: &str = "monitor /health on the agent's `web` listener (docs/monitoring.md)";
+pub(super) const MONITOR_REMEDY: &str =
+    "monitor /health on the agent's `web` listener (docs/monitoring.md)";
 const ANY_DESTINATION: &str =
     "forwarding to a destination that the client chooses is not supported";
 const LIST_SERVERS: &str = "list the servers explicitly";
-const BY_CONTENT: &str = "inspecting or changing traffic is not supported";
-const CONTENT_REMEDY: &str =
+pub(super) const BY_CONTENT: &str = "inspecting or changing traffic is not supported";
+pub(super) const CONTENT_REMEDY: &str =
     "do this on the servers, or keep an HTTP proxy for this service behind the virtual IP";
-const PERSISTENCE_REMEDY: &str =
-    "stick on the client's address: `stick-table type ip` with `stick on src`";
+pub(super) const PERSISTENCE_REMEDY: &str = "if one server per client address is acceptable, use `stick-table type ip` with `stick on src`; clients behind NAT then share a server";
 
 /// Keywords that are not supported, with the finding and the remedy.
 const UNSUPPORTED: &[(&str, &str, &str)] = &[
@@ -126,16 +137,15 @@ const UNSUPPORTED: &[(&str, &str, &str)] = &[
     ("appsession", COOKIES, PERSISTENCE_REMEDY),
     (
         "persist",
-        "persistence based on request content is not supported",
+        "persistence by RDP cookie is not supported",
         PERSISTENCE_REMEDY,
     ),
-    ("force-persist", DOWN_SERVERS, "remove the line"),
+    ("force-persist", DOWN_SERVERS, DOWN_REMEDY),
     (
         "ignore-persist",
         "exempting some clients from persistence is not supported",
         "give those clients their own frontend and backend",
     ),
-    ("option persist", DOWN_SERVERS, "remove the line"),
     ("filter", BY_CONTENT, CONTENT_REMEDY),
     ("http-after-response", BY_CONTENT, CONTENT_REMEDY),
     ("http-response", BY_CONTENT, CONTENT_REMEDY),
@@ -175,14 +185,11 @@ const UNSUPPORTED: &[(&str, &str, &str)] = &[
     (
         "rate-limit",
         "a rate limit for all clients together is not supported",
-        "set a per-client `limit` on the frontend (docs/configuration.md)",
+        "remove the line if `maxconn`, or a `limit` for each client, protects the servers well enough",
     ),
     ("redirect", BY_CONTENT, CONTENT_REMEDY),
-    (
-        "server-template",
-        "server templates are not supported",
-        "write a `server` line for each server",
-    ),
+    ("reqadd", BY_CONTENT, CONTENT_REMEDY),
+    ("rspadd", BY_CONTENT, CONTENT_REMEDY),
     ("tcp-response", BY_CONTENT, CONTENT_REMEDY),
     ("transparent", ANY_DESTINATION, LIST_SERVERS),
     ("unique-id-header", BY_CONTENT, CONTENT_REMEDY),
@@ -193,15 +200,21 @@ const UNSUPPORTED: &[(&str, &str, &str)] = &[
     ),
 ];
 
+/// Keywords that HAProxy ignores in mode tcp.
 const HTTP_ONLY: &[&str] = &[
     "appsession",
     "capture",
     "compression",
     "cookie",
     "errorfile",
+    "errorfiles",
     "errorloc",
+    "http-error",
+    "monitor fail",
+    "option accept-invalid-http-request",
+    "option accept-invalid-http-response",
+    "option http-use-proxy-header",
     "http-after-response",
-    "http-request",
     "http-response",
     "http-reuse",
     "http-send-name-header",
@@ -221,41 +234,49 @@ const HTTP_ONLY: &[&str] = &[
     "unique-id-header",
 ];
 
-fn starts_with(line: &[&str], known: &str) -> bool {
-    let mut line = line.iter();
-    known.split(' ').all(|word| line.next() == Some(&word))
+/// The options that HAProxy accepts only without `no`.
+const NEVER_NEGATED: [&str; 8] = [
+    "option forwardfor",
+    "option httpchk",
+    "option httplog",
+    "option httpslog",
+    "option originalto",
+    "option tcp-check",
+    "option tcpka",
+    "option tcplog",
+];
+
+pub(super) fn is_http_only(words: &Words<'_>) -> bool {
+    HTTP_ONLY.iter().any(|known| words.starts_with(known))
 }
 
-pub(crate) fn is_http_only(line: &[&str]) -> bool {
-    let line = if line.first() == Some(&"no") {
-        &line[1..]
-    } else {
-        line
-    };
-    HTTP_ONLY.iter().any(|known| starts_with(line, known))
-}
-
-/// Records the outcome of a proxy line that has no `cluster.toml` key.
-pub(crate) fn classify(at: LineId, line: &[&str], ledger: &mut Ledger) {
-    let negated = matches!(line.first(), Some(&("no" | "default")));
-    let words = if negated { &line[1..] } else { line };
-    if let Some((_, why)) = INERT
-        .iter()
-        .find(|(known, _)| starts_with(line, known) || starts_with(words, known))
-    {
-        ledger.inert(at, why);
-    } else if let Some((_, finding, remedy)) = UNSUPPORTED
-        .iter()
-        .find(|(known, ..)| starts_with(words, known))
-    {
-        if negated {
-            ledger.inert(at, "this is the default");
-        } else {
-            ledger.refuse(at, *finding, *remedy);
-        }
-    } else {
-        ledger.refuse(at, UNKNOWN, UNKNOWN_REMEDY);
+/// The outcome of a proxy line that has no `cluster.toml` key.
+pub(super) fn classify(words: &mut Words<'_>) -> Parsed<Outcome> {
+    if let Some(why) = words.listed(INERT)? {
+        return Ok(Outcome::NoEffect(why));
     }
+    if words.skip_option(&[], DIFFERS)? {
+        return Ok(Outcome::Converted);
+    }
+    match UNSUPPORTED
+        .iter()
+        .find(|(known, ..)| words.starts_with(known))
+    {
+        Some((_, finding, remedy)) => unsupported(*finding, remedy),
+        None => invalid(UNKNOWN, UNKNOWN_REMEDY),
+    }
+}
+
+/// The outcome of what follows `no` or `default`, for an option that has no `cluster.toml` key.
+pub(super) fn classify_negated(words: &mut Words<'_>) -> Parsed<Outcome> {
+    if NEVER_NEGATED.iter().any(|known| words.starts_with(known)) {
+        let remedy = "move the option from `defaults` to the sections that need it";
+        return invalid("HAProxy cannot negate this option", remedy);
+    }
+    if UNSUPPORTED.iter().any(|(known, ..)| words.eat(known)) {
+        return Ok(Outcome::NoEffect("this is the default"));
+    }
+    classify(words)
 }
 
 #[cfg(test)]
@@ -265,9 +286,8 @@ mod tests {
     #[test]
     fn no_keyword_is_in_two_lists() {
         for (known, ..) in UNSUPPORTED {
-            let words: Vec<&str> = known.split(' ').collect();
-            let twice = INERT.iter().any(|(inert, _)| starts_with(&words, inert));
-            assert!(!twice, "{known}");
+            let begins = |inert: &str| format!("{known} ").starts_with(&format!("{inert} "));
+            assert!(!INERT.iter().any(|(inert, ..)| begins(inert)), "{known}");
         }
     }
 }

@@ -28,6 +28,5 @@ mod stick;
 mod tokenizer;
 mod words;
 
-pub(crate) use acl::networks;
 pub(crate) use assemble::assemble;
 pub(crate) use preprocessor::{ANNOTATION_PREFIX, Preprocessor, Variables};

@@ -56,6 +56,7 @@ struct IfBlock {
     is_true: bool,
     /// No later branch can be active: one already was, or the enclosing block is inactive.
     done: bool,
+    has_else: bool,
 }
 
 pub(crate) struct Preprocessor<'a, 'b> {
@@ -200,13 +201,25 @@ impl<'a, 'b> Preprocessor<'a, 'b> {
                 }
                 let is_true = enclosing && self.is_true(at, &condition);
                 let done = is_true || !enclosing;
-                self.blocks.push(IfBlock { at, is_true, done });
+                self.blocks.push(IfBlock {
+                    at,
+                    is_true,
+                    done,
+                    has_else: false,
+                });
             }
             ".elif" | ".else" => {
                 let Some(mut block) = self.blocks.pop() else {
                     self.ledger.refuse(at, "the matching `.if` is missing", "");
                     return true;
                 };
+                if std::mem::replace(&mut block.has_else, words[0] == ".else") {
+                    self.ledger.refuse(
+                        at,
+                        "the block already has an `.else`",
+                        "remove one of them",
+                    );
+                }
                 let may = !block.done;
                 block.is_true = may && (words[0] == ".else" || self.is_true(at, &condition));
                 block.done |= block.is_true;

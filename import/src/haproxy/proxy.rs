@@ -1,66 +1,95 @@
-//! Parses a `frontend`, `backend` or `listen` section. A repeated setting overrides the earlier
-//! one.
+//! Parses a `frontend`, `backend` or `listen` section, after the `defaults` that it inherits.
+//!
+//! A repeated setting overrides the earlier one. Each setting remembers whether assembly has read
+//! it, and the others are refused.
 
-use crate::findings::{Ledger, LineId};
-use crate::haproxy::access::{Rule, RuleAction};
-use crate::haproxy::acl::Acls;
-use crate::haproxy::checks::Checks;
-use crate::haproxy::keywords;
-use crate::haproxy::preprocessor::Statement;
-use crate::haproxy::sections::{Section, SectionKind};
-use crate::haproxy::server::{self, Options, Server};
-use crate::haproxy::stick::{Stick, StickTable};
-use crate::value::{IntoToml, MS, TIMER_MAX, Table, TableExt as _, Value, as_duration};
-use ha_core::base::units::parse_duration_with_unit;
+use super::access::{Rule, Stage};
+use super::acl::{Acls, networks};
+use super::binds::Bind;
+use super::checks::Checks;
+use super::keywords::{self, HTTP, IN_TCP};
+use super::page::Page;
+use super::rules::Track;
+use super::sections::{Layer, Section, SectionKind};
+use super::server::{self, Options, Server};
+use super::stick::{Stick, StickTable};
+use super::words::{
+    Listed, NONE, Outcome, Parsed, SEE_MANUAL, Statement, Verdict, Words, invalid, unsupported,
+};
+use crate::findings::{Ledger, LineId, UNKNOWN_REMEDY};
+use crate::value::{IntoToml, MS, Table, TableExt as _, Value, as_duration};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Keywords that are invalid in a frontend.
-const BACKEND_ONLY: [&str; 4] = ["server", "dispatch", "stick", "use-server"];
-
-/// Keywords that a frontend may inherit but does not use.
-const BACKEND_DEFAULTS: [&str; 4] = ["default-server", "source", "tcp-check", "http-check"];
+const NOT_IN_DEFAULTS: [&str; 9] = [
+    "bind",
+    "dispatch",
+    "id",
+    "redirect",
+    "server",
+    "stick",
+    "stick-table",
+    "use_backend",
+    "use-server",
+];
+/// Keywords that a `defaults` section accepts only if it has a name.
+const RULES: [&str; 7] = [
+    "acl",
+    "http-after-response",
+    "http-request",
+    "http-response",
+    "tcp-request connection",
+    "tcp-request content",
+    "tcp-request session",
+];
+const NOT_IN_FRONTENDS: [&str; 4] = ["server", "dispatch", "stick", "use-server"];
+const NOT_IN_BACKENDS: [&str; 4] = [
+    "bind",
+    "tcp-request connection",
+    "tcp-request session",
+    "use_backend",
+];
 
 /// The side of a proxy that a setting belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ProxySide {
+pub(super) enum ProxySide {
     Front,
     Back,
+    Both,
 }
-use ProxySide::{Back, Front};
+use ProxySide::{Back, Both, Front};
 
-#[derive(Clone, Debug)]
-pub(crate) struct SettingValue {
+#[derive(Debug)]
+pub(super) struct SettingValue {
     pub value: Value,
     pub at: LineId,
+    is_read: Cell<bool>,
 }
 
 /// A `use_backend` or `use-server` rule.
 #[derive(Debug)]
-pub(crate) struct UseRule<'a> {
+pub(super) struct UseRule<'a> {
     pub at: LineId,
     pub name: &'a str,
     pub condition: Vec<&'a str>,
 }
 
-#[derive(Debug)]
-pub(crate) struct Bind<'a> {
-    pub at: LineId,
-    pub words: Vec<&'a str>,
-}
-
 /// The settings of one section, before assembly.
-#[derive(Debug)]
-pub(crate) struct Proxy<'a> {
-    pub name: String,
+#[derive(Debug, Default)]
+pub(super) struct Proxy<'a> {
+    pub name: &'a str,
     pub at: LineId,
     pub is_frontend: bool,
     pub is_backend: bool,
+    pub is_disabled: bool,
     pub http: bool,
-    pub settings: BTreeMap<(ProxySide, &'static str), SettingValue>,
+    settings: BTreeMap<(ProxySide, &'static str), SettingValue>,
     pub binds: Vec<Bind<'a>>,
+    /// Whether the section has a `bind` line, even a refused one.
+    pub listens: bool,
     pub default_backend: Option<(&'a str, LineId)>,
     pub uses: Vec<UseRule<'a>>,
     pub pins: Vec<UseRule<'a>>,
@@ -69,341 +98,315 @@ pub(crate) struct Proxy<'a> {
     pub servers: Vec<Server>,
     /// A server line was refused, so an empty server list is not a separate error.
     pub lost_servers: bool,
-    pub checks: Checks<'a>,
-    pub table: Option<(StickTable, LineId)>,
-    pub stick: Option<Stick>,
-    /// The `track-sc` rules.
-    pub tracks: Vec<&'a Statement>,
-    pub stats: Vec<&'a Statement>,
-    /// The `option allbackups` line, which matters only with several backup servers.
-    pub all_backups: Option<LineId>,
+    pub checks: Checks,
+    pub table: Option<StickTable>,
+    pub stick: Option<Stick<'a>>,
+    pub tracks: Vec<Track<'a>>,
+    pub page: Page<'a>,
     pub annotation: Table,
+    /// The result for each line. It is recorded once it is known whether the section is imported.
+    pub verdicts: Vec<(LineId, Verdict)>,
+    /// Own lines that a later line overrides.
+    pub replaced: Vec<(LineId, LineId)>,
     server_defaults: Options,
 }
 
-/// A line, and whether it is inherited from `defaults`.
-#[derive(Clone, Copy)]
-struct Line<'a, 'b> {
-    at: LineId,
-    words: &'b [&'a str],
-    inherited: bool,
-}
-
 /// Parses a section, including its inherited lines.
-pub(crate) fn proxy<'a>(section: &Section<'a>, ledger: &mut Ledger) -> Proxy<'a> {
-    let inherited = section.inherited.iter().map(|s| (*s, true));
-    let lines: Vec<(&Statement, bool)> = inherited
-        .chain(section.own.iter().map(|s| (s, false)))
-        .collect();
-    let mode = lines
-        .iter()
-        .rev()
-        .find(|(s, _)| s.words.first().is_some_and(|w| w == "mode"));
-    let mode = mode.and_then(|(s, _)| s.words.get(1)).map(String::as_str);
+pub(super) fn proxy<'a>(section: &Section<'a>, ledger: &mut Ledger) -> Proxy<'a> {
+    let own = section.own;
+    let layers = || section.inherited.iter().chain([&section.own]);
     let mut proxy = Proxy {
-        name: section.name.clone(),
-        at: section.at,
-        is_frontend: section.kind != SectionKind::Backend,
-        is_backend: section.kind != SectionKind::Frontend,
-        http: mode == Some("http"),
-        settings: BTreeMap::new(),
-        binds: Vec::new(),
-        default_backend: None,
-        uses: Vec::new(),
-        pins: Vec::new(),
-        rules: Vec::new(),
-        acls: Acls::default(),
-        servers: Vec::new(),
-        lost_servers: false,
-        checks: Checks::default(),
-        table: None,
-        stick: None,
-        tracks: Vec::new(),
-        stats: Vec::new(),
-        all_backups: None,
-        annotation: Table::default(),
-        server_defaults: Options::default(),
+        name: own.name,
+        at: own.at,
+        is_frontend: own.kind != SectionKind::Backend,
+        is_backend: own.kind != SectionKind::Frontend,
+        ..Proxy::default()
     };
-    for (statement, inherited) in lines {
-        let words: Vec<&str> = statement.words.iter().map(String::as_str).collect();
-        let line = Line {
-            at: statement.at,
-            words: &words,
-            inherited,
-        };
-        let is_server_line = words.first().is_some_and(|w| *w == "server");
-        if !is_server_line {
-            proxy.annotation.merge(&statement.annotation);
+    if let Some(address) = section.address {
+        proxy.listens = true;
+        match Bind::of(own.at, address) {
+            Ok(bind) => proxy.binds.push(bind),
+            Err(refusal) => refusal.report(own.at, ledger),
         }
-        if words.is_empty() {
-            ledger.taken(statement.at);
-        } else if keywords::is_http_only(&words) && !proxy.http {
-            ledger.inert(statement.at, keywords::IN_TCP);
-        } else {
-            let before = proxy.servers.len();
-            proxy.take(line, statement, ledger);
-            let is_server = ["server", "server-template"].contains(&words[0]);
-            proxy.lost_servers |= is_server && proxy.servers.len() == before;
+        ledger.note(
+            own.at,
+            "the address is read as a `bind` line, as HAProxy did until 1.5",
+        );
+    }
+    // The mode decides what other lines mean, wherever in the section it is set.
+    for is_mode in [true, false] {
+        for (depth, layer) in layers().enumerate() {
+            proxy.checks.enter(depth);
+            proxy.acls.enter_section();
+            let lines = layer.lines.iter();
+            for line in lines.filter(|line| (line.keyword() == "mode") == is_mode) {
+                let verdict = line.read(|words| proxy.read(layer, line, words));
+                proxy.verdicts.push((line.at, verdict));
+            }
         }
+    }
+    let inherits_rules = proxy.rules.iter().any(|rule| rule.at < own.at);
+    if inherits_rules && matches!(own.kind, SectionKind::Listen | SectionKind::Defaults) {
+        let message = "HAProxy lets only `frontend` and `backend` sections inherit rules";
+        ledger.refuse(
+            own.at,
+            message,
+            "move the rules from `defaults` to this section",
+        );
     }
     proxy
 }
 
 impl<'a> Proxy<'a> {
-    pub(crate) fn key(&self, side: ProxySide, key: &'static str) -> Option<&SettingValue> {
-        self.settings.get(&(side, key))
+    pub(super) fn key(&self, side: ProxySide, key: &'static str) -> Option<&SettingValue> {
+        let setting = self.settings.get(&(side, key))?;
+        setting.is_read.set(true);
+        Some(setting)
     }
 
-    pub(crate) fn duration(&self, side: ProxySide, key: &'static str) -> Option<Duration> {
-        as_duration(&self.key(side, key)?.value)
+    /// A duration. It is `None` if it is zero, which HAProxy treats as not set.
+    pub(super) fn duration(&self, side: ProxySide, key: &'static str) -> Option<Duration> {
+        as_duration(&self.key(side, key)?.value).filter(|time| !time.is_zero())
     }
 
-    pub(crate) fn is_enabled(&self, side: ProxySide, key: &'static str) -> bool {
-        self.key(side, key).and_then(|s| s.value.as_bool()) == Some(true)
+    /// The line that enables an option, if it is enabled.
+    pub(super) fn enabled(&self, side: ProxySide, key: &'static str) -> Option<LineId> {
+        let setting = self.key(side, key)?;
+        (setting.value.as_bool() == Some(true)).then_some(setting.at)
     }
 
-    /// Whether a line is in the section itself. Inherited lines come before its header.
-    fn is_own(&self, at: LineId) -> bool {
-        at > self.at
+    /// The backends that the section names, with the lines that name them.
+    pub(super) fn targets(&self) -> impl Iterator<Item = (&'a str, LineId)> {
+        let uses = self.uses.iter().map(|rule| (rule.name, rule.at));
+        uses.chain(self.default_backend)
     }
 
-    fn has(&self, side: ProxySide, line: Line<'_, '_>, ledger: &mut Ledger) -> bool {
-        let has = match side {
-            Front => self.is_frontend,
-            Back => self.is_backend,
-        };
-        if !has && !line.inherited {
-            let why = match side {
-                Front => "HAProxy also ignores this frontend setting in a backend",
-                Back => "HAProxy also ignores this backend setting in a frontend",
-            };
-            ledger.inert(line.at, why);
+    pub(super) fn refuse_unread(&self, side: ProxySide, ledger: &mut Ledger) {
+        for ((of, _), setting) in &self.settings {
+            if *of == side && !setting.is_read.get() {
+                let message = format!("this setting cannot be converted in section {}", self.name);
+                ledger.refuse(setting.at, message, UNKNOWN_REMEDY);
+            }
         }
-        has
     }
 
-    fn set(
+    /// Gives a line its outcome if the proxy has the side that the line belongs to.
+    fn on_side(&self, side: ProxySide, outcome: Outcome) -> Outcome {
+        match side {
+            Front if !self.is_frontend => {
+                Outcome::NoEffect("HAProxy also ignores this frontend setting in a backend")
+            }
+            Back if !self.is_backend => {
+                Outcome::NoEffect("HAProxy also ignores this backend setting in a frontend")
+            }
+            _ => outcome,
+        }
+    }
+
+    pub(super) fn set(
         &mut self,
         side: ProxySide,
         key: &'static str,
         value: impl IntoToml,
-        line: Line<'_, '_>,
-        ledger: &mut Ledger,
-    ) {
-        if !self.has(side, line, ledger) {
-            return;
+        words: &Words<'_>,
+    ) -> Outcome {
+        let outcome = self.on_side(side, Outcome::Converted);
+        if outcome == Outcome::Converted {
+            let setting = SettingValue {
+                value: value.into_toml(),
+                at: words.at(),
+                is_read: Cell::new(false),
+            };
+            let old = self.settings.insert((side, key), setting);
+            self.replace(old.map(|old| old.at), words);
         }
-        let setting = SettingValue {
-            value: value.into_toml(),
-            at: line.at,
-        };
-        ledger.taken(line.at);
-        let old = self.settings.insert((side, key), setting);
-        if let Some(old) = old.filter(|old| self.is_own(old.at)) {
-            ledger.replaced(old.at, line.at);
-        }
+        outcome
     }
 
-    fn take(&mut self, line: Line<'a, '_>, statement: &'a Statement, ledger: &mut Ledger) {
-        let at = line.at;
-        match *line.words {
-            ["mode", "tcp" | "http"] => ledger.taken(at),
-            ["mode", other, ..] => {
-                let message = format!("mode {other} is not supported");
-                ledger.refuse(at, message, "use tcp or http");
-            }
-            ["timeout", which, time, ..] => self.timeout(line, which, time, ledger),
-            ["contimeout", time] => self.timeout(line, "connect", time, ledger),
-            ["clitimeout", time] => self.timeout(line, "client", time, ledger),
-            ["srvtimeout", time] => self.timeout(line, "server", time, ledger),
-            ["maxconn", n] => self.number(line, Front, "maxconn", n, ledger),
-            ["fullconn", n] => self.number(line, Back, "fullconn", n, ledger),
-            ["retries", n] => self.number(line, Back, "retries", n, ledger),
-            ["balance", ref how @ ..] => self.balance(line, how, ledger),
-            ["hash-type", how, ..] => {
-                if self.has(Back, line, ledger) {
-                    ledger.inert(
-                        at,
-                        match how {
-                            "consistent" => "hashing is always consistent",
-                            _ => {
-                                "hashing is always consistent, so fewer clients move when a server fails"
-                            }
-                        },
-                    );
-                }
-            }
-            ["option", name, ref rest @ ..] => self.option(line, statement, name, rest, ledger),
-            ["no", "option", name, ..] => self.no_option(line, name, ledger),
-            ["clitcpka-idle", time] => self.keepalive(line, Front, time, ledger),
-            ["srvtcpka-idle", time] => self.keepalive(line, Back, time, ledger),
-            ["disabled"] => {
-                let message = "`disabled` is not supported in `defaults`";
-                ledger.refuse(at, message, "put it in each section that it should disable");
-            }
-            ["stats", ..] => self.stats.push(statement),
-            ["bind", ref words @ ..] if self.is_frontend => self.binds.push(Bind {
-                at,
-                words: words.to_vec(),
-            }),
-            ["acl", name, ref criterion @ ..] => {
-                self.acls.define(name, criterion);
-                // Problems with an ACL are reported on the rules that use it.
-                ledger.taken(at);
-            }
-            ["default_backend", name] if self.is_frontend => {
-                let old = self.default_backend.replace((name, at));
-                if let Some((_, old)) = old.filter(|(_, old)| self.is_own(*old)) {
-                    ledger.replaced(old, at);
-                }
-                ledger.taken(at);
-            }
-            ["use_backend", name, ref condition @ ..] if self.is_frontend => {
-                self.uses.push(UseRule {
-                    at,
-                    name,
-                    condition: condition.to_vec(),
-                })
-            }
-            ["use-server", name, ref condition @ ..] if self.is_backend => {
-                self.pins.push(UseRule {
-                    at,
-                    name,
-                    condition: condition.to_vec(),
-                })
-            }
-            [
-                "tcp-request",
-                "connection" | "session" | "content",
-                ref rule @ ..,
-            ]
-            | ["http-request", ref rule @ ..] => self.rule(line, statement, rule, ledger),
-            _ if self.is_backend => self.take_backend_line(line, statement, ledger),
-            [word, ..] => {
-                if BACKEND_ONLY.contains(&word) {
-                    let message = "this keyword is not valid in a frontend";
-                    ledger.refuse(at, message, "move it to the backend");
-                } else if word == "stick-table" {
-                    self.stick_table(line, ledger);
-                } else if !BACKEND_DEFAULTS.contains(&word) {
-                    keywords::classify(at, line.words, ledger);
-                } else {
-                    self.has(Back, line, ledger);
-                }
-            }
-            [] => {}
-        }
+    fn replace(&mut self, old: Option<LineId>, words: &Words<'_>) {
+        // Inherited lines come before the header, and may apply to other sections.
+        let old = old.filter(|old| *old > self.at);
+        self.replaced.extend(old.map(|old| (old, words.at())));
     }
 
-    fn take_backend_line(
+    fn read(
         &mut self,
-        line: Line<'a, '_>,
-        statement: &'a Statement,
-        ledger: &mut Ledger,
-    ) {
-        let at = line.at;
-        match *line.words {
-            ["server", ref words @ ..] => {
-                let server = server::server(
-                    at,
-                    words,
-                    &self.server_defaults,
-                    &statement.annotation,
-                    ledger,
-                );
-                self.servers.extend(server);
-            }
-            ["dispatch", address] => {
-                let words = ["dispatch", address];
-                let server = server::server(
-                    at,
-                    &words,
-                    &Options::default(),
-                    &statement.annotation,
-                    ledger,
-                );
-                self.servers.extend(server);
-            }
-            ["default-server", ref words @ ..] => {
-                server::options(at, words, &mut self.server_defaults, ledger);
-                ledger.taken(at);
-            }
-            ["source", _, "usesrc", who, ..] => {
-                server::check_usesrc(at, Some(who), ledger);
-                self.server_defaults.clientip = true;
-                self.servers
-                    .iter_mut()
-                    .for_each(|s| s.options.clientip = true);
-                ledger.taken(at);
-            }
-            ["source", ..] => ledger.note(at, server::NODE_SOURCE),
-            ["stick-table", ..] => self.stick_table(line, ledger),
-            ["stick", ref words @ ..] => {
-                let stick = self.stick.get_or_insert_with(Stick::default);
-                stick.take(at, words, ledger);
-            }
-            ["tcp-check" | "http-check", ..] => self.checks.lines.push(statement),
-            ["bind" | "use_backend", ..] => {
-                let message = "this keyword is not valid in a backend";
-                ledger.refuse(at, message, "move it to the frontend");
-            }
-            ["default_backend", ..] => {
-                self.has(Front, line, ledger);
-            }
-            _ => keywords::classify(at, line.words, ledger),
+        layer: &Layer<'a>,
+        line: &'a Statement,
+        words: &mut Words<'a>,
+    ) -> Parsed<Outcome> {
+        check_place(layer, words)?;
+        if line.keyword() != "server" {
+            self.annotation.merge(&line.annotation);
         }
-    }
-
-    fn stick_table(&mut self, line: Line<'a, '_>, ledger: &mut Ledger) {
-        let table = StickTable::read(line.at, &line.words[1..], ledger);
-        self.table = table.map(|table| (table, line.at));
-    }
-
-    fn number(
-        &mut self,
-        line: Line<'_, '_>,
-        side: ProxySide,
-        key: &'static str,
-        n: &str,
-        ledger: &mut Ledger,
-    ) {
-        let max = if key == "retries" { 100 } else { u32::MAX };
-        match n.parse::<u32>() {
-            Ok(n) if n <= max => self.set(side, key, n, line, ledger),
-            _ => ledger.refuse(
-                line.at,
-                format!("{n:?} is not a number in the valid range"),
-                format!("use 0 to {max}"),
-            ),
+        if keywords::is_http_only(words) && !self.http {
+            // Only the syntax matters. The settings are discarded with the scratch section.
+            let mut scratch = Proxy {
+                http: true,
+                ..Proxy::default()
+            };
+            drop(words.attempt(|words| scratch.directive(line, words))?);
+            return Ok(Outcome::NoEffect(IN_TCP));
         }
-    }
-
-    fn time(
-        &self,
-        line: Line<'_, '_>,
-        text: &str,
-        bare: Duration,
-        ledger: &mut Ledger,
-    ) -> Option<Duration> {
-        // HAProxy stores milliseconds in 31 bits.
-        let max = Duration::from_millis(i32::MAX as u64);
-        let time = parse_duration_with_unit(text, bare)
-            .ok()
-            .filter(|t| *t <= max);
-        if time.is_none() {
-            let message = format!("{text:?} is not a valid duration");
-            ledger.refuse(line.at, message, "use for example 5s");
+        if line.keyword() == "disabled" && layer.kind == SectionKind::Defaults {
+            let message = "`disabled` is not supported in `defaults`";
+            return unsupported(message, "put it in each section that it should disable");
         }
-        time.map(|t| t.min(TIMER_MAX))
+        self.directive(line, words)
     }
 
-    fn timeout(&mut self, line: Line<'_, '_>, which: &str, text: &str, ledger: &mut Ledger) {
-        let Some(time) = self.time(line, text, MS, ledger) else {
-            return;
+    fn directive(&mut self, line: &'a Statement, words: &mut Words<'a>) -> Parsed<Outcome> {
+        type Parser<'a> = fn(&mut Proxy<'a>, &'a Statement, &mut Words<'a>) -> Parsed<Outcome>;
+        let (at, keyword) = (words.at(), line.keyword());
+        let parse: Parser<'a> = match keyword {
+            "" if words.peek().is_none() => return Ok(Outcome::Converted),
+            "option" => return self.option(words),
+            "no" | "default" if !words.starts_with("no log") => {
+                words.eat(keyword);
+                return self.no_option(words);
+            }
+            "monitor-uri" => {
+                self.page.has_monitor = true;
+                return keywords::classify(words);
+            }
+            "default_backend" => {
+                words.eat(keyword);
+                let name = words.value(keyword)?;
+                if self.is_frontend {
+                    let old = self.default_backend.replace((name, at));
+                    self.replace(old.map(|(_, old)| old), words);
+                }
+                return Ok(self.on_side(Front, Outcome::Converted));
+            }
+            "mode" | "enabled" | "disabled" | "acl" | "bind" | "use_backend" | "use-server"
+            | "stats" | "stick-table" | "tcp-request" | "http-request" => Proxy::structure,
+            "timeout" | "contimeout" | "clitimeout" | "srvtimeout" => Proxy::timeout,
+            "maxconn" | "fullconn" | "retries" | "clitcpka-idle" | "srvtcpka-idle" | "balance"
+            | "hash-type" | "source" => Proxy::setting,
+            "server" | "server-template" | "dispatch" | "default-server" | "stick"
+            | "tcp-check" | "http-check" => Proxy::backend_line,
+            _ => return keywords::classify(words),
         };
+        words.eat(keyword);
+        parse(self, line, words)
+    }
+
+    fn structure(&mut self, line: &'a Statement, words: &mut Words<'a>) -> Parsed<Outcome> {
+        let (at, keyword) = (words.at(), line.keyword());
+        match keyword {
+            "mode" => match words.value(keyword)? {
+                mode @ ("tcp" | "http") => self.http = mode == "http",
+                other => {
+                    return invalid(format!("mode {other} is not supported"), "use tcp or http");
+                }
+            },
+            "enabled" | "disabled" => self.is_disabled = keyword == "disabled",
+            // Problems with an ACL's criterion are reported on the rules that use it.
+            "acl" => self.acls.read_definition(words)?,
+            "stats" => return self.page.read(words),
+            "stick-table" if self.table.is_some() => {
+                return invalid(
+                    "the section already has a `stick-table`",
+                    "remove one of them",
+                );
+            }
+            "stick-table" => self.table = Some(StickTable::read(words)?),
+            "bind" => {
+                self.listens = true;
+                let mut bind = Bind::of(at, words.value(keyword)?)?;
+                bind.read_options(words)?;
+                self.binds.push(bind);
+                return Ok(Outcome::Deferred);
+            }
+            "use_backend" | "use-server" => {
+                let rule = UseRule {
+                    at,
+                    name: words.value(keyword)?,
+                    condition: self.acls.read_condition(words)?,
+                };
+                match keyword {
+                    "use_backend" => self.uses.push(rule),
+                    _ => self.pins.push(rule),
+                }
+                return Ok(Outcome::Deferred);
+            }
+            "http-request" => return self.rule(Stage::Http, words),
+            _ => {
+                let stages = ["connection", "session", "content", "inspect-delay"];
+                let stage = match words.one_of(keyword, &stages)? {
+                    "connection" => Stage::Connection,
+                    "session" => Stage::Session,
+                    "content" => Stage::Content,
+                    delay => {
+                        words.duration(delay, MS)?;
+                        let why = "the agent does not wait for client data to inspect";
+                        return Ok(Outcome::NoEffect(why));
+                    }
+                };
+                return self.rule(stage, words);
+            }
+        }
+        Ok(Outcome::Converted)
+    }
+
+    fn backend_line(&mut self, line: &'a Statement, words: &mut Words<'a>) -> Parsed<Outcome> {
+        match line.keyword() {
+            "default-server" => {
+                let result = words.attempt(|words| self.server_defaults.read(words))?;
+                if self.is_backend {
+                    result?;
+                }
+                return Ok(self.on_side(Back, Outcome::Converted));
+            }
+            "tcp-check" | "http-check" => {
+                let outcome = self.checks.read_rule(line.keyword(), words)?;
+                return Ok(self.on_side(Back, outcome));
+            }
+            "stick" => return Stick::read(&mut self.stick, words),
+            _ => {}
+        }
+        let lost_before = std::mem::replace(&mut self.lost_servers, true);
+        let (name, base) = match line.keyword() {
+            "server" => (words.value("server")?, &self.server_defaults),
+            "dispatch" if self.servers.is_empty() => ("dispatch", &Options::default()),
+            "dispatch" => {
+                return unsupported(
+                    "`dispatch` is not supported beside servers",
+                    "remove the line",
+                );
+            }
+            _ => {
+                return unsupported(
+                    "server templates are not supported",
+                    "write a `server` line for each server",
+                );
+            }
+        };
+        let server = Server::read(name, words, base, &line.annotation)?;
+        self.servers.push(server);
+        self.lost_servers = lost_before;
+        Ok(Outcome::Converted)
+    }
+
+    fn timeout(&mut self, line: &'a Statement, words: &mut Words<'a>) -> Parsed<Outcome> {
+        let which = match line.keyword() {
+            "contimeout" => "connect",
+            "clitimeout" => "client",
+            "srvtimeout" => "server",
+            _ => words.value("timeout")?,
+        };
+        if line.keyword() != "timeout" {
+            words.note(format!(
+                "the line is read as `timeout {which}`, as HAProxy did until 2.0"
+            ));
+        }
+        let time = words.duration("timeout", MS)?;
         let (side, key) = match which {
             "client" => (Front, "client_timeout"),
             "client-fin" => (Front, "client_fin_timeout"),
+            "http-request" | "http-keep-alive" if !self.is_frontend => {
+                return Ok(Outcome::NoEffect(HTTP));
+            }
             "http-request" => (Front, "http_request_timeout"),
             "http-keep-alive" => (Front, "between_requests"),
             "server" => (Back, "server_timeout"),
@@ -412,197 +415,164 @@ impl<'a> Proxy<'a> {
             "queue" => (Back, "queue_timeout"),
             "tunnel" => (Back, "tunnel"),
             "check" => (Back, "check"),
-            _ => return keywords::classify(line.at, line.words, ledger),
+            "tarpit" => return Ok(Outcome::NoEffect("the agent has no tarpit")),
+            "client-hs" => return Ok(Outcome::NoEffect(keywords::TLS)),
+            _ => return invalid(format!("unknown timeout `{which}`"), SEE_MANUAL),
         };
         if key == "connect_timeout" && time.is_zero() {
-            return ledger.note(
-                line.at,
-                "the connect timeout cannot be unlimited, so the default of 5s is used",
-            );
+            words.note("the connect timeout cannot be unlimited, so the default of 5s is used");
         }
-        self.set(side, key, time, line, ledger);
+        Ok(self.set(side, key, time, words))
     }
 
-    fn keepalive(&mut self, line: Line<'_, '_>, side: ProxySide, text: &str, ledger: &mut Ledger) {
-        if let Some(time) = self.time(line, text, SECOND, ledger) {
-            let time = time.clamp(SECOND, 9 * 3600 * SECOND);
-            self.set(side, "keepalive", time, line, ledger);
-        }
-    }
-
-    fn balance(&mut self, line: Line<'_, '_>, how: &[&str], ledger: &mut Ledger) {
-        let word = match *how {
-            ["roundrobin" | "static-rr"] => "roundrobin",
-            ["leastconn"] => "leastconn",
-            ["first"] => "first",
-            ["source"] | ["hash", "src"] => "source",
-            ["hash", "dst"] => "dst",
-            [random] if random == "random" || random.starts_with("random(") => "random",
-            _ => {
-                let message = "this balancing algorithm is not supported";
-                let remedy = "use `balance source`, or `leastconn` if clients need not return to the same server";
-                return ledger.refuse(line.at, message, remedy);
-            }
-        };
-        self.set(Back, "balance", word, line, ledger);
-    }
-
-    fn option(
-        &mut self,
-        line: Line<'a, '_>,
-        statement: &'a Statement,
-        name: &str,
-        rest: &[&str],
-        ledger: &mut Ledger,
-    ) {
-        match name {
-            "redispatch" => self.set(Back, "redispatch", rest != ["0"], line, ledger),
-            "http-server-close" | "httpclose" | "forceclose" => {
-                // In a frontend, this applies to all its backends.
-                let side = if self.is_backend { Back } else { Front };
-                self.set(side, "server_close", true, line, ledger);
-            }
-            "forwardfor" => {
-                for word in rest
-                    .iter()
-                    .filter(|w| ["header", "except", "if-none"].contains(w))
-                {
-                    let (message, remedy) = match *word {
-                        "header" => (
-                            "a custom header name is not supported",
-                            "configure the servers to read X-Forwarded-For",
-                        ),
-                        "except" => (
-                            "`except` is not supported",
-                            "remove it if the servers accept an additional X-Forwarded-For header",
-                        ),
-                        _ => (
-                            "`if-none` is not supported",
-                            "remove it if the servers read the last X-Forwarded-For header",
-                        ),
-                    };
-                    ledger.refuse(line.at, message, remedy);
-                }
-                let side = if self.is_frontend { Front } else { Back };
-                self.set(side, "forwardfor", "add", line, ledger);
-            }
-            "allbackups" => {
-                self.all_backups = Some(line.at);
-                ledger.inert(line.at, "the backend has at most one backup server");
-            }
-            "httpchk" | "tcp-check" | "smtpchk" | "ssl-hello-chk" | "mysql-check"
-            | "pgsql-check" | "redis-check" | "ldap-check" | "external-check" | "spop-check" => {
-                if !self.has(Back, line, ledger) {
-                    return;
-                }
-                let old = self.checks.method.replace(statement);
-                if let Some(old) = old.filter(|old| self.is_own(old.at)) {
-                    ledger.replaced(old.at, line.at);
-                }
-            }
-            _ => keywords::classify(line.at, line.words, ledger),
-        }
-    }
-
-    fn no_option(&mut self, line: Line<'_, '_>, name: &str, ledger: &mut Ledger) {
-        let never = Duration::ZERO;
-        match name {
-            "redispatch" => self.set(Back, "redispatch", false, line, ledger),
-            "clitcpka" => self.set(Front, "keepalive", never, line, ledger),
-            "srvtcpka" => self.set(Back, "keepalive", never, line, ledger),
-            "http-server-close" | "httpclose" => {
-                let side = if self.is_backend { Back } else { Front };
-                self.set(side, "server_close", false, line, ledger);
-            }
-            "allbackups" => {
-                self.all_backups = None;
-                ledger.inert(line.at, "this is the default");
-            }
-            _ => keywords::classify(line.at, line.words, ledger),
-        }
-    }
-
-    /// Parses a `tcp-request` or `http-request` rule. Rules that inspect or change traffic are
-    /// refused, except for headers that HTTP mode sets itself.
-    fn rule(
-        &mut self,
-        line: Line<'a, '_>,
-        statement: &'a Statement,
-        rule: &[&'a str],
-        ledger: &mut Ledger,
-    ) {
-        let is_condition = |w: &&str| ["if", "unless"].contains(w);
-        let at = rule.iter().position(is_condition).unwrap_or(rule.len());
-        let (what, condition) = rule.split_at(at);
-        let action = match what.first().copied().unwrap_or_default() {
-            "accept" | "allow" => RuleAction::Accept,
-            "reject" | "deny" | "silent-drop" | "tarpit" => RuleAction::Reject,
-            track if track.starts_with("track-sc") => return self.tracks.push(statement),
-            "set-header" | "add-header" | "del-header"
-                if self.header(line, what, condition, ledger) =>
-            {
-                return;
-            }
-            "use-service" if what.get(1) == Some(&"prometheus-exporter") => {
-                return ledger.inert(
-                    line.at,
-                    "metrics are served at /metrics on the agent's `web` listener (docs/monitoring.md)",
-                );
-            }
-            "set-var" | "set-log-level" | "capture" | "do-log" | "set-priority-class" => {
-                return ledger.inert(line.at, "affects only other rules and HAProxy's log");
+    fn setting(&mut self, line: &'a Statement, words: &mut Words<'a>) -> Parsed<Outcome> {
+        const HASH_OPTIONS: &[Listed] = &[
+            ("avalanche", NONE, ""),
+            ("crc32", NONE, ""),
+            ("djb2", NONE, ""),
+            ("sdbm", NONE, ""),
+            ("wt6", NONE, ""),
+        ];
+        let keyword = line.keyword();
+        let (side, key, value) = match keyword {
+            "maxconn" => (
+                Front,
+                "maxconn",
+                words.number(keyword, 0..=u32::MAX)?.into_toml(),
+            ),
+            "fullconn" => (
+                Back,
+                "fullconn",
+                words.number(keyword, 0..=u32::MAX)?.into_toml(),
+            ),
+            "retries" => (
+                Back,
+                "retries",
+                words.number(keyword, 0..=u32::MAX)?.into_toml(),
+            ),
+            // Assembly refuses an unknown algorithm, because a later line may override it.
+            "balance" => (Back, "balance", words.remainder().join(" ").into_toml()),
+            "source" => (Back, "usesrc", server::source(words)?.into_toml()),
+            "hash-type" => {
+                words.one_of(keyword, &["consistent", "map-based"])?;
+                while words.listed(HASH_OPTIONS)?.is_some() {}
+                let why = "hashing is always consistent, with the agent's own hash function";
+                return Ok(Outcome::NoEffect(why));
             }
             _ => {
-                let message = "inspecting or changing traffic is not supported";
-                let remedy = "do this on the servers, or keep an HTTP proxy for this service behind the virtual IP";
-                return ledger.refuse(line.at, message, remedy);
+                let side = if keyword == "clitcpka-idle" {
+                    Front
+                } else {
+                    Back
+                };
+                let time = words.duration(keyword, SECOND)?;
+                (
+                    side,
+                    "keepalive",
+                    time.clamp(SECOND, 9 * 3600 * SECOND).into_toml(),
+                )
             }
         };
-        if action == RuleAction::Reject && self.http && line.words[0] == "http-request" {
-            ledger.note(
-                line.at,
-                "rejected clients get a TCP reset instead of an error page",
-            );
-        }
-        self.rules.push(Rule {
-            at: line.at,
-            action,
-            condition: condition.to_vec(),
-        });
+        Ok(self.set(side, key, value, words))
     }
 
-    /// Handles the `X-Forwarded-*` headers that HTTP mode sets itself. Returns false for others.
-    fn header(
-        &mut self,
-        line: Line<'_, '_>,
-        what: &[&str],
-        condition: &[&str],
-        ledger: &mut Ledger,
-    ) -> bool {
-        let name = what
-            .get(1)
-            .map(|n| n.to_ascii_lowercase())
-            .unwrap_or_default();
-        let side = if self.is_frontend { Front } else { Back };
-        match (what[0], name.as_str(), what.get(2).copied()) {
-            ("del-header", "x-forwarded-for", None)
-            | ("set-header", "x-forwarded-for", Some("%[src]"))
-                if condition.is_empty() =>
-            {
-                self.set(side, "forwardfor_alone", true, line, ledger);
+    fn option(&mut self, words: &mut Words<'a>) -> Parsed<Outcome> {
+        if words.eat("option redispatch") {
+            let interval = words
+                .peek()
+                .map(|_| words.parsed::<i32>("redispatch"))
+                .transpose()?;
+            if !matches!(interval, None | Some(0 | -1)) {
+                words.note("only the last retry goes to another server");
             }
-            (_, "x-forwarded-port", Some("%[dst_port]"))
-            | (_, "x-forwarded-proto", Some("http")) => {
-                ledger.note(
-                    line.at,
-                    "`mode = \"http\"` sets this header, unless `forwardfor` is \"keep\"",
-                );
-            }
-            (_, "x-forwarded-proto", Some("https")) if condition.contains(&"if") => {
-                ledger.inert(line.at, "clients never use TLS in mode http");
-            }
-            _ => return false,
+            Ok(self.set(Back, "redispatch", interval != Some(0), words))
+        } else if words.eat("option http-server-close") {
+            Ok(self.set(Both, "server_close", true, words))
+        } else if words.eat("option httpclose") || words.eat("option forceclose") {
+            words.note("the agent closes only the server connection after each response");
+            Ok(self.set(Both, "server_close", true, words))
+        } else if words.eat("option http-keep-alive") {
+            Ok(self.set(Both, "server_close", false, words))
+        } else if words.eat("option forwardfor") {
+            self.forwardfor(words)
+        } else if words.eat("option allbackups") {
+            Ok(self.set(Back, "allbackups", true, words))
+        } else if words.eat("option persist") {
+            Ok(self.set(Back, "persist", true, words))
+        } else if self.checks.read_method(words)? {
+            Ok(self.on_side(Back, Outcome::Deferred))
+        } else {
+            keywords::classify(words)
         }
-        true
     }
+
+    /// Stores the networks of `except` as the setting's value.
+    fn forwardfor(&mut self, words: &mut Words<'a>) -> Parsed<Outcome> {
+        let mut except = Vec::new();
+        while words.peek().is_some() {
+            match words.one_of("option forwardfor", &["except", "header", "if-none"])? {
+                "except" => except = words.converted("except", |text| networks(&[text]))?,
+                "header"
+                    if words
+                        .value("header")?
+                        .eq_ignore_ascii_case("x-forwarded-for") => {}
+                "header" => {
+                    let remedy = "configure the servers to read X-Forwarded-For";
+                    return unsupported("a custom header name is not supported", remedy);
+                }
+                _ => {
+                    let remedy = "remove it if the servers read the first X-Forwarded-For header, or list the upstream proxies with `except`";
+                    return unsupported("`if-none` is not supported", remedy);
+                }
+            }
+        }
+        let except: Vec<String> = except.iter().map(ToString::to_string).collect();
+        Ok(self.set(Both, "forwardfor", except, words))
+    }
+
+    fn no_option(&mut self, words: &mut Words<'a>) -> Parsed<Outcome> {
+        const FLAGS: [(&str, ProxySide, &str); 5] = [
+            ("option redispatch", Back, "redispatch"),
+            ("option allbackups", Back, "allbackups"),
+            ("option persist", Back, "persist"),
+            ("option http-server-close", Both, "server_close"),
+            ("option httpclose", Both, "server_close"),
+        ];
+        if let Some((_, side, key)) = FLAGS.into_iter().find(|(name, ..)| words.eat(name)) {
+            if side == Both && !self.http {
+                return Ok(Outcome::NoEffect(IN_TCP));
+            }
+            Ok(self.set(side, key, false, words))
+        } else if words.eat("option clitcpka") {
+            Ok(self.set(Front, "keepalive", Duration::ZERO, words))
+        } else if words.eat("option srvtcpka") {
+            Ok(self.set(Back, "keepalive", Duration::ZERO, words))
+        } else if words.eat("option http-keep-alive") {
+            Ok(Outcome::NoEffect(HTTP))
+        } else if words.starts_with("option") {
+            keywords::classify_negated(words)
+        } else {
+            invalid("only an `option` can be negated", SEE_MANUAL)
+        }
+    }
+}
+
+/// Refuses a keyword that HAProxy does not accept in the line's own section.
+fn check_place(layer: &Layer<'_>, words: &Words<'_>) -> Parsed<()> {
+    let is_in = |list: &[&str]| list.iter().any(|known| words.starts_with(known));
+    let (place, remedy) = match layer.kind {
+        SectionKind::Defaults if is_in(&NOT_IN_DEFAULTS) => {
+            ("`defaults`", "move it to the section that needs it")
+        }
+        SectionKind::Defaults if layer.name.is_empty() && is_in(&RULES) => (
+            "a `defaults` section without a name",
+            "move it to the section that needs it",
+        ),
+        SectionKind::Frontend if is_in(&NOT_IN_FRONTENDS) => {
+            ("a frontend", "move it to the backend")
+        }
+        SectionKind::Backend if is_in(&NOT_IN_BACKENDS) => ("a backend", "move it to the frontend"),
+        _ => return Ok(()),
+    };
+    invalid(format!("this keyword is not valid in {place}"), remedy)
 }

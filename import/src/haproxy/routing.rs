@@ -4,6 +4,7 @@ use super::acl::{self, Acls, Condition, Predicate, Term};
 use super::binds::BindTarget;
 use super::proxy::Proxy;
 use crate::findings::{Ledger, LineId};
+use crate::names::clean;
 use crate::value::{Table, TableExt as _};
 use ha_core::base::network::Network;
 use std::collections::BTreeSet;
@@ -12,18 +13,19 @@ use std::time::Duration;
 /// Maximum `use_backend` rules per frontend.
 const USES_MAX: usize = 256;
 const REMEDY: &str = "test only the client's address (`src`), the port (`dst_port`) or a backend's availability (`nbsrv(..) lt 1`), or give each service its own port or virtual IP";
+const BY_CONTENT_REMEDY: &str = "give each service its own port or virtual IP, or keep a proxy that routes these requests behind the virtual IP";
 const FAILOVER: &str = "if this backend has no usable server, its clients fail over to the other backends, whereas HAProxy rejects them";
 const FAILOVER_REMEDY: &str = "to prevent that, give the backend its own port or virtual IP";
 
 /// Some of a frontend's listeners and their target.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct BackendRoute {
+pub(super) struct BackendRoute {
     pub endpoints: Vec<BindTarget>,
     pub to: Target,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Target {
+pub(super) enum Target {
     One(String),
     /// Selects by client address. Clients outside all networks get the default backend.
     Geo(Vec<(String, Vec<Network>)>),
@@ -32,7 +34,7 @@ pub(crate) enum Target {
 }
 
 impl Target {
-    pub(crate) fn backends(&self) -> Vec<&str> {
+    pub(super) fn backends(&self) -> Vec<&str> {
         match self {
             Target::One(name) => vec![name],
             Target::Geo(members) => members.iter().map(|(name, _)| name.as_str()).collect(),
@@ -41,9 +43,9 @@ impl Target {
     }
 
     /// The `[[group]]` table for a target with several backends.
-    pub(crate) fn group(&self, name: &str) -> Option<Table> {
+    pub(super) fn group(&self, name: &str) -> Option<Table> {
         let member = |backend: &str, clients: &[Network]| {
-            let mut member = Table::of("backend", backend);
+            let mut member = Table::of("backend", clean(backend));
             if !clients.is_empty() {
                 let clients: Vec<String> = clients.iter().map(ToString::to_string).collect();
                 member.set("clients", clients);
@@ -76,6 +78,7 @@ enum RouteMatch {
     From(Vec<Network>),
     Ports(Vec<(u16, u16)>),
     Dead(Option<String>),
+    Alive(String),
 }
 
 fn route_match(condition: Condition) -> Option<RouteMatch> {
@@ -94,6 +97,7 @@ fn route_match(condition: Condition) -> Option<RouteMatch> {
                 Predicate::From(networks) => Some(RouteMatch::From(networks)),
                 Predicate::Port(ports) => Some(RouteMatch::Ports(ports)),
                 Predicate::Dead(backend) => Some(RouteMatch::Dead(backend)),
+                Predicate::Alive(backend) => Some(RouteMatch::Alive(backend)),
                 _ => None,
             },
             _ => None,
@@ -113,7 +117,7 @@ fn route_match(condition: Condition) -> Option<RouteMatch> {
 }
 
 /// Divides a frontend's listeners among its targets.
-pub(crate) fn routes(
+pub(super) fn routes(
     proxy: &Proxy<'_>,
     endpoints: Vec<BindTarget>,
     ledger: &mut Ledger,
@@ -124,7 +128,7 @@ pub(crate) fn routes(
         let to = Target::One(backend.to_owned());
         return vec![BackendRoute { endpoints, to }];
     }
-    let itself = (!proxy.servers.is_empty()).then(|| proxy.name.clone());
+    let itself = (!proxy.servers.is_empty()).then(|| proxy.name.to_owned());
     let mut default = proxy
         .default_backend
         .map(|(name, _)| name.to_owned())
@@ -133,6 +137,8 @@ pub(crate) fn routes(
     let mut rest = endpoints;
     let mut geo: Vec<(String, Vec<Network>)> = Vec::new();
     let mut fallbacks: Vec<(LineId, String, Option<String>)> = Vec::new();
+    // Backends that are used while they have a usable server.
+    let mut preferred: Vec<String> = Vec::new();
     let mut matched = MatchedNetworks::default();
     let (mut is_final, mut is_complete) = (false, !proxy.lost_servers);
     for (number, rule) in proxy.uses.iter().enumerate() {
@@ -150,9 +156,16 @@ pub(crate) fn routes(
             );
             continue;
         }
+        let is_first_kind = fallbacks.is_empty() && preferred.is_empty();
         match parse_match(&proxy.acls, &rule.condition) {
+            _ if rule.name.contains('%') => {
+                is_complete = false;
+                let message = "choosing the backend from the request, for example by path, host or SNI, is not supported";
+                ledger.refuse(rule.at, message, BY_CONTENT_REMEDY);
+                continue;
+            }
             Some(RouteMatch::Always) => (default, is_final) = (Some(to), true),
-            Some(RouteMatch::From(networks)) if fallbacks.is_empty() => {
+            Some(RouteMatch::From(networks)) if is_first_kind => {
                 let new = matched.add_new(networks);
                 if new.is_empty() {
                     ledger.inert(rule.at, "an earlier rule already matches these clients");
@@ -164,7 +177,13 @@ pub(crate) fn routes(
                     None => geo.push((to, new)),
                 }
             }
-            Some(RouteMatch::Ports(ports)) if geo.is_empty() && fallbacks.is_empty() => {
+            Some(RouteMatch::Ports(_)) if rest.iter().any(|endpoint| endpoint.accept_proxy) => {
+                is_complete = false;
+                let message = "routing by the port in a PROXY header is not supported";
+                ledger.refuse(rule.at, message, "give each service its own frontend");
+                continue;
+            }
+            Some(RouteMatch::Ports(ports)) if geo.is_empty() && is_first_kind => {
                 let (these, others) = split(&rest, &ports);
                 rest = others;
                 if these.is_empty() {
@@ -179,7 +198,14 @@ pub(crate) fn routes(
                     to: Target::One(to),
                 });
             }
-            Some(RouteMatch::Dead(of)) if geo.is_empty() => fallbacks.push((rule.at, to, of)),
+            Some(RouteMatch::Dead(of)) if geo.is_empty() && preferred.is_empty() => {
+                fallbacks.push((rule.at, to, of));
+            }
+            Some(RouteMatch::Alive(of)) if geo.is_empty() && fallbacks.is_empty() && of == to => {
+                if !preferred.contains(&to) {
+                    preferred.push(to);
+                }
+            }
             other => {
                 is_complete = false;
                 let (message, remedy) = refusal(proxy, &rule.condition, other.is_some());
@@ -192,12 +218,26 @@ pub(crate) fn routes(
     let to = match default {
         Some(default) if !geo.is_empty() => Some(by_address(geo, default)),
         Some(default) if !fallbacks.is_empty() => Some(by_priority(&fallbacks, default, ledger)),
+        Some(default) if preferred.iter().any(|name| *name != default) => {
+            if !preferred.contains(&default) {
+                preferred.push(default);
+            }
+            Some(Target::Priority(preferred))
+        }
         Some(default) => Some(Target::One(default)),
+        None if rest.is_empty() => None,
+        None if is_complete && geo.is_empty() && fallbacks.is_empty() && !preferred.is_empty() => {
+            Some(match preferred.as_slice() {
+                [one] => Target::One(one.clone()),
+                _ => Target::Priority(preferred),
+            })
+        }
         None => {
             // A refused line may have routed the remaining clients.
-            if !rest.is_empty() && is_complete {
+            if is_complete {
                 let message = "some clients match no backend, and HAProxy rejects them too";
-                ledger.refuse(proxy.at, message, "add `default_backend NAME`");
+                let remedy = "add `default_backend NAME`, and reject the clients that must not reach it with `tcp-request connection reject`";
+                ledger.refuse(proxy.at, message, remedy);
             }
             None
         }
@@ -220,8 +260,23 @@ fn refusal(
 ) -> (&'static str, &'static str) {
     let condition = proxy.acls.condition(condition);
     let predicate = || condition.iter().flatten().map(|term| &term.predicate);
+    let tests = |parts: &[&str]| {
+        predicate().any(
+            |p| matches!(p, Predicate::Other(word) if parts.iter().any(|part| word.contains(part))),
+        )
+    };
     if predicate().any(Predicate::reads_a_file) {
         (acl::ADDRESSES_IN_FILE, acl::ADDRESSES_IN_FILE_REMEDY)
+    } else if tests(&["ssl_sni", "ssl_fc_sni"]) {
+        (
+            "unsupported condition: routing by the TLS server name (SNI) is not supported",
+            BY_CONTENT_REMEDY,
+        )
+    } else if tests(&["path", "url", "hdr", "base"]) {
+        (
+            "unsupported condition: routing by HTTP path or header is not supported",
+            BY_CONTENT_REMEDY,
+        )
     } else if is_supported {
         (
             "earlier rules use another kind of test (address, port or availability), and they cannot be mixed",
@@ -240,15 +295,15 @@ fn refusal(
 /// The networks that earlier rules match. HAProxy uses the first matching rule, whereas the agent
 /// uses the longest prefix.
 #[derive(Default)]
-pub(crate) struct MatchedNetworks(BTreeSet<Network>);
+pub(super) struct MatchedNetworks(BTreeSet<Network>);
 
 impl MatchedNetworks {
-    pub(crate) fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.0.len()
     }
 
     /// Returns the networks that no earlier rule covers, and records them.
-    pub(crate) fn add_new(&mut self, mut networks: Vec<Network>) -> Vec<Network> {
+    pub(super) fn add_new(&mut self, mut networks: Vec<Network>) -> Vec<Network> {
         // One lookup per prefix length, regardless of the number of networks.
         networks.retain(|n| {
             !(0..=n.prefix).any(|length| self.0.contains(&Network::of(n.address, length)))
@@ -263,7 +318,7 @@ fn parse_match(acls: &Acls<'_>, condition: &[&str]) -> Option<RouteMatch> {
 }
 
 /// The networks of a condition that tests only the client's address.
-pub(crate) fn networks(acls: &Acls<'_>, condition: &[&str]) -> Option<Vec<Network>> {
+pub(super) fn networks(acls: &Acls<'_>, condition: &[&str]) -> Option<Vec<Network>> {
     match parse_match(acls, condition) {
         Some(RouteMatch::From(networks)) => Some(networks),
         _ => None,
@@ -290,10 +345,11 @@ fn by_priority(
 ) -> Target {
     let mut names = vec![default];
     for (at, to, of) in fallbacks {
-        let of = of.as_ref();
-        if of.is_some_and(|of| !names.contains(of)) || names.contains(to) {
-            let message = "the fallback must test a backend that these clients use, and select a different one";
-            ledger.refuse(*at, message, REMEDY);
+        // HAProxy would follow a second rule even while the default backend is usable.
+        if names.len() > 1 || of.as_ref().is_some_and(|of| *of != names[0]) || names.contains(to) {
+            let message = "only one fallback is supported, and it must test the default backend and select a different one";
+            let remedy = "list the backends in order of preference: `use_backend NAME if { nbsrv(NAME) gt 0 }`";
+            ledger.refuse(*at, message, remedy);
         } else {
             names.push(to.clone());
         }

@@ -1,14 +1,14 @@
 //! Splits haproxy.cfg into sections and resolves inheritance from `defaults`.
 
-use super::preprocessor::Statement;
+use super::words::{Outcome, Statement, invalid};
 use crate::findings::{Ledger, LineId, MAIL};
 use std::collections::BTreeMap;
 
-/// Maximum inherited lines in total. A file can chain many `defaults` sections.
+/// Maximum inherited lines and sections in total. A file can chain many `defaults` sections.
 const INHERITED_MAX: usize = 500_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SectionKind {
+pub(super) enum SectionKind {
     Global,
     Defaults,
     Frontend,
@@ -16,82 +16,75 @@ pub(crate) enum SectionKind {
     Listen,
 }
 
-/// A `global`, `frontend`, `backend` or `listen` section.
-#[derive(Debug)]
-pub(crate) struct Section<'a> {
-    pub kind: SectionKind,
+/// The lines of one section, without its header.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Layer<'a> {
     pub at: LineId,
-    pub name: String,
-    /// The lines from `defaults`, which the section's own lines override.
-    pub inherited: Vec<&'a Statement>,
-    pub own: &'a [Statement],
+    pub kind: SectionKind,
+    pub name: &'a str,
+    pub lines: &'a [Statement],
 }
 
-/// Other section types: keyword, whether it can be ignored, finding and remedy.
-const OTHERS: &[(&str, bool, &str, &str)] = &[
+#[derive(Debug)]
+pub(super) struct Section<'a> {
+    /// The `defaults` sections, the most distant first. Later lines override earlier ones.
+    pub inherited: Vec<Layer<'a>>,
+    pub own: Layer<'a>,
+    /// The address in `listen NAME ADDRESS`, which HAProxy accepted until 1.5.
+    pub address: Option<&'a str>,
+}
+
+const LOGS: &str = "each node writes its own logs";
+const CERTIFICATES: &str = "certificates belong on the servers";
+
+/// Sections that are not needed, with the reason.
+const UNNEEDED: &[(&str, &str)] = &[
+    ("acme", CERTIFICATES),
+    ("cache", "responses are not cached"),
+    ("crt-store", CERTIFICATES),
+    ("http-errors", "the agent uses its own short error pages"),
+    ("log-profile", LOGS),
+    ("mailers", MAIL),
     (
         "peers",
-        true,
         "sticky sessions are always replicated to every node",
-        "",
     ),
     (
         "resolvers",
-        true,
         "server names are resolved every 5 s with the system resolver",
-        "",
     ),
-    ("mailers", true, MAIL, ""),
-    ("cache", true, "responses are not cached", ""),
-    (
-        "http-errors",
-        true,
-        "the agent uses its own short error pages",
-        "",
-    ),
-    ("ring", true, "each node writes its own logs", ""),
-    ("log-profile", true, "each node writes its own logs", ""),
-    ("traces", true, "configures HAProxy's debug traces", ""),
-    ("crt-store", true, "certificates belong on the servers", ""),
-    ("acme", true, "certificates belong on the servers", ""),
-    (
-        "userlist",
-        true,
-        "HTTP authentication is left to the servers",
-        "",
-    ),
+    ("ring", LOGS),
+    ("traces", "configures HAProxy's debug traces"),
+    ("userlist", "HTTP authentication is left to the servers"),
+];
+
+/// The keywords of those sections. Any other may be the mistyped header of a proxy.
+const UNNEEDED_KEYWORDS: &str = "accepted_payload_size account-key backing-file bind bits challenge contact crt-base curves default-bind default-server description directory disabled enabled errorfile format group hold key-base keytype load log log-tag mailer map max-age max-object-size max-secondary-entries maxlen nameserver on parse-resolv-conf peer process-vary resolution_pool_size resolve_retries server shards size table timeout total-max-size trace user";
+
+/// Sections that are not supported, with the finding and the remedy.
+const UNSUPPORTED: &[(&str, &str, &str)] = &[
     (
         "program",
-        false,
         "starting other programs is not supported",
         "start the program with systemd, and remove the section",
     ),
     (
         "log-forward",
-        false,
         "log forwarding is not supported",
         "use a syslog server, and remove the section",
     ),
     (
         "fcgi-app",
-        false,
         "FastCGI is not supported",
         "put a web server in front of the application, and remove the section",
     ),
 ];
 
-const NOT_IN_DEFAULTS: [&str; 6] = [
-    "bind",
-    "dispatch",
-    "server",
-    "stick",
-    "use_backend",
-    "use-server",
-];
-
 /// Whether the keyword starts a section.
-pub(crate) fn begins(word: &str) -> bool {
-    section_kind(word).is_some() || OTHERS.iter().any(|(other, ..)| *other == word)
+pub(super) fn begins(word: &str) -> bool {
+    section_kind(word).is_some()
+        || UNNEEDED.iter().any(|(other, _)| *other == word)
+        || UNSUPPORTED.iter().any(|(other, ..)| *other == word)
 }
 
 fn section_kind(word: &str) -> Option<SectionKind> {
@@ -106,135 +99,129 @@ fn section_kind(word: &str) -> Option<SectionKind> {
 }
 
 /// Splits files into sections. A section ends at the end of its file.
-pub(crate) fn sections<'a>(files: &'a [Vec<Statement>], ledger: &mut Ledger) -> Vec<Section<'a>> {
+pub(super) fn sections<'a>(files: &'a [Vec<Statement>], ledger: &mut Ledger) -> Vec<Section<'a>> {
     let mut found = Vec::new();
     let mut defaults = Defaults::default();
     for file in files {
-        let heads = file.iter().enumerate();
-        let heads = heads.filter(|(_, s)| s.words.first().is_some_and(|w| begins(w)));
-        let mut heads: Vec<usize> = heads.map(|(n, _)| n).collect();
-        let before = &file[..heads.first().copied().unwrap_or(file.len())];
-        for line in before {
-            let message = "the line is outside any section";
-            ledger.refuse(line.at, message, "move it into a section");
-        }
-        heads.push(file.len());
-        for two in heads.windows(2) {
-            let (head, lines) = (&file[two[0]], &file[two[0] + 1..two[1]]);
-            found.extend(section(head, lines, &mut defaults, ledger));
+        for lines in file.chunk_by(|_, next| !begins(next.keyword())) {
+            let (head, own) = (&lines[0], &lines[1..]);
+            if let Some(kind) = section_kind(head.keyword()) {
+                found.extend(section(kind, head, own, &mut defaults, ledger));
+            } else if begins(head.keyword()) {
+                other_section(head, own, ledger);
+            } else {
+                for line in lines {
+                    let message = "the line is outside any section";
+                    ledger.refuse(line.at, message, "move it into a section");
+                }
+            }
         }
     }
     found
 }
 
+fn other_section(head: &Statement, own: &[Statement], ledger: &mut Ledger) {
+    own.iter().for_each(|line| ledger.part_of(line.at, head.at));
+    let word = head.keyword();
+    if let Some((_, message, remedy)) = UNSUPPORTED.iter().find(|(other, ..)| *other == word) {
+        ledger.refuse(head.at, *message, *remedy);
+    } else if let Some((_, why)) = UNNEEDED.iter().find(|(other, _)| *other == word) {
+        ledger.inert(head.at, why);
+        let is_known =
+            |line: &&Statement| UNNEEDED_KEYWORDS.split(' ').any(|k| k == line.keyword());
+        for line in own.iter().filter(|line| !is_known(line)) {
+            let message = format!("this keyword is not valid in a `{word}` section");
+            ledger.refuse(line.at, message, "correct it, or move it to its section");
+        }
+    }
+}
+
 #[derive(Default)]
 struct Defaults<'a> {
-    /// The lines of each `defaults` section, including those that it inherits.
-    all: Vec<Vec<&'a Statement>>,
-    named: BTreeMap<&'a str, usize>,
+    /// Each `defaults` section, after those that it inherits from.
+    all: Vec<Vec<Layer<'a>>>,
+    /// `None` if several sections have the name.
+    named: BTreeMap<&'a str, Option<usize>>,
     inherited: usize,
 }
 
 impl<'a> Defaults<'a> {
-    /// The lines that a section inherits: from the named `defaults`, or else from the latest one.
-    fn of(
-        &mut self,
-        head: &'a Statement,
-        from: Option<&str>,
-        ledger: &mut Ledger,
-    ) -> Vec<&'a Statement> {
+    /// What a section inherits: the named `defaults`, or else the latest one.
+    fn of(&mut self, own: &Layer<'a>, from: Option<&str>, ledger: &mut Ledger) -> Vec<Layer<'a>> {
         let found = match from {
-            None if head.words[0] == "defaults" => None,
+            None if matches!(own.kind, SectionKind::Defaults | SectionKind::Global) => None,
             None => self.all.len().checked_sub(1),
             Some(name) => {
-                let found = self.named.get(name).copied();
+                let found = self.named.get(name).copied().flatten();
                 if found.is_none() {
-                    let message = format!("`defaults {name}` is not defined before this line");
-                    ledger.refuse(head.at, message, "define it earlier, or correct the name");
+                    let message =
+                        format!("`defaults {name}` is not defined exactly once before this line");
+                    ledger.refuse(own.at, message, "define it earlier, or correct the name");
                 }
                 found
             }
         };
-        let lines = found.map_or(&[][..], |n| self.all[n].as_slice());
-        self.inherited += lines.len();
+        let layers = found.map_or(&[][..], |n| self.all[n].as_slice());
+        self.inherited += layers.iter().map(|l| l.lines.len() + 1).sum::<usize>();
         if self.inherited > INHERITED_MAX {
             let message = format!("the sections inherit more than {INHERITED_MAX} lines in total");
-            ledger.refuse(head.at, message, "split the file");
+            ledger.refuse(own.at, message, "split the file");
             return Vec::new();
         }
-        lines.to_vec()
+        layers.to_vec()
     }
 }
 
 fn section<'a>(
+    kind: SectionKind,
     head: &'a Statement,
-    own: &'a [Statement],
+    lines: &'a [Statement],
     defaults: &mut Defaults<'a>,
     ledger: &mut Ledger,
 ) -> Option<Section<'a>> {
-    let (at, word) = (head.at, head.words[0].as_str());
-    let Some(kind) = section_kind(word) else {
-        let other = OTHERS.iter().find(|(other, ..)| *other == word);
-        let &(_, is_ignorable, message, remedy) = other?;
-        if is_ignorable {
-            ledger.inert(at, message);
-        } else {
-            ledger.refuse(at, message, remedy);
+    let (mut name, mut from, mut address) = ("", None, None);
+    let verdict = head.read(|words| {
+        words.eat(head.keyword());
+        match kind {
+            SectionKind::Global => return Ok(Outcome::Converted),
+            SectionKind::Defaults if words.starts_with("from") => {}
+            _ => name = words.optional().unwrap_or_default(),
         }
-        own.iter().for_each(|line| ledger.part_of(line.at, at));
-        return None;
-    };
-    ledger.taken(at);
-    let mut words = head.words[1..].iter().map(String::as_str);
-    let mut name = words.next();
-    if name == Some("from") && kind == SectionKind::Defaults {
-        name = None;
-        words = head.words[1..].iter().map(String::as_str);
-    }
-    let rest: Vec<&str> = words.collect();
-    let from = match (kind, rest.as_slice()) {
-        (SectionKind::Global, _) | (_, []) => None,
-        (_, ["from", from]) => Some(*from),
-        _ => {
-            let message = format!("`{word}` accepts only a name and `from`");
-            ledger.refuse(at, message, "move the rest to separate lines");
-            None
+        if name.is_empty() && kind != SectionKind::Defaults {
+            return invalid("the section has no name", "add a name");
         }
-    };
-    if name.is_none() && !matches!(kind, SectionKind::Global | SectionKind::Defaults) {
-        ledger.refuse(at, "the section has no name", "add a name");
+        if words.eat("from") {
+            from = Some(words.value("from")?);
+        } else if matches!(kind, SectionKind::Frontend | SectionKind::Listen) {
+            address = words.optional();
+        }
+        Ok(Outcome::Converted)
+    });
+    verdict.record(ledger);
+    if name.is_empty() && !matches!(kind, SectionKind::Global | SectionKind::Defaults) {
         return None;
     }
-    let inherited = if kind == SectionKind::Global {
-        Vec::new()
-    } else {
-        defaults.of(head, from, ledger)
+    let own = Layer {
+        at: head.at,
+        kind,
+        name,
+        lines,
     };
+    let inherited = defaults.of(&own, from, ledger);
     if kind == SectionKind::Defaults {
-        let mut all = inherited;
-        let (wrong, own): (Vec<&Statement>, Vec<&Statement>) = own.iter().partition(|s| {
-            s.words
-                .first()
-                .is_some_and(|w| NOT_IN_DEFAULTS.contains(&w.as_str()))
-        });
-        for line in wrong {
-            let message = "this keyword is not valid in `defaults`";
-            ledger.refuse(line.at, message, "move it to the section that needs it");
+        if !name.is_empty() {
+            let entry = defaults.named.entry(name);
+            entry
+                .and_modify(|n| *n = None)
+                .or_insert(Some(defaults.all.len()));
         }
-        all.extend(&own);
-        if let Some(name) = name {
-            defaults.named.insert(name, defaults.all.len());
-        }
-        defaults.all.push(all);
+        defaults.all.push([&inherited[..], &[own]].concat());
         // These lines are evaluated in the sections that inherit them.
-        own.into_iter().for_each(|line| ledger.idle(line.at));
-        return None;
+        lines.iter().for_each(|line| ledger.idle(line.at));
     }
     Some(Section {
-        kind,
-        at,
-        name: name.unwrap_or_default().to_owned(),
         inherited,
         own,
+        address,
     })
 }

@@ -1,42 +1,24 @@
 //! Parses `server` and `default-server` lines.
+//!
+//! Each server remembers which of its options assembly has read, and the others are refused.
 
 use super::address::{self, Host, Ports};
+use super::keywords::{HTTP, LOGS, NAMES, TUNING};
+use super::words::{Listed, NONE, ONE, Parsed, Refusal, SEE_MANUAL, Words, invalid, unsupported};
 use crate::findings::{Ledger, LineId, UNKNOWN_REMEDY};
-use crate::value::{TIMER_MAX, Table, TableExt as _, parse_duration};
+use crate::value::{IntoToml as _, MS, Table, Value};
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// The options of a `server` line.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Options {
-    /// Keys for the server's table.
-    pub keys: Table,
-    /// Keys for its check.
-    pub times: Table,
-    pub check: bool,
-    pub check_port: Option<u16>,
-    pub check_tls: bool,
-    pub check_sni: Option<String>,
-    pub agent: bool,
-    pub agent_port: Option<u16>,
-    pub disabled: bool,
-    pub non_stick: bool,
-    pub on_down: bool,
-    pub on_up: bool,
-    pub observe: bool,
-    pub error_limit: Option<u32>,
-    pub maxqueue: Option<u32>,
-    pub send_proxy: Option<&'static str>,
-    pub clientip: bool,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ServerHost {
+pub(super) enum ServerHost {
     Ip(IpAddr),
     Name(String),
 }
 
-#[derive(Clone, Debug)]
-pub(crate) struct Server {
+#[derive(Debug)]
+pub(super) struct Server {
     pub at: LineId,
     pub name: String,
     pub address: ServerHost,
@@ -45,325 +27,391 @@ pub(crate) struct Server {
     pub annotation: Table,
 }
 
-const SOCKS: &str = "SOCKS proxies are not supported";
-const REACHABLE: &str = "use an address that the nodes can reach";
-const TLS: &str = "TLS from the proxy to the server is not supported";
-const TLS_REMEDY: &str =
-    "use `mode tcp` without `ssl`, so that clients negotiate TLS with the server";
-const NAMES: &str =
-    "DNS names are resolved every 5 s, and the server is not used until its name resolves";
+/// The options of a server, each with whether it has been read.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Options(BTreeMap<&'static str, (Value, Cell<bool>)>);
 
-/// Options that are ignored, with their number of arguments.
-const IGNORED: &[(&str, usize)] = &[
-    ("addr-family", 1),
-    ("check-alpn", 1),
-    ("check-proto", 1),
-    ("check-reuse-pool", 0),
-    ("cookie", 1),
-    ("guid", 1),
-    ("hash-key", 1),
-    ("id", 1),
-    ("log-proto", 1),
-    ("max-reuse", 1),
-    ("no-tfo", 0),
-    ("pool-conn-name", 1),
-    ("pool-low-conn", 1),
-    ("pool-max-conn", 1),
-    ("pool-purge-delay", 1),
-    ("proto", 1),
-    ("proxy-v2-options", 1),
-    ("stick", 0),
-    ("tcp-ut", 1),
-    ("tfo", 0),
-    ("ws", 1),
-    // These have no effect without `ssl`.
-    ("alpn", 1),
-    ("ca-file", 1),
-    ("ciphers", 1),
-    ("ciphersuites", 1),
-    ("crl-file", 1),
-    ("crt", 1),
-    ("no-ssl-reuse", 0),
-    ("no-tls-tickets", 0),
-    ("npn", 1),
-    ("sni", 1),
-    ("ssl-max-ver", 1),
-    ("ssl-min-ver", 1),
-    ("ssl-reuse", 0),
-    ("tls-tickets", 0),
-    ("verify", 1),
-    ("verifyhost", 1),
+#[derive(Clone, Copy)]
+enum Shape {
+    Flag,
+    Number(u32, u32),
+    /// A duration above zero.
+    Interval,
+    Time,
+    Address,
+    Text,
+    Choice(&'static [&'static str]),
+}
+use Shape::{Address, Choice, Flag, Interval, Number, Text, Time};
+
+/// The feature without which an option has no effect.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Needs {
+    Nothing,
+    Check,
+    Agent,
+    Tls,
+    Observe,
+}
+
+const PORT: Shape = Number(1, 65535);
+const COUNT: Shape = Number(0, u32::MAX);
+
+/// The options that assembly converts.
+const CONVERTED: &[(&str, Shape, Needs)] = &[
+    ("addr", Address, Needs::Check),
+    ("agent-check", Flag, Needs::Nothing),
+    ("agent-inter", Interval, Needs::Agent),
+    ("agent-port", PORT, Needs::Agent),
+    ("backup", Flag, Needs::Nothing),
+    ("ca-file", Text, Needs::Tls),
+    ("check", Flag, Needs::Nothing),
+    ("check-alpn", Text, Needs::Tls),
+    ("check-send-proxy", Flag, Needs::Check),
+    ("check-sni", Text, Needs::Tls),
+    ("check-ssl", Flag, Needs::Check),
+    ("crl-file", Text, Needs::Tls),
+    ("crt", Text, Needs::Tls),
+    ("disabled", Flag, Needs::Nothing),
+    ("downinter", Interval, Needs::Check),
+    ("error-limit", Number(1, u32::MAX), Needs::Observe),
+    ("fall", Number(1, 1000), Needs::Check),
+    ("fastinter", Interval, Needs::Check),
+    ("id", Number(1, u32::MAX), Needs::Nothing),
+    (
+        "init-state",
+        Choice(&["up", "fully-up", "down", "fully-down", "none"]),
+        Needs::Nothing,
+    ),
+    ("inter", Interval, Needs::Check),
+    ("maxconn", COUNT, Needs::Nothing),
+    ("maxqueue", COUNT, Needs::Nothing),
+    ("minconn", COUNT, Needs::Nothing),
+    ("non-stick", Flag, Needs::Nothing),
+    ("observe", Choice(&["layer4", "layer7"]), Needs::Nothing),
+    (
+        "on-error",
+        Choice(&["fastinter", "fail-check", "sudden-death", "mark-down"]),
+        Needs::Observe,
+    ),
+    (
+        "on-marked-down",
+        Choice(&["shutdown-sessions"]),
+        Needs::Nothing,
+    ),
+    (
+        "on-marked-up",
+        Choice(&["shutdown-backup-sessions"]),
+        Needs::Nothing,
+    ),
+    ("port", PORT, Needs::Check),
+    ("rise", Number(1, 1000), Needs::Check),
+    ("send-proxy", Flag, Needs::Nothing),
+    ("send-proxy-v2", Flag, Needs::Nothing),
+    ("slowstart", Time, Needs::Nothing),
+    ("track", Text, Needs::Nothing),
+    ("verify", Choice(&["none", "required"]), Needs::Tls),
+    ("verifyhost", Text, Needs::Tls),
+    ("weight", Number(0, 256), Needs::Nothing),
 ];
 
-/// Options that are not supported: keyword, number of arguments, finding and remedy.
-const UNSUPPORTED: &[(&str, usize, &str, &str)] = &[
+/// Options that cancel another one.
+const CANCELS: &[(&str, &str)] = &[
+    ("enabled", "disabled"),
+    ("no-agent-check", "agent-check"),
+    ("no-backup", "backup"),
+    ("no-check", "check"),
+    ("no-check-ssl", "check-ssl"),
+    ("no-send-proxy", "send-proxy"),
+    ("no-send-proxy-v2", "send-proxy-v2"),
+    ("no-verifyhost", "verifyhost"),
+    ("stick", "non-stick"),
+];
+
+const WITH_SSL: &str = "applies only with `ssl`";
+const DEFAULT: &str = "this is the default";
+
+const NO_EFFECT: &[Listed] = &[
+    ("alpn", ONE, WITH_SSL),
+    ("check-proto h1", NONE, DEFAULT),
+    ("check-reuse-pool", NONE, TUNING),
     (
-        "agent-addr",
-        1,
-        "an agent check on another host is not supported",
+        "cookie",
+        ONE,
+        "applies only with a `cookie` line in mode http",
+    ),
+    ("guid", ONE, NAMES),
+    ("hash-key", ONE, "the agent uses its own hash function"),
+    ("log-proto", ONE, LOGS),
+    ("max-reuse", ONE, HTTP),
+    ("no-ssl", NONE, DEFAULT),
+    ("no-ssl-reuse", NONE, TUNING),
+    ("no-tfo", NONE, TUNING),
+    ("no-tls-tickets", NONE, TUNING),
+    ("npn", ONE, WITH_SSL),
+    ("pool-conn-name", ONE, HTTP),
+    ("pool-low-conn", ONE, HTTP),
+    ("pool-max-conn", ONE, HTTP),
+    ("pool-purge-delay", ONE, HTTP),
+    ("proto h1", NONE, DEFAULT),
+    ("sni", ONE, WITH_SSL),
+    ("ssl-reuse", NONE, TUNING),
+    ("tfo", NONE, TUNING),
+    ("tls-tickets", NONE, TUNING),
+    ("ws", ONE, HTTP),
+];
+
+const DNS: &str = "DNS names are resolved every 5 s with the system resolver, and the server is not used until its name resolves";
+const SUITES: &str = "checks use TLS 1.2 or 1.3 with the agent's own cipher suites";
+
+const DIFFERS: &[Listed] = &[
+    ("ciphers", ONE, SUITES),
+    ("ciphersuites", ONE, SUITES),
+    ("force-tlsv12", NONE, SUITES),
+    ("force-tlsv13", NONE, SUITES),
+    ("init-addr", ONE, DNS),
+    ("no-sslv3", NONE, SUITES),
+    ("no-tlsv10", NONE, SUITES),
+    ("no-tlsv11", NONE, SUITES),
+    (
+        "proxy-v2-options",
+        ONE,
+        "the PROXY header has only the addresses and ports",
+    ),
+    ("resolve-net", ONE, DNS),
+    ("resolve-opts", ONE, DNS),
+    ("resolve-prefer", ONE, DNS),
+    ("resolvers", ONE, DNS),
+    ("ssl-max-ver", ONE, SUITES),
+    ("ssl-min-ver", ONE, SUITES),
+    (
+        "tcp-ut",
+        ONE,
+        "`keepalive` decides when a connection is dead",
+    ),
+];
+
+const SOCKS: &str = "SOCKS proxies are not supported";
+const REACHABLE: &str = "use an address that the nodes can reach";
+const HTTP_1: &str = "only HTTP/1.0 and HTTP/1.1 are supported";
+const TLS_FIELDS: &str = "TLS details in the PROXY header are not supported";
+const TLS_FIELDS_REMEDY: &str = "use `send-proxy-v2` if the server does not read them";
+
+/// Options that are not supported, each with the remedy.
+const UNSUPPORTED: &[(Listed, &str)] = &[
+    (
+        (
+            "agent-addr",
+            ONE,
+            "an agent check on another host is not supported",
+        ),
         "run the check agent on the server itself: `agent-check agent-port PORT`",
     ),
     (
-        "agent-send",
-        1,
-        "an agent check cannot send data",
+        ("agent-send", ONE, "an agent check cannot send data"),
         "make the check agent reply as soon as a client connects",
     ),
     (
-        "namespace",
-        1,
-        "network namespaces are not supported",
+        ("check-proto", ONE, HTTP_1),
+        "remove the option if the server also speaks HTTP/1.1",
+    ),
+    (("check-via-socks4", NONE, SOCKS), REACHABLE),
+    (
+        ("namespace", ONE, "network namespaces are not supported"),
         REACHABLE,
     ),
     (
-        "redir",
-        1,
-        "redirecting clients is not supported",
-        "remove `redir`, so that clients are served through the virtual IP",
+        ("proto", ONE, HTTP_1),
+        "use `mode tcp` if the clients speak the server's protocol",
     ),
     (
-        "set-proxy-v2-tlv-fmt",
-        1,
-        "custom fields in the PROXY header are not supported",
-        "remove the option if the server does not read the field",
+        ("redir", ONE, "redirecting clients is not supported"),
+        "remove `redir` if clients may be served through the virtual IP",
+    ),
+    (("send-proxy-v2-ssl", NONE, TLS_FIELDS), TLS_FIELDS_REMEDY),
+    (
+        ("send-proxy-v2-ssl-cn", NONE, TLS_FIELDS),
+        TLS_FIELDS_REMEDY,
     ),
     (
-        "shard",
-        1,
-        "sharded stick tables are not supported",
+        ("shard", ONE, "sharded stick tables are not supported"),
         "remove the option",
     ),
-    ("socks4", 1, SOCKS, REACHABLE),
-    ("check-via-socks4", 0, SOCKS, REACHABLE),
+    (("socks4", ONE, SOCKS), REACHABLE),
+    (
+        (
+            "ssl",
+            NONE,
+            "TLS from the proxy to the server is not supported",
+        ),
+        "if the clients can negotiate TLS with the server themselves, use `mode tcp` and replace `ssl` with `check-ssl`",
+    ),
 ];
 
-/// Parses server options on top of the existing ones.
-pub(crate) fn options(at: LineId, words: &[&str], options: &mut Options, ledger: &mut Ledger) {
-    let mut rest = words.iter().copied();
-    while let Some(word) = rest.next() {
-        if options.set_flag(word) {
-            continue;
-        }
-        if let Some((_, values)) = IGNORED.iter().find(|(known, _)| *known == word) {
-            (0..*values).for_each(|_| _ = rest.next());
-            continue;
-        }
-        if let Some((_, values, message, remedy)) =
-            UNSUPPORTED.iter().find(|(known, ..)| *known == word)
-        {
-            (0..*values).for_each(|_| _ = rest.next());
-            ledger.refuse(at, *message, *remedy);
-            continue;
-        }
-        match word {
-            "ssl" => ledger.refuse(at, TLS, TLS_REMEDY),
-            "send-proxy-v2-ssl" | "send-proxy-v2-ssl-cn" => {
-                let message = "TLS details in the PROXY header are not supported";
-                ledger.refuse(at, message, "use `send-proxy-v2`");
-            }
-            "check-sni" => options.check_sni = rest.next().map(str::to_owned),
-            "resolvers" | "init-addr" | "resolve-opts" | "resolve-prefer" | "resolve-net" => {
-                rest.next();
-                ledger.note(at, NAMES);
-            }
-            "source" => {
-                let address = rest.next();
-                let mut peek = rest.clone();
-                if peek.next() == Some("usesrc") {
-                    let who = peek.next();
-                    rest = peek;
-                    options.clientip = true;
-                    check_usesrc(at, who, ledger);
-                } else if address.is_some() {
-                    ledger.note(at, NODE_SOURCE);
-                }
-            }
-            known => match rest.next().map(|value| options.set_value(known, value)) {
-                Some(Some(true)) => {}
-                Some(Some(false)) => {
-                    let message = format!("`{known}` has an invalid value");
-                    ledger.refuse(
-                        at,
-                        message,
-                        "see section 5.2 of HAProxy's configuration manual",
-                    );
-                }
-                _ => {
-                    let message = format!("unknown option `{known}`");
-                    ledger.refuse(at, message, UNKNOWN_REMEDY);
-                }
-            },
-        }
-    }
-}
-
-pub(crate) const NODE_SOURCE: &str =
-    "servers see the address of the VIP owner, so their firewalls must allow every node";
-
-pub(crate) fn check_usesrc(at: LineId, who: Option<&str>, ledger: &mut Ledger) {
-    match who {
-        Some("clientip") => {}
-        Some("client") => ledger.note(at, "servers see the client's address, but not its port"),
-        _ => ledger.refuse(
-            at,
-            "this source address is not supported",
-            "use `usesrc clientip`",
-        ),
-    }
-}
-
 impl Options {
-    /// Applies an option that has no argument. Returns false if it is unknown.
-    fn set_flag(&mut self, word: &str) -> bool {
-        match word {
-            "check" => self.check = true,
-            "no-check" => self.check = false,
-            "check-ssl" => self.check_tls = true,
-            "no-check-ssl" | "no-ssl" | "no-verifyhost" | "check-send-proxy" => {}
-            "agent-check" => self.agent = true,
-            "no-agent-check" => self.agent = false,
-            "backup" => self.keys.set("backup", true),
-            "no-backup" => drop(self.keys.remove("backup")),
-            "disabled" => self.disabled = true,
-            "enabled" => self.disabled = false,
-            "non-stick" => self.non_stick = true,
-            "send-proxy" => self.send_proxy = Some("v1"),
-            "send-proxy-v2" => self.send_proxy = Some("v2"),
-            "no-send-proxy" | "no-send-proxy-v2" => self.send_proxy = None,
-            _ => return false,
+    /// Parses options on top of the existing ones.
+    pub(super) fn read(&mut self, words: &mut Words<'_>) -> Parsed<()> {
+        while let Some(word) = words.peek() {
+            if let Some((name, shape, _)) = CONVERTED.iter().find(|(name, ..)| words.eat(name)) {
+                let value = shape.read(name, words)?;
+                self.0.insert(name, (value, Cell::new(false)));
+            } else if let Some((_, name)) = CANCELS.iter().find(|(name, _)| words.eat(name)) {
+                self.0.remove(name);
+            } else if words.eat("source") {
+                let value = source(words)?.into_toml();
+                self.0.insert("usesrc", (value, Cell::new(false)));
+            } else if !words.skip_option(NO_EFFECT, DIFFERS)? {
+                let Some((listed, remedy)) = UNSUPPORTED.iter().find(|(l, _)| l.0 == word) else {
+                    let message = format!("unknown option `{word}`");
+                    words.refuse(Refusal::invalid(message, UNKNOWN_REMEDY));
+                    // The number of its arguments is unknown too.
+                    drop(words.remainder());
+                    break;
+                };
+                words.listed(std::slice::from_ref(listed))?;
+                words.refuse(Refusal::unsupported(listed.2, remedy));
+            }
         }
-        true
+        Ok(())
     }
 
-    /// Applies an option with an argument. Returns whether the value is valid, or `None` if the
-    /// option is unknown.
-    fn set_value(&mut self, word: &str, value: &str) -> Option<bool> {
-        let number = value.parse::<u32>().ok();
-        let port = value.parse::<u16>().ok().filter(|p| *p > 0);
-        let time = parse_duration(value).filter(|t| *t <= TIMER_MAX);
-        let positive = time.filter(|t| !t.is_zero());
-        let valid = match word {
-            "weight" => {
-                let weight = number.filter(|w| *w <= 256);
-                weight.map(|w| self.keys.set("weight", w)).is_some()
-            }
-            "maxconn" | "minconn" => number.map(|n| self.keys.set(word, n)).is_some(),
-            "slowstart" => time.map(|t| self.keys.set("slowstart", t)).is_some(),
-            "inter" | "fastinter" | "downinter" => {
-                positive.map(|t| self.times.set(word, t)).is_some()
-            }
-            "rise" | "fall" => {
-                let count = number.filter(|n| (1..=1000).contains(n));
-                count.map(|n| self.times.set(word, n)).is_some()
-            }
-            "agent-inter" => positive.map(|t| self.times.set("agent_inter", t)).is_some(),
-            "track" => {
-                self.keys.set("track", value);
-                true
-            }
-            "init-state" => {
-                let known = ["up", "fully-up", "down", "fully-down"].contains(&value);
-                if known {
-                    self.keys.set("init_state", value);
-                }
-                known || value == "none"
-            }
-            "port" => {
-                self.check_port = port;
-                port.is_some()
-            }
-            "addr" => {
-                let address = value.parse::<IpAddr>().ok();
-                address
-                    .map(|a| self.times.set("addr", a.to_string()))
-                    .is_some()
-            }
-            "agent-port" => {
-                self.agent_port = port;
-                port.is_some()
-            }
-            "error-limit" => {
-                self.error_limit = number.filter(|n| *n > 0);
-                self.error_limit.is_some()
-            }
-            "maxqueue" => {
-                self.maxqueue = number;
-                number.is_some()
-            }
-            "observe" => {
-                self.observe = true;
-                ["layer4", "layer7"].contains(&value)
-            }
-            "on-error" => ["fastinter", "fail-check", "sudden-death", "mark-down"].contains(&value),
-            "on-marked-down" => {
-                self.on_down = value == "shutdown-sessions";
-                self.on_down
-            }
-            "on-marked-up" => {
-                self.on_up = value == "shutdown-backup-sessions";
-                self.on_up
-            }
-            _ => return None,
-        };
-        Some(valid)
+    pub(super) fn get(&self, name: &str) -> Option<&Value> {
+        let (value, is_read) = self.0.get(name)?;
+        is_read.set(true);
+        Some(value)
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.get(name).is_some()
+    }
+
+    pub(super) fn text(&self, name: &str) -> Option<&str> {
+        self.get(name)?.as_str()
+    }
+
+    pub(super) fn number<T: TryFrom<i64>>(&self, name: &str) -> Option<T> {
+        T::try_from(self.get(name)?.as_integer()?).ok()
+    }
+
+    /// The version of the PROXY header that the server gets.
+    pub(super) fn send_proxy(&self) -> Option<&'static str> {
+        match (self.has("send-proxy"), self.has("send-proxy-v2")) {
+            (_, true) => Some("v2"),
+            (true, _) => Some("v1"),
+            _ => None,
+        }
     }
 }
 
-/// Parses `server NAME ADDRESS ..` or `dispatch ADDRESS`.
-pub(crate) fn server(
-    at: LineId,
-    words: &[&str],
-    base: &Options,
-    annotation: &Table,
-    ledger: &mut Ledger,
-) -> Option<Server> {
-    let &[name, address, ref rest @ ..] = words else {
-        let message = "the address is missing";
-        ledger.refuse(at, message, "write `server NAME ADDRESS:PORT`");
-        return None;
-    };
-    let Some((host, ports)) = address::read(address) else {
-        let message = format!("{address:?} is not a valid address");
-        ledger.refuse(at, message, "write ADDRESS:PORT");
-        return None;
-    };
-    let address = match host {
-        Host::Ip(ip) => ServerHost::Ip(ip),
-        Host::Name(name) => ServerHost::Name(name.to_owned()),
-        Host::Any4 | Host::Any6 => {
-            let message = "forwarding to the client's original destination is not supported";
-            ledger.refuse(at, message, "use the server's own address");
-            return None;
+impl Shape {
+    fn read(self, name: &str, words: &mut Words<'_>) -> Parsed<Value> {
+        Ok(match self {
+            Flag => true.into_toml(),
+            Number(min, max) => words.number(name, min..=max)?.into_toml(),
+            Interval | Time => {
+                let time = words.duration(name, MS)?;
+                if time.is_zero() && matches!(self, Interval) {
+                    return invalid(format!("`{name}` has an invalid value"), SEE_MANUAL);
+                }
+                time.into_toml()
+            }
+            Address => words.parsed::<IpAddr>(name)?.to_string().into_toml(),
+            Text => words.value(name)?.into_toml(),
+            Choice(known) => words.one_of(name, known)?.into_toml(),
+        })
+    }
+}
+
+/// Parses the arguments of `source`. Returns whether servers see the client's address.
+pub(super) fn source(words: &mut Words<'_>) -> Parsed<bool> {
+    const INTERFACE: &[Listed] = &[("interface", ONE, "the routing table selects the interface")];
+    let (host, _) = words.converted("source", address::read)?;
+    words.skip_option(&[], INTERFACE)?;
+    if !words.eat("usesrc") {
+        if !matches!(host, Host::Any4 | Host::Any6) {
+            words.note("servers see the address of the VIP owner, so their firewalls must allow every node");
         }
-        Host::Other => {
-            let message = "only IP addresses and DNS names are supported";
-            ledger.refuse(
-                at,
-                message,
-                "make the server listen on an address that all nodes can reach",
+        return Ok(false);
+    }
+    match words.value("usesrc")? {
+        "clientip" => {}
+        "client" => words.note("servers see the client's address, but not its port"),
+        _ => {
+            let remedy = "use `usesrc clientip` if servers should see the client's address";
+            return unsupported("this source address is not supported", remedy);
+        }
+    }
+    words.skip_option(&[], INTERFACE)?;
+    Ok(true)
+}
+
+impl Server {
+    /// Parses `ADDRESS OPTIONS..`. A refused option does not lose the server.
+    pub(super) fn read(
+        name: &str,
+        words: &mut Words<'_>,
+        base: &Options,
+        annotation: &Table,
+    ) -> Parsed<Server> {
+        let text = words.value("server")?;
+        let Some((host, ports)) = address::read(text) else {
+            return invalid(
+                format!("{text:?} is not a valid address"),
+                "write ADDRESS:PORT",
             );
-            return None;
+        };
+        let address = match host {
+            Host::Ip(ip) => ServerHost::Ip(ip),
+            Host::Name(name) => ServerHost::Name(name.to_owned()),
+            Host::Any4 | Host::Any6 => {
+                let message = "forwarding to the client's original destination is not supported";
+                return unsupported(message, "use the server's own address");
+            }
+            Host::Other => {
+                let remedy = "make the server listen on an address that all nodes can reach";
+                return unsupported("only IP addresses and DNS names are supported", remedy);
+            }
+        };
+        let port = match ports {
+            Ports::Same => None,
+            Ports::Range(first, last) if first == last => Some(first),
+            Ports::Range(..) | Ports::Shifted => {
+                let message = "port offsets and ranges are not supported for servers";
+                let remedy = "write a frontend and a backend for each port, or make the server listen on the ports that clients use";
+                return unsupported(message, remedy);
+            }
+        };
+        let mut options = base.clone();
+        if let Err(refusal) = words.attempt(|words| options.read(words))? {
+            words.refuse(refusal);
         }
-    };
-    let port = match ports {
-        Ports::Same => None,
-        Ports::Range(first, last) if first == last => Some(first),
-        Ports::Range(..) | Ports::Shifted => {
-            let message = "port offsets and ranges are not supported for servers";
-            let remedy = "write a frontend and a backend for each port, or make the server listen on the ports that clients use";
-            ledger.refuse(at, message, remedy);
-            return None;
+        Ok(Server {
+            at: words.at(),
+            name: name.to_owned(),
+            address,
+            port,
+            options,
+            annotation: annotation.clone(),
+        })
+    }
+
+    pub(super) fn is_backup(&self) -> bool {
+        self.options.has("backup")
+    }
+
+    /// Accounts for the options that have no effect because the server lacks a feature.
+    pub(super) fn lacks(&self, feature: Needs, why: &str, ledger: &mut Ledger) {
+        for (name, _, needs) in CONVERTED {
+            if *needs == feature && self.options.has(name) {
+                ledger.unneeded(self.at, &format!("`{name}`: {why}"));
+            }
         }
-    };
-    let mut all = base.clone();
-    options(at, rest, &mut all, ledger);
-    ledger.taken(at);
-    Some(Server {
-        at,
-        name: name.to_owned(),
-        address,
-        port,
-        options: all,
-        annotation: annotation.clone(),
-    })
+    }
+
+    pub(super) fn refuse_unread_options(&self, ledger: &mut Ledger) {
+        for (name, _) in self.options.0.iter().filter(|(_, (_, read))| !read.get()) {
+            let message = format!("`{name}` cannot be converted together with the other options");
+            ledger.refuse(self.at, message, UNKNOWN_REMEDY);
+        }
+    }
 }

@@ -1,20 +1,41 @@
-//! Converts `stick-table` and `stick` lines to sticky sessions and rate limit periods.
+//! Parses `stick-table` and `stick` lines.
 
+use super::keywords::PERSISTENCE_REMEDY;
+use super::words::{Listed, NONE, ONE, Outcome, Parsed, Words, duration, invalid, unsupported};
 use crate::findings::{Ledger, LineId};
-use crate::value::{Table, TableExt as _, parse_duration};
+use crate::value::{MS, Table, TableExt as _};
 use std::time::Duration;
 
 /// The longest expiry in `cluster.toml`, used for entries that never expire in HAProxy.
 const EXPIRE_MAX: Duration = Duration::from_secs(825 * 86_400);
-const BY_ADDRESS: &str = "stick on the client's address: `stick on src`";
+const EXAMPLE: &str = "write `stick-table type ip size 100k expire 30m`";
+
+/// The IPv4 and IPv6 prefix lengths that identify a client.
+pub(super) type Masks = (Option<u32>, Option<u32>);
+
+const REPLICATED: &str = "sticky sessions are always replicated to every node";
+const NO_EFFECT: &[Listed] = &[
+    ("len", ONE, "applies only to keys that are not supported"),
+    ("peers", ONE, REPLICATED),
+    ("recv-only", NONE, REPLICATED),
+    ("srvkey", ONE, "sticky sessions refer to hosts"),
+    ("write-to", ONE, REPLICATED),
+];
+const DIFFERS: &[Listed] = &[(
+    "nopurge",
+    NONE,
+    "at `sticky_sessions_max`, the entry that is closest to expiry is evicted",
+)];
 
 /// The relevant settings of a `stick-table`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct StickTable {
+pub(super) struct StickTable {
+    pub holds_addresses: bool,
     pub size: u64,
     pub expire: Option<Duration>,
     /// The period over which a client's new connections are counted.
     pub rate: Option<Duration>,
+    pub counts_sessions: bool,
 }
 
 /// Parses a size such as `200k`. Suffixes are powers of 1024.
@@ -27,140 +48,140 @@ fn size(text: &str) -> Option<u64> {
         "g" | "G" => 1 << 30,
         _ => return None,
     };
-    digits.parse::<u64>().ok()?.checked_mul(unit)
+    Some(u64::from(digits.parse::<u32>().ok()?) * unit)
 }
 
 impl StickTable {
-    pub(crate) fn read(at: LineId, words: &[&str], ledger: &mut Ledger) -> Option<StickTable> {
-        let mut table = StickTable::default();
-        let mut words = words.iter().copied();
-        while let Some(word) = words.next() {
-            let valid = match word {
-                "nopurge" => true,
-                "type" => match words.next() {
-                    Some("ip" | "ipv4" | "ipv6") => true,
-                    _ => {
-                        ledger.refuse(
-                            at,
-                            "only stick tables of IP addresses are supported",
-                            BY_ADDRESS,
-                        );
-                        return None;
-                    }
-                },
-                "size" => {
-                    table.size = words.next().and_then(size).unwrap_or_default();
-                    table.size > 0
-                }
-                "expire" => {
-                    table.expire = words.next().and_then(parse_duration);
-                    table.expire.is_some()
-                }
-                "peers" => {
-                    ledger.note(at, "sticky sessions are always replicated to every node");
-                    words.next().is_some()
-                }
-                "write-to" | "srvkey" | "recv-only" => words.next().is_some(),
-                "store" => {
-                    let stored = words.next().unwrap_or_default();
-                    let rate = stored.split(',').find_map(|s| {
-                        let rate = s.trim().strip_prefix("conn_rate(");
-                        let rate = rate.or_else(|| s.trim().strip_prefix("sess_rate("));
-                        parse_duration(rate?.strip_suffix(')')?)
-                    });
-                    table.rate = table.rate.or(rate);
-                    !stored.is_empty()
-                }
-                _ => false,
-            };
-            if !valid {
-                let message = format!("unknown or invalid option `{word}`");
-                ledger.refuse(
-                    at,
-                    message,
-                    "write `stick-table type ip size 100k expire 30m`",
-                );
-                return None;
+    pub(super) fn read(words: &mut Words<'_>) -> Parsed<StickTable> {
+        const TYPES: [&str; 6] = ["ip", "ipv4", "ipv6", "integer", "string", "binary"];
+        let (mut table, mut kind) = (StickTable::default(), None);
+        while words.peek().is_some() {
+            if words.skip_option(NO_EFFECT, DIFFERS)? {
+                continue;
+            }
+            match words.value("stick-table")? {
+                "type" => kind = Some(words.one_of("type", &TYPES)?),
+                "size" => table.size = words.converted("size", size)?,
+                "expire" => table.expire = Some(words.duration("expire", MS)?),
+                // Other counters matter only to conditions, which are refused.
+                "store" => words
+                    .value("store")?
+                    .split(',')
+                    .for_each(|s| table.store(s)),
+                word => return invalid(format!("unknown option `{word}`"), EXAMPLE),
             }
         }
-        ledger.taken(at);
-        Some(table)
+        let Some(kind) = kind.filter(|_| table.size > 0) else {
+            return invalid("the table lacks `type` or `size`", EXAMPLE);
+        };
+        table.holds_addresses = kind.starts_with("ip");
+        Ok(table)
+    }
+
+    fn store(&mut self, counter: &str) {
+        self.counts_sessions |= counter == "conn_cur";
+        if let Some(("conn_rate" | "sess_rate", period)) = counter.split_once('(') {
+            let period = period.strip_suffix(')').and_then(|p| duration(p, MS));
+            self.rate = self.rate.or(period.map(|(period, _)| period));
+        }
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StickKey {
+    Client(Masks),
+    /// The key is the same for all clients, such as `dst`, so they all use one server.
+    Shared,
+}
+
 /// `stick on`, or the equivalent pair of `stick match` and `stick store-request`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Stick {
-    pub at: Option<LineId>,
-    /// The proxy that owns the table, if it is another one.
-    pub table: Option<String>,
-    pub mask: Option<u32>,
-    pub mask6: Option<u32>,
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Stick<'a> {
+    pub at: LineId,
+    pub key: StickKey,
+    /// The proxy that owns the table, if the rule names one.
+    pub table: Option<&'a str>,
     matches: bool,
     stores: bool,
 }
 
-impl Stick {
-    pub(crate) fn take(&mut self, at: LineId, words: &[&str], ledger: &mut Ledger) {
-        let (key, rest) = match words {
-            ["on", key, rest @ ..] => {
-                (self.matches, self.stores) = (true, true);
-                (key, rest)
+impl<'a> Stick<'a> {
+    /// Adds a `stick` line to the earlier ones of its section.
+    pub(super) fn read(known: &mut Option<Stick<'a>>, words: &mut Words<'a>) -> Parsed<Outcome> {
+        let kind = words.one_of("stick", &["on", "match", "store-request", "store-response"])?;
+        let key = match words.value("stick")? {
+            _ if kind == "store-response" => {
+                let message = "persistence based on the server's response is not supported";
+                return unsupported(message, PERSISTENCE_REMEDY);
             }
-            ["match", key, rest @ ..] => {
-                self.matches = true;
-                (key, rest)
+            "dst" | "be_id" | "be_name" | "int(0)" | "int(1)" => StickKey::Shared,
+            key if key.starts_with("dst") || key.starts_with("nbsrv") => {
+                let remedy =
+                    "use `stick on dst` if all clients of the backend should use one server";
+                return unsupported("this key is not supported", remedy);
             }
-            ["store-request", key, rest @ ..] => {
-                self.stores = true;
-                (key, rest)
-            }
-            _ => {
-                return ledger.refuse(
-                    at,
-                    "persistence based on the server's response is not supported",
-                    BY_ADDRESS,
-                );
-            }
+            key => match masks(key) {
+                Some(masks) => StickKey::Client(masks),
+                None => {
+                    let message = "only the client's address and `dst` are supported as the key";
+                    return unsupported(message, PERSISTENCE_REMEDY);
+                }
+            },
         };
-        let masks = masks(key);
-        let (Some((mask, mask6)), [] | ["table", _]) = (masks, rest) else {
-            let message = if masks.is_none() {
-                "only the client's address is supported as the key"
-            } else {
-                "conditional persistence is not supported"
-            };
-            return ledger.refuse(at, message, BY_ADDRESS);
-        };
-        (self.at, self.mask, self.mask6) = (Some(at), mask, mask6);
-        if let ["table", table] = rest {
-            self.table = Some((*table).to_owned());
+        let table = words
+            .eat("table")
+            .then(|| words.value("table"))
+            .transpose()?;
+        if words.starts_with("if") || words.starts_with("unless") {
+            let remedy = "give the clients that need it their own frontend and backend";
+            return unsupported("conditional persistence is not supported", remedy);
         }
-        ledger.taken(at);
+        let stick = known.get_or_insert(Stick {
+            at: words.at(),
+            key,
+            table,
+            matches: false,
+            stores: false,
+        });
+        if (stick.key, stick.table) != (key, table) {
+            let message = "an earlier `stick` line has another key or table";
+            return unsupported(message, "keep the one that the service depends on");
+        }
+        stick.matches |= kind != "store-request";
+        stick.stores |= kind != "match";
+        Ok(Outcome::Converted)
     }
 
-    /// The backend's `persistence`, or `None` if the rules only match or only store.
-    pub(crate) fn persistence(&self, table: &StickTable, ledger: &mut Ledger) -> Option<Table> {
-        let at = self.at?;
+    /// Refuses rules that only match or only store.
+    pub(super) fn is_complete(&self, ledger: &mut Ledger) -> bool {
         if !(self.matches && self.stores) {
             let message = "`stick match` and `stick store-request` are supported only together";
-            ledger.refuse(at, message, "use `stick on src`");
-            return None;
+            let remedy = "use `stick on` if this backend may both read and write the table";
+            ledger.refuse(self.at, message, remedy);
         }
-        let mut keys = Table::of("by", "client-ip");
-        let expire = table.expire.filter(|e| !e.is_zero());
-        keys.set("expire", expire.unwrap_or(EXPIRE_MAX).min(EXPIRE_MAX));
-        for (key, mask) in [("mask", self.mask), ("mask6", self.mask6)] {
-            if let Some(mask) = mask {
-                keys.set(key, mask);
-            }
-        }
-        Some(keys)
+        self.matches && self.stores
     }
 }
 
-/// The IPv4 and IPv6 prefix lengths of `src`, `src,ipmask(24)` or `src,ipmask(24,64)`.
-pub(crate) fn masks(key: &str) -> Option<(Option<u32>, Option<u32>)> {
+/// The `persistence` of a backend that sticks on the client's address.
+pub(super) fn persistence(table: &StickTable, masks: Masks) -> Table {
+    let mut keys = Table::of("by", "client-ip");
+    let expire = table.expire.filter(|e| !e.is_zero());
+    keys.set("expire", expire.unwrap_or(EXPIRE_MAX));
+    set_masks(&mut keys, masks);
+    keys
+}
+
+pub(super) fn set_masks(keys: &mut Table, (mask, mask6): Masks) {
+    for (key, mask) in [("mask", mask), ("mask6", mask6)] {
+        if let Some(mask) = mask {
+            keys.set(key, mask);
+        }
+    }
+}
+
+/// The prefix lengths of `src`, `src,ipmask(24)` or `src,ipmask(24,64)`.
+pub(super) fn masks(key: &str) -> Option<Masks> {
     let rest = key.strip_prefix("src")?;
     if rest.is_empty() {
         return Some((None, None));
@@ -177,26 +198,42 @@ pub(crate) fn masks(key: &str) -> Option<(Option<u32>, Option<u32>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::haproxy::words::Statement;
 
     #[test]
     fn a_table_and_a_stick_line_make_persistence() {
         let mut ledger = Ledger::default();
-        ledger.file("a");
-        let at = ledger.line(1, &[]);
-        let table = "type ip size 200k expire 30m store conn_cur,conn_rate(10s)";
-        let words: Vec<&str> = table.split(' ').collect();
-        let table = StickTable::read(at, &words, &mut ledger).unwrap();
+        let lines = [
+            "type ip size 200k expire 30m store conn_cur,conn_rate(10s)",
+            "match src,ipmask(24)",
+            "store-request src,ipmask(24)",
+        ];
+        let [first, matches, stores] = lines.map(|line| Statement::of(line, &mut ledger));
+        let mut table = StickTable::default();
+        let verdict = first.read(|words| {
+            table = StickTable::read(words)?;
+            Ok(Outcome::Converted)
+        });
+        assert!(!verdict.is_refused());
         assert_eq!(
             (table.size, table.rate),
             (204_800, Some(Duration::from_secs(10)))
         );
-        let mut stick = Stick::default();
-        stick.take(at, &["match", "src,ipmask(24)"], &mut ledger);
-        assert!(stick.persistence(&table, &mut ledger).is_none());
-        stick.take(at, &["store-request", "src,ipmask(24)"], &mut ledger);
-        let keys = stick.persistence(&table, &mut ledger).unwrap();
+        let mut stick = None;
+        for (line, is_complete) in [(&matches, false), (&stores, true)] {
+            assert!(
+                !line
+                    .read(|words| Stick::read(&mut stick, words))
+                    .is_refused()
+            );
+            assert_eq!(
+                stick.as_ref().unwrap().is_complete(&mut ledger),
+                is_complete
+            );
+        }
+        assert_eq!(stick.unwrap().key, StickKey::Client((Some(24), None)));
         let expected = "by = \"client-ip\", expire = \"30m\", mask = 24";
-        assert_eq!(keys.pairs(), expected);
+        assert_eq!(persistence(&table, (Some(24), None)).pairs(), expected);
         assert_eq!(masks("req.cookie(a)"), None);
         assert_eq!(masks("src,ipmask(24,64)"), Some((Some(24), Some(64))));
     }

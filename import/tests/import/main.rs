@@ -5,6 +5,7 @@
 
 mod fixtures;
 mod keepalived;
+mod misread;
 mod mutated;
 mod packaged;
 mod round_trip;

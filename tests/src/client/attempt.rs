@@ -2,7 +2,7 @@
 
 use std::io;
 use std::mem::{size_of, zeroed};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::time::Instant;
 
@@ -38,6 +38,17 @@ pub struct Attempt {
     pub started: Instant,
     pub ended: Instant,
     pub outcome: Outcome,
+}
+
+/// Starts a blocking connection from `source`. A refusal may show only at the first write.
+pub fn connect_from(source: IpAddr, to: SocketAddr) -> Option<TcpStream> {
+    let stream = TcpStream::from(
+        Pending::start(to, Some(source), Instant::now())
+            .ok()?
+            .socket,
+    );
+    stream.set_nonblocking(false).ok()?;
+    Some(stream)
 }
 
 pub(super) struct Pending {

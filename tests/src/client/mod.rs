@@ -6,6 +6,6 @@ mod gap;
 pub mod many;
 mod session;
 
-pub use attempt::{Attempt, Outcome};
+pub use attempt::{Attempt, Outcome, connect_from};
 pub use gap::{Gap, GapClient, History, Pace};
 pub use session::Session;

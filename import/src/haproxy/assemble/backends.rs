@@ -1,19 +1,22 @@
 //! Builds backends from their own settings and from the options that their servers share.
 
 use super::Assembler;
-use super::frontends::set_duration;
+use super::frontends::{set_duration, set_keepalive};
 use crate::draft::{Backend, tables};
-use crate::haproxy::access::access_rules;
+use crate::findings::LineId;
+use crate::haproxy::keywords::{DOWN_REMEDY, DOWN_SERVERS};
 use crate::haproxy::proxy::{Proxy, ProxySide};
 use crate::haproxy::routing::{MatchedNetworks, networks};
-use crate::haproxy::server::{Server, ServerHost};
+use crate::haproxy::server::{Needs, Server, ServerHost};
+use crate::haproxy::stick::{StickKey, persistence};
 use crate::names::clean;
-use crate::value::{Table, TableExt as _, Value};
-use ha_core::model::{self, FIN_TIMEOUT, IDLE_TIMEOUT, KEEPALIVE};
+use crate::value::{Table, TableExt as _};
+use ha_core::model::{self, FIN_TIMEOUT, IDLE_TIMEOUT};
 use std::collections::BTreeSet;
 
 /// The default of `retries` in both HAProxy and `cluster.toml`.
 const RETRIES: i64 = 3;
+const RETRIES_MAX: u32 = 100;
 /// Maximum networks in a backend's pins.
 const NETWORKS_MAX: usize = 1024;
 /// HAProxy's default `error-limit`.
@@ -21,28 +24,25 @@ const ERRORS: u32 = 10;
 
 impl<'a> Assembler<'a, '_> {
     pub(super) fn backend(&mut self, p: &Proxy<'a>) -> Option<Backend> {
-        if !self.reached.contains_key(&p.name) {
-            // No frontend has evaluated these rules, and they need an outcome.
-            access_rules(&p.rules, &p.acls, self.ledger);
-            for line in &p.tracks {
-                self.ledger.inert(line.at, "no frontend uses this backend");
-            }
+        let is_reached = self.reached.contains_key(p.name);
+        if !p.listens {
+            self.unreached_rules(p, is_reached);
         }
         if p.servers.is_empty() {
-            for line in p.checks.lines.iter().chain(&p.checks.method) {
-                self.ledger
-                    .inert(line.at, "the backend has no servers to check");
+            let why = "the section has no servers";
+            p.checks.unused(why, self.ledger);
+            for rule in &p.pins {
+                self.ledger.refuse(rule.at, why, "remove the line");
             }
-            let is_reached = self.reached.contains_key(&p.name);
             if !is_reached && p.table.is_none() && !p.is_frontend {
                 let message = "omitted, because the backend has no servers and no frontend uses it";
                 self.ledger.note(p.at, message);
             }
             return None;
         }
-        let reached = self.reached.get(&p.name).cloned().unwrap_or_default();
+        let reached = self.reached.get(p.name).cloned().unwrap_or_default();
         let http = reached.iter().any(|r| r.http);
-        let mut keys = Table::of("name", clean(&p.name));
+        let mut keys = Table::of("name", clean(p.name));
         self.balance(p, &mut keys);
         self.persistence(p, &mut keys);
         let tunnel = p.duration(ProxySide::Back, "tunnel").filter(|_| !http);
@@ -81,18 +81,9 @@ impl<'a> Assembler<'a, '_> {
             queue.unwrap_or(connect),
             connect,
         );
-        let keepalive = p
-            .duration(ProxySide::Back, "keepalive")
-            .unwrap_or(KEEPALIVE);
-        set_duration(&mut keys, "keepalive", keepalive, KEEPALIVE);
-        let retries = p.key(ProxySide::Back, "retries").map(|s| s.value.clone());
-        if let Some(retries) = retries.filter(|v| v.as_integer() != Some(RETRIES)) {
-            keys.set("retries", retries);
-        }
-        if !p.is_enabled(ProxySide::Back, "redispatch") {
-            keys.set("redispatch", false);
-        }
-        let closes = p.is_enabled(ProxySide::Back, "server_close");
+        set_keepalive(p, ProxySide::Back, &mut keys);
+        self.retries(p, &mut keys);
+        let closes = p.enabled(ProxySide::Both, "server_close").is_some();
         if http && (closes || reached.iter().any(|r| r.closes)) {
             keys.set("server_close", true);
         }
@@ -100,6 +91,16 @@ impl<'a> Assembler<'a, '_> {
         self.fullconn(p, &mut keys);
         let servers = self.servers(p);
         let pins = self.pins(p);
+        // A refusal can end a conversion before it has read everything.
+        if !self.ledger.has_refusals() {
+            p.refuse_unread(ProxySide::Back, self.ledger);
+            if http {
+                p.refuse_unread(ProxySide::Both, self.ledger);
+            }
+            p.servers
+                .iter()
+                .for_each(|server| server.refuse_unread_options(self.ledger));
+        }
         keys.merge(&p.annotation);
         // Pins in a `#@` annotation replace all others.
         let annotated_pins = tables(keys.remove("pin"));
@@ -114,52 +115,129 @@ impl<'a> Assembler<'a, '_> {
         })
     }
 
-    fn balance(&mut self, p: &Proxy<'a>, keys: &mut Table) {
-        match p.key(ProxySide::Back, "balance").map(|s| &s.value) {
-            Some(word) if word.as_str() == Some("dst") => {
-                keys.set("balance", "hash");
-                keys.set("hash", "dst");
+    fn retries(&mut self, p: &Proxy<'a>, keys: &mut Table) {
+        if let Some(setting) = p.key(ProxySide::Back, "retries") {
+            let retries = setting.value.as_integer().unwrap_or(RETRIES);
+            if retries > i64::from(RETRIES_MAX) {
+                self.ledger.note(
+                    setting.at,
+                    format!("the agent retries at most {RETRIES_MAX} times"),
+                );
+                keys.set("retries", RETRIES_MAX);
+            } else if retries != RETRIES {
+                keys.set("retries", setting.value.clone());
             }
-            Some(word) => keys.set("balance", word.clone()),
-            None => {
-                keys.set("balance", "roundrobin");
-                let message = "`balance` is not set, so roundrobin is used (HAProxy's default until 3.x changed it to random)";
-                self.ledger.note(p.at, message);
+        }
+        if p.enabled(ProxySide::Back, "redispatch").is_none() {
+            keys.set("redispatch", false);
+        }
+        match p.enabled(ProxySide::Back, "persist") {
+            Some(at) if p.stick.is_some() || !p.pins.is_empty() => {
+                self.ledger.refuse(at, DOWN_SERVERS, DOWN_REMEDY)
             }
+            Some(at) => self
+                .ledger
+                .unneeded(at, "`option persist` applies only with persistence"),
+            None => {}
         }
     }
 
-    fn persistence(&mut self, p: &Proxy<'a>, keys: &mut Table) {
-        let Some(stick) = &p.stick else { return };
-        let of = stick.table.as_deref().filter(|table| *table != p.name);
-        let table = match of {
-            None => p.table.as_ref(),
-            Some(name) => self.proxies.get(name).and_then(|b| b.table.as_ref()),
+    fn balance(&mut self, p: &Proxy<'a>, keys: &mut Table) {
+        keys.set("balance", "roundrobin");
+        let Some(setting) = p.key(ProxySide::Back, "balance") else {
+            let message = "`balance` is not set, so roundrobin is used (HAProxy's default until 3.x changed it to random)";
+            return self.ledger.note(p.at, message);
         };
-        let Some((table, _)) = table else {
-            if let Some(at) = stick.at {
-                let message = "the `stick-table` for this rule is not defined";
-                self.ledger.refuse(
-                    at,
-                    message,
-                    "add `stick-table type ip size 100k expire 30m`",
+        let how = setting.value.as_str().unwrap_or_default();
+        let word = match how {
+            "" | "roundrobin" | "static-rr" => "roundrobin",
+            "leastconn" | "first" | "source" => how,
+            "hash src" => "source",
+            "hash dst" => "hash",
+            _ if how == "random" || how.starts_with("random(") && how.ends_with(')') => "random",
+            "uri" if !p.http => {
+                return self.ledger.note(
+                    setting.at,
+                    "in mode tcp, HAProxy also uses roundrobin instead",
                 );
             }
+            _ => {
+                let message = "this balancing algorithm is not supported";
+                let remedy = "use `balance source` if one server per client address is acceptable, or `leastconn` if clients need not return to the same server";
+                return self.ledger.refuse(setting.at, message, remedy);
+            }
+        };
+        keys.set("balance", word);
+        if word == "hash" {
+            keys.set("hash", "dst");
+        }
+        if matches!(word, "source" | "hash") {
+            let message = "the hash function differs from HAProxy's, so clients may change their server once at the switchover";
+            self.ledger.note(setting.at, message);
+        }
+        let ids: Vec<Option<u32>> = p.servers.iter().map(|s| s.options.number("id")).collect();
+        if word == "first" && !is_in_id_order(&ids) {
+            let message = "HAProxy fills the servers in the order of their `id`, and the agent in the order of the file";
+            self.ledger
+                .refuse(setting.at, message, "sort the `server` lines by `id`");
+        }
+    }
+
+    /// Converts `stick on dst`, which sends all clients to one server until that server fails.
+    fn active_passive(&mut self, p: &Proxy<'a>, at: LineId, table: &str, keys: &mut Table) {
+        let is_shared = self.table_users.get(table) > Some(&1);
+        if is_shared || !p.pins.is_empty() || self.grouped.contains(p.name) {
+            let message = "active/passive is not supported with a shared stick table, with `use-server`, or in one of several backends of a frontend";
+            let remedy =
+                "let one `listen` section serve all ports of these servers, with its own table";
+            return self.ledger.refuse(at, message, remedy);
+        }
+        keys.remove("hash");
+        keys.set("balance", "active-passive");
+        let message = "all clients on all addresses use one server until its check fails, at first the first usable one; the choice never expires, and a change resets open sessions";
+        let remedy = "if HAProxy is using another server, run `ha-cli activate BACKEND/SERVER` before the switchover";
+        self.ledger.advise(at, message, remedy);
+    }
+
+    fn persistence(&mut self, p: &Proxy<'a>, keys: &mut Table) {
+        let Some(stick) = p
+            .stick
+            .as_ref()
+            .filter(|stick| stick.is_complete(self.ledger))
+        else {
             return;
         };
-        let Some(mut persistence) = stick.persistence(table, self.ledger) else {
-            return;
+        let of = stick.table.filter(|table| *table != p.name);
+        let Some(table) = self.stick_tables.get(of.unwrap_or(p.name)).copied() else {
+            let message = "the `stick-table` for this rule is not defined";
+            return self.ledger.refuse(
+                stick.at,
+                message,
+                "add `stick-table type ip size 100k expire 30m`",
+            );
         };
+        let mut persistence = match stick.key {
+            StickKey::Shared => {
+                return self.active_passive(p, stick.at, of.unwrap_or(p.name), keys);
+            }
+            StickKey::Client(masks) => persistence(table, masks),
+        };
+        if !table.holds_addresses {
+            let message = "only stick tables of IP addresses are supported";
+            return self
+                .ledger
+                .refuse(stick.at, message, "use `stick-table type ip`");
+        }
         if let Some(name) = of {
             persistence.set("table", clean(name));
         }
-        let name = of.unwrap_or(&p.name).to_owned();
+        let name = of.unwrap_or(p.name).to_owned();
         // HAProxy matches servers in a shared table by name. The agent matches them by host.
         let hosts: BTreeSet<ServerHost> = p.servers.iter().map(|s| s.address.clone()).collect();
         let known = self.sharing.entry(name.clone()).or_default();
-        let is_alone = !self.grouped.contains(&p.name);
+        let is_alone = !self.grouped.contains(p.name);
         if is_alone && !known.is_empty() && known.is_disjoint(&hosts) {
-            let at = stick.at.unwrap_or(p.at);
+            let at = stick.at;
             let message = format!(
                 "sticky sessions in table {name} refer to hosts, and the backends that share it have no host in common, so a client that uses both would be rebalanced each time"
             );
@@ -173,43 +251,30 @@ impl<'a> Assembler<'a, '_> {
 
     /// Converts the options that HAProxy sets per server and `cluster.toml` sets per backend.
     fn shared_server_options(&mut self, p: &Proxy<'a>, keys: &mut Table) {
-        let servers = &p.servers;
-        let purges = self.uniform(servers, |s| s.options.on_down, "on-marked-down");
-        if !purges {
+        let servers: &[&Server] = &p.servers.iter().collect::<Vec<_>>();
+        if !self.for_all(servers, "on-marked-down") {
             keys.set("on_down", "keep");
         }
-        let active: Vec<Server> = servers.iter().filter(|s| !is_backup(s)).cloned().collect();
-        let backups: Vec<Server> = servers.iter().filter(|s| is_backup(s)).cloned().collect();
-        if self.uniform(&active, |s| s.options.on_up, "on-marked-up") {
-            keys.set("on_up", "shutdown-backup-sessions");
-        } else if self.uniform(&backups, |s| s.options.non_stick, "non-stick") {
-            keys.set("on_up", "return");
-        }
-        if let Some(at) = p.all_backups.filter(|_| backups.len() > 1) {
-            let message = "`option allbackups` is not supported: only the first usable backup server receives traffic";
-            self.ledger.refuse(
-                at,
-                message,
-                "remove the line if one backup server is enough",
-            );
-        }
-        let maxqueue = self.uniform(servers, |s| s.options.maxqueue.unwrap_or(0), "maxqueue");
+        self.backups(p, keys);
+        let maxqueue = self.uniform(
+            servers,
+            |s| s.options.number("maxqueue").unwrap_or(0_u32),
+            "maxqueue",
+        );
         if maxqueue > 0 {
             keys.set("maxqueue", maxqueue);
         }
-        let errors = |s: &Server| {
-            s.options
-                .observe
-                .then(|| s.options.error_limit.unwrap_or(ERRORS))
-        };
-        if let Some(errors) = self.uniform(servers, errors, "observe") {
-            keys.set("observe", errors);
-        }
-        let send_proxy = self.uniform(servers, |s| s.options.send_proxy, "send-proxy");
-        if let Some(version) = send_proxy {
+        self.observe(servers, keys);
+        if let Some(version) = self.uniform(servers, |s| s.options.send_proxy(), "send-proxy") {
             keys.set("send_proxy", version);
         }
-        if self.uniform(servers, |s| s.options.clientip, "source") {
+        let by_default = p.enabled(ProxySide::Back, "usesrc").is_some();
+        let is_transparent = |s: &Server| {
+            s.options
+                .get("usesrc")
+                .map_or(by_default, |v| v.as_bool() == Some(true))
+        };
+        if self.uniform(servers, is_transparent, "source") {
             let off_node = servers.iter().find(|s| self.node_of(s).is_none());
             match off_node {
                 None => keys.set("source", "clientip"),
@@ -222,10 +287,102 @@ impl<'a> Assembler<'a, '_> {
         }
     }
 
+    /// Converts the options that decide when clients use backup servers and when they return.
+    fn backups(&mut self, p: &Proxy<'a>, keys: &mut Table) {
+        let (backups, active): (Vec<&Server>, Vec<&Server>) =
+            p.servers.iter().partition(|s| s.is_backup());
+        let returns = self.uniform(&backups, |s| s.options.has("non-stick"), "non-stick");
+        if self.for_all(&active, "on-marked-up") {
+            keys.set("on_up", "shutdown-backup-sessions");
+        } else if returns {
+            keys.set("on_up", "return");
+        }
+        for server in backups.iter().filter(|s| s.options.has("on-marked-up")) {
+            self.ledger.unneeded(
+                server.at,
+                "`on-marked-up`: HAProxy also ignores it on a backup server",
+            );
+        }
+        for server in &p.servers {
+            let is_shared = p
+                .stick
+                .as_ref()
+                .is_some_and(|stick| stick.key == StickKey::Shared);
+            match &p.stick {
+                _ if !server.options.has("non-stick") => {}
+                None => self
+                    .ledger
+                    .unneeded(server.at, "`non-stick`: the backend has no `stick` line"),
+                Some(_) if server.is_backup() && !is_shared => {}
+                Some(_) => {
+                    let message = "`non-stick` is supported only on the backup servers of a backend with `stick on src`";
+                    self.ledger.refuse(
+                        server.at,
+                        message,
+                        "remove it if clients may stay on this server",
+                    );
+                }
+            }
+        }
+        match p.enabled(ProxySide::Back, "allbackups") {
+            Some(at) if backups.len() > 1 => {
+                let message = "`option allbackups` is not supported: only the first usable backup server receives traffic";
+                self.ledger.refuse(
+                    at,
+                    message,
+                    "remove the line if one backup server is enough",
+                );
+            }
+            Some(at) => self
+                .ledger
+                .unneeded(at, "the backend has at most one backup server"),
+            None => {}
+        }
+    }
+
+    fn observe(&mut self, servers: &[&Server], keys: &mut Table) {
+        for server in servers {
+            let Some(layer) = server.options.text("observe") else {
+                server.lacks(Needs::Observe, "the server has no `observe`", self.ledger);
+                continue;
+            };
+            if server
+                .options
+                .text("on-error")
+                .is_some_and(|word| word != "fail-check")
+                || layer != "layer4"
+            {
+                let message = "only failed connections are observed, and `error-limit` of them count as one failed check";
+                self.ledger.note(server.at, message);
+            }
+        }
+        let errors = |s: &Server| {
+            s.options
+                .has("observe")
+                .then(|| s.options.number("error-limit").unwrap_or(ERRORS))
+        };
+        if let Some(errors) = self.uniform(servers, errors, "observe") {
+            keys.set("observe", errors);
+        }
+    }
+
+    /// Whether any server has the option. The others get a note that it applies to them too.
+    fn for_all(&mut self, servers: &[&Server], option: &str) -> bool {
+        let (with, without): (Vec<&Server>, Vec<&Server>) =
+            servers.iter().partition(|s| s.options.has(option));
+        for server in without.iter().filter(|_| !with.is_empty()) {
+            let message = format!(
+                "another server's `{option}` also applies to this one, because it is a setting of the backend"
+            );
+            self.ledger.note(server.at, message);
+        }
+        !with.is_empty()
+    }
+
     /// Returns the first server's value of an option, and refuses a server whose value differs.
     fn uniform<T: PartialEq + Default>(
         &mut self,
-        servers: &[Server],
+        servers: &[&Server],
         of: impl Fn(&Server) -> T,
         word: &str,
     ) -> T {
@@ -252,18 +409,12 @@ impl<'a> Assembler<'a, '_> {
         if let Some(setting) = p.key(ProxySide::Back, "fullconn") {
             return keys.set("fullconn", setting.value.clone());
         }
-        let number = |s: &Server, key| {
-            s.options
-                .keys
-                .get(key)
-                .and_then(Value::as_integer)
-                .unwrap_or(0)
-        };
+        let number = |s: &Server, key| s.options.number::<u32>(key).unwrap_or(0);
         let grows = |s: &&Server| (1..number(s, "maxconn")).contains(&number(s, "minconn"));
         let Some(server) = p.servers.iter().find(grows) else {
             return;
         };
-        let reached = self.reached.get(&p.name).cloned().unwrap_or_default();
+        let reached = self.reached.get(p.name).cloned().unwrap_or_default();
         let all: Option<Vec<u32>> = reached
             .iter()
             .map(|r| r.maxconn.filter(|n| *n > 0))
@@ -319,6 +470,12 @@ impl<'a> Assembler<'a, '_> {
     }
 }
 
-pub(super) fn is_backup(server: &Server) -> bool {
-    server.options.keys.get("backup").is_some()
+/// Whether the IDs ascend. HAProxy gives a server without one the next free number.
+fn is_in_id_order(ids: &[Option<u32>]) -> bool {
+    let taken: BTreeSet<u32> = ids.iter().flatten().copied().collect();
+    let free = |position: u32| (position..).find(|id| !taken.contains(id));
+    (1..)
+        .zip(ids)
+        .map(|(position, id)| id.or_else(|| free(position)))
+        .is_sorted()
 }

@@ -1,22 +1,18 @@
-//! Builds frontends: listeners, access rules, limits and timeouts.
+//! Builds frontends: listeners, timeouts and HTTP mode.
 
 use super::{Assembler, FrontendInfo};
 use crate::findings::LineId;
-use crate::haproxy::access::{AccessRules, access_rules};
 use crate::haproxy::binds::{self, BindTarget};
-use crate::haproxy::global::stats;
 use crate::haproxy::proxy::{Proxy, ProxySide};
 use crate::haproxy::routing::{BackendRoute, Target, routes};
-use crate::haproxy::stick::masks;
-use crate::value::{IntoToml as _, Table, TableExt as _, Value};
+use crate::haproxy::server::Server;
+use crate::value::{IntoToml as _, Table, TableExt as _, Value, as_duration};
 use crate::vips::merged;
-use ha_core::base::network::Network;
 use ha_core::model::{FIN_TIMEOUT, IDLE_TIMEOUT, KEEPALIVE, REQUEST_TIMEOUT};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 const HTTPS: u16 = 443;
-const DAY: Duration = Duration::from_secs(86_400);
 
 /// A frontend whose `backend` key is not resolved yet.
 pub(super) struct PendingFrontend {
@@ -32,6 +28,12 @@ pub(super) fn set_duration(keys: &mut Table, key: &str, found: Duration, default
     }
 }
 
+/// Sets `keepalive`, where zero means that the file disables it.
+pub(super) fn set_keepalive(p: &Proxy<'_>, side: ProxySide, keys: &mut Table) {
+    let time = p.key(side, "keepalive").and_then(|s| as_duration(&s.value));
+    set_duration(keys, "keepalive", time.unwrap_or(KEEPALIVE), KEEPALIVE);
+}
+
 fn listener((first, last): (u16, u16)) -> Value {
     match first == last {
         true => first.into_toml(),
@@ -39,33 +41,25 @@ fn listener((first, last): (u16, u16)) -> Value {
     }
 }
 
-fn names(networks: &[Network]) -> Vec<String> {
-    networks.iter().map(ToString::to_string).collect()
-}
-
 impl<'a> Assembler<'a, '_> {
-    pub(super) fn frontends(&mut self, p: &Proxy<'a>) -> Vec<PendingFrontend> {
-        let serves = !p.servers.is_empty() || p.default_backend.is_some() || !p.uses.is_empty();
-        if !p.stats.is_empty() && !serves {
-            self.stats_page(p);
+    pub(super) fn frontends(&mut self, p: &'a Proxy<'a>) -> Vec<PendingFrontend> {
+        if !p.listens && p.annotation.get("listeners").is_none() {
+            let why = "the section has no `bind` line";
+            p.uses
+                .iter()
+                .for_each(|rule| self.ledger.inert(rule.at, why));
+            self.unreached_rules(p, p.is_backend);
             return Vec::new();
         }
-        stats(&p.stats, None, self.ledger);
-        let mut endpoints = Vec::new();
-        for bind in &p.binds {
-            endpoints.extend(binds::endpoints(bind, self.vips, self.ledger));
-        }
-        if p.binds.is_empty() && p.annotation.get("listeners").is_none() {
-            let message = "the section has no `bind` line";
-            self.ledger.refuse(
-                p.at,
-                message,
-                "add `bind ADDRESS:PORT`, or make it a `backend` section",
-            );
-        }
+        let endpoints = binds::endpoints(&p.binds, self.vips, self.ledger);
         let mut found = Vec::new();
         for route in routes(p, endpoints, self.ledger) {
             self.frontend(p, &route, &mut found);
+        }
+        if found.is_empty() {
+            self.unreached_rules(p, false);
+        } else if !self.ledger.has_refusals() {
+            p.refuse_unread(ProxySide::Front, self.ledger);
         }
         if found.len() > 1 {
             let each: Vec<&str> = found.iter().filter_map(|w| w.keys.text("name")).collect();
@@ -76,23 +70,13 @@ impl<'a> Assembler<'a, '_> {
         found
     }
 
-    /// Handles a section that serves only HAProxy's stats page.
-    fn stats_page(&mut self, p: &Proxy<'a>) {
-        let why = "the web UI replaces the stats page: run `ha-cli ui`, or set `web` in agent.toml";
-        let mut port = None;
-        for bind in &p.binds {
-            self.ledger.inert(bind.at, why);
-            let address = bind.words.first().and_then(|w| w.rsplit_once(':'));
-            port = port.or_else(|| address.and_then(|(_, port)| port.parse().ok()));
-        }
-        for rule in &p.rules {
-            self.ledger.inert(rule.at, why);
-        }
-        stats(&p.stats, port, self.ledger);
-    }
-
     /// Adds one frontend for each set of virtual IPs that have the same ports.
-    fn frontend(&mut self, p: &Proxy<'a>, route: &BackendRoute, found: &mut Vec<PendingFrontend>) {
+    fn frontend(
+        &mut self,
+        p: &'a Proxy<'a>,
+        route: &BackendRoute,
+        found: &mut Vec<PendingFrontend>,
+    ) {
         let mut by_ip: BTreeMap<usize, Vec<(u16, u16)>> = BTreeMap::new();
         for endpoint in &route.endpoints {
             by_ip
@@ -108,7 +92,7 @@ impl<'a> Assembler<'a, '_> {
             by_ports.insert(Vec::new(), Vec::new());
         }
         for (mut ports, ips) in by_ports {
-            let name = self.names.allocate(&p.name);
+            let name = self.names.allocate(p.name);
             let before = ports.len();
             ports.retain(|range| self.reserve_ports(p, route, &ips, *range, &name));
             if ports.is_empty() && before > 0 {
@@ -126,7 +110,12 @@ impl<'a> Assembler<'a, '_> {
             self.client_settings(p, route, &ports, &mut keys);
             keys.merge(&p.annotation);
             if keys.text("mode") != Some("http") {
-                let of_http = ["mode", "forwardfor", "http_request_timeout"];
+                let of_http = [
+                    "mode",
+                    "forwardfor",
+                    "forwardfor_except",
+                    "http_request_timeout",
+                ];
                 of_http.iter().for_each(|key| drop(keys.remove(key)));
             }
             found.push(PendingFrontend {
@@ -140,7 +129,7 @@ impl<'a> Assembler<'a, '_> {
     /// Reserves a port range on all the addresses, or refuses it if another frontend overlaps.
     fn reserve_ports(
         &mut self,
-        p: &Proxy<'a>,
+        p: &'a Proxy<'a>,
         route: &BackendRoute,
         ips: &[usize],
         range: (u16, u16),
@@ -164,22 +153,27 @@ impl<'a> Assembler<'a, '_> {
 
     fn client_settings(
         &mut self,
-        p: &Proxy<'a>,
+        p: &'a Proxy<'a>,
         route: &BackendRoute,
         ports: &[(u16, u16)],
         keys: &mut Table,
     ) {
         let backends = route.to.backends();
-        let backends: Vec<&Proxy<'a>> = backends
+        let backends: Vec<&'a Proxy<'a>> = backends
             .iter()
             .filter_map(|b| self.proxies.get(*b).copied())
             .collect();
         let tls = |(first, last): &(u16, u16)| (*first..=*last).contains(&HTTPS);
         let mut http = p.http || backends.iter().any(|b| b.http);
-        if http && (ports.iter().any(tls) || backends.iter().any(|b| self.uses_tls(b))) {
-            let message = "`mode http` is not supported for TLS traffic";
+        if http && !p.http && backends.iter().any(|b| !b.http) {
+            let message = "the backends of this frontend have different modes";
             self.ledger
-                .refuse(p.at, message, "use `mode tcp`, which passes TLS through");
+                .refuse(p.at, message, "give each mode its own frontend");
+        }
+        if http && (ports.iter().any(tls) || backends.iter().any(|b| uses_tls(b))) {
+            let message = "`mode http` is not supported for TLS traffic, on port 443, or with checks that use TLS";
+            self.ledger
+                .refuse(p.at, message, "use `mode tcp`, which passes TLS through but applies no HTTP rules and adds no X-Forwarded-For");
             http = false;
         }
         let maxconn = p.key(ProxySide::Front, "maxconn");
@@ -190,29 +184,31 @@ impl<'a> Assembler<'a, '_> {
         let client = p
             .duration(ProxySide::Front, "client_timeout")
             .unwrap_or_default();
-        let tunnel = backends
-            .iter()
-            .find_map(|b| b.duration(ProxySide::Back, "tunnel"));
-        let client = if http {
-            client
-        } else {
-            tunnel.unwrap_or(client)
+        // In mode tcp, a backend's `timeout tunnel` replaces the client's timeout.
+        let of_backend = |b: &&Proxy<'a>| {
+            b.duration(ProxySide::Back, "tunnel")
+                .filter(|_| !http)
+                .unwrap_or(client)
         };
+        let timeouts: Vec<Duration> = backends.iter().map(of_backend).collect();
+        let longest = timeouts.iter().max_by_key(|time| (time.is_zero(), **time));
+        let client = longest.copied().unwrap_or(client);
+        if timeouts.iter().any(|time| *time != client) {
+            let message = "the backends differ in `timeout tunnel`, so `client_timeout` is the longest of their timeouts";
+            self.ledger.note(p.at, message);
+        }
         set_duration(keys, "client_timeout", client, IDLE_TIMEOUT);
         let fin = p
             .duration(ProxySide::Front, "client_fin_timeout")
             .unwrap_or_default();
         set_duration(keys, "client_fin_timeout", fin, FIN_TIMEOUT);
-        let keepalive = p
-            .duration(ProxySide::Front, "keepalive")
-            .unwrap_or(KEEPALIVE);
-        set_duration(keys, "keepalive", keepalive, KEEPALIVE);
+        set_keepalive(p, ProxySide::Front, keys);
         if http {
             self.http(p, &backends, client, keys);
         }
         self.access_rules(p, route, &backends, keys);
         for name in route.to.backends() {
-            let closes = p.is_enabled(ProxySide::Front, "server_close");
+            let closes = p.enabled(ProxySide::Both, "server_close").is_some();
             let info = FrontendInfo {
                 http,
                 closes,
@@ -222,16 +218,34 @@ impl<'a> Assembler<'a, '_> {
         }
     }
 
-    fn http(&mut self, p: &Proxy<'a>, backends: &[&Proxy<'a>], client: Duration, keys: &mut Table) {
+    fn http(
+        &mut self,
+        p: &'a Proxy<'a>,
+        backends: &[&Proxy<'a>],
+        client: Duration,
+        keys: &mut Table,
+    ) {
         keys.set("mode", "http");
-        let is_set = |key| {
-            let back = backends.iter().find_map(|b| b.key(ProxySide::Back, key));
-            p.key(ProxySide::Front, key).or(back).is_some()
-        };
-        match (is_set("forwardfor"), is_set("forwardfor_alone")) {
-            (true, true) => keys.set("forwardfor", "replace"),
-            (true, false) => {}
-            (false, _) => keys.set("forwardfor", "keep"),
+        let mut each = backends.iter().map(|back| forwardfor(&[p, back]));
+        let (word, except, only_removes) = each.next().unwrap_or_else(|| forwardfor(&[p]));
+        if each.any(|other| (other.0, &other.1) != (word, &except)) {
+            let message = "the backends of this frontend treat X-Forwarded-For differently";
+            self.ledger.refuse(
+                p.at,
+                message,
+                "set the header in the frontend, for all of them",
+            );
+        }
+        if only_removes {
+            let message =
+                "X-Forwarded-For is replaced with the client's address instead of being removed";
+            self.ledger.note(p.at, message);
+        }
+        if word != "add" {
+            keys.set("forwardfor", word);
+        }
+        if !except.is_empty() {
+            keys.set("forwardfor_except", except);
         }
         // `http_request_timeout` covers both reading a request and waiting for the next one.
         let request = p.duration(ProxySide::Front, "http_request_timeout");
@@ -243,147 +257,36 @@ impl<'a> Assembler<'a, '_> {
         };
         set_duration(keys, "http_request_timeout", timeout, REQUEST_TIMEOUT);
     }
+}
 
-    /// Combines the access rules of a frontend and its backends.
-    fn access_rules(
-        &mut self,
-        p: &Proxy<'a>,
-        route: &BackendRoute,
-        backends: &[&Proxy<'a>],
-        keys: &mut Table,
-    ) {
-        let mut all = access_rules(&p.rules, &p.acls, self.ledger);
-        for back in backends.iter().filter(|b| b.at != p.at) {
-            let more = access_rules(&back.rules, &back.acls, self.ledger);
-            if more == AccessRules::default() {
-                continue;
-            }
-            if matches!(route.to, Target::One(_)) {
-                all.and(&more);
-            } else if let Some(rule) = back.rules.first() {
-                let message =
-                    "access rules are not supported on one of several backends of a frontend";
-                self.ledger
-                    .refuse(rule.at, message, "move the rules to the frontend");
-            }
-        }
-        if route.endpoints.iter().any(|endpoint| endpoint.accept_proxy) {
-            let networks = all.allow.take().filter(|n| !n.is_empty());
-            if let Some(endpoint) = route
-                .endpoints
-                .iter()
-                .find(|endpoint| !endpoint.accept_proxy)
-            {
-                let message =
-                    "this `bind` lacks `accept-proxy`, but another one in the frontend has it";
-                self.ledger
-                    .refuse(endpoint.at, message, "split the frontend in two");
-            }
-            if let (None, Some(endpoint)) = (&networks, route.endpoints.first()) {
-                let message = "any client can forge its address with a PROXY header";
-                let remedy = "list the trusted proxies: `accept_proxy = [\"10.0.0.5\"]`";
-                self.ledger.advise(endpoint.at, message, remedy);
-            }
-            let all_networks = || vec!["0.0.0.0/0".to_owned(), "::/0".to_owned()];
-            keys.set(
-                "accept_proxy",
-                networks.map_or_else(all_networks, |n| names(&n)),
-            );
-        }
-        match &all.allow {
-            Some(allow) if allow.is_empty() => {
-                let message = "the access rules reject every client";
-                self.ledger
-                    .refuse(p.at, message, "fix the rules, or remove the section");
-            }
-            Some(allow) => keys.set("allow", names(allow)),
-            None => {}
-        }
-        if !all.deny.is_empty() {
-            keys.set("deny", names(&all.deny));
-        }
-        self.limit(p, backends, &all, keys);
-    }
-
-    /// Converts the per-client limits on sessions and connection rate.
-    fn limit(
-        &mut self,
-        p: &Proxy<'a>,
-        backends: &[&Proxy<'a>],
-        all: &AccessRules,
-        keys: &mut Table,
-    ) {
-        let mut limit = Table::default();
-        if let Some(sessions) = all.sessions {
-            limit.set("sessions", sessions);
-        }
-        let tracks = p
-            .tracks
-            .iter()
-            .chain(backends.iter().flat_map(|b| &b.tracks));
-        let tracks: Vec<_> = tracks.copied().collect();
-        let mut tracked = None;
-        for line in &tracks {
-            // `tcp-request connection track-sc0 KEY [table NAME]`
-            let words = line.words.iter().map(String::as_str);
-            let words: Vec<&str> = words.skip_while(|w| !w.starts_with("track-sc")).collect();
-            let key = words.get(1).and_then(|key| masks(key));
-            let Some((mask, mask6)) = key else {
-                let message = "only the client's address can be tracked";
-                self.ledger.refuse(line.at, message, "use `track-sc0 src`");
-                continue;
-            };
-            if all.rate.is_none() && all.sessions.is_none() {
-                self.ledger.inert(line.at, "no rule uses these counters");
-                continue;
-            }
-            self.ledger.taken(line.at);
-            tracked = match words.as_slice() {
-                [_, _, "table", name, ..] => Some((*name).to_owned()),
-                _ => tracked,
-            };
-            for (key, mask) in [("mask", mask), ("mask6", mask6)] {
-                if let Some(mask) = mask {
-                    limit.set(key, mask);
-                }
-            }
-        }
-        if let Some((at, max, table)) = &all.rate {
-            let table = table.clone().or(tracked);
-            let mut proxies = std::iter::once(p).chain(backends.iter().copied());
-            let period = match &table {
-                Some(name) => self.rates.get(name.as_str()),
-                None => proxies.find_map(|p| self.rates.get(p.name.as_str())),
-            };
-            match period
-                .copied()
-                .filter(|t| (Duration::from_secs(1)..=DAY).contains(t) && *max > 0)
-            {
-                Some(period) => limit.set(
-                    "rate",
-                    format!("{max}/{}", ha_core::base::time::format_duration(period)),
-                ),
-                None => {
-                    let message = "the rate limit is zero or has no valid period";
-                    let remedy = "add `store conn_rate(10s)` to the stick-table, with a period from 1s to 1d";
-                    self.ledger.refuse(*at, message, remedy);
-                }
-            }
-        }
-        if limit.get("rate").is_some() || limit.get("sessions").is_some() {
-            keys.set("limit", limit);
+/// What the sections that a request passes through do to X-Forwarded-For: the value of
+/// `forwardfor`, the exempt networks, and whether some requests lose the header and get no new one.
+fn forwardfor(sections: &[&Proxy<'_>]) -> (&'static str, Vec<String>, bool) {
+    let (mut has_option, mut adds, mut removes, mut except) = (false, false, false, Vec::new());
+    for p in sections {
+        adds |= p.enabled(ProxySide::Both, "adds_forwardfor").is_some();
+        removes |= p.enabled(ProxySide::Both, "removes_forwardfor").is_some();
+        if let Some(setting) = p.key(ProxySide::Both, "forwardfor") {
+            has_option = true;
+            let networks = setting.value.as_array().into_iter().flatten();
+            except.extend(networks.filter_map(Value::as_str).map(str::to_owned));
         }
     }
-
-    /// Whether the backend's servers are known to use TLS.
-    fn uses_tls(&self, back: &Proxy<'a>) -> bool {
-        let checks_tls = back
-            .checks
-            .method
-            .is_some_and(|m| m.words.get(1).is_some_and(|w| w == "ssl-hello-chk"));
-        let of_server =
-            |s: &crate::haproxy::server::Server| s.port == Some(HTTPS) || s.options.check_tls;
-        let mut words = back.checks.lines.iter().flat_map(|line| &line.words);
-        checks_tls || words.any(|w| w == "ssl") || back.servers.iter().any(of_server)
+    except.dedup();
+    match (removes, adds) {
+        (true, _) => (
+            "replace",
+            Vec::new(),
+            !adds && (!has_option || !except.is_empty()),
+        ),
+        (false, true) => ("add", Vec::new(), false),
+        (false, false) if has_option => ("add", except, false),
+        (false, false) => ("keep", Vec::new(), false),
     }
+}
+
+/// Whether the backend's servers are known to use TLS.
+fn uses_tls(back: &Proxy<'_>) -> bool {
+    let of_server = |s: &Server| s.port == Some(HTTPS) || s.options.has("check-ssl");
+    back.checks.uses_tls() || back.servers.iter().any(of_server)
 }

@@ -1,14 +1,17 @@
 //! Combines the parsed sections into frontends, backends and groups.
 
+mod access;
 mod backends;
 mod frontends;
 mod groups;
+mod omitted;
 mod servers;
 
 use super::global::Global;
-use super::preprocessor::Statement;
 use super::proxy::{Proxy, proxy};
 use super::sections::{Section, SectionKind, sections};
+use super::stick::StickTable;
+use super::words::Statement;
 use crate::draft::{ClusterDraft, STICKY_SESSIONS_MAX_KEYS, tables};
 use crate::findings::Ledger;
 use crate::haproxy::server::ServerHost;
@@ -17,7 +20,6 @@ use crate::value::{Table, TableExt as _, Value};
 use crate::vips::{VipTable, VirtualIp};
 use crate::{BINDINGS_LIMIT, BINDINGS_MAX, Node};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 /// `cluster.toml` allows 1024 frontends and 1024 backends.
 const SECTIONS_MAX: usize = 2048;
@@ -25,8 +27,8 @@ const SECTIONS_MAX: usize = 2048;
 /// State shared between sections during assembly.
 struct Assembler<'a, 'b> {
     proxies: BTreeMap<&'a str, &'a Proxy<'a>>,
-    /// The connection rate period of each stick table.
-    rates: BTreeMap<&'a str, Duration>,
+    /// The stick tables, by the name of their section.
+    stick_tables: BTreeMap<&'a str, &'a StickTable>,
     global: &'a Global,
     nodes: &'a [Node],
     vips: &'b mut VipTable,
@@ -42,6 +44,8 @@ struct Assembler<'a, 'b> {
     grouped: BTreeSet<String>,
     /// DNS names of servers.
     dns: BTreeSet<String>,
+    /// How many backends stick on each table.
+    table_users: BTreeMap<&'a str, usize>,
 }
 
 /// What a backend needs to know about one of its frontends.
@@ -62,24 +66,36 @@ pub(crate) fn assemble(
 ) {
     let sections = sections(files, ledger);
     let mut global = Global::default();
-    for section in sections.iter().filter(|s| s.kind == SectionKind::Global) {
-        for line in section.own {
+    for section in sections
+        .iter()
+        .filter(|s| s.own.kind == SectionKind::Global)
+    {
+        for line in section.own.lines {
             global.take(line, ledger);
         }
     }
+    let is_export = !global.annotation.is_empty();
     annotated_vips(&mut global.annotation, vips);
     draft
         .groups
         .extend(tables(global.annotation.remove("group")));
-    let proxies = read(&sections, ledger);
+    let proxies = omitted::keep_services(read(&sections, ledger), is_export, ledger);
     let is_backend = proxies.iter().filter(|p| p.is_backend);
-    let rate = |p: &Proxy<'_>| p.table.as_ref().and_then(|(table, _)| table.rate);
-    let rates = proxies
+    let stick_tables = proxies
         .iter()
-        .filter_map(|p| Some((p.name.as_str(), rate(p)?)));
+        .filter_map(|p| Some((p.name, p.table.as_ref()?)));
+    let mut table_users = BTreeMap::new();
+    for p in &proxies {
+        if let Some(stick) = &p.stick {
+            *table_users
+                .entry(stick.table.unwrap_or(p.name))
+                .or_default() += 1;
+        }
+    }
     let mut assembler = Assembler {
-        proxies: is_backend.map(|p| (p.name.as_str(), p)).collect(),
-        rates: rates.collect(),
+        proxies: is_backend.map(|p| (p.name, p)).collect(),
+        stick_tables: stick_tables.collect(),
+        table_users,
         global: &global,
         nodes,
         vips,
@@ -103,14 +119,21 @@ pub(crate) fn assemble(
     for proxy in proxies.iter().filter(|p| p.is_backend) {
         draft.backends.extend(assembler.backend(proxy));
     }
+    let is_empty = pending.is_empty() && !is_export && !files.is_empty();
     groups::resolve_targets(pending, draft, assembler.ledger);
+    if is_empty && !assembler.ledger.has_refusals() {
+        let at = assembler.ledger.line(1, &[]);
+        let message = "the configuration has no service to import";
+        let remedy = "pass every file that HAProxy reads, including those with `frontend` and `listen` sections";
+        assembler.ledger.refuse(at, message, remedy);
+    }
     let bindings: u64 = assembler.tables.values().sum();
     cluster_settings(&global, bindings, draft);
 }
 
 /// Adds the named virtual IPs from `#@` annotations.
 fn annotated_vips(annotation: &mut Table, vips: &mut VipTable) {
-    for ip in tables(annotation.remove("virtual_ip")) {
+    for mut ip in tables(annotation.remove("virtual_ip")) {
         let text = ip.text("address").unwrap_or_default();
         let (address, prefix) = text.split_once('/').unwrap_or((text, ""));
         if let Ok(address) = address.parse() {
@@ -119,6 +142,9 @@ fn annotated_vips(annotation: &mut Table, vips: &mut VipTable) {
                 address,
                 prefix: prefix.parse().ok(),
             });
+            ip.remove("address");
+            ip.remove("name");
+            vips.keys(address).merge(&ip);
         }
     }
 }
@@ -146,28 +172,29 @@ fn cluster_settings(global: &Global, bindings: u64, draft: &mut ClusterDraft) {
 fn read<'a>(sections: &[Section<'a>], ledger: &mut Ledger) -> Vec<Proxy<'a>> {
     let mut names: BTreeSet<(bool, String)> = BTreeSet::new();
     let mut found = Vec::new();
-    for section in sections.iter().filter(|s| s.kind != SectionKind::Global) {
+    for section in sections
+        .iter()
+        .filter(|s| s.own.kind != SectionKind::Global)
+    {
+        let own = section.own;
         if found.len() >= SECTIONS_MAX {
-            let message = "the file has too many sections";
-            ledger.refuse(section.at, message, "split the file");
+            ledger.refuse(own.at, "the file has too many sections", "split the file");
             continue;
         }
-        let is = |s: &Statement, word: &str| s.words.first().is_some_and(|w| w == word);
-        let last = |word: &str| section.own.iter().rposition(|s| is(s, word));
-        if last("disabled") > last("enabled") {
-            ledger.omit(section.at, "the section is `disabled`");
-            for line in section.own {
-                ledger.part_of(line.at, section.at);
-            }
-            continue;
-        }
-        ledger.taken(section.at);
         let proxy = proxy(section, ledger);
-        let twice = (proxy.is_frontend && !names.insert((true, clean(&section.name))))
-            | (proxy.is_backend && !names.insert((false, clean(&section.name))));
+        if own.kind == SectionKind::Defaults {
+            // HAProxy rejects an invalid line even if no section inherits it.
+            proxy
+                .verdicts
+                .iter()
+                .for_each(|(_, verdict)| verdict.record_errors(ledger));
+            continue;
+        }
+        let twice = (proxy.is_frontend && !names.insert((true, clean(own.name))))
+            | (proxy.is_backend && !names.insert((false, clean(own.name))));
         if twice {
             let message = "another section has the same name";
-            ledger.refuse(section.at, message, "rename one of them");
+            ledger.refuse(own.at, message, "rename one of them");
             continue;
         }
         found.push(proxy);

@@ -1,11 +1,12 @@
 //! Builds servers: address, limits and health check.
 
 use super::Assembler;
-use crate::haproxy::checks::Checks;
+use crate::haproxy::checks::CheckContext;
 use crate::haproxy::proxy::{Proxy, ProxySide};
 use crate::haproxy::server::{Server, ServerHost};
 use crate::names::{NameAllocator, clean};
-use crate::value::{Table, TableExt as _, Value, as_duration};
+use crate::value::{Table, TableExt as _, Value};
+use std::collections::BTreeSet;
 
 /// The limits of `cluster.toml`: servers per backend, and DNS names in total.
 const SERVERS_MAX: usize = 4095;
@@ -25,25 +26,20 @@ impl<'a> Assembler<'a, '_> {
     }
 
     pub(super) fn servers(&mut self, p: &Proxy<'a>) -> Vec<Table> {
-        let checks = Checks {
-            timeout: p
-                .key(ProxySide::Back, "check")
-                .and_then(|s| Some((s.at, as_duration(&s.value)?))),
-            connect: p.duration(ProxySide::Back, "connect_timeout"),
-            spread: self.global.spread,
-            ..p.checks.clone()
-        };
-        let is_checked = |s: &Server| s.options.check;
-        let parts = if p.servers.iter().any(is_checked) {
-            checks.parts(self.ledger)
+        let parts = if p.servers.iter().any(|s| s.options.has("check")) {
+            p.checks.parts(self.ledger)
         } else {
-            let lines = checks.lines.iter().chain(&checks.method);
-            for line in lines {
-                self.ledger
-                    .inert(line.at, "no server in this backend has `check`");
-            }
+            p.checks
+                .unused("no server in this backend has `check`", self.ledger);
             Vec::new()
         };
+        let checks = CheckContext {
+            parts,
+            timeout: p.duration(ProxySide::Back, "check"),
+            connect_timeout: p.duration(ProxySide::Back, "connect_timeout"),
+            global: self.global,
+        };
+        let (mut seen, mut ids) = (BTreeSet::new(), BTreeSet::new());
         let mut names = NameAllocator::default();
         let mut found = Vec::new();
         for server in &p.servers {
@@ -53,12 +49,18 @@ impl<'a> Assembler<'a, '_> {
                 break;
             }
             let name = names.allocate(&server.name);
-            if name != server.name {
+            let id = server.options.number::<u32>("id");
+            let is_new_name = seen.insert(&server.name);
+            // HAProxy accepts a repeated name if the server has its own ID.
+            if !id.map_or(is_new_name, |id| ids.insert(id)) {
+                let message = "another server in this section has the same name or `id`";
+                self.ledger.refuse(server.at, message, "change one of them");
+            } else if name != server.name {
                 let message = format!("the server is renamed to {name}");
                 self.ledger.note(server.at, message);
             }
-            if server.options.disabled {
-                let name = format!("{}/{name}", clean(&p.name));
+            if server.options.has("disabled") {
+                let name = format!("{}/{name}", clean(p.name));
                 self.ledger.command(format!(
                     "ha-cli maintenance {name} --reason \"disabled in haproxy.cfg\""
                 ));
@@ -72,12 +74,25 @@ impl<'a> Assembler<'a, '_> {
             if let Some(port) = server.port {
                 keys.set("port", port);
             }
-            keys.merge(&server.options.keys);
-            self.track(p, server, &mut keys);
-            if keys.get("track").is_none()
-                && let Some(check) = checks.of(server, &parts, self.ledger)
-            {
-                keys.set("check", check);
+            for key in ["weight", "maxconn", "minconn", "backup", "slowstart"] {
+                server
+                    .options
+                    .get(key)
+                    .into_iter()
+                    .for_each(|value| keys.set(key, value.clone()));
+            }
+            if let Some(state) = server.options.text("init-state").filter(|s| *s != "none") {
+                keys.set("init_state", state);
+            }
+            match (checks.of(server, self.ledger), server.options.text("track")) {
+                (Some(_), Some(_)) => {
+                    let message = "a server that tracks another cannot have its own check";
+                    self.ledger
+                        .refuse(server.at, message, "remove `track` or the check");
+                }
+                (Some(check), None) => keys.set("check", check),
+                (None, Some(track)) => self.track(p, server, track, &mut keys),
+                (None, None) => {}
             }
             if server.annotation.get("node").is_some() {
                 keys.remove("address");
@@ -129,23 +144,18 @@ impl<'a> Assembler<'a, '_> {
     }
 
     /// Converts `track BACKEND/SERVER`, or `track SERVER` within the same backend.
-    fn track(&mut self, p: &Proxy<'a>, server: &Server, keys: &mut Table) {
-        let Some(track) = keys.text("track") else {
-            return;
-        };
-        let (backend, name) = track.split_once('/').unwrap_or((&p.name, track));
+    fn track(&mut self, p: &Proxy<'a>, server: &Server, track: &str, keys: &mut Table) {
+        let (backend, name) = track.split_once('/').unwrap_or((p.name, track));
         let of = self.proxies.get(backend);
         let tracked = of.and_then(|b| b.servers.iter().find(|s| s.name == name));
-        let follows = tracked.is_some_and(|s| s.options.keys.get("track").is_some());
-        if tracked.is_some() && !follows {
+        if tracked.is_some_and(|s| s.options.has("check") || s.options.has("agent-check")) {
             let track = format!("{}/{}", clean(backend), clean(name));
             keys.set("track", track);
             return;
         }
-        let message = "the tracked server does not exist, or itself tracks another server";
+        let message = "the tracked server does not exist, or has no check of its own";
         self.ledger
             .refuse(server.at, message, "track a server that has its own check");
-        keys.remove("track");
     }
 }
 

@@ -1,14 +1,11 @@
 //! Converts `option httpchk` and its `http-check` lines.
 
-use super::tcp::IGNORED;
-use super::{CheckPart, pattern, warn_about_secrets};
+use super::syntax::{COMMENT, REMEDY, expectation, text_pattern};
+use super::{Action, CheckPart};
 use crate::findings::{Ledger, LineId};
-use crate::haproxy::preprocessor::Statement;
-use crate::value::{IntoToml as _, TableExt as _, Value};
+use crate::haproxy::words::{Parsed, SEE_MANUAL, Words, invalid, unsupported};
+use crate::value::{IntoToml as _, Table, TableExt as _, Value};
 use regex::Regex;
-
-const REMEDY: &str =
-    "an HTTP check supports method, path, host, status and a body match (docs/checks.md)";
 
 /// Headers that are unlikely to affect the check's result.
 const IGNORED_HEADERS: [&str; 5] = [
@@ -19,235 +16,190 @@ const IGNORED_HEADERS: [&str; 5] = [
     "x-health-check",
 ];
 
-struct HttpProbe {
-    part: CheckPart,
-    method: String,
-    path: String,
+/// The parts of a request that one line sets.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Request {
+    method: Option<String>,
+    path: Option<String>,
     host: Option<String>,
-    /// The accepted status ranges. HAProxy's default is 200 to 399.
-    status: Option<Vec<Value>>,
-    body: Option<String>,
-    sent: bool,
+    has_headers: bool,
+    /// The line is `option httpchk` rather than `http-check send`.
+    is_option: bool,
 }
 
-/// Returns `None` if any part of the check is unsupported.
-pub(super) fn parts(
-    at: LineId,
-    words: &[&str],
-    lines: &[&Statement],
-    ledger: &mut Ledger,
-) -> Option<Vec<CheckPart>> {
-    let (method, path, version) = match *words {
-        [] => ("OPTIONS", "/", ""),
-        [path] => ("OPTIONS", path, ""),
-        [method, path] => (method, path, ""),
-        [method, path, version, ..] => (method, path, version),
+impl Request {
+    fn set_path(&mut self, path: &str) -> Parsed<()> {
+        if !path.starts_with('/') || !path.chars().all(|c| c.is_ascii_graphic()) {
+            let remedy = "use a path, for example `option httpchk GET /`";
+            return unsupported("the request target is not a path", remedy);
+        }
+        self.path = Some(path.to_owned());
+        Ok(())
+    }
+
+    fn set_header(&mut self, name: &str, value: &str, words: &mut Words<'_>) -> Parsed<()> {
+        self.has_headers = true;
+        let lower = name.trim().to_ascii_lowercase();
+        if lower == "host" {
+            if value.is_empty() || !value.chars().all(|c| c.is_ascii_graphic() && c != '%') {
+                return unsupported("the Host header must be a fixed host name", REMEDY);
+            }
+            self.host = Some(value.to_owned());
+        } else if IGNORED_HEADERS.contains(&lower.as_str()) {
+            words.note(format!("the header {} is not sent", name.trim()));
+        } else {
+            let remedy = "write the whole request with `option tcp-check`, `tcp-check send` and `tcp-check expect`";
+            return unsupported("HTTP checks cannot send this header", remedy);
+        }
+        Ok(())
+    }
+}
+
+fn check_version(version: &str) -> Parsed<()> {
+    if version.starts_with("HTTP/2") {
+        return unsupported("checks cannot use HTTP/2", REMEDY);
+    }
+    Ok(())
+}
+
+/// Parses `[[METHOD] PATH [VERSION]]`.
+pub(super) fn read_option(words: &mut Words<'_>) -> Parsed<Action> {
+    let mut request = Request {
+        is_option: true,
+        ..Request::default()
     };
-    let mut probe = HttpProbe {
-        part: CheckPart {
-            kind: "http",
-            ..CheckPart::default()
-        },
-        method: method.to_owned(),
-        path: path.to_owned(),
-        host: None,
-        status: None,
-        body: None,
-        sent: false,
-    };
-    let mut valid = true;
-    // Old configurations append headers to the HTTP version.
+    match (words.optional(), words.optional()) {
+        (Some(method), Some(path)) => {
+            request.method = Some(method.to_owned());
+            request.set_path(path)?;
+        }
+        (Some(path), None) => request.set_path(path)?,
+        _ => {}
+    }
+    // Old configurations append headers and a body to the HTTP version.
+    let version = words.optional().unwrap_or_default();
+    check_version(version)?;
+    if version
+        .split_once("\r\n\r\n")
+        .is_some_and(|(_, body)| !body.is_empty())
+    {
+        return unsupported("HTTP checks cannot send a body", REMEDY);
+    }
     for header in version
         .split(['\r', '\n'])
         .skip(1)
         .filter(|h| !h.is_empty())
     {
         let (name, value) = header.split_once(':').unwrap_or((header, ""));
-        if let Err(message) = probe.header(at, name, value.trim(), ledger) {
-            ledger.refuse(at, message, REMEDY);
-            valid = false;
-        }
+        request.set_header(name, value.trim(), words)?;
     }
-    for line in lines {
-        let words: Vec<&str> = line.words[1..].iter().map(String::as_str).collect();
-        match probe.take(line.at, &words, ledger) {
-            Ok(()) => ledger.taken(line.at),
-            Err(message) => {
-                ledger.refuse(line.at, message, REMEDY);
-                valid = false;
-            }
-        }
-    }
-    if !probe.path.starts_with('/') {
-        let message = format!("the request target {:?} is not a path", probe.path);
-        ledger.refuse(
-            at,
-            message,
-            "use a path, for example `option httpchk GET /`",
-        );
-        valid = false;
-    }
-    valid.then(|| vec![probe.part()])
+    Ok(Action::Request(request))
 }
 
-impl HttpProbe {
-    fn part(mut self) -> CheckPart {
-        let keys = &mut self.part.keys;
-        if self.method != "GET" {
-            keys.set("method", self.method);
-        }
-        if self.path != "/" {
-            keys.set("path", self.path);
-        }
-        if let Some(host) = self.host {
-            keys.set("host", host);
-        }
-        let any_status = || vec!["100-599".into_toml()];
-        // HAProxy accepts any status if only the body is matched.
-        let status = self
-            .status
-            .or_else(|| self.body.as_ref().map(|_| any_status()));
-        match status {
-            Some(mut ranges) if ranges.len() == 1 => keys.set("status", ranges.remove(0)),
-            Some(ranges) => keys.set("status", ranges),
-            None => {}
-        }
-        if let Some(body) = self.body {
-            keys.set("expect", body);
-        }
-        self.part
-    }
-
-    fn header(
-        &mut self,
-        at: LineId,
-        name: &str,
-        value: &str,
-        ledger: &mut Ledger,
-    ) -> Result<(), &'static str> {
-        let lower = name.trim().to_ascii_lowercase();
-        if lower == "host" {
-            let visible = !value.is_empty() && value.chars().all(|c| c.is_ascii_graphic());
-            self.host = Some(value.to_owned()).filter(|_| visible && !value.contains('%'));
-            return self
-                .host
-                .as_ref()
-                .map(|_| ())
-                .ok_or("the Host header must be a fixed host name");
-        }
-        if IGNORED_HEADERS.contains(&lower.as_str()) {
-            ledger.note(at, format!("the header {} is not sent", name.trim()));
-            return Ok(());
-        }
-        Err("checks cannot send this header")
-    }
-
-    fn take(
-        &mut self,
-        at: LineId,
-        words: &[&str],
-        ledger: &mut Ledger,
-    ) -> Result<(), &'static str> {
-        match words {
-            ["comment" | "send-state", ..] => Ok(()),
-            ["disable-on-404"] => Err(
-                "`disable-on-404` is not supported: a 404 would mark the server down instead of draining it",
-            ),
-            ["connect", rest @ ..] => self.connect(rest),
-            ["send", rest @ ..] => self.send(at, rest, ledger),
-            ["expect", rest @ ..] => self.expect(rest),
-            _ => Err("unsupported `http-check` rule"),
-        }
-    }
-
-    fn connect(&mut self, words: &[&str]) -> Result<(), &'static str> {
-        if self.sent {
-            return Err("a check can send only one request");
-        }
-        let mut words = words.iter().copied();
-        while let Some(word) = words.next() {
-            match word {
-                "default" | "linger" | "send-proxy" => {}
-                "ssl" => self.part.kind = "https",
-                "comment" | "alpn" | "proto" => drop(words.next()),
-                "sni" => self.part.keys.set("sni", words.next().unwrap_or_default()),
-                "port" => {
-                    let port = words.next().and_then(|p| p.parse().ok());
-                    self.part.port = Some(port.ok_or("the port is missing or invalid")?);
-                }
-                "addr" => {
-                    let addr = words.next().and_then(|a| a.parse().ok());
-                    self.part.addr = Some(addr.ok_or("the address is missing or invalid")?);
-                }
-                _ => return Err("unsupported `connect` option"),
-            }
-        }
-        Ok(())
-    }
-
-    fn send(
-        &mut self,
-        at: LineId,
-        words: &[&str],
-        ledger: &mut Ledger,
-    ) -> Result<(), &'static str> {
-        if std::mem::replace(&mut self.sent, true) {
-            return Err("a check can send only one request");
-        }
-        let mut words = words.iter().copied();
-        while let Some(word) = words.next() {
-            let value = words.next().ok_or("a value is missing")?;
-            match word {
-                "meth" => value.clone_into(&mut self.method),
-                "uri" => value.clone_into(&mut self.path),
-                "uri-lf" if !value.contains('%') => value.clone_into(&mut self.path),
-                "ver" | "comment" => {}
-                "hdr" => {
-                    let text = words.next().ok_or("a value is missing")?;
-                    warn_about_secrets(at, value, ledger);
-                    self.header(at, value, text, ledger)?;
-                }
-                _ => return Err("unsupported `send` option"),
-            }
-        }
-        Ok(())
-    }
-
-    fn expect(&mut self, words: &[&str]) -> Result<(), &'static str> {
-        let words = super::without(&IGNORED, words);
-        let mut words = words.as_slice();
-        let mut not = false;
-        if let [first, rest @ ..] = words
-            && *first == "!"
-        {
-            (not, words) = (true, rest);
-        }
-        let &[kind, value] = words else {
-            return Err("unsupported `expect` match");
+/// Parses a `send` or `expect` rule.
+pub(super) fn read_rule(words: &mut Words<'_>) -> Parsed<Action> {
+    if words.eat("expect") {
+        return match expectation(words)? {
+            (not, kind @ ("status" | "rstatus"), value) => match statuses(kind, value, not) {
+                Ok(ranges) => Ok(Action::Status(ranges)),
+                Err(message) => unsupported(message, REMEDY),
+            },
+            (true, ..) => unsupported("a negated match of the body is not supported", REMEDY),
+            (_, kind, text) => text_pattern(kind, text).map(Action::Expect),
         };
-        let (kind, not) = match kind.strip_prefix('!') {
-            Some(kind) => (kind, !not),
-            None => (kind, not),
-        };
-        match kind {
-            "status" | "rstatus" if self.status.is_none() => {
-                self.status = Some(statuses(kind, value, not)?);
-                Ok(())
+    }
+    if !words.eat("send") {
+        return unsupported("unsupported `http-check` rule", REMEDY);
+    }
+    let mut request = Request::default();
+    while words.peek().is_some() {
+        if words.skip_option(COMMENT, &[])? {
+            continue;
+        }
+        let word = words.value("send")?;
+        match (word, words.value(word)?) {
+            ("meth", method) => request.method = Some(method.to_owned()),
+            ("uri", path) => request.set_path(path)?,
+            ("uri-lf", path) if !path.contains('%') => request.set_path(path)?,
+            ("ver", version) => check_version(version)?,
+            ("hdr", name) => request.set_header(name, words.value("hdr")?, words)?,
+            ("uri-lf" | "body" | "body-lf", _) => {
+                return unsupported(format!("`send {word}` is not supported"), REMEDY);
             }
-            "string" | "rstring" if self.body.is_none() && !not => {
-                let text = if kind == "string" {
-                    regex::escape(value)
-                } else {
-                    value.to_owned()
-                };
-                let text = pattern(&text);
-                let unknown = "unsupported regular expression syntax";
-                self.body = Some(text.ok_or(unknown)?);
-                Ok(())
-            }
-            _ => Err("unsupported `expect` match"),
+            _ => return invalid("unknown `send` option", SEE_MANUAL),
         }
     }
+    Ok(Action::Request(request))
+}
+
+/// Returns `None` if the rules are refused.
+pub(super) fn part(rules: &[(LineId, &Action)], ledger: &mut Ledger) -> Option<CheckPart> {
+    let mut part = CheckPart::of("http", Table::default());
+    let (mut request, mut status, mut body) = (None::<Request>, None, None);
+    let mut connects = 0;
+    for &(at, action) in rules {
+        let has_expected = status.is_some() || body.is_some();
+        match action {
+            Action::Connect(connect) if connects == 0 => {
+                (part.connect, connects) = (connect.clone(), 1)
+            }
+            Action::Request(new)
+                if new.is_option
+                    || !has_expected && request.as_ref().is_none_or(|r| r.is_option) =>
+            {
+                // A second `option httpchk` replaces the first. Other lines are merged.
+                let old = request
+                    .filter(|old| !(old.is_option && new.is_option))
+                    .unwrap_or_else(|| new.clone());
+                request = Some(Request {
+                    method: new.method.clone().or(old.method),
+                    path: new.path.clone().or(old.path),
+                    host: if new.has_headers {
+                        new.host.clone()
+                    } else {
+                        old.host
+                    },
+                    has_headers: new.has_headers || old.has_headers,
+                    is_option: new.is_option && old.is_option,
+                });
+            }
+            Action::Status(ranges) if status.is_none() => status = Some(ranges.clone()),
+            Action::Expect(pattern) if body.is_none() => body = Some(pattern.as_str()),
+            Action::Comment => {}
+            _ => {
+                let message = "an HTTP check can have one request, one match of the status and one of the body";
+                ledger.refuse(at, message, REMEDY);
+                return None;
+            }
+        }
+    }
+    let Some(request) = request else {
+        let message = "this rule replaces the request of the inherited `option httpchk`, so HAProxy 2.2 and later send none";
+        let remedy = "repeat the `option httpchk` line in this section";
+        ledger.refuse(rules.first()?.0, message, remedy);
+        return None;
+    };
+    let method = request.method.unwrap_or_else(|| "OPTIONS".to_owned());
+    let keys = [
+        ("method", Some(method).filter(|method| method != "GET")),
+        ("path", request.path.filter(|path| path != "/")),
+        ("host", request.host),
+    ];
+    for (key, value) in keys {
+        value
+            .into_iter()
+            .for_each(|value| part.keys.set(key, value));
+    }
+    // HAProxy accepts any status if only the body is matched.
+    match status.or_else(|| body.map(|_| vec!["100-599".into_toml()])) {
+        Some(mut ranges) if ranges.len() == 1 => part.keys.set("status", ranges.remove(0)),
+        Some(ranges) => part.keys.set("status", ranges),
+        None => {}
+    }
+    if let Some(body) = body {
+        part.keys.set("expect", body);
+    }
+    Some(part)
 }
 
 /// The accepted statuses, as ranges.

@@ -1,242 +1,283 @@
 //! Converts `option ..chk`, `tcp-check` and `http-check` to health checks.
+//!
+//! HAProxy keeps one list of rules for each section and rule keyword. A section that has a rule of
+//! its own therefore inherits none, and `option httpchk` counts as an `http-check` rule.
 
 mod http;
 mod protocols;
+mod server;
+mod syntax;
 mod tcp;
 
-use super::preprocessor::Statement;
-use super::server::{Options, Server};
+pub(super) use server::CheckContext;
+
+use super::words::{Listed, NONE, ONE, Outcome, Parsed, SEE_MANUAL, Words, invalid};
 use crate::findings::{Ledger, LineId};
-use crate::value::{Table, TableExt as _, as_duration};
-use regex::bytes::RegexBuilder;
-use std::net::IpAddr;
-use std::time::Duration;
+use crate::value::{Table, Value};
+use syntax::Connect;
 
 /// The limit of `cluster.toml` on the parts of a check and the steps of an exchange.
 const PARTS_MAX: usize = 16;
-/// Maximum bytes sent in one step.
-const SEND_MAX: usize = 4096;
-/// The limit of `cluster.toml` on the size of a compiled regular expression.
-const PATTERN_MAX: usize = 1 << 20;
 
-/// One probe of a check.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct CheckPart {
-    /// `tcp`, `exchange`, `http`, `https` or `tls`.
-    pub kind: &'static str,
-    /// Defaults to the server's port.
-    pub port: Option<u16>,
-    pub addr: Option<IpAddr>,
-    pub keys: Table,
+/// One connection of a check.
+#[derive(Clone, Debug)]
+pub(super) struct CheckPart {
+    /// `tcp`, `exchange`, `http` or `tls_hello`, before TLS is applied.
+    kind: &'static str,
+    connect: Connect,
+    keys: Table,
 }
 
 impl CheckPart {
-    fn connect() -> CheckPart {
+    /// A part without a `connect` rule.
+    fn of(kind: &'static str, keys: Table) -> CheckPart {
+        let connect = Connect {
+            uses_server_options: true,
+            ..Connect::default()
+        };
         CheckPart {
-            kind: "tcp",
-            ..CheckPart::default()
+            kind,
+            connect,
+            keys,
         }
     }
+
+    fn plain() -> CheckPart {
+        CheckPart::of("tcp", Table::default())
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Comment,
+    /// The request in `option httpchk`.
+    Option,
+    Connect,
+    Send,
+    Expect,
+}
+
+#[derive(Debug)]
+enum Action {
+    Comment,
+    Connect(Connect),
+    Send(Vec<u8>),
+    Request(http::Request),
+    /// A regular expression for the response, or for its body in HTTP.
+    Expect(String),
+    Status(Vec<Value>),
+}
+
+#[derive(Debug)]
+struct CheckRule {
+    at: LineId,
+    step: Step,
+    /// An unsupported rule is refused only if a check uses it.
+    action: Parsed<Action>,
+}
+
+#[derive(Debug, Default)]
+struct RuleSet {
+    /// The section that the rules are from, counted from the most distant `defaults`.
+    depth: usize,
+    rules: Vec<CheckRule>,
+}
+
+impl RuleSet {
+    /// Discards inherited rules.
+    fn restart(&mut self, depth: usize, superseded: &mut Vec<LineId>) {
+        if std::mem::replace(&mut self.depth, depth) != depth {
+            superseded.extend(self.rules.drain(..).map(|rule| rule.at));
+        }
+    }
+
+    /// Whether HAProxy accepts the step next. It checks `http-check` rules more closely.
+    fn accepts(&self, step: Step, is_strict: bool) -> bool {
+        let steps = self.rules.iter().map(|rule| rule.step);
+        let mut steps = steps.filter(|step| !matches!(step, Step::Comment | Step::Option));
+        let (first, last) = (steps.clone().next(), steps.next_back());
+        match step {
+            Step::Connect if first.is_some_and(|first| first != Step::Connect) => false,
+            Step::Connect if is_strict => matches!(last, None | Some(Step::Expect)),
+            Step::Send if is_strict => matches!(last, None | Some(Step::Connect)),
+            Step::Expect if is_strict => last != Some(Step::Connect),
+            _ => true,
+        }
+    }
+}
+
+#[derive(Debug)]
+enum Method {
+    Tcp,
+    Http,
+    Protocol(Parsed<CheckPart>),
 }
 
 /// A backend's check settings, before server options are applied.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Checks<'a> {
-    pub method: Option<&'a Statement>,
-    pub lines: Vec<&'a Statement>,
-    /// The value of `timeout check`.
-    pub timeout: Option<(LineId, Duration)>,
-    pub connect: Option<Duration>,
-    /// The global `spread-checks`, in percent.
-    pub spread: u32,
+#[derive(Debug, Default)]
+pub(super) struct Checks {
+    depth: usize,
+    method: Option<(LineId, Method)>,
+    tcp: RuleSet,
+    http: RuleSet,
+    /// Lines that a later method or rule list replaces.
+    superseded: Vec<LineId>,
 }
 
-/// Returns the regular expression in a form that the agent accepts, if there is one. HAProxy treats
-/// a brace that is not a repetition as a literal, so such braces are escaped.
-fn pattern(text: &str) -> Option<String> {
-    let is_one = |text: &str| {
-        RegexBuilder::new(text)
-            .size_limit(PATTERN_MAX)
-            .build()
-            .is_ok()
-    };
-    if is_one(text) {
-        return Some(text.to_owned());
+/// Settings that are written like `http-check` rules.
+const HTTP_FLAGS: &[Listed] = &[
+    (
+        "disable-on-404",
+        NONE,
+        "a 404 marks the server down instead of draining it",
+    ),
+    (
+        "send-state",
+        NONE,
+        "checks do not send X-Haproxy-Server-State",
+    ),
+];
+
+impl Checks {
+    pub(super) fn enter(&mut self, depth: usize) {
+        self.depth = depth;
     }
-    let mut plain = String::new();
-    let mut rest = text;
-    while let Some((before, tail)) = rest.split_once('{') {
-        let inside = tail.split_once('}').map_or("", |(inside, _)| inside);
-        let counts = inside.starts_with(|c: char| c.is_ascii_digit())
-            && inside.chars().all(|c| c.is_ascii_digit() || c == ',');
-        plain += before;
-        plain += if counts || before.ends_with('\\') {
-            "{"
+
+    /// Parses an `option` line if it selects the check method.
+    pub(super) fn read_method(&mut self, words: &mut Words<'_>) -> Parsed<bool> {
+        let at = words.at();
+        let method = if words.eat("option httpchk") {
+            let action = words.attempt(http::read_option)?;
+            self.http.restart(self.depth, &mut self.superseded);
+            let step = Step::Option;
+            self.http.rules.push(CheckRule { at, step, action });
+            Method::Http
+        } else if words.eat("option tcp-check") {
+            let keeps_inherited = match self.method {
+                Some((_, Method::Tcp)) => true,
+                Some(_) => false,
+                None => self.tcp.depth + 1 == self.depth,
+            };
+            if !keeps_inherited {
+                self.tcp.restart(self.depth, &mut self.superseded);
+            }
+            Method::Tcp
         } else {
-            "\\{"
+            let mut names = protocols::NAMES.into_iter();
+            let Some(name) = names.find(|name| words.eat(&format!("option {name}"))) else {
+                return Ok(false);
+            };
+            Method::Protocol(words.attempt(|words| protocols::read(name, words))?)
         };
-        rest = tail;
+        let old = self.method.replace((at, method));
+        self.superseded.extend(old.map(|(at, _)| at));
+        Ok(true)
     }
-    plain += rest;
-    is_one(&plain).then_some(plain)
-}
 
-/// Removes the ignored options, which may come before or after the match.
-fn without<'a>(ignored: &[&str], words: &[&'a str]) -> Vec<&'a str> {
-    let mut left = Vec::new();
-    let mut words = words.iter().copied();
-    while let Some(word) = words.next() {
-        if ignored.contains(&word) {
-            words.next();
-            continue;
+    /// Parses what follows `tcp-check` or `http-check`.
+    pub(super) fn read_rule(&mut self, keyword: &str, words: &mut Words<'_>) -> Parsed<Outcome> {
+        let is_http = keyword == "http-check";
+        if is_http && words.skip_option(&[], HTTP_FLAGS)? {
+            return Ok(Outcome::Converted);
         }
-        left.push(word);
-        // The pattern itself may be spelt like an option.
-        if !word.starts_with('!') {
-            left.extend(words.next());
+        let step = match words.peek().unwrap_or_default() {
+            "connect" => Step::Connect,
+            "expect" => Step::Expect,
+            word if word.starts_with("send") => Step::Send,
+            word if word == "comment" || word.contains("set-var") => Step::Comment,
+            _ => return invalid(format!("unknown `{keyword}` rule"), SEE_MANUAL),
+        };
+        let action = words.attempt(|words| {
+            if words.listed(&[("comment", ONE, "")])?.is_some() {
+                Ok(Action::Comment)
+            } else if words.eat("connect") {
+                Connect::read(words).map(Action::Connect)
+            } else if is_http {
+                http::read_rule(words)
+            } else {
+                tcp::read_rule(words)
+            }
+        })?;
+        let is_strict = is_http && matches!(self.method, Some((_, Method::Http)));
+        let set = if is_http {
+            &mut self.http
+        } else {
+            &mut self.tcp
+        };
+        set.restart(self.depth, &mut self.superseded);
+        if !set.accepts(step, is_strict) {
+            let remedy = "write the rules in the order `connect`, `send`, `expect`";
+            return invalid("HAProxy does not accept this rule at this position", remedy);
+        }
+        let at = words.at();
+        set.rules.push(CheckRule { at, step, action });
+        Ok(Outcome::Deferred)
+    }
+
+    /// Gives every line that has no outcome yet this reason.
+    pub(super) fn unused(&self, why: &str, ledger: &mut Ledger) {
+        let rules = self
+            .tcp
+            .rules
+            .iter()
+            .chain(&self.http.rules)
+            .map(|rule| rule.at);
+        let method = self.method.iter().map(|(at, _)| *at);
+        for at in rules.chain(method).chain(self.superseded.iter().copied()) {
+            ledger.inert(at, why);
         }
     }
-    left
-}
 
-/// Warns if a check appears to send a password, because every viewer can read it.
-fn warn_about_secrets(at: LineId, sent: &str, ledger: &mut Ledger) {
-    let lower = sent.to_ascii_lowercase();
-    if ["auth", "pass", "secret"].iter().any(|s| lower.contains(s)) {
-        let message =
-            "anyone who can view the configuration can read the credentials that this check sends";
-        ledger.advise(at, message, "use an account with no other permissions");
-    }
-}
-
-impl Checks<'_> {
     /// The backend's probes: a plain connect if none is configured or the conversion fails.
-    pub(crate) fn parts(&self, ledger: &mut Ledger) -> Vec<CheckPart> {
-        let words: Vec<&str> = match self.method {
-            Some(method) => method.words.iter().map(String::as_str).collect(),
-            None => Vec::new(),
-        };
-        let name = words.get(1).copied().unwrap_or_default();
-        let keyword = match name {
-            "httpchk" => "http-check",
-            "tcp-check" => "tcp-check",
-            _ => "",
-        };
-        let (probes, idle): (Vec<&Statement>, Vec<&Statement>) =
-            self.lines.iter().partition(|line| line.words[0] == keyword);
-        for line in idle {
-            let why = "HAProxy ignores this line without the matching `option httpchk` or `option tcp-check`";
-            ledger.inert(line.at, why);
+    pub(super) fn parts(&self, ledger: &mut Ledger) -> Vec<CheckPart> {
+        for at in &self.superseded {
+            let why = "a later check option, or a section's own check rules, replace this line";
+            ledger.inert(*at, why);
         }
-        let Some(method) = self.method else {
-            return vec![CheckPart::connect()];
-        };
-        ledger.taken(method.at);
-        let found = match name {
-            "httpchk" => http::parts(method.at, &words[2..], &probes, ledger),
-            "tcp-check" => tcp::parts(&probes, ledger),
-            _ => protocols::part(method.at, name, &words[2..], ledger).map(|part| vec![part]),
-        };
-        found.unwrap_or_else(|| vec![CheckPart::connect()])
+        let why =
+            "HAProxy ignores this line without the matching `option httpchk` or `option tcp-check`";
+        self.unused(why, ledger);
+        let found = self.method.as_ref().and_then(|(at, method)| {
+            ledger.taken(*at);
+            match method {
+                Method::Tcp => tcp::parts(&supported(&self.tcp, ledger)?, ledger),
+                Method::Http => {
+                    http::part(&supported(&self.http, ledger)?, ledger).map(|p| vec![p])
+                }
+                Method::Protocol(Ok(part)) => Some(vec![part.clone()]),
+                Method::Protocol(Err(refusal)) => {
+                    refusal.report(*at, ledger);
+                    None
+                }
+            }
+        });
+        found.unwrap_or_else(|| vec![CheckPart::plain()])
     }
 
-    /// The check of one server, if it has one.
-    pub(crate) fn of(
-        &self,
-        server: &Server,
-        parts: &[CheckPart],
-        ledger: &mut Ledger,
-    ) -> Option<Table> {
-        let o = &server.options;
-        if !o.check && !o.agent {
-            return None;
-        }
-        let mut check = Table::default();
-        if o.check {
-            let probes: Vec<Table> = parts
-                .iter()
-                .map(|p| server_probe(p, server, ledger))
-                .collect();
-            match probes.as_slice() {
-                [one] => check.merge(one),
-                _ => check.set("all", probes),
-            }
-            let addr = parts.iter().find_map(|p| p.addr);
-            if let Some(addr) = addr {
-                check.set("addr", addr.to_string());
-            }
-            self.times(o, parts, &mut check);
-        } else {
-            check.set("always", "up");
-        }
-        if o.agent {
-            match o.agent_port {
-                Some(port) => check.set("agent", port),
-                None => ledger.refuse(
-                    server.at,
-                    "`agent-check` has no port",
-                    "add `agent-port PORT`",
-                ),
-            }
-            if let Some(inter) = o
-                .times
-                .get("agent_inter")
-                .filter(|_| o.agent_port.is_some())
-            {
-                check.set("agent_inter", inter.clone());
-            }
-        }
-        Some(check)
-    }
-
-    fn times(&self, o: &Options, parts: &[CheckPart], check: &mut Table) {
-        let of_agent = |key: &str| key == "agent_inter";
-        for (key, value) in o.times.iter().filter(|(key, _)| !of_agent(key)) {
-            check.set(key, value.clone());
-        }
-        let inter = o.times.get("inter").and_then(as_duration);
-        let inter = inter.unwrap_or(Duration::from_secs(2));
-        // In HAProxy, connecting is limited by the shorter of `timeout connect` and `inter`, and
-        // `timeout check` applies only to the response.
-        let connects = parts.iter().all(|part| part.kind == "tcp");
-        let timeout = match (self.timeout, self.connect) {
-            (Some(_), Some(connect)) if connects => Some(connect).filter(|c| *c < inter),
-            (Some((_, response)), _) if !connects => Some(response),
-            _ => None,
+    /// Whether the check shows that the servers use TLS.
+    pub(super) fn uses_tls(&self) -> bool {
+        let connects = |set: &RuleSet| {
+            let mut rules = set.rules.iter();
+            rules.any(|rule| matches!(&rule.action, Ok(Action::Connect(c)) if c.ssl))
         };
-        if let Some(timeout) = timeout.filter(|t| !t.is_zero()) {
-            check.set("timeout", timeout);
-        }
-        if self.spread > 0 {
-            check.set("spread", format!("{}%", self.spread.min(50)));
+        match &self.method {
+            Some((_, Method::Tcp)) => connects(&self.tcp),
+            Some((_, Method::Http)) => connects(&self.http),
+            Some((_, Method::Protocol(Ok(part)))) => part.kind == "tls_hello",
+            _ => false,
         }
     }
 }
 
-/// Applies a server's port and TLS options to a probe.
-fn server_probe(part: &CheckPart, server: &Server, ledger: &mut Ledger) -> Table {
-    let o = &server.options;
-    let kind = match part.kind {
-        "tcp" if o.check_tls => "tls",
-        "http" if o.check_tls => "https",
-        kind => kind,
-    };
-    let mut probes = Table::default();
-    match part.port.or(o.check_port).or(server.port) {
-        Some(port) => probes.set(kind, port),
-        None => {
-            let message = "the check has no port";
-            ledger.refuse(server.at, message, "add `port PORT` after `check`");
-            // A placeholder keeps the partial output valid.
-            probes.set("icmp", true);
-            return probes;
+/// The actions of a list, or `None` if one is refused.
+fn supported<'a>(set: &'a RuleSet, ledger: &mut Ledger) -> Option<Vec<(LineId, &'a Action)>> {
+    let mut found = Vec::new();
+    for rule in &set.rules {
+        ledger.taken(rule.at);
+        match &rule.action {
+            Ok(action) => found.push((rule.at, action)),
+            Err(refusal) => refusal.report(rule.at, ledger),
         }
     }
-    probes.merge(&part.keys);
-    if let Some(sni) = &o.check_sni
-        && ["tls", "https"].contains(&kind)
-    {
-        probes.set("sni", sni.as_str());
-    }
-    probes
+    (found.len() == set.rules.len()).then_some(found)
 }

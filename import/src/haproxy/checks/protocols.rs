@@ -2,7 +2,7 @@
 
 use super::CheckPart;
 use super::tcp::{exchange, step};
-use crate::findings::{Ledger, LineId};
+use crate::haproxy::words::{Parsed, Words, invalid, unsupported};
 use crate::value::{Table, TableExt as _};
 
 /// A step that sends `sent` and matches the response against `expected`.
@@ -12,37 +12,37 @@ fn send_expect(sent: &[u8], expected: &str) -> Table {
     step
 }
 
-/// Returns `None` if the option is refused.
-pub(super) fn part(
-    at: LineId,
-    option: &str,
-    words: &[&str],
-    ledger: &mut Ledger,
-) -> Option<CheckPart> {
-    let user = match words {
-        ["user", user, ..] => *user,
-        _ => "",
-    };
-    if user.is_empty() && (option == "pgsql-check" || option == "mysql-check" && !words.is_empty())
-    {
-        ledger.refuse(at, "the user name is missing", "append `user NAME`");
-        return None;
+pub(super) const NAMES: [&str; 8] = [
+    "external-check",
+    "ldap-check",
+    "mysql-check",
+    "pgsql-check",
+    "redis-check",
+    "smtpchk",
+    "spop-check",
+    "ssl-hello-chk",
+];
+
+fn user<'a>(words: &mut Words<'a>) -> Parsed<&'a str> {
+    if !words.eat("user") {
+        return invalid("the user name is missing", "append `user NAME`");
     }
+    words.value("user")
+}
+
+/// Parses the arguments of one of the options in [`NAMES`].
+pub(super) fn read(option: &str, words: &mut Words<'_>) -> Parsed<CheckPart> {
     let steps = match option {
-        "ssl-hello-chk" => {
-            ledger.note(
-                at,
-                "the check performs a full handshake, with TLS 1.2 or 1.3",
-            );
-            return Some(CheckPart {
-                kind: "tls",
-                ..CheckPart::default()
-            });
-        }
+        "ssl-hello-chk" => return Ok(CheckPart::of("tls_hello", Table::default())),
         "smtpchk" => {
-            let hello = match words {
-                [word @ ("EHLO" | "HELO"), domain] => format!("{word} {domain}\r\n"),
-                _ => "HELO localhost\r\n".to_owned(),
+            let hello = match (words.optional(), words.optional()) {
+                (Some(word @ ("EHLO" | "HELO")), Some(domain)) => format!("{word} {domain}\r\n"),
+                (word, _) => {
+                    if word.is_some() {
+                        words.note("HAProxy ignores these arguments and sends `HELO localhost`, as does the agent");
+                    }
+                    "HELO localhost\r\n".to_owned()
+                }
             };
             vec![
                 send_expect(b"", "^2[0-9][0-9]"),
@@ -57,9 +57,10 @@ pub(super) fn part(
             vec![send_expect(&bind, "(?s-u)^\\x30.*\\x61.+\\x0a\\x01\\x00")]
         }
         // The protocol 10 greeting. An error packet has 255 in that position.
-        "mysql-check" if words.is_empty() => vec![send_expect(b"", MYSQL_GREETING)],
+        "mysql-check" if words.peek().is_none() => vec![send_expect(b"", MYSQL_GREETING)],
         "mysql-check" => {
-            let old = words.get(2) == Some(&"pre-41");
+            let user = user(words)?;
+            let old = !words.eat("post-41") && words.eat("pre-41");
             let login = mysql_login(user, old);
             // Any reply except an error. Its sequence number is 2, or 1 on some servers.
             vec![
@@ -68,26 +69,22 @@ pub(super) fn part(
             ]
         }
         "pgsql-check" => {
-            let login = postgres_login(user);
+            let login = postgres_login(user(words)?);
             vec![send_expect(&login, "^R")]
         }
         "external-check" => {
             let message = "external check programs are not imported";
             let remedy = "define the program as an action in agent.toml and use `command = \"NAME\"` as the check (docs/checks.md)";
-            ledger.refuse(at, message, remedy);
-            return None;
+            return unsupported(message, remedy);
         }
         _ => {
-            let message = "unsupported check type";
-            ledger.refuse(at, message, "see docs/checks.md for the supported types");
-            return None;
+            return unsupported(
+                "unsupported check type",
+                "see docs/checks.md for the supported types",
+            );
         }
     };
-    Some(CheckPart {
-        kind: "exchange",
-        keys: exchange(steps),
-        ..CheckPart::default()
-    })
+    Ok(CheckPart::of("exchange", exchange(steps)))
 }
 
 const MYSQL_GREETING: &str = "(?s-u)^...\\x00\\x0a";

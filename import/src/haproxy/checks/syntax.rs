@@ -1,0 +1,151 @@
+//! Parses what `tcp-check` and `http-check` rules have in common: `connect` and `expect`.
+
+use crate::haproxy::words::{Listed, NONE, ONE, Parsed, SEE_MANUAL, Words, invalid, unsupported};
+use regex::bytes::RegexBuilder;
+use std::net::IpAddr;
+
+/// The limit of `cluster.toml` on the size of a compiled regular expression.
+const PATTERN_MAX: usize = 1 << 20;
+
+pub(super) const REMEDY: &str = "simplify the check if it still detects the same failures, or run it as a `command` check (docs/checks.md)";
+
+const REPORTING: &str = "changes only how HAProxy reports the result";
+pub(super) const COMMENT: &[Listed] = &[("comment", ONE, REPORTING)];
+
+const EXPECT_NO_EFFECT: &[Listed] = &[
+    ("comment", ONE, REPORTING),
+    ("error-status", ONE, REPORTING),
+    ("ok-status L4OK", NONE, REPORTING),
+    ("ok-status L6OK", NONE, REPORTING),
+    ("ok-status L7OK", NONE, REPORTING),
+    ("on-error", ONE, REPORTING),
+    ("on-success", ONE, REPORTING),
+    ("status-code", ONE, REPORTING),
+    ("tout-status", ONE, REPORTING),
+];
+const EXPECT_DIFFERS: &[Listed] = &[
+    (
+        "min-recv",
+        ONE,
+        "the check passes as soon as the data matches",
+    ),
+    (
+        "ok-status L7OKC",
+        NONE,
+        "a match leaves the server up instead of draining it",
+    ),
+];
+
+pub(super) const ALPN: &str = "checks do not offer ALPN, and use HTTP/1.1";
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Connect {
+    pub port: Option<u16>,
+    pub addr: Option<IpAddr>,
+    pub ssl: bool,
+    pub sni: Option<String>,
+    pub send_proxy: bool,
+    pub linger: bool,
+    /// Whether the server's TLS and PROXY options apply. An explicit rule needs `default` for that.
+    pub uses_server_options: bool,
+}
+
+impl Connect {
+    pub(super) fn read(words: &mut Words<'_>) -> Parsed<Connect> {
+        let mut connect = Connect::default();
+        while words.peek().is_some() {
+            if words.skip_option(COMMENT, &[("alpn", ONE, ALPN)])? {
+                continue;
+            }
+            match words.value("connect")? {
+                "default" => connect.uses_server_options = true,
+                "linger" => connect.linger = true,
+                "send-proxy" => connect.send_proxy = true,
+                "ssl" => connect.ssl = true,
+                "sni" => connect.sni = Some(words.value("sni")?.to_owned()),
+                "port" => connect.port = Some(words.port("port")?),
+                "addr" => connect.addr = Some(words.parsed("addr")?),
+                "proto" if words.eat("h1") => {}
+                word @ ("proto" | "via-socks4") => {
+                    return unsupported(format!("`connect {word}` is not supported"), REMEDY);
+                }
+                word => return invalid(format!("unknown `connect` option `{word}`"), SEE_MANUAL),
+            }
+        }
+        Ok(connect)
+    }
+}
+
+/// Parses `[!] MATCH PATTERN` between options. Returns whether it is negated, and both words.
+pub(super) fn expectation<'a>(words: &mut Words<'a>) -> Parsed<(bool, &'a str, &'a str)> {
+    while words.skip_option(EXPECT_NO_EFFECT, EXPECT_DIFFERS)? {}
+    let not = words.eat("!");
+    let word = words.value("expect")?;
+    let kind = word.strip_prefix('!').unwrap_or(word);
+    if matches!(kind, "hdr" | "fhdr") {
+        return unsupported("checks cannot match response headers", REMEDY);
+    }
+    let pattern = words.value(kind)?;
+    while words.skip_option(EXPECT_NO_EFFECT, EXPECT_DIFFERS)? {}
+    Ok((not != (kind != word), kind, pattern))
+}
+
+/// Converts a `string`, `string-lf` or `rstring` match to a regular expression.
+pub(super) fn text_pattern(kind: &str, text: &str) -> Parsed<String> {
+    let found = match kind {
+        "string" => pattern(&regex::escape(text)),
+        "string-lf" if !text.contains('%') => pattern(&regex::escape(text)),
+        "rstring" => pattern(text),
+        "string-lf" | "binary-lf" | "rbinary" => {
+            return unsupported("unsupported `expect` match", REMEDY);
+        }
+        _ => return invalid("unknown `expect` match", SEE_MANUAL),
+    };
+    found.map_or_else(
+        || unsupported("unsupported regular expression syntax", REMEDY),
+        Ok,
+    )
+}
+
+/// Returns the regular expression in a form that the agent accepts, if there is one. HAProxy treats
+/// a brace that is not a repetition as a literal, so such braces are escaped.
+fn pattern(text: &str) -> Option<String> {
+    let is_one = |text: &str| {
+        RegexBuilder::new(text)
+            .size_limit(PATTERN_MAX)
+            .build()
+            .is_ok()
+    };
+    // In PCRE, `$` also matches before a final newline.
+    let text = &match text.strip_suffix('$') {
+        Some(head) if !head.ends_with('\\') && !head.ends_with("\\n?") => format!("{head}\\n?$"),
+        _ => text.to_owned(),
+    };
+    if is_one(text) {
+        return Some(text.to_owned());
+    }
+    let mut plain = String::new();
+    let mut rest = text.as_str();
+    while let Some((before, tail)) = rest.split_once('{') {
+        let inside = tail.split_once('}').map_or("", |(inside, _)| inside);
+        let counts = inside.starts_with(|c: char| c.is_ascii_digit())
+            && inside.chars().all(|c| c.is_ascii_digit() || c == ',');
+        plain += before;
+        plain += if counts || before.ends_with('\\') {
+            "{"
+        } else {
+            "\\{"
+        };
+        rest = tail;
+    }
+    plain += rest;
+    is_one(&plain).then_some(plain)
+}
+
+/// Warns if a check appears to send a password, because every viewer can read it.
+pub(super) fn warn_about_secrets(sent: &str, words: &mut Words<'_>) {
+    let lower = sent.to_ascii_lowercase();
+    if ["auth", "pass", "secret"].iter().any(|s| lower.contains(s)) {
+        words.note("anyone who can view the configuration can read the credentials that this check sends, so use an account with no other permissions");
+    }
+}
