@@ -12,8 +12,8 @@ use tokio::net::{TcpListener, TcpStream};
 const FIRST_LINE: &str = "HTTP/1.1 200 OK\r\n";
 const LAST_LINES: &str = "Content-Length: 5\r\n\r\nhello";
 
-/// Responses, and whether HAProxy 2.6 passes them without and with `expect string hello`. `^` stands
-/// for [`FIRST_LINE`], `$` for [`LAST_LINES`] and `~` for the header of a chunked body.
+/// Responses, and whether HAProxy 2.6 passes them without and with `expect string hello`. `^`
+/// stands for [`FIRST_LINE`], `$` for [`LAST_LINES`] and `~` for the header of a chunked body.
 #[rustfmt::skip]
 const RESPONSES: &[(&str, bool, bool)] = &[
     ("^$", true, true),

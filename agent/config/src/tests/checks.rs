@@ -278,7 +278,7 @@ fn the_examples_in_the_manual_are_valid() {
             clusters += 1;
         }
     }
-    assert_eq!((clusters, agents), (1, 1));
+    assert_eq!((clusters, agents), (2, 1));
 }
 
 #[test]
