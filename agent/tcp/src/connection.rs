@@ -1,8 +1,8 @@
 //! The application's side of a connection.
 
+use crate::environment::lock;
 use crate::flow::{Flow, OnClose};
 use crate::shared::{Event, Shared};
-use crate::stack::lock;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;

@@ -145,7 +145,7 @@ impl Engine {
         let (in_flight, unsent) = queued.split_at((sent - start.acked) as usize);
 
         let mut next = Self::new(start, grant);
-        next.open_congestion_window(in_flight.len() / next.mss());
+        next.open_congestion_window((in_flight.len() / next.mss()).saturating_sub(INITIAL_WINDOW));
         for part in unread.chunks(next.mss()) {
             next.receive(next.received(), part);
         }

@@ -8,10 +8,10 @@ mod timers;
 
 use crate::budget::{self, SMALLEST, Sizes};
 use crate::engine::{Engine, Start};
+use crate::environment::Environment;
 use crate::handshake::Agreement;
 use crate::recovery::{Flight, Recovery};
 use crate::segment::{HEADERS, MIN_MTU};
-use crate::stack::Environment;
 use crate::{Hop, SendQueue};
 use std::io::{self, ErrorKind, IoSlice};
 use std::sync::Arc;
@@ -304,7 +304,8 @@ impl Flow {
         {
             wanted.receive = budget::grown(sizes.receive);
         }
-        if self.sent - self.acked > sizes.send as i64 * 3 / 4 {
+        let full = self.written - self.acked == sizes.send as i64;
+        if full && self.sent - self.acked > sizes.send as i64 * 3 / 4 {
             wanted.send = budget::grown(sizes.send);
         }
         if wanted == sizes || self.furthest > self.received || self.recovery.is_active() {
@@ -313,7 +314,7 @@ impl Flow {
         let grant = self.environment.budget.grant(wanted);
         if let Some(engine) = self.engine.take_if(|_| grant.sizes == wanted) {
             self.adopt(wanted);
-            self.ack_due = true;
+            self.ack_due |= wanted.receive > sizes.receive;
             self.engine = Some(engine.resized(&self.start(), grant, self.sent));
         }
     }

@@ -10,6 +10,7 @@
 mod budget;
 mod connection;
 mod engine;
+mod environment;
 mod flow;
 mod handshake;
 mod recovery;
@@ -73,7 +74,7 @@ impl Settings {
             secret,
             max_connections: 65_536,
             backlog: 4096,
-            buffer_budget: 128 << 20,
+            buffer_budget: 64 << 20,
         }
     }
 }

@@ -1,9 +1,13 @@
 //! A connection behind its lock: runs operations on it, contains panics and wakes tasks.
 
+mod registry;
+
+pub(crate) use registry::{Registry, Table};
+
 use crate::Hop;
+use crate::environment::lock;
 use crate::flow::Flow;
 use crate::segment::Key;
-use crate::stack::{Core, lock};
 use smoltcp::wire::TcpRepr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::Relaxed;
@@ -46,14 +50,14 @@ pub(crate) struct State {
 }
 
 pub(crate) struct Shared {
-    core: Arc<Core>,
+    registry: Arc<Registry>,
     pub(crate) key: Key,
     pub(crate) number: u64,
     pub(crate) state: Mutex<State>,
 }
 
 impl Shared {
-    pub(crate) fn new(core: Arc<Core>, key: Key, number: u64, flow: Flow) -> Arc<Self> {
+    pub(crate) fn new(registry: Arc<Registry>, key: Key, number: u64, flow: Flow) -> Arc<Self> {
         let state = Mutex::new(State {
             flow,
             waiters: Vec::new(),
@@ -62,7 +66,7 @@ impl Shared {
             in_table: true,
         });
         Arc::new(Self {
-            core,
+            registry,
             key,
             number,
             state,
@@ -76,7 +80,7 @@ impl Shared {
     /// Like [`Self::inspect`], for an answer that depends on the time.
     pub(crate) fn inspect_now<T>(&self, question: impl FnOnce(&Flow) -> T) -> T {
         let flow = &mut lock(&self.state).flow;
-        flow.advance((self.core.environment.clock)());
+        flow.advance((self.registry.environment.clock)());
         question(flow)
     }
 
@@ -107,7 +111,7 @@ impl Shared {
             self.leave_table(&mut state);
         }
         if !std::mem::replace(&mut state.touched, true) {
-            self.core.touch(self);
+            self.registry.touch(self);
         }
     }
 
@@ -115,10 +119,10 @@ impl Shared {
     pub(crate) fn run<T>(self: &Arc<Self>, operation: impl FnOnce(&mut Flow) -> T) -> Option<T> {
         let (result, needs_flush, needs_poll) = self.run_and_settle(operation);
         if needs_flush {
-            self.core.environment.wire.flush();
+            self.registry.environment.wire.flush();
         }
         if needs_poll {
-            self.core.environment.wire.wake();
+            self.registry.environment.wire.wake();
         }
         result
     }
@@ -145,7 +149,7 @@ impl Shared {
         });
         let mut needs_poll = false;
         if !stays && state.scheduled != due {
-            needs_poll = self.core.reschedule(self, state.scheduled, due);
+            needs_poll = self.registry.reschedule(self, state.scheduled, due);
             state.scheduled = due;
         }
         if state.flow.has_ended() {
@@ -160,10 +164,10 @@ impl Shared {
     }
 
     fn guarded<T>(&self, flow: &mut Flow, operation: impl FnOnce(&mut Flow) -> T) -> Option<T> {
-        flow.advance((self.core.environment.clock)());
+        flow.advance((self.registry.environment.clock)());
         let result = catch_unwind(AssertUnwindSafe(|| operation(flow)));
         if result.is_err() {
-            self.core.environment.panics.fetch_add(1, Relaxed);
+            self.registry.environment.panics.fetch_add(1, Relaxed);
             flow.abandon();
         }
         result.ok()
@@ -171,7 +175,7 @@ impl Shared {
 
     fn leave_table(&self, state: &mut State) {
         if std::mem::take(&mut state.in_table) {
-            self.core.remove(self.key);
+            self.registry.remove(self.key);
         }
     }
 }

@@ -4,6 +4,7 @@
 mod client;
 mod closing;
 mod hostile;
+mod losses;
 mod network;
 mod resources;
 mod transfers;

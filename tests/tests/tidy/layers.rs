@@ -12,6 +12,7 @@ const CORE_LAYERS: [&str; 5] = ["base", "model", "state", "routing", "control"];
 const ALLOWED: &str = "
     agent/core:
     agent/profile:
+    agent/tcp: tokio
     agent/os: ha-core tokio
     agent/record: ha-core
     agent/file-edit: ha-os

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// An empty engine is dropped after this time, with its buffers and its congestion window.
 const IDLE: Duration = Duration::from_millis(500);
+/// The same when memory is tight, in addition to two round trips.
+const BRIEFLY_IDLE: Duration = Duration::from_millis(10);
 /// The first and the longest pause between window probes, or between repetitions of a FIN.
 const FIRST_PROBE: Duration = Duration::from_millis(250);
 const LONGEST_PROBE: Duration = Duration::from_secs(20);
@@ -212,7 +214,11 @@ impl Flow {
         if self.unread() > 0 && !self.orphan || !(over || empty) {
             return None;
         }
-        let due = self.timers.used + IDLE;
+        let idle = match self.environment.budget.is_tight() {
+            true => IDLE.min(BRIEFLY_IDLE + 2 * self.recovery.round_trip()),
+            false => IDLE,
+        };
+        let due = self.timers.used + idle;
         if over || due <= self.now {
             self.engine = None;
             return None;

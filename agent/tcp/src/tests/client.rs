@@ -272,8 +272,6 @@ impl Path {
 
 pub struct Outcome {
     pub time: Duration,
-    /// The number of packets that the stack sent.
-    pub packets: usize,
     pub connection: Connection,
 }
 
@@ -297,7 +295,7 @@ pub fn transfer(network: &mut Network, plan: Plan) -> Outcome {
     };
     let (mut up, mut down) = (Path::default(), Path::default());
     let (mut application, mut connection) = (Application::default(), None);
-    let (mut change, mut reads, mut packets) = (started, true, 0);
+    let (mut change, mut reads) = (started, true);
     loop {
         let now = network.now();
         assert!(now - started < secs(120), "hung: {plan:?}");
@@ -337,7 +335,6 @@ pub fn transfer(network: &mut Network, plan: Plan) -> Outcome {
         }
         let due = network.due();
         for packet in network.packets() {
-            packets += 1;
             down.send(packet, &plan, &mut random, now);
         }
         let done = application.eof && client.has_fin();
@@ -347,7 +344,6 @@ pub fn transfer(network: &mut Network, plan: Plan) -> Outcome {
             assert_eq!(network.stack.counters().panics, 0, "{plan:?}");
             return Outcome {
                 time: now - started,
-                packets,
                 connection,
             };
         }

@@ -3,7 +3,7 @@
 use super::network::{HOP, Network, client_key, read_all, syn};
 use super::{Random, ms, pattern, secs, seeds};
 use crate::Hop;
-use crate::stack::lock;
+use crate::environment::lock;
 use smoltcp::wire::TcpControl::{self, Fin, Psh, Rst};
 use std::collections::BTreeSet;
 use std::io::ErrorKind::{ConnectionAborted, WouldBlock};

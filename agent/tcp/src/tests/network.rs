@@ -1,8 +1,8 @@
 //! A stack with a virtual clock and a recording wire, and helpers that send single segments.
 
 use super::pattern;
+use crate::environment::lock;
 use crate::segment::{self, Key, Origin, number};
-use crate::stack::lock;
 use crate::{Connection, Hop, Settings, Stack, Wire};
 use smoltcp::wire::{Ipv4Packet, TcpControl, TcpPacket, TcpRepr};
 use std::net::{Ipv4Addr, SocketAddrV4};

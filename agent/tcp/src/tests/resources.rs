@@ -33,6 +33,20 @@ fn idle_connections_have_no_buffers_and_no_timers() {
 }
 
 #[test]
+fn a_burst_of_short_jobs_does_not_pile_up_buffers() {
+    let mut network = Network::new();
+    let mut open = Vec::new();
+    for number in 0..400 {
+        let (client, connection) = network.connect(number);
+        network.inject(&client.data(Psh, 0, 16_000, 0));
+        read_all(&connection);
+        open.push(connection);
+        network.wait(ms(1));
+        assert!(network.stack.counters().buffer_bytes < 16 << 20);
+    }
+}
+
+#[test]
 fn a_spent_budget_only_slows_transfers_down() {
     let plan = Plan {
         upload: 1 << 20,

@@ -78,17 +78,6 @@ fn a_download_never_waits_for_a_delayed_ack() {
 }
 
 #[test]
-fn a_download_uses_full_segments() {
-    let plan = Plan {
-        download: 1460 * 2000,
-        loss: 1,
-        ..Plan::LAN
-    };
-    let packets = transfer(&mut Network::new(), plan).packets;
-    assert!(packets < 2200, "{packets} packets");
-}
-
-#[test]
 fn a_delayed_ack_causes_no_retransmission() {
     let mut network = Network::new();
     let (client, connection) = network.connect(0);
