@@ -177,7 +177,7 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
         }
         AgentCommand::Uninstall { root, .. } => {
             let mut done = ha_agent::install::uninstall(&root)?;
-            if root == Path::new("/") && ha_agent::platform::SUPPORTS_VIP {
+            if root == Path::new("/") && ha_agent::platform::HAS_KERNEL_MODE {
                 let left = ha_agent::cleanup::cleanup(false)?.removed;
                 done.extend(left.iter().map(|what| format!("removed {what}")));
             }

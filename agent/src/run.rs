@@ -129,7 +129,8 @@ async fn run_on(
     let env = environment::with_tasks_on(&threads.others, &lease_env);
 
     let parts = NodeParts::new(boot_now);
-    let (proxy, proxy_events) = start_proxy(&config, gate, &parts)?;
+    let (proxy, proxy_events) = start_proxy(&config, vips.listen_mode(), gate, &parts)?;
+    proxy.set_node(me);
     let feeds = proxy
         .take_feeds()
         .ok_or("the session feeds already have a reader")?;
@@ -355,6 +356,7 @@ fn why_ended(node: &Node) -> String {
 /// Starts the proxy, which forwards nothing until its gate opens.
 fn start_proxy(
     config: &AgentConfig,
+    listen_mode: ListenMode,
     gate: Arc<WatchedGate>,
     parts: &NodeParts<TokioRuntime>,
 ) -> Result<(Arc<Proxy>, mpsc::Receiver<ProxyEvent>), BoxError> {
@@ -365,7 +367,7 @@ fn start_proxy(
     };
     let binder = Arc::new(ProxyBinder(parts.binder()));
     let proxy = Proxy::start(
-        proxy_settings(config),
+        proxy_settings(config, listen_mode),
         parts.view(),
         gate,
         binder,
@@ -397,7 +399,7 @@ fn notify_service_manager(env: &Environment, driver: &DriverHandle) {
     env.tasks.spawn("manager", Box::pin(telling));
 }
 
-fn proxy_settings(config: &AgentConfig) -> ProxySettings {
+fn proxy_settings(config: &AgentConfig, listen_mode: ListenMode) -> ProxySettings {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     ProxySettings {
         workers: if config.workers == 0 {
@@ -405,13 +407,7 @@ fn proxy_settings(config: &AgentConfig) -> ProxySettings {
         } else {
             config.workers
         },
-        listen_mode: if config.manages_kernel_addresses() && crate::platform::SUPPORTS_VIP {
-            ListenMode::Transparent {
-                port: config.proxy_port,
-            }
-        } else {
-            ListenMode::Bind
-        },
+        listen_mode,
         sessions_max: config.sessions_max,
     }
 }

@@ -1,18 +1,20 @@
-//! Connects `ha-node` to `ha-address`, and opens and closes the data plane with the virtual IP.
+//! Connects `ha-node` to `ha-address` or `ha-packet`, and opens and closes the data plane with the
+//! virtual IP.
 
 use crate::{BoxError, platform};
 use ha_address::{
     BindAddresses, Intercept, ReleaseReason as VipReleaseReason, Traffic, Vip, VipError, VipEvent,
-    VirtualIps,
+    VipSettings, VirtualIps,
 };
-use ha_config::AgentConfig;
+use ha_config::{AgentConfig, VipMode};
 use ha_core::base::time::Instant;
 use ha_core::control::controller::NEVER_OWNS_VIP;
 use ha_core::control::history::{Beacon, SegmentProbe};
 use ha_core::model::{LocalPorts, PortRange, Protocol, Role, VirtualIp};
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use ha_node::environment::{Addresses, Boxed, InterceptedPorts, ReleaseReason};
-use ha_proxy::WatchedGate;
+use ha_packet::{Clients, PacketVips};
+use ha_proxy::{ListenMode, WatchedGate};
 use ha_transport::history::seal_beacon;
 use ha_trust::store::TrustStore;
 use std::collections::BTreeMap;
@@ -41,27 +43,25 @@ pub struct VipManager {
     gate: Arc<WatchedGate>,
     proxy_port: u16,
     interfaces: Arc<BTreeMap<String, String>>,
-    manages_kernel_addresses: bool,
+    /// The `vip` key, which a witness ignores.
+    mode: VipMode,
+    /// Delivers the clients of packet mode to the proxy.
+    clients: Option<Clients>,
     /// The name of a virtual IP with `local_ports`.
     with_local_ports: Arc<Mutex<Option<String>>>,
-    unsupported: bool,
+    /// This node is a server with `vip = "none"`.
+    never_owns: bool,
 }
 
-/// Whether `config` asks for a virtual IP that this system cannot own.
-fn is_unsupported(config: &AgentConfig) -> bool {
-    config.manages_kernel_addresses() && !platform::SUPPORTS_VIP
-}
-
-/// The role in elections and leases. A server that cannot own the virtual IP acts as a witness.
+/// The role in elections and leases. A server with `vip = "none"` acts as a witness.
 pub fn election_role(config: &AgentConfig) -> Role {
-    if is_unsupported(config) {
-        Role::Witness
-    } else {
-        config.role
+    match config.vip_mode() {
+        VipMode::None => Role::Witness,
+        VipMode::Kernel | VipMode::Packet | VipMode::Bind => Role::Server,
     }
 }
 
-/// Events from the kernel. `None` on a witness and with `vip = "bind"`.
+/// Events from the network. Only kernel mode and packet mode have them.
 pub type VipEvents = Option<mpsc::Receiver<VipEvent>>;
 
 impl VipManager {
@@ -76,41 +76,53 @@ impl VipManager {
         lease: Duration,
     ) -> Result<(VipManager, VipEvents), BoxError> {
         let traffic = Arc::new(ProxyTraffic(gate.clone()));
-        let manager = |addresses| VipManager {
+        let settings = VipSettings {
+            // This path names the running program even after an upgrade has replaced the file.
+            warden: Some("/proc/self/exe".into()),
+            overrun: (promise - lease) * OVERRUN_FRACTION.0 / OVERRUN_FRACTION.1,
+            fence: config.fence,
+            on_conflict: config.on_claim,
+            gateways: config.gateways.clone(),
+            ..settings(config)
+        };
+        let mode = config.vip_mode();
+        let clients = (mode == VipMode::Packet).then(Clients::new);
+        let (events, receiver) = mpsc::channel(EVENTS_MAX);
+        let (addresses, events): (Arc<dyn VirtualIps>, _) = match (mode, clients.clone()) {
+            (_, Some(clients)) => {
+                let vips = PacketVips::start(settings, traffic, events, clients)?;
+                (vips, Some(receiver))
+            }
+            (VipMode::Kernel, _) => {
+                let vips = start_kernel_mode(settings, traffic, events, promise)?;
+                (vips, Some(receiver))
+            }
+            // These nodes never answer ARP for an address, so they need no privileges.
+            _ => (Arc::new(BindAddresses::new(traffic)), None),
+        };
+        let manager = VipManager {
             trust,
             addresses,
-            gate: gate.clone(),
+            gate,
             proxy_port: config.proxy_port,
             interfaces: Arc::new(config.interfaces.clone()),
-            manages_kernel_addresses: config.manages_kernel_addresses(),
+            mode,
+            clients,
             with_local_ports: Arc::default(),
-            unsupported: is_unsupported(config),
+            never_owns: mode == VipMode::None && config.role == Role::Server,
         };
-        // These nodes never add an address, so they need no privileges.
-        if !config.manages_kernel_addresses() || is_unsupported(config) {
-            return Ok((manager(Arc::new(BindAddresses::new(traffic))), None));
+        Ok((manager, events))
+    }
+
+    /// How clients reach the proxy.
+    pub fn listen_mode(&self) -> ListenMode {
+        match (self.mode, &self.clients) {
+            (_, Some(clients)) => ListenMode::Packet(clients.clone()),
+            (VipMode::Kernel, _) => ListenMode::Transparent {
+                port: self.proxy_port,
+            },
+            _ => ListenMode::Bind,
         }
-        let mut settings = settings(config);
-        // This path names the running program even after an upgrade has replaced the file.
-        settings.warden = Some("/proc/self/exe".into());
-        settings.overrun = (promise - lease) * OVERRUN_FRACTION.0 / OVERRUN_FRACTION.1;
-        settings.fence = config.fence;
-        settings.on_conflict = config.on_claim;
-        settings.gateways = config.gateways.clone();
-        let (events, receiver) = mpsc::channel(EVENTS_MAX);
-        let (addresses, fence) = platform::start_vips(settings, traffic, events).map_err(|e| match e {
-            VipError::InUse(_) => e.to_string(),
-            e => format!("{e}: managing the virtual IP needs root, or CAP_NET_ADMIN and CAP_NET_RAW; otherwise set vip = \"bind\""),
-        })?;
-        if !fence.nftables() && promise < LIFETIME_PROMISE_MIN {
-            return Err(format!(
-                "the only fence available is the address lifetime, which needs a failover timeout of at least {LIFETIME_PROMISE_MIN:?}, but the cluster's is {promise:?}. Install nftables {} or later and set `fence = \"auto\"` in agent.toml; `ha-agent preflight` shows what is \
-                 missing",
-                ha_address::NFT_MIN
-            )
-            .into());
-        }
-        Ok((manager(addresses), Some(receiver)))
     }
 
     /// Releases the virtual IPs and waits at most `within` for their removal.
@@ -153,12 +165,12 @@ impl VipManager {
 
     /// Why this node cannot own the virtual IP, if it cannot.
     pub fn obstacle(&self) -> Option<String> {
-        if self.unsupported {
+        if self.never_owns {
             return Some(NEVER_OWNS_VIP.to_owned());
         }
         let with_local_ports = self.with_local_ports.lock();
         if let Some(name) = &*with_local_ports.unwrap_or_else(PoisonError::into_inner)
-            && !self.manages_kernel_addresses
+            && self.mode != VipMode::Kernel
         {
             return Some(format!(
                 "virtual IP {name} has `local_ports`, which only a Linux node with `vip = \"kernel\"` can serve: change `vip` in agent.toml, or use a frontend for these ports"
@@ -171,6 +183,26 @@ impl VipManager {
     pub fn gate(&self) -> Arc<WatchedGate> {
         self.gate.clone()
     }
+}
+
+fn start_kernel_mode(
+    settings: VipSettings,
+    traffic: Arc<dyn Traffic>,
+    events: mpsc::Sender<VipEvent>,
+    promise: Duration,
+) -> Result<Arc<dyn VirtualIps>, BoxError> {
+    let (addresses, fence) = platform::start_vips(settings, traffic, events).map_err(|e| match e {
+        VipError::InUse(_) => e.to_string(),
+        e => format!("{e}: managing the virtual IP needs root, or CAP_NET_ADMIN and CAP_NET_RAW; otherwise set vip = \"bind\""),
+    })?;
+    if !fence.nftables() && promise < LIFETIME_PROMISE_MIN {
+        return Err(format!(
+            "the only fence available is the address lifetime, which needs a failover timeout of at least {LIFETIME_PROMISE_MIN:?}, but the cluster's is {promise:?}. Install nftables {} or later and set `fence = \"auto\"` in agent.toml; `ha-agent preflight` shows what is missing",
+            ha_address::NFT_MIN
+        )
+        .into());
+    }
+    Ok(addresses)
 }
 
 /// Combines the virtual IPs with the interfaces that `agent.toml` assigns to them.
@@ -263,7 +295,7 @@ impl Addresses for VipManager {
     }
 
     fn fence(&self) -> String {
-        if self.unsupported {
+        if self.never_owns {
             return String::new();
         }
         self.addresses.fence()
@@ -274,9 +306,9 @@ impl Addresses for VipManager {
     }
 
     fn lacks_for_clientip(&self) -> Option<ClientIpProblem> {
-        if self.unsupported {
+        if self.never_owns {
             return Some(ClientIpProblem {
-                why: "Windows nodes do not support source = \"clientip\"".to_owned(),
+                why: "source = \"clientip\" needs a Linux node with vip = \"kernel\"".to_owned(),
                 for_all: true,
             });
         }
@@ -302,9 +334,9 @@ impl Traffic for ProxyTraffic {
 }
 
 /// Returns the VIP settings with this node's address and interface, and defaults otherwise.
-pub(crate) fn settings(config: &AgentConfig) -> ha_address::VipSettings {
-    ha_address::VipSettings {
+pub(crate) fn settings(config: &AgentConfig) -> VipSettings {
+    VipSettings {
         interface: config.interface.clone(),
-        ..ha_address::VipSettings::new(config.address)
+        ..VipSettings::new(config.address)
     }
 }

@@ -139,6 +139,15 @@ impl Progress {
         }
     }
 
+    /// Prints a line that later progress does not overwrite.
+    pub fn keep(&mut self, line: &str) {
+        self.clear();
+        match self.json {
+            true => note(&serde_json::json!({ "progress": line }).to_string()),
+            false => note(line),
+        }
+    }
+
     pub fn clear(&mut self) {
         if self.live && !self.last.is_empty() {
             let _ = write!(io::stderr().lock(), "\r\x1b[K");

@@ -22,6 +22,7 @@ pub mod clock;
 pub mod cluster;
 pub mod datagrams;
 pub mod disk;
+pub mod drill;
 pub mod guard;
 pub mod h2;
 pub mod linear;

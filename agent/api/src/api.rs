@@ -10,6 +10,7 @@ use crate::counters::CounterService;
 use crate::counters::sync::CounterSync;
 use crate::cross_checks::{self, CrossChecks};
 use crate::dns;
+use crate::drill::{self, Drills};
 use crate::failovers::{self, Failovers};
 use crate::journal::{JournalService, LocalJournal};
 use crate::membership::{Membership, meet};
@@ -29,6 +30,7 @@ use std::sync::Arc;
 pub struct Api {
     pub cx: Arc<Context>,
     pub cross_checks: Arc<CrossChecks>,
+    pub drills: Drills,
     pub(crate) audit: AuditService,
     pub(crate) config: ConfigService,
     pub(crate) counters: Arc<CounterService>,
@@ -55,6 +57,7 @@ impl Api {
         let certificates = Arc::new(CertificateMonitor::new(cx.clone()));
         Arc::new(Api {
             audit: AuditService::new(cx.clone(), Arc::new(AuditLog::of(data_dir))),
+            drills: Drills::new(cx.clone()),
             config: ConfigService::new(cx.clone()),
             cross_checks: Arc::new(CrossChecks::new(cx.clone(), searches.clone())),
             failovers: Arc::new(Failovers::new(cx.clone(), counters.clone(), observations)),
@@ -100,6 +103,7 @@ impl Api {
                 backup::write_scheduled_backups(cx(), config, status),
             );
         }
+        self.spawn("drills", drill::clean_up_abandoned_drills(cx()));
         self.spawn("dns", dns::resolve_server_names(cx()));
         let monitor = certificates::monitor_certificates(self.certificates.clone());
         self.spawn("certificates", monitor);

@@ -15,6 +15,7 @@ mod counters;
 pub mod cross_checks;
 pub mod data_plane;
 mod dns;
+pub mod drill;
 pub mod error;
 mod events;
 mod failovers;

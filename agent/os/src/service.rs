@@ -13,6 +13,11 @@ use linux as system;
 #[cfg(windows)]
 use windows as system;
 
+#[cfg(target_os = "linux")]
+pub(crate) use linux::show;
+#[cfg(windows)]
+pub(crate) use windows::restarts_after_failure;
+
 pub use system::{
     COMMANDS, disable, is_supervised, notify, query, runtime_dir, start, stderr_is_journal, stop,
     watchdog_timeout,

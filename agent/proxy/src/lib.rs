@@ -257,6 +257,11 @@ impl Proxy {
         }
     }
 
+    /// Sets the ID with which the proxy answers a drill's probes. Only the first call counts.
+    pub fn set_node(&self, node: ha_core::base::id::NodeId) {
+        self.shared.probes.node.get_or_init(|| node);
+    }
+
     /// Whether connections have recently had to wait in a listener's backlog.
     pub fn is_overloaded(&self) -> bool {
         self.shared.probes.is_overloaded((self.shared.clock.now)())

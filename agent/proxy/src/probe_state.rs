@@ -1,10 +1,11 @@
 //! What the workers share about VIP probes: their sources, and whether they may have to wait.
 
+use ha_core::base::id::NodeId;
 use ha_core::base::time::Instant;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 /// How long the proxy counts as overloaded after connections had to wait.
@@ -14,6 +15,8 @@ const OVERLOADED_FOR: Duration = Duration::from_secs(5);
 pub(crate) struct Probes {
     /// When each member last connected from a probe's port.
     pub(crate) sources: Mutex<BTreeMap<IpAddr, Instant>>,
+    /// This node, which a drill's probes ask for.
+    pub(crate) node: OnceLock<NodeId>,
     pub(crate) inspections: Arc<AtomicUsize>,
     /// Listeners that leave connections in the backlog because of `maxconn`.
     paused: Arc<AtomicUsize>,

@@ -3,7 +3,7 @@
 
 use futures_util::future::join_all;
 use ha_api::context::Context;
-use ha_config::AgentConfig;
+use ha_config::{AgentConfig, VipMode};
 use ha_core::control::vip_probe::{
     ClientPath, FULL_REQUEST, GREETING, PADDING, ProbeContext, ProbeFault, ProbeOutcome,
     ProbeTarget, SMALL_REQUEST, SOURCE_PORTS, STEP_TIMEOUT, Schedule, VipObservation,
@@ -29,7 +29,7 @@ pub async fn run(
     proxy: Arc<Proxy>,
     seen: watch::Sender<VipObservation>,
 ) {
-    let is_fenced = config.manages_kernel_addresses();
+    let is_fenced = matches!(config.vip_mode(), VipMode::Kernel | VipMode::Packet);
     let mut schedule = Schedule::new(cx.member.id, config.probe_vip, is_fenced);
     let mut ports = SOURCE_PORTS.cycle();
     loop {
@@ -85,7 +85,10 @@ fn has_route(path: ClientPath) -> bool {
 
 /// Binds the next free source port. Rotating them keeps a probe from meeting the remains of an
 /// earlier one in a firewall or on the owner.
-fn open(target: ProbeTarget, ports: &mut impl Iterator<Item = u16>) -> Option<TcpSocket> {
+pub(super) fn open(
+    target: ProbeTarget,
+    ports: &mut impl Iterator<Item = u16>,
+) -> Option<TcpSocket> {
     let socket = match target.at {
         SocketAddr::V4(_) => TcpSocket::new_v4(),
         SocketAddr::V6(_) => TcpSocket::new_v6(),

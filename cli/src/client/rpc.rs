@@ -18,6 +18,9 @@ const LARGE_REPLY_MAX: usize = 64 << 20;
 /// Timeout for a connection history query. An unreachable node takes 4 s.
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// Timeout for a drill's test of the ports and a transfer.
+const DRILL_RESULT_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The result of `apply`, `diff` and `rollback`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Applied {
@@ -80,6 +83,8 @@ impl Cluster {
         /// Lists the CAs and the nodes that have not completed a rotation.
         authorities(): AuthoritiesRequest -> AuthoritiesReply;
         secrets(): SecretsRequest -> SecretsReply;
+        /// What each node can do in a drill. With `quick`, `cannot_kill` is not valid.
+        drill_survey(quick: bool): DrillSurveyRequest -> DrillSurveyReply;
         /// The notification channels and their queues.
         notifies(): NotifiesRequest -> NotifiesReply;
     }
@@ -165,6 +170,29 @@ impl Cluster {
             expect_term: now.term,
         };
         self.call_any(Retry::Deduplicated, body, rpc!(move_leader))
+            .await
+    }
+
+    /// Starts a step of a drill. The request names the epoch, so a repeated attempt has no effect.
+    pub async fn drill_step(&mut self, body: DrillStepRequest) -> Result<DrillStepReply, Failure> {
+        let by = caller_identity();
+        let body = DrillStepRequest { by, ..body };
+        self.call_any(Retry::Deduplicated, body, rpc!(drill_step))
+            .await
+    }
+
+    /// Ends the step that began in `epoch`, and tests the new owner.
+    pub async fn drill_result(
+        &self,
+        drill: String,
+        epoch: u64,
+    ) -> Result<DrillResultReply, Failure> {
+        let mut patient = self.clone();
+        patient.extend_timeout(DRILL_RESULT_TIMEOUT);
+        let by = caller_identity();
+        let body = DrillResultRequest { drill, epoch, by };
+        patient
+            .call_any(Retry::Idempotent, body, rpc!(drill_result))
             .await
     }
 

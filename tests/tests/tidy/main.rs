@@ -13,6 +13,7 @@ const PLATFORM_SELECTORS: &[&str] = &[
     "agent/address/src/lib.rs",
     "agent/check/src/lib.rs",
     "agent/os/src/clock.rs",
+    "agent/os/src/fault.rs",
     "agent/os/src/fs.rs",
     "agent/os/src/ipc.rs",
     "agent/os/src/lib.rs",

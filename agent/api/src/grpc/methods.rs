@@ -117,6 +117,12 @@ methods! {
     Plan plan(PlanRequest) -> PlanReply: OPERATOR change leader admin::plan;
     MoveLeader move_leader(MoveLeaderRequest) -> MoveLeaderReply: OPERATOR change leader admin::leadership::move_leader;
 
+    // Failover drill
+    DrillSurvey drill_survey(DrillSurveyRequest) -> DrillSurveyReply: ADMIN read leader drills.drill_survey;
+    DrillStep drill_step(DrillStepRequest) -> DrillStepReply: ADMIN change leader drills.drill_step;
+    DrillResult drill_result(DrillResultRequest) -> DrillResultReply: ADMIN audited leader drills.drill_result;
+    DrillOnNode drill_on_node(DrillOnNodeRequest) -> DrillOnNodeReply: MEMBER read local drills.drill_on_node;
+
     // Sessions and the connection history
     Sessions sessions(SessionsRequest) -> SessionsReply: VIEWER read leader admin::sessions::sessions;
     EndSessions end_sessions(EndSessionsRequest) -> EndSessionsReply: OPERATOR change leader admin::sessions::end_sessions;

@@ -95,6 +95,10 @@ const CELLS: &str = "
     Control/Lock              --oal--OA
     Control/Plan              --oal--OA
     Control/MoveLeader        --oal--OA
+    Control/DrillSurvey       ---al---A
+    Control/DrillStep         ---al---A
+    Control/DrillResult       ---al---A
+    Control/DrillOnNode       -----m---
     Control/ClearCounters     --oal--OA
     Control/Apply             ---al---A
     Control/Rollback          ---al---A

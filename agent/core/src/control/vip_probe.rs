@@ -20,7 +20,7 @@
 
 mod schedule;
 
-pub use schedule::{ProbeContext, ProbeOutcome, ProbeTarget, Schedule};
+pub use schedule::{ProbeContext, ProbeOutcome, ProbeTarget, Schedule, ports, source};
 
 use crate::base::id::Epoch;
 use crate::base::network::Network;

@@ -2,6 +2,7 @@
 
 mod control;
 
+pub(crate) use control::show;
 pub use control::{disable, query, start, stop};
 
 use super::{Commands, ServiceState};

@@ -8,6 +8,7 @@
 mod control;
 mod event_log;
 
+pub(crate) use control::restarts_after_failure;
 pub use control::{configure, disable, program, query, register, start, stop, unregister};
 pub use event_log::{EventLog, register_event_source, unregister_event_source};
 

@@ -3,6 +3,7 @@
 pub(crate) mod accept;
 pub(crate) mod connect;
 pub(crate) mod delivery;
+mod drill_transfer;
 mod proxy_protocol;
 pub(crate) mod relay;
 mod session;

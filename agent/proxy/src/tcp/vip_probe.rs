@@ -3,9 +3,11 @@
 //! Only a connection from a member's address and a probe's source port is inspected. Unless it
 //! begins with a probe's request, it is admitted like any other, with its bytes unread.
 
+use super::drill_transfer;
 use super::stream::{Accepted, Stream};
 use crate::probe_state::Counted;
 use crate::worker::Worker;
+use ha_core::control::drill::{IDENTIFY_REQUEST, TRANSFER_REQUEST, TRANSFER_TIMEOUT};
 use ha_core::control::vip_probe::{
     FULL_REQUEST, GREETING, PADDING, SMALL_REQUEST, SOURCE_PORTS, STEP_TIMEOUT,
 };
@@ -21,6 +23,12 @@ use tokio::time::timeout;
 
 /// Longer than a probe's own timeouts, so that a slow probe is not taken for a client.
 const PATIENCE: Duration = STEP_TIMEOUT.saturating_mul(3);
+const REQUESTS: [&[u8; 16]; 4] = [
+    SMALL_REQUEST,
+    FULL_REQUEST,
+    IDENTIFY_REQUEST,
+    TRANSFER_REQUEST,
+];
 /// A removed member may probe once more before it notices its removal.
 const FORMER_MEMBER_FOR: Duration = Duration::from_secs(10);
 /// Concurrent inspections. Further connections from the probes' ports are reset.
@@ -61,9 +69,13 @@ pub(super) fn inspect(
         // A probe sends its request in one segment.
         let peek = poll_fn(|cx| stream.poll_peek(cx, &mut request));
         match timeout(PATIENCE, peek).await {
-            Ok(Ok(_)) if [SMALL_REQUEST, FULL_REQUEST].contains(&&request) => {
+            Ok(Ok(_)) if REQUESTS.contains(&&request) => {
+                let within = match request == *TRANSFER_REQUEST {
+                    true => PATIENCE + TRANSFER_TIMEOUT,
+                    false => PATIENCE,
+                };
                 // The standby judges the result, so an error needs no handling here.
-                let _ = timeout(PATIENCE, answer(&worker, &mut stream)).await;
+                let _ = timeout(within, answer(&worker, &mut stream)).await;
                 worker.prepare_abort(&stream);
             }
             // A probe that has given up has reset the connection.
@@ -81,8 +93,16 @@ async fn answer(worker: &Worker, stream: &mut Stream) -> io::Result<()> {
     let mut request = [0; SMALL_REQUEST.len()];
     stream.read_exact(&mut request).await?;
     may_serve()?;
-    stream.write_all(GREETING).await?;
-    if request == *FULL_REQUEST {
+    if [IDENTIFY_REQUEST, TRANSFER_REQUEST].contains(&&request) {
+        let node = worker.shared.probes.node.get().copied().unwrap_or_default();
+        let greeting = [*GREETING, node.0.into_bytes()];
+        stream.write_all(greeting.as_flattened()).await?;
+    } else {
+        stream.write_all(GREETING).await?;
+    }
+    if request == *TRANSFER_REQUEST {
+        drill_transfer::exchange(stream, may_serve).await?;
+    } else if request == *FULL_REQUEST {
         let mut padding = vec![0; PADDING.iter().sum()];
         stream.read_exact(&mut padding).await?;
         for size in PADDING {

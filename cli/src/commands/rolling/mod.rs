@@ -25,7 +25,7 @@ use ha_os::process::StopSignal;
 
 mod command;
 mod node;
-mod plan;
+pub(super) mod plan;
 
 use node::{NodeStep, StepTimes};
 

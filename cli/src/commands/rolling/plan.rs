@@ -47,13 +47,13 @@ pub(super) fn next(status: &StatusReply, left: &mut Vec<String>, leader_last: bo
 }
 
 /// Whether the server accepts clients. `ready --wait` is stricter and rejects `UP 2/3`.
-pub(super) fn serves(server: &ServerStatus) -> bool {
+pub(in crate::commands) fn serves(server: &ServerStatus) -> bool {
     server.status.starts_with("UP") || server.status == "no check"
 }
 
 /// Whether the node is a voter or a learner by design. Nodes beyond seven voters stay learners, as
 /// does one node of an even-sized cluster.
-pub(super) fn is_healthy(status: &StatusReply, node: &NodeStatus) -> bool {
+pub(in crate::commands) fn is_healthy(status: &StatusReply, node: &NodeStatus) -> bool {
     let votes = |n: &NodeStatus| ["leader", "follower"].contains(&n.state.as_str());
     votes(node)
         || (node.state == "learner"

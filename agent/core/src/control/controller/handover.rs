@@ -334,7 +334,8 @@ impl Controller {
             HandoverReason::NotEligible(self.own.why_not.clone())
         } else if self.settings.role == Role::Witness {
             HandoverReason::Witness
-        } else if !self.own.eligible && settled {
+        } else if !self.own.eligible && (settled || self.holding.is_none_or(|h| h.last_resort)) {
+            // A leader that has never been able to serve only prolongs the outage by waiting.
             HandoverReason::NotEligible(self.own.why_not.clone())
         } else if let Some(order) = self
             .facts
@@ -364,6 +365,7 @@ impl Controller {
         let preferred = self.facts.member_named(prefer)?.id;
         if preferred == self.settings.me
             || self.gave_up_vip(preferred)
+            || crate::control::drill::is_running(&self.facts)
             || !self
                 .successors()
                 .any(|n| n == preferred && self.facts.may_lead(n))

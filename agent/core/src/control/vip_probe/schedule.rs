@@ -356,7 +356,7 @@ fn owner(facts: &Facts) -> Option<(NodeId, Epoch)> {
 
 /// The member's address from which to probe `vip`, and whether it is in the VIP's subnet. A loopback
 /// VIP is not probed, because it leads to this machine.
-fn source(member: &Member, vip: &VirtualIp) -> Option<(IpAddr, bool)> {
+pub fn source(member: &Member, vip: &VirtualIp) -> Option<(IpAddr, bool)> {
     let subnet = Network::of(vip.address, vip.prefix);
     let own = [member.listen.ip(), member.address].map(|ip| ip.to_canonical());
     own.into_iter()
@@ -366,7 +366,8 @@ fn source(member: &Member, vip: &VirtualIp) -> Option<(IpAddr, bool)> {
         .max_by_key(|(_, in_subnet)| *in_subnet)
 }
 
-fn ports(facts: &Facts, vip: &VirtualIp) -> BTreeSet<u16> {
+/// The TCP ports of `vip` to probe. A long range is represented by its first and last port.
+pub fn ports(facts: &Facts, vip: &VirtualIp) -> BTreeSet<u16> {
     let frontends = facts.config.frontends.iter();
     let frontends = frontends.filter(|f| f.virtual_ips.contains(&vip.name));
     let ranges = frontends.flat_map(|f| &f.listeners);

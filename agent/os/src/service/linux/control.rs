@@ -13,7 +13,12 @@ const UNIT: &str = "ha-agent.service";
 /// # Errors
 /// `Unsupported` if this machine does not run systemd.
 pub fn query() -> io::Result<Status> {
-    systemctl(&["show", "--property=LoadState,ActiveState", UNIT]).map(|shown| status_in(&shown))
+    show("LoadState,ActiveState").map(|shown| status_in(&shown))
+}
+
+/// One `Name=value` line for each of the comma-separated `properties` of the unit.
+pub(crate) fn show(properties: &str) -> io::Result<String> {
+    systemctl(&["show", &format!("--property={properties}"), UNIT])
 }
 
 fn status_in(shown: &str) -> Status {

@@ -68,6 +68,19 @@ pub fn program() -> io::Result<Option<OsString>> {
     })
 }
 
+/// Whether the SCM restarts the service after each failure, however many there have been.
+pub(crate) fn restarts_after_failure() -> io::Result<bool> {
+    explained("read the recovery actions of", || {
+        let service = open_installed(ServiceAccess::QUERY_CONFIG)?;
+        let start_type = service.query_config().map_err(os_error)?.start_type;
+        let recovery = service.get_failure_actions().map_err(os_error)?;
+        let actions = recovery.actions.unwrap_or_default();
+        let restarts = |action: &ServiceAction| action.action_type == ServiceActionType::Restart;
+        let is_enabled = start_type != ServiceStartType::Disabled;
+        Ok(is_enabled && !actions.is_empty() && actions.iter().all(restarts))
+    })
+}
+
 /// Creates the service for `program`, as LocalSystem and with automatic start. An existing service
 /// is changed accordingly.
 ///

@@ -1,0 +1,122 @@
+//! Tests from a standby that the VIP owner answers on every port and transfers data intact.
+
+use super::probe::greet;
+use futures_util::{StreamExt as _, stream};
+use ha_core::base::id::NodeId;
+use ha_core::base::time::Instant;
+use ha_core::base::units::millis;
+use ha_core::control::drill::{
+    IDENTIFY_REQUEST, TRANSFER_BYTES, TRANSFER_CHUNK, TRANSFER_REQUEST, TRANSFER_TIMEOUT, fill,
+};
+use ha_core::control::vip_probe::{ProbeTarget, STEP_TIMEOUT};
+use ha_core::state::Facts;
+use ha_os::boot_now;
+use ha_proto::control as pb;
+use ring::digest::{Context as Hash, SHA256, SHA256_OUTPUT_LEN};
+use std::io;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+/// Ports whose turn comes later than this are reported as not tested.
+const PORTS_WITHIN: Duration = Duration::from_secs(10);
+const PORTS_AT_ONCE: usize = 8;
+
+pub(super) async fn run(facts: &Facts, targets: Vec<ProbeTarget>) -> pb::DrillCheck {
+    let deadline = boot_now() + PORTS_WITHIN;
+    let tests = stream::iter(targets.clone()).map(|target| test_port(target, deadline));
+    let answers: Vec<_> = tests.buffered(PORTS_AT_ONCE).collect().await;
+    let reachable = answers.iter().position(Result::is_ok);
+    let mut done = pb::DrillTransfer {
+        bytes: TRANSFER_BYTES as u64,
+        ..pb::DrillTransfer::default()
+    };
+    let transferred = match reachable {
+        Some(index) => transfer(facts, targets[index], &mut done).await,
+        None => Err("no port is reachable".to_owned()),
+    };
+    done.error = transferred.err().unwrap_or_default();
+    let ports = targets
+        .iter()
+        .zip(answers)
+        .map(|(target, answer)| pb::DrillPort {
+            address: target.at.to_string(),
+            answered_by: answer
+                .as_ref()
+                .map(|n| facts.node_name(*n))
+                .unwrap_or_default(),
+            error: answer.err().unwrap_or_default(),
+        });
+    pb::DrillCheck {
+        ports: ports.collect(),
+        transfer: Some(done),
+        ..pb::DrillCheck::default()
+    }
+}
+
+/// Tries twice, because a source port may meet the remains of a connection that a fault cut.
+async fn connect(target: ProbeTarget, request: &[u8; 16]) -> Result<(TcpStream, NodeId), String> {
+    match greet(target, request, STEP_TIMEOUT).await {
+        Ok(greeted) => Ok(greeted),
+        Err(_) => greet(target, request, STEP_TIMEOUT).await,
+    }
+}
+
+async fn test_port(target: ProbeTarget, deadline: Instant) -> Result<NodeId, String> {
+    if boot_now() > deadline {
+        return Err(format!("not tested within {PORTS_WITHIN:?}"));
+    }
+    Ok(connect(target, IDENTIFY_REQUEST).await?.1)
+}
+
+async fn transfer(
+    facts: &Facts,
+    target: ProbeTarget,
+    done: &mut pb::DrillTransfer,
+) -> Result<(), String> {
+    let (mut stream, node) = connect(target, TRANSFER_REQUEST).await?;
+    done.answered_by = facts.node_name(node);
+    let why = match tokio::time::timeout(TRANSFER_TIMEOUT, exchange(&mut stream, done)).await {
+        Ok(Ok(())) => return Ok(()),
+        Ok(Err(error)) => error.kind().to_string(),
+        Err(_) => {
+            format!("not finished within {TRANSFER_TIMEOUT:?}; check the MTU and the offloads")
+        }
+    };
+    let direction = match done.upload_received.is_empty() {
+        true => "upload to",
+        false => "download from",
+    };
+    Err(format!("the {direction} {} failed: {why}", target.at))
+}
+
+async fn exchange(stream: &mut TcpStream, done: &mut pb::DrillTransfer) -> io::Result<()> {
+    let (mut chunk, mut digest) = (vec![0; TRANSFER_CHUNK], [0; SHA256_OUTPUT_LEN]);
+    let (began, mut hash) = (boot_now(), Hash::new(&SHA256));
+    let mut state = began.0;
+    for _ in 0..TRANSFER_BYTES / TRANSFER_CHUNK {
+        fill(&mut state, &mut chunk);
+        hash.update(&chunk);
+        stream.write_all(&chunk).await?;
+        tokio::task::yield_now().await;
+    }
+    done.upload_sent = hex(hash.finish().as_ref());
+    stream.read_exact(&mut digest).await?;
+    done.upload_received = hex(&digest);
+    done.upload_ms = millis(boot_now().saturating_since(began));
+
+    let (began, mut hash) = (boot_now(), Hash::new(&SHA256));
+    for _ in 0..TRANSFER_BYTES / TRANSFER_CHUNK {
+        stream.read_exact(&mut chunk).await?;
+        hash.update(&chunk);
+    }
+    done.download_received = hex(hash.finish().as_ref());
+    stream.read_exact(&mut digest).await?;
+    done.download_sent = hex(&digest);
+    done.download_ms = millis(boot_now().saturating_since(began));
+    Ok(())
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -1,0 +1,193 @@
+//! Records who answers for the virtual IPs during one step of a drill, by TCP and by ARP.
+
+use super::probe::greet;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use ha_address::{ArpAnswer, VirtualIps, format_mac};
+use ha_api::context::Context;
+use ha_core::base::id::Epoch;
+use ha_core::base::time::Instant;
+use ha_core::base::units::millis;
+use ha_core::control::drill::{self, IDENTIFY_REQUEST, Timeline};
+use ha_core::control::vip_probe::ProbeTarget;
+use ha_os::boot_now;
+use ha_proto::control as pb;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::MissedTickBehavior;
+
+/// The interval between connections, and so the resolution of the downtime.
+const CONNECT_INTERVAL: Duration = Duration::from_millis(25);
+/// Keeps at most half of the probe's source ports busy during an outage.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
+/// A watch that nobody collects ends after this long. `ha-cli` gives up on a step earlier.
+const WATCH_MAX: Duration = Duration::from_secs(180);
+/// The shortest and the longest observation before the fault.
+const BASELINE_MIN: Duration = Duration::from_millis(200);
+const BASELINE_MAX: Duration = Duration::from_secs(2);
+/// Each watched address needs a thread.
+const ADDRESSES_MAX: usize = 16;
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(super) struct Watch {
+    /// The epoch of the owner before the step.
+    pub(super) epoch: Epoch,
+    cx: Arc<Context>,
+    began: Instant,
+    is_stopped: AtomicBool,
+    /// By protocol and address.
+    timelines: Mutex<BTreeMap<(&'static str, IpAddr), Timeline>>,
+    errors: Mutex<Vec<String>>,
+}
+
+impl Watch {
+    /// `target` is the port to connect to, or the reason why there is none.
+    pub(super) fn start(
+        cx: &Arc<Context>,
+        addresses: &Arc<dyn VirtualIps>,
+        epoch: Epoch,
+        target: Result<ProbeTarget, String>,
+    ) -> Arc<Watch> {
+        let watch = Arc::new(Watch {
+            epoch,
+            cx: cx.clone(),
+            began: boot_now(),
+            is_stopped: AtomicBool::new(false),
+            timelines: Mutex::default(),
+            errors: Mutex::default(),
+        });
+        match target {
+            Ok(target) => {
+                watch.update("tcp", target.at.ip(), |_| {});
+                let connecting = watch.clone().connect_repeatedly(target);
+                cx.env.tasks.spawn("drill-watch", Box::pin(connecting));
+            }
+            Err(why) => lock(&watch.errors).push(format!("TCP is not observed: {why}")),
+        }
+        let facts = cx.consensus.facts();
+        for vip in facts.config.virtual_ips.iter().take(ADDRESSES_MAX) {
+            let (watch, addresses, address) = (watch.clone(), addresses.clone(), vip.address);
+            tokio::task::spawn_blocking(move || watch.ask_repeatedly(&*addresses, address));
+        }
+        watch
+    }
+
+    pub(super) fn stop(&self) {
+        self.is_stopped.store(true, Relaxed);
+    }
+
+    fn is_active(&self) -> bool {
+        !self.is_stopped.load(Relaxed)
+            && boot_now().saturating_since(self.began) < WATCH_MAX
+            && drill::is_running(&self.cx.consensus.facts())
+    }
+
+    fn update(&self, protocol: &'static str, address: IpAddr, change: impl FnOnce(&mut Timeline)) {
+        change(
+            lock(&self.timelines)
+                .entry((protocol, address))
+                .or_default(),
+        );
+    }
+
+    /// Waits until the owner has answered a connection, or is overdue.
+    pub(super) async fn first_observations(&self) -> pb::DrillObservation {
+        tokio::time::sleep(BASELINE_MIN).await;
+        loop {
+            let seen = self.observation();
+            let is_pending = |t: &pb::DrillTimeline| t.protocol == "tcp" && t.runs.is_empty();
+            let is_overdue = boot_now().saturating_since(self.began) > BASELINE_MAX;
+            if is_overdue || !seen.timelines.iter().any(is_pending) {
+                return seen;
+            }
+            tokio::time::sleep(CONNECT_INTERVAL).await;
+        }
+    }
+
+    pub(super) fn observation(&self) -> pb::DrillObservation {
+        let since = |at: Instant| millis(at.saturating_since(self.began));
+        let run = |run: &drill::Run| pb::DrillRun {
+            from: run.from.clone(),
+            first_ms: since(run.first),
+            last_ms: since(run.last),
+            answers: run.answers,
+            announced: run.announced,
+        };
+        let timelines = lock(&self.timelines);
+        let timelines = timelines
+            .iter()
+            .map(|((protocol, address), timeline)| pb::DrillTimeline {
+                protocol: (*protocol).to_owned(),
+                address: address.to_string(),
+                runs: timeline.runs.iter().map(run).collect(),
+                longest_gap_ms: millis(timeline.longest_gap),
+            });
+        pb::DrillObservation {
+            node: self.cx.member.name.clone(),
+            errors: lock(&self.errors).clone(),
+            timelines: timelines.collect(),
+        }
+    }
+
+    /// Starts connections at a fixed rate, so that an unanswered one does not delay the next.
+    async fn connect_repeatedly(self: Arc<Self>, target: ProbeTarget) {
+        let mut ticks = tokio::time::interval(CONNECT_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let connect = || async move {
+            let asked = boot_now();
+            let greeted = greet(target, IDENTIFY_REQUEST, CONNECT_TIMEOUT).await;
+            greeted.ok().map(|(_, node)| (node, asked, boot_now()))
+        };
+        let mut pending = FuturesUnordered::new();
+        while self.is_active() {
+            tokio::select! {
+                biased;
+                Some(answer) = pending.next() => {
+                    if let Some((node, asked, at)) = answer {
+                        let name = self.cx.consensus.facts().node_name(node);
+                        self.update("tcp", target.at.ip(), |t| t.record(&name, asked, at, false));
+                    }
+                }
+                _ = ticks.tick() => pending.push(connect()),
+            }
+        }
+    }
+
+    /// Blocks until the watch ends. A node does not receive its own answers, so it records its own
+    /// ownership in their place. It does so one round late, after the frames that were queued.
+    fn ask_repeatedly(&self, addresses: &dyn VirtualIps, address: IpAddr) {
+        let mut owned = false;
+        let mut report = |answers: &[ArpAnswer]| {
+            let (now, owns) = (boot_now(), self.has_taken_over());
+            self.update("arp", address, |timeline| {
+                for answer in answers {
+                    timeline.record(&format_mac(answer.mac), now, now, answer.is_announcement);
+                }
+                if owned && owns {
+                    timeline.record(&self.cx.member.name, now, now, false);
+                }
+            });
+            owned = owns;
+            self.is_active()
+        };
+        if let Err(error) = addresses.watch_arp(address, &mut report) {
+            lock(&self.errors).push(format!("ARP for {address} is not observed: {error}"));
+        }
+    }
+
+    fn has_taken_over(&self) -> bool {
+        let facts = self.cx.consensus.facts();
+        let owner = facts.holder.as_ref();
+        owner.is_some_and(|owner| {
+            owner.node == self.cx.member.id
+                && owner.epoch > self.epoch
+                && owner.epoch.0 == self.cx.consensus.raft_status().term
+        })
+    }
+}

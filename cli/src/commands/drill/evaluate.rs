@@ -1,0 +1,437 @@
+//! Turns what the nodes observed during a step into its verdict.
+
+use ha_core::control::drill::Fault;
+use ha_proto::control::{
+    DrillCheck, DrillObservation, DrillPort, DrillResultReply, DrillRun, DrillTimeline,
+    DrillTransfer,
+};
+use serde::Serialize;
+
+use super::plan::Step;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Verdict {
+    Passed,
+    Failed,
+    Skipped,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct StepReport {
+    pub(super) node: String,
+    pub(super) step: Fault,
+    pub(super) result: Verdict,
+    /// Why the step failed or was skipped.
+    pub(super) reasons: Vec<String>,
+    /// What was not observed, although the verdict stands.
+    pub(super) notes: Vec<String>,
+    pub(super) new_owner: Option<String>,
+    pub(super) downtime_ms: Option<u64>,
+    /// `None` if nothing was observed.
+    pub(super) double_answers: Option<Vec<String>>,
+    pub(super) ports: Vec<DrillPort>,
+    pub(super) transfer: Option<DrillTransfer>,
+    pub(super) observations: Vec<DrillObservation>,
+}
+
+impl StepReport {
+    /// A step without observations.
+    pub(super) fn without_data(step: &Step, result: Verdict, reason: &str) -> StepReport {
+        StepReport {
+            reasons: vec![reason.to_owned()],
+            result,
+            ..StepReport::empty(step)
+        }
+    }
+
+    fn empty(step: &Step) -> StepReport {
+        StepReport {
+            node: step.node.clone(),
+            step: step.fault,
+            result: Verdict::Passed,
+            reasons: Vec::new(),
+            notes: Vec::new(),
+            new_owner: None,
+            downtime_ms: None,
+            double_answers: None,
+            ports: Vec::new(),
+            transfer: None,
+            observations: Vec::new(),
+        }
+    }
+
+    fn observed(
+        step: &Step,
+        observations: &[DrillObservation],
+        doubles: Vec<String>,
+    ) -> StepReport {
+        let mut report = StepReport::empty(step);
+        for double in &doubles {
+            report.fail(format!("double answer: {double}"));
+        }
+        report.double_answers = Some(doubles);
+        for seen in observations {
+            let notes = seen
+                .errors
+                .iter()
+                .map(|error| format!("{}: {error}", seen.node));
+            report.notes.extend(notes);
+        }
+        report.observations = observations.to_vec();
+        report
+    }
+
+    pub(super) fn fail(&mut self, reason: String) {
+        self.result = Verdict::Failed;
+        self.reasons.push(reason);
+    }
+
+    /// Whether further faults could do harm, or would be pointless.
+    pub(super) fn ends_the_drill(&self) -> bool {
+        let is_double = self
+            .double_answers
+            .as_ref()
+            .is_some_and(|all| !all.is_empty());
+        is_double || (self.result == Verdict::Failed && self.new_owner.is_none())
+    }
+}
+
+/// Each timeline of one protocol, with its observer.
+fn timelines<'a>(
+    observations: &'a [DrillObservation],
+    protocol: &str,
+) -> Vec<(&'a str, &'a DrillTimeline)> {
+    let of = |seen: &'a DrillObservation| seen.timelines.iter().map(|t| (seen.node.as_str(), t));
+    let all = observations.iter().flat_map(of);
+    all.filter(|(_, t)| t.protocol == protocol).collect()
+}
+
+/// Describes each timeline in which `find` finds two machines.
+fn double_answers(
+    observations: &[DrillObservation],
+    find: impl Fn(&[DrillRun]) -> Option<&[DrillRun]>,
+) -> Vec<String> {
+    let all = [
+        timelines(observations, "arp"),
+        timelines(observations, "tcp"),
+    ]
+    .concat();
+    let describe = |(observer, timeline): (&str, &DrillTimeline)| {
+        let [first, second] = find(&timeline.runs)? else {
+            return None;
+        };
+        Some(format!(
+            "{observer} saw both {} and {} answer {} for {}",
+            first.from,
+            second.from,
+            timeline.protocol.to_uppercase(),
+            timeline.address
+        ))
+    };
+    all.into_iter().filter_map(describe).collect()
+}
+
+/// The first two runs of which the second is by a machine that another had already replaced.
+fn first_return(runs: &[DrillRun]) -> Option<&[DrillRun]> {
+    let returns = |at: &usize| runs[..*at].iter().any(|run| run.from == runs[*at].from);
+    (1..runs.len()).find(returns).map(|at| &runs[at - 1..=at])
+}
+
+/// The verdict on a step that the agents did not start, because the VIP was already faulty.
+pub(super) fn not_started(step: &Step, observations: &[DrillObservation]) -> StepReport {
+    let doubles = double_answers(observations, |runs| runs.get(..2));
+    let mut report = StepReport::observed(step, observations, doubles);
+    if report.result == Verdict::Passed {
+        report.fail(format!(
+            "no other node reached the VIP on {} before the step: check its firewall with `ha-agent preflight`",
+            step.node
+        ));
+    }
+    report
+}
+
+pub(super) fn evaluate(step: &Step, result: &DrillResultReply) -> StepReport {
+    let (owner, observations) = (result.owner.as_str(), &result.observations);
+    let has_moved = owner != step.node;
+    // An owner that has won the VIP back answers last by right.
+    let ignored = usize::from(!has_moved);
+    let doubles = double_answers(observations, |runs| {
+        first_return(&runs[..runs.len().saturating_sub(ignored)])
+    });
+    let mut report = StepReport::observed(step, observations, doubles);
+    report.new_owner = Some(owner.to_owned());
+    judge_downtime(&mut report, owner, observations);
+    judge_arp(&mut report, owner, observations);
+    judge_check(
+        &mut report,
+        owner,
+        &result.check.clone().unwrap_or_default(),
+    );
+    if !has_moved && step.fault == Fault::Kill && report.result == Verdict::Passed {
+        report.result = Verdict::Skipped;
+        let why = "the restarted agent won the VIP back, so the step shows no failover";
+        report.reasons.push(why.to_owned());
+    } else if !has_moved {
+        report.fail(format!(
+            "{owner} owns the VIP after the step: see `ha-cli failovers`"
+        ));
+    }
+    report
+}
+
+fn judge_downtime(report: &mut StepReport, owner: &str, observations: &[DrillObservation]) {
+    let mut watched = timelines(observations, "tcp");
+    // The new owner's own connections do not cross the network.
+    if watched
+        .iter()
+        .any(|(observer, t)| *observer != owner && !t.runs.is_empty())
+    {
+        watched.retain(|(observer, _)| *observer != owner);
+    }
+    for (observer, timeline) in &watched {
+        let address = &timeline.address;
+        match timeline.runs.last() {
+            None => report
+                .notes
+                .push(format!("{observer} never reached {address}")),
+            Some(run) if run.from == owner => {}
+            Some(_) => report.fail(format!("{observer} did not reach {address} on {owner}")),
+        }
+    }
+    watched.retain(|(_, timeline)| !timeline.runs.is_empty());
+    if watched.is_empty() {
+        return report.fail("no node measured the downtime".to_owned());
+    }
+    let has_ended = |t: &DrillTimeline| t.runs.last().is_some_and(|run| run.from == owner);
+    if watched.iter().all(|(_, timeline)| has_ended(timeline)) {
+        report.downtime_ms = watched.iter().map(|(_, t)| t.longest_gap_ms).max();
+    }
+}
+
+/// The observers' own probes refresh their ARP caches. Clients depend on the gratuitous ARP.
+fn judge_arp(report: &mut StepReport, owner: &str, observations: &[DrillObservation]) {
+    let mut watched = timelines(observations, "arp");
+    if watched.is_empty() {
+        return report.fail("no node could watch ARP for double answers".to_owned());
+    }
+    watched.retain(|(observer, timeline)| *observer != owner && timeline.runs.len() > 1);
+    if watched.is_empty() && owner != report.node {
+        let note =
+            format!("no third node on the segment could check the gratuitous ARP of {owner}");
+        report.notes.push(note);
+    }
+    for (observer, timeline) in watched {
+        if !timeline.runs[1..].iter().any(|run| run.announced) {
+            report.fail(format!(
+                "{observer} received no gratuitous ARP for {} from {owner}, so clients keep the old MAC address: check the switch's ARP inspection",
+                timeline.address
+            ));
+        }
+    }
+}
+
+fn judge_check(report: &mut StepReport, owner: &str, check: &DrillCheck) {
+    report.ports.clone_from(&check.ports);
+    report.transfer.clone_from(&check.transfer);
+    let Some(transfer) = &check.transfer else {
+        return report.fail(format!("no node could test the ports: {}", check.error));
+    };
+    for port in check.ports.iter().filter(|port| port.answered_by != owner) {
+        let why = match port.error.as_str() {
+            "" => format!("{} answers", port.answered_by),
+            error => error.to_owned(),
+        };
+        let (from, address) = (&check.node, &port.address);
+        report.fail(format!("{from} cannot reach {address} on {owner}: {why}"));
+    }
+    if let Some(why) = transfer_problem(transfer, owner) {
+        report.fail(format!(
+            "the transfer between {} and {owner} failed: {why}",
+            check.node
+        ));
+    }
+}
+
+pub(super) fn transfer_problem(transfer: &DrillTransfer, owner: &str) -> Option<String> {
+    let differ = |sent: &str, received: &str| sent.is_empty() || sent != received;
+    if !transfer.error.is_empty() {
+        Some(transfer.error.clone())
+    } else if transfer.answered_by != owner {
+        Some(format!("{} answered", transfer.answered_by))
+    } else if differ(&transfer.upload_sent, &transfer.upload_received) {
+        Some("the upload was corrupted".to_owned())
+    } else if differ(&transfer.download_sent, &transfer.download_received) {
+        Some("the download was corrupted".to_owned())
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each character of `runs` is a machine. A capital letter is a run with a gratuitous ARP.
+    fn timeline(protocol: &str, runs: &str, longest_gap_ms: u64) -> DrillTimeline {
+        let run = |from: char| DrillRun {
+            from: from.to_lowercase().to_string(),
+            announced: from.is_uppercase(),
+            ..DrillRun::default()
+        };
+        DrillTimeline {
+            protocol: protocol.to_owned(),
+            address: "10.0.0.100".to_owned(),
+            runs: runs.chars().map(run).collect(),
+            longest_gap_ms,
+        }
+    }
+
+    /// A clean failover from a, whose MAC address is x, to b, whose MAC address is y.
+    fn clean() -> DrillResultReply {
+        let seen = |node: &str, arp, gap| DrillObservation {
+            node: node.to_owned(),
+            timelines: vec![timeline("arp", arp, 0), timeline("tcp", "ab", gap)],
+            ..DrillObservation::default()
+        };
+        DrillResultReply {
+            owner: "b".to_owned(),
+            observations: vec![seen("b", "xb", 900), seen("c", "xY", 400)],
+            check: Some(DrillCheck {
+                node: "c".to_owned(),
+                ports: vec![DrillPort {
+                    address: "10.0.0.100:515".to_owned(),
+                    answered_by: "b".to_owned(),
+                    ..DrillPort::default()
+                }],
+                transfer: Some(DrillTransfer {
+                    answered_by: "b".to_owned(),
+                    upload_sent: "1".to_owned(),
+                    upload_received: "1".to_owned(),
+                    download_sent: "2".to_owned(),
+                    download_received: "2".to_owned(),
+                    ..DrillTransfer::default()
+                }),
+                ..DrillCheck::default()
+            }),
+        }
+    }
+
+    fn step(node: &str, fault: Fault) -> Step {
+        Step {
+            node: node.to_owned(),
+            fault,
+            skip: None,
+        }
+    }
+
+    fn judged(change: impl FnOnce(&mut DrillResultReply)) -> StepReport {
+        let mut result = clean();
+        change(&mut result);
+        evaluate(&step("a", Fault::Suspend), &result)
+    }
+
+    #[track_caller]
+    fn fails(reason: &str, change: impl FnOnce(&mut DrillResultReply)) -> StepReport {
+        let report = judged(change);
+        assert_eq!(report.result, Verdict::Failed);
+        assert!(
+            report.reasons.iter().any(|r| r.contains(reason)),
+            "{:?}",
+            report.reasons
+        );
+        report
+    }
+
+    #[test]
+    fn a_clean_failover_passes_with_the_downtime_of_the_third_node() {
+        let report = judged(|_| {});
+        assert_eq!(
+            (report.result, report.downtime_ms),
+            (Verdict::Passed, Some(400))
+        );
+        assert_eq!(
+            (report.double_answers, report.notes),
+            (Some(vec![]), vec![])
+        );
+        let alone = judged(|r| drop(r.observations.pop()));
+        assert_eq!(
+            (alone.result, alone.downtime_ms),
+            (Verdict::Passed, Some(900))
+        );
+        assert!(alone.notes[0].contains("gratuitous ARP"));
+    }
+
+    #[test]
+    fn an_old_owner_that_answers_again_is_a_double_answer() {
+        for (observer, index, protocol, runs, text) in [
+            (1, 0, "arp", "xYxy", "c saw both y and x answer ARP"),
+            (1, 0, "arp", "xYx", "c saw both y and x answer ARP"),
+            (0, 0, "arp", "xbxb", "b saw both b and x answer ARP"),
+            (1, 1, "tcp", "abab", "c saw both b and a answer TCP"),
+        ] {
+            let report = fails(text, |r| {
+                r.observations[observer].timelines[index] = timeline(protocol, runs, 0);
+            });
+            assert!(report.ends_the_drill());
+        }
+    }
+
+    #[test]
+    fn missing_evidence_fails_the_step() {
+        let stuck = fails("c did not reach", |r| {
+            r.observations[1].timelines[1].runs.truncate(1)
+        });
+        assert_eq!(stuck.downtime_ms, None);
+        fails("no gratuitous ARP", |r| {
+            r.observations[1].timelines[0] = timeline("arp", "Xy", 0)
+        });
+        fails("could watch ARP", |r| r.observations.clear());
+        fails("measured the downtime", |r| r.observations.clear());
+        fails("could test the ports", |r| r.check = None);
+    }
+
+    #[test]
+    fn a_closed_port_or_a_corrupt_transfer_fails_the_step_but_not_the_next() {
+        let closed = fails("cannot reach 10.0.0.100:515 on b: refused", |r| {
+            let port = &mut r.check.as_mut().unwrap().ports[0];
+            (port.answered_by, port.error) = (String::new(), "refused".to_owned());
+        });
+        assert!(!closed.ends_the_drill());
+        fn transfer(result: &mut DrillResultReply) -> &mut DrillTransfer {
+            result.check.as_mut().unwrap().transfer.as_mut().unwrap()
+        }
+        fails("upload was corrupted", |r| {
+            transfer(r).upload_received.push('0')
+        });
+        fails("download was corrupted", |r| {
+            transfer(r).download_received.push('0')
+        });
+        fails("a answered", |r| transfer(r).answered_by = "a".to_owned());
+    }
+
+    #[test]
+    fn a_step_after_which_the_old_owner_has_the_vip_never_passes() {
+        let mut result = clean();
+        result.observations.remove(0);
+        result.observations[0].timelines =
+            vec![timeline("arp", "yXY", 0), timeline("tcp", "bab", 0)];
+        let killed = evaluate(&step("b", Fault::Kill), &result);
+        assert_eq!(
+            (killed.result, killed.double_answers),
+            (Verdict::Skipped, Some(vec![]))
+        );
+        assert_eq!(
+            evaluate(&step("b", Fault::Suspend), &result).result,
+            Verdict::Failed
+        );
+    }
+
+    #[test]
+    fn a_fault_before_the_step_is_named() {
+        let report = not_started(&step("a", Fault::Kill), &clean().observations);
+        assert!(report.reasons[0].starts_with("double answer"));
+        let report = not_started(&step("a", Fault::Kill), &[]);
+        assert!(report.reasons[0].contains("no other node reached") && report.ends_the_drill());
+    }
+}

@@ -1,0 +1,363 @@
+//! Decides whether a drill may run, which steps it has, and in which order.
+
+use ha_core::base::units::{count, span};
+use ha_core::control::drill::Fault;
+use ha_proto::control::{DrillNode, DrillSurveyReply, StatusReply};
+
+use crate::commands::rolling::plan::{is_healthy, serves};
+use crate::exit::{Exit, Failure};
+
+/// The first record version whose agents support drills.
+const FIRST_VERSION: u32 = 2;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Step {
+    pub(super) node: String,
+    pub(super) fault: Fault,
+    /// Why the step is not possible.
+    pub(super) skip: Option<String>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Plan {
+    pub(super) initial_owner: String,
+    /// The nodes that can own the VIP, beginning with the initial owner.
+    pub(super) owners: Vec<String>,
+    pub(super) steps: Vec<Step>,
+    /// Why the other nodes have no steps.
+    pub(super) excluded: Vec<String>,
+    failover_timeout_ms: u64,
+    suspension_ms: u64,
+}
+
+/// Checks the release of the agents, because an old leader could not explain the refusal.
+pub(super) fn check_release(status: &StatusReply) -> Result<(), Failure> {
+    if status.active_version >= FIRST_VERSION {
+        return Ok(());
+    }
+    let releases = status
+        .nodes
+        .iter()
+        .map(|n| format!("{} runs {}", n.name, n.version));
+    let releases = releases.collect::<Vec<_>>().join(", ");
+    let message = format!("a drill needs a release after 0.2.0 on every node: {releases}");
+    let remedy =
+        "upgrade all nodes, and wait until `ha-cli status` shows that the upgrade is complete";
+    Err(Failure::new(Exit::Refused, message).remedy(remedy))
+}
+
+/// The first reason why the cluster is not fit to lose its VIP owner. `status` is the leader's.
+pub(super) fn health_problem(status: &StatusReply) -> Option<String> {
+    if status.virtual_ips.is_empty() {
+        return Some("the configuration has no virtual IP".to_owned());
+    }
+    if status.holder.is_empty() {
+        return Some("no node owns the VIP".to_owned());
+    }
+    if let Some(condition) = status.conditions.iter().find(|c| c.severity != "notice") {
+        return Some(condition.text.clone());
+    }
+    for node in &status.nodes {
+        if !is_healthy(status, node) {
+            return Some(format!("{} is {}", node.name, node.state));
+        }
+        if node.admin != "ready" {
+            return Some(format!("{} is in the state {}", node.name, node.admin));
+        }
+    }
+    if status
+        .endures
+        .as_ref()
+        .is_none_or(|tolerance| tolerance.deaths == 0)
+    {
+        return Some("the fault tolerance is 0, so losing one node can cause an outage".to_owned());
+    }
+    None
+}
+
+/// A server that accepted clients `before` the drill and does not `now`.
+pub(super) fn lost_server(before: &StatusReply, now: &StatusReply) -> Option<String> {
+    let served = |path: String| before.servers.iter().any(|s| serves(s) && s.path() == path);
+    let lost = now
+        .servers
+        .iter()
+        .find(|s| !serves(s) && served(s.path()))?;
+    Some(format!("server {} is {}", lost.path(), lost.status))
+}
+
+impl Plan {
+    /// Plans the `faults` on the `named` nodes. An empty list stands for all.
+    pub(super) fn new(
+        survey: &DrillSurveyReply,
+        named: &[String],
+        faults: &[Fault],
+    ) -> Result<Plan, Failure> {
+        let refused =
+            |why: String| Failure::new(Exit::Refused, format!("cannot start the drill: {why}"));
+        if let Some(node) = survey.nodes.iter().find(|n| !n.error.is_empty()) {
+            return Err(refused(format!(
+                "{} did not answer: {}",
+                node.name, node.error
+            )));
+        }
+        for name in named {
+            let Some(node) = survey.nodes.iter().find(|n| n.name == *name) else {
+                let failure = Failure::new(Exit::NotFound, format!("node {name} not found"));
+                return Err(failure.remedy("run `ha-cli status` to list the names"));
+            };
+            if !node.cannot_own.is_empty() {
+                return Err(refused(node.cannot_own.clone()));
+            }
+        }
+        let (mut owners, others): (Vec<_>, Vec<_>) =
+            survey.nodes.iter().partition(|n| n.cannot_own.is_empty());
+        let first = owners.iter().position(|n| n.name == survey.owner);
+        owners.rotate_left(first.ok_or_else(|| refused("no node owns the VIP".to_owned()))?);
+        if owners.len() < 2 {
+            return Err(refused(format!("only {} can own the VIP", survey.owner)));
+        }
+        let chosen = owners
+            .iter()
+            .filter(|n| named.is_empty() || named.contains(&n.name));
+        let mut steps = Vec::new();
+        for node in chosen {
+            let faults = Fault::ALL
+                .into_iter()
+                .filter(|f| faults.is_empty() || faults.contains(f));
+            steps.extend(faults.map(|fault| Step {
+                node: node.name.clone(),
+                fault,
+                skip: obstacle(survey, node, fault),
+            }));
+        }
+        if let Some(Step {
+            node,
+            skip: Some(why),
+            ..
+        }) = steps.first()
+            && steps.iter().all(|step| step.skip.is_some())
+        {
+            return Err(refused(format!("no step is possible; on {node}, {why}")));
+        }
+        Ok(Plan {
+            initial_owner: survey.owner.clone(),
+            suspension_ms: owners
+                .iter()
+                .map(|n| n.suspension_ms)
+                .max()
+                .unwrap_or_default(),
+            owners: owners.iter().map(|n| n.name.clone()).collect(),
+            steps,
+            excluded: others.iter().map(|n| n.cannot_own.clone()).collect(),
+            failover_timeout_ms: survey.failover_timeout_ms,
+        })
+    }
+
+    /// The target of a handover from `node`. The handovers form a ring, so that every node is
+    /// tested as the new owner.
+    pub(super) fn successor(&self, node: &str) -> &str {
+        let at = self.owners.iter().position(|owner| owner == node);
+        &self.owners[at.map_or(0, |at| (at + 1) % self.owners.len())]
+    }
+
+    /// The plan and its effects, for the confirmation.
+    pub(super) fn describe(&self, sessions: u64) -> Vec<String> {
+        let possible = self.steps.iter().filter(|step| step.skip.is_none()).count();
+        let mut lines = vec![format!("The drill has {}:", count(possible as u64, "step"))];
+        for Step { node, fault, skip } in &self.steps {
+            let what = match fault {
+                Fault::Handover => format!("hand the VIP over to {}", self.successor(node)),
+                Fault::Suspend => {
+                    format!(
+                        "suspend the agent for {:.1} s",
+                        self.suspension_ms as f64 / 1000.0
+                    )
+                }
+                Fault::Kill => "kill the agent, which its service manager restarts".to_owned(),
+            };
+            lines.push(match skip {
+                None => format!("  {node}: {what}"),
+                Some(why) => format!("  {node}: skip the step `{}`: {why}", fault.word()),
+            });
+        }
+        lines.extend(self.excluded.iter().map(|why| format!("Not tested: {why}")));
+        lines.extend([
+            format!(
+                "Every move of the VIP resets all open sessions (now {sessions}), so print jobs in transit fail. The drill also moves the VIP between steps, and back to {} at the end.",
+                self.initial_owner
+            ),
+            format!(
+                "After each suspension and kill, new connections wait for the failover timeout of {} and an election. Notification channels send the usual alerts.",
+                span(self.failover_timeout_ms)
+            ),
+        ]);
+        lines
+    }
+}
+
+fn obstacle(survey: &DrillSurveyReply, node: &DrillNode, fault: Fault) -> Option<String> {
+    let mut others = survey.nodes.iter().filter(|n| n.name != node.name);
+    if others.clone().all(|n| !n.cannot_observe.is_empty()) {
+        let other = others.next()?;
+        let (name, why) = (&other.name, &other.cannot_observe);
+        return Some(format!("no other node can probe the VIP ({name}: {why})"));
+    }
+    let why = match fault {
+        Fault::Handover => "",
+        Fault::Suspend => &node.cannot_suspend,
+        Fault::Kill => &node.cannot_kill,
+    };
+    (!why.is_empty()).then(|| why.to_owned())
+}
+
+/// Removes the next step from `left`. It prefers one on the current `owner`, which saves a move.
+pub(super) fn next(left: &mut Vec<Step>, owner: &str) -> Option<Step> {
+    let at = left.iter().position(|step| step.node == owner).unwrap_or(0);
+    (!left.is_empty()).then(|| left.remove(at))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ha_proto::control::{Condition, Endurance, NodeStatus, ServerStatus, VirtualIpStatus};
+
+    fn survey() -> DrillSurveyReply {
+        let node = |name: &str| DrillNode {
+            name: name.to_owned(),
+            ..DrillNode::default()
+        };
+        DrillSurveyReply {
+            nodes: vec![node("a"), node("b"), node("c")],
+            owner: "b".to_owned(),
+            ..DrillSurveyReply::default()
+        }
+    }
+
+    fn healthy() -> StatusReply {
+        let node = |name: &str| NodeStatus {
+            name: name.to_owned(),
+            state: "follower".to_owned(),
+            admin: "ready".to_owned(),
+            version: "0.2.0".to_owned(),
+            ..NodeStatus::default()
+        };
+        StatusReply {
+            holder: "a".to_owned(),
+            nodes: vec![node("a"), node("b"), node("c")],
+            virtual_ips: vec![VirtualIpStatus::default()],
+            servers: vec![ServerStatus {
+                status: "UP".to_owned(),
+                ..ServerStatus::default()
+            }],
+            endures: Some(Endurance {
+                deaths: 1,
+                ..Endurance::default()
+            }),
+            active_version: FIRST_VERSION,
+            ..StatusReply::default()
+        }
+    }
+
+    fn refusal(survey: &DrillSurveyReply, named: &[&str], faults: &[Fault]) -> String {
+        let named: Vec<String> = named.iter().map(|name| (*name).to_owned()).collect();
+        Plan::new(survey, &named, faults).unwrap_err().message
+    }
+
+    #[test]
+    fn every_node_suffers_every_fault_and_takes_over_once() {
+        let plan = Plan::new(&survey(), &[], &[]).unwrap();
+        assert_eq!(plan.steps.len(), 9);
+        assert_eq!(
+            ["b", "c", "a"].map(|node| plan.successor(node)),
+            ["c", "a", "b"]
+        );
+        let mut left = plan.steps;
+        let mut take = |owner| next(&mut left, owner).map(|step| (step.node, step.fault));
+        assert_eq!(take("a"), Some(("a".to_owned(), Fault::Handover)));
+        assert_eq!(take("a"), Some(("a".to_owned(), Fault::Suspend)));
+        assert_eq!(take("a"), Some(("a".to_owned(), Fault::Kill)));
+        assert_eq!(take("a"), Some(("b".to_owned(), Fault::Handover)));
+        assert_eq!(next(&mut Vec::new(), "a"), None);
+    }
+
+    #[test]
+    fn impossible_steps_are_skipped_with_their_reason() {
+        let mut survey = survey();
+        survey.nodes[0].cannot_own = "a is a witness".to_owned();
+        survey.nodes[2].cannot_kill = "no service".to_owned();
+        let plan = Plan::new(&survey, &[], &[]).unwrap();
+        assert_eq!(plan.owners, ["b", "c"]);
+        let text = plan.describe(7).join("\n");
+        for part in [
+            "5 steps",
+            "c: skip the step `kill`: no service",
+            "a is a witness",
+            "now 7",
+        ] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+        assert!(refusal(&survey, &["c"], &[Fault::Kill]).contains("no service"));
+        assert!(refusal(&survey, &["a"], &[]).contains("witness"));
+        assert!(refusal(&survey, &["d"], &[]).contains("not found"));
+    }
+
+    #[test]
+    fn a_drill_needs_two_owners_an_observer_and_every_node() {
+        let changed = |change: fn(&mut DrillNode)| {
+            let mut survey = survey();
+            survey
+                .nodes
+                .iter_mut()
+                .filter(|n| n.name != "b")
+                .for_each(change);
+            refusal(&survey, &["b"], &[])
+        };
+        assert!(changed(|n| n.cannot_own = "x".into()).contains("only b can own"));
+        assert!(changed(|n| n.cannot_observe = "x".into()).contains("no other node can probe"));
+        assert!(changed(|n| n.error = "x".into()).contains("a did not answer"));
+    }
+
+    #[test]
+    fn only_a_healthy_and_redundant_cluster_is_drilled() {
+        let problem = |change: fn(&mut StatusReply)| {
+            let mut status = healthy();
+            change(&mut status);
+            health_problem(&status).or_else(|| lost_server(&healthy(), &status))
+        };
+        fn condition(severity: &str) -> Condition {
+            Condition {
+                severity: severity.to_owned(),
+                ..Condition::default()
+            }
+        }
+        assert_eq!(problem(|s| s.conditions.push(condition("notice"))), None);
+        let faults: [fn(&mut StatusReply); 8] = [
+            |s| s.conditions.push(condition("warning")),
+            |s| s.holder.clear(),
+            |s| s.virtual_ips.clear(),
+            |s| s.nodes[1].state = "unreachable".into(),
+            |s| s.nodes[1].admin = "drain".into(),
+            |s| s.endures = Some(Endurance::default()),
+            |s| s.endures = None,
+            |s| s.servers[0].status = "DOWN (warmup)".into(),
+        ];
+        for (index, fault) in faults.into_iter().enumerate() {
+            assert!(problem(fault).is_some(), "fault {index}");
+        }
+    }
+
+    #[test]
+    fn an_old_release_is_named() {
+        assert_eq!(check_release(&healthy()), Ok(()));
+        let old = StatusReply {
+            active_version: 1,
+            ..healthy()
+        };
+        assert!(
+            check_release(&old)
+                .unwrap_err()
+                .message
+                .contains("b runs 0.2.0")
+        );
+    }
+}

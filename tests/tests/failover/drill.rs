@@ -1,0 +1,244 @@
+//! `ha-cli drill` on three nodes: complete, interrupted, abandoned, refused and under systemd.
+
+use std::time::Duration;
+
+use ha_tests::booted::{Booted, Switch};
+use ha_tests::cluster::{Cluster, Plan, agent_program, cli_program};
+use ha_tests::drill::{Drill, assert_passed, supervised};
+use ha_tests::observer::Observer;
+use ha_tests::process::must;
+use ha_tests::require_root;
+use ha_tests::scenario::SOON;
+use ha_tests::system::System;
+use ha_tests::wait;
+
+fn acquisitions(cluster: &Cluster) -> usize {
+    let text = "acquired the virtual IP";
+    let events = cluster.cli(&["events", "--grep", text]).expect("events");
+    events.matches(text).count()
+}
+
+fn is_locked(cluster: &Cluster) -> bool {
+    let status = cluster.cli(&["status"]).expect("status");
+    status.contains("maintenance-lock")
+}
+
+/// Runs a complete drill and an interrupted one on the nodes of `plan`.
+fn complete_and_interrupted(plan: Plan) {
+    let mut cluster = Cluster::start(supervised(plan));
+    let initial = cluster.wait_for_agreed_holder(SOON);
+    // The drill must pause the failback, which would take the VIP back during a step.
+    let failback = format!(
+        "[cluster]\nfailback = \"auto\"\nprefer = \"node-{initial}\"\nfailback_after = \"100ms\"\n"
+    );
+    let file = cluster.write_config(&cluster.plan.config);
+    let text = cluster
+        .plan
+        .config
+        .to_toml()
+        .replacen("[cluster]\n", &failback, 1);
+    std::fs::write(&file, text).expect("cluster.toml");
+    cluster.cli(&["apply", "--yes", &file]).expect("apply");
+    let (vip, acquired_before) = (cluster.plan.vip(), acquisitions(&cluster));
+    let observer = Observer::start(cluster.topology(), &[vip]);
+
+    let (code, printed) = Drill::start(&cluster, initial, "json", &[]).finish(&mut cluster);
+    assert_passed(&printed, 3);
+    assert_eq!((code, cluster.holder()), (Some(0), Some(initial)));
+    let audited = cluster
+        .cli(&["events", "--grep", "failover drill: "])
+        .expect("events");
+    for fault in [
+        "handing the VIP over",
+        "suspending the agent",
+        "killing the agent",
+    ] {
+        assert!(audited.matches(fault).count() >= 3, "{fault}: {audited}");
+    }
+    let status = cluster.cli_json(&["status"]).expect("status");
+    assert_eq!(status["sessions_total"], 0, "a probe has reached a server");
+
+    let drill = Drill::start(&cluster, initial, "table", &["--step", "suspend"]);
+    drill.wait_for_progress("suspending the agent");
+    drill.process.signal(libc::SIGINT);
+    let (code, printed) = drill.finish(&mut cluster);
+    println!("{printed}");
+    assert!(printed.contains("Drill interrupted: 1 passed, 0 failed, 2 skipped"));
+    assert_eq!((code, cluster.holder()), (Some(5), Some(initial)));
+    assert!(!is_locked(&cluster));
+    // A double answer that the drill has missed would add two changes on the wire.
+    let (seen, moves) = (observer.finish(), acquisitions(&cluster) - acquired_before);
+    assert!(
+        (11..=moves).contains(&seen.changes_of_hand(vip)),
+        "{moves} moves: {seen}"
+    );
+}
+
+#[test]
+fn a_drill_passes_and_restores_the_owner_also_when_interrupted() {
+    require_root!();
+    complete_and_interrupted(Plan::default());
+}
+
+#[test]
+#[ignore = "too slow for CI: repeats the previous test in packet mode"]
+fn a_drill_passes_in_packet_mode() {
+    require_root!();
+    complete_and_interrupted(Plan {
+        vip: "packet",
+        ..Plan::default()
+    });
+}
+
+#[test]
+fn a_drill_reports_a_double_answer_and_refuses_a_weak_cluster() {
+    require_root!();
+    let mut cluster = Cluster::start(Plan::beside_others());
+    let owner = cluster.wait_for_agreed_holder(SOON);
+    let unconfirmed = cluster.cli_at(owner, &["drill"], SOON);
+    assert_eq!(unconfirmed.code, Some(2), "{}", unconfirmed.stderr);
+    let skipped = "skip the step `kill`: nothing is known to restart the agent";
+    assert!(
+        unconfirmed.stderr.contains(skipped),
+        "{}",
+        unconfirmed.stderr
+    );
+
+    let intruder = cluster.topology().client(1).namespace().to_owned();
+    let vip = format!("{}/32", cluster.plan.vip());
+    let change = |verb| {
+        must(
+            &["ip", "-n", &intruder, "address", verb, &vip, "dev", "eth0"],
+            "",
+        )
+    };
+    change("add");
+    let (code, printed) = Drill::start(&cluster, owner, "table", &[]).finish(&mut cluster);
+    change("del");
+    println!("{printed}");
+    assert_eq!(code, Some(1));
+    assert!(printed.contains("handover: double answer: ") && printed.contains("answer ARP for"));
+    assert!(printed.contains("Drill failed: 0 passed, 1 failed, 8 skipped"));
+    assert!(!is_locked(&cluster));
+
+    cluster.kill_process(cluster.other_than(owner));
+    wait::until("the drill to be refused", SOON, || {
+        let said = cluster.cli_at(owner, &["drill"], SOON);
+        let is_refused = said.code == Some(4) && said.stderr.contains("cannot start the drill");
+        is_refused.then_some(()).ok_or(said.stderr)
+    });
+}
+
+#[test]
+#[ignore = "too slow for CI: the maintenance lock takes 30 s to expire"]
+fn the_leader_restores_the_owner_after_an_abandoned_drill() {
+    require_root!();
+    let cluster = Cluster::start(Plan::beside_others());
+    let initial = cluster.wait_for_agreed_holder(SOON);
+    let mut drill = Drill::start(&cluster, initial, "table", &["--step", "suspend"]);
+    cluster.wait_for_other_holder(initial, SOON);
+    drill.process.kill();
+    assert!(is_locked(&cluster));
+    wait::until("the initial owner", Duration::from_secs(60), || {
+        std::thread::sleep(Duration::from_millis(500));
+        let events = cluster.cli(&["events", "--grep", "lock"])?;
+        let is_over = events.contains("released") && cluster.holder() == Some(initial);
+        is_over.then_some(()).ok_or(events)
+    });
+}
+
+/// The unit's sandbox must allow the suspension and the query of the restart policy.
+#[test]
+#[ignore = "too slow for CI: boots three machines"]
+fn a_drill_passes_under_the_packaged_systemd_unit() {
+    require_root!(
+        "strip",
+        "unshare",
+        "nsenter",
+        "pivot_root",
+        "systemd-run",
+        "dbus-daemon"
+    );
+    let dirs = [(); 3].map(|()| tempfile::tempdir().expect("a directory"));
+    let switch = Switch::start(dirs[0].path());
+    let mut machines: Vec<Booted> = Vec::new();
+    for (number, dir) in (1..).zip(&dirs) {
+        let machine = match Booted::boot(dir.path()) {
+            Ok(machine) => machine,
+            Err(why) => return ha_tests::guard::skip(&format!("needs to boot systemd: {why}")),
+        };
+        switch.connect(&machine, number);
+        start_service(&machine, number, machines.first());
+        machines.push(machine);
+    }
+    let first = &machines[0];
+    wait::until("the plan", Duration::from_secs(60), || {
+        let said = first.run(&["ha-cli", "drill"]).stderr;
+        said.contains("The drill has 9 steps")
+            .then_some(())
+            .ok_or(said)
+    });
+    let script = "ha-cli --output json drill --yes >/run/drill.tmp; mv /run/drill.tmp /run/drill";
+    first.must(&["systemd-run", "sh", "-c", script]);
+    let printed = wait::until("the report", Duration::from_secs(240), || {
+        std::fs::read_to_string(first.path("/run/drill")).map_err(|error| error.to_string())
+    });
+    assert_passed(&printed, 3);
+    for machine in &machines {
+        let restarts = machine.must(&["systemctl", "show", "--property=NRestarts", "ha-agent"]);
+        assert_eq!(restarts.trim(), "NRestarts=1");
+    }
+}
+
+/// Installs the agent with the packaged unit, and creates a cluster or joins that of `member`.
+fn start_service(machine: &Booted, number: u8, member: Option<&Booted>) {
+    let write = |file, text: &str| std::fs::write(machine.path(file), text).expect("a file");
+    for (from, to) in [
+        (agent_program(), "/usr/bin/ha-agent"),
+        (cli_program(), "/usr/bin/ha-cli"),
+    ] {
+        must(
+            &["strip", "-o", &machine.path(to).to_string_lossy(), &from],
+            "",
+        );
+    }
+    machine.must(&["mkdir", "-p", "/etc/ha-agent", "/etc/sysusers.d"]);
+    write(
+        "/etc/systemd/system/ha-agent.service",
+        include_str!("../../../packaging/ha-agent.service"),
+    );
+    write(
+        "/etc/sysusers.d/ha-agent.conf",
+        include_str!("../../../packaging/ha-agent.sysusers"),
+    );
+    machine.must(&["systemd-sysusers"]);
+    write(
+        "/etc/ha-agent/agent.toml",
+        &format!(
+            "name = \"node-{number}\"\ndata_dir = \"/var/lib/ha-agent\"\nlisten = \"10.79.0.{number}:7400\"\n"
+        ),
+    );
+    if let Some(member) = member {
+        let made = member.must(&["ha-cli", "--output", "json", "token", "create"]);
+        let made: serde_json::Value = serde_json::from_str(&made).expect("JSON");
+        let token = made["token"].as_str().expect("a token");
+        machine.must(&["ha-agent", "join", "10.79.0.1:7400", "--token", token]);
+    } else {
+        write("/etc/ha-agent/cluster.toml", ONE_PORT);
+        machine.must(&[
+            "ha-agent",
+            "init",
+            "--cluster",
+            "/etc/ha-agent/cluster.toml",
+        ]);
+    }
+    machine.must(&["systemctl", "start", "ha-agent"]);
+}
+
+const ONE_PORT: &str = r#"
+virtual_ip = [{ name = "v", address = "10.79.0.100/24" }]
+frontend = [{ name = "f", virtual_ip = "v", listeners = [5022], backend = "b" }]
+[[backend]]
+name = "b"
+server = [{ name = "s", address = "10.79.0.1", port = 9 }]
+"#;
