@@ -10,5 +10,5 @@ use linux as system;
 #[cfg(windows)]
 use windows as system;
 
-pub use system::{SUPPORTS_VIP, listen, run_warden};
+pub use system::{HAS_KERNEL_MODE, listen, run_warden};
 pub(crate) use system::{dead_host_responder, remove_addresses, remove_clientip_rules, start_vips};

@@ -10,6 +10,7 @@ mod machine;
 mod member;
 #[cfg(target_os = "linux")]
 mod network;
+mod packet;
 pub mod windows;
 
 pub use hooks::answer_try_write;
@@ -96,9 +97,6 @@ impl CheckOutcome {
     }
 }
 
-/// Why the virtual IP checks are skipped on some nodes.
-const NO_KERNEL_VIP: &str = "not needed on a witness or with vip = \"bind\"";
-
 /// When the checks run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PreflightStage {
@@ -149,6 +147,7 @@ type Check = (&'static str, fn(&PreflightContext) -> CheckOutcome);
 /// lookup. An unreachable member adds 3 s, and before a join the join timeout as well.
 pub async fn run_all(context: &PreflightContext<'_>) -> Vec<Finding> {
     let mut findings = check_machine(context);
+    findings.extend(packet::check(context));
     findings.push(finding("hooks", hooks::files(context)));
     findings.extend(check_member(context).await);
     findings

@@ -11,8 +11,8 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use tokio::net::TcpListener;
 
-/// Whether a node can own a virtual IP without `vip = "bind"`.
-pub const SUPPORTS_VIP: bool = true;
+/// Whether this system supports `vip = "kernel"`.
+pub const HAS_KERNEL_MODE: bool = true;
 
 /// Listens on a port that no other process can take over.
 ///

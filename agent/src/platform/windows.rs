@@ -1,7 +1,6 @@
-//! Windows cannot own a virtual IP, so everything that would manage one is an error.
+//! Windows has no kernel mode, so everything that would manage an address there is an error.
 
 use ha_address::{ActiveFence, Traffic, VipError, VipEvent, VipSettings, VirtualIps};
-use ha_core::control::controller::NO_VIP_SUPPORT;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::windows::io::AsRawSocket as _;
@@ -12,8 +11,8 @@ use windows_sys::Win32::Networking::WinSock::{
     SO_EXCLUSIVEADDRUSE, SOCKET, SOL_SOCKET, setsockopt,
 };
 
-/// Whether a node can own a virtual IP without `vip = "bind"`.
-pub const SUPPORTS_VIP: bool = false;
+/// Whether this system supports `vip = "kernel"`.
+pub const HAS_KERNEL_MODE: bool = false;
 
 const BACKLOG: u32 = 1024;
 
@@ -42,7 +41,7 @@ pub async fn listen(at: SocketAddr) -> io::Result<TcpListener> {
 }
 
 fn unsupported() -> VipError {
-    VipError::Invalid(format!("this node manages no virtual IP: {NO_VIP_SUPPORT}"))
+    VipError::Invalid("the agent adds no virtual IP to Windows, which has no kernel mode".into())
 }
 
 /// # Errors

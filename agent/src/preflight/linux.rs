@@ -1,13 +1,17 @@
 //! The local checks on Linux: kernel, privileges, file descriptors and clock.
 
 use super::machine::{disk, listen, listeners};
-use super::{Check, CheckOutcome, Finding, NO_KERNEL_VIP, PreflightContext, network, run_each};
+use super::{Check, CheckOutcome, Finding, PreflightContext, network, run_each};
+use ha_config::VipMode;
 use ha_os::{clock, machine, process};
 
 /// The nftables rules need sets of ranges over two fields.
 const KERNEL_MIN: (u32, u32) = (5, 6);
 /// A session uses two file descriptors, and two more with `splice`.
 const FILES_RECOMMENDED: u64 = 65_536;
+
+/// Why the checks of kernel mode are skipped on some nodes.
+pub(super) const NO_KERNEL_VIP: &str = "needed only on a server with vip = \"kernel\"";
 
 /// In output order.
 const CHECKS: [Check; 13] = [
@@ -49,6 +53,9 @@ fn kernel(context: &PreflightContext) -> CheckOutcome {
 }
 
 fn privileges(context: &PreflightContext) -> CheckOutcome {
+    if context.config.vip_mode() == VipMode::Packet {
+        return CheckOutcome::skipped("the check \"virtual IP\" covers packet mode");
+    }
     if !context.config.manages_kernel_addresses() {
         return CheckOutcome::skipped("this node needs no privileges");
     }

@@ -1,6 +1,7 @@
 //! Network checks for the virtual IP: interface, nftables, firewall and address conflicts.
 
-use super::{CheckOutcome, NO_KERNEL_VIP, PreflightContext, PreflightStage, Verdict, machine};
+use super::linux::NO_KERNEL_VIP;
+use super::{CheckOutcome, PreflightContext, PreflightStage, Verdict, machine};
 use crate::vip::{self, LIFETIME_PROMISE_MIN};
 use ha_address::platform::preflight;
 use ha_address::{FenceMode, NFT_MIN, Vip, VipSettings};
@@ -216,7 +217,7 @@ pub(super) fn clientip(context: &PreflightContext) -> CheckOutcome {
     }
     if !context.config.manages_kernel_addresses() {
         return CheckOutcome::warning(
-            "servers on this node cannot see client addresses, because it is a witness or has vip = \"bind\"",
+            "servers on this node cannot see client addresses, because that needs a server with vip = \"kernel\"",
             "remove this node's servers from backends with source = \"clientip\"",
         );
     }

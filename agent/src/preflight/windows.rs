@@ -55,7 +55,6 @@ pub fn judge(facts: &WindowsFacts, context: &PreflightContext) -> Vec<Finding> {
     vec![
         finding("windows", edition(facts, context)),
         finding("privileges", privileges(facts, context)),
-        finding("virtual IP", virtual_ip(context)),
         finding("domain", domain(facts)),
         finding("clock", clock(facts)),
         finding("firewall", firewall(&facts.firewall, context)),
@@ -98,19 +97,6 @@ fn privileges(facts: &WindowsFacts, context: &PreflightContext) -> CheckOutcome 
         )
     } else {
         CheckOutcome::skipped("this data_dir needs no elevation, but installing the service does")
-    }
-}
-
-fn virtual_ip(context: &PreflightContext) -> CheckOutcome {
-    if !context.config.manages_kernel_addresses() {
-        CheckOutcome::skipped(super::NO_KERNEL_VIP)
-    } else if context.stage == PreflightStage::Creating {
-        CheckOutcome::warning(
-            "a Windows node cannot own the virtual IP, so this cluster will serve no clients yet",
-            "add a Linux node, or two for fault tolerance",
-        )
-    } else {
-        CheckOutcome::skipped("a Windows node never owns the virtual IP; the Linux nodes do")
     }
 }
 

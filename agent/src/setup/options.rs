@@ -33,6 +33,10 @@ pub struct Options {
     /// This node's role, which must match the token's [default: server].
     #[arg(long, requires = "join", value_parser = ["server", "witness"])]
     pub(super) role: Option<String>,
+    /// How this node serves the virtual IP. With `none` it never owns the address and needs no
+    /// Npcap [default: kernel on Linux, packet on Windows].
+    #[arg(long, value_name = "MODE", value_parser = ["kernel", "packet", "none"])]
+    pub(super) vip_mode: Option<String>,
     /// What this server runs, as labels separated by commas, or `none` for a node that only
     /// balances [default: the profile's application; see `ha-cli profile show`].
     #[arg(long, value_name = "LABELS", value_delimiter = ',')]

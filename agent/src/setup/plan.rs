@@ -103,8 +103,8 @@ pub(super) fn plan(
     if let Platform::Windows { system_dir } = &layout.platform {
         let rule = grants::firewall_rule(system_dir, request.listen.port());
         steps.extend((!machine.has_firewall_rule).then_some(rule));
-        if request.role == Role::Server {
-            plan.notes.push("a Windows node cannot own the virtual IP: the cluster needs two Linux nodes for that".to_owned());
+        if request.role == Role::Server && request.vip_mode.as_deref() != Some("none") {
+            plan.notes.push("owning the virtual IP on Windows is experimental and needs Npcap: run `ha-cli drill` before clients depend on it".to_owned());
         }
     }
     if !machine.has_node {

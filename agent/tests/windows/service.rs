@@ -31,11 +31,11 @@ async fn the_listen_port_cannot_be_taken_over() {
 }
 
 #[test]
-fn a_server_can_own_the_virtual_ip_only_in_bind_mode() {
+fn a_server_can_own_the_virtual_ip_by_default() {
     let role = |rest| ha_agent::vip::election_role(&config(Path::new(r"C:\data"), rest));
     assert_eq!(
-        [role(""), role("vip = \"bind\"")],
-        [Role::Witness, Role::Server]
+        [role(""), role("vip = \"bind\""), role("vip = \"none\"")],
+        [Role::Server, Role::Server, Role::Witness]
     );
 }
 

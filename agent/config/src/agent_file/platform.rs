@@ -1,9 +1,37 @@
 //! What differs between platforms in `agent.toml`. Nodes share `cluster.toml`, so its parser must
 //! not use this module.
 
+use super::VipMode;
 use std::path::Path;
 
 pub(super) const WINDOWS: bool = cfg!(windows);
+
+const ALL_VIP_MODES: &[(&str, VipMode)] = &[
+    ("kernel", VipMode::Kernel),
+    ("packet", VipMode::Packet),
+    ("bind", VipMode::Bind),
+    ("none", VipMode::None),
+];
+/// The values of `vip`, with the default first. Windows cannot fence an address that it has.
+pub(super) const VIP_MODES: &[(&str, VipMode)] = ALL_VIP_MODES.split_at(WINDOWS as usize).1;
+
+pub(super) const INTERFACE_REMEDY: &str = match WINDOWS {
+    true => {
+        "write an adapter name from `Get-NetAdapter`, e.g. \"Ethernet 2\", or one per virtual IP: { print = \"Ethernet 2\" }"
+    }
+    false => {
+        "write an interface name from `ip link`, e.g. \"eth0\", or one per virtual IP: { print = \"eth0.20\" }"
+    }
+};
+
+/// Whether the system allows `name` for an interface. On Linux it also appears in nftables rules.
+pub(super) fn is_interface_name(name: &str) -> bool {
+    if WINDOWS {
+        return (1..=256).contains(&name.chars().count()) && !name.contains(char::is_control);
+    }
+    let is_allowed = |b: u8| b.is_ascii_graphic() && !b"\"\\*$/".contains(&b);
+    (1..=15).contains(&name.len()) && name.bytes().all(is_allowed)
+}
 
 /// Whether `path` is absolute. On Windows a control character comes from a backslash in double
 /// quotes, as in `"C:\temp"`.

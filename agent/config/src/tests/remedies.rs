@@ -51,7 +51,7 @@ const AGENT: &str = "name = \"n\"\ndata_dir = \"/d\"\nlisten = \"10.0.0.1:7400\"
 const FOR_AGENTS: &[Recommended] = &[
     ("# more", "workers = {}", "257", &["0", "256"]),
     ("# more", "proxy_port = {}", "0", &["1", "65535"]),
-    ("# more", "vip = \"{}\"", "x", &["kernel", "bind"]),
+    ("# more", "vip = \"{}\"", "x", &["kernel", "packet", "bind", "none"]),
     ("# more", "role = \"{}\"", "x", &["server", "witness"]),
     ("# more", "fence = \"{}\"", "x", &["auto", "nftables", "lifetime"]),
     ("# more", "on_claim = \"{}\"", "x", &["defend", "yield"]),

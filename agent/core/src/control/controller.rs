@@ -52,7 +52,7 @@ pub use handover::HandoverReason;
 use links::Links;
 pub use outages::Outages;
 use planned::PlanScheduler;
-pub use possible_owners::NO_VIP_SUPPORT;
+pub use possible_owners::NEVER_OWNS_VIP;
 use server_timers::ServerTimers;
 pub use settings::{ACTIVATE_AFTER, ControllerSettings, LOG_STALL_MAX, STEADY_FOR, VOTERS_MAX};
 use std::collections::{BTreeMap, BTreeSet};
@@ -120,6 +120,8 @@ pub struct HolderState {
     pub since: Instant,
     /// This is the node's first ownership since it started, and it began as the only voter.
     pub alone: bool,
+    /// The node was ineligible when it took the VIP, but knew of no successor.
+    pub last_resort: bool,
 }
 
 impl Controller {

@@ -143,7 +143,7 @@ impl Observation<'_> {
                         && !any_eligible
                         && self.heard().any(|(_, r)| r.never_owns_vip()) =>
                     {
-                        "a Windows node cannot own one; add a Linux node".to_owned()
+                        "every running server has `vip = \"none\"` in agent.toml".to_owned()
                     }
                     None if any_eligible || causes.is_empty() => {
                         "run `ha-cli explain vip` if this lasts".to_owned()

@@ -70,11 +70,10 @@ fn assert_has(text: &str, parts: &[&str]) {
 }
 
 #[test]
-fn only_a_new_cluster_is_warned_that_it_needs_a_linux_node() {
+fn a_well_prepared_machine_gets_no_warning() {
     assert_eq!(complaint(|_| {}), "");
     let findings = judged(&machine(), PreflightStage::Creating, Some("[515]"));
-    assert_eq!(findings.len(), 1, "{findings:?}");
-    assert_has(&findings[0].to_string(), &["WARN", "add a Linux node"]);
+    assert_eq!(findings, []);
 }
 
 #[test]

@@ -1,41 +1,38 @@
-//! Fault tolerance and voters in a cluster where some servers can never own the VIP.
+//! Fault tolerance and voters in a cluster where some servers cannot own the VIP.
 //!
-//! Such a node runs its controller as a witness, so it never owns the VIP, never becomes the only
-//! voter by demotion, and hands over at once when it is elected. The replicated state lists it as a
-//! server, because it has local servers and hooks. The leader recognises it by its report.
+//! The replicated state lists such a node as a server, because it has local servers and hooks. The
+//! leader recognises it by its report. A node with `vip = "none"` also runs its controller as a
+//! witness, so it does not own the VIP even as the last resort.
 
 use super::{Controller, FaultTolerance, NodeReport};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
-use crate::model::Role;
 use std::collections::BTreeSet;
 
-/// The `why_not` of a node whose operating system has no support for the VIP. Other releases
-/// compare this text, so it must not change. Unlike a new field, it fits every record version.
-pub const NO_VIP_SUPPORT: &str = "a Windows node cannot own a virtual IP";
+/// The `why_not` of a server with `vip = "none"`. Other releases compare this text, so it must not
+/// change. Unlike a new field, it fits every record version.
+pub const NEVER_OWNS_VIP: &str = "it has vip = \"none\"";
 
 impl NodeReport {
     /// Whether the node is ineligible by design, which is no fault.
     pub fn never_owns_vip(&self) -> bool {
-        self.why_not == NO_VIP_SUPPORT
+        self.why_not == NEVER_OWNS_VIP
     }
 }
 
 impl Controller {
-    fn never_owns_vip(&self, node: NodeId) -> bool {
-        match node == self.settings.me {
-            true => self.own.never_owns_vip(),
-            false => self.reports.get(&node).is_some_and(|r| r.never_owns_vip()),
-        }
+    /// Whether `node` is a server that has not reported an obstacle.
+    pub(super) fn is_possible_owner(&self, node: NodeId) -> bool {
+        let is_eligible = match node == self.settings.me {
+            true => self.own.eligible,
+            false => self.reports.get(&node).is_none_or(|r| r.eligible),
+        };
+        self.facts.is_server(node) && is_eligible
     }
 
     fn has_servers_without_vip(&self) -> bool {
-        self.facts.members.keys().any(|n| self.never_owns_vip(*n))
-    }
-
-    /// Whether `node` can own the VIP when it is healthy.
-    pub(super) fn is_possible_owner(&self, node: NodeId) -> bool {
-        self.facts.is_server(node) && !self.never_owns_vip(node)
+        let mut members = self.facts.members.keys().copied();
+        members.any(|n| self.facts.is_server(n) && !self.is_possible_owner(n))
     }
 
     /// Lowers the tolerance of the quorum to that of the VIP, which needs one possible owner.
@@ -71,7 +68,7 @@ impl Controller {
     ) -> Option<(BTreeSet<NodeId>, String)> {
         // By then every running voter has sent its report.
         let settled = now.saturating_since(self.led_since) > self.settings.promise;
-        if self.settings.role == Role::Server
+        if self.own.eligible
             || !settled
             || !self.has_servers_without_vip()
             || self.fallback_successor().is_some()

@@ -1,12 +1,15 @@
-//! Tests of clusters with Windows nodes, which can never own the VIP.
+//! Tests of clusters with servers that cannot own the VIP.
 use super::*;
 use crate::testing::{apply, member};
 use std::collections::BTreeSet;
 
-fn report(windows: bool) -> Arc<NodeReport> {
+/// An obstacle that the configuration asks for, and one that a running server has found.
+const OBSTACLES: [&str; 2] = [NEVER_OWNS_VIP, "Npcap is not installed"];
+
+fn report(obstacle: Option<&str>) -> Arc<NodeReport> {
     Arc::new(NodeReport {
-        eligible: !windows,
-        why_not: if windows { NO_VIP_SUPPORT } else { "" }.to_owned(),
+        eligible: obstacle.is_none(),
+        why_not: obstacle.unwrap_or_default().to_owned(),
         ..NodeReport::default()
     })
 }
@@ -16,16 +19,17 @@ fn set(nodes: &[u8]) -> BTreeSet<NodeId> {
 }
 
 /// Lets `n(1)` lead the voters 1 to 3 and the learner 4 for `ms`, while the `live` nodes answer.
-fn lead(windows: &[u8], live: &[u8], ms: u64) -> (Node, Vec<Action>) {
-    let is_windows = |i: u8| windows.contains(&i);
-    let mut node = Node::new(match is_windows(1) {
-        true => Role::Witness,
-        false => Role::Server,
+/// The `unable` nodes report the obstacle `why`.
+fn lead(why: &str, unable: &[u8], live: &[u8], ms: u64) -> (Node, Vec<Action>) {
+    let obstacle = |i: u8| unable.contains(&i).then_some(why);
+    let mut node = Node::new(match obstacle(1) {
+        Some(NEVER_OWNS_VIP) => Role::Witness,
+        _ => Role::Server,
     });
     let mut state = state_with(node.c.facts());
     apply(&mut state, Command::AddMember(member(4)));
     node.tell(Event::Applied(state.facts));
-    node.tell(Event::Own(report(is_windows(1))));
+    node.tell(Event::Own(report(obstacle(1))));
     let mut step = node.tell(Event::Raft(RaftStatus {
         learners: set(&[4]),
         last_log: 1000,
@@ -45,7 +49,7 @@ fn lead(windows: &[u8], live: &[u8], ms: u64) -> (Node, Vec<Action>) {
                 result: Ok(()),
                 report: Arc::new(NodeReport {
                     unheard,
-                    ..NodeReport::clone(&report(is_windows(from)))
+                    ..NodeReport::clone(&report(obstacle(from)))
                 }),
             }));
         }
@@ -62,38 +66,43 @@ fn new_voters(actions: &[Action]) -> Option<BTreeSet<NodeId>> {
 }
 
 #[test]
-fn a_windows_leader_hands_over_to_a_linux_voter_at_once() {
-    let (_, seen) = lead(&[1, 2], &[1, 2, 3], 200);
-    assert_eq!(held(&seen), None);
-    assert_eq!(dropped(&seen), Some(DropReason::Handover));
-    let note =
-        format!("node-1 hands over to node-3: this node cannot own the VIP: {NO_VIP_SUPPORT}");
-    let is_note =
-        |a: &Action| matches!(a, Action::Propose(Command::Note { text, .. }) if *text == note);
-    assert!(seen.iter().any(is_note), "{seen:?}");
+fn a_leader_that_cannot_own_the_vip_hands_over_at_once() {
+    for why in OBSTACLES {
+        let (_, seen) = lead(why, &[1, 2], &[1, 2, 3], 200);
+        assert_eq!(dropped(&seen), Some(DropReason::Handover), "{why}");
+        let note = format!("node-1 hands over to node-3: this node cannot own the VIP: {why}");
+        let is_note =
+            |a: &Action| matches!(a, Action::Propose(Command::Note { text, .. }) if *text == note);
+        assert!(seen.iter().any(is_note), "{seen:?}");
+        assert!(held(&seen).is_none() || why != NEVER_OWNS_VIP);
+    }
 }
 
 #[test]
-fn without_a_linux_node_nobody_owns_the_vip_and_the_voters_stay() {
-    let (node, seen) = lead(&[1, 2], &[1, 2], 70_000);
+fn with_vip_none_on_all_running_nodes_nobody_owns_the_vip_and_the_voters_stay() {
+    let (node, seen) = lead(NEVER_OWNS_VIP, &[1, 2], &[1, 2], 70_000);
     assert_eq!((held(&seen), new_voters(&seen)), (None, None));
     let tolerance = node.c.fault_tolerance(at(node.now)).unwrap();
     assert_eq!((tolerance.deaths, tolerance.critical), (0, set(&[])));
 }
 
 #[test]
-fn a_linux_learner_is_promoted_when_the_last_linux_voter_fails() {
-    let (_, seen) = lead(&[1, 2], &[1, 2, 4], 600);
-    assert_eq!(new_voters(&seen), Some(set(&[1, 2, 3, 4])));
+fn an_eligible_learner_is_promoted_when_the_last_eligible_voter_fails() {
+    for why in OBSTACLES {
+        let (_, seen) = lead(why, &[1, 2], &[1, 2, 4], 600);
+        assert_eq!(new_voters(&seen), Some(set(&[1, 2, 3, 4])), "{why}");
+    }
 }
 
 #[test]
 fn fault_tolerance_counts_the_possible_owners() {
-    let tolerance = |live: &[u8]| {
-        let (node, _) = lead(&[2, 3], live, 400);
-        let found = node.c.fault_tolerance(at(node.now)).unwrap();
-        (found.deaths, found.critical, found.sole_owner)
-    };
-    assert_eq!(tolerance(&[1, 2, 3]), (0, set(&[1]), Some(n(1))));
-    assert_eq!(tolerance(&[1, 2, 3, 4]), (1, set(&[]), None));
+    for why in OBSTACLES {
+        let tolerance = |live: &[u8]| {
+            let (node, _) = lead(why, &[2, 3], live, 400);
+            let found = node.c.fault_tolerance(at(node.now)).unwrap();
+            (found.deaths, found.critical, found.sole_owner)
+        };
+        assert_eq!(tolerance(&[1, 2, 3]), (0, set(&[1]), Some(n(1))));
+        assert_eq!(tolerance(&[1, 2, 3, 4]), (1, set(&[]), None));
+    }
 }

@@ -1,0 +1,71 @@
+//! The checks for `vip = "packet"`, on both platforms.
+
+use super::{CheckOutcome, Finding, PreflightContext, PreflightStage, finding};
+use crate::vip;
+use ha_config::VipMode;
+use ha_core::model::node_address;
+use ha_packet::Facts;
+
+pub(super) fn check(context: &PreflightContext) -> Vec<Finding> {
+    // The running agent reports its own obstacles, and a search for conflicts would delay its start.
+    if context.config.vip_mode() != VipMode::Packet || context.stage == PreflightStage::Starting {
+        return Vec::new();
+    }
+    let vips = vip::vips(&context.config.interfaces, context.virtual_ips());
+    let facts = ha_packet::preflight(&vip::settings(context.config), &vips);
+    vec![
+        finding("virtual IP", virtual_ip(&facts, context)),
+        finding("offloads", offloads(&facts)),
+    ]
+}
+
+/// A node that cannot own the virtual IP is still a useful member, so an obstacle only warns.
+fn virtual_ip(facts: &Facts, context: &PreflightContext) -> CheckOutcome {
+    const UNTIL_THEN: &str = "until then this node does not own the virtual IP; if it never should, set vip = \"none\" (`ha-agent setup --vip-mode none`)";
+    let own = context
+        .config
+        .conflicting_virtual_ips(context.virtual_ips());
+    if let Some(own) = own.first() {
+        return CheckOutcome::failed(own.to_string(), node_address::REMEDY);
+    }
+    if let Some((address, taken)) = facts.conflicts.first() {
+        let (found, remedy) = taken.describe(*address);
+        return match context.stage {
+            PreflightStage::Creating => CheckOutcome::failed(found, remedy),
+            _ => CheckOutcome::warning(
+                found,
+                format!("unless that is a member of this cluster, {remedy}"),
+            ),
+        };
+    }
+    let driver = match &facts.driver {
+        Ok(driver) => driver,
+        Err(why) => return CheckOutcome::warning(why, UNTIL_THEN),
+    };
+    if !facts.obstacles.is_empty() {
+        return CheckOutcome::warning(facts.obstacles.join("; "), UNTIL_THEN);
+    }
+    if driver.admin_only == Some(false) {
+        return CheckOutcome::warning(
+            format!(
+                "{} lets every user of this machine capture and send packets",
+                driver.description
+            ),
+            "reinstall it with the option \"Restrict Npcap driver's access to Administrators only\"",
+        );
+    }
+    let names: Vec<&str> = facts.adapters.iter().map(|a| a.name.as_str()).collect();
+    CheckOutcome::ok(format!(
+        "packet mode uses {} on {}",
+        driver.description,
+        names.join(", ")
+    ))
+}
+
+fn offloads(facts: &Facts) -> CheckOutcome {
+    match facts.adapters.iter().find_map(|a| a.coalescing.as_ref()) {
+        Some(problem) => CheckOutcome::warning(&problem.found, &problem.remedy),
+        None if facts.adapters.is_empty() => CheckOutcome::skipped("no adapter was found"),
+        None => CheckOutcome::ok("no offload is known to prevent the verification of checksums"),
+    }
+}
