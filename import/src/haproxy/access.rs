@@ -275,8 +275,8 @@ fn without(network: Network, holes: &[Network]) -> Vec<Network> {
     }
     let prefix = network.prefix + 1;
     let upper = match network.address {
-        IpAddr::V4(ip) => IpAddr::from(Ipv4Addr::from_bits(ip.to_bits() | 1 << (32 - prefix))),
-        IpAddr::V6(ip) => IpAddr::from(Ipv6Addr::from_bits(ip.to_bits() | 1 << (128 - prefix))),
+        IpAddr::V4(ip) => IpAddr::from(Ipv4Addr::from_bits(ip.to_bits() | (1 << (32 - prefix)))),
+        IpAddr::V6(ip) => IpAddr::from(Ipv6Addr::from_bits(ip.to_bits() | (1 << (128 - prefix)))),
     };
     let halves = [network.address, upper].map(|address| Network { address, prefix });
     halves

@@ -99,6 +99,11 @@ impl<'a> Bind<'a> {
         })
     }
 
+    /// Whether HAProxy sees IPv4 clients as IPv6 addresses.
+    pub(super) fn is_dual_stack(&self) -> bool {
+        !self.v6only && self.addresses.iter().any(|(host, _)| *host == Host::Any6)
+    }
+
     pub(super) fn read_options(&mut self, words: &mut Words<'a>) -> Parsed<()> {
         while words.peek().is_some() {
             if words.skip_option(NO_EFFECT, DIFFERS)? {

@@ -25,6 +25,8 @@ const STATS: &[Listed] = &[
 pub(super) struct Page<'a> {
     pub has_stats: bool,
     pub has_monitor: bool,
+    /// The section also redirects or answers other requests, which is a service of its own.
+    pub has_other_answers: bool,
     has_admin: bool,
     users: Vec<&'a str>,
 }

@@ -248,6 +248,8 @@ impl<'a> Proxy<'a> {
             drop(words.attempt(|words| scratch.directive(line, words))?);
             return Ok(Outcome::NoEffect(IN_TCP));
         }
+        let answers = ["redirect", "http-request redirect", "http-request return"];
+        self.page.has_other_answers |= self.http && answers.iter().any(|a| words.starts_with(a));
         if line.keyword() == "disabled" && layer.kind == SectionKind::Defaults {
             let message = "`disabled` is not supported in `defaults`";
             return unsupported(message, "put it in each section that it should disable");

@@ -220,6 +220,18 @@ fn sections_that_haproxy_answers_itself_are_left_out() {
 }
 
 #[test]
+fn redirect_beside_the_stats_page_is_refused() {
+    let page = "listen page\n bind *:80\n mode http\n stats uri /s\n redirect scheme https\n";
+    assert_refused(&[page, &service("", "")].concat(), "changing traffic");
+}
+
+#[test]
+fn failover_by_redispatch_alone_is_refused() {
+    let lines = "stick-table type ip size 1\n stick on dst\n option redispatch";
+    assert_refused(&service(lines, ""), "have no check");
+}
+
+#[test]
 fn file_without_a_service_is_refused() {
     assert_eq!(import_haproxy("haproxy.cfg", "").count.refused, 1);
     assert_refused("", "no service");
@@ -257,6 +269,26 @@ fn export_lists_what_haproxy_cannot_apply() {
     assert_eq!(exported.annotated, ["virtual IP print: local_ports"]);
     let again = import_haproxy("haproxy.cfg", &exported.haproxy).cluster;
     assert_eq!(read("again", &again), read("original", &cluster));
+}
+
+#[test]
+fn small_differences_in_the_forwarding_header_are_stated() {
+    for (lines, words) in [
+        (
+            "option forwardfor except 10.0.0.0/8\n bind :::7001",
+            "does not exempt",
+        ),
+        (
+            "option forwardfor\n http-request add-header X-Forwarded-For %[src]",
+            "once",
+        ),
+    ] {
+        let found = assert_converted(&service(&format!("mode http\n {lines}"), ""), &[]);
+        assert!(
+            found.findings.iter().any(|f| f.message.contains(words)),
+            "{lines}"
+        );
+    }
 }
 
 #[test]

@@ -192,6 +192,16 @@ impl<'a> Assembler<'a, '_> {
                 "let one `listen` section serve all ports of these servers, with its own table";
             return self.ledger.refuse(at, message, remedy);
         }
+        let is_watched = |s: &Server| {
+            ["check", "agent-check", "track"]
+                .iter()
+                .any(|o| s.options.has(o))
+        };
+        if p.enabled(ProxySide::Back, "redispatch").is_some() && !p.servers.iter().all(is_watched) {
+            let message = "the agent leaves the active server only if its check fails, and some servers have no check";
+            self.ledger
+                .refuse(at, message, "add `check` to every server");
+        }
         keys.remove("hash");
         keys.set("balance", "active-passive");
         let message = "all clients on all addresses use one server until its check fails, at first the first usable one; the choice never expires, and a change resets open sessions";

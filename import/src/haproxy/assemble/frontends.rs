@@ -2,7 +2,7 @@
 
 use super::{Assembler, FrontendInfo};
 use crate::findings::LineId;
-use crate::haproxy::binds::{self, BindTarget};
+use crate::haproxy::binds::{self, Bind, BindTarget};
 use crate::haproxy::proxy::{Proxy, ProxySide};
 use crate::haproxy::routing::{BackendRoute, Target, routes};
 use crate::haproxy::server::Server;
@@ -239,6 +239,18 @@ impl<'a> Assembler<'a, '_> {
         if only_removes {
             let message =
                 "X-Forwarded-For is replaced with the client's address instead of being removed";
+            self.ledger.note(p.at, message);
+        }
+        let sections = || backends.iter().copied().chain([p]);
+        let adds = |s: &Proxy<'a>| s.enabled(ProxySide::Both, "adds_forwardfor").is_some();
+        if sections().any(|s| s.key(ProxySide::Both, "forwardfor").is_some())
+            && sections().any(adds)
+        {
+            let message = "the client's address is added to X-Forwarded-For once, whereas HAProxy adds it for the option and for the rule";
+            self.ledger.note(p.at, message);
+        }
+        if !except.is_empty() && p.binds.iter().any(Bind::is_dual_stack) {
+            let message = "`except` also applies to IPv4 clients of the IPv6 wildcard, which HAProxy 2.6 does not exempt";
             self.ledger.note(p.at, message);
         }
         if word != "add" {

@@ -79,6 +79,7 @@ fn is_page(p: &Proxy<'_>, pages: &BTreeSet<&str>) -> bool {
     let has_servers = !p.servers.is_empty() || p.lost_servers;
     answers
         && !has_servers
+        && !p.page.has_other_answers
         && p.table.is_none()
         && p.targets().all(|(name, _)| pages.contains(name))
 }

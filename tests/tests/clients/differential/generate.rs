@@ -1,7 +1,7 @@
 //! Generates `haproxy.cfg` files that combine binds, `defaults`, rules and checks.
 //!
-//! Differences that import states in a note are avoided. In particular, a backend that is selected by client
-//! address always has a usable server, because the agent would fail over and HAProxy would not.
+//! Differences that import states in a note are avoided. In particular, a backend that is selected
+//! by client address always has a usable server, because only the agent would fail over.
 
 use std::path::Path;
 
@@ -239,6 +239,8 @@ impl Generator<'_> {
             ""
         };
         let binds = match self.random.random_range(0..8) {
+            // HAProxy does not apply `forwardfor except` to IPv4 clients of an IPv6 wildcard.
+            2 | 4 if self.feature == Feature::HttpMode => vec![format!("*:{second}")],
             0 => vec![format!("*:{first}")],
             1 => vec![format!(":{first}-{second}")],
             2 => vec![format!(":::{first}")],

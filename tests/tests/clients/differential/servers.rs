@@ -181,11 +181,12 @@ fn converse<S: Read + Write>(
                     .map_while(Result::ok)
                     .take_while(|l| !l.is_empty());
                 let headers = headers.map(|line| line.to_ascii_lowercase());
-                let forwarded: Vec<String> = headers
+                let mut forwarded: Vec<String> = headers
                     .filter(|l| l.starts_with("x-forwarded-for:"))
                     .collect();
-                // HAProxy shows an IPv4 client of an IPv6 listener as a mapped address.
-                let forwarded = forwarded.join(" ").replace("::ffff:", "");
+                // HAProxy adds the client twice for a rule beside `option forwardfor`.
+                forwarded.dedup();
+                let forwarded = forwarded.join(" ");
                 let (status, body) = match request.split(' ').collect::<Vec<_>>()[..2] {
                     [_, "/who"] => (200, format!("server {host} {header:?} {forwarded}")),
                     [_, "/primary"] if host != 11 => (503, role.to_owned()),
