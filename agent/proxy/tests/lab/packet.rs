@@ -21,9 +21,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 thread_local! {
+    /// The length of the only lease that a proxy gets.
+    pub static LEASE: Cell<Duration> = const { Cell::new(Duration::from_secs(3600)) };
     static LAST_HOST: Cell<u8> = const { Cell::new(0) };
     /// The virtual IPs of each proxy that the scenario has started.
-    pub static VIPS: RefCell<Vec<Arc<PacketVips>>> = const { RefCell::new(Vec::new()) };
+    static VIPS: RefCell<Vec<Arc<PacketVips>>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Declares a test in the module `packet_mode` for each of these tests.
@@ -137,14 +139,15 @@ fn start(settings: ProxySettings, routes: Arc<Routes>, binder: Arc<TestBinder>) 
         address,
         ports: ports(Protocol::Tcp),
         udp_ports: ports(Protocol::Udp),
-        to_port: 0,
+        // Packet mode does not use this port.
+        to_port: 1,
         local: Default::default(),
     };
     vips.configure(vec![vip], vec![intercept]);
     let deadline = boot() + BOUND;
     while !lab.gate.is_open(boot()) {
         assert!(boot() < deadline, "not acquired: {:?}", vips.obstacle());
-        vips.hold(boot() + Duration::from_secs(3600), false);
+        vips.hold(boot() + LEASE.get(), false);
         std::thread::sleep(Duration::from_millis(2));
     }
     VIPS.with_borrow_mut(|all| all.push(vips));

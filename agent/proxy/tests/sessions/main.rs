@@ -33,7 +33,6 @@ packet_lab::repeat_in_packet_mode! {
     lease::sessions_do_not_survive_a_close_that_an_open_follows_at_once,
     lease::shutdown_resets_sessions_and_is_quick,
     records::session_records_have_the_server_and_close_reason,
-    route::a_frontend_at_its_maxconn_takes_the_next_when_one_ends,
     vip_probe::a_probe_ignores_access_rules_and_changes_no_counter,
     vip_probe::a_probe_from_another_address_is_an_ordinary_client,
 }

@@ -1,8 +1,7 @@
 //! Tests what only packet mode has, and rules whose other tests depend on loopback addresses.
 
 use crate::lab::*;
-use crate::packet_lab::{VIPS, in_packet_mode, run};
-use ha_address::VirtualIps;
+use crate::packet_lab::{LEASE, in_packet_mode, run};
 use ha_core::base::network_map::AccessList;
 use ha_core::model::SendProxy;
 use ha_core::model::proxy_header::{self, ProxiedAddresses};
@@ -69,11 +68,10 @@ fn access_lists_apply_to_the_peer_or_to_its_proxy_header() {
 fn an_expired_lease_resets_the_server_and_sends_the_client_nothing() {
     #[tokio::main(flavor = "current_thread")]
     async fn scenario() {
+        LEASE.set(Duration::from_millis(1500));
         let (lab, mut client, mut server) = session().await;
         client.write_all(b"half a job").await.unwrap();
         in_time(server.read_exact(&mut [0; 10])).await;
-        let end = boot() + Duration::from_millis(100);
-        VIPS.with_borrow(|vips| vips[0].hold(end, false));
         expect_reset(&mut server).await;
         lab.wait_idle().await;
         let heard = timeout(Duration::from_millis(200), client.read_u8()).await;
@@ -122,6 +120,22 @@ fn a_job_arrives_whole_if_its_client_resets_a_status_message() {
         in_time(server.read_to_end(&mut job)).await;
         assert_eq!(job, [7; 20_000]);
         lab.wait_idle().await;
+    }
+    in_packet_mode(scenario);
+}
+
+#[test]
+fn a_client_waits_in_the_agent_while_its_frontend_is_full() {
+    #[tokio::main(flavor = "current_thread")]
+    async fn scenario() {
+        let (lab, at) = Lab::in_front_of(2, echo_server("a").await).await;
+        lab.change(|f, _| f.spec.maxconn = 1);
+        let first = sessions(at, 1).await;
+        let mut second = connect(at).await;
+        let early = timeout(Duration::from_millis(100), second.read_u8()).await;
+        assert!(early.is_err(), "{early:?}");
+        drop(first);
+        assert_eq!(name_of(&mut second).await, 'a');
     }
     in_packet_mode(scenario);
 }

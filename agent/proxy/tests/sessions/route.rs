@@ -180,7 +180,7 @@ async fn sessions_outlive_their_frontend_and_server_in_the_configuration() {
 }
 
 #[tokio::test]
-pub async fn a_frontend_at_its_maxconn_takes_the_next_when_one_ends() {
+async fn a_frontend_at_its_maxconn_takes_the_next_when_one_ends() {
     let a = echo_server("a").await;
     let (lab, at) = Lab::tcp(2, backend_of(a)).await;
     lab.change(|f, _| f.spec.maxconn = 2);
