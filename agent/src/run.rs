@@ -199,7 +199,7 @@ async fn run_on(
         member: member(&config, me),
         consensus: node.consensus.clone(),
         driver: node.driver.clone(),
-        data_plane: Arc::new(ProxyDataPlane(proxy.clone())),
+        data_plane: Arc::new(ProxyDataPlane(proxy.clone(), vips.packet_mode())),
         env: env.clone(),
         trust: trust.clone(),
         actions: allowed_actions,

@@ -45,8 +45,8 @@ pub struct VipManager {
     interfaces: Arc<BTreeMap<String, String>>,
     /// The `vip` key, which a witness ignores.
     mode: VipMode,
-    /// Delivers the clients of packet mode to the proxy.
-    clients: Option<Clients>,
+    /// The same object as `addresses`, in packet mode.
+    packet: Option<Arc<PacketVips>>,
     /// The name of a virtual IP with `local_ports`.
     with_local_ports: Arc<Mutex<Option<String>>>,
     /// This node is a server with `vip = "none"`.
@@ -86,19 +86,20 @@ impl VipManager {
             ..settings(config)
         };
         let mode = config.vip_mode();
-        let clients = (mode == VipMode::Packet).then(Clients::new);
+        let mut packet = None;
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
-        let (addresses, events): (Arc<dyn VirtualIps>, _) = match (mode, clients.clone()) {
-            (_, Some(clients)) => {
-                let vips = PacketVips::start(settings, traffic, events, clients)?;
+        let (addresses, events): (Arc<dyn VirtualIps>, _) = match mode {
+            VipMode::Packet => {
+                let vips = PacketVips::start(settings, traffic, events, Clients::new())?;
+                packet = Some(vips.clone());
                 (vips, Some(receiver))
             }
-            (VipMode::Kernel, _) => {
+            VipMode::Kernel => {
                 let vips = start_kernel_mode(settings, traffic, events, promise)?;
                 (vips, Some(receiver))
             }
             // These nodes never answer ARP for an address, so they need no privileges.
-            _ => (Arc::new(BindAddresses::new(traffic)), None),
+            VipMode::Bind | VipMode::None => (Arc::new(BindAddresses::new(traffic)), None),
         };
         let manager = VipManager {
             trust,
@@ -107,17 +108,22 @@ impl VipManager {
             proxy_port: config.proxy_port,
             interfaces: Arc::new(config.interfaces.clone()),
             mode,
-            clients,
+            packet,
             with_local_ports: Arc::default(),
             never_owns: mode == VipMode::None && config.role == Role::Server,
         };
         Ok((manager, events))
     }
 
+    /// The virtual IPs of packet mode, if this node uses it.
+    pub fn packet_mode(&self) -> Option<Arc<PacketVips>> {
+        self.packet.clone()
+    }
+
     /// How clients reach the proxy.
     pub fn listen_mode(&self) -> ListenMode {
-        match (self.mode, &self.clients) {
-            (_, Some(clients)) => ListenMode::Packet(clients.clone()),
+        match (self.mode, &self.packet) {
+            (_, Some(vips)) => ListenMode::Packet(vips.clients()),
             (VipMode::Kernel, _) => ListenMode::Transparent {
                 port: self.proxy_port,
             },

@@ -9,6 +9,8 @@ use std::net::IpAddr;
 pub trait DataPlane: Send + Sync {
     /// The counters since the agent started.
     fn counters(&self) -> ProxyCounters;
+    /// The totals of packet mode, by name. Empty in the other modes.
+    fn packet_events(&self) -> Vec<(&'static str, u64)>;
     /// Resets the peak values among the counters.
     fn reset_peaks(&self);
     /// By frontend: the client with the most open sessions, and their number.

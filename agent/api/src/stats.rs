@@ -114,7 +114,13 @@ impl StatsService {
         let (pipes, pipes_max) = counters.pipes;
         let up = self.cx.env.clock.now().saturating_since(self.started);
         let wall = self.cx.env.clock.wall().0;
+        let packet_events = self.cx.data_plane.packet_events().into_iter();
+        let packet_events = packet_events.map(|(event, count)| pb::PacketEvents {
+            event: event.to_owned(),
+            count,
+        });
         pb::ProcessStats {
+            packet_events: packet_events.collect(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             node: self.cx.member.name.clone(),
             pid: std::process::id(),

@@ -7,6 +7,7 @@ use ha_core::routing::dispatch::{PendingBindings, RecentBinding};
 use ha_core::state::stick::{StickEntry, StickKey};
 use ha_node::binder::LogBinder;
 use ha_node::driver::DriverHandle;
+use ha_packet::PacketVips;
 use ha_proxy::{Binder, Binding, Proxy, ProxyCounters, ProxyEvent, SessionFilter, SessionInfo};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -51,11 +52,34 @@ pub async fn handle_proxy_events(mut news: mpsc::Receiver<ProxyEvent>, driver: D
 }
 
 /// Gives the control API access to the proxy.
-pub struct ProxyDataPlane(pub Arc<Proxy>);
+pub struct ProxyDataPlane(pub Arc<Proxy>, pub Option<Arc<PacketVips>>);
 
 impl DataPlane for ProxyDataPlane {
     fn counters(&self) -> ProxyCounters {
         self.0.counters()
+    }
+    fn packet_events(&self) -> Vec<(&'static str, u64)> {
+        let Some(vips) = &self.1 else {
+            return Vec::new();
+        };
+        let (frames, tcp) = (vips.counters(), vips.tcp_counters());
+        vec![
+            ("received", frames.received),
+            ("sent", frames.sent),
+            ("bad_checksum", frames.bad_checksums),
+            ("malformed", frames.malformed),
+            ("stale", frames.stale),
+            ("rate_limited", frames.rate_limited),
+            ("overflow", frames.overflows),
+            ("fenced", frames.fenced),
+            ("send_error", frames.send_errors),
+            ("adapter_reopened", frames.reopened),
+            ("tcp_retransmission", tcp.retransmissions),
+            ("tcp_syn_cookie", tcp.syn_cookies),
+            ("tcp_refused", tcp.refused),
+            ("tcp_invalid", tcp.invalid),
+            ("tcp_internal_error", tcp.panics),
+        ]
     }
     fn reset_peaks(&self) {
         self.0.reset_peaks();

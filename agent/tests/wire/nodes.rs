@@ -230,7 +230,7 @@ async fn start(
         member: member(node, listen),
         consensus: started.consensus.clone(),
         driver: started.driver.clone(),
-        data_plane: Arc::new(ProxyDataPlane(proxy)),
+        data_plane: Arc::new(ProxyDataPlane(proxy, None)),
         env: others.clone(),
         trust: trust.clone(),
         actions: Arc::default(),

@@ -266,6 +266,17 @@ pub fn table() -> Vec<EntryPoint> {
             ),
         ),
         row(
+            "Ethernet frames for the virtual IP, in packet mode",
+            "",
+            "anyone who can reach the virtual IP; the host's firewall does not apply",
+            "see [Packet mode](packet-mode.md#limits)".to_owned(),
+            "dropped and counted; SYN cookies",
+            (
+                "agent/packet/tests/netns/traffic.rs",
+                "a_syn_flood_leaves_an_established_connection_working",
+            ),
+        ),
+        row(
             "kernel notifications: addresses, links and the fence",
             "netlink",
             "the kernel",
@@ -283,7 +294,7 @@ pub fn table() -> Vec<EntryPoint> {
             "one frame's length; a conflict is reported once a second".to_owned(),
             "further conflicts are not reported",
             (
-                "agent/address/src/linux/conflict.rs",
+                "agent/address/src/segment/conflict.rs",
                 "conflicts_are_reported_once_a_second_and_yielded_to_for_10_s",
             ),
         ),

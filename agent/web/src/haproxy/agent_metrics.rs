@@ -189,7 +189,7 @@ fn samples(status: &pb::StatusReply, mut one: impl FnMut(&str, &str, &[(&str, &s
     }
 }
 
-/// Writes the counters of rejected connections.
+/// Writes the counters of rejected connections, and those of packet mode.
 pub(super) fn rejections(metrics: &mut Metrics<'_>, process: &pb::ProcessStats) {
     if !metrics.wants("agent") {
         return;
@@ -207,6 +207,14 @@ pub(super) fn rejections(metrics: &mut Metrics<'_>, process: &pb::ProcessStats) 
         ),
     ] {
         metrics.sample(name, help, &[], count);
+    }
+    for pb::PacketEvents { event, count } in &process.packet_events {
+        metrics.sample(
+            "ha_agent_packet_events_total",
+            "Frames, drops and TCP events in packet mode.",
+            &[("event", event)],
+            *count,
+        );
     }
 }
 
