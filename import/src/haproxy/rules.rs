@@ -101,13 +101,20 @@ impl<'a> Proxy<'a> {
         Ok(Outcome::Deferred)
     }
 
+    /// Whether an earlier rule can end the stage for clients that are served.
+    fn accepts_earlier(&self, stage: Stage) -> bool {
+        let mut rules = self.rules.iter();
+        rules.any(|rule| rule.stage == stage && rule.action == RuleAction::Accept)
+    }
+
     fn track(&mut self, stage: Stage, words: &mut Words<'a>) -> Parsed<Outcome> {
         let key = words.value("track-sc")?;
         let table = words
             .eat("table")
             .then(|| words.value("table"))
             .transpose()?;
-        let is_for_all = self.acls.read_condition(words)?.is_empty();
+        let is_for_all =
+            self.acls.read_condition(words)?.is_empty() && !self.accepts_earlier(stage);
         self.tracks.push(Track {
             at: words.at(),
             stage,
@@ -133,6 +140,13 @@ impl<'a> Proxy<'a> {
         match (name.as_str(), value) {
             _ if condition == "if { ssl_fc }" => {
                 return Ok(Outcome::NoEffect("clients never use TLS in mode http"));
+            }
+            _ if self.accepts_earlier(Stage::Http) => {
+                let message = "HAProxy skips this rule for clients that an earlier `allow` matches";
+                return unsupported(
+                    message,
+                    "move the rule before `allow` if it should apply to all clients",
+                );
             }
             ("x-forwarded-for", None | Some("%[src]" | "%ci")) if is_always => {
                 if action != "add-header" {

@@ -292,6 +292,20 @@ fn small_differences_in_the_forwarding_header_are_stated() {
 }
 
 #[test]
+fn tcp_rules_of_defaults_are_inherited_only_with_their_option() {
+    let own = service("option tcp-check", "check");
+    let rule = " tcp-check connect port 1\n";
+    assert_converted(&[rule, &own].concat(), &["tcp = 9100"]);
+    assert_converted(&[" option tcp-check\n", rule, &own].concat(), &["tcp = 1 "]);
+}
+
+#[test]
+fn header_rule_after_allow_is_refused() {
+    let lines = "mode http\n http-request allow if { src 10.0.0.0/8 }\n http-request set-header X-Forwarded-For %[src]";
+    assert_refused(&service(lines, ""), "earlier `allow`");
+}
+
+#[test]
 fn a_word_after_the_duration_is_refused() {
     assert_refused(
         &format!(" timeout client 30 min\n{}", service("", "")),

@@ -153,12 +153,8 @@ impl Checks {
             self.http.rules.push(CheckRule { at, step, action });
             Method::Http
         } else if words.eat("option tcp-check") {
-            let keeps_inherited = match self.method {
-                Some((_, Method::Tcp)) => true,
-                Some(_) => false,
-                None => self.tcp.depth + 1 == self.depth,
-            };
-            if !keeps_inherited {
+            // Inherited rules stay only if they were already in use.
+            if !matches!(self.method, Some((_, Method::Tcp))) {
                 self.tcp.restart(self.depth, &mut self.superseded);
             }
             Method::Tcp
