@@ -165,9 +165,9 @@ impl DrillHost for Host {
 
     fn kill(&self) {
         tracing::warn!("failover drill: killing this agent");
-        tokio::task::spawn_blocking(|| -> () {
+        tokio::task::spawn_blocking(|| {
             std::thread::sleep(FAULT_DELAY);
-            fault::kill_self()
+            fault::kill_self();
         });
     }
 }
