@@ -148,6 +148,11 @@ impl Engine {
         next.open_congestion_window((in_flight.len() / next.mss()).saturating_sub(INITIAL_WINDOW));
         for part in unread.chunks(next.mss()) {
             next.receive(next.received(), part);
+            // An unscaled window is smaller than the buffer, and only an ACK moves it on. A scaled
+            // one must stay as large as it starts, because an ACK would round it down.
+            if next.shift == 0 {
+                next.transmit(false);
+            }
         }
         let mut copied = next.write(in_flight);
         while next.transmit(false).is_some() {}

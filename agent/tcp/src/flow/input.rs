@@ -71,7 +71,7 @@ impl Flow {
         }
     }
 
-    fn lower_mtu(&mut self, mtu: u16) {
+    pub(super) fn lower_mtu(&mut self, mtu: u16) {
         if mtu.max(MIN_MTU) < self.mtu {
             self.mtu = mtu.max(MIN_MTU);
             if let Some(engine) = &mut self.engine {
@@ -101,7 +101,7 @@ impl Flow {
             self.timers.probe_at(self.now);
         }
         if progress {
-            self.timers.restart_probing();
+            self.timers.restart();
             (self.timers.moved, self.timers.used) = (self.now, self.now);
         }
         // A new window would restart smoltcp's count of duplicates, and so repeat the repair.

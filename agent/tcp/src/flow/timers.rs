@@ -2,6 +2,7 @@
 
 use super::{Fin, Flow};
 use crate::recovery::Action;
+use crate::segment::{HEADERS, MIN_MTU};
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -20,6 +21,9 @@ const ORPHAN_TIMEOUT: Duration = Duration::from_secs(120);
 const TIME_WAIT: Duration = Duration::from_secs(30);
 /// The pause between answers to segments without data, so that two hosts cannot trade ACKs.
 const CHALLENGE_PAUSE: Duration = Duration::from_millis(100);
+/// The MTUs that are tried on a path that drops large packets silently. The first fits any tunnel
+/// that can carry IPv6.
+const FALLBACK_MTUS: [u16; 2] = [1280, MIN_MTU];
 const KEEPALIVE_PROBES: u32 = 4;
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -31,6 +35,8 @@ pub(super) struct Timers {
     pub(super) used: Duration,
     /// When the engine's retransmission timer expires.
     pub(super) engine: Option<Duration>,
+    /// When that timer last expired, unless the peer has acknowledged more since.
+    timed_out: Option<Duration>,
     /// When the peer last sent a valid segment, or was last given something to answer.
     heard: Duration,
     /// Window and keepalive probes since then.
@@ -60,8 +66,9 @@ impl Timers {
         self.probe = self.probe.map(|(_, pause)| (now, pause));
     }
 
-    pub(super) const fn restart_probing(&mut self) {
-        self.probe = None;
+    /// The peer has acknowledged more.
+    pub(super) const fn restart(&mut self) {
+        (self.probe, self.engine, self.timed_out) = (None, None, None);
     }
 }
 
@@ -125,18 +132,23 @@ impl Flow {
         let stuck = self.orphan.then(|| self.timers.moved + ORPHAN_TIMEOUT);
         let due = silent.into_iter().chain(stuck).min()?;
         if due <= self.now {
-            self.abort(ErrorKind::TimedOut, true);
+            // After a whole stream, a reset would only make Windows discard what is still unread.
+            self.abort(ErrorKind::TimedOut, self.fin != Fin::Acked);
         }
         Some(due)
     }
 
     fn run_engine(&mut self) -> Option<Duration> {
+        let timed_out = self.timers.engine.is_some_and(|due| due <= self.now);
         self.transmit();
         self.grow();
         self.transmit();
         if self.window == 0 || self.written == self.acked {
             self.timers.engine = None;
             return None;
+        }
+        if timed_out {
+            self.detect_black_hole();
         }
         let probe = self.recovery.deadline(self.flight());
         if probe.is_some_and(|due| due <= self.now) {
@@ -151,6 +163,22 @@ impl Flow {
         }
         let probe = self.recovery.deadline(self.flight());
         probe.into_iter().chain(self.timers.engine).min()
+    }
+
+    /// Follows a timeout with an empty probe. If the peer answers that and the data times out
+    /// again, the path drops large packets. An outage drops both, and so leaves the MTU alone.
+    fn detect_black_hole(&mut self) {
+        let largest = self.flight().mss.min(self.sent - self.acked) + HEADERS as i64;
+        let Some(&smaller) = FALLBACK_MTUS.iter().find(|&&mtu| i64::from(mtu) < largest) else {
+            return;
+        };
+        match self.timers.timed_out.replace(self.now) {
+            Some(before) if self.timers.heard > before => {
+                self.timers.timed_out = None;
+                self.lower_mtu(smaller);
+            }
+            _ => self.send_probe(),
+        }
     }
 
     /// Sends the FIN and repeats it, or probes a closed window.

@@ -11,8 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-const MSS: i64 = 1460;
-
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     pub seed: u64,
@@ -24,6 +22,13 @@ pub struct Plan {
     pub disorder: u64,
     pub one_way: Duration,
     pub path_mtu: usize,
+    /// Whether packets above the path MTU vanish without an ICMP message.
+    pub black_hole: bool,
+    pub mss: u16,
+    /// The size of the client's receive buffer.
+    pub buffer: i64,
+    /// The application reads this many bytes, writes everything, and only then reads on.
+    pub answers_after: Option<i64>,
     /// Whether the client changes the size of its receive buffer, down to 0.
     pub shrinks: bool,
     /// Whether the application pauses while it reads.
@@ -41,6 +46,10 @@ impl Plan {
         disorder: 0,
         one_way: Duration::from_micros(250),
         path_mtu: 1500,
+        black_hole: false,
+        mss: 1460,
+        buffer: 1 << 20,
+        answers_after: None,
         shrinks: false,
         slow_reader: false,
         modern: true,
@@ -99,7 +108,7 @@ impl Client {
 
     /// Sends the segment at `at`, and returns its end.
     fn send_data(&mut self, at: i64) -> i64 {
-        let len = (self.plan.upload.min(self.edge.max(at + 1)) - at).min(MSS);
+        let len = (self.plan.upload.min(self.edge.max(at + 1)) - at).min(self.plan.mss.into());
         let last = at + len == self.plan.upload;
         let control = [TcpControl::None, TcpControl::Fin][usize::from(last)];
         self.send(control, at, len);
@@ -139,6 +148,7 @@ impl Client {
             return;
         }
         assert!(segment.payload == pattern(start, segment.payload.len()));
+        assert!(segment.payload.len() <= self.plan.mss.into());
         let in_order = start == self.received && end <= limit && self.ahead.is_empty();
         if segment.control == TcpControl::Fin && end <= limit {
             self.fin = Some(end);
@@ -185,6 +195,7 @@ impl Client {
             self.timeout = now + ms(300);
             if self.script.is_none() {
                 let mut syn = syn(client_key(0));
+                syn.max_seg_size = Some(self.plan.mss);
                 if !self.plan.modern {
                     (syn.window_scale, syn.sack_permitted) = (None, false);
                 }
@@ -221,22 +232,34 @@ impl Wake for Flag {
 }
 
 impl Application {
+    fn must_answer(&self, plan: &Plan) -> bool {
+        self.written < plan.download && plan.answers_after.is_some_and(|at| self.read >= at)
+    }
+
     fn run(&mut self, connection: &Connection, plan: &Plan, reads: bool) {
         let waker = Waker::from(self.woken.clone());
         let cx = &mut Context::from_waker(&waker);
         let mut room = [0; 8000];
-        while reads && !self.eof && connection.poll_read_ready(cx).is_ready() {
+        while reads
+            && !self.eof
+            && !self.must_answer(plan)
+            && connection.poll_read_ready(cx).is_ready()
+        {
             let len = connection.try_read(&mut room).unwrap();
             assert!(room[..len] == *pattern(self.read, len), "{plan:?}");
             self.read += len as i64;
             self.eof = len == 0;
         }
-        while self.written < plan.download && connection.poll_write_ready(cx).is_ready() {
+        let writes = plan.answers_after.is_none() || self.eof || self.must_answer(plan);
+        while writes && self.written < plan.download && connection.poll_write_ready(cx).is_ready() {
             let bytes = pattern(
                 self.written,
                 (plan.download - self.written).min(16_384) as usize,
             );
             self.written += connection.try_write(bytes).unwrap() as i64;
+            self.woken
+                .0
+                .fetch_or(self.written == plan.download, Relaxed);
         }
         if self.written == plan.download {
             connection.finish_writing();
@@ -282,7 +305,7 @@ pub fn transfer(network: &mut Network, plan: Plan) -> Outcome {
         plan,
         script: None,
         out: Vec::new(),
-        buffer: 1 << 20,
+        buffer: plan.buffer,
         received: 0,
         ahead: BTreeMap::new(),
         fin: None,
@@ -312,6 +335,7 @@ pub fn transfer(network: &mut Network, plan: Plan) -> Outcome {
         }
         while let Some(packet) = down.arrived(now) {
             match packet.len() > plan.path_mtu {
+                true if plan.black_hole => {}
                 true => (network.stack).packet_too_big(&packet[..28], plan.path_mtu as u16),
                 false => client.receive(&packet, now),
             }

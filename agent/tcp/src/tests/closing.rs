@@ -95,6 +95,20 @@ fn fin_on_close_repeats_the_queue_and_the_fin_for_a_limited_time() {
 }
 
 #[test]
+fn a_client_that_has_the_whole_response_is_not_reset_before_it_reads() {
+    let mut network = Network::new();
+    let (client, connection) = network.connect(0);
+    connection.try_write(pattern(0, 1000)).unwrap();
+    connection.fin_on_close();
+    drop(connection);
+    network.inject(&client.ack(0, 1001, 256));
+    network.packets();
+    network.wait(secs(121));
+    assert_eq!(client.controls(&network), []);
+    assert_eq!(network.stack.counters().connections, 0);
+}
+
+#[test]
 fn bytes_that_nobody_will_read_cause_a_reset() {
     for before_the_drop in [true, false] {
         let mut network = Network::new();

@@ -117,7 +117,11 @@ impl Network {
     /// Sends a SYN, and returns the client if it got a SYN-ACK.
     pub fn knock(&mut self, client: u32) -> Option<Script> {
         let key = client_key(client);
-        self.inject(&key.packet(&syn(key)));
+        self.knock_with(key, &syn(key))
+    }
+
+    fn knock_with(&mut self, key: Key, syn: &TcpRepr<'_>) -> Option<Script> {
+        self.inject(&key.packet(syn));
         let packet = self.packets().pop()?;
         let (_, answer) = segment::parse(&packet)?;
         let server = Origin(number(answer.seq_number + 1));
@@ -127,6 +131,15 @@ impl Network {
     pub fn connect(&mut self, client: u32) -> (Script, Connection) {
         let script = self.knock(client).unwrap();
         self.inject(&script.ack(0, 0, 256));
+        (script, self.stack.accept().unwrap())
+    }
+
+    pub fn connect_without_scaling(&mut self, client: u32) -> (Script, Connection) {
+        let key = client_key(client);
+        let mut syn = syn(key);
+        syn.window_scale = None;
+        let script = self.knock_with(key, &syn).unwrap();
+        self.inject(&script.ack(0, 0, u16::MAX));
         (script, self.stack.accept().unwrap())
     }
 }

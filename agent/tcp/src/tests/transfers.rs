@@ -15,6 +15,7 @@ fn random_transfers_arrive_whole() {
     for seed in seeds(300) {
         let mut random = Random(!seed);
         let sizes = [0, 1, 1460, 16_384, 70_000, 400_000];
+        let shrinks = random.below(2) == 0;
         let plan = Plan {
             seed,
             upload: random.pick(&sizes),
@@ -23,11 +24,17 @@ fn random_transfers_arrive_whole() {
             disorder: random.pick(&[0, 0, 3]),
             one_way: Duration::from_micros(random.pick(&[250, 2000, 15_000])),
             path_mtu: random.pick(&[1500, 1500, 1400]),
-            shrinks: random.below(2) == 0,
+            shrinks,
             slow_reader: random.below(3) == 0,
             modern: random.below(5) > 0,
+            // A window that keeps closing prevents the timeouts that reveal a black hole.
+            black_hole: !shrinks && random.below(2) == 0,
+            mss: random.pick(&[1460, 1460, 536, 256]),
+            buffer: random.pick(&[1 << 20, 1 << 20, 8192]),
+            answers_after: random.pick(&[None, None, Some(10_000), Some(200_000)]),
         };
-        let mut network = Network::new();
+        let budget = random.pick(&[64 << 20, 64 << 20, 150_000, 0]);
+        let mut network = Network::with(|settings| settings.buffer_budget = budget);
         drop(transfer(&mut network, plan));
         network.wait(secs(31));
         let counters = network.stack.counters();
@@ -97,6 +104,51 @@ fn a_download_passes_a_path_mtu_of_1400() {
     };
     let time = transfer(&mut Network::new(), plan).time;
     assert!(time < ms(300), "{time:?}");
+}
+
+#[test]
+fn a_download_passes_a_path_that_sends_no_icmp() {
+    for (path_mtu, download) in [(1400, 500_000), (1400, 1400), (1000, 500_000), (1000, 1000)] {
+        let plan = Plan {
+            download,
+            path_mtu,
+            black_hole: true,
+            ..Plan::LAN
+        };
+        let time = transfer(&mut Network::new(), plan).time;
+        assert!(time < secs(15), "{time:?} for {plan:?}");
+    }
+}
+
+#[test]
+fn an_outage_does_not_shrink_the_segments() {
+    let mut network = Network::new();
+    let (client, connection) = network.connect(0);
+    connection.try_write(pattern(0, 1460)).unwrap();
+    network.wait(secs(60));
+    network.inject(&client.ack(0, 1460, 256));
+    network.packets();
+    connection.try_write(pattern(1460, 1460)).unwrap();
+    assert_eq!(client.seen(&network)[0].len, 1460);
+}
+
+#[test]
+fn a_buffer_grows_while_more_than_an_unscaled_window_is_unread() {
+    let mut network = Network::new();
+    let (client, connection) = network.connect_without_scaling(0);
+    for at in (0..110_000).step_by(10_000) {
+        network.inject(&client.data(smoltcp::wire::TcpControl::Psh, at, 10_000, 0));
+        if at == 0 {
+            connection.try_read(&mut [0; 10_000]).unwrap();
+        }
+    }
+    network.inject(&client.ack(110_000, 0, u16::MAX));
+    connection.try_write(pattern(0, 20_000)).unwrap();
+    let mut room = vec![0; 110_000];
+    assert_eq!(connection.try_read(&mut room).unwrap(), 100_000);
+    assert!(room[..50_000] == *pattern(10_000, 50_000));
+    assert!(room[50_000..100_000] == *pattern(60_000, 50_000));
+    assert_eq!(connection.try_write(pattern(0, 20_000)).unwrap(), 20_000);
 }
 
 #[test]
