@@ -210,6 +210,11 @@ impl Link {
         }
     }
 
+    /// Blocks while another thread sends frames that it has taken from the queue.
+    pub(crate) fn wait_for_sender(&self) {
+        drop(lock(&self.sender));
+    }
+
     /// Sends ARP probes or beacons. Their sender address is 0.0.0.0, so they need no lease.
     pub(crate) fn send_anonymous(&self, frames: impl IntoIterator<Item = Vec<u8>>) {
         let mut batch = Batch::default();

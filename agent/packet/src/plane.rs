@@ -112,6 +112,10 @@ impl Plane {
         let _feed = self.feed();
         self.stack.reset_all();
         self.egress.flush();
+        // A worker may be sending some of the resets, and shutting the fence would discard them.
+        for link in self.egress.links().iter() {
+            link.wait_for_sender();
+        }
     }
 
     /// Runs the timers, and returns how long the timer thread may sleep.
