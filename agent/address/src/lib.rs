@@ -35,6 +35,9 @@ use ha_core::control::history::SegmentProbe;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use std::net::IpAddr;
 
+/// Selects the commands that messages suggest.
+const WINDOWS: bool = cfg!(windows);
+
 /// The virtual IPs of one node. Methods do not block unless documented.
 pub trait VirtualIps: Send + Sync + 'static {
     /// Sets the managed addresses and their intercepted ports. Called on every change.

@@ -139,6 +139,12 @@ impl AddressInUse {
                 format!("{address} is this machine's own address"),
                 "give the virtual IP an unused address in the same subnet".to_owned(),
             ),
+            AddressInUse::Secondary { interface, .. } if crate::WINDOWS => (
+                format!("{address} is a static address of this machine, on {interface}"),
+                format!(
+                    "run `Remove-NetIPAddress -IPAddress {address}`; the agent answers for the virtual IP without assigning it"
+                ),
+            ),
             AddressInUse::Secondary { interface, prefix } => (
                 format!("{address} is a static address of this machine"),
                 format!(

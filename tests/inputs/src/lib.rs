@@ -52,6 +52,7 @@ pub const READERS: &[(&str, Reader)] = &[
     ("exchange", servers::exchange),
     ("http_requests", servers::http_requests),
     ("journal_file", journal::journal_file),
+    ("frames", ha_packet::testing::frames),
     ("haproxy_file", imported::haproxy_file),
     ("keepalived_file", imported::keepalived_file),
 ];
@@ -343,6 +344,8 @@ pub fn samples() -> Result<Vec<(&'static str, Vec<u8>)>, ha_agent::BoxError> {
     samples.extend(rpc::samples().into_iter().map(|asked| ("rpc", asked)));
     samples.extend(servers::samples());
     samples.extend(journal::samples());
+    let frames = ha_packet::testing::samples().into_iter();
+    samples.extend(frames.map(|input| ("frames", input)));
     samples.extend(imported::samples());
     samples.push(("stored_record", encode(CURRENT.max, &state)?));
     let backup = Backup {

@@ -21,6 +21,7 @@ const ALLOWED: &str = "
     agent/node: ha-core ha-record openraft openraft-rt tokio
     agent/proxy: ha-core ha-packet ha-tcp libc socket2 tokio
     agent/address: ha-core libc netlink-sys socket2 tokio
+    agent/packet: ha-address ha-core ha-os ha-tcp libc socket2 tokio
     agent/check: ha-core ha-os hyper rustls socket2 tokio
     agent/notify: ha-core rustls tokio ureq
     agent/trust: ha-core ha-os rustls tokio

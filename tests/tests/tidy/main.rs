@@ -22,6 +22,7 @@ const PLATFORM_SELECTORS: &[&str] = &[
     "agent/os/src/process.rs",
     "agent/os/src/service.rs",
     "agent/os/src/users.rs",
+    "agent/packet/src/lib.rs",
     "agent/proxy/src/lib.rs",
     "agent/src/install.rs",
     "agent/src/main.rs",

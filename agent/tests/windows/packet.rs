@@ -1,0 +1,25 @@
+//! Packet mode on a machine without Npcap.
+
+use ha_address::{Vip, VipSettings};
+
+#[test]
+fn preflight_says_how_to_install_npcap_and_reads_the_adapters() {
+    let loopback = [127, 0, 0, 1].into();
+    let vip = Vip {
+        name: "print".to_owned(),
+        address: [127, 0, 0, 9].into(),
+        prefix: None,
+        interface: None,
+    };
+    let facts = ha_packet::preflight(&VipSettings::new(loopback), &[vip]);
+    let obstacles = facts.obstacles.concat();
+    assert!(
+        obstacles.contains("not an Ethernet interface"),
+        "{obstacles}"
+    );
+    // Wine has a wpcap.dll in System32, which must not be used.
+    if !ha_os::windows::system_dir().join("Npcap").exists() {
+        let problem = facts.driver.unwrap_err();
+        assert!(problem.contains("install Npcap 1.87 or later"), "{problem}");
+    }
+}
