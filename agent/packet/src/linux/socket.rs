@@ -184,7 +184,7 @@ pub(crate) struct Transmitter {
 }
 
 impl Transmitter {
-    /// Sends without blocking. Calls `is_allowed` before each system call, and stops if it is false.
+    /// Never blocks. Calls `is_allowed` before each system call, and stops if it is false.
     pub(crate) fn send(&mut self, batch: &Batch, is_allowed: &dyn Fn() -> bool) -> Sent {
         let (mut result, mut pending) = (Sent::default(), [&[][..]; BATCH]);
         let mut count = 0;
