@@ -249,7 +249,7 @@ impl<R: Runtime> Node<R> {
         let to = self
             .driver
             .ask(|c| {
-                c.fallback_successor()
+                c.successor_at_shutdown()
                     .filter(|_| c.raft().role == RaftRole::Leader)
             })
             .await

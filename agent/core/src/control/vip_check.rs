@@ -1,7 +1,7 @@
 //! Schedules the checks that the virtual IPs follow on this node, and derives its eligibility.
 //!
-//! The result travels as the `why_not` text of the node's report. Only the node's own controller
-//! interprets that text, through [`VipCheckState::of`].
+//! The result travels as the `why_not` text of the node's report. The leader interprets it through
+//! [`VipCheckState::of`] and may run another release, so the prefixes must not change.
 
 use crate::base::time::Instant;
 use crate::model::check::{CheckResult, CheckRun, Probe};

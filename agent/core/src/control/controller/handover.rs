@@ -13,6 +13,7 @@ use super::{Action, Controller, DropReason};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::control::lease::{Lease, LeaseGrants, VoterSets};
+use crate::control::vip_check::VipCheckState;
 use crate::model::{AdminState, Failback, Role};
 use crate::state::command::Command;
 use serde::Serialize;
@@ -272,7 +273,11 @@ impl Controller {
         // The order is drop, release, transfer, even if this node does not own the VIP. With any
         // fence, the VIP is gone when the grants behind the lease expire.
         let beyond = self.settings.promise.saturating_sub(self.settings.lease);
-        let gone = self.holding.take().map_or(now, |h| h.until + beyond);
+        // After a failed check, an earlier drop may still be pending.
+        let granted = self.hold.until(&self.raft.voters, self.settings.lease);
+        let until = self.holding.take().map(|h| h.until);
+        let until = until.or(granted.filter(|_| self.has_held));
+        let gone = until.map_or(now, |until| until + beyond);
         self.drop_addresses(DropReason::Handover, actions);
         self.hold.release();
         self.handover = Some(Handover::start(now, to, reason, self.drops, gone));
@@ -355,7 +360,30 @@ impl Controller {
                 .failback(now)
                 .map(|to| (Some(to), HandoverReason::Failback));
         };
-        self.fallback_successor().map(|to| (Some(to), wanted))
+        // Only the leader can own the VIP, so one that never will must make way for a last resort.
+        let is_barred = self.settings.role == Role::Witness
+            || VipCheckState::of(&self.own.why_not) == Some(VipCheckState::Barred);
+        let to = match self.fallback_successor() {
+            None if is_barred && settled => self.failing_successor(VipCheckState::Failing),
+            to => to,
+        };
+        to.map(|to| (Some(to), wanted))
+    }
+
+    /// The successor of a stopping leader. A node whose check fails will do, because a sole voter
+    /// would otherwise take the quorum with it.
+    pub fn successor_at_shutdown(&self) -> Option<NodeId> {
+        self.fallback_successor()
+            .or_else(|| self.failing_successor(VipCheckState::Barred))
+    }
+
+    /// The best node that the checks of the virtual IPs make ineligible, with `worst` as the limit.
+    fn failing_successor(&self, worst: VipCheckState) -> Option<NodeId> {
+        let ranked = self.electable_servers().filter_map(|n| {
+            let state = VipCheckState::of(&self.reports.get(&n)?.why_not)?;
+            (state <= worst).then(|| (state, self.facts.admin_of(n), n))
+        });
+        ranked.min().map(|(_, _, node)| node)
     }
 
     fn failback(&mut self, now: Instant) -> Option<NodeId> {
@@ -458,9 +486,14 @@ impl Controller {
         }
     }
 
-    /// Reachable, eligible server nodes: the voters, and the learners to which a sole voter can
-    /// move its vote.
+    /// The electable servers that are eligible.
     pub(super) fn successors(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.electable_servers()
+            .filter(|n| self.reports.get(n).is_some_and(|r| r.eligible))
+    }
+
+    /// Reachable servers: the voters, and the learners to which a sole voter can move its vote.
+    fn electable_servers(&self) -> impl Iterator<Item = NodeId> + '_ {
         let silent = self.unreachable();
         let voters: BTreeSet<NodeId> = self.other_voters().collect();
         let learners = self.raft.learners.iter().copied();
@@ -469,7 +502,7 @@ impl Controller {
             .into_iter()
             .filter(move |n| !silent.contains(n) && self.raft.votes_throughout(*n))
             .chain(could_vote)
-            .filter(|n| self.reports.get(n).is_some_and(|r| r.eligible) && self.facts.is_server(*n))
+            .filter(|n| self.facts.is_server(*n))
     }
 
     /// Whether this sole voter could move its vote to `node`, as of the latest lease.

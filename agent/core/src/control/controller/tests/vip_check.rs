@@ -43,6 +43,56 @@ fn a_new_leader_waits_for_the_other_reports_before_it_overrides_its_check() {
     }
 }
 
+/// A leader with the obstacle `own`, after one second in which the other nodes reported `others`.
+fn leader(role: Role, own: &str, others: &str) -> Node {
+    let mut node = Node::new(role);
+    node.healthy = ineligible(others);
+    node.tell(Event::Own(ineligible(own)));
+    let mut step = node.lead(5);
+    for _ in 0..10 {
+        if let Some(lease) = sent(&step) {
+            node.answer_all(&[1, 2, 3], lease);
+        }
+        step = node.wait(EVERY);
+    }
+    node
+}
+
+#[test]
+fn a_leader_that_cannot_be_the_last_resort_hands_over_to_a_node_that_can() {
+    for (role, own, others, to) in [
+        (Role::Witness, "it is a witness", FAILING, Some(n(2))),
+        (Role::Witness, NEVER_OWNS_VIP, FAILING, Some(n(2))),
+        (Role::Server, BARRED, FAILING, Some(n(2))),
+        (Role::Witness, "it is a witness", BARRED, None),
+        (Role::Server, BARRED, BARRED, None),
+        (Role::Server, FAILING, FAILING, None),
+    ] {
+        let node = leader(role, own, others);
+        assert_eq!(node.c.handing_over_to(), to, "{own}; {others}");
+    }
+}
+
+#[test]
+fn a_stopping_leader_hands_over_although_the_check_fails_everywhere() {
+    for why in [FAILING, BARRED, PENDING] {
+        let node = leader(Role::Server, why, why);
+        assert_eq!(node.c.fallback_successor(), None, "{why}");
+        assert_eq!(node.c.successor_at_shutdown(), Some(n(2)), "{why}");
+    }
+    let node = leader(Role::Server, FAILING, "its proxy has failed");
+    assert_eq!(node.c.successor_at_shutdown(), None);
+}
+
+#[test]
+fn an_unconfirmed_drop_after_a_required_check_delays_the_release_until_the_lease_has_ended() {
+    let mut node = Node::holding_under(Duration::from_secs(10));
+    node.tell(Event::Own(ineligible(BARRED)));
+    assert_eq!(node.c.handing_over_to(), Some(n(2)));
+    assert_eq!(released(&node.wait(9_999)), None);
+    assert!(released(&node.wait(1)).is_some());
+}
+
 #[test]
 fn a_report_from_before_the_check_was_configured_does_not_permit_a_takeover() {
     let mut node = Node::new(Role::Server);
