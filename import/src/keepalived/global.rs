@@ -1,6 +1,6 @@
 //! Reads `global_defs`.
 
-use super::line::{Handled, Ignored, Line, Outcome, refusal, replaced};
+use super::line::{Handled, Ignored, Line, Outcome, changed, refusal, replaced};
 use super::vrrp::{ELECTION, GRATUITOUS_ARP};
 use super::{Importer, PROCESS};
 use crate::findings::MAIL;
@@ -9,9 +9,11 @@ use crate::findings::MAIL;
 #[derive(Default)]
 pub(super) struct Global<'a> {
     pub script_user: Option<&'a str>,
+    /// `enable_script_security`: scripts do not run as root by default.
+    pub has_script_security: bool,
     pub is_strict: bool,
     pub is_version_3: bool,
-    /// `vrrp_iptables` without a chain: keepalived adds no rules that drop packets to a VIP.
+    /// `vrrp_iptables` without a chain, which sites add so that `vrrp_strict` drops no packets.
     pub has_no_firewall: bool,
 }
 
@@ -36,7 +38,7 @@ const IGNORED: &Ignored = &[
     ),
     (
         "process_names process_name vrrp_process_name checker_process_name lvs_process_name \
-         bfd_process_name use_symlink_paths enable_script_security max_auto_priority \
+         bfd_process_name use_symlink_paths max_auto_priority \
          min_auto_priority_delay checker_log_all_failures dynamic_interfaces vrrp_ipsets nftables \
          nftables_priority nftables_ifindex nftables_counters nftables_ipvs nftables_ipvs_priority \
          nftables_ipvs_start_fwmark lvs_flush lvs_flush_on_stop lvs_flush_onstop vrrp_priority \
@@ -68,6 +70,13 @@ impl<'a> Importer<'a> {
                 self.global.script_user = self.user(line)?;
                 return Ok(Outcome::Converted);
             }
+            "enable_script_security" => {
+                self.global.has_script_security = true;
+                return changed(
+                    "the agent does not check who can modify a script",
+                    "make sure that only root can write to the scripts and their directories",
+                );
+            }
             "vrrp_strict" => {
                 self.global.is_strict = line.switch()?;
                 return Ok(Outcome::Converted);
@@ -78,7 +87,13 @@ impl<'a> Importer<'a> {
             }
             "vrrp_iptables" => {
                 self.global.has_no_firewall = line.rest().is_empty();
-                return Ok(Outcome::NoEffect(PROCESS));
+                if !self.global.has_no_firewall {
+                    return Ok(Outcome::NoEffect(PROCESS));
+                }
+                (
+                    "import takes this to mean that `vrrp_strict` drops no packets, as in old releases of keepalived; current releases drop them",
+                    "if clients cannot reach the VIP owner's own programs today, remove `local_ports`",
+                )
             }
             "notify_fifo"
             | "notify_fifo_script"

@@ -1,7 +1,7 @@
 //! Converts the `notify` scripts of an instance and its group to `on_gain` and `on_loss`.
 
 use super::Importer;
-use super::line::{Handled, Line, Refusal, changed, refusal, replaced};
+use super::line::{Handled, Line, Outcome, Refusal, changed, refusal, replaced};
 use super::script::{Action, owned, quoted};
 use crate::value::{Table, TableExt as _};
 
@@ -36,8 +36,8 @@ impl Scripts {
         // The service must be demoted however the address is lost.
         let own = own.or_else(|| named("notify_backup").filter(|_| state != "MASTER"));
         let [kind, name, priority] = &self.of;
-        let any = named("notify").filter(|_| state != "STOP" || kind == "INSTANCE");
-        let any = any.cloned().map(|mut script| {
+        // keepalived also tells a group of STOP, although its manual page says otherwise.
+        let any = named("notify").cloned().map(|mut script| {
             script.command.extend(owned(&[kind, name, state, priority]));
             script
         });
@@ -64,22 +64,30 @@ impl<'a> Importer<'a> {
             );
         }
         self.advise_on_privileges(line);
-        let user = self.script_user(user);
+        let user = self.script_user(line.at, user);
         to.scripts.push(Script {
             keyword,
             command,
             user,
         });
+        self.ledger.advise(
+            line.at,
+            "the script is stopped after 30 s, and its background processes are stopped when it ends",
+            "set `timeout` in the action if it needs longer, and start services with `systemctl`",
+        );
         let message = match line.keyword {
-            "notify_master" => "the script is stopped after 30 s, with the processes in its group",
+            "notify_master" => return Ok(Outcome::Converted),
             "notify_backup" => {
-                "the script runs after the node has lost the address, not when a standby starts; it also stands in for a missing `notify_fault` or `notify_stop`, and is stopped after 30 s"
+                "the script runs after the node has lost the address, not when a standby starts; it also stands in for a missing `notify_fault` or `notify_stop`"
             }
             _ => {
-                "the script runs only when the node gains or loses the address, not when a standby starts, fails or stops; any failed check counts as FAULT, and the script is stopped after 30 s"
+                "the script runs only when the node gains or loses the address, not when a standby starts, fails or stops; any failed check counts as FAULT"
             }
         };
-        changed(message, "set `timeout` in the action if it needs longer")
+        changed(
+            message,
+            "if a standby depends on it after a reboot, run it from a systemd unit too",
+        )
     }
 
     /// Returns the keys `on_gain` and `on_loss` for the scripts of the instance `name`.

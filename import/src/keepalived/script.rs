@@ -2,6 +2,7 @@
 
 use super::Importer;
 use super::line::{Line, Refusal, refusal};
+use crate::findings::LineId;
 use crate::names::NameAllocator;
 use crate::value::IntoToml as _;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 /// The limit of `agent.toml`.
 const ACTIONS_MAX: usize = 256;
 const HIDDEN: &str = "PASSWORD";
+const DEFAULT_USER: &str = "keepalived_script";
 const PRIVILEGES: &str =
     "the script runs as an action, inside the limits of the agent's systemd unit";
 const PRIVILEGES_REMEDY: &str =
@@ -158,9 +160,18 @@ impl<'a> Importer<'a> {
         Ok(user)
     }
 
-    /// The user that keepalived runs a script as, unless the account `keepalived_script` exists.
-    pub(super) fn script_user(&self, own: Option<&str>) -> String {
-        own.or(self.global.script_user).unwrap_or("root").to_owned()
+    /// The user that keepalived runs the script on line `at` as.
+    pub(super) fn script_user(&mut self, at: LineId, own: Option<&str>) -> String {
+        let enforced = self.global.has_script_security.then_some(DEFAULT_USER);
+        let user = own.or(self.global.script_user).or(enforced);
+        if user.is_none() {
+            let message = format!(
+                "the script runs as root, but keepalived uses the account {DEFAULT_USER} if it exists"
+            );
+            let remedy = "if your hosts have that account, set it as `user` in the action";
+            self.ledger.advise(at, message, remedy);
+        }
+        user.unwrap_or("root").to_owned()
     }
 
     pub(super) fn advise_on_privileges(&mut self, line: &Line<'a>) {

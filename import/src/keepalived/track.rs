@@ -1,4 +1,4 @@
-//! Converts what an instance tracks (scripts, processes and interfaces) to a virtual IP's check.
+//! Converts the scripts, processes, files and interfaces that an instance tracks to a check.
 
 use super::Importer;
 use super::line::{Handled, Line, Outcome, Refusal, changed, refusal, replaced};
@@ -12,6 +12,12 @@ const SECOND: Duration = Duration::from_secs(1);
 const PARTS_MAX: usize = 16;
 /// The kernel shortens the name of a process to this many bytes.
 const PROCESS_NAME_MAX: usize = 15;
+/// Passes unless the file `$0` begins with a number other than 0, as `strtol` reads it. A missing
+/// file passes, as in keepalived.
+const FILE_IS_ZERO: &str = "test -e \"$0\" || exit 0; \
+    grep -zEq '^[[:space:]]*[-+]?([1-9]|0+[1-7]|0[xX]0*[1-9a-fA-F])' \"$0\"; test $? = 1";
+/// The agent's systemd unit hides these, so a file in them would always seem to be missing.
+const HIDDEN_DIRECTORIES: [&str; 5] = ["/tmp/", "/var/tmp/", "/home/", "/root/", "/run/user/"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Schedule {
@@ -38,7 +44,7 @@ pub(super) struct Tracker {
     is_required: bool,
 }
 
-/// A `vrrp_script` or `vrrp_track_process`.
+/// A `vrrp_script`, `vrrp_track_process` or `track_file`.
 struct Definition {
     action: Action,
     schedule: Schedule,
@@ -85,7 +91,7 @@ fn service(command: &[String]) -> Option<&str> {
 }
 
 impl<'a> Importer<'a> {
-    /// Reads a `track_*` block. `own` is the interface of the instance.
+    /// Reads a `track_*` block. `own` is the interface of the instance, if it has a virtual IP.
     pub(super) fn track(
         &mut self,
         line: &mut Line<'a>,
@@ -99,6 +105,7 @@ impl<'a> Importer<'a> {
             let definition = match kind {
                 "track_script" => this.script(name)?,
                 "track_process" => this.process(name)?,
+                "track_file" => this.file(name, weight)?,
                 "track_interface" if own == Some(name) => {
                     return Ok(Outcome::NoEffect(
                         "a node without a carrier on the interface of a virtual IP is never eligible",
@@ -107,7 +114,7 @@ impl<'a> Importer<'a> {
                 "track_interface" => interface(name),
                 _ => {
                     return Err(refusal(
-                        "tracking a file or a BFD session is not supported",
+                        "tracking a BFD session is not supported",
                         "track a script that tests the same condition",
                     ));
                 }
@@ -179,7 +186,7 @@ impl<'a> Importer<'a> {
         let block = self.lookup("vrrp_script", name)?;
         self.each(block, |this, line| {
             match line.keyword {
-                "script" => command = Some(this.command(line)?),
+                "script" => command = Some((this.command(line)?, line.at)),
                 "interval" => schedule.inter = line.positive_seconds()?,
                 "timeout" => timeout = Some(line.seconds()?).filter(|time| !time.is_zero()),
                 "rise" => schedule.rise = count(line)?,
@@ -195,17 +202,66 @@ impl<'a> Importer<'a> {
             Ok(Outcome::Converted)
         });
         let message = format!("vrrp_script {name} has no usable `script`");
-        let command = command.ok_or_else(|| refusal(message, "add one, or remove the line"))?;
+        let (command, at) =
+            command.ok_or_else(|| refusal(message, "add one, or remove the line"))?;
         schedule.timeout = timeout.unwrap_or(schedule.inter);
         Ok(Definition {
             subject: command.clone(),
             action: Action {
                 command,
-                user: Some(self.script_user(user)),
+                user: Some(self.script_user(at, user)),
                 timeout: None,
             },
             schedule,
             weight: own_weight,
+        })
+    }
+
+    /// `tracked` is the weight in the instance, which overrides that of the definition.
+    fn file(&mut self, name: &'a str, tracked: Option<i16>) -> Result<Definition, Refusal> {
+        let is_old = self.named.contains_key(&("vrrp_track_file", name));
+        let keyword = if is_old {
+            "vrrp_track_file"
+        } else {
+            "track_file"
+        };
+        let (mut path, mut own_weight) = (None, 1);
+        let block = self.lookup(keyword, name)?;
+        self.each(block, |_, line| match line.keyword {
+            "file" => {
+                path = Some(line.word()?);
+                changed("the check reads the file once a second", "")
+            }
+            "weight" => {
+                own_weight = weight(line)?;
+                Ok(Outcome::Converted)
+            }
+            "init_file" => line.no_effect("the whole definition is refused"),
+            _ => line.otherwise(&[]),
+        });
+        if tracked.unwrap_or(own_weight) != 0 {
+            return Err(refusal(
+                "tracking a file that changes the priority is not supported",
+                "if any value other than 0 is to make the node give up the address, set `weight 0`",
+            ));
+        }
+        let is_visible =
+            |p: &&str| p.starts_with('/') && !HIDDEN_DIRECTORIES.iter().any(|d| p.starts_with(d));
+        let Some(path) = path.filter(is_visible) else {
+            return Err(refusal(
+                format!("{keyword} {name} has no `file` that the agent's systemd unit can see"),
+                "write an absolute path outside the temporary and home directories, such as /etc/ha-agent/down",
+            ));
+        };
+        Ok(Definition {
+            action: Action {
+                command: owned(&["/bin/sh", "-c", FILE_IS_ZERO, path]),
+                user: Some("root".to_owned()),
+                timeout: None,
+            },
+            schedule: EVERY_SECOND,
+            weight: 0,
+            subject: Vec::new(),
         })
     }
 

@@ -77,6 +77,17 @@ fn setting<'a>(block: &'a [Entry], keyword: &str) -> Option<&'a str> {
     entry.map(|entry| entry.word(1))
 }
 
+/// Whether one of the addresses of an instance is on `interface`, which is their default.
+fn has_address_on(block: &[Entry], interface: &str) -> bool {
+    let is_list = |entry: &&Entry| entry.word(0).starts_with("virtual_ipaddress");
+    let mut addresses = block.iter().filter(is_list).flat_map(Entry::children);
+    addresses.any(|a| {
+        a.words
+            .windows(2)
+            .all(|w| w[0] != "dev" || w[1] == interface)
+    })
+}
+
 impl<'a> Importer<'a> {
     pub(super) fn sync_group(&mut self, line: &mut Line<'a>) -> Handled {
         let name = line.word()?;
@@ -144,7 +155,7 @@ impl<'a> Importer<'a> {
     pub(super) fn instance(&mut self, line: &mut Line<'a>) -> Handled {
         let (name, block) = (line.word()?, line.block());
         let priority = setting(block, "priority").unwrap_or("100");
-        let interface = setting(block, "interface");
+        let interface = setting(block, "interface").filter(|name| has_address_on(block, name));
         let preempts =
             setting(block, "nopreempt").is_none() || setting(block, "state") == Some("MASTER");
         let group = self.vrrp.of_groups.get(name).cloned().unwrap_or_default();
@@ -157,6 +168,10 @@ impl<'a> Importer<'a> {
                     this.each(line.block(), |this, line| this.address(line, name, &mut addresses));
                     return Ok(Outcome::Converted);
                 }
+                "interface" if interface.is_none() => (
+                    "no virtual IP is on this interface, so the loss of its carrier moves them only if `track_interface` lists it",
+                    "to keep keepalived's behaviour, list it there and import again",
+                ),
                 "interface" => {
                     let remedy = format!(
                         "if that is not {0}, set `interface = \"{0}\"` in agent.toml",
@@ -215,7 +230,7 @@ impl<'a> Importer<'a> {
                 "addresses that must be on different machines need separate clusters",
             );
         }
-        let is_closed = priority != OWNER && self.drops_packets(block);
+        let is_closed = priority != OWNER && self.drops_packets(block, first);
         let mut shared = Table::default();
         if !is_closed {
             shared.set("local_ports", "all");
@@ -250,15 +265,15 @@ impl<'a> Importer<'a> {
     }
 
     /// Whether keepalived's firewall rules drop packets to the addresses of an instance.
-    fn drops_packets(&self, block: &[Entry]) -> bool {
+    fn drops_packets(&self, block: &[Entry], first: IpAddr) -> bool {
         let is_strict = setting(block, "strict_mode").map_or(self.global.is_strict, |on| {
             !["off", "false", "no"].contains(&on)
         });
         let is_version_3 = setting(block, "version").map_or(self.global.is_version_3, |v| v == "3");
-        // Strict mode permits `accept` only in version 3.
-        let accepts = setting(block, "accept").is_some() && is_version_3;
-        !self.global.has_no_firewall
-            && (setting(block, "no_accept").is_some() || (is_strict && !accepts))
+        // Strict mode permits `accept` only in version 3, which IPv6 implies.
+        let accepts = setting(block, "accept").is_some() && (is_version_3 || first.is_ipv6());
+        setting(block, "no_accept").is_some()
+            || (is_strict && !accepts && !self.global.has_no_firewall)
     }
 
     fn address(&mut self, line: &mut Line<'a>, instance: &str, to: &mut Vec<IpAddr>) -> Handled {

@@ -142,8 +142,77 @@ fn notify_scripts_get_keepaliveds_arguments_in_its_order() {
     assert_eq!(output(&floating.on_gain, "move"), both("a b", "MASTER"));
     assert_eq!(output(&floating.on_loss, "move"), both("backup", "BACKUP"));
     assert_eq!(output(&floating.on_loss, "fault"), both("fault", "FAULT"));
-    let stop = "backup\nany INSTANCE print STOP 90\n";
-    assert_eq!(output(&floating.on_loss, "stop"), stop);
+    assert_eq!(output(&floating.on_loss, "stop"), both("backup", "STOP"));
+    assert!(says(&found, "background processes"));
+}
+
+#[test]
+fn a_script_runs_as_root_only_if_keepalived_may_do_so() {
+    for (global, user, is_guess) in [
+        ("", "root", true),
+        ("enable_script_security", "keepalived_script", false),
+        ("enable_script_security\n script_user root", "root", false),
+    ] {
+        let scripts = instance(&format!("{TRACK}\n notify_master /a"));
+        let found = of(&format!("global_defs {{\n {global}\n}}\n{SPOOL}{scripts}"));
+        let line = format!("user = \"{user}\"");
+        let actions = found.agent.iter().filter(|l| **l == line).count();
+        assert_eq!((actions, says(&found, "if it exists")), (2, is_guess));
+    }
+}
+
+#[test]
+fn the_interface_of_an_instance_is_checked_if_the_address_is_on_another() {
+    let text = instance("track_interface {\n eth0\n }");
+    assert_eq!(
+        floating(&of(&text.replace("/24", "/24 dev eth0"))).check,
+        None
+    );
+    let found = of(&text.replace("/24", "/24 dev eth1"));
+    assert!(floating(&found).check.is_some());
+    assert_eq!(command(&found, "eth0")[3], "/sys/class/net/eth0/carrier");
+    assert!(!says(&found, "interface = \"eth0\""));
+}
+
+#[test]
+fn local_ports_are_closed_where_keepalived_drops_packets() {
+    let (v4, v6) = ("10.0.0.100/24", "fd00::100/64");
+    for (global, lines, address, expected) in [
+        ("vrrp_strict", "accept", v4, LocalPorts::None),
+        ("vrrp_strict", "accept", v6, LocalPorts::All),
+        ("vrrp_iptables", "no_accept", v4, LocalPorts::None),
+        ("vrrp_iptables", "strict_mode", v4, LocalPorts::All),
+    ] {
+        let text = format!("global_defs {{\n {global}\n}}\n{}", instance(lines));
+        let found = of(&text.replace(v4, address));
+        let vip = config(&found).virtual_ips.pop().unwrap();
+        assert_eq!(vip.floating.local_ports, expected, "{address}: {text}");
+        assert_eq!(says(&found, "old releases"), global == "vrrp_iptables");
+    }
+}
+
+fn tracked_file(path: &str, weight: &str) -> String {
+    format!("track_file f {{\n file {path}\n {weight}\n}}\n") + &instance("track_file {\n f\n }")
+}
+
+#[test]
+fn a_tracked_file_of_weight_0_fails_with_any_number_but_0() {
+    let found = of(&tracked_file("/etc/down", "weight 0"));
+    assert_eq!(floating(&found).on_all_down, OnAllDown::Release);
+    let words = command(&found, "f");
+    assert_eq!(words[3], "/etc/down");
+    let passes = |file: &str, content: &str| {
+        let mut run = Command::new("/bin/sh");
+        run.args(["-c", "printf %s \"$0\" | \"$@\"", content]);
+        run.args(&words[..3]).arg(file).status().unwrap().success()
+    };
+    assert!(passes("/missing", "1"));
+    for zero in ["", "0\n", "-00", "0x0", "0\n1\n", "down"] {
+        assert!(passes("/dev/stdin", zero), "{zero:?}");
+    }
+    for other in ["1", "-1\n", "\n 10", "01", "0xa", "2 nodes"] {
+        assert!(!passes("/dev/stdin", other), "{other:?}");
+    }
 }
 
 #[test]
@@ -192,7 +261,9 @@ fn what_cannot_be_converted_is_refused() {
             SPOOL.to_owned() + &instance("track_script {\n spool weight 0 reverse\n }"),
             "reversed",
         ),
-        (instance("track_file {\n f\n }"), "tracking a file"),
+        (tracked_file("/etc/down", ""), "tracking a file"),
+        (tracked_file("/tmp/down", "weight 0"), "can see"),
+        (tracked_file("/a", "weight 0\n init_file"), "not create"),
         (instance("@one notify_master /bin/true"), "some hosts only"),
         (instance("notify_master \"/bin/echo \\n\""), "escape"),
         (
