@@ -12,7 +12,7 @@ use ha_os::fs::{AtomicFile, FileMode};
 use ha_proxy::WatchedGate;
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
-use std::net::{IpAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,8 +26,8 @@ const FILE: &str = "gained-addresses";
 const POLL: Duration = Duration::from_secs(1);
 /// The gate opens and closes just before the kernel adds and removes the address.
 const ADDED_WITHIN: Duration = Duration::from_secs(2);
-/// Short, because with `ip_nonlocal_bind` an address always seems to be present.
-const REMOVED_WITHIN: Duration = Duration::from_millis(100);
+/// Shorter, because the node may have gained the address again.
+const REMOVED_WITHIN: Duration = Duration::from_millis(500);
 const ADDRESS_POLL: Duration = Duration::from_millis(5);
 /// How long a stopping agent waits for the actions.
 const STOP_WITHIN: Duration = Duration::from_secs(5);
@@ -167,8 +167,14 @@ impl Runner {
         self.save().await;
         self.wait_for_kernel(vip.address, true, ADDED_WITHIN).await;
         let is_owner = self.gate.is_open(boot_now()) && Some(self.gate.closings()) == tenure;
-        if let Some(action) = vip.floating.on_gain.as_ref().filter(|_| is_owner) {
-            self.execute(action, "gain", "move", &gained).await;
+        match &vip.floating.on_gain {
+            Some(action) if is_owner => self.execute(action, "gain", "move", &gained).await,
+            // A late renewal reopens the gate without a closing, and `on_gain` must then still run.
+            Some(_) => {
+                self.gained.pop();
+                self.save().await;
+            }
+            None => {}
         }
     }
 
@@ -184,7 +190,7 @@ impl Runner {
 
     async fn wait_for_kernel(&self, address: IpAddr, is_present: bool, within: Duration) {
         let settled = async {
-            while self.waits_for_kernel && UdpSocket::bind((address, 0)).is_ok() != is_present {
+            while self.waits_for_kernel && is_on_this_node(address) != is_present {
                 sleep(ADDRESS_POLL).await;
             }
         };
@@ -240,6 +246,20 @@ impl Runner {
             tracing::warn!(%error, "cannot write {file}, so `on_loss` may not run after a crash");
         }
     }
+}
+
+/// The kernel chooses a virtual IP as the source for itself only while it has that address. Nothing
+/// is sent. Binding the address would not tell, because `ip_nonlocal_bind` always permits it.
+fn is_on_this_node(address: IpAddr) -> bool {
+    let any: IpAddr = match address {
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let source = UdpSocket::bind((any, 0)).and_then(|socket| {
+        socket.connect((address, 9))?;
+        socket.local_addr()
+    });
+    source.is_ok_and(|source| source.ip() == address)
 }
 
 fn store(file: &Path, text: &str) -> io::Result<()> {

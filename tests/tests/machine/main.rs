@@ -10,6 +10,7 @@ mod log;
 mod network;
 mod package;
 mod preflight;
+mod scripts;
 mod service;
 mod setup;
 mod slow_disk;
