@@ -219,15 +219,19 @@ impl Engine {
         if is_forwarded || self.service(arrival.hop.adapter, header.to).is_none() {
             return Ok(());
         }
-        if !is_local && checksum(&[&bytes[..start]]) != [0, 0] {
+        let length = usize::from(number(bytes, 2));
+        let message = bytes.get(start..length).unwrap_or(&bytes[start..]);
+        let is_unfinished = header.has_unfinished_checksum(message);
+        // Windows leaves the header's checksum to the adapter as well.
+        let lacks_header_checksum = is_local || is_unfinished && number(bytes, 10) == 0;
+        if !lacks_header_checksum && checksum(&[&bytes[..start]]) != [0, 0] {
             return Err(Dropped::BadChecksum);
         }
         let is_host = !matches!(from.octets()[0], 0 | 127 | 224..);
         if !is_host || self.setup.vips.contains_key(&from) {
             return Err(Dropped::Malformed);
         }
-        arrival.is_trusted |= is_local;
-        let length = usize::from(number(bytes, 2));
+        arrival.is_trusted |= is_local || is_unfinished;
         if length == 0 && arrival.is_trusted && header.protocol == TCP && !header.is_fragment() {
             let pieces = split_large_send(header, &bytes[start..]).ok_or(Dropped::Malformed)?;
             let mut pieces = pieces.iter();

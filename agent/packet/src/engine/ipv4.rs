@@ -65,7 +65,27 @@ impl Header {
 
     /// The checksum of a TCP or UDP message. It is zero if the message contains a valid one.
     pub(crate) fn transport_checksum(&self, message: &[u8]) -> [u8; 2] {
-        let [high, low] = (message.len() as u16).to_be_bytes();
+        self.checksum_with_length(message.len(), message)
+    }
+
+    /// Whether the sender left the checksum of `message` to an adapter that the frame never passed,
+    /// as between guests of one hypervisor. The field then holds the sum of the pseudo-header,
+    /// which for a large send may omit the length. Damage produces one of these two values about as
+    /// rarely as it produces a valid checksum.
+    pub(crate) fn has_unfinished_checksum(&self, message: &[u8]) -> bool {
+        let field = match self.protocol {
+            TCP => message.get(16..18),
+            UDP => message.get(6..8),
+            _ => None,
+        };
+        let is_sum = |length| {
+            field.is_some_and(|f| self.checksum_with_length(length, &[]) == [!f[0], !f[1]])
+        };
+        !self.is_fragment() && (is_sum(message.len()) || self.protocol == TCP && is_sum(0))
+    }
+
+    fn checksum_with_length(&self, length: usize, message: &[u8]) -> [u8; 2] {
+        let [high, low] = (length as u16).to_be_bytes();
         let rest = [0, self.protocol, high, low];
         checksum(&[&self.from.octets(), &self.to.octets(), &rest, message])
     }

@@ -158,6 +158,36 @@ fn the_system_can_vouch_for_a_checksum_but_not_for_that_of_fragments() {
 }
 
 #[test]
+fn a_checksum_that_another_guest_left_to_its_adapter_is_accepted() {
+    let whole = frame(ROUTER, &segment(CLIENT, 9100, ACK, &[1; 3000]));
+    // The pseudo-header of RFC 9293, with the length or without it.
+    let unfinished = |length: u16| {
+        let sum = etherparse::checksum::Sum16BitWords::new()
+            .add_4bytes(CLIENT.octets())
+            .add_4bytes(VIP.octets())
+            .add_2bytes([0, TCP])
+            .add_2bytes(length.to_be_bytes());
+        with(whole.clone(), 50, &(!sum.ones_complement()).to_ne_bytes())
+    };
+    let engine = &mut engine();
+    assert_eq!(serve(engine, &unfinished(3020)), "tcp");
+    assert_eq!(serve(engine, &unfinished(0)), "tcp");
+    assert_eq!(serve(engine, &unfinished(3021)), "BadChecksum");
+    let with_header_checksum = |frame, value: [u8; 2]| with(frame, 24, &value);
+    let rows = [
+        (with_header_checksum(unfinished(3020), [0, 0]), "tcp"),
+        (
+            with_header_checksum(unfinished(3020), [0, 1]),
+            "BadChecksum",
+        ),
+        (with_header_checksum(whole.clone(), [0, 0]), "BadChecksum"),
+    ];
+    for (frame, expected) in rows {
+        assert_eq!(serve(engine, &frame), expected);
+    }
+}
+
+#[test]
 fn a_large_send_from_this_machine_becomes_consecutive_segments() {
     let data: Vec<u8> = (0..100_000u32).map(|n| (n % 251) as u8).collect();
     let start = with(segment(HOST, 9100, ACK | FIN, &[]), 2, &[0, 0]);
