@@ -99,7 +99,8 @@ pub(super) async fn whereis(ctx: &mut Context, client: String) -> Result<Exit, F
             "unusable: connections are refused"
         };
         let who = match p.by.as_str() {
-            "" => "in cluster.toml".to_owned(),
+            "" if p.since_ms == 0 => "in cluster.toml".to_owned(),
+            "" => format!("automatically, {}", ago(p.since_ms, clock::unix_ms())),
             by => format!("by {by}, {}", ago(p.since_ms, clock::unix_ms())),
         };
         ctx.out.line(&format!(

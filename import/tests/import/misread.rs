@@ -226,6 +226,12 @@ fn redirect_beside_the_stats_page_is_refused() {
 }
 
 #[test]
+fn failback_with_stick_on_dst_is_refused() {
+    let lines = "stick-table type ip size 1\n stick on dst\n server b 192.0.2.12:3306 check";
+    assert_refused(&service(lines, "check backup non-stick"), "no failback");
+}
+
+#[test]
 fn failover_by_redispatch_alone_is_refused() {
     let lines = "stick-table type ip size 1\n stick on dst\n option redispatch";
     assert_refused(&service(lines, ""), "have no check");

@@ -68,6 +68,9 @@ fn all_clients_use_one_server_and_never_fail_back() {
         "a session remains on {}",
         writer.server
     );
+    let found = cluster.cli_json(&["whereis", "fd00::1"]).expect("whereis");
+    let pin = &found["pins"][0];
+    assert!(pin["by"] != "" && pin["since_ms"] != 0, "{found}");
     let events = cluster.cli(&["events"]).expect("events");
     assert!(
         events.contains("changed from server-2 to server-3"),

@@ -85,7 +85,8 @@ pub(super) fn clients_of(cx: &Context, servers: impl Iterator<Item = ServerId>) 
 fn pin_of(facts: &Facts, b: &BackendView, client: IpAddr) -> Option<pb::PinInfo> {
     let (clients, place) = b.pins.find(client)?;
     let server = b.servers.get(*place)?;
-    let given = facts.pins.get(&(b.name.clone(), clients));
+    let given = facts.active_pin(&b.name);
+    let given = given.or_else(|| facts.pins.get(&(b.name.clone(), clients)));
     Some(pb::PinInfo {
         backend: b.name.clone(),
         server: format!("{}/{}", b.name, server.name),

@@ -255,6 +255,11 @@ impl Checker<'_> {
                     "remove [[backend.pin]]; `ha-cli activate` moves all clients",
                 ),
                 (
+                    b.on_up != OnUp::Keep,
+                    "`on_up`",
+                    "remove `on_up`: there is no failback, but `ha-cli activate` moves all clients",
+                ),
+                (
                     has_substitute,
                     "`backup_server`",
                     "list that server as a [[backend.server]] with `backup = true`",

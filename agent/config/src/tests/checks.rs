@@ -156,6 +156,7 @@ fn active_passive_refuses_every_way_to_a_second_server() {
     assert_eq!(parse("", ""), Ok(()));
     for (backend, rest) in [
         ("persistence = {}", ""),
+        ("on_up = 'return'", ""),
         ("", "backup_server = '10.0.0.2:1'"),
         ("", "[[backend.pin]]\nclients = ['10.0.0.9']\nserver = 's'"),
         ("", "[[group]]\nname = 'g'\n[[group.member]]\nbackend = 'b'"),

@@ -122,6 +122,10 @@ impl Dispatch {
             }
             (Phase::Binding(i, round), H::Bound(entry)) => self.bound(i, round, entry, ctx),
             (Phase::Refreshing(i), H::Refreshed) => self.wait(i),
+            // Ending the sessions of a former active server hands their slots to its queue.
+            (Phase::Queued(i), H::GotSlot(_)) if self.is_superseded(i, ctx.view) => {
+                self.choose(ctx)
+            }
             (Phase::Queued(i), H::GotSlot(server)) => {
                 self.slot = Some(server);
                 self.connect(i)
@@ -179,6 +183,11 @@ impl Dispatch {
 
     fn server(&self, i: usize) -> Option<&ServerView> {
         self.backend()?.servers.get(i)
+    }
+
+    fn is_superseded(&self, i: usize, view: &View) -> bool {
+        self.server(i)
+            .is_some_and(|s| view.routes.is_superseded(s.id, (s.address, s.port)))
     }
 
     fn choose(&mut self, ctx: &mut DispatchContext<'_>) -> Step {

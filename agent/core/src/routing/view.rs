@@ -281,6 +281,15 @@ impl Routes {
         standbys.chain(replaced).map(|(_, s)| s.id)
     }
 
+    /// Whether a session may no longer use the server that it chose from earlier routes, with this
+    /// address and port, because its active/passive backend has another active server or address.
+    pub fn is_superseded(&self, id: ServerId, chosen: (Option<IpAddr>, Option<u16>)) -> bool {
+        self.server(id).is_some_and(|(b, s)| {
+            let has_moved = (s.address, s.port) != chosen;
+            b.balance == Balance::ActivePassive && (has_moved || b.is_standby(id))
+        })
+    }
+
     /// The groups that frontends use, by name.
     fn groups(&self) -> impl Iterator<Item = (&str, &Arc<GroupView>)> {
         let groups = self.frontends.iter().filter_map(|f| match &f.to {

@@ -38,6 +38,12 @@ impl Facts {
         Some(pin.server)
     }
 
+    /// The record of who chose the active server, and when. `None` for other kinds of backend.
+    pub fn active_pin(&self, backend: &str) -> Option<&PinRecord> {
+        let pin = self.pins.get(&(backend.to_owned(), ALL_CLIENTS));
+        pin.filter(|_| self.is_active_passive(backend))
+    }
+
     pub(super) fn is_active_passive(&self, backend: &str) -> bool {
         active_passive(&self.config).any(|b| b.name == backend)
     }

@@ -13,6 +13,7 @@ use ha_core::routing::close::CloseReason;
 use ha_core::routing::dispatch::BindingState;
 use ha_core::routing::view::ClientKind;
 use std::io::ErrorKind;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
@@ -23,6 +24,8 @@ pub(super) struct ServerConnection {
     pub(super) socket: Option<Rc<Stream>>,
     held: ServerHold<Stream>,
     id: ServerId,
+    /// The server's address and port in the routes when the connection was made.
+    chosen: (Option<IpAddr>, Option<u16>),
     /// The connection is closed after the current response.
     pub(super) closes: bool,
     /// A request is in progress, so an abort must reach the server as a reset.
@@ -65,7 +68,10 @@ impl ServerConnection {
         // Headers and body are separate writes, which Nagle's algorithm would delay.
         let undelayed = stream.set_nodelay();
         undelayed.map_err(|_| CloseReason::ServerAbort)?;
+        let counted = worker.counted_view();
+        let server = counted.view.routes.server(forward.server);
         Ok(ServerConnection {
+            chosen: server.map(|(_, s)| (s.address, s.port)).unwrap_or_default(),
             socket: Some(Rc::new(stream)),
             held,
             id: forward.server,
@@ -100,8 +106,8 @@ impl ServerConnection {
     fn is_still_eligible(&self) -> bool {
         let (worker, entry) = (&self.timers.worker, &self.timers.entry);
         let view = &worker.counted_view().view;
-        let found = view.routes.server(self.id);
-        let Some((_, server)) = found.filter(|(backend, _)| !backend.is_standby(self.id)) else {
+        let is_superseded = view.routes.is_superseded(self.id, self.chosen);
+        let Some((_, server)) = view.routes.server(self.id).filter(|_| !is_superseded) else {
             return false;
         };
         let now = (worker.shared.clock.wall)();

@@ -224,6 +224,10 @@ async fn an_idle_connection_to_the_former_active_server_is_not_reused() {
     lab.change(|_, b| b.pins = all_to(1));
     assert_eq!(client.get("/").await.status, 200);
     assert_eq!((heard_a.all().len(), heard_b.all().len()), (1, 1));
+    // The active server gets another address.
+    lab.change(|_, b| b.servers[1] = server(2, a));
+    assert_eq!(client.get("/").await.status, 200);
+    assert_eq!((heard_a.all().len(), heard_b.all().len()), (2, 1));
 }
 
 #[tokio::test]

@@ -105,6 +105,19 @@ async fn a_bound_client_queues_for_its_server_and_the_oldest_goes_first() {
 }
 
 #[tokio::test]
+async fn a_queued_client_follows_a_change_of_the_active_server() {
+    let all_to = |i| Arc::new([("0.0.0.0/0".parse().unwrap(), i)].into_iter().collect());
+    let mut b = two().await;
+    (b.balance, b.persistence, b.pins) = (Balance::ActivePassive, None, all_to(0));
+    let (lab, at) = Lab::tcp(1, b).await;
+    let _first = connect_named(at, 'a').await;
+    let mut waiting = connect(at).await;
+    until("one waits for a", || queued(&lab) == (1, 0, 0)).await;
+    lab.change(|_, b| b.pins = all_to(1));
+    assert_eq!(name_of(&mut waiting).await, 'b');
+}
+
+#[tokio::test]
 async fn queues_are_limited_by_timeout_and_maxqueue() {
     let mut b = two().await;
     (b.balance, b.persistence) = (Balance::Source, None);

@@ -43,7 +43,9 @@ fn whereis(client: &str, found: &WhereisReply, now_ms: u64) -> Markup {
             @for p in &found.pins {
                 p {
                     "Pinned in backend " (p.backend) " to " strong { (p.server) } " by rule " span.mono { (p.clients) } ", "
-                    @if p.by.is_empty() { "set in the configuration" } @else { "set by " (p.by) ", " (age(p.since_ms, now_ms)) " ago" }
+                    @if !p.by.is_empty() { "set by " (p.by) ", " (age(p.since_ms, now_ms)) " ago" }
+                    @else if p.since_ms > 0 { "set automatically, " (age(p.since_ms, now_ms)) " ago" }
+                    @else { "set in the configuration" }
                     @if !p.usable { span.bad { ". That server is unavailable, so the client's connections are refused" } }
                 }
             }

@@ -307,6 +307,11 @@ impl<'a> Assembler<'a, '_> {
         } else if returns {
             keys.set("on_up", "return");
         }
+        if keys.text("balance") == Some("active-passive") && keys.remove("on_up").is_some() {
+            let message = "an active/passive backend has no failback, so `on-marked-up` and `non-stick` are not supported with `stick on dst`";
+            let remedy = "remove the option, and move the clients back with `ha-cli activate`";
+            self.ledger.refuse(p.at, message, remedy);
+        }
         for server in backups.iter().filter(|s| s.options.has("on-marked-up")) {
             self.ledger.unneeded(
                 server.at,
