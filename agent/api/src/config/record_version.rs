@@ -3,6 +3,7 @@
 use super::line_of;
 use ha_config::Problem;
 use ha_core::base::version::{CURRENT, RecordVersion};
+use ha_core::model::check::{CheckKind, VerifyHost};
 use ha_core::model::{ClusterConfig, EventFilter};
 use ha_core::state::Facts;
 use ha_core::state::events::filter::needs_version_2;
@@ -24,6 +25,7 @@ pub(super) fn problem(
         config: Arc::new(config.clone()),
         ..Facts::default()
     };
+    let check_key = new_check_key(config).filter(|_| active < RecordVersion(2));
     let (key, line, what, needs) = match ha_record::encode(active, &facts) {
         Err(RecordError::NotYet {
             what: "ActivePassive",
@@ -37,6 +39,11 @@ pub(super) fn problem(
         }
         Err(RecordError::NotYet { what, needs, .. }) => {
             (what, line_of(text, what), "a setting".to_owned(), needs)
+        }
+        _ if check_key.is_some() => {
+            let key = check_key?;
+            let what = "a setting of a check".to_owned();
+            (key, only_line_with(text, key), what, RecordVersion(2))
         }
         _ => {
             let needs = RecordVersion(2);
@@ -55,6 +62,45 @@ pub(super) fn problem(
         found: format!("{what} that needs version {needs}, but the cluster's active version is {active}"),
         remedy: "remove it, or upgrade ha-agent on every node and wait a minute; `ha-cli status` names the nodes that still need the upgrade".to_owned(),
     })
+}
+
+/// Any record version can store these checks, but 0.2.0 cannot run them, and it validates their
+/// settings as one text, so it could reject the entry for another reason than this release does.
+fn new_check_key(config: &ClusterConfig) -> Option<&'static str> {
+    let key = |kind: &CheckKind| {
+        if matches!(kind.plain(), CheckKind::TlsHello { .. }) {
+            return Some("tls_hello");
+        }
+        let options = kind.options()?;
+        let keys = [
+            ("ssl", options.ssl),
+            ("ca_file", options.ca_file.is_some()),
+            ("verifyhost", options.verify_host != VerifyHost::Requested),
+            ("send_proxy", options.send_proxy.is_some()),
+            ("addr", options.addr.is_some()),
+        ];
+        let found = keys.into_iter().find(|(_, is_set)| *is_set);
+        Some(found.map_or("verify", |(key, _)| key))
+    };
+    let checks = config.backends.iter().flat_map(|b| {
+        let own = b.servers.iter().filter_map(|s| s.check.as_ref());
+        b.check.iter().chain(own)
+    });
+    checks.flat_map(|check| check.kind.leaves()).find_map(key)
+}
+
+/// Returns 0 if several lines have the word, because some of these keys are valid elsewhere.
+fn only_line_with(text: &str, key: &str) -> u32 {
+    let has_key = |line: &str| {
+        let code = line.split('#').next().unwrap_or_default();
+        let mut words = code.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+        words.any(|word| word == key)
+    };
+    let mut lines = text.lines().zip(1..).filter(|(line, _)| has_key(line));
+    match (lines.next(), lines.next()) {
+        (Some((_, number)), None) => number,
+        _ => 0,
+    }
 }
 
 /// Any record version can store these names, but an older leader would send nothing for them.
@@ -77,6 +123,27 @@ mod tests {
         let at = |version| problem("c", text, &config, RecordVersion(version));
         let found = at(1).map(|problem| (problem.key, problem.line));
         assert_eq!((found, at(2)), (Some(("balance".to_owned(), 3)), None));
+    }
+
+    #[test]
+    fn new_check_settings_are_refused_until_version_2_is_active() {
+        for (check, key) in [
+            ("https = 443, verify = true", None),
+            ("tls = 443, verify = true", Some("verify")),
+            ("tls_hello = 443", Some("tls_hello")),
+            (
+                "all = [{ tcp = 1 }, { tcp = 2, addr = '10.0.0.2' }]",
+                Some("addr"),
+            ),
+        ] {
+            let text = format!(
+                "[[backend]]\nname = 'b'\ncheck = {{ {check} }}\n[[backend.server]]\nname = 's'\naddress = '10.0.0.1'"
+            );
+            let config = ha_config::parse_cluster("c", &text).unwrap().config;
+            let at = |version| problem("c", &text, &config, RecordVersion(version));
+            let found = at(1).map(|problem| (problem.key, problem.line));
+            assert_eq!((found, at(2)), (key.map(|key| (key.to_owned(), 3)), None));
+        }
     }
 
     #[test]

@@ -50,7 +50,8 @@ impl ServerCertVerifier for Verifier {
             })?;
         }
         if let Some(name) = &self.name
-            && !has_only_common_name(&fields, &name.to_str())
+            && (!has_only_common_name(&fields, name)
+                || has_name_constraints(&fields, intermediates, trusted))
         {
             verify_server_name(&parsed, name)?;
         }
@@ -86,6 +87,28 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
+/// Whether a CA of the chain may sign only certain names. Verifying the chain applies such limits
+/// to alternative names, but not to the common name.
+fn has_name_constraints(
+    fields: &X509Certificate<'_>,
+    intermediates: &[CertificateDer<'_>],
+    trusted: &TrustStore,
+) -> bool {
+    let parsed = intermediates.iter().map(|c| X509Certificate::from_der(c));
+    let Ok(chain) = parsed.collect::<Result<Vec<_>, _>>() else {
+        return true;
+    };
+    let chain: Vec<_> = chain.iter().map(|(_, ca)| ca).collect();
+    let is_limited = |ca: &X509Certificate<'_>| !matches!(ca.name_constraints(), Ok(None));
+    let mut issuers = vec![fields.issuer().as_raw()];
+    issuers.extend(chain.iter().map(|ca| ca.issuer().as_raw()));
+    let is_limited_root = |root: &CertificateDer<'_>| {
+        X509Certificate::from_der(root)
+            .is_ok_and(|(_, ca)| issuers.contains(&ca.subject().as_raw()) && is_limited(&ca))
+    };
+    chain.iter().any(|ca| is_limited(ca)) || trusted.certificates.iter().any(is_limited_root)
+}
+
 fn check_validity(fields: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     if now < fields.validity().not_before.timestamp() {
@@ -99,10 +122,11 @@ fn check_validity(fields: &X509Certificate<'_>, now: UnixTime) -> Result<(), Cer
 
 /// Whether the certificate has no alternative names and `name` as its common name. HAProxy accepts
 /// these, and old servers have them.
-fn has_only_common_name(fields: &X509Certificate<'_>, name: &str) -> bool {
+fn has_only_common_name(fields: &X509Certificate<'_>, name: &ServerName<'_>) -> bool {
+    let (is_dns, name) = (matches!(name, ServerName::DnsName(_)), name.to_str());
     let matches = |common: &str| match (common.strip_prefix("*."), name.split_once('.')) {
-        (Some(domain), Some((_, rest))) => domain.eq_ignore_ascii_case(rest),
-        _ => common.eq_ignore_ascii_case(name),
+        (Some(domain), Some((_, rest))) => is_dns && domain.eq_ignore_ascii_case(rest),
+        _ => common.eq_ignore_ascii_case(&name),
     };
     let mut common_names = fields.subject().iter_common_name();
     matches!(fields.subject_alternative_name(), Ok(None))

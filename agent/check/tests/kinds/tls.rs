@@ -76,6 +76,22 @@ fn write_certificates(dir: &Path) {
             write("issued", &params.signed_by(&key, &issuer).unwrap(), &key);
         }
     }
+    // A CA for another domain, and two certificates that have only a common name.
+    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.name_constraints = Some(rcgen::NameConstraints {
+        permitted_subtrees: vec![rcgen::GeneralSubtree::DnsName("other.example".to_owned())],
+        excluded_subtrees: Vec::new(),
+    });
+    write("limited", &params.self_signed(&key).unwrap(), &key);
+    let (issuer, key) = (Issuer::new(params, key), KeyPair::generate().unwrap());
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, NAME);
+    write("outside", &params.signed_by(&key, &issuer).unwrap(), &key);
+    params
+        .distinguished_name
+        .push(DnType::CommonName, "*.0.0.1");
+    write("wildcard", &params.self_signed(&key).unwrap(), &key);
 }
 
 #[tokio::test]
@@ -105,6 +121,13 @@ async fn every_tls_check_verifies_against_a_ca_file() {
         ("own", "missing.pem", named(NAME), "cannot read"),
         ("own", "own.key", named(NAME), "no certificate"),
         ("expired", "expired.pem", named(NAME), "expired"),
+        ("outside", "limited.pem", named(NAME), "not valid for"),
+        (
+            "wildcard",
+            "wildcard.pem",
+            VerifyHost::Requested,
+            "not valid for",
+        ),
         ("common-name", "common-name.pem", named(NAME), ""),
         (
             "common-name",
