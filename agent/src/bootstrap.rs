@@ -57,7 +57,7 @@ pub async fn create(
             "the first node cannot be a witness, because a witness cannot own the virtual IP: run `ha-agent init` on a server".into(),
         );
     }
-    Identity::claim(&config.data_dir)?;
+    claim(config)?;
     let me = id.unwrap_or_else(new_id);
     let timing = cluster.timing.unwrap_or_default();
     let identity = Identity::new(
@@ -91,6 +91,14 @@ pub async fn create(
     let identity = write_cluster(&staged, identity, commands, "init", None).await?;
     staging::commit(&config.data_dir, wall_now())?;
     Ok(identity)
+}
+
+/// Claims the data directory for a new node. During an interrupted swap the directory looks empty
+/// but has a node, which staging would discard.
+fn claim(config: &AgentConfig) -> Result<(), BoxError> {
+    Identity::claim(&config.data_dir)?;
+    staging::finish(&config.data_dir)?;
+    Ok(Identity::check_unclaimed(&config.data_dir)?)
 }
 
 /// Writes a new cluster's Raft log, and then the identity. `after` is the last known term of the

@@ -168,6 +168,23 @@ fn a_failed_init_does_not_block_the_next() {
 }
 
 #[test]
+fn init_keeps_a_node_whose_swap_was_interrupted() {
+    let dir = files("127.0.0.1:7400");
+    let at = |name: &str| dir.path().join(name);
+    assert!(agent(dir.path(), &INIT).status.success());
+    let identity = || std::fs::read(at("data/identity.json")).expect("an identity");
+    let before = identity();
+    std::fs::rename(at("data"), at("staged")).expect("a node");
+    ha_agent::identity::Identity::make_directory(&at("data")).expect("a directory");
+    std::fs::rename(at("staged"), at("data/next-node")).expect("a node");
+    let marker = r#"{"before":"before-1","kept":true}"#;
+    std::fs::write(at("data/switch.json"), marker).expect("a file");
+    let again = text(&agent(dir.path(), &INIT));
+    assert!(again.contains("already contains the data"), "{again}");
+    assert_eq!(identity(), before);
+}
+
+#[test]
 fn a_backup_whose_passphrase_included_a_byte_order_mark_opens() {
     let (dir, typed) = (files("127.0.0.1:7400"), "made up for this test");
     let at = |name: &str| dir.path().join(name);

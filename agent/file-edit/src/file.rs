@@ -4,7 +4,7 @@
 //! file is written in place, after an undo record from which [`repair`] restores it.
 
 use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use crate::editor::FILE_MAX;
@@ -15,8 +15,11 @@ const BEFORE: &str = ".before-ha";
 /// Reads a regular file. An oversized file is read just past the limit, so that
 /// [`crate::Editor::edit`] rejects it.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
+    read_from(&File::open(path)?)
+}
+
+fn read_from(file: &File) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
-    let file = File::open(path)?;
     if !file.metadata()?.is_file() {
         return Err(io::Error::other("not a regular file"));
     }
@@ -43,10 +46,10 @@ pub fn replace(path: &Path, old: &[u8], new: &[u8], undo: &Path) -> io::Result<(
     let written = created.and_then(|mut file| {
         file.write_all(new)?;
         file.file().sync_all()?;
-        expect(&path, old)?;
+        expect(&read(&path)?, old)?;
         remove_if_exists(&before)?;
-        // Copy the file where hard links are not supported.
-        fs::hard_link(&path, &before).or_else(|_| fs::copy(&path, &before).map(drop))?;
+        // Where hard links are not supported, a plain copy would follow a link under that name.
+        fs::hard_link(&path, &before).or_else(|_| write_private(&before, old))?;
         file.rename()
     });
     if written.is_err() {
@@ -86,7 +89,7 @@ pub fn repair(path: &Path, undo: &Path) -> io::Result<bool> {
     let now = read(path)?;
     let torn = parse_undo(&record).filter(|(old, new)| is_torn(&now, old, new));
     if let Some((old, _)) = torn {
-        write_over(&mut open_to_write(path)?, old)?;
+        write_over(&mut open_to_write(path)?, &now, old)?;
     }
     remove_if_exists(undo)?;
     Ok(torn.is_some())
@@ -98,10 +101,10 @@ fn overwrite(path: &Path, old: &[u8], new: &[u8], undo: &Path) -> io::Result<()>
     write_private(&beside(path, BEFORE), old)
         .or_else(|_| write_private(&undo.with_extension(&BEFORE[1..]), old))?;
     write_private(undo, &undo_record(old, new))?;
-    if let Err(changed) = expect(path, old) {
+    if let Err(changed) = read(path).and_then(|now| expect(&now, old)) {
         return remove_if_exists(undo).and(Err(changed));
     }
-    if let Err(error) = write_over(&mut file, new) {
+    if let Err(error) = write_over(&mut file, old, new) {
         // If this fails too, the record stays for the next attempt.
         let _ = repair(path, undo);
         return Err(error);
@@ -131,14 +134,20 @@ fn is_torn(now: &[u8], old: &[u8], new: &[u8]) -> bool {
 }
 
 /// Truncates last, so that a reader never sees an empty file.
-fn write_over(file: &mut File, content: &[u8]) -> io::Result<()> {
+///
+/// The open file must contain `expected`. Reading the path does not show that: the application's
+/// user can point it at one of the agent's own files for the moment in which it is opened.
+pub(crate) fn write_over(file: &mut File, expected: &[u8], content: &[u8]) -> io::Result<()> {
+    expect(&read_from(file)?, expected)?;
+    file.rewind()?;
     file.write_all(content)?;
     file.set_len(content.len() as u64)?;
     file.sync_all()
 }
 
 fn open_to_write(path: &Path) -> io::Result<File> {
-    File::options().write(true).open(path).map_err(|error| {
+    let opened = File::options().read(true).write(true).open(path);
+    opened.map_err(|error| {
         let remedy = match error.kind() {
             _ if ha_os::WINDOWS => return error,
             io::ErrorKind::PermissionDenied => {
@@ -163,8 +172,8 @@ fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
     written.inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 
-fn expect(path: &Path, old: &[u8]) -> io::Result<()> {
-    if read(path)? == old {
+fn expect(now: &[u8], old: &[u8]) -> io::Result<()> {
+    if now == old {
         return Ok(());
     }
     let message = "another program changed the file during the update";

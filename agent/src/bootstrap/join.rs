@@ -34,7 +34,7 @@ pub async fn join(
     token: &Token,
     id: Option<NodeId>,
 ) -> Result<JoinOutcome, BoxError> {
-    Identity::claim(&config.data_dir)?;
+    super::claim(config)?;
     join_as(config, address, token, id, JoinMode::New).await
 }
 

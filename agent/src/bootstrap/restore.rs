@@ -34,7 +34,7 @@ pub async fn restore(
             "the first node cannot be a witness, because a witness cannot own the virtual IP: run `ha-agent restore` on a server".into(),
         );
     }
-    Identity::claim(&config.data_dir)?;
+    super::claim(config)?;
     let me = id.unwrap_or_else(new_id);
     let trust = &backup.facts.trust;
     if backup.facts.members.contains_key(&me) || trust.removed.contains_key(&me) {

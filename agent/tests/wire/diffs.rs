@@ -168,6 +168,20 @@ fn control_characters_in_requests_are_rejected() {
                 );
             }
         }
+        for evil in ['\u{200e}', '\x1b'] {
+            let file = ApplyRequest {
+                text: format!("\n# {evil}\n"),
+                ..ApplyRequest::default()
+            };
+            let reply = client.diff(with_access(file, "viewer")).await;
+            let problem = &reply.expect("a reply").into_inner().problems[0];
+            assert_eq!(problem.line, 2, "{problem:?}");
+            assert!(
+                ![&problem.key, &problem.found]
+                    .iter()
+                    .any(|t| t.contains(evil))
+            );
+        }
         let plain = lock("updates", "");
         let taken = tokio::time::timeout(SOON, client.lock(with_access(plain, "admin")));
         taken

@@ -86,7 +86,8 @@ fn undecoded_line(saved: &[u8]) -> Option<String> {
 }
 
 /// Returns `passphrase`, followed by what releases up to 0.2 read when it was saved in other ways.
-/// Their backups are encrypted with the file's byte order mark, zero bytes or carriage return.
+/// Their backups are encrypted with the file's byte order mark, zero bytes or carriage return, or
+/// with the line ending of `HA_PASSPHRASE`.
 ///
 /// The list also allows for the blank that `echo WORDS > FILE` appends in `cmd.exe`.
 pub fn spellings(passphrase: &str) -> Zeroizing<Vec<String>> {
@@ -103,6 +104,9 @@ pub fn spellings(passphrase: &str) -> Zeroizing<Vec<String>> {
             let line = line.filter(|line| !all.contains(line));
             all.extend(line);
         }
+    }
+    for mark in ["", "\u{feff}"] {
+        all.extend(["\n", "\r\n"].map(|end| format!("{mark}{passphrase}{end}")));
     }
     all.push(match passphrase.strip_suffix(' ') {
         Some(without_blank) => without_blank.to_owned(),
@@ -242,6 +246,18 @@ mod tests {
             error.contains("line 1") && !error.contains("ro in"),
             "{error}"
         );
+    }
+
+    /// Release 0.2 used the variable as it was.
+    #[test]
+    fn a_variable_with_a_line_ending_opens_older_backups() {
+        for mark in ["", "\u{feff}"] {
+            for end in ["", "\n", "\r\n", "\r"] {
+                let variable = format!("{mark}made up for this test{end}");
+                let tried = spellings(text::trim_saved(&variable));
+                assert!(tried.contains(&variable), "{variable:?}");
+            }
+        }
     }
 
     #[test]

@@ -58,6 +58,14 @@ fn utf16_without_a_mark_is_left_alone() {
 }
 
 #[test]
+fn a_write_in_place_never_changes_another_file() {
+    let other = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&other, "a key").unwrap();
+    assert!(file::write_over(&mut other.reopen().unwrap(), b"s=a", b"s=a,b").is_err());
+    assert_eq!(fs::read(&other).unwrap(), b"a key");
+}
+
+#[test]
 fn an_interrupted_write_is_undone_but_a_later_edit_stays() {
     let dir = tempfile::tempdir().unwrap();
     let (path, undo) = (dir.path().join("f"), dir.path().join("undo"));

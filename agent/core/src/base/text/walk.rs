@@ -35,7 +35,8 @@ impl serde::ser::Error for InvalidText {
 }
 
 /// Checks that every string in a value is one line without control characters. The `text` field of
-/// `ApplyRequest` and `Configure` holds a file, which may contain line breaks and tabs.
+/// `Configure` holds a file, which may contain line breaks and tabs. The file in an `ApplyRequest`
+/// is left to its parser, which applies the same rule and names the line.
 ///
 /// # Errors
 /// Returns the first invalid string.
@@ -46,9 +47,6 @@ pub fn validate_strings(value: &impl Serialize) -> Result<(), InvalidText> {
     })
 }
 
-/// The types whose `text` field holds a file.
-const FILES: [&str; 2] = ["ApplyRequest", "Configure"];
-
 #[derive(Clone, Copy)]
 struct TextValidator {
     within: &'static str,
@@ -57,12 +55,14 @@ struct TextValidator {
 
 impl TextValidator {
     fn validate(self, text: &str) -> Result<(), InvalidText> {
-        let why = if self.field == "text" && FILES.contains(&self.within) {
-            let wrong = |c: &char| is_control(*c) && !matches!(c, '\n' | '\r' | '\t');
-            let found = text.chars().find(wrong);
-            found.map(|c| format!("has the control character U+{:04X}", u32::from(c)))
-        } else {
-            validation_error(text)
+        let why = match (self.within, self.field) {
+            ("ApplyRequest", "text") => None,
+            ("Configure", "text") => {
+                let wrong = |c: &char| is_control(*c) && !matches!(c, '\n' | '\r' | '\t');
+                let found = text.chars().find(wrong);
+                found.map(|c| format!("has the control character U+{:04X}", u32::from(c)))
+            }
+            _ => validation_error(text),
         };
         why.map_or(Ok(()), |why| {
             Err(InvalidText {
