@@ -40,7 +40,9 @@ pub async fn run(
         }
         let mut known = context(&cx).await;
         let targets = schedule.begin(boot_now(), &facts, &known);
-        schedule.check_routes(&facts, proxy.recent_clients(), &known, has_route);
+        // Packet mode replies to the sender's MAC address, so it needs no route.
+        let can_reply = |path| config.vip_mode() == VipMode::Packet || has_route(path);
+        schedule.check_routes(&facts, proxy.recent_clients(), &known, can_reply);
         let probes = targets.into_iter().map(|target| {
             // Without the fence, a VIP on this machine would lead to its own application.
             let is_remote = is_fenced || UdpSocket::bind((target.at.ip(), 0)).is_err();
