@@ -7,7 +7,7 @@ mod watch;
 use ha_address::VirtualIps;
 use ha_api::context::Context;
 use ha_api::drill::DrillHost;
-use ha_config::AgentConfig;
+use ha_config::{AgentConfig, VipMode};
 use ha_core::base::id::Epoch;
 use ha_core::base::time::Timestamp;
 use ha_core::base::units::millis;
@@ -54,7 +54,7 @@ impl Host {
             cx,
             addresses,
             may_probe: config.probe_vip,
-            is_fenced: config.manages_kernel_addresses(),
+            is_fenced: matches!(config.vip_mode(), VipMode::Kernel | VipMode::Packet),
             started: wall_now(),
             routine_probes,
             proven: Mutex::default(),
