@@ -9,6 +9,7 @@ pub(crate) mod host;
 pub(crate) mod local_clients;
 pub(crate) mod plan;
 pub(crate) mod return_routes;
+pub(crate) mod service_ports;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -283,7 +284,8 @@ impl AddressThread {
     fn abort_local_clients(&mut self) {
         let present = self.present.iter().map(|(_, address)| *address).collect();
         let absent = &self.known - &present;
-        if let Err(error) = local_clients::abort(&(&absent - &self.absent)) {
+        let services = self.shared.tables.read(|o| o.service_ports.clone());
+        if let Err(error) = local_clients::abort(&(&absent - &self.absent), &services) {
             self.shared.report_failure(error.to_string());
         }
         self.absent = absent;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use super::address::service_ports::ServicePorts;
 use super::address::{local_clients, return_routes};
 use super::clientip;
 use super::instance_lock::InstanceLock;
@@ -43,7 +44,11 @@ pub(crate) fn remove_leftovers(
     let mut route = Netlink::open(libc::NETLINK_ROUTE as isize, Duration::from_millis(500))
         .map_err(VipError::kernel("open rtnetlink"))?;
     let removed = remove_addresses(&mut route, settings.mark, &also.iter().copied().collect())?;
-    if let Err(error) = local_clients::abort(&removed.iter().copied().collect()) {
+    // An address may have expired already, while the fence still silences its services.
+    let services = ServicePorts::installed();
+    let mut gone = services.addresses();
+    gone.extend(&removed);
+    if let Err(error) = local_clients::abort(&gone, &services) {
         tracing::warn!("{error}");
     }
     return_routes::remove_all(&mut route);

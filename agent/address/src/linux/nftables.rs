@@ -24,6 +24,7 @@ use std::time::Duration;
 use super::address::host::HostAddresses;
 use super::address::plan::{VipPlan, place, without_ipv6};
 use super::address::return_routes;
+use super::address::service_ports::ServicePorts;
 use super::clock::boot_now;
 use super::netlink::{Netlink, addresses, links};
 use super::shared::Shared;
@@ -59,6 +60,8 @@ pub(crate) struct TableRequests {
     pub(crate) stop: Option<Duration>,
     /// Set by this thread while a bridge setting keeps the node from serving a virtual IP.
     pub(crate) bridge_problem: Option<Interference>,
+    /// Set by this thread before it applies a configuration.
+    pub(crate) service_ports: Arc<ServicePorts>,
 }
 
 /// Runs until it is told to delete the tables.
@@ -89,6 +92,9 @@ pub(crate) fn run(shared: &Arc<Shared>, netfilter: Netlink, route: Netlink, feat
             _ if shared.is_stopping() => {}
             Some(request) => {
                 tables.wanted = request.wanted;
+                let mut ports = shared.tables.read(|o| o.service_ports.clone());
+                Arc::make_mut(&mut ports).add(&tables.wanted.vips, &tables.wanted.intercepts);
+                shared.tables.change(|o| o.service_ports = ports);
                 // The send fails if the caller has timed out.
                 let _ = request.reply.try_send(tables.reconcile());
             }

@@ -23,6 +23,7 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
 use super::address::local_clients;
+use super::address::service_ports::ServicePorts;
 use super::clock::boot_now;
 use super::netlink::{Netlink, addresses};
 use super::shared::Shared;
@@ -223,7 +224,7 @@ fn remove_addresses(netlink: &mut Netlink, mark: u8, held: &BTreeSet<IpAddr>, wh
             )),
         }
     }
-    if let Err(error) = local_clients::abort(held) {
+    if let Err(error) = local_clients::abort(held, &ServicePorts::installed()) {
         log(&format!("ha-agent warden: {error}"));
     }
 }

@@ -3,11 +3,12 @@
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 
-use ha_address::{FenceMode, Intercept, LocalTraffic};
+use ha_address::platform::cleanup;
+use ha_address::{FenceMode, Intercept, LocalTraffic, VipSettings};
 
 use crate::net::{Net, V4, V6, ip};
 use crate::service::{PORT, connect, echo, intercepts, start_echo, wait_served};
-use crate::tools::{Holder, LONG_LEASE, Vipd, ms, sleep, wait_for};
+use crate::tools::{Holder, LONG_LEASE, Vipd, ms, sleep, transparent_listener, wait_for};
 
 const LOCAL: u16 = 5432;
 const CLOSED: u16 = 5433;
@@ -126,6 +127,114 @@ fn the_service_of_a_suspended_owner_is_silent_on_established_connections() {
     sleep(1050);
     assert!(net.has_address("a", V4) && net.has_address("a", V6));
     assert_eq!(flows.each_ref().map(Flows::arrivals), [0, 0]);
+}
+
+/// Leaves a service on node `a` with sockets that no program has open: on each address, one that
+/// is closed with unsent data, one in LAST_ACK and one that is not accepted.
+fn ownerless_sockets(net: &Net) -> (TcpListener, Vec<TcpStream>) {
+    let listener = net.within("a", || TcpListener::bind(("::", LOCAL)).unwrap());
+    let open = |address| {
+        wait_for(address, ms(5000), || net.has_address("a", address));
+        connect(net, "c", address, LOCAL).expect(address)
+    };
+    let mut clients = Vec::from([V4, V6, V4, V6].map(open));
+    let servers: Vec<_> = listener.incoming().take(4).flatten().collect();
+    for client in &clients[2..] {
+        client.shutdown(std::net::Shutdown::Write).unwrap();
+    }
+    clients.extend([V4, V6].map(open));
+    // The clients receive nothing more, so they acknowledge nothing.
+    net.sh(
+        "c",
+        "nft \"table inet deaf { chain input { type filter hook input priority 0; \
+         meta l4proto tcp drop; }; }\"",
+    );
+    for mut server in servers {
+        server.write_all(b"x").unwrap();
+    }
+    assert_eq!(connections(net, LOCAL), 6);
+    (listener, clients)
+}
+
+fn connections(net: &Net, port: u16) -> usize {
+    let command = format!("ss -Htn state connected sport = :{port}");
+    net.sh("a", &command).lines().count()
+}
+
+/// An IPv6 socket that outlives the fence retransmits from the virtual IP.
+#[test]
+fn closed_and_unaccepted_sockets_of_a_service_do_not_outlive_the_fence() {
+    for is_port_removed in [false, true] {
+        let Some(net) = Net::parallel() else { return };
+        let holder = Holder::start(&net, "a", FenceMode::Auto, LONG_LEASE);
+        holder.configure(&[V4, V6], with_local_port(&[V4, V6]));
+        holder.renew(true);
+        let _sockets = ownerless_sockets(&net);
+        if is_port_removed {
+            holder.configure(&[V4, V6], intercepts(&[V4, V6]));
+        }
+        drop(holder);
+        assert_eq!(connections(&net, LOCAL), 0);
+    }
+}
+
+#[test]
+fn the_cleanup_after_a_crash_aborts_the_sockets_of_a_service() {
+    for is_listed in [false, true] {
+        let Some(net) = Net::parallel() else { return };
+        let mut agent = Vipd::start(&net, "a", "nftables", 1500, &[V4, V6]);
+        let _sockets = ownerless_sockets(&net);
+        let _unlisted = net.within("a", || TcpListener::bind(("::", CLOSED)).unwrap());
+        let _client = connect(&net, "b", V6, CLOSED).unwrap();
+        agent.signal(libc::SIGKILL);
+        agent.child.wait().unwrap();
+        // The example agent intercepts nothing, so this adds the sets of one that lists a port.
+        if is_listed {
+            net.sh(
+                "a",
+                &format!(
+                    "nft \"table inet ha_intercept {{ \
+                     set guarded6 {{ type ipv6_addr; elements = {{ {V6} }}; }}; \
+                     set local_tcp6 {{ type ipv6_addr . inet_service; flags interval; \
+                     elements = {{ {V6} . 5000-{LOCAL} }}; }}; }}\""
+                ),
+            );
+        }
+        // The address is gone already, as it is when its lifetime has ended.
+        net.sh("a", &format!("ip address del {V6}/128 dev eth0"));
+        let settings = VipSettings::new(ip("10.77.0.1"));
+        net.within("a", move || cleanup(&settings, &[ip(V4)]))
+            .expect("cleanup");
+        assert_eq!(connections(&net, LOCAL), 0);
+        assert_eq!(connections(&net, CLOSED), usize::from(is_listed));
+    }
+}
+
+#[test]
+fn the_port_decides_which_sockets_are_aborted() {
+    let Some(net) = Net::parallel() else { return };
+    let _proxy = net.within("a", || {
+        [true, false].map(|v4| transparent_listener(v4, 15000))
+    });
+    let holder = Holder::start(&net, "a", FenceMode::Auto, LONG_LEASE);
+    // All ports are local at first, and then a frontend takes one of them.
+    holder.configure(&[V4, V6], Vec::new());
+    holder.configure(&[V4, V6], with_local_port(&[V4, V6]));
+    holder.renew(true);
+    let _service = net.within("a", || {
+        // HAProxy's `bind ... transparent` sets this option, as the proxy does.
+        let listener = TcpListener::bind(("::", LOCAL)).unwrap();
+        let socket = socket2::SockRef::from(&listener);
+        socket.set_ip_transparent_v6(true).unwrap();
+        listener
+    });
+    let _clients = [V4, V6].map(|address| {
+        wait_for(address, ms(5000), || net.has_address("a", address));
+        [PORT, LOCAL].map(|port| connect(&net, "c", address, port).expect(address))
+    });
+    let _accepted = [_service.accept().unwrap(), _service.accept().unwrap()];
+    drop(holder);
+    assert_eq!((connections(&net, PORT), connections(&net, LOCAL)), (2, 0));
 }
 
 #[test]

@@ -17,8 +17,9 @@ use std::ops::RangeInclusive;
 use super::elements::{self, NFPROTO_ARP, NFPROTO_INET, NFPROTO_NETDEV};
 use super::ruleset::{FENCE, Features, INTERCEPT};
 use crate::linux::address::plan::VipPlan;
+use crate::linux::address::service_ports::ALL_PORTS;
 use crate::linux::netlink::Netlink;
-use crate::linux::netlink::addresses::with_bytes;
+use crate::linux::netlink::addresses::{ip, with_bytes};
 use crate::types::Intercept;
 
 /// Identifies a set that is filled from the configuration.
@@ -202,6 +203,33 @@ pub(crate) fn read(netlink: &mut Netlink, wanted: &SetContents) -> io::Result<Se
         contents.insert(set.clone(), found);
     }
     Ok(contents)
+}
+
+/// Reads from the kernel which TCP ports of each virtual IP reach local programs.
+pub(crate) fn local_tcp_ports(
+    netlink: &mut Netlink,
+) -> io::Result<BTreeMap<IpAddr, Vec<RangeInclusive<u16>>>> {
+    let mut list = |table, set: &str| {
+        let set = SetName {
+            family: NFPROTO_INET,
+            table,
+            set: set.to_owned(),
+        };
+        let found = read(netlink, &SetContents::from([(set, BTreeSet::new())]))?;
+        io::Result::Ok(found.into_values().next().unwrap_or_default())
+    };
+    let mut ports: BTreeMap<IpAddr, Vec<_>> = BTreeMap::new();
+    for (ipv4, fenced, guarded) in [(true, "vip4", "guarded4"), (false, "vip6", "guarded6")] {
+        let open = &list(FENCE, fenced)? - &list(INTERCEPT, guarded)?;
+        let open = open.iter().map(|e| (e.key.as_slice(), ALL_PORTS));
+        let listed = list(INTERCEPT, &local_set("tcp", ipv4))?;
+        for (key, range) in open.chain(listed.iter().filter_map(Element::range)) {
+            if let Some(address) = ip(key) {
+                ports.entry(address).or_default().push(range);
+            }
+        }
+    }
+    Ok(ports)
 }
 
 impl Element {
