@@ -216,6 +216,12 @@ impl Ledger {
         }
     }
 
+    /// Whether `at` comes after `other` in the same file.
+    pub(crate) fn follows(&self, at: LineId, other: LineId) -> bool {
+        let file = |at: LineId| self.lines.get(at.0).map(|line| line.file);
+        at > other && file(at) == file(other)
+    }
+
     /// Refers to a line as `haproxy.cfg:12`, or as `line 12` if `beside` is in the same file.
     pub(crate) fn name(&self, at: LineId, beside: LineId) -> String {
         let (Some(line), Some(other)) = (self.lines.get(at.0), self.lines.get(beside.0)) else {

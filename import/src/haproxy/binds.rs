@@ -2,7 +2,7 @@
 
 use super::address::{self, Host, Ports};
 use super::keywords::{NAMES, PROCESS, TUNING};
-use super::words::{Listed, NONE, ONE, Parsed, Words, invalid, unsupported};
+use super::words::{Listed, NONE, ONE, Parsed, Refusal, Words, invalid, unsupported};
 use crate::findings::{Ledger, LineId, UNKNOWN_REMEDY};
 use crate::vips::{VipTable, invalid_vip_reason};
 
@@ -58,11 +58,6 @@ const NO_EFFECT: &[Listed] = &[
 
 const DIFFERS: &[Listed] = &[
     (
-        "interface",
-        ONE,
-        "clients are accepted on every interface, so restrict them with `allow` if necessary",
-    ),
-    (
         "maxconn",
         ONE,
         "only the `maxconn` of the whole frontend limits connections",
@@ -112,6 +107,13 @@ impl<'a> Bind<'a> {
             match words.value("bind")? {
                 "accept-proxy" => self.accept_proxy = true,
                 "v6only" => self.v6only = true,
+                "interface" => {
+                    words.value("interface")?;
+                    words.refuse(Refusal::unsupported(
+                        "the agent accepts clients on every interface, whereas HAProxy rejects those that arrive on another one",
+                        "remove `interface`, and admit the clients by address with `tcp-request connection reject unless { src NETWORK }` or in the host's firewall",
+                    ));
+                }
                 word if word == "ssl" || words.remainder().contains(&"ssl") => {
                     let remedy = "install the certificate on the servers and pass TLS through with `mode tcp`, or keep a proxy that terminates TLS behind the virtual IP";
                     return unsupported("TLS termination is not supported", remedy);

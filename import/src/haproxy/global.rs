@@ -95,7 +95,7 @@ const DIFFERS: &[Listed] = &[("maxconnrate", ONE, RATES), ("maxsessrate", ONE, R
 /// The global settings that affect other sections.
 #[derive(Debug, Default)]
 pub(super) struct Global {
-    /// The process-wide connection limit, which applies to frontends without their own.
+    /// The process-wide connection limit, which no frontend can exceed.
     pub maxconn: Option<u32>,
     /// The jitter of check intervals, in percent.
     pub spread: u32,
@@ -121,8 +121,7 @@ impl Global {
     fn read(&mut self, words: &mut Words<'_>, ledger: &mut Ledger) -> Parsed<Outcome> {
         if words.eat("maxconn") {
             self.maxconn = Some(words.number("maxconn", 1..=u32::MAX)?);
-            let why = "each node has its own `sessions_max`, which by default follows its open file limit";
-            return Ok(Outcome::NoEffect(why));
+            words.note("the limit applies to each frontend separately, whereas HAProxy applies it to their total; `sessions_max` in agent.toml limits the total, but resets further connections");
         } else if words.eat("stats socket") {
             return socket(words, ledger);
         } else if words.eat("spread-checks") {

@@ -14,8 +14,8 @@ use std::time::Duration;
 const USES_MAX: usize = 256;
 const REMEDY: &str = "test only the client's address (`src`), the port (`dst_port`) or a backend's availability (`nbsrv(..) lt 1`), or give each service its own port or virtual IP";
 const BY_CONTENT_REMEDY: &str = "give each service its own port or virtual IP, or keep a proxy that routes these requests behind the virtual IP";
-const FAILOVER: &str = "if this backend has no usable server, its clients fail over to the other backends, whereas HAProxy rejects them";
-const FAILOVER_REMEDY: &str = "to prevent that, give the backend its own port or virtual IP";
+pub(super) const FAILOVER: &str = "the frontend selects its backend by client address, and the clients of a backend without a usable server would fail over to the other backends, whereas HAProxy rejects them";
+pub(super) const FAILOVER_REMEDY: &str = "give each backend its own port or virtual IP; if every client may use every backend, use --partial, which writes the group";
 
 /// Some of a frontend's listeners and their target.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -171,7 +171,6 @@ pub(super) fn routes(
                     ledger.inert(rule.at, "an earlier rule already matches these clients");
                     continue;
                 }
-                ledger.advise(rule.at, FAILOVER, FAILOVER_REMEDY);
                 match geo.iter_mut().find(|g| g.0 == to) {
                     Some((_, some)) => some.extend(new),
                     None => geo.push((to, new)),

@@ -217,6 +217,7 @@ impl<'a> Importer<'a> {
         if is_sorry && servers.iter().any(|server| server.weight.is_none()) {
             return Err(refusal("the sorry server is set twice", "remove one"));
         }
+        self.servers.push((line.at, address));
         let mut keys = match is_sorry {
             true => Table::of("name", "sorry"),
             false => Table::of("name", format!("server-{}", servers.len() + 1)),
@@ -275,6 +276,15 @@ impl<'a> Importer<'a> {
             weight: (!is_sorry).then_some(weight),
         });
         Ok(Outcome::Converted)
+    }
+
+    /// Runs after all services, because each of them can add a virtual IP.
+    pub(super) fn refuse_servers_on_vips(&mut self) {
+        for (at, address) in self.servers.iter().filter(|(_, ip)| self.vips.has(*ip)) {
+            let message = format!("{address} is a virtual IP, which moves between nodes");
+            let remedy = "give the server and the service different addresses";
+            self.ledger.refuse(*at, message, remedy);
+        }
     }
 
     /// Expresses the weights as the scheduler uses them: as shares, as an order or not at all.

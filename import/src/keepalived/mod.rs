@@ -44,6 +44,8 @@ struct Importer<'a> {
     actions: script::Actions,
     vrrp: vrrp::State<'a>,
     backend_names: NameAllocator,
+    /// The address of each real server and sorry server.
+    servers: Vec<(LineId, std::net::IpAddr)>,
     /// How many more entries may be read by reference. It bounds the work for a hostile file.
     budget: usize,
 }
@@ -79,6 +81,7 @@ pub(crate) fn read(
         actions: script::Actions::default(),
         vrrp: vrrp::State::default(),
         backend_names: NameAllocator::default(),
+        servers: Vec::new(),
         budget: 100_000,
     };
     // Each kind of block needs only the kinds before it. Definitions are read where they are used.
@@ -94,6 +97,7 @@ pub(crate) fn read(
     for entry in ordered {
         importer.each([entry], |importer, line| importer.top(line, entry));
     }
+    importer.refuse_servers_on_vips();
     importer.write_actions();
 }
 

@@ -102,6 +102,12 @@ impl<'a> Importer<'a> {
         self.each(line.block(), |this, line| {
             let name = line.keyword;
             let weight = line.flag("weight").then(|| weight(line)).transpose()?;
+            if let Some(why) = this.why_ignored(kind, line) {
+                return replaced(
+                    format!("keepalived ignores this line, because {why}, so it is left out"),
+                    "if the address is meant to follow this check, define it above this line and import again",
+                );
+            }
             let definition = match kind {
                 "track_script" => this.script(name)?,
                 "track_process" => this.process(name)?,
@@ -122,6 +128,22 @@ impl<'a> Importer<'a> {
             this.tracker(line, weight, definition, trackers)
         });
         Ok(Outcome::Converted)
+    }
+
+    /// keepalived looks a name up when it reads the line, and ignores one that it does not know yet.
+    fn why_ignored(&self, kind: &str, line: &Line<'a>) -> Option<&'static str> {
+        let keywords: &[&'static str] = match kind {
+            "track_script" => &["vrrp_script"],
+            "track_process" => &["vrrp_track_process"],
+            "track_file" => &["vrrp_track_file", "track_file"],
+            _ => return None,
+        };
+        let mut definitions = keywords.iter();
+        let Some(entry) = definitions.find_map(|k| self.named.get(&(*k, line.keyword))) else {
+            return Some("nothing with this name is defined");
+        };
+        let is_late = entry.at.is_some_and(|at| self.ledger.follows(at, line.at));
+        is_late.then_some("the definition comes later in the file")
     }
 
     fn tracker(

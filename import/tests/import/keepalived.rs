@@ -253,10 +253,42 @@ fn a_brace_may_touch_a_name_or_be_missing_after_it() {
     assert!(says(&of(&text.replace("address {", "address{")), "touches"));
 }
 
+/// keepalived 2.2 logs "track script spool not found, ignoring..." for each of these.
+#[test]
+fn a_check_that_is_undefined_or_defined_too_late_is_left_out() {
+    let process =
+        instance("track_process {\n db\n }") + "vrrp_track_process db {\n process db\n}\n";
+    for (text, why) in [
+        (instance(TRACK), "nothing with this name"),
+        (instance(TRACK) + SPOOL, "comes later"),
+        (process, "comes later"),
+    ] {
+        let found = of(&text);
+        assert!(floating(&found).check.is_none(), "{text}");
+        assert!(says(&found, why), "{found:?}");
+    }
+    // The order of included files is unknown.
+    let (name, main) = ("keepalived.conf", instance(TRACK));
+    let files = [main.as_str(), SPOOL].map(|text| InputFile { name, text });
+    assert!(floating(&imported(&[], &files)).check.is_some());
+}
+
 #[test]
 fn what_cannot_be_converted_is_refused() {
     for (text, words) in [
-        (instance(TRACK), "no `vrrp_script`"),
+        (
+            "virtual_server group g {\n}\n".to_owned(),
+            "no `virtual_server_group`",
+        ),
+        (
+            service("", [1, 1]).replace("10.0.0.11", "10.0.0.100"),
+            "10.0.0.100 is a virtual IP",
+        ),
+        (
+            service("", [1, 1])
+                + "virtual_server 10.0.0.12 80 {\n real_server 10.0.0.13 80 {\n }\n}\n",
+            "10.0.0.12 is a virtual IP",
+        ),
         (
             SPOOL.to_owned() + &instance("track_script {\n spool weight 0 reverse\n }"),
             "reversed",
@@ -318,7 +350,13 @@ fn an_extra_argument_or_block_on_any_converted_line_is_refused() {
         for edit in edits {
             let mut lines = lines.clone();
             lines[at] = &edit;
-            assert!(!refused(&of(&lines.join("\n"))).is_empty(), "{edit}");
+            let found = of(&lines.join("\n"));
+            if edit == "track_script {\nextra" {
+                // This is a valid line that names an undefined script.
+                assert!(says(&found, "keepalived ignores this line"));
+            } else {
+                assert!(!refused(&found).is_empty(), "{edit}");
+            }
         }
     }
 }

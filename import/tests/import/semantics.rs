@@ -56,8 +56,10 @@ fn first_rule_wins_over_a_later_narrower_one() {
     // Unlike HAProxy, a group fails over when a member has no servers left.
     assert_eq!(
         level_of(&found, "fail over to the other backends"),
-        Some(FindingLevel::Note)
+        Some(FindingLevel::Refused)
     );
+    let found = import_routing(" use_backend a if { src 10.0.0.0/8 }\n default_backend a\n");
+    assert_eq!(level_of(&found, "fail over to the other backends"), None);
 
     let found =
         import_listen("use-server s1 if { src 10.0.0.0/8 }\n use-server s2 if { src 10.1.0.0/16 }");
@@ -71,6 +73,53 @@ fn import_listen(line: &str) -> ImportResult {
     of(&format!(
         "listen a\n bind *:80\n {line}\n server s1 10.0.1.1:80\n server s2 10.0.1.2:80\n"
     ))
+}
+
+#[test]
+fn bind_to_an_interface_is_refused_unless_the_section_is_omitted() {
+    let found = import_listen("bind *:81 interface eth1");
+    assert_refused(&found, "on every interface");
+    let found = of(
+        "listen page\n bind *:81 interface eth1\n mode http\n stats uri /\nlisten a\n bind *:80\n server s 10.0.1.1:80\n",
+    );
+    assert!(refused(&found).is_empty(), "{found:?}");
+}
+
+#[test]
+fn global_maxconn_limits_every_frontend() {
+    let listen = |port: u16, line: &str| {
+        format!("listen l{port}\n bind *:{port}\n {line}\n server s 10.0.1.1:80\n")
+    };
+    let listens = [(1, ""), (2, "maxconn 50"), (3, "maxconn 3000")].map(|(p, l)| listen(p, l));
+    let found = of(&format!("{}global\n maxconn 100\n", listens.concat()));
+    let limits: Vec<_> = config(&found).frontends.iter().map(|f| f.maxconn).collect();
+    assert_eq!(limits, [100, 50, 100]);
+    assert_eq!(level_of(&found, "their total"), Some(FindingLevel::Note));
+}
+
+#[test]
+fn loopback_server_is_the_vip_owners_unless_it_leads_back_to_haproxy() {
+    let import = |bind: &str, server: &str| {
+        of(&format!(
+            "listen page\n bind *:9000\n mode http\n stats uri /\nlisten a\n bind {bind}\n server s {server}\n"
+        ))
+    };
+    for server in ["127.0.0.1:81 check", "localhost:81"] {
+        let found = import("*:80", server);
+        assert!(refused(&found).is_empty(), "{found:?}");
+        assert!(found.cluster.contains("address = \"127.0.0.1\""));
+        assert_eq!(level_of(&found, "every node"), Some(FindingLevel::Note));
+    }
+    assert!(refused(&import("10.0.0.100:80", "127.0.0.1:80")).is_empty());
+    for (bind, server) in [
+        ("*:80", "127.0.0.1:9000"),
+        ("*:80", "127.0.0.1:81 check port 9000"),
+        ("*:80", "127.0.0.1"),
+        (":::80", "127.0.0.1:80"),
+        ("*:80,[::1]:81", "localhost:81"),
+    ] {
+        assert_refused(&import(bind, server), "lead back");
+    }
 }
 
 #[test]

@@ -220,7 +220,18 @@ fn try_seed(theirs: &Machine, ours: &Machine, file: &File) -> Result<Option<Obse
         "--virtual-ip",
         &vip6,
     ];
-    let imported = ours.run(&words, SOON);
+    let mut imported = ours.run(&words, SOON);
+    // The generated backends that are selected by client address never fail over.
+    let refusals = imported.stderr.split("cannot be converted:\n").nth(1);
+    let is_only_failover = refusals.is_some_and(|text| {
+        let mut lines = text.lines().take_while(|line| line.starts_with("  "));
+        lines.all(|line| line.contains("fail over to the other backends"))
+    });
+    if is_only_failover {
+        let mut words = words.to_vec();
+        words.push("--partial");
+        imported = ours.run(&words, SOON);
+    }
     match imported.code {
         Some(0) => {}
         Some(8) => return Ok(None),

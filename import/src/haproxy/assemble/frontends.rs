@@ -178,7 +178,8 @@ impl<'a> Assembler<'a, '_> {
         }
         let maxconn = p.key(ProxySide::Front, "maxconn");
         let maxconn = maxconn.and_then(|s| u32::try_from(s.value.as_integer()?).ok());
-        if let Some(n) = maxconn.filter(|n| *n > 0) {
+        let limits = [maxconn.filter(|n| *n > 0), self.global.maxconn];
+        if let Some(n) = limits.into_iter().flatten().min() {
             keys.set("maxconn", n);
         }
         let client = p

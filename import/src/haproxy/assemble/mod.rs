@@ -4,11 +4,13 @@ mod access;
 mod backends;
 mod frontends;
 mod groups;
+mod loopback;
 mod omitted;
 mod servers;
 
 use super::global::Global;
 use super::proxy::{Proxy, proxy};
+use super::routing::{FAILOVER, FAILOVER_REMEDY, Target};
 use super::sections::{Section, SectionKind, sections};
 use super::stick::StickTable;
 use super::words::Statement;
@@ -31,6 +33,7 @@ struct Assembler<'a, 'b> {
     stick_tables: BTreeMap<&'a str, &'a StickTable>,
     global: &'a Global,
     nodes: &'a [Node],
+    own: loopback::OwnPorts,
     vips: &'b mut VipTable,
     ledger: &'b mut Ledger,
     names: NameAllocator,
@@ -79,7 +82,9 @@ pub(crate) fn assemble(
     draft
         .groups
         .extend(tables(global.annotation.remove("group")));
-    let proxies = omitted::keep_services(read(&sections, ledger), is_export, ledger);
+    let proxies = read(&sections, ledger);
+    let own = loopback::OwnPorts::of(&proxies);
+    let proxies = omitted::keep_services(proxies, is_export, ledger);
     let is_backend = proxies.iter().filter(|p| p.is_backend);
     let stick_tables = proxies
         .iter()
@@ -98,6 +103,7 @@ pub(crate) fn assemble(
         table_users,
         global: &global,
         nodes,
+        own,
         vips,
         ledger,
         names: NameAllocator::default(),
@@ -118,6 +124,15 @@ pub(crate) fn assemble(
     }
     for proxy in proxies.iter().filter(|p| p.is_backend) {
         draft.backends.extend(assembler.backend(proxy));
+    }
+    // This comes after the backends, because any refusal ends their search for unread settings, and
+    // `--partial` is the way to accept this one. An exported file describes a group anyway.
+    for frontend in pending.iter().filter(|_| !is_export) {
+        if matches!(&frontend.to, Target::Geo(members) if members.len() > 1) {
+            assembler
+                .ledger
+                .refuse(frontend.at, FAILOVER, FAILOVER_REMEDY);
+        }
     }
     let is_empty = pending.is_empty() && !is_export && !files.is_empty();
     groups::resolve_targets(pending, draft, assembler.ledger);

@@ -109,13 +109,12 @@ impl<'a> Assembler<'a, '_> {
             return keys.set("node", node);
         }
         match &server.address {
+            ServerHost::Ip(ip) if ip.is_loopback() => self.set_loopback(server, Some(*ip), keys),
+            ServerHost::Name(name) if name.eq_ignore_ascii_case("localhost") => {
+                self.set_loopback(server, None, keys);
+            }
             ServerHost::Ip(ip) => {
-                if ip.is_loopback() {
-                    let message = "a loopback address would refer to whichever node owns the VIP";
-                    let remedy =
-                        "add a server with `node = \"NAME\"` for each node that runs the service";
-                    self.ledger.refuse(server.at, message, remedy);
-                } else if self.vips.has(*ip) {
+                if self.vips.has(*ip) {
                     let message = format!("{ip} is a virtual IP, which moves between nodes");
                     let remedy = "use the server's own address, or choose another virtual IP with --virtual-ip";
                     self.ledger.refuse(server.at, message, remedy);
@@ -159,7 +158,6 @@ impl<'a> Assembler<'a, '_> {
     }
 }
 
-/// Whether the name is a valid DNS name other than `localhost`, which differs on each node.
 fn is_dns_name(name: &str) -> bool {
     let labels: Vec<&str> = name.strip_suffix('.').unwrap_or(name).split('.').collect();
     let letter = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
@@ -170,7 +168,7 @@ fn is_dns_name(name: &str) -> bool {
     let is_number = labels
         .last()
         .is_none_or(|l| l.chars().all(|c| c.is_ascii_digit()));
-    name.len() <= 253 && name != "localhost" && !is_number && labels.iter().all(is_label)
+    name.len() <= 253 && !is_number && labels.iter().all(is_label)
 }
 
 /// Omits the check port if every server is checked on its own port and those ports differ. The
