@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::cluster::{Cluster, Plan, cli_program};
+use crate::cluster::{Cluster, Plan};
 use crate::process::Process;
 use crate::wait;
 
@@ -30,17 +30,13 @@ impl Drill {
     /// `format` is the value of `--output`.
     pub fn start(cluster: &Cluster, node: u8, format: &str, words: &[&str]) -> Drill {
         let machine = cluster.machine(node);
-        let (log, dir) = (machine.dir().join("drill.log"), machine.dir().display());
+        let log = machine.dir().join("drill.log");
         std::fs::write(&log, "").expect("an empty log");
         let mut command = machine.command("sh");
         command
             .args(["-c", r#"exec "$@" >"$0""#])
             .arg(log.with_extension("out"))
-            .args([
-                &cli_program(),
-                "--address",
-                &format!("unix:{dir}/data/control.sock"),
-            ])
+            .args(cluster.cli_launcher(node))
             .args(["--output", format, "drill", "--yes"])
             .args(words);
         let process = Process::start("ha-cli drill", command, &log);

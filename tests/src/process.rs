@@ -85,7 +85,7 @@ impl Drop for Process {
 
 /// The first Rust panic in a log. A process can survive the panic of a task, or be restarted by the
 /// test, so only its log shows every panic.
-fn logged_panic(log: &Path) -> Option<String> {
+pub(crate) fn logged_panic(log: &Path) -> Option<String> {
     // Reading a FIFO would block.
     if !log.is_file() {
         return None;

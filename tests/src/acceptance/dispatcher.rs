@@ -5,6 +5,7 @@ mod growth;
 mod operating;
 pub(super) mod outages;
 mod site;
+pub(super) mod windows;
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -91,6 +92,10 @@ pub(super) fn run(looks: &mut Looks) {
     maintenance(looks, &site);
     growth::look(looks, &mut site, &guide);
     growth::management(looks, &site, &guide, &management);
+    holder_dies(looks, &mut site, Duration::from_secs(2));
+}
+
+fn holder_dies(looks: &mut Looks, site: &mut Site, downtime_max: Duration) {
     let all_at_once = looks.suffers("most machines die at once");
     looks.look(
         "holder dies",
@@ -107,16 +112,15 @@ pub(super) fn run(looks: &mut Looks) {
             let client = site.cluster.topology().client(1);
             let open = || {
                 client
-                    .connect(on(5012), Duration::from_millis(100))
+                    .connect(site.on(5012), Duration::from_millis(100))
                     .map(drop)
                     .map_err(|e| e.to_string())
             };
             within(SOON, open)?;
             let gap = began.elapsed();
-            let device =
-                (0..DEVICES).find_map(|n| visit(client, many::address(n), on(5022), true).ok());
+            let device = (0..DEVICES).find_map(|n| site.visit(n, 5022).ok());
             let by = device.ok_or("connections are taken, and nobody answers")?;
-            if gap > Duration::from_secs(2) {
+            if gap > downtime_max {
                 return Err(format!(
                     "{}: no service for {} ms",
                     super::TOO_SLOW,
@@ -193,7 +197,7 @@ fn failures(looks: &mut Looks, site: &mut Site) {
         || {
             let device = site.device_of("node-2")?;
             site.stop_spooler(2, true);
-            let took = within(NOTICED, || match site.visit(device, 5022)? {
+            let took = within(site.noticed(), || match site.visit(device, 5022)? {
                 by if by == "node-2" => Err("its device is still sent there".to_owned()),
                 _ => Ok(()),
             })?;
@@ -208,13 +212,10 @@ fn failures(looks: &mut Looks, site: &mut Site) {
         "all services of node-2 and node-3 stop",
         || {
             site.webs[1..].iter_mut().for_each(Web::stop);
-            let down = [
-                "terminal-servers/primary-2",
-                "terminal-servers/primary-3",
-                "phoenix/primary-2",
-                "phoenix/primary-3",
-            ];
-            within(NOTICED, || all_up(&site.cluster, &down))?;
+            let of_node = |node| ["terminal-servers", "phoenix"].map(|b| site.server(b, node));
+            let down = [of_node(2), of_node(3)].concat();
+            let down: Vec<&str> = down.iter().map(String::as_str).collect();
+            within(site.noticed(), || all_up(&site.cluster, &down))?;
             for device in 0..DEVICES {
                 let by = site.visit(device, 5022)?;
                 if by != "node-1" {

@@ -13,6 +13,7 @@ mod simulated;
 use std::time::Duration;
 
 pub use dispatcher::outages::run as outages;
+pub use dispatcher::windows::run as dispatcher_on_windows;
 pub use requirements::{Requirement, Verdict, all, judge, tested};
 
 use crate::cluster::{Cluster, Plan, cli_program};
@@ -64,12 +65,7 @@ pub const SITES: [&str; 3] = ["dispatcher", "blueprint", "imagenow"];
 
 /// Builds a site, runs its checks and removes it. Panics if the site is unknown or cannot be built.
 pub fn run(site: &str, breach: Option<&Breach>) -> Vec<Look> {
-    let mut looks = Looks {
-        site: site.to_owned(),
-        changes: Changes(breach.cloned()),
-        has_suffered: false,
-        found: Vec::new(),
-    };
+    let mut looks = Looks::new(site, breach);
     match site {
         "dispatcher" => dispatcher::run(&mut looks),
         "blueprint" => blueprint::run(&mut looks),
@@ -90,6 +86,15 @@ struct Looks {
 }
 
 impl Looks {
+    fn new(site: &str, breach: Option<&Breach>) -> Looks {
+        Looks {
+            site: site.to_owned(),
+            changes: Changes(breach.cloned()),
+            has_suffered: false,
+            found: Vec::new(),
+        }
+    }
+
     fn suffers(&mut self, what: &str) -> bool {
         let is_planted = matches!(&self.changes.0, Some(Breach::Fault { fault }) if fault == what);
         self.has_suffered |= is_planted;

@@ -18,6 +18,8 @@ pub struct Requirement {
     pub shown: Vec<String>,
     #[serde(default)]
     pub tests: Vec<String>,
+    /// What its tests show with the Windows programs under wine.
+    pub wine: Option<String>,
     /// The part that needs Windows and is not verified.
     pub windows: Option<String>,
     /// Why it is not implemented.
@@ -141,6 +143,7 @@ mod tests {
             asks: String::new(),
             shown: shown.iter().map(|s| (*s).to_owned()).collect(),
             tests: vec!["it_works".to_owned(), "it_lasts".to_owned()],
+            wine: None,
             windows: None,
             no: None,
             breach: None,

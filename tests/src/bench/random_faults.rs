@@ -9,7 +9,7 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::client::{GapClient, Session};
+use crate::client::{GapClient, Pace, Session};
 use crate::guard::say;
 use crate::observer::Observer;
 use crate::system::System;
@@ -63,12 +63,17 @@ impl Series<'_> {
     pub fn run(&self, system: &mut dyn System) {
         let mut random = SmallRng::seed_from_u64(self.seed);
         let (mut counts, mut moves) = (BTreeMap::<Fault, usize>::new(), 0);
+        // A cluster with a long timeout may run on slow machines.
+        let pace = Pace {
+            every: self.failover_timeout / 40,
+            bound: self.failover_timeout * 5,
+        };
         for index in 0..self.count {
             let any = self.faults[random.random_range(0..self.faults.len())];
             let fault = self.faults.get(index).copied().unwrap_or(any);
             let pause = self.failover_timeout.mul_f64(random.random_range(0.3..1.5));
             eprintln!("seed {}, fault {index}: {fault:?}, {pause:?}", self.seed);
-            moves += once(system, fault, pause);
+            moves += once(system, fault, pause, pace);
             *counts.entry(fault).or_default() += 1;
         }
         say(&format!(
@@ -79,10 +84,10 @@ impl Series<'_> {
 }
 
 /// Returns how often the VIP moved.
-fn once(system: &mut dyn System, fault: Fault, pause: Duration) -> usize {
+fn once(system: &mut dyn System, fault: Fault, pause: Duration, pace: Pace) -> usize {
     let (old, address) = (system.wait_for_holder(BOUND), system.address());
     let observer = Observer::start(system.topology(), &[address.ip()]);
-    let client = GapClient::start(system.topology().client(1), address);
+    let client = GapClient::start_with(system.topology().client(1), None, address, pace);
     client.wait_for_service(STEADY, BOUND);
     // The old owner has a session to reset, and requests to answer, when it comes back.
     let _session = Session::open(system.topology().client(1), address, BOUND).expect("a session");

@@ -81,6 +81,7 @@ fn seen(requirement: &Requirement, looks: &[Look]) -> Vec<(String, String)> {
         (look.did.to_owned(), saw)
     });
     let test = |name: &String| (format!("test {name}"), String::new());
+    let wine = (requirement.wine.iter()).map(|w| (format!("under wine: {w}"), String::new()));
     let open = requirement
         .windows
         .iter()
@@ -91,6 +92,7 @@ fn seen(requirement: &Requirement, looks: &[Look]) -> Vec<(String, String)> {
         .map(|why| (why.clone(), String::new()));
     looked
         .chain(requirement.tests.iter().map(test))
+        .chain(wine)
         .chain(open)
         .chain(no)
         .collect()

@@ -5,6 +5,7 @@ mod operate;
 mod programs;
 mod recovery;
 pub mod status;
+mod windows;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -21,6 +22,7 @@ use crate::netns::{Machine, Topology};
 use crate::process::Process;
 use crate::servers;
 use crate::system::System;
+use crate::wine::Windows;
 use crate::{sys, wait};
 
 pub const AGENT_PORT: u16 = 7400;
@@ -33,6 +35,7 @@ pub struct Cluster {
     // Declared before the topology, so that processes are reaped while their namespaces exist.
     agents: BTreeMap<u8, Process>,
     servers: BTreeMap<u8, Process>,
+    windows: BTreeMap<u8, Windows>,
     topology: Topology,
 }
 
@@ -61,6 +64,7 @@ impl Cluster {
             moved: BTreeMap::new(),
             agents: BTreeMap::new(),
             servers: BTreeMap::new(),
+            windows: BTreeMap::new(),
             topology,
         }
     }
@@ -145,7 +149,10 @@ impl Cluster {
     }
 
     pub fn start_agent(&mut self, number: u8) {
-        self.start_agent_of(number, &agent_program());
+        match self.windows(number) {
+            Some(windows) => windows.start_agent(),
+            None => self.start_agent_of(number, &agent_program()),
+        }
     }
 
     pub fn start_agent_of(&mut self, number: u8, program: &str) {
@@ -168,6 +175,9 @@ impl Cluster {
     }
 
     pub fn agent_ended(&mut self, number: u8) -> bool {
+        if let Some(windows) = self.windows(number) {
+            return !windows.has_agent();
+        }
         self.agents
             .get_mut(&number)
             .is_none_or(|agent| agent.ended().is_some())
@@ -224,12 +234,19 @@ impl Cluster {
     }
 
     pub fn freeze(&self, number: u8) -> Instant {
-        self.agent(number).signal(libc::SIGSTOP);
+        self.signal_agent(number, libc::SIGSTOP);
         Instant::now()
     }
 
     pub fn thaw(&self, number: u8) {
-        self.agent(number).signal(libc::SIGCONT);
+        self.signal_agent(number, libc::SIGCONT);
+    }
+
+    fn signal_agent(&self, number: u8, signal: i32) {
+        match self.windows(number) {
+            Some(windows) => windows.signal_agent(signal),
+            None => self.agent(number).signal(signal),
+        }
     }
 
     /// Sends SIGTERM and waits for the agent to exit.
@@ -255,7 +272,7 @@ impl Cluster {
         let members: Vec<_> = self
             .plan
             .members()
-            .filter(|number| self.agents.contains_key(number))
+            .filter(|number| self.has_agent(*number))
             .collect();
         wait::until(
             "all members to vote and all servers to be up",
@@ -338,6 +355,9 @@ impl System for Cluster {
 
     fn holders(&self) -> Vec<u8> {
         match self.plan.vip() {
+            IpAddr::V4(vip) if !self.windows.is_empty() => {
+                self.topology.who_answers(vip, Duration::from_secs(1))
+            }
             IpAddr::V4(vip) if self.plan.vip == "packet" => {
                 self.topology.who_answers(vip, Duration::from_millis(100))
             }
@@ -358,7 +378,10 @@ impl System for Cluster {
 
     fn kill_process(&mut self, node: u8) -> Instant {
         let at = Instant::now();
-        let _ = sys::signal(self.agent(node).pid(), libc::SIGKILL);
+        match self.windows(node) {
+            Some(windows) => windows.kill_agent(),
+            None => drop(sys::signal(self.agent(node).pid(), libc::SIGKILL)),
+        }
         self.agents.remove(&node);
         at
     }
@@ -377,11 +400,14 @@ impl System for Cluster {
     fn restore(&mut self, node: u8) {
         if !self.machine(node).is_on() {
             self.machine(node).power_on();
+            if self.windows(node).is_some() {
+                self.boot_windows(&[node]);
+            }
         }
         if !self.servers.contains_key(&node) {
             self.start_server(node);
         }
-        match self.agents.contains_key(&node) {
+        match self.has_agent(node) {
             // It may have been stopped.
             true => self.thaw(node),
             false => self.start_agent(node),

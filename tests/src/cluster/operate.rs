@@ -5,26 +5,34 @@ use std::time::Duration;
 use super::{Cluster, Config, Status, cli_program};
 use crate::process::Finished;
 use crate::system::System;
-use crate::wait;
+use crate::{wait, wine};
 
 /// The exit code of `ha-cli` when the agent has no quorum.
 pub const CUT_OFF: i32 = 9;
 const BOUND: Duration = Duration::from_secs(20);
 
 impl Cluster {
+    /// The start of a command line that runs `ha-cli` against the node's own agent.
+    pub fn cli_launcher(&self, node: u8) -> Vec<String> {
+        if let Some(windows) = self.windows(node) {
+            return windows.launcher(wine::CLI);
+        }
+        let socket = self.machine(node).dir().join("data/control.sock");
+        let address = format!("unix:{}", socket.display());
+        vec![cli_program(), "--address".to_owned(), address]
+    }
+
     pub fn cli_at(&self, node: u8, words: &[&str], bound: Duration) -> Finished {
-        let address = format!(
-            "unix:{}",
-            self.machine(node).dir().join("data/control.sock").display()
-        );
-        let program = cli_program();
-        let head = [program.as_str(), "--address", &address, "--output", "json"];
-        self.machine(node).run(&[&head[..], words].concat(), bound)
+        let launcher = self.cli_launcher(node);
+        let mut line: Vec<&str> = launcher.iter().map(String::as_str).collect();
+        line.extend(["--output", "json"].iter().chain(words));
+        let start_up = self.windows(node).map_or(Duration::ZERO, |_| BOUND);
+        self.machine(node).run(&line, bound + start_up)
     }
 
     pub fn cli(&self, words: &[&str]) -> Result<String, String> {
-        let node = self.agents.keys().next().ok_or("no agent runs")?;
-        self.cli_at(*node, words, BOUND).ok()
+        let node = self.nodes_to_ask().next().ok_or("no agent runs")?;
+        self.cli_at(node, words, BOUND).ok()
     }
 
     pub fn cli_json(&self, words: &[&str]) -> Result<serde_json::Value, String> {
@@ -48,7 +56,7 @@ impl Cluster {
     pub fn status(&self) -> Result<Status, String> {
         let mut why = String::from("no agent runs");
         let mut best: Option<Status> = None;
-        for &node in self.agents.keys() {
+        for node in self.nodes_to_ask() {
             match self.status_at(node) {
                 Ok(status) if best.as_ref().is_none_or(|known| known.term < status.term) => {
                     best = Some(status)

@@ -201,8 +201,13 @@ pub(crate) fn pids_in(namespace: &str) -> Vec<u32> {
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u32>().ok())
         .filter(|&pid| pid != std::process::id())
         .filter(|pid| {
-            let namespace = std::fs::metadata(PathBuf::from(format!("/proc/{pid}/ns/net")));
-            namespace.is_ok_and(|found| (found.dev(), found.ino()) == (wanted.dev(), wanted.ino()))
+            let of = |task: PathBuf| std::fs::metadata(task.join("ns/net")).ok();
+            // A process whose main thread has ended can still have other threads.
+            let namespace = of(format!("/proc/{pid}").into()).or_else(|| {
+                let threads = std::fs::read_dir(format!("/proc/{pid}/task")).ok()?;
+                threads.flatten().find_map(|thread| of(thread.path()))
+            });
+            namespace.is_some_and(|net| (net.dev(), net.ino()) == (wanted.dev(), wanted.ino()))
         })
         .collect()
 }

@@ -6,6 +6,7 @@ pub mod nginx;
 pub mod patient;
 pub mod postgres;
 pub mod receivers;
+pub mod samba;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -2,6 +2,7 @@
 //!
 //! Each machine has its own prefix and wineserver, because the wineserver owns the sockets.
 
+mod agent;
 mod programs;
 
 use std::path::{Path, PathBuf};
@@ -29,6 +30,11 @@ pub const CLI: &str = r"C:\Program Files\ha-agent\ha-cli.exe";
 pub const SPOC: &str = "Dispatcher Paragon Spooler Controller";
 pub const SPOC_CONF: &str = r"C:\Paragon\SPOC\conf\modules\spoc.conf";
 
+const SETTINGS: [(&str, &str); 2] = [
+    ("WINEDEBUG", "-all"),
+    ("WINEDLLOVERRIDES", "mscoree,mshtml,winemenubuilder.exe=d"),
+];
+
 /// A running wine session. Dropping it is a power loss for its processes.
 pub struct Windows {
     namespace: String,
@@ -39,9 +45,15 @@ pub struct Windows {
 impl Windows {
     /// Starts wine and its automatic services. The disk `C:` survives from an earlier boot.
     pub fn boot(machine: &Machine) -> Windows {
+        Windows::boot_with(machine, &[])
+    }
+
+    /// Like [`Windows::boot`]. On a new machine, it sets these system environment variables.
+    pub fn boot_with(machine: &Machine, variables: &[(String, String)]) -> Windows {
         let prefix = machine.dir().join("wine");
         if !prefix.exists() {
             copy_template(&prefix);
+            set_system_variables(&prefix, variables);
         }
         let start = |name: &str, words: &[&str]| {
             let mut command = machine.command(words[0]);
@@ -118,6 +130,15 @@ impl Windows {
         self.must(&["net", "start", SPOC]);
     }
 
+    /// The words that make a Linux command on this machine run a Windows program.
+    pub fn launcher(&self, program: &str) -> Vec<String> {
+        let settings = SETTINGS.map(|(name, value)| format!("{name}={value}"));
+        let head = ["env", "--unset=DISPLAY"].map(str::to_owned);
+        let prefix = format!("WINEPREFIX={}", self.prefix.display());
+        let tail = [prefix, "wine".to_owned(), program.to_owned()];
+        [&head[..], &settings, &tail].concat()
+    }
+
     /// Runs the installed `ha-cli` and returns its JSON.
     pub fn cli(&self, words: &[&str]) -> Result<String, String> {
         self.run(&[&[CLI, "--output", "json"], words].concat()).ok()
@@ -138,9 +159,11 @@ impl Windows {
 
 impl Drop for Windows {
     fn drop(&mut self) {
+        let log = self.path(r"C:\ProgramData\ha-agent\logs\ha-agent.log");
         if std::thread::panicking() {
-            let log = self.path(r"C:\ProgramData\ha-agent\logs\ha-agent.log");
             eprintln!("--- {}:\n{}", log.display(), process::tail(&log, 20));
+        } else if let Some(message) = process::logged_panic(&log) {
+            panic!("the agent panicked:\n{message}");
         }
     }
 }
@@ -148,9 +171,17 @@ impl Drop for Windows {
 fn configure(command: &mut Command, prefix: &Path) {
     command
         .env("WINEPREFIX", prefix)
-        .env("WINEDEBUG", "-all")
-        .env("WINEDLLOVERRIDES", "mscoree,mshtml,winemenubuilder.exe=d")
+        .envs(SETTINGS)
         .env_remove("DISPLAY");
+}
+
+/// Services read the environment at boot, so the registry file is changed before wine starts.
+fn set_system_variables(prefix: &Path, variables: &[(String, String)]) {
+    let file = prefix.join("system.reg");
+    let mut text = std::fs::read_to_string(&file).expect("system.reg");
+    text += "\n[System\\\\CurrentControlSet\\\\Control\\\\Session Manager\\\\Environment]\n";
+    text.extend((variables.iter()).map(|(name, value)| format!("{name:?}={value:?}\n")));
+    std::fs::write(file, text).expect("system.reg");
 }
 
 /// Links the template's files where possible. Only the registry is changed in place.

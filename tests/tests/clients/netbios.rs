@@ -1,14 +1,12 @@
 //! Samba, DNS and SNMP through the virtual IP, as described in `docs/udp.md`.
 
-use std::path::Path;
 use std::time::Duration;
 
 use ha_tests::cluster::{Cluster, Config};
 use ha_tests::netns::Machine;
-use ha_tests::process::Process;
 use ha_tests::require_root;
 use ha_tests::scenario::SOON;
-use ha_tests::servers::dns;
+use ha_tests::servers::{dns, samba};
 use ha_tests::system::System;
 use ha_tests::wait;
 
@@ -22,44 +20,6 @@ fn behind(listeners: &str, check: u16) -> Cluster {
     Cluster::start_without_servers(config)
 }
 
-/// Starts Samba with a share whose only file names the node.
-fn samba(machine: &Machine) -> [Process; 2] {
-    let dir = machine.dir().join("samba");
-    let share = dir.join("share");
-    std::fs::create_dir_all(dir.join("ncalrpc")).expect("a directory");
-    std::fs::create_dir_all(&share).expect("a directory");
-    std::fs::write(share.join("who"), &machine.name).expect("a file");
-    // The guest user needs read access.
-    for open in [machine.dir(), &dir, &share] {
-        let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-        std::fs::set_permissions(open, mode).expect("a directory");
-    }
-    let file = dir.join("smb.conf");
-    std::fs::write(&file, smb_conf(&machine.name, &dir)).expect("smb.conf");
-    let file = file.to_string_lossy();
-    let words = ["-F", "--no-process-group", "-s", &file];
-    [
-        machine.spawn("nmbd", "nmbd", &words),
-        machine.spawn("smbd", "smbd", &words),
-    ]
-}
-
-fn smb_conf(name: &str, dir: &Path) -> String {
-    let kept = ["private dir", "lock directory", "state directory"];
-    let also = ["cache directory", "pid directory"];
-    let all = kept.iter().chain(&also);
-    let kept: String = all
-        .map(|key| format!("{key} = {}\n", dir.display()))
-        .collect();
-    let dir = dir.display();
-    format!(
-        "[global]\nworkgroup = TEST\nnetbios name = {name}\nserver role = standalone server\n\
-         map to guest = bad user\nguest account = root\n{kept}ncalrpc dir = {dir}/ncalrpc\nlog file = {dir}/log\n\
-         disable spoolss = yes\nload printers = no\nlocal master = no\npreferred master = no\n\
-         [share]\npath = {dir}/share\nguest ok = yes\n"
-    )
-}
-
 /// The output of a program that must succeed on the client.
 fn run(client: &Machine, words: &[&str]) -> Result<String, String> {
     client.run(words, BOUND).ok()
@@ -69,7 +29,7 @@ fn run(client: &Machine, words: &[&str]) -> Result<String, String> {
 fn names_and_shares_of_samba_are_reached_through_the_virtual_ip() {
     require_root!("nmbd", "smbd", "nmblookup", "smbclient");
     let cluster = behind("\"udp/137\", \"udp/138\", 139, 445", 445);
-    let samba: Vec<_> = (1..=3).map(|n| samba(cluster.machine(n))).collect();
+    let samba: Vec<_> = (1..=3).map(|n| samba::start(cluster.machine(n))).collect();
     cluster.wait_for_all_serving();
     let client = cluster.topology().client(1);
     let vip = cluster.address().ip().to_string();

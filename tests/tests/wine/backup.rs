@@ -5,7 +5,7 @@ use ha_tests::cluster::{Cluster, agent_program};
 use ha_tests::system::System as _;
 use ha_tests::wine::{AGENT, BOUND, Windows};
 
-use crate::{eventually, has, is_ready, plan, unpack};
+use crate::{eventually, has, is_ready, plan};
 
 #[test]
 fn a_backup_goes_from_linux_to_windows_and_back() {
@@ -25,7 +25,7 @@ fn a_backup_goes_from_linux_to_windows_and_back() {
     saved.expect("a backup on Linux");
     cluster.stop_agent(1);
 
-    windows.must(&[unpack(&windows), "install"]);
+    windows.must(&[windows.unpack(), "install"]);
     let config = "name = \"node-2\"\nlisten = \"10.77.0.2:7400\"\ndata_dir = 'C:\\ProgramData\\ha-agent\\data'\n";
     windows.write(r"C:\ProgramData\ha-agent\agent.toml", config);
     windows.must(&[AGENT, "restore", first, "--passphrase-file", phrase]);

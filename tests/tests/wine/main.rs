@@ -4,12 +4,13 @@ mod backup;
 mod installer;
 mod mixed_cluster;
 mod programs;
+mod site;
 
 use std::time::Duration;
 
 use ha_tests::cluster::{AGENT_PORT, Cluster, Config, Plan, Timing};
 use ha_tests::wait;
-use ha_tests::wine::{BOUND, TOOLS, Windows, program};
+use ha_tests::wine::{BOUND, TOOLS, program};
 
 /// Returns whether wine is installed. The programs are then built before the test takes its turn.
 fn is_ready() -> bool {
@@ -28,14 +29,6 @@ fn plan(nodes: u8) -> Plan {
         },
         ..Plan::beside_others()
     }
-}
-
-/// Copies the programs to `C:\Download`, as a user unpacks the zip.
-fn unpack(windows: &Windows) -> &'static str {
-    for name in ["ha-agent", "ha-cli"] {
-        windows.copy(&program(name), &format!(r"C:\Download\{name}.exe"));
-    }
-    r"C:\Download\ha-agent.exe"
 }
 
 /// The arguments of `ha-agent` that set up a node and join it through node-1.

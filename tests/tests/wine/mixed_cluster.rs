@@ -1,14 +1,19 @@
-//! A cluster of one Linux node, which owns the VIP, and two Windows nodes that run the application.
+//! A cluster of one Linux node in kernel mode and two Windows nodes that run the application.
+//! Node-2 gets Npcap during the test, and node-3 has `vip = "none"`.
 
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
+use ha_tests::client::{Session, connect_from, many};
 use ha_tests::cluster::{Backend, Cluster};
+use ha_tests::observer::Observer;
 use ha_tests::sys;
 use ha_tests::system::System as _;
 use ha_tests::wine::{BOUND, SPOC, SPOC_CONF, Windows};
 
-use crate::{eventually, has, is_ready, plan, setup_line, unpack, words};
+use crate::{eventually, has, is_ready, plan, setup_line, words};
 
 const FIRST: &str = "# Spooler Controller\r\nlocalPort=5555\r\n\r\nserverGUID=guid-1\r\nserverPORT=6010\r\nserverIP=10.77.0.1\r\n";
 const SECOND: &str = "serverGUID2=guid-4\r\nserverPORT2=6010\r\nserverIP2=10.77.0.4\r\n";
@@ -26,11 +31,16 @@ impl Site {
     }
 
     fn wait_until_healthy(&self) {
+        self.wait_until_healthy_with_owner("node-1");
+        assert_eq!(self.cluster.wait_for_holder(BOUND), 1);
+    }
+
+    fn wait_until_healthy_with_owner(&self, owner: &str) {
         eventually("three voters and all servers up", || {
             let status = self.cluster.status()?;
             let vote = ["node-1", "node-2", "node-3"].map(|name| status.votes(name));
             let are_up = status.servers.iter().all(|server| server.status == "UP");
-            let is_healthy = vote == [true; 3] && are_up && self.cluster.holder() == Some(1);
+            let is_healthy = vote == [true; 3] && are_up && status.holder.as_deref() == Some(owner);
             is_healthy.then_some(()).ok_or(format!("{status:?}"))
         });
     }
@@ -44,11 +54,19 @@ fn windows_nodes_are_full_members() {
     let mut site = build();
     services_decide_the_servers_state(&site);
     acknowledged_changes_survive_kills(&mut site);
+    npcap_lets_a_running_node_own_the_vip(&site);
+    clients_keep_their_server_across_platforms(&mut site);
     a_new_management_server_reaches_every_spoc_conf(&mut site);
 }
 
 fn build() -> Site {
     let mut plan = plan(4);
+    let back = &mut plan.config.backends[0];
+    *back = Backend::on_nodes(
+        "back",
+        &(back.settings.clone() + "persistence = {}\n"),
+        &[1, 2, 3],
+    );
     let check = format!("check = {{ service = \"{SPOC}\", inter = \"1s\" }}\n");
     (plan.config.backends).push(Backend::on_nodes("spoc", &check, &[2, 3]));
     plan.config.further = HOOK.to_owned();
@@ -56,7 +74,9 @@ fn build() -> Site {
         let text = format!("labels = [\"management\"]\nfacts = {{ guid = \"guid-{node}\" }}\n");
         plan.agent_says.insert(node, text);
     }
-    let cluster = Cluster::form(plan);
+    let mut cluster = Cluster::form(plan);
+    cluster.topology().disable_offloads();
+    [2, 3].into_iter().for_each(|n| cluster.start_server(n));
     let windows = [2, 3].map(|node| {
         let windows = Windows::boot(cluster.machine(node));
         windows.install_spooler_controller(FIRST);
@@ -65,8 +85,11 @@ fn build() -> Site {
         let proxy = "proxy_service=BITS";
         let role = ["--profile", "dispatcher-suite", "--labels", "spoc"];
         let settings = ["--set", r"install_dir=C:\Paragon", "--set", proxy];
-        let line = setup_line(&cluster, node, &token);
-        windows.must(&words(unpack(&windows), &line, &[role, settings].concat()));
+        let mut line = setup_line(&cluster, node, &token);
+        if node == 3 {
+            line.push("--vip-mode=none".to_owned());
+        }
+        windows.must(&words(windows.unpack(), &line, &[role, settings].concat()));
         windows
     });
     let site = Site { windows, cluster };
@@ -77,7 +100,9 @@ fn build() -> Site {
 fn services_decide_the_servers_state(site: &Site) {
     let is = |server: &str, state: &str| {
         eventually(&format!("{server} to be {state}"), || {
-            has(site.cluster.status()?.server(server).to_owned(), state)
+            let mut status = site.cluster.status()?;
+            status.servers.retain(|server| server.backend == "spoc");
+            has(status.server(server).to_owned(), state)
         });
     };
     site.windows(2).must(&["net", "stop", SPOC]);
@@ -140,26 +165,13 @@ impl Acknowledged {
     }
 }
 
-fn kill(windows: &Windows) {
-    let pids = windows.pids("ha-agent.exe");
-    assert_eq!(pids.len(), 1, "one agent runs");
-    sys::signal(pids[0], libc::SIGKILL).expect("the agent is killed");
-}
-
-/// Wine has no recovery actions, so the test restarts the service.
-fn restart(windows: &Windows) {
-    eventually("the service to start", || {
-        windows.run(&["net", "start", "ha-agent"]).ok()?;
-        let runs = !windows.pids("ha-agent.exe").is_empty();
-        runs.then_some(()).ok_or_else(|| "no process".to_owned())
-    });
-}
-
 fn acknowledged_changes_survive_kills(site: &mut Site) {
     let acknowledged = Acknowledged::default();
     for (victim, writer) in [(2, 3), (3, 2)] {
-        acknowledged.write_during(victim, site.windows(writer), || kill(site.windows(victim)));
-        restart(site.windows(victim));
+        acknowledged.write_during(victim, site.windows(writer), || {
+            site.windows(victim).kill_agent()
+        });
+        site.windows(victim).start_agent();
         site.wait_until_healthy();
     }
 
@@ -172,8 +184,8 @@ fn acknowledged_changes_survive_kills(site: &mut Site) {
         let check = windows[0].run(&[ha_tests::wine::CLI, "status", "--check"]);
         has(check.text(), "CRITICAL")
     });
-    windows.iter().for_each(kill);
-    windows.iter().for_each(restart);
+    windows.iter().for_each(Windows::kill_agent);
+    windows.iter().for_each(Windows::start_agent);
     cluster.start_agent(1);
     site.wait_until_healthy();
 
@@ -181,6 +193,81 @@ fn acknowledged_changes_survive_kills(site: &mut Site) {
         let found = site.cluster.cli(&["whereis", client]).expect("whereis");
         assert!(found.contains("back/server-1"), "{client} is lost: {found}");
     }
+}
+
+fn npcap_lets_a_running_node_own_the_vip(site: &Site) {
+    let warnings = || {
+        let status = site.cluster.cli_json(&["status"])?;
+        let all = status["warnings"].as_array().cloned().unwrap_or_default();
+        let all = all.iter().map(ToString::to_string);
+        Ok::<Vec<_>, String>(all.filter(|text| text.contains("Npcap")).collect())
+    };
+    let warning = eventually("one warning about Npcap", || match &warnings()?[..] {
+        [one] => Ok(one.clone()),
+        other => Err(format!("{other:?}")),
+    });
+    let says_what_to_do = warning.contains("node-2") && warning.contains("install Npcap 1.87");
+    assert!(says_what_to_do && !warning.contains("node-3"), "{warning}");
+    for node in [2, 3] {
+        let moved = site.cluster.move_leader(Some(node));
+        moved.expect_err("a node that cannot own the VIP is refused");
+    }
+
+    let running = site.windows(2).pids("ha-agent.exe");
+    site.windows.iter().for_each(Windows::install_npcap);
+    eventually("the warning to end", || match &warnings()?[..] {
+        [] => Ok(()),
+        left => Err(format!("{left:?}")),
+    });
+    assert_eq!(site.windows(2).pids("ha-agent.exe"), running);
+}
+
+fn clients_keep_their_server_across_platforms(site: &mut Site) {
+    const CLIENTS: u32 = 6;
+    let (address, cluster) = (site.cluster.address(), &site.cluster);
+    let observer = Observer::start(cluster.topology(), &[address.ip()]);
+    let server_of = |site: &Site, client: u32| {
+        let namespace = site.cluster.topology().client(1).namespace();
+        let connect = || connect_from(many::address(client).into(), address);
+        eventually("a client to be served", || {
+            let stream = sys::in_netns(namespace, connect).unwrap();
+            let session = Session::over(stream.ok_or("no connection")?, Duration::from_secs(5));
+            session.map(|s| s.server).map_err(|error| error.to_string())
+        })
+    };
+    let mut homes: Vec<String> = Vec::new();
+    let mut clients_return = |site: &Site, owner: u8| {
+        let IpAddr::V4(vip) = address.ip() else {
+            unreachable!("the plan is for IPv4");
+        };
+        eventually(&format!("node-{owner} to own the VIP"), || {
+            let topology = site.cluster.topology();
+            let owners = topology.who_answers(vip, Duration::from_secs(1));
+            (owners == [owner])
+                .then_some(())
+                .ok_or(format!("{owners:?}"))
+        });
+        // Round robin would give other servers in the reverse order.
+        for (client, home) in homes.iter().enumerate().rev() {
+            assert_eq!(server_of(site, client as u32), *home, "client {client}");
+        }
+        let known = homes.len() as u32;
+        homes.extend((known..known + CLIENTS).map(|client| server_of(site, client)));
+        assert!(homes.iter().any(|home| *home != homes[0]), "{homes:?}");
+    };
+
+    clients_return(site, 1);
+    site.cluster.kill_process(1);
+    clients_return(site, 2);
+    site.cluster.start_agent(1);
+    site.wait_until_healthy_with_owner("node-2");
+
+    observer.phase("back to Linux");
+    site.windows(2).kill_agent();
+    clients_return(site, 1);
+    site.windows(2).start_agent();
+    site.wait_until_healthy();
+    observer.finish().assert_single_holder();
 }
 
 fn a_new_management_server_reaches_every_spoc_conf(site: &mut Site) {

@@ -7,7 +7,7 @@ use ha_tests::turn::Turn;
 use ha_tests::wine::{Windows, program};
 use serde_json::Value;
 
-use crate::{is_ready, unpack};
+use crate::is_ready;
 
 #[test]
 fn the_platform_tests_pass() {
@@ -32,7 +32,7 @@ fn the_demo_shows_a_failover() {
     // The demo uses the fast default timing, which wine keeps only on a quiet machine.
     let topology = Topology::new(1, 0, Turn::Alone);
     let windows = Windows::boot(topology.node(1));
-    unpack(&windows);
+    windows.unpack();
     let printed = windows.must(&[
         r"C:\Download\ha-cli.exe",
         "demo",
@@ -56,7 +56,7 @@ fn preflight_checks_the_prerequisites_of_a_windows_server() {
     }
     let topology = Topology::new(1, 0, Turn::BesideOthers);
     let windows = Windows::boot(topology.node(1));
-    let agent = unpack(&windows);
+    let agent = windows.unpack();
     let config = "name = \"node-1\"\nlisten = \"10.77.0.1:7400\"\ndata_dir = 'C:\\data'\n";
     windows.write(r"C:\agent.toml", config);
     let printed = windows.run(&[agent, "preflight", "--config", r"C:\agent.toml"]);
@@ -68,6 +68,7 @@ fn preflight_checks_the_prerequisites_of_a_windows_server() {
         "w32tm",
         "no domain",
         "smb names",
+        "install npcap 1.87",
     ] {
         assert!(
             text.contains(check),

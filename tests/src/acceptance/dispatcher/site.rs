@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use crate::acceptance::simulated::{Web, certificate, visit};
 use crate::acceptance::{SOON, WEB, machines};
@@ -10,8 +11,8 @@ use crate::client::many;
 use crate::cluster::Cluster;
 use crate::netns::Machine;
 use crate::process::{Process, own_program};
-use crate::servers;
 use crate::system::System as _;
+use crate::{servers, wine};
 
 /// The TLS ports and the plain ports, from the white paper.
 pub(super) const PARAGON: ([u16; 7], [u16; 1]) =
@@ -58,8 +59,7 @@ pub(super) fn build(decrypted: bool) -> Site {
         std::fs::write(machine.dir().join("spoc.conf"), SPOC).expect("spoc.conf");
         let properties = "ims.port=7348\ninfrastructureServiceAddresses=10.77.0.1\n";
         std::fs::write(machine.dir().join("application.properties"), properties).expect("a file");
-        let tls = [&PARAGON.0[..], &PHOENIX.0].concat();
-        let mut web = Web::start(machine, &tls, &[PARAGON.1, PHOENIX.1].concat());
+        let mut web = terminal_server(machine);
         if decrypted {
             web.stop();
             certificate(machine, "between");
@@ -88,6 +88,11 @@ pub(super) fn build(decrypted: bool) -> Site {
     }
 }
 
+fn terminal_server(machine: &Machine) -> Web {
+    let tls = [&PARAGON.0[..], &PHOENIX.0].concat();
+    Web::start(machine, &tls, &[PARAGON.1, PHOENIX.1].concat())
+}
+
 fn spooler_controller(machine: &Machine) -> Process {
     let program = own_program("spooler-controller");
     let dir = machine.dir().display();
@@ -100,6 +105,30 @@ fn spooler_controller(machine: &Machine) -> Process {
 }
 
 impl Site {
+    /// Starts the simulated servers, except the Spooler Controllers, which are Windows services.
+    pub(super) fn on_windows(cluster: Cluster) -> Site {
+        let webs = (1..=3).map(|number| terminal_server(cluster.machine(number)));
+        let management = servers::sample(cluster.machine(1), "guid-1", "0.0.0.0", &[6010]);
+        Site {
+            webs: webs.collect(),
+            others: vec![management],
+            cluster,
+        }
+    }
+
+    /// `BACKEND/SERVER`. A cluster that `ha-agent setup` created names servers after their nodes.
+    pub(super) fn server(&self, backend: &str, number: u8) -> String {
+        match self.cluster.windows(number) {
+            Some(_) => format!("{backend}/primary-node-{number}"),
+            None => format!("{backend}/primary-{number}"),
+        }
+    }
+
+    /// The time in which the cluster must react to a failed server.
+    pub(super) fn noticed(&self) -> Duration {
+        self.cluster.windows(1).map_or(super::NOTICED, |_| SOON)
+    }
+
     /// Boots one of the three servers after a power loss.
     pub(super) fn power_on(&mut self, number: u8) {
         let machine = self.cluster.machine(number);
@@ -154,6 +183,10 @@ impl Site {
     }
 
     pub(super) fn stop_spooler(&self, number: u8, stopped: bool) {
+        if let Some(windows) = self.cluster.windows(number) {
+            windows.must(&["net", if stopped { "stop" } else { "start" }, wine::SPOC]);
+            return;
+        }
         let switch = self.spoc(number, "stopped");
         if stopped {
             std::fs::write(switch, "").expect("a switch");

@@ -1,0 +1,182 @@
+//! The Dispatcher site on three Windows servers under wine, with no Linux node. The agents own the
+//! VIP in packet mode, and the simulated servers listen on wildcard ports of the same machines.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use super::site::{DEVICES, SPOC, Site};
+use super::{failures, holder_dies, maintenance, ports};
+use crate::acceptance::simulated::visit;
+use crate::acceptance::{Changes, Look, Looks, SOON, all_up, within};
+use crate::cluster::{Cluster, Plan};
+use crate::netns::Machine;
+use crate::process::must;
+use crate::system::System as _;
+use crate::wine::{AGENT, BOUND, CLI, Windows};
+
+const NODES: [u8; 3] = [1, 2, 3];
+/// A device in a network to which no node has a route.
+const REMOTE: Ipv4Addr = Ipv4Addr::new(10, 79, 0, 2);
+
+/// Builds the site on the machines of `plan`, which needs two clients, and runs its checks. The
+/// last check cuts the power of the VIP owner. The simulated servers end with this function.
+pub fn run(plan: Plan) -> (Vec<Look>, Cluster) {
+    let mut cluster = Cluster::machines_only(plan);
+    cluster.boot_windows(&NODES);
+    let mut site = Site::on_windows(cluster);
+    install(&site);
+
+    let mut looks = Looks::new("dispatcher on Windows", None);
+    ports(&mut looks, &site);
+    other_clients(&mut looks, &site);
+    failures(&mut looks, &mut site);
+    looks.look(
+        "no route is needed",
+        "the VIP owner has checked its routes since the routed device came",
+        || match site.cluster.cli(&["events"])? {
+            events if events.contains("no route") => Err(events),
+            _ => Ok("no event reports a missing route".to_owned()),
+        },
+    );
+    maintenance(&mut looks, &site);
+    owner_fails(&mut looks, &mut site);
+    (looks.found, site.cluster)
+}
+
+fn windows(site: &Site, node: u8) -> &Windows {
+    site.cluster.windows(node).expect("a Windows node")
+}
+
+/// The guide's `ha-agent setup` commands for the first server and for the others.
+fn setup_commands() -> [String; 2] {
+    let page = include_str!("../../../../docs/dispatcher-suite.md");
+    let (_, block) = page.split_once("```powershell\n").expect("a block");
+    let lines = block.lines().take_while(|line| *line != "```");
+    let typed = lines.filter_map(|line| line.strip_prefix("ha-agent ")?.split('#').next());
+    let typed = typed.map(|line| line.replace("10.0.0.", "10.77.0.").replace('\'', ""));
+    let commands: Vec<String> = typed.collect();
+    commands.try_into().expect("two setup commands")
+}
+
+fn install(site: &Site) {
+    let [create, join] = setup_commands();
+    let set_up = |node: u8, command: &str| {
+        // These flags answer setup's questions. All test machines have the same host name. No hook
+        // restarts the second service, so one of wine's own stands in for it.
+        let line = format!(
+            r"{command} --name node-{node} --yes --set install_dir=C:\Paragon --set proxy_service=BITS"
+        );
+        let words = [windows(site, node).unpack()].into_iter();
+        windows(site, node).must(&words.chain(line.split_whitespace()).collect::<Vec<_>>());
+    };
+    std::thread::scope(|scope| {
+        for node in NODES {
+            scope.spawn(move || {
+                windows(site, node).install_npcap();
+                windows(site, node).install_spooler_controller(SPOC);
+            });
+        }
+    });
+    set_up(1, &format!("{create} --set guid=guid-1"));
+    change_timing(windows(site, 1));
+    for node in [2, 3] {
+        let token = site.cluster.token(1, &[]).expect("a token");
+        set_up(node, &join.replace("TOKEN", &token));
+    }
+    site.cluster.wait_for_all_serving();
+    within(BOUND, || all_up(&site.cluster, &[])).expect("all servers are up");
+}
+
+/// Selects the slow timing as `docs/configuration-changes.md` describes, because wine answers late
+/// at times, and shortens the vendor's intervals.
+fn change_timing(windows: &Windows) {
+    const EXPORT: &str = r"C:\cluster.export";
+    const FILE: &str = r"C:\cluster.toml";
+    const PASSPHRASE: &str = r"--passphrase-file=C:\passphrase";
+    windows.write(r"C:\passphrase", "correct horse battery");
+    windows.must(&["net", "stop", "ha-agent"]);
+    windows.must(&[AGENT, "export", EXPORT, PASSPHRASE]);
+    let data = windows.path(r"C:\ProgramData\ha-agent\data");
+    std::fs::rename(&data, data.with_extension("before")).expect("the data is moved away");
+    windows.must(&[AGENT, "restore", EXPORT, PASSPHRASE, "--timing", "wan"]);
+    windows.start_agent();
+    let applied = within(BOUND, || {
+        let text = windows.run(&[CLI, "config", "show"]).ok()?;
+        let text = text.replace("timing = \"lan\"", "timing = \"wan\"");
+        let text = text.replace("inter = \"5s\"", "inter = \"1s\"");
+        windows.write(FILE, Changes(None).made_to(text));
+        windows.cli(&["apply", FILE, "--yes"]).map(drop)
+    });
+    applied.expect("shorter intervals");
+}
+
+fn other_clients(looks: &mut Looks, site: &Site) {
+    let topology = site.cluster.topology();
+    looks.look(
+        "client on the owner",
+        "a program on the VIP owner connects to the VIP",
+        || {
+            let owner = site.cluster.machine(site.cluster.wait_for_holder(SOON));
+            let IpAddr::V4(own) = owner.ip4() else {
+                return Err("the owner has no IPv4 address".to_owned());
+            };
+            // Npcap passes frames between Windows and the agent. Under wine the switch must do it.
+            let reflect = |state: &str| {
+                let (switch, port) = (topology.switch(), owner.port());
+                let line = format!("link set {port} type bridge_slave hairpin {state}");
+                must(&["ip", "-n", switch, "-batch", "-"], &line);
+            };
+            reflect("on");
+            let server = visit(owner, own, site.on(5022), true);
+            reflect("off");
+            Ok(format!("{} answers", server?))
+        },
+    );
+    looks.look(
+        "routed client",
+        "a device connects through a router, and no node has a route to it",
+        || {
+            let (router, device) = (topology.client(1), topology.client(2));
+            let ip = |machine: &Machine, line: String| {
+                must(&["ip", "-n", machine.namespace(), "-batch", "-"], &line);
+            };
+            router.sysctl("net/ipv4/ip_forward", "1");
+            for interface in ["all", "eth0"] {
+                router.sysctl(&format!("net/ipv4/conf/{interface}/send_redirects"), "0");
+            }
+            let (vip, gateway) = (site.cluster.plan.vip(), router.ip4());
+            ip(router, format!("route add {REMOTE} dev eth0"));
+            ip(device, format!("addr add {REMOTE}/32 dev eth0"));
+            ip(device, format!("route add {vip} via {gateway}"));
+            let server = visit(device, REMOTE, site.on(5022), true);
+            router.sysctl("net/ipv4/ip_forward", "0");
+            Ok(format!("{} answers", server?))
+        },
+    );
+}
+
+fn owner_fails(looks: &mut Looks, site: &mut Site) {
+    let owner = site.cluster.wait_for_holder(SOON);
+    windows(site, owner).wait_until_service_is_saved();
+    let devices = (300..300 + DEVICES).map(|device| Ok((device, site.visit(device, 5022)?)));
+    let before: Result<Vec<(u32, String)>, String> = devices.collect();
+    // Wine is too slow for a meaningful limit on the downtime.
+    holder_dies(looks, site, BOUND);
+    looks.look(
+        "same server after the failover",
+        "the devices of the other two servers return in reverse order, on another port",
+        || {
+            let mut kept = before?;
+            kept.retain(|(_, server)| *server != format!("node-{owner}"));
+            for (device, server) in kept.iter().rev() {
+                let now = site.visit(*device, 50809)?;
+                if now != *server {
+                    return Err(format!("a device moved from {server} to {now}"));
+                }
+            }
+            match kept.len() {
+                0 => Err("all devices were at the VIP owner".to_owned()),
+                count => Ok(format!("all {count} keep their server")),
+            }
+        },
+    );
+}

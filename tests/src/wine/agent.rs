@@ -1,0 +1,84 @@
+//! Installs, starts and breaks the agent on a Windows machine.
+
+use std::time::Duration;
+
+use super::{BOUND, Windows, program};
+use crate::{sys, wait};
+
+const PROGRAM: &str = "ha-agent.exe";
+
+impl Windows {
+    /// Copies the programs to `C:\Download`, as a user unpacks the zip. Returns the agent's path.
+    pub fn unpack(&self) -> &'static str {
+        for name in ["ha-agent", "ha-cli"] {
+            self.copy(&program(name), &format!(r"C:\Download\{name}.exe"));
+        }
+        r"C:\Download\ha-agent.exe"
+    }
+
+    /// Puts wine's wpcap.dll, which uses libpcap, where the Npcap installer puts its own.
+    pub fn install_npcap(&self) {
+        let library = self.path(r"C:\windows\system32\wpcap.dll");
+        self.copy(&library, r"C:\windows\system32\Npcap\wpcap.new");
+        // A running agent must not find half a file.
+        let new = self.path(r"C:\windows\system32\Npcap\wpcap.new");
+        std::fs::rename(&new, new.with_extension("dll")).expect("wpcap.dll");
+    }
+
+    pub fn has_agent(&self) -> bool {
+        !self.pids(PROGRAM).is_empty()
+    }
+
+    /// Wine has no recovery actions, so a test also uses this after a kill.
+    pub fn start_agent(&self) {
+        wait::until("the service to start", BOUND, || {
+            self.end_half_terminated_processes();
+            let started = self.run(&["net", "start", "ha-agent"]).text();
+            if self.has_agent() {
+                return Ok(());
+            }
+            std::thread::sleep(Duration::from_millis(300));
+            Err(started)
+        });
+    }
+
+    /// Wine implements `TerminateProcess` thread by thread, and the last thread can wait for ever
+    /// for a Linux lock. The service then counts as running.
+    fn end_half_terminated_processes(&self) {
+        for pid in crate::netns::pids_in(&self.namespace) {
+            let state = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+            // Rust gives the main thread this name.
+            if state.contains("(main) Z") {
+                let _ = sys::signal(pid, libc::SIGKILL);
+            }
+        }
+    }
+
+    #[track_caller]
+    pub fn signal_agent(&self, signal: i32) {
+        let pids = self.pids(PROGRAM);
+        assert_eq!(pids.len(), 1, "one agent runs");
+        sys::signal(pids[0], signal).expect("the agent gets the signal");
+    }
+
+    #[track_caller]
+    pub fn kill_agent(&self) {
+        self.signal_agent(libc::SIGKILL);
+        wait::until("the agent to end", BOUND, || match self.has_agent() {
+            true => Err("it runs".to_owned()),
+            false => Ok(()),
+        });
+    }
+
+    /// Waits until the service would survive a power loss. Wine saves its registry every 30 s.
+    pub fn wait_until_service_is_saved(&self) {
+        wait::until("wine to save the registry", BOUND, || {
+            let saved = std::fs::read(self.prefix.join("system.reg")).unwrap_or_default();
+            if String::from_utf8_lossy(&saved).contains(r"Services\\ha-agent]") {
+                return Ok(());
+            }
+            std::thread::sleep(Duration::from_millis(300));
+            Err("system.reg lacks the service".to_owned())
+        });
+    }
+}
