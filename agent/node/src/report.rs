@@ -16,6 +16,7 @@ use crate::voter_ping::PingTracker;
 use futures_util::future::{Either, select};
 use ha_core::base::version::VersionRange;
 use ha_core::control::controller::{Event, NodeReport};
+use ha_core::control::vip_check;
 use ha_core::model::Role;
 use ha_core::model::check::{CheckKind, HealthReason};
 use ha_core::model::node_address;
@@ -142,12 +143,11 @@ impl<R: Runtime> Reporter<R> {
             unsupported.unwrap_or_else(|| "it is a witness".to_owned())
         });
         let fault = found.fault.as_ref();
-        // The controller reads the state of the checks from this text, so no fault may hide it.
-        let why_not = witness
-            .or_else(|| found.vip_check.clone())
-            .or_else(|| fault.map(|f| format!("its proxy has failed: {f}")))
+        let other = fault
+            .map(|f| format!("its proxy has failed: {f}"))
             .or_else(|| self.own_address())
             .or_else(|| self.self_check.obstacle());
+        let why_not = witness.or_else(|| vip_check::why_not(found.vip_check.clone(), other));
         let lacks = self.env.addresses.lacks_for_clientip();
         let mut down = found.servers.down.clone();
         if let Some(lacks) = lacks.as_ref().filter(|l| l.for_all) {

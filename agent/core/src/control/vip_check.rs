@@ -14,6 +14,8 @@ use std::net::IpAddr;
 pub enum VipCheckState {
     /// The node owns the virtual IPs only if no other node can.
     Failing,
+    /// Like `Failing`, but the node also has another obstacle.
+    Impaired,
     /// The node does not take the virtual IPs before the first result.
     Pending,
     /// The node does not own the virtual IPs at all.
@@ -24,6 +26,7 @@ impl VipCheckState {
     const fn prefix(self) -> &'static str {
         match self {
             VipCheckState::Failing => "the check of virtual IP ",
+            VipCheckState::Impaired => "it has two faults: ",
             VipCheckState::Pending => "the first check of virtual IP ",
             VipCheckState::Barred => "the required check of virtual IP ",
         }
@@ -31,8 +34,19 @@ impl VipCheckState {
 
     /// Reads the state from the `why_not` of a report.
     pub fn of(why_not: &str) -> Option<VipCheckState> {
-        let states = [Self::Failing, Self::Pending, Self::Barred];
+        let states = [Self::Failing, Self::Impaired, Self::Pending, Self::Barred];
         states.into_iter().find(|s| why_not.starts_with(s.prefix()))
+    }
+}
+
+/// The `why_not` of a node, given [`VipChecks::obstacle`] and any `other` obstacle.
+pub fn why_not(check: Option<String>, other: Option<String>) -> Option<String> {
+    match (check, other) {
+        (Some(check), Some(other)) if VipCheckState::of(&check) == Some(VipCheckState::Failing) => {
+            let prefix = VipCheckState::Impaired.prefix();
+            Some(format!("{prefix}{check}; {other}"))
+        }
+        (check, other) => check.or(other),
     }
 }
 

@@ -360,14 +360,22 @@ impl Controller {
                 .failback(now)
                 .map(|to| (Some(to), HandoverReason::Failback));
         };
-        // Only the leader can own the VIP, so one that never will must make way for a last resort.
-        let is_barred = self.settings.role == Role::Witness
-            || VipCheckState::of(&self.own.why_not) == Some(VipCheckState::Barred);
         let to = match self.fallback_successor() {
-            None if is_barred && settled => self.failing_successor(VipCheckState::Failing),
+            None if settled => self.better_last_resort(),
             to => to,
         };
         to.map(|to| (Some(to), wanted))
+    }
+
+    /// A node whose check fails, but which would serve better than this one. Only the leader can
+    /// own the VIP, so it must make way for that node.
+    pub(super) fn better_last_resort(&self) -> Option<NodeId> {
+        let worst = match (self.settings.role, VipCheckState::of(&self.own.why_not)) {
+            (Role::Witness, _) | (_, Some(VipCheckState::Barred)) => VipCheckState::Impaired,
+            (_, Some(VipCheckState::Impaired)) => VipCheckState::Failing,
+            _ => return None,
+        };
+        self.failing_successor(worst)
     }
 
     /// The successor of a stopping leader. A node whose check fails will do, because a sole voter

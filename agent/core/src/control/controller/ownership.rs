@@ -127,8 +127,9 @@ impl Controller {
         }
         match state {
             None => true,
+            Some(VipCheckState::Impaired) if self.better_last_resort().is_some() => false,
             // By then every running node has reported whether it can take over.
-            Some(VipCheckState::Failing) => {
+            Some(VipCheckState::Failing | VipCheckState::Impaired) => {
                 now.saturating_since(self.led_since) > self.settings.promise * 2
             }
             Some(VipCheckState::Pending | VipCheckState::Barred) => false,

@@ -74,6 +74,32 @@ fn a_leader_that_cannot_be_the_last_resort_hands_over_to_a_node_that_can() {
 }
 
 #[test]
+fn a_node_with_a_second_obstacle_is_the_last_resort_only_if_no_other_can_be() {
+    let both = |check: &str| {
+        let other = Some("it has no carrier".to_owned());
+        crate::control::vip_check::why_not(Some(check.to_owned()), other).unwrap()
+    };
+    let impaired = &*both(FAILING);
+    assert!(impaired.contains(FAILING) && impaired.contains("no carrier"));
+    assert_eq!([both(BARRED), both(PENDING)], [BARRED, PENDING]);
+    for (own, others, to, owns) in [
+        (impaired, FAILING, Some(n(2)), false),
+        (impaired, impaired, None, true),
+        (FAILING, impaired, None, true),
+        (BARRED, impaired, Some(n(2)), false),
+    ] {
+        let mut node = leader(Role::Server, own, others);
+        assert_eq!(node.c.handing_over_to(), to, "{own}; {others}");
+        if to.is_none() {
+            for _ in 0..10 {
+                node.renew(&[1, 2, 3]);
+            }
+        }
+        assert_eq!(node.c.holding().is_some(), owns, "{own}; {others}");
+    }
+}
+
+#[test]
 fn a_stopping_leader_hands_over_although_the_check_fails_everywhere() {
     for why in [FAILING, BARRED, PENDING] {
         let node = leader(Role::Server, why, why);
