@@ -260,7 +260,12 @@ fn validate(
     }
     let names = NodeNames::of_cluster(facts);
     Ok(ValidatedConfig {
-        warnings: [cluster_warnings(file, text, &names), names.case_warnings()].concat(),
+        warnings: [
+            cluster_warnings(file, text, &names),
+            names.case_warnings(),
+            notes::required_action_warnings(&facts.config, &parsed.config),
+        ]
+        .concat(),
         changes: reworded(changes(&fin_timeouts::current(facts), &parsed.config)),
         notes: apply_notes(facts, &parsed.config, now),
         config: parsed.config,

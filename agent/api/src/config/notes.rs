@@ -4,7 +4,8 @@ use crate::cross_checks::unused_labels;
 use ha_core::base::id::NodeId;
 use ha_core::control::controller::NodeReport;
 use ha_core::control::hooks;
-use ha_core::model::{Backend, ClusterConfig, SendProxy, Source, exposed_ports};
+use ha_core::model::check::CheckKind;
+use ha_core::model::{Backend, ClusterConfig, OnAllDown, SendProxy, Source, exposed_ports};
 use ha_core::routing::proxy_stats::ProxyCounters;
 use ha_core::state::Facts;
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,6 +58,33 @@ pub(crate) fn apply_notes(facts: &Facts, written: &ClusterConfig, now: &LiveStat
         all.push(format!("and {more} more"));
     }
     all
+}
+
+/// Warns about each action on which the ownership of the virtual IPs begins to depend. The nodes do
+/// not report which actions they define.
+pub(crate) fn required_action_warnings(old: &ClusterConfig, new: &ClusterConfig) -> Vec<String> {
+    let (old, new) = (required_actions(old), required_actions(new));
+    let added = new.difference(&old).map(|(vip, action)| {
+        format!(
+            "virtual_ip {vip}: the check runs the action {action} with on_all_down = \"release\", so all virtual IPs go down if no node defines that action: first add its [[action]] to agent.toml on every node and restart the agents"
+        )
+    });
+    added.take(NOTES_MAX).collect()
+}
+
+/// Each virtual IP with `on_all_down = "release"`, with each action that its check runs.
+fn required_actions(config: &ClusterConfig) -> BTreeSet<(&str, &str)> {
+    let mut found = BTreeSet::new();
+    for vip in &config.virtual_ips {
+        let check = vip.floating.check.iter();
+        let required = check.filter(|_| vip.floating.on_all_down == OnAllDown::Release);
+        for kind in required.flat_map(|check| check.kind.leaves()) {
+            if let CheckKind::Command { action } = kind {
+                found.insert((vip.name.as_str(), action.as_str()));
+            }
+        }
+    }
+    found
 }
 
 /// Says where each new or changed hook writes files and runs programs.
@@ -179,6 +207,27 @@ mod tests {
         assert!(notes.iter().any(|n| n.starts_with(gone)), "{notes:#?}");
         let unjoined = "server b/s22 is on node node-22, which has not joined";
         assert!(notes.iter().any(|n| n.starts_with(unjoined)), "{notes:#?}");
+    }
+
+    #[test]
+    fn a_required_check_with_a_new_action_causes_a_warning() {
+        let config = |check: &str, on_all_down: &str| {
+            let text = format!(
+                "[[virtual_ip]]\nname = \"db\"\naddress = \"10.0.0.100/24\"\nlocal_ports = \"all\"\ncheck = {{ {check} }}\non_all_down = \"{on_all_down}\"\n"
+            );
+            parse_cluster("c", &text).unwrap().config
+        };
+        let [kept, required] = ["keep", "release"].map(|word| config("command = \"chk\"", word));
+        let tcp = config("tcp = 53", "release");
+        for old in [&kept, &tcp] {
+            let warnings = required_action_warnings(old, &required);
+            assert!(
+                matches!(&warnings[..], [w] if w.contains("db: the check runs the action chk"))
+            );
+        }
+        for new in [&kept, &tcp, &required] {
+            assert_eq!(required_action_warnings(&required, new), [""; 0]);
+        }
     }
 
     fn now() -> LiveState {
