@@ -16,15 +16,17 @@ use crate::context::Context;
 use crate::error::RequestError;
 use crate::member_client::{MemberClient, channel_pool};
 use futures_util::future::join_all;
-use ha_core::base::id::Epoch;
+use ha_core::base::id::{Epoch, NodeId};
 use ha_core::base::units::millis;
 use ha_core::base::version::RecordVersion;
+use ha_core::control::controller::NodeReport;
 use ha_core::control::drill::{Fault, initial_owner};
 use ha_core::model::Member;
 use ha_core::state::command::Command;
 use ha_node::environment::Boxed;
 use ha_proto::control as pb;
 use ha_transport::pool::ChannelPool;
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -37,6 +39,9 @@ const CHECK_WITHIN: Duration = Duration::from_secs(35);
 /// How long a follower waits for the maintenance lock to reach it, and how often it looks.
 const LOCK_WITHIN: Duration = Duration::from_secs(1);
 const LOCK_POLL: Duration = Duration::from_millis(20);
+/// Standbys ping each other every 2 s, and may not have seen a node return from the previous step.
+const LINKS_WITHIN: Duration = Duration::from_millis(2500);
+const LINKS_POLL: Duration = Duration::from_millis(100);
 
 /// What a drill needs from this machine. Everything that it starts ends by itself.
 pub trait DrillHost: Send + Sync {
@@ -137,6 +142,7 @@ impl Drills {
             return Ok(started);
         }
         self.check_redundancy(r.epoch).await?;
+        self.await_links().await?;
         let own = host.clone().inspect(fault != Fault::Kill).await;
         let (me, length) = (&cx.member.name, Duration::from_millis(own.suspension_ms));
         let (obstacle, what) = match fault {
@@ -372,6 +378,27 @@ impl Drills {
         self.check_lock(drill)
     }
 
+    /// The fault tolerance counts only the links to the leader. To elect another, the standbys must
+    /// also reach each other.
+    async fn await_links(&self) -> Result<(), RequestError> {
+        let (cx, clock) = (&self.cx, &self.cx.env.clock);
+        let deadline = clock.now() + LINKS_WITHIN;
+        loop {
+            let reports = cx.controller_status(clock.now()).await?.reports;
+            let Some(link) = broken_link(&reports, cx.member.id) else {
+                return Ok(());
+            };
+            if clock.now() >= deadline {
+                let [from, to] = link.map(|node| cx.consensus.facts().node_name(node));
+                return Err(RequestError::failed_precondition(format!(
+                    "the drill step is refused: {from} cannot reach {to}, so losing {} could cost the quorum; check the network and the firewalls between them",
+                    cx.member.name
+                )));
+            }
+            clock.sleep(LINKS_POLL).await;
+        }
+    }
+
     /// Checks that this node owns the VIP in `epoch`, and that the cluster can lose it.
     async fn check_redundancy(&self, epoch: u64) -> Result<(), RequestError> {
         let cx = &self.cx;
@@ -391,6 +418,15 @@ impl Drills {
         let text = format!("the drill step is refused: {problem}; see `ha-cli status`");
         Err(RequestError::failed_precondition(text))
     }
+}
+
+/// A standby, and another standby that does not answer its pings.
+fn broken_link(reports: &BTreeMap<NodeId, NodeReport>, leader: NodeId) -> Option<[NodeId; 2]> {
+    let mut standbys = reports.iter().filter(|(node, _)| **node != leader);
+    standbys.find_map(|(from, report)| {
+        let to = report.unheard.iter().find(|to| **to != leader)?;
+        Some([*from, *to])
+    })
 }
 
 /// Whether an observer reaches `owner` through the VIP, and none has seen two machines answer.
@@ -418,6 +454,20 @@ mod tests {
             }],
             ..pb::DrillObservation::default()
         }
+    }
+
+    #[test]
+    fn a_fault_needs_standbys_that_reach_each_other() {
+        let [a, b, c] = [1, 2, 3].map(NodeId::from_random);
+        let report = NodeReport {
+            unheard: [c].into(),
+            ..NodeReport::default()
+        };
+        let reports = BTreeMap::from([(b, report)]);
+        assert_eq!(broken_link(&reports, a), Some([b, c]));
+        // Such reports date from before the election.
+        assert_eq!(broken_link(&reports, b), None);
+        assert_eq!(broken_link(&reports, c), None);
     }
 
     #[test]

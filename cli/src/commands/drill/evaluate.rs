@@ -212,7 +212,9 @@ fn judge_downtime(report: &mut StepReport, owner: &str, observations: &[DrillObs
 /// The observers' own probes refresh their ARP caches. Clients depend on the gratuitous ARP.
 fn judge_arp(report: &mut StepReport, owner: &str, observations: &[DrillObservation]) {
     let mut watched = timelines(observations, "arp");
-    if watched.is_empty() {
+    // An observer on another segment hears nobody, so it cannot rule out a double answer.
+    if watched.iter().all(|(_, timeline)| timeline.runs.is_empty()) {
+        report.double_answers.take_if(|found| found.is_empty());
         return report.fail("no node could watch ARP for double answers".to_owned());
     }
     watched.retain(|(observer, timeline)| *observer != owner && timeline.runs.len() > 1);
@@ -387,6 +389,12 @@ mod tests {
             r.observations[1].timelines[0] = timeline("arp", "Xy", 0)
         });
         fails("could watch ARP", |r| r.observations.clear());
+        let deaf = fails("could watch ARP", |r| {
+            for seen in &mut r.observations {
+                seen.timelines[0].runs.clear();
+            }
+        });
+        assert_eq!(deaf.double_answers, None);
         fails("measured the downtime", |r| r.observations.clear());
         fails("could test the ports", |r| r.check = None);
     }

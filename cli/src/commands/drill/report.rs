@@ -84,18 +84,35 @@ impl Report {
         for note in notes {
             out.line(&format!("note: {note}"))?;
         }
+        let lines = self.conclusion(result);
+        lines.iter().try_for_each(|line| out.line(line))
+    }
+
+    /// The last lines of the report.
+    fn conclusion(&self, result: &str) -> Vec<String> {
+        let excluded = self.excluded.iter();
+        let mut lines: Vec<String> = excluded.map(|why| format!("Not tested: {why}")).collect();
         let [passed, failed, skipped] =
             [Verdict::Passed, Verdict::Failed, Verdict::Skipped].map(|v| self.count(v));
-        out.line(&format!(
+        lines.push(format!(
             "Drill {result}: {passed} passed, {failed} failed, {skipped} skipped."
-        ))?;
+        ));
+        if failed == 0 && skipped > 0 {
+            let steps = self.steps.iter().filter(|s| s.result == Verdict::Skipped);
+            let steps = steps.map(|s| format!("{} {}", s.node, s.step.word()));
+            lines.push(format!(
+                "This is NOT a pass. Failover is unproven for: {}.",
+                steps.collect::<Vec<_>>().join(", ")
+            ));
+        }
         let owner = &self.initial_owner;
-        out.line(&match self.restored {
+        lines.push(match self.restored {
             true => format!("{owner} owns the VIP, as before the drill."),
             false => format!(
                 "The VIP may not be back on {owner}. The cluster moves it there within a minute if it can: check `ha-cli status`."
             ),
-        })
+        });
+        lines
     }
 }
 
@@ -180,6 +197,9 @@ mod tests {
                 excluded: Vec::new(),
                 steps: steps.to_vec(),
             };
+            let text = report.conclusion(report.outcome().0).join("\n");
+            let denial = "NOT a pass. Failover is unproven for: a kill.";
+            assert_eq!(text.contains(denial), verdict == Skipped, "{text}");
             report.outcome()
         };
         assert_eq!(outcome(Passed, true, false), ("passed", Exit::Done));
