@@ -68,15 +68,16 @@ fn main() -> ExitCode {
 
 fn measure(peer: &Peer) -> Report {
     sys::open_files_max(20 * IDLE as u64).expect("enough open files");
+    let mut config = Config::simple(SERVER_PORT, &[1]);
+    config.timing = Timing::Wan;
+    // All idle connections come from one client.
+    config.frontends[0].settings = "limit = { sessions = 0 }\n".to_owned();
     let mut cluster = Cluster::machines_only(Plan {
         nodes: 1,
         first_members: 1,
         vip: "packet",
         ports: vec![SERVER_PORT],
-        config: Config {
-            timing: Timing::Wan,
-            ..Config::simple(SERVER_PORT, &[1])
-        },
+        config,
         ..Plan::default()
     });
     cluster.topology().disable_offloads();

@@ -40,7 +40,10 @@ impl<S: AsyncRead + Unpin> Response<S> {
                 .filter(move |(n, _)| n.eq_ignore_ascii_case(name));
             named.flat_map(|(_, value)| value.split(',')).map(str::trim)
         };
-        let (coding, length) = (values("transfer-encoding").last(), values("content-length"));
+        let (coding, length) = (
+            values("transfer-encoding").next_back(),
+            values("content-length"),
+        );
         let chunked = coding.is_some_and(|c| c.eq_ignore_ascii_case("chunked"));
         (response.left, response.chunked) = match coding {
             _ if is_head || matches!(response.status, 101 | 204 | 304) => (0, false),

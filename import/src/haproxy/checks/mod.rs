@@ -110,7 +110,7 @@ impl RuleSet {
 enum Method {
     Tcp,
     Http,
-    Protocol(Parsed<CheckPart>),
+    Protocol(Parsed<Box<CheckPart>>),
 }
 
 /// A backend's check settings, before server options are applied.
@@ -163,7 +163,7 @@ impl Checks {
             let Some(name) = names.find(|name| words.eat(&format!("option {name}"))) else {
                 return Ok(false);
             };
-            Method::Protocol(words.attempt(|words| protocols::read(name, words))?)
+            Method::Protocol(words.attempt(|words| protocols::read(name, words).map(Box::new))?)
         };
         let old = self.method.replace((at, method));
         self.superseded.extend(old.map(|(at, _)| at));
@@ -240,7 +240,7 @@ impl Checks {
                 Method::Http => {
                     http::part(&supported(&self.http, ledger)?, ledger).map(|p| vec![p])
                 }
-                Method::Protocol(Ok(part)) => Some(vec![part.clone()]),
+                Method::Protocol(Ok(part)) => Some(vec![CheckPart::clone(part)]),
                 Method::Protocol(Err(refusal)) => {
                     refusal.report(*at, ledger);
                     None
