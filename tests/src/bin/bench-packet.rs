@@ -18,7 +18,8 @@ const USAGE: &str =
 
 Needs root (network namespaces) and haproxy, as it is installed or named with --haproxy. One stream
 crosses a bridge with all offloads off. The rounds alternate between the two proxies, and the ratio
-is the median of the rounds' ratios. Loss applies to both directions.";
+is the median of the rounds' ratios. Loss applies to both directions. Only the agent has the idle
+connections, so their cost is the change of the ratio.";
 const HAPROXY_PORT: u16 = 9001;
 const IDLE: usize = 5000;
 const BOUND: Duration = Duration::from_secs(30);
@@ -67,7 +68,7 @@ fn main() -> ExitCode {
 }
 
 fn measure(peer: &Peer) -> Report {
-    sys::open_files_max(20 * IDLE as u64).expect("enough open files");
+    sys::open_files_max(4 * IDLE as u64).expect("enough open files");
     let mut config = Config::simple(SERVER_PORT, &[1]);
     config.timing = Timing::Wan;
     // All idle connections come from one client.
@@ -90,9 +91,8 @@ fn measure(peer: &Peer) -> Report {
     let (topology, node) = (cluster.topology(), cluster.machine(1));
     let address = node.ip().to_string();
     let settings = Peer::settings(2, server, Carries::Splicing, &address);
-    let settings = settings.replace("maxconn 4000", "maxconn 6000");
     let file = node.dir().join("haproxy.cfg");
-    std::fs::write(&file, settings.replace(" 1m\n", " 35m\n")).expect("haproxy.cfg");
+    std::fs::write(&file, settings).expect("haproxy.cfg");
     let words = ["-db", "-f", &file.to_string_lossy()];
     let _haproxy = node.spawn("haproxy", &peer.program, &words);
 
@@ -111,7 +111,7 @@ fn measure(peer: &Peer) -> Report {
 
     let resident = || usage::resident(cluster.agent(1).pid()) as f64 / 1024.0;
     let before = resident();
-    let _idle = bench.proxies.map(|proxy| bench.open_idle(proxy));
+    let _idle = bench.open_idle(cluster.address());
     let kib_per_idle_connection = (resident() - before) / IDLE as f64;
     rows.extend(bench.rows(&format!("{IDLE} idle")));
     Report {

@@ -9,7 +9,7 @@ use ha_tests::process::must;
 use ha_tests::{require_root, wait};
 
 const BOUND: Duration = Duration::from_secs(30);
-const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/floating-ip.md");
+const MANUAL: &str = include_str!("../../../docs/floating-ip.md");
 const AGENT: &str =
     "name = \"node-1\"\ndata_dir = \"/var/lib/ha-agent\"\nlisten = \"10.79.0.1:7400\"\n";
 
@@ -119,8 +119,7 @@ fn imported_scripts_run_with_the_drop_in_of_the_manual() {
         report["cluster"].as_str().expect("cluster"),
     );
 
-    let manual = fs::read_to_string(MANUAL).expect("the manual");
-    let (_, drop_in) = manual.split_once("```ini\n").expect("a drop-in");
+    let (_, drop_in) = MANUAL.split_once("```ini\n").expect("a drop-in");
     let (drop_in, _) = drop_in.split_once("```").expect("its end");
     write(
         "/etc/systemd/system/ha-agent.service.d/scripts.conf",
