@@ -24,6 +24,9 @@ use std::time::Duration;
 
 /// Offset between the first checks of successive servers, which spreads the load.
 const START_SPREAD: Duration = Duration::from_millis(7);
+/// How long a verdict may stay uncommitted before it is proposed again. A leader that has briefly
+/// lost its quorum refuses proposals, and keeps its term.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Characters of the last result that a table shows. Events have the full text.
 const SHOWN_MAX: usize = 60;
 
@@ -349,6 +352,8 @@ struct CheckedServer {
     /// The last verdict. With `warms`, the server is down only because it is warming up.
     up: bool,
     warms: bool,
+    /// When the last verdict was proposed.
+    proposed_at: Option<Instant>,
     warmup: Duration,
     /// End of the warm-up, during which the server stays down although its checks pass.
     warm_at: Option<Instant>,
@@ -397,10 +402,13 @@ impl CheckedServer {
         }
         let warms = waits || running;
         let up = passes && !warms;
-        if (up, warms) == (self.up, self.warms) {
+        let is_overdue = |at| now.saturating_since(at) > RETRY_INTERVAL;
+        let was_lost = self.proposed_at.is_some_and(is_overdue)
+            && facts.health.get(&server).map(|stored| stored.up) != Some(up);
+        if (up, warms) == (self.up, self.warms) && !was_lost {
             return None;
         }
-        (self.up, self.warms) = (up, warms);
+        (self.up, self.warms, self.proposed_at) = (up, warms, Some(now));
         let why = if waits {
             HealthReason {
                 code: HealthReason::MAINTENANCE.to_owned(),
@@ -509,6 +517,7 @@ fn checked_server(
         },
         up: known.map_or(init.is_up(), |h| h.up),
         warms: known.is_some_and(|h| h.warms),
+        proposed_at: None,
         warmup: place.server.warmup,
         warm_at: None,
         failed_connects: 0,

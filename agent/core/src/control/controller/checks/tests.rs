@@ -102,6 +102,21 @@ fn probes(checks: &mut Checks, now: Instant, facts: &Facts) -> Vec<(CheckPurpose
     actions.into_iter().filter_map(probe).collect()
 }
 
+#[test]
+fn a_verdict_is_proposed_again_until_it_is_committed() {
+    let facts = on_a_node(Check::of(service()), |_| {});
+    let (mut checks, _) = taken_over(&facts);
+    let mut proposals = |second, facts: &Facts| {
+        let stopped = report(facts, Some("stopped"));
+        checks.on_report(at(second), member(1).id, &stopped, facts)
+    };
+    let first = proposals(2, &facts);
+    assert_eq!((first.len(), proposals(3, &facts).len()), (1, 0));
+    assert_eq!(proposals(5, &facts), first);
+    let committed = apply(&mut state_with(&facts), Command::Health(first));
+    assert_eq!(proposals(10, &committed), []);
+}
+
 /// The server is down if any observer that counts finds it down, and the reason names that
 /// observer.
 #[test]
@@ -169,8 +184,10 @@ fn recovered_server_stays_down_during_warmup() {
     let check = tcp(SeenBy::Holder);
     let facts = on_a_node(check, |s| s.warmup = Duration::from_secs(10));
     let (mut checks, id) = taken_over(&facts);
+    let mut state = state_with(&facts);
     let mut hear = |seconds, result| {
-        let change = checks.on_checked(at(seconds), id, result, &facts);
+        let change = checks.on_checked(at(seconds), id, result, &state.facts);
+        apply(&mut state, Command::Health(Vec::from_iter(change.clone())));
         (change.map(|c| c.up), checks.next_due(at(1000)))
     };
     assert_eq!(hear(2, CheckResult::refused()).0, Some(false));

@@ -62,6 +62,9 @@ fn silent(node: &mut Node, ms: u64, result: CheckResult) -> Vec<(u64, HealthChan
                     probe,
                 } => probes.push(node.now + probe.within.as_millis() as u64),
                 Action::Propose(Command::Health(changes)) => {
+                    let mut state = state_with(node.c.facts());
+                    let command = Command::Health(changes.clone());
+                    node.tell(Event::Applied(apply_at(&mut state, Timestamp(3), command)));
                     decided.extend(changes.into_iter().map(|c| (node.now - began, c)));
                 }
                 _ => {}
