@@ -45,6 +45,15 @@ fn virtual_ip(facts: &Facts, context: &PreflightContext) -> CheckOutcome {
     if !facts.obstacles.is_empty() {
         return CheckOutcome::warning(facts.obstacles.join("; "), UNTIL_THEN);
     }
+    if facts.adapters.is_empty() {
+        return CheckOutcome::warning(
+            format!(
+                "no Ethernet adapter was found for {}",
+                context.config.address
+            ),
+            "set `interface` in agent.toml, or add --cluster so that the virtual IP's subnet selects the adapter",
+        );
+    }
     if driver.admin_only == Some(false) {
         return CheckOutcome::warning(
             format!(
