@@ -47,6 +47,7 @@ pub(super) struct Layout {
 pub(super) struct Node {
     pub text: String,
     pub config: AgentConfig,
+    sets_vip_mode: bool,
 }
 
 /// Generates and validates `agent.toml`.
@@ -79,7 +80,11 @@ pub(super) fn describe(request: &Request, layout: &Layout) -> Result<Node, Strin
     let config = AgentConfig::parse("the generated agent.toml", &text);
     let config = config
         .map_err(|problems| format!("{problems}\ncheck --name, --vip-mode, --labels and --set"))?;
-    Ok(Node { text, config })
+    Ok(Node {
+        text,
+        config,
+        sets_vip_mode: request.vip_mode.is_some(),
+    })
 }
 
 /// How an existing `agent.toml` contradicts the planned one. Additions by the user do not count.
@@ -110,7 +115,6 @@ pub(super) fn differences(existing: &str, planned: &Node) -> Vec<String> {
             ("name", config.name.clone()),
             ("listen", config.listen.to_string()),
             ("role", config.role.word().to_owned()),
-            ("vip", config.vip.word().to_owned()),
             ("labels", format!("[{}]", labels.join(", "))),
         ]
     };
@@ -118,6 +122,14 @@ pub(super) fn differences(existing: &str, planned: &Node) -> Vec<String> {
         if old != new {
             found.push(format!("`{key}` is {old}, not {new}"));
         }
+    }
+    // Without --vip-mode, a `vip` key is an addition by the user.
+    if planned.sets_vip_mode && old.vip != new.vip {
+        found.push(format!(
+            "`vip` is {}, not {}",
+            old.vip.word(),
+            new.vip.word()
+        ));
     }
     for (name, value) in &new.node_labels.facts {
         if old.node_labels.facts.get(name) != Some(value) {

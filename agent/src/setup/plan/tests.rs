@@ -333,3 +333,18 @@ fn a_doubtful_name_or_address_is_not_guessed() {
     }
     assert!(choose_address("fd00::1".parse().ok(), None).is_err());
 }
+
+#[test]
+fn an_added_vip_key_contradicts_only_an_explicit_mode() {
+    use crate::setup::node::{describe, differences};
+    let mut case = Case::new(create("10.0.0.100/24"));
+    let planned = describe(&case.request, &case.layout).unwrap();
+    let edited = format!("vip = \"none\"\n{}", planned.text);
+    assert_eq!(differences(&edited, &planned), [""; 0]);
+    case.request.vip_mode = Some("kernel".to_owned());
+    let planned = describe(&case.request, &case.layout).unwrap();
+    assert_eq!(
+        differences(&edited, &planned),
+        ["`vip` is none, not kernel"]
+    );
+}
