@@ -1,4 +1,4 @@
-//! The way out for every thread: the open adapters behind the fence.
+//! Queues frames on the open adapters and sends them while the lease is valid. All threads use it.
 
 use crate::counters::Totals;
 use crate::engine::packets::{Fragmenter, Message};

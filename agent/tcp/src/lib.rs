@@ -37,8 +37,8 @@ pub struct Hop {
     pub mtu: u16,
 }
 
-/// The way out. Every thread that uses the stack calls it, possibly while a connection is locked,
-/// so it must not call back into the stack.
+/// Sends the stack's packets. Every thread that uses the stack calls it, possibly while a
+/// connection is locked, so it must not call back into the stack.
 pub trait Wire: Send + Sync {
     /// Sends, queues or drops one whole IPv4 packet with valid checksums.
     fn send(&self, hop: Hop, packet: &[u8]);

@@ -17,7 +17,7 @@ const MAX_REPAIRS: u32 = 8;
 /// The round trip that is assumed until one is measured.
 const INITIAL_ROUND_TRIP: Duration = Duration::from_millis(100);
 
-/// What the socket is told.
+/// The step that loss recovery applies to the smoltcp socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Nothing,
