@@ -115,6 +115,15 @@ fn a_witness_that_is_added_later_needs_no_stop_and_then_either_may_die() {
     let holder = run.holder();
     let at = Instant::now();
     run.cluster.join(3, holder);
+    // The event follows the commit of the change. Until then, the sole voter must not fail.
+    let events = wait::until("all three nodes to vote", SOON, || {
+        let events = run.cluster.cli(&["events"])?;
+        match events.contains("node-1, node-2, node-3 are now the voters") {
+            true => Ok(events),
+            false => Err(events),
+        }
+    });
+    assert_eq!(events.matches("are now the voters").count(), 1, "{events}");
     run.cluster.wait_for_all_serving();
     let gap = run.noticed_since(at);
     assert_gap(&gap, UNNOTICED, &run.client.history());

@@ -322,10 +322,15 @@ impl Controller {
             format!("{} caught up", names.join(" and "))
         };
         if timeout.is_zero() {
-            // Demotion is disabled, so promote learners one at a time.
-            joiners.truncate(1);
-            let room = current.len() < self.settings.voters_max && !joiners.is_empty();
-            return room.then(|| (current | &joiners.iter().copied().collect(), came(&joiners)));
+            // Demotion is disabled, so every learner is promoted while there is room.
+            joiners.truncate(self.settings.voters_max.saturating_sub(current.len()));
+            let to = current | &joiners.iter().copied().collect();
+            // Two voters are less available than one, so the second waits for a third member,
+            // unless the configuration asks for every node to vote.
+            let awaits_third = to.len() == 2
+                && self.facts.members.len() > 2
+                && self.facts.config.voter_timeout.is_none();
+            return (!joiners.is_empty() && !awaits_third).then(|| (to, came(&joiners)));
         }
         joiners.sort_by_key(|n| !self.is_possible_owner(*n));
         let live: BTreeSet<NodeId> = current

@@ -268,6 +268,24 @@ fn no_demotion_when_disabled_or_with_a_witness() {
     assert_eq!(immediate.asked, [set(&[1, 2])]);
 }
 
+/// With two voters, the failure of either one stops the cluster.
+#[test]
+fn a_witness_and_the_second_server_become_voters_in_one_step() {
+    let together = Led::of(&[1], &[2, 6]);
+    assert_eq!(together.asked, [set(&[1, 2, 6])]);
+    for late in [2, 6] {
+        let mut led = Led::of(&[1], &[2, 6]);
+        led.dies(late);
+        led.pass(400);
+        led.asked.clear();
+        led.pass(MINUTE);
+        assert_eq!(led.asked, [], "node-{late} is unreachable");
+        led.comes_back(late);
+        led.pass(11_000);
+        assert_eq!(led.asked, [set(&[1, 2, 6])]);
+    }
+}
+
 #[test]
 fn new_learner_is_promoted_once_caught_up() {
     let mut led = Led::of(&[1], &[]);
