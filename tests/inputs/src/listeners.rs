@@ -90,7 +90,7 @@ pub fn table() -> Vec<EntryPoint> {
             ),
             "the oldest idle connection is closed, or the new one if none is idle",
             (
-                "agent/tests/wire/ways_in.rs",
+                "agent/tests/agent/wire/ways_in.rs",
                 "an_operator_with_more_connections_than_he_may_loses_his_oldest",
             ),
         ),
@@ -105,7 +105,7 @@ pub fn table() -> Vec<EntryPoint> {
             ),
             "its oldest connection is closed; the request is rejected",
             (
-                "agent/tests/wire/ways_in.rs",
+                "agent/tests/agent/wire/ways_in.rs",
                 "a_member_with_more_connections_than_it_may_loses_its_oldest",
             ),
         ),
@@ -119,7 +119,7 @@ pub fn table() -> Vec<EntryPoint> {
             ),
             "rejected, and logged with the sender",
             (
-                "agent/tests/wire/evil.rs",
+                "agent/tests/agent/wire/evil.rs",
                 "a_member_that_says_what_cannot_be_neither_stops_the_service_nor_moves_it",
             ),
         ),
@@ -132,7 +132,7 @@ pub fn table() -> Vec<EntryPoint> {
             ),
             "the request waits",
             (
-                "agent/tests/wire/ways_in.rs",
+                "agent/tests/agent/wire/ways_in.rs",
                 "on_the_local_socket_one_question_too_many_waits_and_only_its_owner_opens_it",
             ),
         ),
@@ -185,7 +185,7 @@ pub fn table() -> Vec<EntryPoint> {
             "`limit` per client, `sessions_max`, `maxconn`, `maxqueue`".to_owned(),
             "reset or queued",
             (
-                "agent/proxy/tests/files.rs",
+                "agent/proxy/tests/proxy/files.rs",
                 "a_client_has_as_many_sessions_as_its_limit_and_others_have_theirs",
             ),
         ),
@@ -198,7 +198,7 @@ pub fn table() -> Vec<EntryPoint> {
                 HEADERS_MAX >> 10
             ),
             "status 431 or 408, then the connection is closed",
-            ("agent/proxy/tests/http/ends.rs", "heads_have_bounds"),
+            ("agent/proxy/tests/proxy/http/ends.rs", "heads_have_bounds"),
         ),
         row(
             "PROXY protocol headers",
@@ -207,7 +207,7 @@ pub fn table() -> Vec<EntryPoint> {
             format!("{V2_MAX} bytes, {PROXY_HEADER_TIMEOUT:?}"),
             "reset",
             (
-                "agent/proxy/tests/sessions/announced.rs",
+                "agent/proxy/tests/proxy/sessions/announced.rs",
                 "nobody_else_is_let_in_with_or_without_a_header",
             ),
         ),
@@ -250,7 +250,7 @@ pub fn table() -> Vec<EntryPoint> {
                 .to_owned(),
             "dropped and counted",
             (
-                "agent/proxy/tests/flows/bounds.rs",
+                "agent/proxy/tests/proxy/flows/bounds.rs",
                 "half_of_the_sessions_may_be_flows_and_connections_have_the_rest",
             ),
         ),

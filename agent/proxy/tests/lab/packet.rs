@@ -35,7 +35,7 @@ macro_rules! repeat_in_packet_mode {
             $(
                 #[test]
                 fn $test() {
-                    crate::packet_lab::in_packet_mode(crate::$module::$test);
+                    crate::packet_lab::in_packet_mode(super::$module::$test);
                 }
             )*
         }

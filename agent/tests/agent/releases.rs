@@ -1,0 +1,209 @@
+//! Opens data that released binaries wrote. `agent/tests/fixtures/releases/README.md` describes
+//! the data, and the expected values come from the commands in `fixtures/releases/generate`.
+
+#![allow(clippy::unwrap_used)]
+
+mod fixture;
+mod migration;
+
+use fixture::Fixture;
+use ha_core::model::{AdminState, Balance, StickyPolicy};
+use ha_core::state::trust::Access;
+use ha_core::state::{ClusterState, Facts};
+use ha_trust::keyring::Keyring;
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::TcpStream;
+use std::time::Duration;
+
+#[test]
+fn release_0_1_opens_whole() {
+    opens_whole(Fixture::v0_1);
+}
+
+#[test]
+fn release_0_2_0_opens_whole() {
+    opens_whole(Fixture::v0_2_0);
+    audit_log_is_reproduced(&Fixture::v0_2_0());
+}
+
+#[test]
+fn release_0_3_0_opens_whole() {
+    opens_whole(Fixture::v0_3_0);
+    audit_log_is_reproduced(&Fixture::v0_3_0());
+    // The settings of record version 2, from the backup, a snapshot and a Raft log.
+    let fixture = Fixture::v0_3_0();
+    let text = fs::read_to_string(fixture.path("cluster.toml")).unwrap();
+    let written = ha_config::parse_cluster("cluster.toml", &text)
+        .unwrap()
+        .config;
+    let stored = [2, 3].map(|node| fixture.open(node).state.facts.config.clone());
+    for config in stored
+        .into_iter()
+        .chain([fixture.backup().facts.config.clone()])
+    {
+        assert_eq!(config.backends[2].balance, Balance::ActivePassive);
+        assert_eq!(config.frontends, written.frontends);
+    }
+}
+
+/// Nodes of different releases must write the same audit lines, or their hash chains diverge.
+fn audit_log_is_reproduced(fixture: &Fixture) {
+    let dir = fixture.data_dir(3).join("audit");
+    let file = dir.join("trail-00000000000000000001.log");
+    let released = fs::read_to_string(&file).unwrap();
+    let count = released.lines().count();
+    assert!(count > 10, "{released}");
+    fs::remove_dir_all(&dir).unwrap();
+    let _agents = [2, 3].map(|node| fixture.start(node, &["run"]));
+    let written = wait_for("the audit log", || {
+        fs::read_to_string(&file)
+            .ok()
+            .filter(|text| text.matches('\n').count() >= count)
+    });
+    assert_eq!(
+        written.lines().take(count).collect::<Vec<_>>(),
+        released.lines().collect::<Vec<_>>()
+    );
+}
+
+/// The scenarios run one after the other because they use the same addresses.
+fn opens_whole(unpack: fn() -> Fixture) {
+    backup_restores(&unpack());
+    // Without node-1, node-2 wins the election, and node-1's last entry must be discarded.
+    cluster_resumes(&unpack(), [2, 3, 1], &["acknowledged", "viewer"]);
+    // Without node-2, node-1 wins and commits that entry.
+    cluster_resumes(
+        &unpack(),
+        [1, 3, 2],
+        &["acknowledged", "unacknowledged", "viewer"],
+    );
+}
+
+fn backup_restores(fixture: &Fixture) {
+    fixture.succeed(5, &["restore", "backup", "--skip-preflight"]);
+    assert_settings(fixture, &fixture.open(5).state.facts, &["viewer"]);
+}
+
+fn cluster_resumes(fixture: &Fixture, order: [u8; 3], users: &[&str]) {
+    let before = fixture.backup().facts;
+    let majority = [order[0], order[1]].map(|node| fixture.start(node, &["run"]));
+    converged(fixture, &order[..2], &before);
+    let last = fixture.start(order[2], &["run"]);
+    let state = converged(fixture, &order, &before);
+
+    let facts = &state.facts;
+    assert_settings(fixture, facts, users);
+    assert!(facts.members.keys().eq(before.members.keys()));
+    assert_eq!((facts.members.len(), facts.trust.removed.len()), (3, 1));
+    let drain = &facts.node_admin[&facts.member_named("node-3").unwrap().id];
+    assert_eq!(
+        (drain.state, drain.sticky, &*drain.reason),
+        (AdminState::Drain, StickyPolicy::Move, "patching")
+    );
+    assert_eq!(
+        facts.node_admin.len(),
+        1,
+        "the drain of node-2 was rejected"
+    );
+    assert_sticky_sessions(fixture, &state);
+    wait_for("the VIP", || {
+        TcpStream::connect(format!("{}.100:9131", fixture.net)).ok()
+    });
+
+    drop((majority, last));
+    for node in order {
+        migration::assert_snapshot_covers_imported_entries(&fixture.data_dir(node));
+    }
+}
+
+/// Waits until a new leader's log is on all `nodes`, and checks that their states are identical.
+fn converged(fixture: &Fixture, nodes: &[u8], before: &Facts) -> ClusterState {
+    let epoch = |facts: &Facts| facts.holder.as_ref().map(|holder| holder.epoch);
+    let disks = wait_for("equal Raft logs", || {
+        let disks: Vec<_> = nodes
+            .iter()
+            .map(|&node| fixture.read(node).ok())
+            .collect::<Option<_>>()?;
+        let is_new = epoch(&disks[0].state.facts) > epoch(before);
+        (is_new && disks.iter().all(|disk| disk.last == disks[0].last)).then_some(disks)
+    });
+    for disk in &disks {
+        assert_eq!(disk.state, disks[0].state);
+    }
+    disks[0].state.clone()
+}
+
+/// Checks what both a data directory and a backup preserve.
+fn assert_settings(fixture: &Fixture, facts: &Facts, users: &[&str]) {
+    assert_eq!(facts.trust.users.keys().collect::<Vec<_>>(), users);
+    assert_eq!(facts.trust.users["viewer"].access, Access::Viewer);
+    let keyring = Keyring::load(&fixture.data_dir(1)).unwrap();
+    assert_eq!(
+        facts.trust.signing().unwrap().certificate,
+        keyring.authorities[0]
+    );
+
+    let history = facts
+        .history
+        .iter()
+        .map(|h| (h.version, h.config.backends[0].servers.len()));
+    assert_eq!(history.collect::<Vec<_>>(), [(1, 4), (2, 3), (3, 4)]);
+    assert_eq!(
+        facts.history[2].text,
+        fs::read_to_string(fixture.path("cluster.toml")).unwrap()
+    );
+    assert_eq!(facts.config, facts.history[2].config);
+
+    let spare = &facts.server_admin[&facts.server_id("print", "spare").unwrap()];
+    assert_eq!(
+        (spare.state, &*spare.reason),
+        (AdminState::Maintenance, "toner")
+    );
+    assert_eq!(
+        facts.server_admin.len(),
+        1,
+        "the maintenance of churn/only was rejected"
+    );
+}
+
+fn assert_sticky_sessions(fixture: &Fixture, state: &ClusterState) {
+    let replies: Vec<serde_json::Value> =
+        serde_json::from_slice(&fs::read(fixture.path("whereis.json")).unwrap()).unwrap();
+    let mut expected = BTreeSet::new();
+    for reply in &replies {
+        for binding in reply["bindings"].as_array().unwrap() {
+            expected.insert((
+                binding["client"].as_str().unwrap().to_owned(),
+                binding["server"]
+                    .as_str()
+                    .unwrap()
+                    .trim_start_matches("print/"),
+            ));
+        }
+    }
+    assert!(expected.len() > 2);
+    let entries = state
+        .stick
+        .table()
+        .iter()
+        .filter(|(key, _)| &*key.table == "print");
+    let found = entries.map(|(key, entry)| {
+        (
+            key.client.to_string(),
+            state.facts.server_name(entry.server).unwrap().1,
+        )
+    });
+    assert_eq!(found.collect::<BTreeSet<_>>(), expected);
+}
+
+fn wait_for<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
+    let deadline = ha_os::boot_now() + Duration::from_secs(120);
+    loop {
+        if let Some(found) = probe() {
+            return found;
+        }
+        assert!(ha_os::boot_now() < deadline, "timed out waiting for {what}");
+        std::thread::sleep(Duration::from_millis(500));
+    }
+}
