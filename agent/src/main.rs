@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 #[global_allocator]
 static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-pub(crate) fn main() -> ExitCode {
+fn main() -> ExitCode {
     ha_os::process::disable_huge_pages();
     let Some(args) = args::parse() else {
         return ExitCode::from(2);

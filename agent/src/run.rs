@@ -17,8 +17,6 @@ mod hooks;
 mod host_check;
 mod journal;
 mod local_stream;
-#[cfg(feature = "next")]
-mod rehearsal;
 pub mod serve;
 mod stalls;
 mod startup_checks;
@@ -173,11 +171,6 @@ async fn run_on(
     let starting = Node::start(parts, lease_env.clone(), settings, this_machine);
     let node = threads.consensus.spawn(starting).await?;
     let node = node.map_err(|e| not_started(e, &config, &identity))?;
-    #[cfg(feature = "next")]
-    env.tasks.spawn(
-        "rehearsal",
-        Box::pin(rehearsal::keep(node.consensus.clone(), env.clock.clone())),
-    );
     // Only kernel mode and packet mode have VIP events, and only they can send tickle ACKs.
     let (announced, sends_tickles) = (Arc::new(Notify::new()), vip_events.is_some());
     let vip_handler = VipEventHandler {

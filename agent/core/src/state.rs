@@ -145,9 +145,6 @@ pub struct Facts {
     pub erasures: Arc<Erasures>,
     /// The forwarding table of direct frontends.
     pub direct: Arc<DirectTable>,
-    /// A field of the next record version, for upgrade tests.
-    #[cfg(feature = "next")]
-    pub rehearsal: String,
 }
 
 impl ClusterState {
@@ -291,8 +288,6 @@ impl ClusterState {
                 Arc::make_mut(&mut next.stories).set_timeline(*number, course);
                 Ok(Outcome::Done)
             }
-            #[cfg(feature = "next")]
-            Command::Rehearse { text } => Ok(next.rehearse(text, at, by)),
         }?;
         next.choose_active_servers(&self.facts.config, at);
         let servers_changed = !Arc::ptr_eq(&next.server_ids, &self.facts.server_ids);

@@ -48,13 +48,10 @@ fn golden_files_match_in_both_directions() {
     let mut versions = 0;
     for version in (CURRENT.min.0..=CURRENT.max.0).map(RecordVersion) {
         let dir = golden(version);
-        if cfg!(feature = "next") && version == CURRENT.max {
-            continue;
-        }
         let samples = all(version).unwrap();
         let files = files(&samples);
         let there = fs::read_dir(&dir)
-            .unwrap_or_else(|e| panic!("{}: {e}: `HA_GOLDEN=write cargo test -p ha-record` writes the files of a new version", dir.display()))
+            .unwrap_or_else(|e| panic!("{}: {e}: `cargo test -p ha-record --test records -- --ignored` writes the files of a new version", dir.display()))
             .count();
         assert_eq!(there, files.len(), "files in {}", dir.display());
         for (record, lines) in files {
@@ -81,13 +78,10 @@ fn golden_files_match_in_both_directions() {
     assert!(versions > 0);
 }
 
-/// With `HA_GOLDEN=write`, writes the files of the newest version. Existing files are never
-/// replaced.
+/// Existing files are never replaced.
 #[test]
+#[ignore = "writes the golden files of a new version"]
 fn golden_files_of_a_new_version_are_written_once() {
-    if std::env::var("HA_GOLDEN").as_deref() != Ok("write") || cfg!(feature = "next") {
-        return;
-    }
     let dir = golden(CURRENT.max);
     fs::create_dir(&dir).unwrap_or_else(|e| panic!("{}: {e}: golden files never change; raise CURRENT in ha-core's version.rs for a new version", dir.display()));
     for (record, lines) in files(&all(CURRENT.max).unwrap()) {
@@ -196,7 +190,6 @@ fn an_excessive_length_fails_without_allocating() {
     );
 }
 
-#[cfg(feature = "next")]
 #[test]
 fn newer_values_cannot_be_encoded_at_an_older_version() {
     use ha_core::state::Facts;
@@ -204,15 +197,15 @@ fn newer_values_cannot_be_encoded_at_an_older_version() {
     let stamped = StampedCommand {
         at: ha_core::base::time::Timestamp(1),
         by: String::new(),
-        command: Command::Rehearse { text: "x".into() },
+        command: Command::ForgetMember(ha_core::base::id::NodeId::from_random(1)),
         request: None,
     };
     let refused = encode(V1, &stamped).unwrap_err();
     assert!(matches!(
         refused,
         RecordError::NotYet {
-            what: "Rehearse",
-            needs: RecordVersion(3),
+            what: "ForgetMember",
+            needs: RecordVersion(2),
             at: V1
         }
     ));
@@ -226,13 +219,10 @@ fn newer_values_cannot_be_encoded_at_an_older_version() {
     ));
     let mut facts = Facts::default();
     assert!(encode(V1, &facts).is_ok());
-    facts.rehearsal = "x".into();
+    std::sync::Arc::make_mut(&mut facts.direct).number = 1;
     assert!(matches!(
         encode(V1, &facts),
-        Err(RecordError::NotYet {
-            what: "rehearsal",
-            ..
-        })
+        Err(RecordError::NotYet { what: "direct", .. })
     ));
     let next = encode(CURRENT.max, &facts).unwrap();
     assert_eq!(decode::<Facts>(CURRENT, &next), Ok(facts));

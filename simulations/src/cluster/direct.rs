@@ -25,8 +25,6 @@ mod operator;
 mod packets;
 mod recovery;
 mod tamper;
-#[cfg(test)]
-mod tests;
 mod variant;
 
 pub use forwarding::{KernelControl, fail_installs, stall_installs};

@@ -78,7 +78,7 @@ pub const SIZES: [(usize, bool); 5] = [(3, false), (3, true), (1, false), (5, fa
 const DIRECT_SIZES: [(usize, bool); 5] =
     [(3, false), (3, true), (1, false), (4, false), (3, false)];
 /// The default failover timeout, in milliseconds.
-const PROMISE: u64 = 300;
+pub const PROMISE: u64 = 300;
 /// The timeout of `fence = "lifetime"`. Unlike the default, its lease outlasts an election.
 pub const LONG_PROMISE: u64 = 1600;
 /// The cluster must recover within this many milliseconds after the last fault.
@@ -284,8 +284,7 @@ async fn live(universe: &Arc<Universe>, faults: &[Fault], length: u64) {
     evil::start(universe);
     if universe.theme == Theme::Upgrading {
         upgrade::upgrade_outdated(universe);
-        #[cfg(feature = "next")]
-        upgrade::rehearse(universe);
+        upgrade::propose_newer_commands(universe);
     }
     let watching = watch_for_errors(universe.clone());
     let acting = async {
@@ -358,6 +357,3 @@ fn describe(universe: &Universe, (voters, learners): &(VoterSets, BTreeSet<NodeI
         numbers(learners)
     )
 }
-
-#[cfg(test)]
-mod tests;

@@ -180,9 +180,18 @@ pub struct Bug {
     pub theme: Theme,
     /// The prefixes of the violations that count as detecting it.
     pub found_by: &'static [&'static str],
+    /// The unit tests leave it to `--planted`, because it may take many seeds.
+    pub is_slow: bool,
 }
 
 impl Bug {
+    const fn slow(self) -> Bug {
+        Bug {
+            is_slow: true,
+            ..self
+        }
+    }
+
     pub fn run(&self, seed: u64, length: u64) -> Run {
         let mut run = Run {
             planted: self.planted,
@@ -227,5 +236,6 @@ const fn bug(
         planted,
         theme,
         found_by,
+        is_slow: false,
     }
 }

@@ -5,7 +5,10 @@ use super::plan::Theme;
 use super::scheduler::{self, WORLD};
 use super::trace;
 use super::universe::Universe;
+use ha_core::base::id::NodeId;
 use ha_core::base::version::{CURRENT, RecordVersion, VersionRange};
+use ha_core::state::command::Command;
+use ha_node::consensus::ProposeError;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,32 +78,31 @@ pub fn complete(universe: &Arc<Universe>, node: usize) {
     }
 }
 
-/// Keeps proposing a command of the next version, which must succeed only once that is active.
-#[cfg(feature = "next")]
-pub fn rehearse(universe: &Arc<Universe>) {
-    use ha_core::state::command::Command;
-    use ha_node::consensus::ProposeError;
+/// Keeps proposing a command of version 2, which may reach the log only once that is active. The
+/// command names no member, so it changes nothing.
+pub fn propose_newer_commands(universe: &Arc<Universe>) {
+    const NEEDS: RecordVersion = RecordVersion(2);
     let universe = universe.clone();
     scheduler::spawn_on(WORLD, async move {
-        for turn in 0u32.. {
+        loop {
             scheduler::world_ms(700).await;
             let Some((at, leader)) = universe.leader() else {
                 continue;
             };
-            let text = format!("turn {turn}");
-            let proposed = agent::stamped(&leader, Command::Rehearse { text });
+            let proposed = agent::stamped(&leader, Command::ForgetMember(NodeId::default()));
             let (before, whole) = (leader.consensus.versions().writes(), universe.clone());
             scheduler::spawn_on(at, async move {
                 let answer = leader.consensus.propose(proposed).await;
                 let after = leader.consensus.versions().writes();
                 whole.with(|s| match answer {
-                    Ok(_) if after < NEW.max => s.check(Err(format!(
+                    Ok(_) if after < NEEDS => s.check(Err(format!(
                         "versions: node-{at} wrote a command that version {before} lacks"
                     ))),
-                    Ok(_) => s.counts.add("rehearsals"),
-                    Err(ProposeError::NotYet(_)) if before >= NEW.max => s.check(Err(format!(
+                    Ok(_) => s.counts.add("newer commands written"),
+                    Err(ProposeError::NotYet(_)) if before >= NEEDS => s.check(Err(format!(
                         "versions: node-{at} refused a command that version {before} supports"
                     ))),
+                    Err(ProposeError::NotYet(_)) => s.counts.add("newer commands refused"),
                     Err(_) => {}
                 });
             });

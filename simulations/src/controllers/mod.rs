@@ -108,6 +108,3 @@ pub fn main(
     );
     ExitCode::SUCCESS
 }
-
-#[cfg(test)]
-mod tests;

@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use super::AGENT_PORT;
+use super::programs::{agent_program, cli_program};
 use crate::netns::{Family, Machine, VIP4};
 use crate::servers::PRINT_PORTS;
 use crate::turn::Turn;
@@ -57,6 +58,8 @@ pub struct Plan {
     pub agent_lines: &'static str,
     /// The agents have only the privileges of the shipped systemd unit.
     pub as_service: bool,
+    /// The directory with the programs of a release. `None` uses those under test.
+    pub release: Option<PathBuf>,
 }
 
 impl Default for Plan {
@@ -78,6 +81,7 @@ impl Default for Plan {
             agent_env: vec![],
             agent_lines: "",
             as_service: false,
+            release: None,
         }
     }
 }
@@ -105,6 +109,18 @@ impl Plan {
             },
             ..Plan::default()
         }
+    }
+
+    pub fn agent_program(&self) -> String {
+        self.released("ha-agent").unwrap_or_else(agent_program)
+    }
+
+    pub fn cli_program(&self) -> String {
+        self.released("ha-cli").unwrap_or_else(cli_program)
+    }
+
+    fn released(&self, program: &str) -> Option<String> {
+        Some(self.release.as_ref()?.join(program).display().to_string())
     }
 
     pub fn members(&self) -> std::ops::RangeInclusive<u8> {

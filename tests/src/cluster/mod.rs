@@ -16,8 +16,7 @@ use std::time::{Duration, Instant};
 
 pub use files::{Agent, Backend, Config, DIRECT, Frontend, Plan, Server, Timing};
 pub use operate::CUT_OFF;
-pub(crate) use programs::forget_cargo_variables;
-pub use programs::{agent_program, cli_program, next_agent_program};
+pub use programs::{agent_program, cached, cli_program, release_dir, script};
 pub use status::Status;
 
 use crate::netns::{Machine, Topology};
@@ -100,7 +99,7 @@ impl Cluster {
 
     pub fn init_with(&mut self, number: u8, config: &str) {
         let agent = self.write_agent(number);
-        let program = agent_program();
+        let program = self.plan.agent_program();
         let words = [&program, "init", "--config", &agent, "--cluster", config];
         let done = self.machine(number).run(&words, START).ok();
         done.unwrap_or_else(|why| panic!("ha-agent init on node-{number}: {why}"));
@@ -137,7 +136,7 @@ impl Cluster {
     pub fn join_with(&self, number: u8, through: u8, words: &[&str]) -> Result<String, String> {
         let agent = self.write_agent(number);
         let member = SocketAddr::new(self.reached_at(through), AGENT_PORT).to_string();
-        let program = agent_program();
+        let program = self.plan.agent_program();
         self.machine(number)
             .run(
                 &[
@@ -153,7 +152,7 @@ impl Cluster {
     pub fn start_agent(&mut self, number: u8) {
         match self.windows(number) {
             Some(windows) => windows.start_agent(),
-            None => self.start_agent_of(number, &agent_program()),
+            None => self.start_agent_of(number, &self.plan.agent_program()),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Cluster, Config, Status, cli_program};
+use super::{Cluster, Config, Status};
 use crate::process::Finished;
 use crate::system::System;
 use crate::{wait, wine};
@@ -19,7 +19,7 @@ impl Cluster {
         }
         let socket = self.machine(node).dir().join("data/control.sock");
         let address = format!("unix:{}", socket.display());
-        vec![cli_program(), "--address".to_owned(), address]
+        vec![self.plan.cli_program(), "--address".to_owned(), address]
     }
 
     pub fn cli_at(&self, node: u8, words: &[&str], bound: Duration) -> Finished {

@@ -1,26 +1,40 @@
 //! Finds `ha-agent` and `ha-cli` in `HA_BIN_DIR`, or builds them so that they are not stale.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
 pub fn agent_program() -> String {
     program("ha-agent")
 }
 
-/// The path of `ha-agent` as it will be at the next version, built for tests of upgrades only.
-pub fn next_agent_program() -> String {
-    static BUILT: OnceLock<()> = OnceLock::new();
-    // Build the current version first: all other tests wait for it, and cargo builds serially.
-    agent_program();
-    BUILT.get_or_init(|| {
-        if std::env::var_os("HA_BIN_DIR").is_none() {
-            let release = profile().ends_with("release");
-            let next = "ha-agent-next";
-            build(release, &["--bin", next, "--features", "ha-agent/next"]);
-        }
-    });
-    program("ha-agent-next")
+/// The directory with the binaries of a release or commit, which `tests/release` builds once.
+/// `None` has been reported as a skip.
+pub fn release_dir(name: &str) -> Option<PathBuf> {
+    /// The exit code of `tests/release` if Git does not have the commit.
+    const UNKNOWN_COMMIT: i32 = 3;
+    let mut command = script("tests/release");
+    let output = command.arg(name).stderr(Stdio::inherit()).output();
+    let output = output.expect("tests/release starts");
+    if output.status.code() == Some(UNKNOWN_COMMIT) {
+        ha_testkit::skip(&format!("needs the Git history of {name}"));
+        return None;
+    }
+    assert!(output.status.success(), "cannot build {name}");
+    Some(String::from_utf8_lossy(&output.stdout).trim_end().into())
+}
+
+/// A script of the project, by its path from the workspace root.
+pub fn script(path: &str) -> Command {
+    let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path));
+    forget_cargo_variables(&mut command);
+    command
+}
+
+/// A path in the cache outside the checkout, whose location `tests/cache` prints.
+pub fn cached(path: &str) -> PathBuf {
+    let output = script("tests/cache").output().expect("tests/cache starts");
+    Path::new(String::from_utf8_lossy(&output.stdout).trim_end()).join(path)
 }
 
 pub fn cli_program() -> String {
@@ -82,7 +96,7 @@ fn build(release: bool, what: &[&str]) {
 }
 
 /// Removes the variables of `cargo test` that would make a nested cargo rerun build scripts.
-pub(crate) fn forget_cargo_variables(command: &mut Command) {
+fn forget_cargo_variables(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("CARGO_MANIFEST_") || text.starts_with("CARGO_PKG_") {

@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::{AGENT_PORT, Cluster, agent_program};
+use super::{AGENT_PORT, Cluster};
 use crate::process::Finished;
 
 const BOUND: Duration = Duration::from_secs(60);
 
 impl Cluster {
     pub fn ha_agent(&self, number: u8, words: &[&str]) -> Finished {
-        let (agent, program) = (self.write_agent(number), agent_program());
+        let (agent, program) = (self.write_agent(number), self.plan.agent_program());
         let words = [&[program.as_str()], words, &["--config", &agent]].concat();
         self.machine(number).run(&words, BOUND)
     }

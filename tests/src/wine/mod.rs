@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-pub use programs::{program, script};
+pub use programs::program;
 
 use crate::netns::Machine;
 use crate::process::{self, Finished, Process, must};
@@ -35,6 +35,11 @@ const SETTINGS: [(&str, &str); 2] = [
     ("WINEDLLOVERRIDES", "mscoree,mshtml,winemenubuilder.exe=d"),
 ];
 
+/// Starts wine without address space randomisation, which its children inherit. Debian's wine has
+/// no preloader, so a random heap can cover the fixed page of `KUSER_SHARED_DATA`. The process then
+/// fails to start, and `CreateProcess` reports error 1359.
+const FIXED_LAYOUT: [&str; 2] = ["setarch", "--addr-no-randomize"];
+
 /// A running wine session. Dropping it is a power loss for its processes.
 pub struct Windows {
     namespace: String,
@@ -56,8 +61,8 @@ impl Windows {
             set_system_variables(&prefix, variables);
         }
         let start = |name: &str, words: &[&str]| {
-            let mut command = machine.command(words[0]);
-            configure(command.args(&words[1..]), &prefix);
+            let mut command = machine.command(FIXED_LAYOUT[0]);
+            configure(command.arg(FIXED_LAYOUT[1]).args(words), &prefix);
             Process::start(name, command, &machine.dir().join("wine.log"))
         };
         // The background processes inherit a log file here. They would keep a pipe open for ever.
@@ -104,7 +109,8 @@ impl Windows {
 
     pub fn run_for(&self, words: &[&str], bound: Duration) -> Finished {
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.namespace, "wine"]);
+        command.args(["netns", "exec", &self.namespace]);
+        command.args(FIXED_LAYOUT).arg("wine");
         configure(command.args(words), &self.prefix);
         command.current_dir(self.path(r"C:\"));
         process::run(command, b"", bound)
@@ -133,7 +139,8 @@ impl Windows {
     /// The words that make a Linux command on this machine run a Windows program.
     pub fn launcher(&self, program: &str) -> Vec<String> {
         let settings = SETTINGS.map(|(name, value)| format!("{name}={value}"));
-        let head = ["env", "--unset=DISPLAY"].map(str::to_owned);
+        let head = [FIXED_LAYOUT, ["env", "--unset=DISPLAY"]].concat();
+        let head: Vec<String> = head.into_iter().map(str::to_owned).collect();
         let prefix = format!("WINEPREFIX={}", self.prefix.display());
         let tail = [prefix, "wine".to_owned(), program.to_owned()];
         [&head[..], &settings, &tail].concat()

@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 
 use serde_json::Value;
 
+use crate::cluster::script;
 use crate::process::must;
 
 /// The path of `ha-agent`, `ha-cli` or the test program `windows`, built for Windows.
@@ -17,13 +18,6 @@ pub fn program(name: &str) -> PathBuf {
         Some(dir) => Path::new(&dir).join(format!("{name}.exe")),
         None => BUILT.get_or_init(build)[name].clone(),
     }
-}
-
-/// A script of the project, by its path from the workspace root.
-pub fn script(path: &str) -> Command {
-    let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path));
-    crate::cluster::forget_cargo_variables(&mut command);
-    command
 }
 
 fn build() -> BTreeMap<String, PathBuf> {
@@ -72,7 +66,8 @@ fn create(prefix: &Path) {
         wine reg add 'HKLM\System\CurrentControlSet\Control\ProductOptions' /v ProductType /d ServerNT /f &&
         wineserver --wait";
     let mut command = Command::new("unshare");
-    command.args(["--net", "sh", "-c", script]);
+    command.arg("--net").args(super::FIXED_LAYOUT);
+    command.args(["sh", "-c", script]);
     super::configure(&mut command, prefix);
     let status = command.stdout(Stdio::null()).status();
     assert!(status.is_ok_and(|s| s.success()), "`{script}` failed");

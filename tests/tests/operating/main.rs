@@ -1,7 +1,6 @@
 //! Tests of administration: setup, membership, configuration, restarts, backups and permissions.
 
 mod address_change;
-mod another_version;
 mod backup;
 mod ca_rotation;
 mod configuration;
@@ -25,6 +24,7 @@ mod stale;
 mod tokens;
 mod triggers;
 mod two_servers;
+mod upgrade;
 mod vendor_sites;
 mod web_ui;
 mod wire;

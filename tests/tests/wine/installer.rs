@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use ha_tests::cluster::Cluster;
+use ha_tests::cluster::script;
 use ha_tests::process;
 use ha_tests::system::System as _;
-use ha_tests::wine::{AGENT, BOUND, CLI, Windows, program, script};
+use ha_tests::wine::{AGENT, BOUND, CLI, Windows, program};
 
 use crate::{eventually, has, is_ready, plan, setup_line, words};
 
@@ -20,7 +21,9 @@ fn package(windows: &Windows, version: &str) -> String {
     command
         .args(["--version", version, "--binaries"])
         .arg(agent.parent().unwrap_or(Path::new(".")))
-        .arg(windows.path(r"C:\"));
+        .arg(windows.path(r"C:\"))
+        // A temporary package needs no compression.
+        .env("ZIPOPT", "-0");
     process::run(command, b"", BOUND * 2)
         .ok()
         .expect("packages");

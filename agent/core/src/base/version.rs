@@ -27,10 +27,10 @@ pub struct VersionRange {
     pub max: RecordVersion,
 }
 
-/// The versions that this agent supports. The `next` feature adds one for upgrade tests.
+/// The versions that this agent supports.
 pub const CURRENT: VersionRange = VersionRange {
     min: RecordVersion(1),
-    max: RecordVersion(if cfg!(feature = "next") { 3 } else { 2 }),
+    max: RecordVersion(2),
 };
 
 impl VersionRange {

@@ -241,13 +241,6 @@ pub enum Command {
         number: u64,
         course: FailoverTimeline,
     },
-    /// A command of the next record version, for upgrade tests. Stores a text in
-    /// [`Facts::rehearsal`].
-    #[cfg(feature = "next")]
-    Rehearse {
-        /// Stored and logged as an event.
-        text: String,
-    },
 }
 
 impl StampedCommand {

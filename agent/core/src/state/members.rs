@@ -143,15 +143,6 @@ impl Facts {
         Ok(Outcome::Done)
     }
 
-    /// Stores a text and logs it together with the previous one.
-    #[cfg(feature = "next")]
-    pub(super) fn rehearse(&mut self, text: &str, at: Timestamp, by: &str) -> Outcome {
-        let before = std::mem::replace(&mut self.rehearsal, text.to_owned());
-        let (kind, text) = ("rehearsal".to_owned(), format!("{text} ({before} before)"));
-        self.event(at, EventKind::Note { kind, text }, by);
-        Outcome::Done
-    }
-
     /// Checks that a member supports the active version. Any member passes before the cluster is
     /// created.
     pub(super) fn check_version_supported(&self, member: &Member) -> Result<(), Rejection> {

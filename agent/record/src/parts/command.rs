@@ -102,8 +102,6 @@ enums! {
         92 => Erased { up_to: u64 },
         [2] 28 => ForgetMember(node: NodeId),
         [2] 93 => Direct(table: Arc<DirectTable>),
-        #[cfg(feature = "next")]
-        [3] 25 => Rehearse { text: String },
     }
     HookCommand {
         0 => Begin { turn: u64, node: NodeId },

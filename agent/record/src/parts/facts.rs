@@ -63,8 +63,6 @@ structs! {
         plans_made: u64,
         erasures: Arc<Erasures>,
         [2] direct: Arc<DirectTable>,
-        #[cfg(feature = "next")]
-        [3] rehearsal: String,
     }
     NodeLabels { labels: BTreeSet<String>, facts: BTreeMap<String, String> }
     HookTurn { turn: u64, node: NodeId, since: Timestamp, ended: Option<Timestamp>, failed: String, again: bool }

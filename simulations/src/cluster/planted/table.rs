@@ -103,7 +103,8 @@ pub const ALL: &[Bug] = &[
         Planted::TrustsFailedFlush,
         Theme::Disks,
         &["durable"],
-    ),
+    )
+    .slow(),
     bug(
         "snapshot-not-awaited",
         Planted::SnapshotNotAwaited,
@@ -115,7 +116,8 @@ pub const ALL: &[Bug] = &[
         Planted::ForgetsInSilence,
         Theme::Disks,
         &["what was acknowledged survives"],
-    ),
+    )
+    .slow(),
     bug(
         "votes-for-target-only",
         Planted::VotesForTargetOnly,
@@ -133,13 +135,15 @@ pub const ALL: &[Bug] = &[
         Planted::FenceWithoutLife,
         Theme::Stalls,
         ONE_HOLDER,
-    ),
+    )
+    .slow(),
     bug(
         "frozen-with-long-lease",
         Planted::LeaseTooLong,
         Theme::Clocks,
         &["overlap"],
-    ),
+    )
+    .slow(),
     bug(
         "large-in-a-hurry",
         Planted::LargeInAHurry,
@@ -181,7 +185,8 @@ pub const ALL: &[Bug] = &[
         Planted::VoteGuardOff,
         Theme::DoubleChange,
         ONE_HOLDER,
-    ),
+    )
+    .slow(),
     bug(
         "own-lease-counts",
         Planted::OwnLeaseCounts,
@@ -211,13 +216,15 @@ pub const ALL: &[Bug] = &[
         Planted::PromisesToTwo,
         Theme::Shrinking,
         ONE_HOLDER,
-    ),
+    )
+    .slow(),
     bug(
         "lease-too-long",
         Planted::LeaseTooLong,
         Theme::Anything,
         ONE_HOLDER,
-    ),
+    )
+    .slow(),
     bug(
         "transfer-before-release",
         Planted::TransferBeforeRelease,
@@ -235,43 +242,50 @@ pub const ALL: &[Bug] = &[
         Planted::CountedFromArrival,
         Theme::Blinks,
         ONE_HOLDER,
-    ),
+    )
+    .slow(),
     bug(
         "ignores-later-term",
         Planted::IgnoresLaterTerm,
         Theme::Blinks,
         ONE_HOLDER,
-    ),
+    )
+    .slow(),
     bug(
         "half-of-joint",
         Planted::HalfOfJoint,
         Theme::Shrinking,
         ONE_HOLDER,
-    ),
+    )
+    .slow(),
     bug(
         "stale-membership",
         Planted::StaleMembership,
         Theme::LastOfThree,
         ONE_HOLDER,
-    ),
+    )
+    .slow(),
     bug(
         "redispatches-usable",
         Planted::RedispatchesUsable,
         Theme::Anything,
         &["affinity"],
-    ),
+    )
+    .slow(),
     bug(
         "pre-vote-written-down",
         Planted::PreVoteWrittenDown,
         Theme::Anything,
         &["liveness"],
-    ),
+    )
+    .slow(),
     bug(
         "witness-holds",
         Planted::WitnessHolds,
         Theme::Anything,
         &["a witness never holds"],
-    ),
+    )
+    .slow(),
     bug(
         "acknowledges-before-flush",
         Planted::AcknowledgesBeforeFlush,
@@ -307,13 +321,15 @@ pub const ALL: &[Bug] = &[
         Planted::SessionsNotCounted,
         Theme::Draining,
         &["drain: a session"],
-    ),
+    )
+    .slow(),
     bug(
         "drains-never-end",
         Planted::DrainsNeverEnd,
         Theme::Draining,
         &["drain: a session goes on"],
-    ),
+    )
+    .slow(),
     bug(
         "drain-moves-address",
         Planted::DrainMovesAddress,
@@ -325,7 +341,8 @@ pub const ALL: &[Bug] = &[
         Planted::WallClockAhead,
         Theme::Draining,
         &["drain: a session"],
-    ),
+    )
+    .slow(),
     bug("pin-ignored", Planted::PinIgnored, Theme::Grouped, &["pin"]),
     bug(
         "spill-over-stays",
@@ -350,13 +367,15 @@ pub const ALL: &[Bug] = &[
         Planted::HealthForgotten,
         Theme::KnownDown,
         &["health", "same log, same state"],
-    ),
+    )
+    .slow(),
     bug(
         "snapshot-without-bindings",
         Planted::SnapshotWithoutBindings,
         Theme::Anything,
         &["what was acknowledged survives", "same log, same state"],
-    ),
+    )
+    .slow(),
     bug(
         "leaves-at-first-refusal",
         Planted::LeavesAtFirstRefusal,
@@ -428,7 +447,8 @@ pub const ALL: &[Bug] = &[
         Planted::ClockStopsInPause,
         Theme::Anything,
         &["served by the holder", "one holder", "epoch grows"],
-    ),
+    )
+    .slow(),
     bug(
         "returns-unasked",
         Planted::ReturnsUnasked,
@@ -440,5 +460,6 @@ pub const ALL: &[Bug] = &[
         Planted::DriftBeyondMargin,
         Theme::Anything,
         ONE_HOLDER,
-    ),
+    )
+    .slow(),
 ];

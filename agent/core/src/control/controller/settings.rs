@@ -70,9 +70,8 @@ pub const VOTERS_MAX: usize = 7;
 pub const STEADY_FOR: Duration = Duration::from_secs(10);
 
 /// Default of [`ControllerSettings::activate_after`]. It leaves time to notice a faulty agent and
-/// downgrade. Upgrade tests use a shorter time.
-pub const ACTIVATE_AFTER: Duration =
-    Duration::from_secs(if cfg!(feature = "next") { 3 } else { 60 });
+/// downgrade.
+pub const ACTIVATE_AFTER: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {

@@ -63,8 +63,6 @@ fn rule(command: &Command) -> Rule {
         | Command::Activate(_)
         | Command::Erase { .. }
         | Command::Erased { .. } => Rule::NoText,
-        #[cfg(feature = "next")]
-        Command::Rehearse { .. } => Rule::Refused,
     }
 }
 

@@ -19,7 +19,6 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
         hook: text("spoc"),
         order,
     };
-    #[allow(unused_mut, reason = "the feature `next` has one more")]
     let mut commands = vec![
         ("bind", Command::Bind((1..=3).map(binding).collect())),
         (
@@ -275,15 +274,6 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
         let former = NodeId::from_random(2);
         commands.push(("forget-member", Command::ForgetMember(former)));
         commands.push(("direct", Command::Direct(direct::table(at))));
-    }
-    #[cfg(feature = "next")]
-    if at >= RecordVersion(3) {
-        commands.push((
-            "rehearse",
-            Command::Rehearse {
-                text: text("a text"),
-            },
-        ));
     }
     let stamped = |n: usize, command| StampedCommand {
         at: NOW,

@@ -103,12 +103,6 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
         plans_made: 3,
         erasures: Arc::new(erasures()),
         direct: direct::table(at),
-        #[cfg(feature = "next")]
-        rehearsal: if at >= RecordVersion(3) {
-            "a text".to_owned()
-        } else {
-            String::new()
-        },
     };
     ClusterState {
         clock: NOW,

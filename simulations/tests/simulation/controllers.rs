@@ -1,5 +1,7 @@
 //! A fixed sweep, the same seed twice, and planted bugs that must be found.
-use super::*;
+
+use ha_simulations::controllers::world::{self, Planted};
+use ha_simulations::controllers::{Summary, run};
 
 fn quiet(seed: u64, nodes: u8, planted: Planted) -> Summary {
     run(seed, nodes, 60, planted, &mut |_, _| {})

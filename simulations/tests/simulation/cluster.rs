@@ -1,7 +1,9 @@
 //! A fixed sweep, recorded seeds, determinism, themes and the quick planted bugs.
 
-use super::plan::Kind;
-use super::*;
+use ha_simulations::cluster::counts::Counts;
+use ha_simulations::cluster::plan::{Fault, Kind, Theme};
+use ha_simulations::cluster::{LONG_PROMISE, PROMISE, Run, planted, run};
+use ha_simulations::sweep::replay;
 
 const SECONDS: u64 = 1000;
 
@@ -17,7 +19,7 @@ fn passing_runs(theme: Theme, seeds: impl IntoIterator<Item = u64>, seconds: u64
             theme,
             ..Run::of(seed, seconds * SECONDS)
         };
-        let replay = crate::sweep::replay(&themed);
+        let replay = replay(&themed);
         let outcome = run(themed);
         assert_eq!(outcome.violation, None, "replay: {replay}");
         for (what, count) in outcome.counts.of {
@@ -31,12 +33,7 @@ fn passing_runs(theme: Theme, seeds: impl IntoIterator<Item = u64>, seconds: u64
 fn no_seed_of_the_fixed_sweep_violates_an_invariant() {
     for seed in 0..20 {
         let outcome = run(short(seed));
-        assert_eq!(
-            outcome.violation,
-            None,
-            "replay: {}",
-            crate::sweep::replay(&short(seed))
-        );
+        assert_eq!(outcome.violation, None, "replay: {}", replay(&short(seed)));
     }
 }
 
@@ -59,7 +56,7 @@ fn seeds_that_once_failed_do_not_fail_again() {
             run(again.clone()).violation,
             None,
             "replay: {}",
-            crate::sweep::replay(&again)
+            replay(&again)
         );
         replayed += 1;
     }
@@ -88,57 +85,15 @@ const SEEDS: u64 = 200;
 /// Only the quick bugs. `--planted` runs them all.
 #[test]
 fn planted_bugs_are_found() {
-    for word in [
-        "released-before-away",
-        "acknowledges-before-flush",
-        "forwards-before-commit",
-        "proxy-ignores-lease",
-        "transfer-before-release",
-        "order-on-one-node",
-        "own-clock",
-        "writes-at-newest",
-        "speaks-for-others",
-        "drain-moves-address",
-        "leaves-at-first-refusal",
-        "suspicion-rebinds",
-        "dies-early",
-        "waits-for-one",
-        "override-ignored",
-        "pin-ignored",
-        "spill-over-stays",
-        "group-ignored",
-        "requests-forgotten",
-        "expected-unchecked",
-        "stale-reads",
-        "own-lease-counts",
-        "snapshot-without-answers",
-        "relocations-lost",
-        "removes-unasked",
-        "snapshot-not-awaited",
-        "votes-for-target-only",
-        "lease-waits-for-state",
-        "large-in-a-hurry",
-        "track-ignored",
-        "begun-not-committed",
-        "done-lost",
-        "two-runners",
-        "returns-unasked",
-        "claims-on-silence",
-        "histories-not-compared",
-        "beacons-lost",
-        "vote-not-surrendered",
-        "original-not-asked",
-        "unconfirmed-defends",
-        "no-wait-after-restart",
-        "releases-from-anyone",
-    ] {
-        let bug = Planted::named(word).expect("it is in the table");
+    // The module `direct` has the bugs of direct mode.
+    let quick = |bug: &&planted::Bug| !bug.is_slow && bug.theme != Theme::Direct;
+    for bug in planted::ALL.iter().filter(quick) {
         let found = (0..SEEDS).find(|seed| {
             run(bug.run(*seed, 30 * SECONDS))
                 .violation
                 .is_some_and(|v| bug.is_found_by(&v))
         });
-        assert!(found.is_some(), "{word} escaped {SEEDS} seeds");
+        assert!(found.is_some(), "{} escaped {SEEDS} seeds", bug.word);
     }
 }
 
@@ -146,17 +101,16 @@ fn planted_bugs_are_found() {
 #[test]
 fn clusters_go_from_one_version_to_the_next() {
     let counts = passing_runs(Theme::Upgrading, 0..10, 40);
-    let mut must = vec![
+    let must = [
         "upgrade",
         "downgrade",
         "versions activated",
         "downgrades refused",
         "snapshots installed",
         "memberships shrunk",
+        "newer commands refused",
+        "newer commands written",
     ];
-    if cfg!(feature = "next") {
-        must.push("rehearsals");
-    }
     for what in must {
         assert!(
             counts.of.contains_key(what),

@@ -1,15 +1,18 @@
-//! A rolling upgrade between two real builds. `tests/upgrade` provides the binaries and runs it.
+//! Rolling upgrades from the real binaries of a release, whose `ha-cli` is used throughout.
 //!
-//! `HA_BIN_DIR` holds the old release, whose `ha-cli` is used throughout. `HA_UPGRADE_TO` is the
-//! new `ha-agent`.
+//! `HA_UPGRADE_FROM` names a release or commit to use instead of the latest release.
+
+mod activation;
 
 use ha_tests::client::many;
-use ha_tests::cluster::{Cluster, Plan, agent_program};
+use ha_tests::cluster::{Cluster, Plan, agent_program, release_dir};
+use ha_tests::require_root;
 use ha_tests::scenario::{SOON, Watched};
 use ha_tests::system::System;
 use ha_tests::wait;
 use serde_json::Value;
 
+const LATEST_RELEASE: &str = "0.3.0";
 /// New sticky clients per step.
 const CLIENTS: u32 = 20;
 
@@ -69,12 +72,19 @@ fn json(cluster: &Cluster, words: &[&str]) -> Value {
 }
 
 #[test]
-#[ignore = "needs root and the binaries of a release: run tests/upgrade"]
 fn three_nodes_upgrade_roll_back_and_upgrade_under_traffic() {
-    let new = std::env::var("HA_UPGRADE_TO").expect("tests/upgrade sets HA_UPGRADE_TO");
-    let old = agent_program();
+    require_root!();
+    let from = std::env::var("HA_UPGRADE_FROM").unwrap_or_else(|_| LATEST_RELEASE.into());
+    let Some(release) = release_dir(&from) else {
+        return;
+    };
+    let plan = Plan {
+        release: Some(release),
+        ..Plan::beside_others()
+    };
+    let (old, new) = (plan.agent_program(), agent_program());
     let mut upgrade = Upgrade {
-        run: Watched::start(Plan::beside_others()),
+        run: Watched::start(plan),
         steps: 0,
         sticky: many::Map::default(),
         tokens: Vec::new(),

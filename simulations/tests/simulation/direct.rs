@@ -1,8 +1,8 @@
 //! Fixed seeds, determinism and the planted bugs of direct mode.
 
-use crate::cluster::plan::Theme;
-use crate::cluster::{Run, planted, run};
-use crate::sweep::replay;
+use ha_simulations::cluster::plan::Theme;
+use ha_simulations::cluster::{Run, planted, run};
+use ha_simulations::sweep::replay;
 
 /// The length of each run, in milliseconds.
 const LENGTH: u64 = 10_000;
