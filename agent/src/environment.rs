@@ -3,15 +3,13 @@
 use ha_check::CheckContext;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::{Instant, Timestamp};
-use ha_core::control::history::{HistoryReply, HistoryRequest};
 use ha_core::model::check::{CheckResult, Probe};
 use ha_node::environment::{
-    Addresses, Alarm, Boxed, Call, CallError, CallTarget, Clock, Environment, Peers, Prober, Tasks,
-    ThreadUsage,
+    Addresses, Alarm, Boxed, Clock, Environment, Prober, Tasks, ThreadUsage,
 };
 use ha_node::log_store::LogStore;
 use ha_os::{boot_now, wall_now};
-use ha_transport::channels::PeerChannels;
+use ha_transport::channels::{PeerChannels, SharedPeers};
 use ha_transport::threads::Handles;
 use ha_trust::store::TrustStore;
 use openraft_rt_tokio::TokioRuntime;
@@ -49,7 +47,7 @@ pub fn on_threads(
             on: threads.lease.clone(),
             aside: threads.consensus.clone(),
         }),
-        peers: Arc::new(Network(Arc::new(peers))),
+        peers: Arc::new(SharedPeers::new(peers)),
         prober: Arc::new(SystemProber {
             threads: threads.others.clone(),
             checks,
@@ -133,31 +131,6 @@ impl Tasks for TokioTasks {
 
 fn spawn(threads: &Handle, name: &'static str, task: Boxed<()>) {
     threads.spawn(task.instrument(tracing::debug_span!("task", name)));
-}
-
-struct Network(Arc<PeerChannels>);
-
-impl Peers for Network {
-    fn call(
-        &self,
-        to: CallTarget,
-        call: Call,
-        body: Vec<u8>,
-        within: Duration,
-    ) -> Boxed<Result<Vec<u8>, CallError>> {
-        let peers = self.0.clone();
-        Box::pin(async move { peers.call(to, call, body, within).await })
-    }
-
-    fn history(
-        &self,
-        to: CallTarget,
-        request: HistoryRequest,
-        within: Duration,
-    ) -> Boxed<Result<Option<HistoryReply>, CallError>> {
-        let peers = self.0.clone();
-        Box::pin(async move { peers.history(&to, &request, within).await })
-    }
 }
 
 /// Runs health checks away from the lease thread, since their cost depends on the configuration.

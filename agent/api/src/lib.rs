@@ -31,7 +31,11 @@ pub mod permissions;
 mod stats;
 pub mod status;
 #[cfg(test)]
+mod test_cluster;
+#[cfg(test)]
 mod test_state;
+#[cfg(test)]
+mod tests;
 pub mod tickle;
 mod trust;
 mod validate;

@@ -63,7 +63,10 @@ impl WorkQueue {
             sender.send((result, permit)).ok();
         };
         let thread = std::thread::Builder::new().name("ha-reader".to_owned());
-        thread.spawn(read).map_err(|e| failed(e.to_string()))?;
+        let _thread = thread.spawn(read).map_err(|e| failed(e.to_string()))?;
+        // A paused clock waits for a blocking task, but would run ahead of this thread.
+        #[cfg(test)]
+        tokio::task::spawn_blocking(move || _thread.join());
         receiver.await.map_err(|e| failed(e.to_string()))
     }
 }

@@ -165,14 +165,15 @@ pub mod contract {
 }
 
 /// An in-memory store for tests.
-#[cfg(test)]
-pub(crate) mod memory {
+#[cfg(any(test, feature = "testing"))]
+#[allow(clippy::unwrap_used, reason = "only a failed test poisons the lock")]
+pub mod memory {
     use super::*;
     use std::collections::BTreeMap;
     use std::sync::Mutex;
 
     #[derive(Default)]
-    pub(crate) struct MemoryStore(Mutex<Contents>);
+    pub struct MemoryStore(Mutex<Contents>);
 
     #[derive(Default)]
     struct Contents {

@@ -6,7 +6,7 @@ use super::pool::ChannelPool;
 use super::streams::{StreamKind, StreamPool};
 use ha_core::base::id::NodeId;
 use ha_core::control::history::{HistoryReply, HistoryRequest};
-use ha_node::environment::{Call, CallError, CallTarget, MESSAGE_MAX};
+use ha_node::environment::{Boxed, Call, CallError, CallTarget, MESSAGE_MAX, Peers};
 use ha_proto::consensus::consensus_client::ConsensusClient;
 use ha_proto::consensus::{Envelope, SnapshotPiece};
 use ha_trust::store::TrustStore;
@@ -70,6 +70,10 @@ pub fn channel(
         .http2_keep_alive_interval(Duration::from_millis(500))
         .keep_alive_timeout(Duration::from_millis(500))
         .keep_alive_while_idle(idle == IdlePolicy::KeepAlive);
+    #[cfg(feature = "testing")]
+    if let Some(channel) = crate::in_memory::channel(&endpoint, address, node, client_tls.clone()) {
+        return Ok(channel);
+    }
     let address = address.to_owned();
     let connector = tower::service_fn(move |_| {
         let (address, config) = (address.clone(), client_tls());
@@ -285,6 +289,38 @@ impl PeerChannels {
         Ok(ConsensusClient::new(channel)
             .max_decoding_message_size(MESSAGE_MAX)
             .max_encoding_message_size(MESSAGE_MAX))
+    }
+}
+
+/// [`PeerChannels`] as a node's [`Peers`].
+pub struct SharedPeers(Arc<PeerChannels>);
+
+impl SharedPeers {
+    pub fn new(channels: PeerChannels) -> Self {
+        SharedPeers(Arc::new(channels))
+    }
+}
+
+impl Peers for SharedPeers {
+    fn call(
+        &self,
+        to: CallTarget,
+        call: Call,
+        body: Vec<u8>,
+        within: Duration,
+    ) -> Boxed<Result<Vec<u8>, CallError>> {
+        let peers = self.0.clone();
+        Box::pin(async move { peers.call(to, call, body, within).await })
+    }
+
+    fn history(
+        &self,
+        to: CallTarget,
+        request: HistoryRequest,
+        within: Duration,
+    ) -> Boxed<Result<Option<HistoryReply>, CallError>> {
+        let peers = self.0.clone();
+        Box::pin(async move { peers.history(&to, &request, within).await })
     }
 }
 

@@ -2,6 +2,8 @@
 
 pub mod channels;
 pub mod history;
+#[cfg(feature = "testing")]
+pub mod in_memory;
 pub mod lineage;
 pub mod listener;
 pub mod pool;

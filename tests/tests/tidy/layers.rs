@@ -208,7 +208,8 @@ fn request_handlers_do_not_use_grpc() {
     let mut users = sources();
     users.retain(|(path, text)| path.starts_with("agent/api/src/") && text.contains("tonic::"));
     assert!(!users.is_empty(), "found no gRPC code");
-    users.retain(|(path, _)| !path.contains("/grpc") && !path.ends_with("/member_client.rs"));
+    let exempt = ["/grpc", "/member_client.rs", "/test_cluster", "/src/tests"];
+    users.retain(|(path, _)| !exempt.iter().any(|part| path.contains(part)));
     let complaint = |(path, _)| format!("{path} uses tonic: return a RequestError instead");
     none(users.into_iter().map(complaint).collect());
 }

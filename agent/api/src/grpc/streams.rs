@@ -5,16 +5,13 @@
 //! certificate can become invalid while its connection stays open.
 
 use super::peers::status;
-use crate::Consensus;
 use crate::context::Context;
 use crate::permissions::Caller;
 use futures_util::StreamExt as _;
 use ha_core::base::id::NodeId;
 use ha_core::control::recorder::ObservationKind;
-use ha_node::driver::DriverHandle;
 use ha_node::environment::Call;
 use ha_node::incoming::handle_request;
-use ha_os::boot_now;
 use ha_proto::consensus::Numbered;
 use ha_transport::channels::STREAM_REQUEST_MAX;
 use ha_transport::listener::ClientCredential;
@@ -48,8 +45,7 @@ impl StreamHandler {
             return Err(only_members());
         };
         let ends = (self.call == Call::Lease).then(|| DisconnectGuard {
-            consensus: self.cx.consensus.clone(),
-            driver: self.cx.driver.clone(),
+            cx: self.cx.clone(),
             from,
         });
         let at_once = if self.call == Call::Lease {
@@ -84,17 +80,18 @@ impl StreamHandler {
 
 /// Records the end of the leader's stream, which is the first sign that its agent was killed.
 struct DisconnectGuard {
-    consensus: Consensus,
-    driver: DriverHandle,
+    cx: Arc<Context>,
     from: NodeId,
 }
 
 impl Drop for DisconnectGuard {
     fn drop(&mut self) {
         // Other peers use the stream only for occasional liveness probes.
-        if self.consensus.promised_to() == Some(self.from) {
-            self.driver
-                .observe(boot_now(), ObservationKind::Disconnected(self.from));
+        if self.cx.consensus.promised_to() == Some(self.from) {
+            let disconnected = ObservationKind::Disconnected(self.from);
+            self.cx
+                .driver
+                .observe(self.cx.env.clock.now(), disconnected);
         }
     }
 }

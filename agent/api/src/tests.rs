@@ -1,0 +1,144 @@
+//! Tests of the API across nodes and over time, on a [`TestCluster`].
+
+use crate::test_cluster::TestCluster;
+use ha_core::model::Role;
+use ha_core::state::trust::Access;
+use ha_proto::control as pb;
+use ha_transport::listener::ClientCredential;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use tonic::Code;
+
+const SITE: &str = r#"
+cluster = { name = "site", voter_timeout = "10s" }
+virtual_ip = [{ name = "print", address = "10.0.0.100/24" }]
+frontend = [{ name = "raw", virtual_ip = "print", listeners = [9100], backend = "app" }]
+
+[[backend]]
+name = "app"
+check = { tcp = 9100, inter = "1s", fall = 3, rise = 2 }
+server = [{ name = "a", address = "10.0.1.1" }, { name = "b", address = "10.0.1.2" }]
+"#;
+
+/// Until the loss is certain, a follower only says that the leader does not respond.
+fn has_no_quorum(status: &pb::StatusReply) -> bool {
+    status.cut_off.contains("no quorum for")
+}
+
+fn apply(text: String) -> pb::ApplyRequest {
+    pb::ApplyRequest {
+        text,
+        file: "cluster.toml".to_owned(),
+        ..Default::default()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_through_a_follower_survives_the_leader() {
+    let mut cluster = TestCluster::start(3, SITE).await;
+    let change = apply(SITE.replace("[9100]", "[9100, 515]"));
+    let viewer = ClientCredential::Local("nobody".to_owned(), Access::Viewer);
+    let refused = cluster.client(2, viewer, None).apply(change.clone()).await;
+    assert_eq!(refused.unwrap_err().code(), Code::PermissionDenied);
+    let applied = cluster.admin(2).apply(change).await.unwrap().into_inner();
+    assert_eq!((applied.version, applied.problems), (2, vec![]));
+
+    cluster.kill(1).await;
+    let has_moved = |s: &pb::StatusReply| ["node-2", "node-3"].contains(&s.holder.as_str());
+    let status = cluster.wait_for_status(3, has_moved).await;
+    assert_eq!(status.config_version, 2);
+    assert_eq!(status.holder, format!("node-{}", cluster.owners()[0]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_isolated_node_refuses_changes_until_the_network_heals() {
+    let cluster = TestCluster::start(3, SITE).await;
+    cluster.isolate(3);
+    let status = cluster.wait_for_status(3, has_no_quorum).await;
+    assert!(status.cut_off.contains("node-3 cannot reach"), "{status:?}");
+    let change = apply(SITE.replace("fall = 3", "fall = 4"));
+    let refused = cluster.admin(3).apply(change.clone()).await.unwrap_err();
+    assert!(refused.message().contains("no quorum"), "{refused}");
+    assert_eq!(cluster.status(1).await.config_version, 1);
+    assert_eq!(cluster.owners(), [1]);
+
+    cluster.heal();
+    cluster.wait_for_status(3, |s| s.cut_off.is_empty()).await;
+    let applied = cluster.admin(3).apply(change).await.unwrap().into_inner();
+    assert_eq!(applied.version, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn both_survivors_name_the_failed_sole_voter() {
+    let mut cluster = TestCluster::start(3, SITE).await;
+    cluster.kill(2).await;
+    let shrunk = "node-1 is now the only voter";
+    cluster.wait_for_event(3, shrunk).await;
+    cluster.kill(1).await;
+    // Node 2 has missed the change of voters.
+    cluster.start_agent(2).await;
+    for node in [2, 3] {
+        let status = cluster.wait_for_status(node, has_no_quorum);
+        let why = status.await.cut_off;
+        assert!(why.contains("node-1, the only voter"), "{why}");
+        assert_eq!(why.contains("on node-3, which"), node == 2, "{why}");
+    }
+    assert_eq!(cluster.owners(), [0; 0]);
+    cluster.start_agent(1).await;
+    cluster.wait_for_event(2, "are now the voters: node-").await;
+    assert_eq!(cluster.owners().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_witness_makes_two_servers_fault_tolerant_in_one_step() {
+    let site = SITE.replace(r#", voter_timeout = "10s""#, "");
+    let mut cluster = TestCluster::start(2, &site).await;
+    let token = cluster.token(2, Role::Witness).await;
+    cluster.join(3, Role::Witness, &token).await.unwrap();
+    cluster.wait_for_event(2, "are now the voters").await;
+    let mut changes = cluster.events(2).await;
+    changes.retain(|event| event.contains("are now the voters"));
+    assert!(
+        changes[0].starts_with("node-1, node-2, node-3 are"),
+        "{changes:?}"
+    );
+    cluster.kill(1).await;
+    cluster.wait_for_status(3, |s| s.holder == "node-2").await;
+    assert_eq!(cluster.owners(), [2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_server_is_a_condition_until_it_recovers() {
+    let cluster = TestCluster::start(1, SITE).await;
+    let is_healthy = |s: &pb::StatusReply| {
+        s.conditions.is_empty() && s.servers.iter().all(|server| server.status == "UP")
+    };
+    cluster.wait_for_status(1, is_healthy).await;
+    let (server, began) = ([10, 0, 1, 2].into(), Instant::now());
+    cluster.set_failing(server, true);
+    let status = cluster.wait_for_status(1, |s| !s.conditions.is_empty());
+    let conditions = status.await.conditions;
+    assert!(began.elapsed() >= Duration::from_secs(2), "three checks");
+    assert_eq!(conditions.len(), 1, "{conditions:?}");
+    assert!(conditions[0].text.contains("app/b"), "{conditions:?}");
+    cluster.set_failing(server, false);
+    cluster.wait_for_status(1, is_healthy).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_address_that_guesses_tokens_may_join_again_after_a_minute() {
+    let mut cluster = TestCluster::start(1, SITE).await;
+    let expired = cluster.token(1, Role::Server).await;
+    sleep(Duration::from_secs(61)).await;
+    for _ in 0..10 {
+        let refused = cluster.join(2, Role::Server, &expired).await.unwrap_err();
+        assert!(refused.message().contains("expired"), "{refused}");
+    }
+    let valid = cluster.token(1, Role::Server).await;
+    let refused = cluster.join(2, Role::Server, &valid).await.unwrap_err();
+    assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
+    sleep(Duration::from_secs(61)).await;
+    let valid = cluster.token(1, Role::Server).await;
+    cluster.join(2, Role::Server, &valid).await.unwrap();
+    assert_eq!(cluster.status(1).await.nodes.len(), 2);
+}
