@@ -20,5 +20,6 @@ mod peer;
 mod reports;
 mod snapshots;
 mod stall;
+mod stock_kernel;
 mod tickle;
 mod vip_probe;
