@@ -142,7 +142,8 @@ fn differences(form: &str, theirs: &Table, ours: &Table) -> Vec<String> {
 #[test]
 fn figures_are_those_of_haproxy() {
     require_root!("haproxy", "curl");
-    let topology = Topology::new(1, 0, Turn::BesideOthers);
+    // The figures include durations and rates, which the load of other tests would change.
+    let topology = Topology::new(1, 0, Turn::Alone);
     let machine = topology.node(1);
     let servers = Servers::start(machine);
     let both = beside::start(machine);

@@ -183,17 +183,22 @@ impl Recorded {
     }
 
     /// Returns the clients that left server-1 while it was up, and how many left during `down`.
-    pub fn bindings_that_changed(&mut self, down: &[(u64, u64)]) -> (Vec<String>, usize) {
+    pub fn bindings_that_changed(&self, down: &[(u64, u64)]) -> (Vec<String>, usize) {
         let (mut changed, mut explained) = (Vec::new(), 0);
-        for (client, seen) in &mut self.bindings {
-            seen.sort_unstable();
-            for pair in seen.windows(2) {
-                let [(from, _, before), (_, to, after)] = pair else {
-                    continue;
-                };
-                if !before.ends_with("/server-1") || before == after {
-                    continue;
+        for (client, seen) in &self.bindings {
+            let (stayed, left): (Vec<_>, Vec<_>) = seen
+                .iter()
+                .partition(|(.., server)| server.ends_with("/server-1"));
+            let mut moves = BTreeMap::new();
+            for (began, to, after) in left {
+                // Reads that overlap have no order: the one that began first may be the newer.
+                let earlier = stayed.iter().filter(|(_, ended, _)| ended < began);
+                if let Some(before) = earlier.max() {
+                    let first = moves.entry(before).or_insert((to, after));
+                    *first = (to, after).min(*first);
                 }
+            }
+            for ((from, _, before), (to, after)) in moves {
                 let (earliest, latest) = (from.saturating_sub(LATE), to + LATE);
                 if down.iter().any(|(d, up)| *d <= latest && *up >= earliest) {
                     explained += 1;
@@ -206,4 +211,20 @@ impl Recorded {
         }
         (changed, explained)
     }
+}
+
+#[test]
+fn only_a_read_that_begins_after_another_shows_a_lost_sticky_session() {
+    let changes = |second_begins| {
+        let reads = vec![
+            (10, 30, "app/server-1".to_owned()),
+            (second_begins, 40, "app/server-3".to_owned()),
+        ];
+        let recorded = Recorded {
+            bindings: BTreeMap::from([("10.78.1.5".to_owned(), reads)]),
+            ..Recorded::default()
+        };
+        recorded.bindings_that_changed(&[]).0.len()
+    };
+    assert_eq!([changes(20), changes(31)], [0, 1]);
 }

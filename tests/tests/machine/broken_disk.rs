@@ -81,7 +81,11 @@ fn flushes_fail(errno: i32, said: &str) {
 
 /// Waits for a takeover, repairs the disk and restarts the agent. Returns its earlier log.
 fn gives_way(mut run: Watched, holder: u8, mend: impl FnOnce(&Watched)) -> String {
-    let configs = [Config::print(&[1, 2, 3]), Config::print(&[1, 2])];
+    // The store reuses its own free space first, so small writes can succeed on a full disk.
+    let configs = [&[1, 2, 3][..], &[1, 2]].map(|nodes| Config {
+        further: "# padding\n".repeat(5000),
+        ..Config::print(nodes)
+    });
     let mut turns = 0;
     wait::until(
         "another node to take over from one that cannot write",

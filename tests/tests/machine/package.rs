@@ -13,8 +13,8 @@ const BOUND: Duration = Duration::from_secs(120);
 
 fn run(program: impl AsRef<std::ffi::OsStr>, words: &[&str]) -> Finished {
     let mut command = Command::new(program);
-    // Temporary packages need no strong compression.
-    command.args(words).env("DPKG_DEB_COMPRESSOR_TYPE", "gzip");
+    // Temporary packages need no compression.
+    command.args(words).env("DPKG_DEB_COMPRESSOR_TYPE", "none");
     process::run(command, b"", BOUND)
 }
 

@@ -114,10 +114,16 @@ fn services_decide_the_servers_state(site: &Site) {
         done.ok().unwrap_or_else(|why| panic!("{verb}: {why}"))
     };
     let [second, third] = [2, 3].map(|node| format!("node-{node}/{SPOC}"));
-    let stopped = site
-        .cluster
-        .cli_at(1, &["service", "status", &second], BOUND);
-    assert!(stopped.code == Some(1) && stopped.text().contains("is stopped"));
+    // A service that is still stopping is DOWN too.
+    eventually("the service to have stopped", || {
+        let status = site
+            .cluster
+            .cli_at(1, &["service", "status", &second], BOUND);
+        let is_stopped = status.code == Some(1) && status.text().contains("is stopped");
+        is_stopped
+            .then_some(())
+            .ok_or(status.text() + &status.stderr)
+    });
     service("start", &second);
     is("server-2", "UP");
     assert!(service("status", &second).contains("\"runs\": true"));

@@ -14,7 +14,8 @@ fn the_platform_tests_pass() {
     if !is_ready() {
         return;
     }
-    let topology = Topology::new(1, 0, Turn::BesideOthers);
+    // The proxy's tests have deadlines, which wine misses on a busy machine.
+    let topology = Topology::new(1, 0, Turn::Alone);
     let windows = Windows::boot(topology.node(1));
     windows.copy(&program("windows"), r"C:\tests\windows.exe");
     let words = [r"C:\tests\windows.exe", "--test-threads", "2"];
