@@ -149,8 +149,7 @@ impl Browser {
     /// Serious accessibility violations found by axe-core, or `None` if it is not installed.
     #[track_caller]
     pub fn hindrances(&self) -> Option<Value> {
-        let axe =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/axe-core/package/axe.min.js");
+        let axe = crate::cluster::cached("axe-core/package/axe.min.js");
         let Ok(axe) = std::fs::read_to_string(&axe) else {
             crate::guard::skip("needs axe-core (.ci/install-tools installs it)");
             return None;

@@ -1,5 +1,5 @@
 //! Skips a test unless it runs as root and the programs that it needs are installed.
-//! With `CI=true` the test fails instead.
+//! With `CI=true`, and outside `tests/run`, the test fails instead.
 
 pub use ha_testkit::{find_program, print_uncaptured as say, skip};
 

@@ -37,8 +37,7 @@ pub mod servers;
 pub mod site;
 pub mod sys;
 pub mod system;
-pub mod turn;
 pub mod wait;
 pub mod wine;
 
-pub use ha_testkit::assert_timing;
+pub use ha_testkit::{assert_timing, turn};

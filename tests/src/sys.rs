@@ -51,22 +51,6 @@ pub fn signal(pid: u32, signal: i32) -> io::Result<()> {
     check(unsafe { libc::kill(i32::try_from(pid).expect("a pid fits i32"), signal) })
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lock {
-    Exclusive,
-    Shared,
-}
-
-/// Does not block. Each open file is a separate owner, even within one process.
-pub fn try_lock(file: &File, lock: Lock) -> io::Result<()> {
-    let how = match lock {
-        Lock::Exclusive => libc::LOCK_EX,
-        Lock::Shared => libc::LOCK_SH,
-    };
-    // SAFETY: the descriptor is open.
-    check(unsafe { libc::flock(file.as_raw_fd(), how | libc::LOCK_NB) })
-}
-
 /// Ties the calling thread, and what it spawns, to these processors.
 pub fn pin(cpus: &[usize]) -> io::Result<()> {
     // SAFETY: the set is initialised by zeroing and has the stated size.

@@ -10,14 +10,13 @@ use serde_json::Value;
 use crate::common::{CliOutput, command, read, signal};
 use crate::fake_agent;
 
-/// Not a test: the fake agent's entry point. The script from [`DemoFixture::new`] re-executes this
-/// binary.
+/// The script from [`DemoFixture::new`] re-executes this binary.
 #[test]
+#[ignore = "runs as the fake agent of the other tests in this module"]
 fn acts_as_an_agent_when_asked() {
-    if let Ok(args) = std::env::var("HA_FAKE_ARGS") {
-        let args: Vec<String> = args.lines().map(String::from).collect();
-        fake_agent::act(&args, &std::env::var("HA_FAKE_FAULT").unwrap_or_default());
-    }
+    let args = std::env::var("HA_FAKE_ARGS").expect("the script sets HA_FAKE_ARGS");
+    let args: Vec<String> = args.lines().map(String::from).collect();
+    fake_agent::act(&args, &std::env::var("HA_FAKE_FAULT").unwrap_or_default());
 }
 
 #[test]
@@ -174,7 +173,7 @@ impl DemoFixture {
     fn new(fault: &str) -> DemoFixture {
         let bin = tempfile::tempdir().unwrap();
         let path = bin.path().join("ha-agent");
-        let script = "#!/bin/sh\nHA_FAKE_ARGS=$(printf '%s\\n' \"$@\")\nexport HA_FAKE_ARGS\nexec \"$HA_FAKE_BINARY\" --exact demo::acts_as_an_agent_when_asked --nocapture\n";
+        let script = "#!/bin/sh\nHA_FAKE_ARGS=$(printf '%s\\n' \"$@\")\nexport HA_FAKE_ARGS\nexec \"$HA_FAKE_BINARY\" --ignored --exact demo::acts_as_an_agent_when_asked --nocapture\n";
         std::fs::write(&path, script).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
         DemoFixture {

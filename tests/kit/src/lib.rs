@@ -4,6 +4,8 @@
 //! the test continues, so every safety assertion after it still runs. `tests/run` then repeats the
 //! recorded tests. Under plain `cargo test`, and on the last attempt, the macro is an `assert!`.
 
+pub mod turn;
+
 use std::fs::File;
 use std::io::{self, Write};
 use std::panic::Location;
@@ -46,8 +48,14 @@ macro_rules! assert_timing {
 #[track_caller]
 pub fn timing_failed(kind: Timing, message: &str) {
     let assertion = format!("{kind:?} at {}", Location::caller());
+    let summary: String = message
+        .lines()
+        .take(1)
+        .flat_map(str::chars)
+        .take(200)
+        .collect();
     assert!(
-        queue_retry(&assertion).is_ok(),
+        queue_retry(&format!("{assertion}: {summary}")).is_ok(),
         "timing assertion failed ({kind:?}): {message}"
     );
     print_uncaptured(&format!("TIMING: {}: {assertion}: {message}", test_name()));
@@ -71,16 +79,18 @@ fn queue_retry(assertion: &str) -> io::Result<()> {
 /// Reports that the current test, or a part of it, cannot run on this machine.
 ///
 /// # Panics
-/// If `CI=true`, because CI must run every test.
+/// If `CI=true`, because CI must run every test. Also outside `tests/run`, because `cargo test`
+/// would count the test as passed.
 #[track_caller]
 pub fn skip(reason: &str) {
     assert!(
         std::env::var("CI").as_deref() != Ok("true"),
         "CI=true forbids skipping, but this test {reason}"
     );
-    print_uncaptured(&format!("SKIPPED: {}: {reason}", test_name()));
-    // Plain `cargo test` keeps no list.
-    let _ = append("HA_TEST_SKIPS", reason);
+    assert!(
+        append("HA_TEST_SKIPS", &format!("{}\t{reason}", test_name())).is_ok(),
+        "this test {reason}; use tests/run, which reports it as skipped"
+    );
 }
 
 /// Returns whether this process may create namespaces, and calls [`skip`] if it may not.

@@ -48,7 +48,7 @@ impl Topology {
 
     pub fn of(family: Family, nodes: u8, clients: u8, turn: Turn) -> Topology {
         let taken = turn.take();
-        remove_leftovers(turn);
+        remove_leftovers();
         let prefix = format!(
             "{PREFIX}{}-{}-",
             std::process::id(),
@@ -215,8 +215,8 @@ pub(crate) fn pids_in(namespace: &str) -> Vec<u32> {
         .collect()
 }
 
-/// Removes namespaces of crashed runs: all when running alone, else those whose process is gone.
-fn remove_leftovers(turn: Turn) {
+/// Removes namespaces of crashed runs.
+fn remove_leftovers() {
     let Ok(entries) = std::fs::read_dir("/run/netns") else {
         return;
     };
@@ -224,7 +224,7 @@ fn remove_leftovers(turn: Turn) {
         let owner = name
             .strip_prefix(PREFIX)
             .and_then(|rest| rest.split('-').next());
-        owner.is_some_and(|pid| turn == Turn::Alone || !Path::new("/proc").join(pid).exists())
+        owner.is_some_and(|pid| !Path::new("/proc").join(pid).exists())
     };
     for entry in entries.flatten() {
         if let Some(name) = entry.file_name().to_str().filter(|name| left(name)) {

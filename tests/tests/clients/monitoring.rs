@@ -176,8 +176,8 @@ fn hatop_shows_the_servers_and_takes_one_out() {
 
 /// A program of the haproxytool package, which `.ci/install-tools` installs from PyPI.
 fn of_haproxytool(program: &str) -> String {
-    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/haproxytool/bin/");
-    format!("{root}{program}")
+    let directory = ha_tests::cluster::cached("haproxytool/bin");
+    directory.join(program).display().to_string()
 }
 
 const READS_ALL: &str = "

@@ -251,7 +251,7 @@ fn written(page: &str, part: &str) -> BTreeSet<String> {
 #[test]
 fn every_socket_of_an_agent_has_a_row_in_the_table_of_ways_in() {
     require_root!("openssl");
-    let cluster = Cluster::start(Plan::default());
+    let cluster = Cluster::start(Plan::beside_others());
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/security.md");
     let page = std::fs::read_to_string(page).expect("the page");
     let rows = page

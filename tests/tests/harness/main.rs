@@ -20,7 +20,7 @@ const SOON: Duration = Duration::from_secs(5);
 #[test]
 fn a_cut_drops_frames_in_exactly_the_directions_asked_for() {
     require_root!();
-    let topology = Topology::new(3, 1, Turn::Alone);
+    let topology = Topology::new(3, 1, Turn::BesideOthers);
     let (one, two, three) = (topology.node(1), topology.node(2), topology.node(3));
     assert!(
         hears(one, two) && hears(two, one) && hears(one, three),
@@ -49,7 +49,7 @@ fn a_cut_drops_frames_in_exactly_the_directions_asked_for() {
 #[test]
 fn power_off_ends_every_process_without_a_closing_packet_and_power_on_brings_the_machine_back() {
     require_root!();
-    let topology = Topology::new(2, 1, Turn::Alone);
+    let topology = Topology::new(2, 1, Turn::BesideOthers);
     let (node, client) = (topology.node(1), topology.client(1));
     let mut server = servers::sample(node, "a", "0.0.0.0", &[5022]);
     let to = SocketAddr::new(node.ip4(), 5022);
@@ -78,7 +78,7 @@ fn power_off_ends_every_process_without_a_closing_packet_and_power_on_brings_the
 #[test]
 fn a_pulled_cable_takes_the_carrier_and_keeps_processes() {
     require_root!();
-    let topology = Topology::new(2, 1, Turn::Alone);
+    let topology = Topology::new(2, 1, Turn::BesideOthers);
     let node = topology.node(1);
     let mut server = servers::sample(node, "a", "0.0.0.0", &[5022]);
     node.unplug();
@@ -101,7 +101,7 @@ fn a_pulled_cable_takes_the_carrier_and_keeps_processes() {
 #[test]
 fn the_observer_sees_one_change_of_hand() {
     require_root!();
-    let topology = Topology::new(2, 1, Turn::Alone);
+    let topology = Topology::new(2, 1, Turn::BesideOthers);
     let vip: IpAddr = VIP4.parse().unwrap();
     let observer = Observer::start(&topology, &[vip]);
     give(topology.node(1), VIP4);
@@ -122,7 +122,7 @@ fn the_observer_sees_one_change_of_hand() {
 fn the_observer_catches_two_machines_that_both_answer() {
     require_root!();
     for vip in [VIP4, VIP6] {
-        let topology = Topology::new(2, 2, Turn::Alone);
+        let topology = Topology::new(2, 2, Turn::BesideOthers);
         let observer = Observer::start(&topology, &[vip.parse().unwrap()]);
         for node in topology.nodes() {
             give(node, vip);
@@ -242,7 +242,7 @@ fn ten_thousand_clients_have_an_address_each() {
 #[test]
 fn real_programs_serve_before_anything_is_between() {
     require_root!("nginx", "openssl", "curl", "cupsd");
-    let topology = Topology::new(1, 1, Turn::Alone);
+    let topology = Topology::new(1, 1, Turn::BesideOthers);
     let (node, client) = (topology.node(1), topology.client(1));
     let nginx = nginx::start(node, 8443, 1 << 20);
     let to = SocketAddr::new(node.ip4(), 8443);
@@ -270,7 +270,7 @@ fn a_topology_leaves_nothing_behind_also_after_a_panic() {
     require_root!();
     let made = Mutex::new(None);
     let panicked = std::panic::catch_unwind(|| {
-        let topology = Topology::new(1, 0, Turn::Alone);
+        let topology = Topology::new(1, 0, Turn::BesideOthers);
         let server = servers::sample(topology.node(1), "a", "0.0.0.0", &[5022]);
         let namespaces = [topology.switch(), topology.node(1).namespace()].map(str::to_owned);
         *made.lock().unwrap() = Some((namespaces, server.pid(), topology.dir().to_owned()));

@@ -55,6 +55,22 @@ fn a_single_split_brain_fails_the_run_even_after_a_timing_failure() {
 #[test]
 fn skipped_tests_are_counted() {
     check(&["skip"], 0, "1 needs a printer");
+    check(&["skip"], 0, "test retries::planted ... skipped");
+    check(&["skip"], 0, "\n0 passed, 0 failed, 1 skipped");
+}
+
+#[test]
+fn a_skipped_test_fails_where_it_would_count_as_passed() {
+    let plan = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&plan, "skip\n").unwrap();
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--ignored", "--exact", "retries::planted"]);
+    command.env_clear().env("HA_PLANTED", plan.path());
+    let failure = process::run(command, b"", SOON).ok().unwrap_err();
+    assert!(
+        failure.contains("needs a printer; use tests/run"),
+        "{failure}"
+    );
 }
 
 #[test]

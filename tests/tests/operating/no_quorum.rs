@@ -41,13 +41,10 @@ fn a_node_that_is_cut_off_says_so_whatever_it_is_asked() {
     });
 }
 
-/// Runs only with `HA_FULL=1`, because it waits for the voters to shrink. The unit tests of
-/// `quorum_advice` cover the same case.
+/// The tests of `ha-api` cover the same case without the web UI.
 #[test]
+#[ignore = "too slow for CI: waits for the voters to shrink"]
 fn both_survivors_name_the_only_voter_although_one_has_an_old_membership() {
-    if std::env::var_os("HA_FULL").is_none() {
-        return;
-    }
     require_root!("curl");
     let web = "web = { listen = \"127.0.0.1:8404\", plain = [\"127.0.0.1\"] }\n";
     let mut cluster = Cluster::start(Plan {

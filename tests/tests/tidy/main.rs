@@ -82,13 +82,16 @@ fn every_file_begins_with_a_module_comment() {
 
 #[test]
 fn platform_conditions_are_only_in_the_listed_files() {
-    let conditions = [
-        "cfg(target_os",
-        "cfg!(unix",
-        "cfg(not(target_os",
-        "cfg(unix",
-        "cfg(windows",
-    ];
+    // Other files may choose a text or a setting with the constant `ha_os::WINDOWS`.
+    let selects_platform = |line: &str| {
+        let condition = ["cfg(", "cfg!(", "cfg_attr("].map(|start| line.split_once(start));
+        let names_platform = |(_, rest): (&str, &str)| {
+            let mut words = rest.split(|c: char| !c.is_alphanumeric() && c != '_');
+            words.any(|word| ["target_os", "target_family", "unix", "windows"].contains(&word))
+        };
+        // A test module may need one platform's tools.
+        !line.contains("cfg(all(test, ") && condition.into_iter().flatten().any(names_platform)
+    };
     let complaints = sources()
         .iter()
         .filter(|(path, _)| {
@@ -96,7 +99,7 @@ fn platform_conditions_are_only_in_the_listed_files() {
                 && path.contains("src/")
                 && !PLATFORM_SELECTORS.contains(&path.as_str())
         })
-        .filter(|(_, text)| conditions.iter().any(|a| text.contains(a)))
+        .filter(|(_, text)| text.lines().any(selects_platform))
         .map(|(path, _)| format!("{path} has a platform condition: move that code to ha-os"))
         .collect();
     none(complaints);

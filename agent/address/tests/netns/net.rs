@@ -1,19 +1,12 @@
 //! Four namespaces: a switch, the node `a`, another node `b`, a client `c`.
 
+use ha_testkit::turn::{Taken, Turn};
 use std::net::IpAddr;
 use std::os::fd::AsRawFd as _;
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 static NUMBER: AtomicU32 = AtomicU32::new(0);
-/// Tests that measure time run alone. Tests that only wait run in parallel.
-static TURN: RwLock<()> = RwLock::new(());
-
-enum Turn {
-    Alone(#[allow(dead_code, reason = "held")] RwLockWriteGuard<'static, ()>),
-    Beside(#[allow(dead_code, reason = "held")] RwLockReadGuard<'static, ()>),
-}
 
 pub const V4: &str = "10.77.0.100";
 pub const V6: &str = "fd77::100";
@@ -24,27 +17,27 @@ pub fn ip(text: &str) -> IpAddr {
 
 pub struct Net {
     id: String,
-    _turn: Turn,
+    _turn: Taken,
 }
 
 impl Net {
     /// Creates a network for a test that measures milliseconds. Returns `None` without root.
     pub fn new() -> Option<Net> {
-        Net::with(|| Turn::Alone(TURN.write().unwrap_or_else(PoisonError::into_inner)))
+        Net::with(Turn::Alone)
     }
 
     /// Creates a network for a test that may run in parallel with others.
     pub fn parallel() -> Option<Net> {
-        Net::with(|| Turn::Beside(TURN.read().unwrap_or_else(PoisonError::into_inner)))
+        Net::with(Turn::BesideOthers)
     }
 
-    fn with(turn: impl FnOnce() -> Turn) -> Option<Net> {
+    fn with(turn: Turn) -> Option<Net> {
         if !ha_testkit::require_namespaces()
             || !ha_testkit::require_programs(&["arping", "ping", "sysctl"])
         {
             return None;
         }
-        let turn = turn();
+        let turn = turn.take();
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let net = Net {
             id: format!("hv-{}-{number}", std::process::id()),

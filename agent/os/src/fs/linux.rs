@@ -296,7 +296,7 @@ mod tests {
         let (target, temporary) = (dir.path().join("t"), dir.path().join("n"));
         fs::write(&target, "old").unwrap();
         match rustix::fs::setxattr(&target, ACL, acl, XattrFlags::empty()) {
-            Err(Errno::NOTSUP) => return eprintln!("skipped: the file system has no ACLs"),
+            Err(Errno::NOTSUP) => return ha_testkit::skip("needs a file system with ACLs"),
             set => set.unwrap(),
         }
         let file = AtomicFile::create(&target, &temporary, FileMode::LikeTarget).unwrap();
@@ -344,8 +344,7 @@ mod tests {
         }
         mode(0o700);
         if users::current() != UserId::ROOT {
-            println!("the ownership check needs root");
-            return;
+            return ha_testkit::skip("needs root");
         }
         std::os::unix::fs::chown(dir.path(), Some(65_534), None).unwrap();
         let refused = check_trusted_directory(dir.path()).unwrap_err().to_string();

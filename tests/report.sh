@@ -1,0 +1,73 @@
+# shellcheck shell=bash
+# Collects the results for tests/run.
+#
+# Neither libtest nor nextest lets a test skip itself, so both report such a test as passed. The
+# test names itself in HA_TEST_SKIPS instead, and `correct` rewrites the runner's output.
+
+report=$(mktemp -d)
+trap 'rm -rf "$report"' EXIT
+touch "$report"/{counts,failed,skipped,skips,times,timing.1,timing.2}
+export HA_TEST_SKIPS=$report/skips HA_TEST_RETRIES=$report/timing.1
+
+# Runs a test runner. Set `is_retry` for a test that has been counted before.
+run() {
+    local began=$SECONDS
+    "$@" </dev/null 2>&1 | correct "$@" || echo "$*" >>"$report/failed"
+    echo "-- $((SECONDS - began)) s: $*"
+}
+
+# Filters the output of the runner that the arguments start.
+correct() {
+    local line summary='^test result: ' libtest_pass='^test ([^ ]+) .*\.\.\. ok$'
+    local nextest_pass='^ +PASS \[ *([0-9]+)[.0-9]*s\] .* ([^ ]+) ([^ ]+)$'
+    [[ ${2:-} != nextest ]] || summary='^ +Summary \['
+    while IFS= read -r line || [[ $line ]]; do
+        if [[ $line =~ $libtest_pass ]] && was_skipped "${BASH_REMATCH[1]}"; then
+            line=${line%ok}skipped
+        elif [[ $line =~ $nextest_pass ]]; then
+            printf '%4d s  %s %s\n' "${BASH_REMATCH[@]:1}" >>"$report/times"
+            if was_skipped "${BASH_REMATCH[3]}"; then line=${line/PASS/SKIP}; fi
+        elif [[ $line =~ $summary ]]; then
+            line=$(total "$line")
+        fi
+        printf '%s\n' "$line"
+    done
+}
+
+was_skipped() { [[ -s $HA_TEST_SKIPS && $'\n'$(<"$HA_TEST_SKIPS") == *$'\n'"$1"$'\t'* ]]; }
+
+# Prints the number in front of a word in a runner's summary.
+count() { if [[ $1 =~ ([0-9]+)\ $2 ]]; then echo "${BASH_REMATCH[1]}"; else echo 0; fi; }
+
+# Records a runner's summary, and prints it without the skipped tests among the passed ones.
+total() {
+    local passed failed skipped
+    skipped=$(cut -f1 "$HA_TEST_SKIPS" | sort -u | wc -l)
+    sort -u "$HA_TEST_SKIPS" | cut -f2 >>"$report/skipped"
+    : >"$HA_TEST_SKIPS"
+    passed=$(($(count "$1" passed) - skipped))
+    failed=$(($(count "$1" failed) + $(count "$1" 'timed out')))
+    if [[ ${is_retry:-} ]]; then
+        echo "$((-failed)) $failed 0" >>"$report/counts"
+    else
+        echo "$passed $failed $skipped" >>"$report/counts"
+    fi
+    if ((skipped)); then
+        echo "${1/$((passed + skipped)) passed/$passed passed ($skipped more could not run)}"
+    else
+        echo "$1"
+    fi
+}
+
+section() { [[ -z $2 ]] || printf '\n== %s\n%s\n' "$1" "$2"; }
+
+# Prints the verdict, and fails if a runner has failed. The argument says what did not run.
+summarise() {
+    section 'slowest tests' "$(sort -rn "$report/times" | sed 15q)"
+    section 'skipped, by reason' "$(sort "$report/skipped" | uniq -c)"
+    section 'retried timing assertions' "$(cut -f3- "$report"/timing.*)"
+    section 'left out' "$1"
+    section 'FAILED commands' "$(cat "$report/failed")"
+    awk '{ p += $1; f += $2; s += $3 } END { printf "\n%d passed, %d failed, %d skipped\n", p, f, s }' "$report/counts"
+    [[ ! -s $report/failed ]]
+}
