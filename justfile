@@ -7,6 +7,10 @@ fix:
     cargo fmt --all
     cargo clippy --workspace --all-targets --fix --allow-dirty
 
+# Formatting, clippy and basic tests of the changed crates and their dependents.
+changed:
+    .ci/changed
+
 # The tests that build in seconds.
 core:
     cargo test -p ha-core

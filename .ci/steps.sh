@@ -1,0 +1,58 @@
+# shellcheck shell=bash
+# Runs the steps of the scripts in this directory, and prints their results as a table.
+
+logs=$(mktemp -d)
+lanes=()
+trap 'for lane in "${lanes[@]}"; do kill -- "-$lane" 2>/dev/null; done; rm -rf "$logs"' EXIT
+
+# Runs a command and records its result. A failure does not stop the later steps.
+step() {
+    local result=ok wall user system TIMEFORMAT='%0R %0U %0S' times=$logs/time.$BASHPID
+    printf '\n== %s (%s)\n' "$*" "$(date +%T)"
+    # The subshell keeps the processor time of a lane that ends meanwhile out of this step.
+    (time "$@" 2>&3) 3>&2 2>"$times" || result=FAILED
+    read -r wall user system <"$times"
+    printf '%-6s %6d %6d  %s\n' "$result" "$wall" $((user + system)) "${mark:-}$*" >>"$logs/results"
+}
+
+# Runs a function with steps in the background, on the processor time that the others leave idle.
+start_lane() {
+    set -m
+    (
+        mark='(idle) '
+        chrt --idle --pid 0 "$BASHPID"
+        "$1"
+        touch "$logs/$1.ended"
+    ) </dev/null >"$logs/$1.log" 2>&1 &
+    lanes+=($!)
+    set +m
+}
+
+# Waits for the lanes and prints their output.
+finish_lanes() {
+    local log
+    wait "${lanes[@]}"
+    lanes=()
+    for log in "$logs"/*.log; do
+        cat "$log"
+        [ -e "${log%.log}.ended" ] || echo "FAILED: the lane $(basename "$log" .log) was cut short" >>"$logs/results"
+    done
+}
+
+# Prints the table, and fails if a step has failed.
+finish() {
+    printf '\n== results after %d s\nresult wall/s  cpu/s  step\n' "$SECONDS"
+    cat "$logs/results"
+    grep -hs '^EXPECTED FAILURE' "$logs"/*.log
+    ! grep -q '^FAILED' "$logs/results"
+}
+
+check_scripts() {
+    git grep -zlE '^#!.*[/ ](ba)?sh$' -- ':!*.rs' ':!*.md' |
+        xargs -0 shellcheck --external-sources --check-sourced
+}
+
+# A separate directory keeps the lints from blocking the builds of the tests.
+lint() { CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/lints "$@"; }
+
+simulate() { "${CARGO_TARGET_DIR:-target}/debug/ha-simulations" "$@"; }
