@@ -44,6 +44,19 @@ pub(crate) fn unread(socket: SocketHandle) -> u32 {
     rustix::io::ioctl_fionread(socket.fd()).map_or(0, |bytes| bytes as u32)
 }
 
+/// Makes room for at least one more full segment, so that [`unread`] shows a peer that has more
+/// to send. A segment that is only partly read keeps all its memory, and can close the window.
+pub(crate) fn make_room_to_receive(socket: SocketHandle) {
+    /// The kernel doubles this. It is within the default of `net.core.rmem_max`.
+    const BYTES: usize = 192 << 10;
+    let fd = socket.fd();
+    let socket = socket2::SockRef::from(&fd);
+    if socket.recv_buffer_size().is_ok_and(|size| size < 2 * BYTES) {
+        // After a failure, the idle timeout still ends the session.
+        let _ = socket.set_recv_buffer_size(BYTES);
+    }
+}
+
 /// Whether the kernel has received everything that the peer will ever send.
 pub(crate) fn peer_is_done(socket: SocketHandle) -> bool {
     tcp_info(socket).is_none_or(|i| matches!(i.tcpi_state, CLOSE | CLOSE_WAIT | LAST_ACK | CLOSING))

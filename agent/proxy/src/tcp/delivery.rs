@@ -53,6 +53,7 @@ pub(crate) async fn delivered(
 /// Completes when a peer whose output has nowhere to go has also stopped reading. Such a peer is
 /// blocked in a write and will not read again until it is reset.
 pub(super) async fn deadlocked(socket: &StreamHandle) {
+    socket.make_room_to_receive();
     loop {
         sleep(SLOWEST_POLL).await;
         let stalled = Duration::from_millis(socket.send_queue().moved_ago.into());

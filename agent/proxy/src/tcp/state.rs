@@ -42,6 +42,13 @@ impl StreamHandle {
         }
     }
 
+    /// Ensures that the window does not close while only a few bytes are [unread](Self::unread).
+    pub(crate) fn make_room_to_receive(&self) {
+        if let StreamHandle::Kernel(socket) = self {
+            tcp_state::make_room_to_receive(*socket);
+        }
+    }
+
     /// Whether everything that the peer will ever send has been received.
     pub(crate) fn peer_is_done(&self) -> bool {
         match self {

@@ -74,6 +74,9 @@ pub(crate) fn unread(socket: SocketHandle) -> u32 {
     bytes
 }
 
+/// Does nothing: Windows closes the window by the number of unread bytes.
+pub(crate) const fn make_room_to_receive(_: SocketHandle) {}
+
 /// Whether Windows has received everything that the peer will ever send.
 pub(crate) fn peer_is_done(socket: SocketHandle) -> bool {
     poll(socket) & (POLLHUP | POLLERR) != 0
