@@ -3,6 +3,7 @@
 
 logs=$(mktemp -d)
 lanes=()
+export HA_EXPECTED_FAILURES=$logs/expected
 trap 'for lane in "${lanes[@]}"; do kill -- "-$lane" 2>/dev/null; done; rm -rf "$logs"' EXIT
 
 # Runs a command and records its result. A failure does not stop the later steps.
@@ -11,7 +12,9 @@ step() {
     printf '\n== %s (%s)\n' "$*" "$(date +%T)"
     # The subshell keeps the processor time of a lane that ends meanwhile out of this step.
     (time "$@" 2>&3) 3>&2 2>"$times" || result=FAILED
-    read -r wall user system <"$times"
+    # The shell reports a fatal signal in the lines before the times.
+    sed '$d' "$times"
+    read -r wall user system < <(tail -n 1 "$times" | grep -xE '[0-9 ]+' || echo 0 0 0)
     printf '%-6s %6d %6d  %s\n' "$result" "$wall" $((user + system)) "${mark:-}$*" >>"$logs/results"
 }
 
@@ -43,7 +46,7 @@ finish_lanes() {
 finish() {
     printf '\n== results after %d s\nresult wall/s  cpu/s  step\n' "$SECONDS"
     cat "$logs/results"
-    grep -hs '^EXPECTED FAILURE' "$logs"/*.log
+    cat "$HA_EXPECTED_FAILURES" 2>/dev/null
     ! grep -q '^FAILED' "$logs/results"
 }
 

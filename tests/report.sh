@@ -12,52 +12,47 @@ export HA_TEST_SKIPS=$report/skips HA_TEST_RETRIES=$report/timing.1
 # Runs a test runner. Set `is_retry` for a test that has been counted before.
 run() {
     local began=$SECONDS
-    "$@" </dev/null 2>&1 | correct "$@" || echo "$*" >>"$report/failed"
+    : >"$HA_TEST_SKIPS"
+    CARGO_TERM_COLOR=never "$@" </dev/null 2>&1 | correct "$@" || echo "$*" >>"$report/failed"
     echo "-- $((SECONDS - began)) s: $*"
 }
 
-# Filters the output of the runner that the arguments start.
+# Filters the output of the runner that the arguments start, and records its totals.
 correct() {
-    local line summary='^test result: ' libtest_pass='^test ([^ ]+) .*\.\.\. ok$'
+    local line passed=0 failed=0 skipped=0 summary='^test result: '
+    local libtest_pass='^test ([^ ]+) .*\.\.\. ok$'
     local nextest_pass='^ +PASS \[ *([0-9]+)[.0-9]*s\] .* ([^ ]+) ([^ ]+)$'
     [[ ${2:-} != nextest ]] || summary='^ +Summary \['
     while IFS= read -r line || [[ $line ]]; do
         if [[ $line =~ $libtest_pass ]] && was_skipped "${BASH_REMATCH[1]}"; then
-            line=${line%ok}skipped
+            line=${line%ok}skipped skipped=$((skipped + 1))
         elif [[ $line =~ $nextest_pass ]]; then
             printf '%4d s  %s %s\n' "${BASH_REMATCH[@]:1}" >>"$report/times"
-            if was_skipped "${BASH_REMATCH[3]}"; then line=${line/PASS/SKIP}; fi
+            if was_skipped "${BASH_REMATCH[3]}"; then line=${line/PASS/SKIP} skipped=$((skipped + 1)); fi
         elif [[ $line =~ $summary ]]; then
-            line=$(total "$line")
+            local claimed
+            claimed=$(count "$line" passed)
+            passed=$((passed + claimed))
+            failed=$((failed + $(count "$line" failed) + $(count "$line" 'timed out')))
+            ((!skipped)) || line=${line/$claimed passed/$((claimed - skipped)) passed ($skipped more could not run)}
+            skipped=0
         fi
         printf '%s\n' "$line"
     done
+    # The file is complete only now. Its columns are the test, its process and the reason.
+    skipped=$(cut -f1,2 "$HA_TEST_SKIPS" | sort -u | wc -l)
+    if [[ ${is_retry:-} ]]; then
+        echo "$((-failed)) $failed 0" >>"$report/counts"
+    else
+        sort -u "$HA_TEST_SKIPS" | cut -f3 >>"$report/skipped"
+        echo "$((passed - skipped)) $failed $skipped" >>"$report/counts"
+    fi
 }
 
 was_skipped() { [[ -s $HA_TEST_SKIPS && $'\n'$(<"$HA_TEST_SKIPS") == *$'\n'"$1"$'\t'* ]]; }
 
 # Prints the number in front of a word in a runner's summary.
 count() { if [[ $1 =~ ([0-9]+)\ $2 ]]; then echo "${BASH_REMATCH[1]}"; else echo 0; fi; }
-
-# Records a runner's summary, and prints it without the skipped tests among the passed ones.
-total() {
-    local passed failed skipped
-    skipped=$(cut -f1 "$HA_TEST_SKIPS" | sort -u | wc -l)
-    sort -u "$HA_TEST_SKIPS" | cut -f2 >>"$report/skipped"
-    : >"$HA_TEST_SKIPS"
-    passed=$(($(count "$1" passed) - skipped))
-    failed=$(($(count "$1" failed) + $(count "$1" 'timed out')))
-    if [[ ${is_retry:-} ]]; then
-        echo "$((-failed)) $failed 0" >>"$report/counts"
-    else
-        echo "$passed $failed $skipped" >>"$report/counts"
-    fi
-    if ((skipped)); then
-        echo "${1/$((passed + skipped)) passed/$passed passed ($skipped more could not run)}"
-    else
-        echo "$1"
-    fi
-}
 
 section() { [[ -z $2 ]] || printf '\n== %s\n%s\n' "$1" "$2"; }
 

@@ -85,7 +85,10 @@ async fn both_survivors_name_the_failed_sole_voter() {
     }
     assert_eq!(cluster.owners(), [0; 0]);
     cluster.start_agent(1).await;
-    cluster.wait_for_event(2, "are now the voters: node-").await;
+    let is_restored = |s: &pb::StatusReply| {
+        !s.holder.is_empty() && s.endures.as_ref().is_some_and(|found| found.deaths == 1)
+    };
+    cluster.wait_for_status(2, is_restored).await;
     assert_eq!(cluster.owners().len(), 1);
 }
 

@@ -180,7 +180,7 @@ pub struct Bug {
     pub theme: Theme,
     /// The prefixes of the violations that count as detecting it.
     pub found_by: &'static [&'static str],
-    /// The unit tests leave it to `--planted`, because it may take many seeds.
+    /// The tests leave it to `--planted`, because it may take many seeds.
     pub is_slow: bool,
 }
 

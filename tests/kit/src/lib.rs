@@ -87,8 +87,9 @@ pub fn skip(reason: &str) {
         std::env::var("CI").as_deref() != Ok("true"),
         "CI=true forbids skipping, but this test {reason}"
     );
+    let line = format!("{}\t{}\t{reason}", test_name(), std::process::id());
     assert!(
-        append("HA_TEST_SKIPS", &format!("{}\t{reason}", test_name())).is_ok(),
+        append("HA_TEST_SKIPS", &line).is_ok(),
         "this test {reason}; use tests/run, which reports it as skipped"
     );
 }

@@ -29,7 +29,8 @@ const OWN: &[&str] = &[
     "idle_per_thr[1]",
 ];
 
-/// Measured columns, which may differ by a factor of two plus this slack.
+/// Measured columns, which may differ by a factor of two plus this slack. A stall of the machine
+/// reaches only one proxy, so a larger difference is a failed timing assertion.
 const MEASURED: &[(&[&str], i64)] = &[
     // Milliseconds.
     (&["qtime", "ctime", "rtime", "ttime", "check_duration"], 50),
@@ -116,7 +117,8 @@ fn is_same(row: &str, column: &str, theirs: &Field, ours: &Field) -> bool {
         .is_some_and(|((_, slack), (a, b))| a <= 2 * b + slack && b <= 2 * a + slack)
 }
 
-fn differences(form: &str, theirs: &Table, ours: &Table) -> Vec<String> {
+/// Returns the differences in counted columns, and appends those in measured ones to `measured`.
+fn differences(form: &str, [theirs, ours]: [Table; 2], measured: &mut Vec<String>) -> Vec<String> {
     let mut found = Vec::new();
     let of_both = theirs.keys().filter(|row| !row.starts_with(THEIR_WEB));
     let rows: BTreeSet<&String> = of_both.chain(ours.keys()).collect();
@@ -131,8 +133,17 @@ fn differences(form: &str, theirs: &Table, ours: &Table) -> Vec<String> {
             let same = theirs
                 .zip(ours)
                 .is_some_and(|(t, o)| is_same(row, column, t, o));
+            let is_measured = MEASURED.iter().any(|(all, _)| all.contains(&&**column))
+                && theirs.zip(ours).is_some_and(|(t, o)| {
+                    t.shape == o.shape && [t, o].iter().all(|f| f.value.parse::<u64>().is_ok())
+                });
             if !same {
-                found.push(format!("{form}: {row} {column}: {theirs:?}, ours {ours:?}"));
+                let list = if is_measured {
+                    &mut *measured
+                } else {
+                    &mut found
+                };
+                list.push(format!("{form}: {row} {column}: {theirs:?}, ours {ours:?}"));
             }
         }
     }
@@ -186,21 +197,22 @@ fn figures_are_those_of_haproxy() {
     until("watched", "s2", "status", "UP");
     clients("weak", |way| ask(way, "last\n"));
     let look = || {
-        let mut found = Vec::new();
+        let (mut found, mut measured) = (Vec::new(), Vec::new());
         for (command, read) in forms::COMMANDS {
             let said = |proxy: &Proxy| proxy.told(command).replace(MISSPELT[0], MISSPELT[1]);
-            let [theirs, ours] = both.each_ref().map(|proxy| read(&said(proxy)));
-            found.extend(differences(command, &theirs, &ours));
+            let tables = both.each_ref().map(|proxy| read(&said(proxy)));
+            found.extend(differences(command, tables, &mut measured));
         }
         for (target, read) in forms::TARGETS {
-            let [theirs, ours] = both.each_ref().map(|p| read(&p.page(machine, target)));
-            found.extend(differences(target, &theirs, &ours));
+            let tables = both.each_ref().map(|p| read(&p.page(machine, target)));
+            found.extend(differences(target, tables, &mut measured));
         }
         match found.len() {
-            0 => Ok(()),
+            0 => Ok(measured),
             n => Err(format!("{n} differ:\n{}", found.join("\n"))),
         }
     };
     // HAProxy briefly shows checks in progress, so retry.
-    wait::until("all figures to be the same", SOON, look);
+    let measured = wait::until("all counted figures to be the same", SOON, look);
+    ha_tests::assert_timing!(Latency, measured.is_empty(), "{}", measured.join("\n"));
 }

@@ -76,9 +76,7 @@ fn a_skipped_test_fails_where_it_would_count_as_passed() {
 #[test]
 #[ignore = "runs as the child process of the other tests in this module"]
 fn planted() {
-    let Some(path) = std::env::var_os("HA_PLANTED") else {
-        return;
-    };
+    let path = std::env::var_os("HA_PLANTED").expect("the parent test sets HA_PLANTED");
     let plan = std::fs::read_to_string(&path).unwrap();
     let (faults, later) = plan.split_once('\n').unwrap_or_default();
     std::fs::write(&path, later).unwrap();

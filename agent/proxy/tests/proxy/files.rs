@@ -163,9 +163,7 @@ fn used() -> Duration {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "runs as the child of the test above"]
 async fn the_child_whose_descriptors_are_taken() {
-    let Some(lab) = lab_with_few_descriptors().await else {
-        return;
-    };
+    let lab = lab_with_few_descriptors().await;
     let mut input = String::new();
     std::io::stdin().read_line(&mut input).unwrap();
     let (began, used_before) = (std::time::Instant::now(), used());
@@ -208,8 +206,8 @@ fn child(test: &str, server_at: SocketAddr, at: SocketAddr) -> Child {
 }
 
 /// In the child process, starts a proxy with two workers and a limit of 100 descriptors.
-async fn lab_with_few_descriptors() -> Option<Lab> {
-    let input = std::env::var(CHILD).ok()?;
+async fn lab_with_few_descriptors() -> Lab {
+    let input = std::env::var(CHILD).expect("the parent test sets the variable");
     let (server_at, at) = input.split_once(' ').unwrap();
     let (server_at, at): (SocketAddr, SocketAddr) =
         (server_at.parse().unwrap(), at.parse().unwrap());
@@ -225,7 +223,7 @@ async fn lab_with_few_descriptors() -> Option<Lab> {
     let settings = settings(2, 1000);
     let frontend = frontend(at.ip(), &[at.port()]);
     let routes = routes(frontend, backend_of(server_at));
-    Some(Lab::with(settings, routes, TestBinder::new(true)).await)
+    Lab::with(settings, routes, TestBinder::new(true)).await
 }
 
 /// The proxy runs in a child with few descriptors. The clients and the server run here.
@@ -265,9 +263,7 @@ async fn without_file_descriptors_it_sheds_and_recovers() {
 #[tokio::test]
 #[ignore = "runs as the child of the test above"]
 async fn the_child_with_few_file_descriptors() {
-    let Some(mut lab) = lab_with_few_descriptors().await else {
-        return;
-    };
+    let mut lab = lab_with_few_descriptors().await;
     lab.event("shedding", |e| matches!(e, ProxyEvent::Shedding { .. }))
         .await;
     let checked = lab.proxy.self_check().await;
