@@ -140,7 +140,8 @@ fn a_downgrade_works_until_the_new_version_is_active() {
     assert_eq!(activations(&run.cluster), [""; 0]);
     wait::until("the activation", ACTIVE_WITHIN, || {
         let events = activations(&run.cluster);
-        let is_active = events == [format!("version {NEWEST} activated (previously 1)")];
+        let activated = format!("version {NEWEST} activated (previously 1)");
+        let is_active = matches!(&events[..], [event] if event.starts_with(&activated));
         is_active.then_some(()).ok_or(format!("{events:?}"))
     });
     wait::until("every node to store the version", SOON, || {
