@@ -4,7 +4,8 @@
 logs=$(mktemp -d)
 lanes=()
 export HA_EXPECTED_FAILURES=$logs/expected
-trap 'for lane in "${lanes[@]}"; do kill -- "-$lane" 2>/dev/null; done; rm -rf "$logs"' EXIT
+# Each lane is a process group.
+trap 'kill -- "${lanes[@]/#/-}" 2>/dev/null; rm -rf "$logs"' EXIT
 
 # Runs a command and records its result. A failure does not stop the later steps.
 step() {
