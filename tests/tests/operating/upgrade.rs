@@ -80,7 +80,7 @@ fn three_nodes_upgrade_roll_back_and_upgrade_under_traffic() {
     };
     let plan = Plan {
         release: Some(release),
-        ..Plan::beside_others()
+        ..Plan::default()
     };
     let (old, new) = (plan.agent_program(), agent_program());
     let mut upgrade = Upgrade {
