@@ -14,11 +14,12 @@ fn the_platform_tests_pass() {
     if !is_ready() {
         return;
     }
-    // The proxy's tests have deadlines, which wine misses on a busy machine.
+    // The proxy's tests have deadlines, and wine is several times slower on a busy machine.
     let topology = Topology::new(1, 0, Turn::Alone);
     let windows = Windows::boot(topology.node(1));
     windows.copy(&program("windows"), r"C:\tests\windows.exe");
-    let words = [r"C:\tests\windows.exe", "--test-threads", "2"];
+    // One test's child process would inherit another test's sockets, and keep them open.
+    let words = [r"C:\tests\windows.exe", "--test-threads", "1"];
     let printed = windows.run_for(&words, Duration::from_secs(600)).ok();
     let printed = printed.unwrap_or_else(|why| panic!("{why}"));
     ha_tests::guard::say(&printed);

@@ -62,6 +62,9 @@ pub(crate) fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAdd
     let accepted = listener.accept();
     drop(turn);
     let configured = accepted.and_then(|(stream, peer)| {
+        // A check or an action that inherited the socket would keep the connection open after the
+        // session. The call can fail with a layered provider, which is no reason to refuse a client.
+        let _ = SockRef::from(&stream).set_no_inherit(true);
         reset_on_close(&stream);
         stream.set_nonblocking(true)?;
         stream.set_nodelay(true)?;
