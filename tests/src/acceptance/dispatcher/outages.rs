@@ -18,6 +18,8 @@ use reports::{Alerts, Health, Service, agree, channels};
 const LIMIT: Duration = Duration::from_secs(15);
 /// A report that is still wrong after this time is wrong, not late.
 const NEVER: Duration = Duration::from_secs(45);
+/// A hook can warn briefly during the installation. Its alert must not count as that of a fault.
+const INSTALLATION_ALERTS: Duration = Duration::from_secs(8);
 const NODES: [u8; 3] = [1, 2, 3];
 
 /// Runs the faults whose names contain `filter`. Without a filter, planned maintenance comes first.
@@ -35,6 +37,7 @@ pub fn run(filter: &str) {
     let mut alerts = Alerts::of(Receivers::start(client, dir));
     let text = guide.configuration(&site.cluster) + &channels(client.ip4());
     guide.apply(&site.cluster, &text).expect("the channels");
+    std::thread::sleep(INSTALLATION_ALERTS);
     wait::until("a healthy site", NEVER, || is_healthy(&site));
 
     if filter.is_empty() {
