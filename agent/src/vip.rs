@@ -21,7 +21,7 @@ use ha_trust::store::TrustStore;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -54,6 +54,8 @@ pub struct VipManager {
     /// This node is a server with `vip = "none"`.
     never_owns: bool,
     forwarding: Result<Arc<KernelForwarding>, String>,
+    /// The agent is stopping and has released the virtual IPs. The driver may still renew its lease.
+    is_stopped: Arc<Mutex<bool>>,
 }
 
 /// The role in elections and leases. A server with `vip = "none"` acts as a witness.
@@ -118,6 +120,7 @@ impl VipManager {
             packet,
             with_local_ports: Arc::default(),
             never_owns: mode == VipMode::None && config.role == Role::Server,
+            is_stopped: Arc::default(),
         };
         Ok((manager, events))
     }
@@ -138,9 +141,10 @@ impl VipManager {
         }
     }
 
-    /// Releases the virtual IPs and waits at most `within` for their removal.
+    /// Releases the virtual IPs for good, and waits at most `within` for their removal.
     pub async fn release_and_wait(&self, within: Duration) {
         self.reset_sessions().await;
+        *lock(&self.is_stopped) = true;
         let (done, removed) = tokio::sync::oneshot::channel();
         self.release(
             ReleaseReason::Ended,
@@ -192,8 +196,7 @@ impl VipManager {
         if self.never_owns {
             return Some(NEVER_OWNS_VIP.to_owned());
         }
-        let with_local_ports = self.with_local_ports.lock();
-        if let Some(name) = &*with_local_ports.unwrap_or_else(PoisonError::into_inner)
+        if let Some(name) = &*lock(&self.with_local_ports)
             && self.mode != VipMode::Kernel
         {
             return Some(format!(
@@ -207,6 +210,10 @@ impl VipManager {
     pub fn gate(&self) -> Arc<WatchedGate> {
         self.gate.clone()
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn start_kernel_mode(
@@ -272,8 +279,7 @@ impl Addresses for VipManager {
         self.addresses.configure(vips, intercepts.collect());
         let has_local_ports = |v: &&VirtualIp| v.floating.local_ports != LocalPorts::None;
         let name = virtual_ips.iter().find(has_local_ports).map(|v| &v.name);
-        let with_local_ports = self.with_local_ports.lock();
-        *with_local_ports.unwrap_or_else(PoisonError::into_inner) = name.cloned();
+        *lock(&self.with_local_ports) = name.cloned();
     }
 
     fn taken(&self, virtual_ips: &[VirtualIp]) -> Vec<(String, String)> {
@@ -290,7 +296,11 @@ impl Addresses for VipManager {
     }
 
     fn hold(&self, until: Instant, probe_first: bool) {
-        self.addresses.hold(until, probe_first);
+        // The lock keeps this call from overtaking the final release.
+        let is_stopped = lock(&self.is_stopped);
+        if !*is_stopped {
+            self.addresses.hold(until, probe_first);
+        }
     }
 
     fn release(&self, why: ReleaseReason, done: Box<dyn FnOnce() + Send>) {

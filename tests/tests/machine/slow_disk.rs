@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use ha_tests::cluster::Plan;
+use ha_tests::cluster::{Config, Plan};
 use ha_tests::netns::Topology;
 use ha_tests::scenario::{SOON, Watched, assert_gap};
 use ha_tests::turn::Turn;
-use ha_tests::{disk, require_root};
+use ha_tests::{disk, require_root, wait};
 
 const DELAY: Duration = Duration::from_secs(3);
 
@@ -57,6 +57,38 @@ fn a_slow_disk_on_a_follower_moves_nothing() {
 fn slow_disks_on_all_nodes_move_nothing() {
     require_root!("cc");
     slow(|_| vec![1, 2, 3]);
+}
+
+/// A sole voter has no successor, so it renews its lease while it waits for its last writes.
+#[test]
+fn a_stopping_agent_does_not_take_the_vip_again_during_its_last_writes() {
+    require_root!("cc");
+    let dir = tempfile::tempdir().expect("directory");
+    let library = disk::library(dir.path()).expect("the guard looked for cc");
+    let mut run = Watched::start(Plan {
+        nodes: 1,
+        first_members: 1,
+        config: Config::print(&[1]),
+        agent_env: disk::environment(&library),
+        ..Plan::beside_others()
+    });
+    let machine = run.cluster.machine(1);
+    let _monitor = machine.spawn("monitor", "ip", &["-oneline", "monitor", "address"]);
+    let log = machine.dir().join("monitor.log");
+    let changes = || std::fs::read_to_string(&log).expect("the monitor's output");
+    let vip = format!(" {}/32 ", run.cluster.plan.vip());
+    // The agent refreshes the address's lifetime, which shows that the monitor is listening.
+    wait::until("a refresh of the VIP", SOON, || {
+        changes().contains(&vip).then_some(()).ok_or_else(changes)
+    });
+
+    disk::delay(machine, Duration::from_secs(1));
+    run.cluster.stop_agent(1);
+    assert!(disk::was_hit(run.cluster.machine(1)), "nothing was flushed");
+    let changes = changes();
+    let of_vip = changes.lines().filter(|line| line.contains(&vip));
+    let from_release = of_vip.skip_while(|line| !line.starts_with("Deleted"));
+    assert_eq!(from_release.count(), 1, "{changes}");
 }
 
 fn slow(which: impl Fn(&Watched) -> Vec<u8>) {
