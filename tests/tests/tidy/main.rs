@@ -106,6 +106,25 @@ fn platform_conditions_are_only_in_the_listed_files() {
 }
 
 #[test]
+fn targets_whose_tests_do_not_run_have_none() {
+    // Each test program takes time to link, so `tests/run` builds none for these.
+    let untested = [
+        "agent/version/",
+        "cli/src/main.rs",
+        "simulations/src/main.rs",
+        "tests/kit/",
+        "tests/src/bin/",
+    ];
+    let complaints = sources()
+        .iter()
+        .filter(|(path, _)| untested.iter().any(|start| path.starts_with(start)))
+        .filter(|(_, text)| text.contains("#[cfg(test)]"))
+        .map(|(path, _)| format!("{path} has tests that never run: move them to a library"))
+        .collect();
+    none(complaints);
+}
+
+#[test]
 fn pages_cited_in_the_sources_exist() {
     let mut complaints = Vec::new();
     for (path, text) in sources() {
