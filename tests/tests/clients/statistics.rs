@@ -2,7 +2,8 @@
 
 mod forms;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use ha_tests::netns::Topology;
 use ha_tests::scenario::SOON;
@@ -29,12 +30,28 @@ const OWN: &[&str] = &[
     "idle_per_thr[1]",
 ];
 
-/// Measured columns, which may differ by a factor of two plus this slack. A stall of the machine
-/// reaches only one proxy, so a larger difference is a failed timing assertion.
+/// The durations of sessions in milliseconds, which may differ by a factor of two plus
+/// [`SESSION_SLACK`] and their service's [`Skews`].
+const SESSION_TIMES: &[&str] = &[
+    "qtime",
+    "ctime",
+    "rtime",
+    "ttime",
+    "qtime_max",
+    "ctime_max",
+    "rtime_max",
+    "ttime_max",
+];
+const SESSION_SLACK: Duration = Duration::from_millis(50);
+
+/// For each service, the largest difference that a client measured between the two proxies. A stall
+/// of the machine lengthens a session of only one proxy, and its client sees that too.
+type Skews = BTreeMap<&'static str, Duration>;
+
+/// Other measured columns, which may differ by a factor of two plus this slack.
 const MEASURED: &[(&[&str], i64)] = &[
     // Milliseconds.
-    (&["qtime", "ctime", "rtime", "ttime", "check_duration"], 50),
-    (&["qtime_max", "ctime_max", "rtime_max", "ttime_max"], 50),
+    (&["check_duration"], 50),
     // Seconds.
     (
         &[
@@ -97,7 +114,7 @@ const OF_PROCESS: &[&str] = &[
 /// A field name as HAProxy 2.6 misspells it, and its correct spelling.
 const MISSPELT: [&str; 2] = ["TotalSplicdedBytesOut", "TotalSplicedBytesOut"];
 
-fn is_same(row: &str, column: &str, theirs: &Field, ours: &Field) -> bool {
+fn is_same(row: &str, column: &str, theirs: &Field, ours: &Field, skew: Duration) -> bool {
     if theirs.shape != ours.shape {
         return false;
     }
@@ -109,7 +126,9 @@ fn is_same(row: &str, column: &str, theirs: &Field, ours: &Field) -> bool {
     if of_its_own || theirs.value == ours.value {
         return true;
     }
-    let slack = MEASURED.iter().find(|(all, _)| all.contains(&column));
+    let of_sessions = (SESSION_TIMES, (SESSION_SLACK + skew).as_millis() as i64);
+    let mut measured = MEASURED.iter().chain([&of_sessions]);
+    let slack = measured.find(|(all, _)| all.contains(&column));
     let number = |field: &Field| field.value.parse::<i64>().ok();
     let numbers = number(theirs).zip(number(ours));
     slack
@@ -117,12 +136,15 @@ fn is_same(row: &str, column: &str, theirs: &Field, ours: &Field) -> bool {
         .is_some_and(|((_, slack), (a, b))| a <= 2 * b + slack && b <= 2 * a + slack)
 }
 
-/// Returns the differences in counted columns, and appends those in measured ones to `measured`.
-fn differences(form: &str, [theirs, ours]: [Table; 2], measured: &mut Vec<String>) -> Vec<String> {
+fn differences(form: &str, theirs: &Table, ours: &Table, skews: &Skews) -> Vec<String> {
     let mut found = Vec::new();
     let of_both = theirs.keys().filter(|row| !row.starts_with(THEIR_WEB));
     let rows: BTreeSet<&String> = of_both.chain(ours.keys()).collect();
     for row in rows {
+        let of_row = skews
+            .iter()
+            .filter(|(service, _)| row.contains(&format!("{service}/")));
+        let skew = of_row.map(|(_, skew)| *skew).max().unwrap_or_default();
         let (Some(theirs), Some(ours)) = (theirs.get(row), ours.get(row)) else {
             found.push(format!("{form}: {row} is not in both"));
             continue;
@@ -132,18 +154,9 @@ fn differences(form: &str, [theirs, ours]: [Table; 2], measured: &mut Vec<String
             let (theirs, ours) = (theirs.get(column), ours.get(column));
             let same = theirs
                 .zip(ours)
-                .is_some_and(|(t, o)| is_same(row, column, t, o));
-            let is_measured = MEASURED.iter().any(|(all, _)| all.contains(&&**column))
-                && theirs.zip(ours).is_some_and(|(t, o)| {
-                    t.shape == o.shape && [t, o].iter().all(|f| f.value.parse::<u64>().is_ok())
-                });
+                .is_some_and(|(t, o)| is_same(row, column, t, o, skew));
             if !same {
-                let list = if is_measured {
-                    &mut *measured
-                } else {
-                    &mut found
-                };
-                list.push(format!("{form}: {row} {column}: {theirs:?}, ours {ours:?}"));
+                found.push(format!("{form}: {row} {column}: {theirs:?}, ours {ours:?}"));
             }
         }
     }
@@ -153,13 +166,15 @@ fn differences(form: &str, [theirs, ours]: [Table; 2], measured: &mut Vec<String
 #[test]
 fn figures_are_those_of_haproxy() {
     require_root!("haproxy", "curl");
-    // The figures include durations and rates, which the load of other tests would change.
+    // The figures include rates, which the load of other tests would change.
     let topology = Topology::new(1, 0, Turn::Alone);
     let machine = topology.node(1);
     let servers = Servers::start(machine);
     let both = beside::start(machine);
-    let clients = |service: &'static str, client: fn(&Way)| {
-        for proxy in &both {
+    let mut skews = Skews::new();
+    let mut clients = |service: &'static str, client: fn(&Way)| {
+        let [theirs, ours] = both.each_ref().map(|proxy| {
+            let began = Instant::now();
             while servers.asked.try_recv().is_ok() {}
             client(&Way {
                 machine,
@@ -170,7 +185,10 @@ fn figures_are_those_of_haproxy() {
             // Wait until the session has been counted.
             proxy.until(&format!("to-{service}"), "FRONTEND", "scur", "0");
             proxy.until(service, "BACKEND", "scur", "0");
-        }
+            began.elapsed()
+        });
+        let skew = skews.entry(service).or_default();
+        *skew = theirs.abs_diff(ours).max(*skew);
     };
     let until = |name: &str, server: &str, column: &str, wanted: &str| {
         both.iter()
@@ -197,22 +215,21 @@ fn figures_are_those_of_haproxy() {
     until("watched", "s2", "status", "UP");
     clients("weak", |way| ask(way, "last\n"));
     let look = || {
-        let (mut found, mut measured) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
         for (command, read) in forms::COMMANDS {
             let said = |proxy: &Proxy| proxy.told(command).replace(MISSPELT[0], MISSPELT[1]);
-            let tables = both.each_ref().map(|proxy| read(&said(proxy)));
-            found.extend(differences(command, tables, &mut measured));
+            let [theirs, ours] = both.each_ref().map(|proxy| read(&said(proxy)));
+            found.extend(differences(command, &theirs, &ours, &skews));
         }
         for (target, read) in forms::TARGETS {
-            let tables = both.each_ref().map(|p| read(&p.page(machine, target)));
-            found.extend(differences(target, tables, &mut measured));
+            let [theirs, ours] = both.each_ref().map(|p| read(&p.page(machine, target)));
+            found.extend(differences(target, &theirs, &ours, &skews));
         }
         match found.len() {
-            0 => Ok(measured),
+            0 => Ok(()),
             n => Err(format!("{n} differ:\n{}", found.join("\n"))),
         }
     };
     // HAProxy briefly shows checks in progress, so retry.
-    let measured = wait::until("all counted figures to be the same", SOON, look);
-    ha_tests::assert_timing!(Latency, measured.is_empty(), "{}", measured.join("\n"));
+    wait::until("all figures to be the same", SOON, look);
 }
