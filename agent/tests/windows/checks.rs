@@ -28,7 +28,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 /// Makes the test program run only [`helper`]. The role follows as a filter that matches no test.
 const HELPER: [&str; 4] = ["--ignored", "--exact", "--nocapture", "checks::helper"];
 
-fn helper_command(role: &str) -> Vec<String> {
+pub fn helper_command(role: &str) -> Vec<String> {
     let program = std::env::current_exe().unwrap().display().to_string();
     let arguments = HELPER.into_iter().chain([role]).map(str::to_owned);
     [program].into_iter().chain(arguments).collect()
@@ -43,6 +43,7 @@ fn helper() {
         Some(("service", _)) => run_as_service(),
         Some(("bytes", hex)) => write(&from_hex(hex)),
         Some(("exit", code)) => std::process::exit(code.parse().unwrap()),
+        Some(("sleep", _)) => sleep(WITHIN * 2),
         Some(("parent", address)) => {
             let child = helper_command(&format!("child={address}"));
             Command::new(&child[0]).args(&child[1..]).status().unwrap();

@@ -140,6 +140,20 @@ async fn the_client_gets_its_fin_only_after_the_job_is_delivered() {
     }
 }
 
+/// Checks and actions start programs while sessions are open.
+#[tokio::test]
+async fn a_child_process_does_not_keep_a_session_open() {
+    let (_lab, mut client, server) = plain_session().await;
+    let own_socket = socket2::SockRef::from(&server);
+    own_socket.set_no_inherit(true).unwrap();
+    let words = crate::checks::helper_command("sleep=");
+    let mut command = tokio::process::Command::new(&words[0]);
+    command.args(&words[1..]).kill_on_drop(true);
+    let _child = command.stdout(std::process::Stdio::null()).spawn().unwrap();
+    reset(server);
+    expect_reset(&mut client).await;
+}
+
 #[tokio::test]
 async fn the_client_is_reset_if_the_server_drops_a_queued_job() {
     let (lab, mut client, server) = undelivered_job(SocketAddr::new(own_address(), 0)).await;
