@@ -72,14 +72,26 @@ impl Verdict {
     }
 }
 
-/// Parses the output of `cargo test`. A test that passed on a retry counts as passed.
+/// Reads a test's path and result from a line such as `PASS [ 1.2s] (3/9) crate::program path`.
+fn nextest_result(line: &str) -> Option<(&str, &str)> {
+    let (before, after) = line.split_once(" [")?;
+    let result = match before.rsplit(' ').next()? {
+        "PASS" => "ok",
+        "FAIL" | "TIMEOUT" => "FAILED",
+        _ => return None,
+    };
+    Some((after.trim_end().rsplit(' ').next()?, result))
+}
+
+/// Parses the output of `cargo test` and of nextest. A test that passed on a retry counts as passed.
 pub fn tested(printed: &str) -> Vec<Look> {
     let mut ran = BTreeMap::new();
     for line in printed.lines() {
         // Lines may start with a timestamp.
         let said = line
             .split_once("test ")
-            .and_then(|(_, l)| l.split_once(" ... "));
+            .and_then(|(_, l)| l.split_once(" ... "))
+            .or_else(|| nextest_result(line));
         match said.map(|(path, how)| (path, how.trim())) {
             Some((path, "ok")) => ran.insert(path, Ok("passed".to_owned())),
             Some((path, "FAILED")) => ran.insert(path, Err("failed".to_owned())),
@@ -166,5 +178,15 @@ mod tests {
         for (requirement, looks, wanted) in rows {
             assert_eq!(judge(&requirement, &looks), wanted, "{looks:?}");
         }
+    }
+
+    #[test]
+    fn results_of_nextest_are_read_and_a_skip_is_no_result() {
+        let printed = "        PASS [   5.498s] (1/3) ha-tests::operating backup::passes
+        FAIL [  38.055s] (2/3) ha-tests::machine scripts::fails
+        SKIP [   0.010s] (3/3) ha-tests::wine site::skips";
+        let looks = tested(printed);
+        let results: Vec<_> = looks.iter().map(|l| (&*l.name, l.saw.is_ok())).collect();
+        assert_eq!(results, [("fails", false), ("passes", true)]);
     }
 }

@@ -9,7 +9,7 @@ use ha_tests::guard;
 const USAGE: &str = "usage: acceptance [--site dispatcher|blueprint|imagenow] [--tested FILE] [--breach ID] [--output table|json]
 
 Needs root (network namespaces), nginx, openssl, curl, dnsmasq and dig; a few minutes. With --breach the site of that requirement is built
-with a fault, which must turn exactly that row red. FILE is what `cargo test --workspace` printed: rows that are shown by
+with a fault, which must turn exactly that row red. FILE is what `tests/run --all` printed: rows that are shown by
 tests are judged by it, else they are only named.
 Ends with 1 when a row fails, or a breach is not seen or turns other rows red too.";
 
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
         None => Vec::new(),
         Some((Ok(printed), _)) => tested(&String::from_utf8_lossy(&printed)),
         Some((Err(error), file)) => {
-            eprintln!("--tested {file}: {error}; it is what `cargo test --workspace` printed");
+            eprintln!("--tested {file}: {error}; it is what `tests/run --all` printed");
             return ExitCode::from(2);
         }
     };
