@@ -83,6 +83,9 @@ pub(crate) async fn accept_loop(
                 shared.probes.note_backlog((shared.clock.now)());
             }
             let place = place(&worker, kind).await;
+            // Another thread may have taken the spare descriptor. If sessions got the last free
+            // ones, further clients would wait in the backlog instead of being reset.
+            worker.reserve.borrow_mut().refill();
             match sys::accept(&listener) {
                 Ok((stream, client)) => {
                     admit_socket(&worker, stream, client, kind, place, delays_acks);

@@ -231,8 +231,48 @@ async fn lab_with_few_descriptors() -> Lab {
 async fn without_file_descriptors_it_sheds_and_recovers() {
     let server_at = echo_server("a").await;
     let at = free_address().await;
-    let mut child = child("the_child_with_few_file_descriptors", server_at, at);
+    let child = child("the_child_with_few_file_descriptors", server_at, at);
     until("the child listens", || is_listening(at)).await;
+    assert_sheds_and_recovers(child, at).await;
+}
+
+/// A worker loses its spare descriptor if another thread takes it during a reset.
+#[tokio::test]
+async fn a_proxy_that_lost_its_spare_descriptors_still_sheds() {
+    // A session takes two descriptors, so one of these limits leaves none over.
+    for limit in [99, 100] {
+        let server_at = echo_server("a").await;
+        let at = free_address().await;
+        let child = child("the_child_with_few_file_descriptors", server_at, at);
+        until("the child listens", || is_listening(at)).await;
+        let spares = || {
+            let file = |fd| std::fs::read_link(format!("/proc/{}/fd/{fd}", child.id())).ok();
+            let files = (3..100).filter_map(file);
+            files.filter(|file| file == "/dev/null").count()
+        };
+        until("both workers have a spare", || spares() >= 2).await;
+        let before = spares();
+        limit_descriptors(&child, 3);
+        let waiting = connect(at).await;
+        until("both workers have lost it", || spares() == before - 2).await;
+        limit_descriptors(&child, limit);
+        drop(waiting);
+        assert_sheds_and_recovers(child, at).await;
+    }
+}
+
+fn limit_descriptors(child: &Child, to: u64) {
+    let limit = libc::rlimit {
+        rlim_cur: to,
+        rlim_max: 100,
+    };
+    let (pid, old) = (child.id() as libc::pid_t, std::ptr::null_mut());
+    // SAFETY: `limit` is a valid rlimit, and the old one is not requested.
+    let result = unsafe { libc::prlimit(pid, libc::RLIMIT_NOFILE, &raw const limit, old) };
+    assert_eq!(result, 0);
+}
+
+async fn assert_sheds_and_recovers(mut child: Child, at: SocketAddr) {
     let mut served = Vec::new();
     let mut reset = 0;
     for _ in 0..120 {
@@ -261,7 +301,7 @@ async fn without_file_descriptors_it_sheds_and_recovers() {
 }
 
 #[tokio::test]
-#[ignore = "runs as the child of the test above"]
+#[ignore = "runs as the child of the tests above"]
 async fn the_child_with_few_file_descriptors() {
     let mut lab = lab_with_few_descriptors().await;
     lab.event("shedding", |e| matches!(e, ProxyEvent::Shedding { .. }))
