@@ -42,6 +42,7 @@ mod probe_state;
 mod recent_clients;
 mod records;
 mod refusals;
+mod reserves;
 mod run;
 mod settings;
 mod shared;
@@ -173,6 +174,7 @@ impl Proxy {
             flows_max: sessions_max.div_ceil(FLOWS_SHARE),
             pipes_open: Arc::default(),
             pipes_max: limits.pipes,
+            reserves: reserves::Reserves::open(workers),
             tables: (0..workers).map(|_| Arc::default()).collect(),
             last_ticks: (0..workers).map(|_| Default::default()).collect(),
         });

@@ -5,6 +5,7 @@ use super::events::EventSender;
 use super::gate::WatchedGate;
 use super::probe_state::Probes;
 use super::recent_clients::RecentClients;
+use super::reserves::Reserves;
 use super::settings::Clock;
 use super::stats::Stats;
 use super::table::Table;
@@ -31,6 +32,7 @@ pub(super) struct Shared {
     pub(super) flows_max: u64,
     pub(super) pipes_open: Arc<AtomicUsize>,
     pub(super) pipes_max: usize,
+    pub(super) reserves: Reserves,
     pub(super) tables: Vec<Arc<Table>>,
     /// When each worker's loop last ran, in nanoseconds of boot time.
     pub(super) last_ticks: Vec<AtomicU64>,

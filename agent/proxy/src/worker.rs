@@ -7,7 +7,6 @@ use super::shared::Shared;
 use super::stats::RouteStats;
 use super::sweep::Sweep;
 use super::table::Table;
-use crate::platform::sockets::ReserveFd;
 use crate::platform::splice::Pipes;
 use crate::tcp::stream::Accepted;
 use ha_core::base::hash::mix;
@@ -44,7 +43,6 @@ pub(super) struct Worker {
     pub(super) sweep: Sweep,
     pub(super) buffer: RefCell<Box<[u8]>>,
     pub(super) pipes: Pipes,
-    pub(super) reserve: RefCell<ReserveFd>,
     /// Fires when servers or frontends have changed.
     pub(super) routes_changed: Notify,
     /// Fires when an idle worker gets a session.
@@ -73,15 +71,12 @@ impl Worker {
     ) -> Rc<Worker> {
         let first = view.borrow_and_update().clone();
         let stats = Rc::new(shared.stats.of_routes(&first.routes));
-        let mut reserve = ReserveFd::default();
-        reserve.refill();
         Rc::new(Worker {
             index,
             table: shared.tables[index].clone(),
             sweep: Sweep::default(),
             buffer: RefCell::new(vec![0; BUFFER].into_boxed_slice()),
             pipes: Pipes::new(shared.pipes_open.clone(), shared.pipes_max),
-            reserve: RefCell::new(reserve),
             routes_changed: Notify::new(),
             first_session: Notify::new(),
             journal,

@@ -83,9 +83,7 @@ pub(crate) async fn accept_loop(
                 shared.probes.note_backlog((shared.clock.now)());
             }
             let place = place(&worker, kind).await;
-            // Another thread may have taken the spare descriptor. If sessions got the last free
-            // ones, further clients would wait in the backlog instead of being reset.
-            worker.reserve.borrow_mut().refill();
+            worker.shared.reserves.refill(worker.index);
             match sys::accept(&listener) {
                 Ok((stream, client)) => {
                     admit_socket(&worker, stream, client, kind, place, delays_acks);
@@ -291,8 +289,7 @@ fn answer_self_check(worker: &Worker, mut stream: TcpStream) {
 /// Resets the next connection for lack of descriptors, or pauses. Returns `None` if no connection
 /// is waiting.
 async fn shed_one(worker: &Worker, listener: &TcpListener) -> Option<()> {
-    let spent = worker.reserve.borrow_mut().spend(listener);
-    match spent {
+    match worker.shared.reserves.spend(worker.index, listener) {
         ReserveOutcome::Reset => worker
             .shared
             .report
