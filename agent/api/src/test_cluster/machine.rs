@@ -2,7 +2,7 @@
 
 use crate::data_plane::DataPlane;
 use crate::lock;
-use ha_core::base::id::ServerId;
+use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::model::check::{CheckResult, Probe};
 use ha_core::model::{Member, VirtualIp};
@@ -14,6 +14,7 @@ use ha_node::environment::{
 use ha_node::log_store::memory::MemoryStore;
 use ha_transport::channels::{PeerChannels, SharedPeers};
 use ha_trust::store::TrustStore;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
@@ -51,14 +52,22 @@ impl Clock for PausedClock {
     }
 }
 
+thread_local! {
+    /// The machine that has the VIP, and when its fence stops it from answering.
+    static LEASE: Cell<Option<(NodeId, Instant)>> = const { Cell::new(None) };
+}
+
+fn vip_owner() -> Option<NodeId> {
+    let (owner, until) = LEASE.get()?;
+    (PausedClock.now() < until).then_some(owner)
+}
+
 pub struct Machine {
     pub member: Member,
     dir: tempfile::TempDir,
     log: Arc<MemoryStore>,
     trust: OnceLock<Arc<TrustStore>>,
     tasks: Mutex<JoinSet<()>>,
-    /// When the fence stops the machine from answering for the VIP.
-    vip_until: Mutex<Instant>,
     /// The servers whose health checks fail.
     failing: Mutex<BTreeSet<IpAddr>>,
 }
@@ -71,7 +80,6 @@ impl Machine {
             log: Arc::default(),
             trust: OnceLock::new(),
             tasks: Mutex::default(),
-            vip_until: Mutex::new(Instant::ZERO),
             failing: Mutex::default(),
         })
     }
@@ -115,7 +123,7 @@ impl Machine {
     }
 
     pub fn answers_for_vip(&self) -> bool {
-        PausedClock.now() < *lock(&self.vip_until)
+        vip_owner() == Some(self.member.id)
     }
 }
 
@@ -138,12 +146,15 @@ impl Prober for Machine {
 impl Addresses for Machine {
     fn configure(&self, _: &[VirtualIp], _: &[InterceptedPorts]) {}
 
+    /// Fails the test if another machine still answers for the VIP.
     fn hold(&self, until: Instant, _: bool) {
-        *lock(&self.vip_until) = until;
+        let me = self.member.id;
+        assert_eq!(vip_owner().unwrap_or(me), me, "two nodes own the VIP");
+        LEASE.set(Some((me, until)));
     }
 
     fn release(&self, _: ReleaseReason, done: Box<dyn FnOnce() + Send>) {
-        *lock(&self.vip_until) = Instant::ZERO;
+        LEASE.set(LEASE.get().filter(|(owner, _)| *owner != self.member.id));
         done();
     }
 
