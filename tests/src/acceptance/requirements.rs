@@ -74,10 +74,13 @@ impl Verdict {
 
 /// Reads a test's path and result from a line such as `PASS [ 1.2s] (3/9) crate::program path`.
 fn nextest_result(line: &str) -> Option<(&str, &str)> {
-    let (before, after) = line.split_once(" [")?;
-    let result = match before.rsplit(' ').next()? {
-        "PASS" => "ok",
-        "FAIL" | "TIMEOUT" => "FAILED",
+    let (status, after) = line.split_once(" [")?;
+    let is_failure = |word: &str| {
+        ["FAIL", "XFAIL", "TIMEOUT", "ABORT"].contains(&word) || word.starts_with("SIG")
+    };
+    let result = match status.rsplit(' ').next()? {
+        _ if status.split(' ').any(is_failure) => "FAILED",
+        "PASS" | "LEAK" => "ok",
         _ => return None,
     };
     Some((after.trim_end().rsplit(' ').next()?, result))
@@ -182,11 +185,16 @@ mod tests {
 
     #[test]
     fn results_of_nextest_are_read_and_a_skip_is_no_result() {
-        let printed = "        PASS [   5.498s] (1/3) ha-tests::operating backup::passes
-        FAIL [  38.055s] (2/3) ha-tests::machine scripts::fails
-        SKIP [   0.010s] (3/3) ha-tests::wine site::skips";
+        let printed = "        PASS [   5.498s] (1/6) ha-tests::operating backup::passes
+        FAIL [  38.055s] (2/6) ha-tests::machine scripts::fails
+     SIGABRT [   1.000s] (3/6) ha-tests::machine scripts::is_aborted
+        LEAK [   1.000s] (4/6) ha-tests::machine scripts::leaks
+ FAIL + LEAK [   1.000s] (5/6) ha-tests::machine scripts::leaks_and_fails
+        SKIP [   0.010s] (6/6) ha-tests::wine site::skips";
         let looks = tested(printed);
         let results: Vec<_> = looks.iter().map(|l| (&*l.name, l.saw.is_ok())).collect();
-        assert_eq!(results, [("fails", false), ("passes", true)]);
+        let failed = ["fails", "is_aborted", "leaks_and_fails"].map(|name| (name, false));
+        assert_eq!(results[..3], failed);
+        assert_eq!(results[3..], [("passes", true), ("leaks", true)]);
     }
 }

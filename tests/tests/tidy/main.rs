@@ -118,7 +118,7 @@ fn targets_whose_tests_do_not_run_have_none() {
     let complaints = sources()
         .iter()
         .filter(|(path, _)| untested.iter().any(|start| path.starts_with(start)))
-        .filter(|(_, text)| text.contains("#[cfg(test)]"))
+        .filter(|(_, text)| text.contains("#[test]") || text.contains("#[tokio::test"))
         .map(|(path, _)| format!("{path} has tests that never run: move them to a library"))
         .collect();
     none(complaints);
