@@ -47,7 +47,10 @@ fn an_smb_upload_and_a_cups_job_finish_across_the_death_of_the_vip_owner() {
     let shape = format!("tc qdisc add dev eth0 root tbf rate {RATE} burst 128k latency 50ms");
     sh(machine, &shape);
 
+    // The uploads are no sign of an owner, so the observer sees node 1 only if it is asked.
     let observer = cluster.observe();
+    assert_eq!(cluster.topology().who_answers(vip, SOON), [1]);
+    let _asking = cluster.topology().keep_asking(vip);
     let put = format!("{smbclient} 'put {} upload'", file.display());
     let mut clients = [
         machine.spawn("smbclient", "sh", &["-c", &put]),
