@@ -110,9 +110,7 @@ pub(super) async fn check(context: &PreflightContext<'_>) -> Vec<(&'static str, 
             }
         }
     }
-    rounds.sort();
-    let round = rounds[rounds.len() / 2];
-    let mut outcomes = vec![(MEMBER, round_trip(address, round))];
+    let mut outcomes = vec![(MEMBER, round_trip(address, &mut rounds))];
     if let Some((reply, here)) = last {
         outcomes.push(("skew", skew(reply.wall_ms.abs_diff(here))));
         outcomes.push(("version", version(&reply.version)));
@@ -164,9 +162,12 @@ async fn ask(
     }
 }
 
-fn round_trip(address: &str, round: Duration) -> CheckOutcome {
+fn round_trip(address: &str, rounds: &mut [Duration]) -> CheckOutcome {
+    rounds.sort();
+    let round = rounds[rounds.len() / 2];
     let found = format!("{address} answers in {:.1} ms", round.as_secs_f64() * 1e3);
-    if round >= ROUND_TRIP_MAX {
+    // A busy machine delays some answers, whereas a slow network delays all of them.
+    if rounds[0] >= ROUND_TRIP_MAX {
         CheckOutcome::failed(
             found,
             format!("the round-trip time between members must be below {ROUND_TRIP_MAX:?}"),
@@ -238,10 +239,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_busy_machine_on_a_fast_network_is_warned_and_not_refused() {
+        let mut rounds = [130, 103, 4, 250, 101].map(Duration::from_millis);
+        assert_eq!(round_trip("m:1", &mut rounds).0, Verdict::Warning);
+    }
+
+    #[test]
     fn latency_skew_and_version_are_assessed() {
         let ms = Duration::from_millis;
         assert_eq!(
-            [ms(1), ms(20), ms(100)].map(|round| round_trip("m:1", round).0),
+            [ms(1), ms(20), ms(100)].map(|round| round_trip("m:1", &mut [round]).0),
             [Verdict::Ok, Verdict::Warning, Verdict::Failed]
         );
         assert_eq!(
