@@ -221,9 +221,15 @@ fn resume_memory_snapshot(block_peer_port: bool) {
     cluster.freeze(1);
     set_forwarding(&cluster, 1, false);
     let twin = start_copy(&cluster, 1, &cluster.data(1));
-    wait::until("the twin to serve", SOON, || held_by(&cluster, &[SPARE]));
+    // A twin that is elected before it has installed its rules hands over by itself.
+    wait::until("the twin or its successor to serve", SOON, || {
+        held_by(&cluster, &[SPARE]).or_else(|_| held_by(&cluster, &[2]))
+    });
     wait::until("the twin to hand over", SOON, || {
-        cluster.cli_at(SPARE, &["move-leader", "node-2"], SOON).ok()
+        held_by(&cluster, &[2]).or_else(|_| {
+            let moved = cluster.cli_at(SPARE, &["move-leader", "node-2"], SOON);
+            moved.ok().map(drop)
+        })
     });
     drop(twin);
     if block_peer_port {

@@ -1,6 +1,6 @@
 //! The Raft log keeps acknowledged writes after a kill. A damaged or foreign log is refused.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ha_tests::site::Site;
 use ha_tests::{process, sys, wait};
@@ -17,14 +17,20 @@ fn what_was_acknowledged_survives_kills_in_the_middle_of_writing() {
         15
     };
     let mut site = Site::start();
-    let (mut given, mut acknowledged) = (0_u32, 0);
+    let mut given = 0_u32;
     let (mut told, mut late) = (0_u32, 0_u32);
     for round in 1..=rounds {
-        // A fixed sequence spreads the kills over the stages of a write.
-        let (pid, kill_after) = (
-            site.agent.pid(),
-            Duration::from_millis(5 + u64::from(round) * 37 % 160),
-        );
+        // The first write of a round completes, and shows how long a write takes on this machine.
+        let took = wait::until("a write", BOUND, || {
+            let began = Instant::now();
+            given += 1;
+            let took = write(&site, given).then(|| began.elapsed());
+            took.ok_or_else(|| site.agent.tail())
+        });
+        let mut acknowledged = given;
+        told += 1;
+        // A fixed sequence spreads the kills over the stages of the next three writes.
+        let (pid, kill_after) = (site.agent.pid(), took * (5 + round * 37 % 160) / 55);
         let killer = std::thread::spawn(move || {
             std::thread::sleep(kill_after);
             let _ = sys::signal(pid, libc::SIGKILL);
@@ -54,10 +60,6 @@ fn what_was_acknowledged_survives_kills_in_the_middle_of_writing() {
             println!("{round}/{rounds} kills, {told} writes acknowledged");
         }
     }
-    assert!(
-        told > rounds / 3,
-        "hardly anything was written: {told} in {rounds} rounds"
-    );
     println!(
         "{rounds} kills, {told} of {given} writes acknowledged, none of them lost; {late} more were there"
     );

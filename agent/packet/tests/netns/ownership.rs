@@ -142,8 +142,9 @@ fn a_connection_survives_carrier_loss_and_a_new_mac_and_a_new_adapter_is_opened(
     lab.sh("a", "ip link del eth0");
     a.wait_for_obstacle(Some("no interface"));
     lab.plug_in("a", 1);
-    (&stream).write_all(b"x").unwrap();
-    let error = (&stream).read(&mut [0]).unwrap_err();
+    // The reset may arrive before the write.
+    let written = (&stream).write_all(b"x");
+    let error = written.and_then(|()| (&stream).read(&mut [0])).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     echo_stream(&lab.connect("c", VIP, 7).unwrap(), 1000);
 }
