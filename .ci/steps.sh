@@ -7,6 +7,10 @@ export HA_EXPECTED_FAILURES=$logs/expected
 # Each lane is a process group.
 trap 'kill -- "${lanes[@]/#/-}" 2>/dev/null; rm -rf "$logs"' EXIT
 
+# The seconds for which the hypervisor has withheld the processors since boot.
+stolen() { awk -v ticks="$(getconf CLK_TCK)" '$1 == "cpu" { print int($9 / ticks) }' /proc/stat; }
+stolen_before=$(stolen)
+
 # Runs a command and records its result. A failure does not stop the later steps.
 step() {
     local result=ok wall user system TIMEFORMAT='%0R %0U %0S' times=$logs/time.$BASHPID
@@ -45,7 +49,9 @@ finish_lanes() {
 
 # Prints the table, and fails if a step has failed.
 finish() {
-    printf '\n== results after %d s\nresult wall/s  cpu/s  step\n' "$SECONDS"
+    printf '\n== results after %d s; the hypervisor withheld %d s of processor time\n' \
+        "$SECONDS" $(($(stolen) - stolen_before))
+    echo 'result wall/s  cpu/s  step'
     cat "$logs/results"
     cat "$HA_EXPECTED_FAILURES" 2>/dev/null
     ! grep -q '^FAILED' "$logs/results"
