@@ -174,7 +174,7 @@ impl Proxy {
             flows_max: sessions_max.div_ceil(FLOWS_SHARE),
             pipes_open: Arc::default(),
             pipes_max: limits.pipes,
-            reserves: reserves::Reserves::open(workers),
+            reserves: reserves::Reserves::open(),
             tables: (0..workers).map(|_| Arc::default()).collect(),
             last_ticks: (0..workers).map(|_| Default::default()).collect(),
         });

@@ -2,37 +2,52 @@
 
 use crate::platform::sockets::{ReserveFd, ReserveOutcome};
 use std::net::TcpListener;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// One spare for each worker. Using a spare frees it for a moment, in which another thread can take
-/// it. If that happens to all of them, clients wait in the backlog until a session ends.
-pub(crate) struct Reserves(Vec<Mutex<ReserveFd>>);
+/// Using a spare frees it for a moment, in which another thread can take it. If that happens to all
+/// of them, clients wait in the backlog until a descriptor is closed.
+const SPARES: usize = 4;
+
+/// All workers share the spares, because each may have a listener of its own.
+#[derive(Default)]
+pub(crate) struct Reserves {
+    spares: Mutex<[ReserveFd; SPARES]>,
+    /// False from before a spare is freed until all are open again.
+    is_full: AtomicBool,
+}
 
 impl Reserves {
-    pub(crate) fn open(workers: usize) -> Reserves {
-        let reserves = Reserves((0..workers).map(|_| Mutex::default()).collect());
-        (0..workers).for_each(|worker| reserves.refill(worker));
+    pub(crate) fn open() -> Reserves {
+        let reserves = Reserves::default();
+        reserves.refill();
         reserves
     }
 
-    /// Reopens a worker's spare if it was lost. Call it before each accept, so that sessions do not
-    /// take the last descriptors.
-    pub(crate) fn refill(&self, worker: usize) {
-        self.of(worker).refill();
+    /// Reopens missing spares, and returns false if no descriptor is left for one. A connection
+    /// that was just accepted may then have the place of a spare, and must not become a session.
+    pub(crate) fn refill(&self) -> bool {
+        if self.is_full.load(SeqCst) {
+            return true;
+        }
+        let mut spares = self.lock();
+        let is_full = spares.iter_mut().all(ReserveFd::refill);
+        self.is_full.store(is_full, SeqCst);
+        is_full
     }
 
-    /// Accepts and resets one connection, with the worker's own spare or else with another's.
-    pub(crate) fn spend(&self, worker: usize, listener: &TcpListener) -> ReserveOutcome {
-        (worker..self.0.len())
-            .chain(0..worker)
-            .map(|owner| self.of(owner).spend(listener))
+    /// Uses a spare to accept one connection and reset it.
+    pub(crate) fn spend(&self, listener: &TcpListener) -> ReserveOutcome {
+        let mut spares = self.lock();
+        self.is_full.store(false, SeqCst);
+        let mut outcomes = spares.iter_mut().map(|spare| spare.spend(listener));
+        outcomes
             .find(|outcome| !matches!(outcome, ReserveOutcome::NoReserve))
             .unwrap_or(ReserveOutcome::NoReserve)
     }
 
-    fn of(&self, worker: usize) -> MutexGuard<'_, ReserveFd> {
-        let reserve = self.0[worker].lock();
-        reserve.unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, [ReserveFd; SPARES]> {
+        self.spares.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -40,14 +55,12 @@ impl Reserves {
 mod tests {
     use super::*;
 
-    /// With interception, each worker has a listener that no other worker accepts from.
     #[test]
-    fn a_worker_without_a_spare_uses_that_of_another() {
+    fn a_client_is_reset_although_one_spare_is_lost() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let reserves = Reserves::open(2);
-        *reserves.of(1) = ReserveFd::default();
-        let outcome = reserves.spend(1, &listener);
-        assert!(matches!(outcome, ReserveOutcome::Reset));
+        let reserves = Reserves::open();
+        reserves.lock()[0] = ReserveFd::default();
+        assert!(matches!(reserves.spend(&listener), ReserveOutcome::Reset));
     }
 }

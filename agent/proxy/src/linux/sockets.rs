@@ -244,11 +244,15 @@ pub(crate) enum ReserveOutcome {
 pub(crate) struct ReserveFd(Option<File>);
 
 impl ReserveFd {
-    /// Reopens the spare descriptor if possible.
-    pub(crate) fn refill(&mut self) {
+    /// Reopens the spare descriptor if possible. Returns false if no descriptor is left for it.
+    pub(crate) fn refill(&mut self) -> bool {
         if self.0.is_none() {
-            self.0 = File::open("/dev/null").ok();
+            match File::open("/dev/null") {
+                Ok(file) => self.0 = Some(file),
+                Err(error) => return !is_out_of_resources(&error),
+            }
         }
+        true
     }
 
     /// Uses the spare descriptor to accept one connection and reset it.

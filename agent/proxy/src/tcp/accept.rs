@@ -83,8 +83,12 @@ pub(crate) async fn accept_loop(
                 shared.probes.note_backlog((shared.clock.now)());
             }
             let place = place(&worker, kind).await;
-            worker.shared.reserves.refill(worker.index);
             match sys::accept(&listener) {
+                Ok((stream, _)) if !worker.shared.reserves.refill() => {
+                    drop(stream);
+                    worker.shared.reserves.refill();
+                    note_shed(&worker);
+                }
                 Ok((stream, client)) => {
                     admit_socket(&worker, stream, client, kind, place, delays_acks);
                 }
@@ -289,13 +293,15 @@ fn answer_self_check(worker: &Worker, mut stream: TcpStream) {
 /// Resets the next connection for lack of descriptors, or pauses. Returns `None` if no connection
 /// is waiting.
 async fn shed_one(worker: &Worker, listener: &TcpListener) -> Option<()> {
-    match worker.shared.reserves.spend(worker.index, listener) {
-        ReserveOutcome::Reset => worker
-            .shared
-            .report
-            .note_shed(worker.shared.stats.sessions.load(Relaxed)),
+    match worker.shared.reserves.spend(listener) {
+        ReserveOutcome::Reset => note_shed(worker),
         ReserveOutcome::BacklogEmpty => return None,
         ReserveOutcome::NoReserve => tokio::time::sleep(ERROR_PAUSE).await,
     }
     Some(())
+}
+
+fn note_shed(worker: &Worker) {
+    let shared = &worker.shared;
+    shared.report.note_shed(shared.stats.sessions.load(Relaxed));
 }

@@ -187,7 +187,9 @@ pub(crate) enum ReserveOutcome {
 pub(crate) struct ReserveFd(());
 
 impl ReserveFd {
-    pub(crate) const fn refill(&mut self) {}
+    pub(crate) const fn refill(&mut self) -> bool {
+        true
+    }
 
     /// Tries to accept one connection and reset it.
     pub(crate) fn spend(&mut self, listener: &TcpListener) -> ReserveOutcome {

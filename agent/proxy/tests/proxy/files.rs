@@ -236,7 +236,7 @@ async fn without_file_descriptors_it_sheds_and_recovers() {
     assert_sheds_and_recovers(child, at).await;
 }
 
-/// A worker loses its spare descriptor if another thread takes it during a reset.
+/// The proxy loses a spare descriptor if another thread takes it during a reset.
 #[tokio::test]
 async fn a_proxy_that_lost_its_spare_descriptors_still_sheds() {
     // A session takes two descriptors, so one of these limits leaves none over.
@@ -250,11 +250,10 @@ async fn a_proxy_that_lost_its_spare_descriptors_still_sheds() {
             let files = (3..100).filter_map(file);
             files.filter(|file| file == "/dev/null").count()
         };
-        until("both workers have a spare", || spares() >= 2).await;
         let before = spares();
         limit_descriptors(&child, 3);
         let waiting = connect(at).await;
-        until("both workers have lost it", || spares() == before - 2).await;
+        until("the four spares are lost", || spares() + 4 == before).await;
         limit_descriptors(&child, limit);
         drop(waiting);
         assert_sheds_and_recovers(child, at).await;
@@ -275,7 +274,9 @@ fn limit_descriptors(child: &Child, to: u64) {
 async fn assert_sheds_and_recovers(mut child: Child, at: SocketAddr) {
     let mut served = Vec::new();
     let mut reset = 0;
-    for _ in 0..120 {
+    // Each reset frees a spare descriptor for a moment, and the other worker may take it.
+    let began = std::time::Instant::now();
+    for _ in (0..5000).take_while(|n| *n < 120 || began.elapsed() < Duration::from_secs(2)) {
         let client = async {
             let mut client = TcpStream::connect(at).await?;
             client.read_u8().await.map(|_| client)
