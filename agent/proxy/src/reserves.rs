@@ -1,7 +1,7 @@
 //! The spare file descriptors with which the workers reset clients once no others are left.
 
 use crate::platform::sockets::{ReserveFd, ReserveOutcome};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -36,14 +36,20 @@ impl Reserves {
         is_full
     }
 
-    /// Uses a spare to accept one connection and reset it.
-    pub(crate) fn spend(&self, listener: &TcpListener) -> ReserveOutcome {
+    /// Uses one spare to accept a connection, which `close` gets.
+    pub(crate) fn spend(
+        &self,
+        listener: &TcpListener,
+        close: impl FnOnce(TcpStream),
+    ) -> ReserveOutcome {
         let mut spares = self.lock();
         self.is_full.store(false, SeqCst);
-        let mut outcomes = spares.iter_mut().map(|spare| spare.spend(listener));
-        outcomes
-            .find(|outcome| !matches!(outcome, ReserveOutcome::NoReserve))
-            .unwrap_or(ReserveOutcome::NoReserve)
+        let open = spares
+            .iter_mut()
+            .find_map(|spare| spare.refill().then_some(spare));
+        open.map_or(ReserveOutcome::NoReserve, |spare| {
+            spare.spend(listener, close)
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, [ReserveFd; SPARES]> {
@@ -58,9 +64,12 @@ mod tests {
     #[test]
     fn a_client_is_reset_although_one_spare_is_lost() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let reserves = Reserves::open();
         reserves.lock()[0] = ReserveFd::default();
-        assert!(matches!(reserves.spend(&listener), ReserveOutcome::Reset));
+        assert!(matches!(
+            reserves.spend(&listener, drop),
+            ReserveOutcome::Reset
+        ));
     }
 }

@@ -255,19 +255,23 @@ impl ReserveFd {
         true
     }
 
-    /// Uses the spare descriptor to accept one connection and reset it.
-    pub(crate) fn spend(&mut self, listener: &TcpListener) -> ReserveOutcome {
+    /// Uses the spare descriptor to accept one connection, which `close` gets.
+    pub(crate) fn spend(
+        &mut self,
+        listener: &TcpListener,
+        close: impl FnOnce(TcpStream),
+    ) -> ReserveOutcome {
         if self.0.take().is_none() {
-            self.refill();
             return ReserveOutcome::NoReserve;
         }
-        let accepted = accept(listener);
-        let spent = match &accepted {
-            Ok(_) => ReserveOutcome::Reset,
+        let spent = match accept(listener) {
+            Ok((stream, _)) => {
+                close(stream);
+                ReserveOutcome::Reset
+            }
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => ReserveOutcome::BacklogEmpty,
             Err(_) => ReserveOutcome::NoReserve,
         };
-        drop(accepted);
         self.refill();
         spent
     }

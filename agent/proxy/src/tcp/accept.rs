@@ -85,9 +85,8 @@ pub(crate) async fn accept_loop(
             let place = place(&worker, kind).await;
             match sys::accept(&listener) {
                 Ok((stream, _)) if !worker.shared.reserves.refill() => {
-                    drop(stream);
+                    shed(&worker, stream);
                     worker.shared.reserves.refill();
-                    note_shed(&worker);
                 }
                 Ok((stream, client)) => {
                     admit_socket(&worker, stream, client, kind, place, delays_acks);
@@ -293,15 +292,18 @@ fn answer_self_check(worker: &Worker, mut stream: TcpStream) {
 /// Resets the next connection for lack of descriptors, or pauses. Returns `None` if no connection
 /// is waiting.
 async fn shed_one(worker: &Worker, listener: &TcpListener) -> Option<()> {
-    match worker.shared.reserves.spend(listener) {
-        ReserveOutcome::Reset => note_shed(worker),
+    let reserves = &worker.shared.reserves;
+    match reserves.spend(listener, |stream| shed(worker, stream)) {
+        ReserveOutcome::Reset => {}
         ReserveOutcome::BacklogEmpty => return None,
         ReserveOutcome::NoReserve => tokio::time::sleep(ERROR_PAUSE).await,
     }
     Some(())
 }
 
-fn note_shed(worker: &Worker) {
+/// Counts a connection for which no descriptor is left, and then closes it.
+fn shed(worker: &Worker, stream: TcpStream) {
     let shared = &worker.shared;
     shared.report.note_shed(shared.stats.sessions.load(Relaxed));
+    worker.prepare_abort(&stream);
 }

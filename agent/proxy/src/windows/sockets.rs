@@ -191,10 +191,17 @@ impl ReserveFd {
         true
     }
 
-    /// Tries to accept one connection and reset it.
-    pub(crate) fn spend(&mut self, listener: &TcpListener) -> ReserveOutcome {
+    /// Tries to accept one connection, which `close` gets.
+    pub(crate) fn spend(
+        &mut self,
+        listener: &TcpListener,
+        close: impl FnOnce(TcpStream),
+    ) -> ReserveOutcome {
         match accept(listener) {
-            Ok(_) => ReserveOutcome::Reset,
+            Ok((stream, _)) => {
+                close(stream);
+                ReserveOutcome::Reset
+            }
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => ReserveOutcome::BacklogEmpty,
             Err(_) => ReserveOutcome::NoReserve,
         }

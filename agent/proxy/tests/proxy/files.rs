@@ -283,7 +283,10 @@ async fn assert_sheds_and_recovers(mut child: Child, at: SocketAddr) {
         };
         match timeout(BOUND, client).await.expect("an answer in time") {
             Ok(client) => served.push(client),
-            Err(_) => reset += 1,
+            Err(error) => {
+                assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
+                reset += 1;
+            }
         }
     }
     assert!(
