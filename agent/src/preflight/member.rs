@@ -172,6 +172,16 @@ fn round_trip(address: &str, rounds: &mut [Duration]) -> CheckOutcome {
             found,
             format!("the round-trip time between members must be below {ROUND_TRIP_MAX:?}"),
         )
+    } else if round >= ROUND_TRIP_MAX {
+        CheckOutcome::warning(
+            format!(
+                "{found}, and at best in {:.1} ms",
+                rounds[0].as_secs_f64() * 1e3
+            ),
+            format!(
+                "check the load of both machines and of the network: round trips must stay below {ROUND_TRIP_MAX:?}"
+            ),
+        )
     } else if round >= ROUND_TRIP_LAN {
         CheckOutcome::warning(
             found,
