@@ -1,7 +1,7 @@
 //! Compiles the two `.proto` files in pure Rust, so that no `protoc` is needed to build.
 
 /// Fields left out of the JSON forms: credentials, and certificates, which have their own files.
-const NEVER_PRINTED: [&str; 16] = [
+const NEVER_PRINTED: [&str; 17] = [
     "JoinRequest.token",
     "JoinRequest.request",
     "JoinReply.certificate",
@@ -18,6 +18,7 @@ const NEVER_PRINTED: [&str; 16] = [
     "PageLinkReply.url",
     "SetSecretRequest.value",
     "AuditPiece.text",
+    "CheckConfigRequest.text",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -5,11 +5,12 @@
 
 use ha_address::{DirectKernel, VipError, VipSettings, VirtualIps};
 use ha_config::{AgentConfig, VipMode};
-use ha_core::control::direct::{DirectProbe, DirectProbeResult};
+use ha_core::control::direct::{DirectProbe, DirectProbeError, DirectProbeResult};
 use ha_core::model::Role;
 use ha_core::routing::direct::{DirectConnection, DirectPlan, SeenClient, StickyChange};
 use ha_core::state::direct::Link;
 use ha_node::environment::{Boxed, Forwarding};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
@@ -33,6 +34,7 @@ pub struct KernelForwarding {
     probes: Lane,
     sockets: Lane,
     seen: Lane,
+    faults: Lane,
 }
 
 #[derive(Default)]
@@ -121,6 +123,7 @@ impl KernelForwarding {
             probes: Lane::new(PROBE_THREADS),
             sockets: Lane::new(SOCKET_THREADS),
             seen: Lane::new(1),
+            faults: Lane::new(1),
         }
     }
 
@@ -207,6 +210,10 @@ impl Forwarding for KernelForwarding {
         self.kernel.problem()
     }
 
+    fn omission(&self) -> Option<String> {
+        self.kernel.omission()
+    }
+
     fn seen_clients(&self) -> Boxed<Result<Vec<SeenClient>, String>> {
         self.run_in(&self.seen, |kernel| kernel.seen_clients())
     }
@@ -219,8 +226,13 @@ impl Forwarding for KernelForwarding {
         self.run_in(&self.sockets, move |kernel| kernel.reset(&connections))
     }
 
+    fn faults(&self) -> Boxed<Result<BTreeMap<String, String>, String>> {
+        self.run_in(&self.faults, |kernel| kernel.faults())
+    }
+
     fn probe(&self, probe: DirectProbe) -> Boxed<DirectProbeResult> {
-        self.run_in(&self.probes, move |kernel| kernel.probe(&probe))
+        let probed = self.run_in(&self.probes, move |kernel| Ok(kernel.probe(&probe)));
+        Box::pin(async { probed.await.map_err(DirectProbeError::local)? })
     }
 }
 
@@ -258,6 +270,9 @@ mod tests {
         }
         fn reset(&self, connections: &[DirectConnection]) -> Result<usize, String> {
             Ok(connections.len())
+        }
+        fn faults(&self) -> Result<BTreeMap<String, String>, String> {
+            Ok(BTreeMap::new())
         }
         fn probe(&self, _: &DirectProbe) -> DirectProbeResult {
             drop(self.probe_gate.read());
@@ -305,7 +320,10 @@ mod tests {
             })
         };
         let waiting: Vec<_> = (0..CALLS_MAX).map(|_| probe()).collect();
-        assert_eq!(runtime.block_on(probe()), Err(BUSY.to_owned()));
+        assert_eq!(
+            runtime.block_on(probe()),
+            Err(DirectProbeError::local(BUSY))
+        );
         assert_eq!(
             runtime.block_on(forwarding.install(plan(1), Vec::new())),
             Ok(())

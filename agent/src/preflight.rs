@@ -3,6 +3,7 @@
 //! A failed check stops the commands that create a node. At startup it is only logged, because a
 //! degraded node is better than none.
 
+mod change;
 #[cfg(target_os = "linux")]
 mod direct;
 mod hooks;
@@ -15,17 +16,21 @@ mod network;
 mod packet;
 pub mod windows;
 
+pub(crate) use change::introduced;
 pub use hooks::answer_try_write;
 
 #[cfg(target_os = "linux")]
 pub(crate) use direct::check as check_direct;
 #[cfg(target_os = "linux")]
-use linux::check as check_machine;
+use linux::{TOPICS as MACHINE_TOPICS, check as check_machine};
+#[cfg(target_os = "linux")]
+pub(crate) use network::blocked_ports;
 #[cfg(windows)]
 use windows::facts::check as check_machine;
 
+use ha_address::FirewallManager;
 use ha_config::AgentConfig;
-use ha_core::model::{ClusterConfig, VirtualIp};
+use ha_core::model::{ClusterConfig, PortRange, VirtualIp};
 use ha_core::state::trust::Digest;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -114,6 +119,8 @@ pub enum PreflightStage {
     Joining,
     /// At startup. Only what may have changed is checked.
     Starting,
+    /// Before the cluster of this running node changes its configuration.
+    Applying,
 }
 
 /// The input of the checks.
@@ -154,6 +161,22 @@ pub(crate) type Members = BTreeMap<(IpAddr, IpAddr), String>;
 #[cfg(windows)]
 pub(crate) fn check_direct(_: &PreflightContext, _: Members) -> Vec<Finding> {
     Vec::new()
+}
+
+#[cfg(windows)]
+const MACHINE_TOPICS: [change::Topic; 0] = [];
+
+/// Setup has rules of its own for Windows Firewall.
+#[cfg(windows)]
+pub(crate) const fn blocked_ports(_: &AgentConfig, _: Option<&ClusterConfig>) -> Vec<BlockedPorts> {
+    Vec::new()
+}
+
+/// Ports that this node needs, and that firewalld or ufw blocks for everybody.
+pub(crate) struct BlockedPorts {
+    pub manager: FirewallManager,
+    pub ports: Vec<PortRange>,
+    pub interface: Option<String>,
 }
 
 type Check = (&'static str, fn(&PreflightContext) -> CheckOutcome);

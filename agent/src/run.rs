@@ -7,6 +7,7 @@
 
 mod actions;
 pub mod belonging;
+mod config_check;
 mod cross_checks;
 pub mod data_plane;
 mod dead_hosts;
@@ -215,6 +216,8 @@ async fn run_on(
         peers: PeerKnowledge::default(),
     };
     let api = Api::new(cx, &config.data_dir, journal.clone());
+    api.node_checks
+        .attach(config_check::Checker::new(&config, promise));
     let writers = Writers::start(
         feeds,
         &config.name,
@@ -251,6 +254,7 @@ async fn run_on(
             config.clone(),
             cx(),
             proxy.clone(),
+            vips.addresses(),
             probe_results,
         )),
     );
@@ -344,7 +348,10 @@ fn settings(config: &AgentConfig, identity: &Identity) -> NodeSettings {
             speaks: CURRENT,
             snapshot_every: SNAPSHOT_EVERY,
         },
-        controller: ControllerSettings::of(me, role, promise),
+        controller: ControllerSettings {
+            probe_vip: config.probe_vip,
+            ..ControllerSettings::of(me, role, promise)
+        },
         cluster: Some(identity.cluster_id),
         listen: config.listen,
         agent_version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -10,6 +10,7 @@
 
 mod apply;
 mod cluster;
+mod firewall;
 mod grants;
 mod node;
 mod options;
@@ -49,7 +50,10 @@ pub async fn run(options: Options, json: bool) -> Result<Report, BoxError> {
     let existing = survey::read_if_exists(&layout.config)?;
     let request = resolve::request(&options, &layout, existing.as_deref(), terminal)?;
     let node = node::describe(&request, &layout)?;
-    let machine = survey::machine(&node.config, &layout, existing)?;
+    let mut machine = survey::machine(&node.config, &layout, existing)?;
+    if !options.skip_firewall {
+        machine.firewall = survey::firewall(&request, &node.config)?;
+    }
     let plan = plan::plan(&request, &node, &layout, &machine)?;
     let name = &request.name;
     let report = |result: &str, text: String| Report {

@@ -371,10 +371,11 @@ impl Traffic for ProxyTraffic {
     }
 }
 
-/// Returns the VIP settings with this node's address and interface, and defaults otherwise.
+/// Returns the VIP settings with this node's address, interface and proxy port, and defaults otherwise.
 pub(crate) fn settings(config: &AgentConfig) -> VipSettings {
     VipSettings {
         interface: config.interface.clone(),
+        proxy_port: config.proxy_port,
         ..VipSettings::new(config.address)
     }
 }

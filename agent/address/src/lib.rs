@@ -24,9 +24,9 @@ pub use bind::BindAddresses;
 pub use linux as platform;
 pub use types::{ARP_WATCH_INTERVAL, ArpAnswer};
 pub use types::{
-    ActiveFence, AddressInUse, ConflictPolicy, DoneCallback, FenceMode, Intercept, Interface,
-    Interference, LocalTraffic, NFT_MIN, OwningProcess, Vip, VipError, VipEvent, VipSettings,
-    format_mac,
+    ActiveFence, AddressInUse, ConflictPolicy, DoneCallback, FenceMode, FirewallManager, Intercept,
+    Interface, Interference, LocalTraffic, NFT_MIN, OwningProcess, Vip, VipError, VipEvent,
+    VipSettings, format_mac,
 };
 pub use validate::validate;
 
@@ -34,9 +34,11 @@ use ha_core::base::time::Instant;
 use ha_core::control::direct::{DirectProbe, DirectProbeResult};
 use ha_core::control::history::SegmentProbe;
 use ha_core::control::tickle::ClientConnection;
+use ha_core::control::vip_probe::ClientPath;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use ha_core::routing::direct::{DirectConnection, DirectPlan, SeenClient, StickyChange};
 use ha_core::state::direct::Link;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -75,14 +77,21 @@ pub trait VirtualIps: Send + Sync + 'static {
         let text = "the agent has no access to the network adapter in this `vip` mode";
         Err(std::io::Error::new(std::io::ErrorKind::Unsupported, text))
     }
-    /// Sends a tickle ACK on each connection while this node owns the VIPs, and returns how many it
-    /// has queued. May block briefly.
+    /// Tickles each connection while this node owns the VIPs, and returns how many packets it has
+    /// queued. May block briefly.
     ///
     /// # Errors
     /// None could be sent.
     fn tickle(&self, _connections: &[ClientConnection]) -> std::io::Result<usize> {
         let text = "the agent cannot send raw packets in this `vip` mode";
         Err(std::io::Error::new(std::io::ErrorKind::Unsupported, text))
+    }
+    /// One recent client of the local TCP ports for each network. May block briefly.
+    ///
+    /// # Errors
+    /// The kernel did not answer.
+    fn local_port_clients(&self) -> std::io::Result<Vec<ClientPath>> {
+        Ok(Vec::new())
     }
     /// Sends up to 128 bytes that other agents receive as [`VipEvent::Beacon`]. May block briefly.
     fn broadcast(&self, payload: &[u8]);
@@ -117,6 +126,10 @@ pub trait DirectKernel: Send + Sync + 'static {
     fn links(&self) -> Vec<Link>;
     /// Why the last plan is not in effect, while it cannot be restored.
     fn problem(&self) -> Option<String>;
+    /// Why the new or changed frontends of the last plan are not in effect, while the others are.
+    fn omission(&self) -> Option<String> {
+        None
+    }
     /// The clients that the kernel has recorded and not yet forgotten.
     fn seen_clients(&self) -> Result<Vec<SeenClient>, String>;
     /// The local connections on the direct ports of the last plan, including those in their
@@ -124,6 +137,8 @@ pub trait DirectKernel: Send + Sync + 'static {
     fn connections(&self) -> Result<Vec<DirectConnection>, String>;
     /// Resets connections at both ends. Returns how many still existed.
     fn reset(&self, connections: &[DirectConnection]) -> Result<usize, String>;
+    /// By backend, why clients fail on this node's server although the rules are in effect.
+    fn faults(&self) -> Result<BTreeMap<String, String>, String>;
     /// Probes a server. Returns within about a second.
     fn probe(&self, probe: &DirectProbe) -> DirectProbeResult;
 }

@@ -53,6 +53,9 @@ pub struct VipSettings {
     pub mark: u8,
     /// The `nft` program, looked up in `PATH` when it has no slash.
     pub nft: PathBuf,
+    /// The port of the proxy's transparent listeners. They serve the clients of direct frontends
+    /// whose packets cannot be forwarded.
+    pub proxy_port: u16,
     /// The response to an IP address conflict.
     pub on_conflict: ConflictPolicy,
     /// Hosts on the segment of which one must answer for this node to be eligible. Empty disables
@@ -74,6 +77,7 @@ impl VipSettings {
             overrun: Duration::ZERO,
             mark: 0x48,
             nft: PathBuf::from("nft"),
+            proxy_port: 15_000,
             warden: None,
             on_conflict: ConflictPolicy::Defend,
             gateways: Vec::new(),
@@ -217,6 +221,13 @@ pub struct LocalTraffic {
     pub udp: Vec<RangeInclusive<u16>>,
     /// Whether protocols other than TCP, UDP and ICMP pass.
     pub other_protocols: bool,
+}
+
+/// A program that manages the firewall.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FirewallManager {
+    Firewalld,
+    Ufw,
 }
 
 /// An event from the kernel. Events are dropped when the channel is full; repairs do not depend on

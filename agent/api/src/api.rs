@@ -15,6 +15,7 @@ use crate::drill::{self, Drills};
 use crate::failovers::{self, Failovers};
 use crate::journal::{JournalService, LocalJournal};
 use crate::membership::{Membership, meet};
+use crate::node_checks::NodeChecks;
 use crate::notify::{self, Notifications};
 use crate::observations::Observations;
 use crate::outages::{self, Outages};
@@ -33,6 +34,7 @@ pub struct Api {
     pub cx: Arc<Context>,
     pub cross_checks: Arc<CrossChecks>,
     pub drills: Drills,
+    pub node_checks: Arc<NodeChecks>,
     pub tickles: Arc<Tickles>,
     pub(crate) audit: AuditService,
     pub(crate) config: ConfigService,
@@ -60,10 +62,12 @@ impl Api {
         let notify = Arc::new(Notifications::new(cx.clone(), outages.clone()));
         let certificates = Arc::new(CertificateMonitor::new(cx.clone()));
         let tickles = Arc::new(Tickles::new(cx.clone()));
+        let node_checks = Arc::new(NodeChecks::new(cx.clone()));
         Arc::new(Api {
             audit: AuditService::new(cx.clone(), Arc::new(AuditLog::of(data_dir))),
             drills: Drills::new(cx.clone()),
-            config: ConfigService::new(cx.clone()),
+            config: ConfigService::new(cx.clone(), node_checks.clone()),
+            node_checks,
             cross_checks: Arc::new(CrossChecks::new(cx.clone(), searches.clone())),
             failovers: Arc::new(Failovers::new(cx.clone(), counters.clone(), observations)),
             journal: Arc::new(JournalService::new(cx.clone(), journal.clone(), searches)),

@@ -7,6 +7,7 @@ use crate::config::notes::{LiveState, apply_notes};
 use crate::context::Context;
 use crate::direct;
 use crate::error::{RequestError, rejection_error};
+use crate::node_checks::{Change, NodeChecks, line_of};
 use crate::work_queue::{QueuePermit, WorkQueue};
 use ha_config::{
     ClusterFile, NodeNames, PROBLEMS_MAX, Problem, cluster_warnings, node_address_problems,
@@ -39,11 +40,13 @@ pub(crate) struct ConfigService {
     cx: Arc<Context>,
     /// Parses one configuration at a time.
     queue: WorkQueue,
+    nodes: Arc<NodeChecks>,
 }
 
 impl ConfigService {
-    pub(crate) fn new(cx: Arc<Context>) -> Self {
+    pub(crate) fn new(cx: Arc<Context>, nodes: Arc<NodeChecks>) -> Self {
         ConfigService {
+            nodes,
             queue: WorkQueue::default(),
             cx,
         }
@@ -78,7 +81,7 @@ impl ConfigService {
             (read, file, text)
         };
         let ((read, file, text), place) = self.queue.run(place, work).await?;
-        let valid = match read {
+        let mut valid = match read {
             Ok(valid) => valid,
             Err(problems) => return Ok(refused(&facts, problems)),
         };
@@ -87,6 +90,16 @@ impl ConfigService {
             .await?;
         if !problems.is_empty() {
             return Ok(refused(&facts, problems));
+        }
+        let change = Change {
+            file: &file,
+            text: &text,
+            config: &valid.config,
+            is_dry_run: r.dry_run,
+        };
+        match self.nodes.ask_all(&change, &snapshot.unreachable).await {
+            Ok(warnings) => valid.warnings.extend(warnings),
+            Err(problems) => return Ok(refused(&facts, problems)),
         }
         if r.dry_run {
             return Ok(pb::ApplyReply {
@@ -159,7 +172,7 @@ impl ConfigService {
             return Err(rejection_error(&Rejection::ConfigMoved { now, expected }));
         }
         let earlier = facts.history.iter().rev().nth(1).map(|h| h.version);
-        let wanted = version.or(earlier);
+        let (wanted, mut warnings) = (version.or(earlier), Vec::new());
         if let Some(h) = facts.history.iter().find(|h| Some(h.version) == wanted) {
             let snapshot = self.cx.controller_status(self.cx.env.clock.now()).await?;
             let place = self.queue.reserve(false)?;
@@ -178,13 +191,26 @@ impl ConfigService {
             if !problems.is_empty() {
                 return Ok(refused(&facts, problems));
             }
+            let change = Change {
+                file: "cluster.toml",
+                text: &h.text,
+                config: &h.config,
+                is_dry_run: false,
+            };
+            match self.nodes.ask_all(&change, &snapshot.unreachable).await {
+                Ok(found) => warnings = found,
+                Err(problems) => return Ok(refused(&facts, problems)),
+            }
         }
         let command = Command::Rollback {
             version,
             expect: (r.expect_version > 0).then_some(r.expect_version),
         };
         let outcome = self.cx.propose_once(&r.by, r.asked.as_ref(), command);
-        Ok(self.configured(&outcome.await?))
+        Ok(pb::ApplyReply {
+            warnings,
+            ..self.configured(&outcome.await?)
+        })
     }
 
     /// Builds the reply to an applied change.
@@ -340,9 +366,4 @@ pub(crate) fn version_changes(facts: &Facts, version: u64) -> Option<Vec<String>
 
 fn reworded(changes: Vec<String>) -> Vec<String> {
     changes.iter().map(|line| reword(line)).collect()
-}
-
-fn line_of(text: &str, key: &str) -> u32 {
-    let found = text.lines().position(|l| l.trim_start().starts_with(key));
-    found.map_or(0, |n| u32::try_from(n + 1).unwrap_or(u32::MAX))
 }

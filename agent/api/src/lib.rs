@@ -24,6 +24,7 @@ pub mod grpc;
 pub mod journal;
 mod member_client;
 pub mod membership;
+pub mod node_checks;
 mod notify;
 mod observations;
 mod outages;

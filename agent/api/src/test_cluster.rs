@@ -18,6 +18,7 @@ use crate::grpc::control::ControlService;
 use crate::grpc::guard::Guard;
 use crate::grpc::in_process::InProcessApi;
 use crate::journal::LocalJournal;
+use crate::node_checks::ConfigChecker;
 use crate::{Api, Consensus};
 use ha_config::ClusterFile;
 use ha_core::base::id::NodeId;
@@ -57,6 +58,7 @@ pub struct TestCluster {
 }
 
 struct Agent {
+    api: Arc<Api>,
     node: ha_node::Node<TokioRuntime>,
     clients: InProcessApi,
 }
@@ -170,7 +172,7 @@ impl TestCluster {
         let control = ControlService::server(api.clone(), Default::default());
         let clients = InProcessApi::new(Guard(api.cx.clone()), control.clone());
         self.network.attach(api.cx.clone(), control);
-        self.agents.insert(number, Agent { node, clients });
+        self.agents.insert(number, Agent { node, clients, api });
     }
 
     fn settings(&self, member: &Member) -> NodeSettings {
@@ -201,6 +203,14 @@ impl TestCluster {
         self.network.detach(machine.member.id);
         machine.abort_tasks();
         agent.unwrap().node.consensus.shutdown().await;
+    }
+
+    /// Until this is called, the node answers the check of a configuration as an older release does.
+    pub fn attach_checker(&self, number: u8, checker: impl ConfigChecker + 'static) {
+        self.agents[&number]
+            .api
+            .node_checks
+            .attach(Arc::new(checker));
     }
 
     /// Drops all traffic between a node and the others, until [`TestCluster::heal`].

@@ -1,10 +1,13 @@
 //! Tests of the API across nodes and over time, on a [`TestCluster`].
 
+use crate::node_checks::ConfigChecker;
 use crate::test_cluster::TestCluster;
-use ha_core::model::Role;
+use ha_core::model::{ClusterConfig, Role};
 use ha_core::state::trust::Access;
+use ha_node::environment::Boxed;
 use ha_proto::control as pb;
 use ha_transport::listener::ClientCredential;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::Code;
@@ -144,4 +147,72 @@ async fn an_address_that_guesses_tokens_may_join_again_after_a_minute() {
     let valid = cluster.token(1, Role::Server).await;
     cluster.join(2, Role::Server, &valid).await.unwrap();
     assert_eq!(cluster.status(1).await.nodes.len(), 2);
+}
+
+/// A machine that cannot serve this port.
+struct Refuses(u16);
+
+impl ConfigChecker for Refuses {
+    fn check(
+        &self,
+        _: Arc<ClusterConfig>,
+        new: Arc<ClusterConfig>,
+    ) -> Boxed<Vec<pb::ConfigFinding>> {
+        let is_used = new.frontends[0].listeners.iter().any(|l| l.first == self.0);
+        let finding = is_used.then(|| pb::ConfigFinding {
+            key: "frontend".to_owned(),
+            failed: true,
+            found: "its kernel\nrefuses".to_owned(),
+            remedy: "upgrade it".to_owned(),
+        });
+        Box::pin(std::future::ready(Vec::from_iter(finding)))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_one_node_cannot_carry_out_is_refused_with_its_reason() {
+    let mut cluster = TestCluster::start(3, SITE).await;
+    cluster.attach_checker(1, Refuses(1));
+    cluster.attach_checker(2, Refuses(515));
+    let on_port = |port: &str| apply(SITE.replace("9100]", &format!("{port}]")));
+    let diff = cluster.admin(3).diff(on_port("515")).await;
+    let applied = cluster.admin(3).apply(on_port("515")).await;
+    for reply in [diff, applied].map(|reply| reply.unwrap().into_inner()) {
+        let found: Vec<&str> = reply.problems.iter().map(|p| &*p.found).collect();
+        assert_eq!(
+            found,
+            ["a change that node-2 cannot carry out: its kernel refuses"]
+        );
+        assert_eq!(reply.version, 1);
+    }
+
+    let other = apply(SITE.replace("fall = 3", "fall = 4"));
+    let reply = cluster.admin(1).apply(other).await.unwrap().into_inner();
+    assert_eq!(
+        (reply.version, reply.warnings),
+        (2, vec![]),
+        "no node is asked"
+    );
+
+    cluster.kill(2).await;
+    let is_missed = |s: &pb::StatusReply| s.nodes.iter().any(|n| n.state == "unreachable");
+    cluster.wait_for_status(1, is_missed).await;
+    let reply = cluster
+        .admin(1)
+        .apply(on_port("515"))
+        .await
+        .unwrap()
+        .into_inner();
+    assert_eq!(reply.version, 3);
+    let [absent, old] = &reply.warnings[..] else {
+        panic!("{reply:?}");
+    };
+    assert!(
+        absent.starts_with("node-2") && absent.contains("unreachable"),
+        "{absent}"
+    );
+    assert!(
+        old.starts_with("node-3") && old.contains("older release"),
+        "{old}"
+    );
 }

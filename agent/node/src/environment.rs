@@ -224,6 +224,10 @@ pub trait Forwarding: Send + Sync + 'static {
     /// Why the last plan is not in effect, for example after `nft flush ruleset`, until the
     /// implementation has restored it.
     fn problem(&self) -> Option<String>;
+    /// Why the new or changed frontends of the last plan are not in effect, while the others are.
+    fn omission(&self) -> Option<String> {
+        None
+    }
     /// The clients that the kernel has recorded and not yet forgotten.
     fn seen_clients(&self) -> Boxed<Result<Vec<SeenClient>, String>>;
     /// The local connections on the direct ports of the last plan, including those in their
@@ -231,6 +235,10 @@ pub trait Forwarding: Send + Sync + 'static {
     fn connections(&self) -> Boxed<Result<Vec<DirectConnection>, String>>;
     /// Resets connections at both ends. Returns how many still existed.
     fn reset(&self, connections: Vec<DirectConnection>) -> Boxed<Result<usize, String>>;
+    /// By backend, why clients fail on this node's server although the rules are in effect.
+    fn faults(&self) -> Boxed<Result<BTreeMap<String, String>, String>> {
+        Box::pin(std::future::ready(Ok(BTreeMap::new())))
+    }
     /// Probes a server. Completes within about a second.
     fn probe(&self, probe: DirectProbe) -> Boxed<DirectProbeResult>;
 }

@@ -3,13 +3,15 @@
 //! ```text
 //!   replicated state --> installer --Installed--> counter: counts and resets connections
 //!                            |            +-----> clients: binds the clients that the owner saw
-//!                            +--DirectReport, with the counter's counts--> reporter
+//!                            |            +-----> faults: checks the local servers
+//!                            +--DirectReport, with the counts and faults--> reporter
 //! ```
 //!
-//! The three loops share one background task. A slow call in one of them does not delay the others.
+//! The four loops share one background task. A slow call in one of them does not delay the others.
 
 mod clients;
 mod counter;
+mod faults;
 mod installer;
 mod search_hold;
 #[cfg(test)]
@@ -39,6 +41,8 @@ pub(crate) struct ForwarderLink {
     is_following: AtomicBool,
     /// The first load of this run needs further batches. A takeover would wait for all of them.
     is_loading: AtomicBool,
+    /// See [`Forwarding::omission`].
+    omission: watch::Sender<Option<String>>,
     owns_vip: watch::Sender<bool>,
     report: watch::Sender<DirectReport>,
 }
@@ -50,6 +54,7 @@ impl ForwarderLink {
             wake: Notify::new(),
             is_following: AtomicBool::new(false),
             is_loading: AtomicBool::new(false),
+            omission: watch::Sender::new(None),
             owns_vip: watch::Sender::new(false),
             report: watch::Sender::new(DirectReport {
                 unsupported: unsupported.unwrap_or_default(),
@@ -86,8 +91,14 @@ impl ForwarderLink {
         if facts.active_version < FIRST_VERSION {
             return Default::default();
         }
-        let report = self.report.borrow().clone();
+        let mut report = self.report.borrow().clone();
+        if facts.active_version < faults::FIRST_VERSION {
+            report.faults.clear();
+        }
+        let omission = self.omission.borrow().clone();
         let why_not = match (report.problem.as_str(), report.unsupported.as_str()) {
+            ("", "") if omission.is_some() => omission
+                .map(|why| format!("it does not serve the new or changed direct frontends: {why}")),
             ("", "") => (self.is_loading.load(Ordering::SeqCst))
                 .then(|| "it is loading the sticky sessions of direct frontends".to_owned()),
             ("", why) => (facts.config.has_direct_frontend())
@@ -144,9 +155,10 @@ impl Forwarder {
     pub(crate) async fn run(self, caught_up: impl Future<Output = ()>) {
         caught_up.await;
         let (sender, installed) = watch::channel(Installed::default());
-        futures_util::future::join3(
+        futures_util::future::join4(
             installer::run(&self, &sender),
             counter::run(&self, installed.clone()),
+            faults::run(&self, installed.clone()),
             clients::run(&self, installed),
         )
         .await;

@@ -155,6 +155,13 @@ impl Plane {
                 });
             }
             self.egress.flush();
+            if schedule.is_in_burst(now) {
+                self.egress
+                    .links()
+                    .iter()
+                    .for_each(|link| self.ask_gateways(link));
+                self.egress.flush();
+            }
             schedule.announced(now);
             if is_first && !feed.engine.setup.vips.is_empty() {
                 let at = boot_now().since_boot();

@@ -131,8 +131,11 @@ impl Worker {
         let mut frontends = routes.frontends.iter();
         if frontends.any(|f| f.spec.is_direct() && !before.frontends.contains(f)) {
             self.table.cut(|entry| {
-                let frontend = routes.any_frontend_at(entry.protocol, entry.local)?;
-                frontend.spec.is_direct().then_some(CloseReason::NoFrontend)
+                let is_direct = |routes: &Routes| {
+                    let frontend = routes.frontend_at(entry.protocol, entry.local);
+                    frontend.is_some_and(|f| f.spec.is_direct())
+                };
+                (is_direct(routes) && !is_direct(before)).then_some(CloseReason::NoFrontend)
             });
         }
     }

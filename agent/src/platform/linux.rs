@@ -7,9 +7,10 @@ pub(crate) use ha_address::platform::{
 
 use ha_address::platform::DeadHostResponder;
 use ha_address::{VipError, VipSettings};
+use socket2::SockRef;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 
 /// Whether this system supports `vip = "kernel"`.
 pub const HAS_KERNEL_MODE: bool = true;
@@ -20,6 +21,22 @@ pub const HAS_KERNEL_MODE: bool = true;
 /// The port is in use, or this machine lacks the address.
 pub async fn listen(at: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::bind(at).await
+}
+
+/// Holds back the last packet of the handshake with `to` for 200 ms. If the socket is reset by then,
+/// the peer's program never sees the connection.
+pub(crate) fn delay_handshake(
+    socket: &TcpSocket,
+    to: SocketAddr,
+    ttl: Option<u8>,
+) -> io::Result<()> {
+    let socket = SockRef::from(socket);
+    match (ttl, to) {
+        (Some(ttl), SocketAddr::V4(_)) => socket.set_ttl_v4(ttl.into())?,
+        (Some(ttl), SocketAddr::V6(_)) => socket.set_unicast_hops_v6(ttl.into())?,
+        (None, _) => {}
+    }
+    socket.set_tcp_quickack(false)
 }
 
 /// Returns a function that sets the addresses to answer for, and returns whether it could.

@@ -73,3 +73,12 @@ pub(crate) fn remove_direct_rules(_: &VipSettings) -> Result<bool, VipError> {
 pub(crate) fn dead_host_responder(_: VipSettings) -> Result<fn(Vec<Ipv4Addr>) -> bool, VipError> {
     Err(unsupported())
 }
+
+/// Windows completes every handshake, so a probe would reach the application.
+pub(crate) fn delay_handshake(
+    _: &tokio::net::TcpSocket,
+    _: SocketAddr,
+    _: Option<u8>,
+) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}

@@ -3,7 +3,7 @@
 use super::{CheckOutcome, Finding, Members, PreflightContext, PreflightStage, Verdict, finding};
 use crate::{forwarding, vip};
 use ha_address::platform::preflight::{self, direct};
-use ha_address::{Vip, VipSettings};
+use ha_address::{Vip, VipError, VipSettings};
 use ha_core::control::direct::DirectProbe;
 use ha_core::model::{ClusterConfig, Frontend, Protocol, Server};
 use ha_os::{machine, process};
@@ -12,6 +12,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// Objects that one finding names.
 const NAMED_MAX: usize = 5;
+const NO_LOCAL_SERVER: &str = "no direct frontend has a server on this node";
 const AS_ROOT: &str = "rerun as root or with CAP_NET_ADMIN and CAP_NET_RAW";
 
 /// A direct frontend on one of its virtual IPs.
@@ -52,6 +53,7 @@ pub(crate) fn check(context: &PreflightContext, members: Members) -> Vec<Finding
         finding("segment", checks.segment(members)),
         finding("receivers", checks.receivers()),
         finding("services", checks.listeners()),
+        finding("nat", checks.nat()),
     ]
 }
 
@@ -88,6 +90,10 @@ impl Checks<'_> {
         let vips: Vec<IpAddr> = self.services.iter().map(|s| s.vip).collect();
         match direct::kernel(&self.settings, &vips) {
             Ok(()) => CheckOutcome::ok(format!("Linux {release} supports direct mode")),
+            Err(why @ VipError::TimedOut(_)) => CheckOutcome::warning(
+                format!("the kernel's support for direct mode is unknown: {why}"),
+                "repeat the check when the machine is less busy",
+            ),
             Err(why) => CheckOutcome::failed(
                 format!("Linux {release} does not support direct mode: {why}"),
                 "install a kernel and nftables that meet the requirements in docs/direct-mode.md, or use `forward = \"proxy\"`",
@@ -170,7 +176,7 @@ impl Checks<'_> {
 
     /// Probes the servers that are given by address.
     fn receivers(&self) -> CheckOutcome {
-        if self.is_running() {
+        if self.is_running() || self.context.stage == PreflightStage::Applying {
             return CheckOutcome::skipped("the VIP owner probes the receive-only servers");
         }
         let mut servers: BTreeMap<_, BTreeMap<IpAddr, Option<u16>>> = BTreeMap::new();
@@ -214,7 +220,7 @@ impl Checks<'_> {
             };
         let failed = servers.keys().zip(results);
         let failed: Vec<_> = failed
-            .filter_map(|((name, _), result)| Some((name, result.err()?)))
+            .filter_map(|((name, _), result)| Some((name, result.err()?.text)))
             .collect();
         if failed.is_empty() {
             return CheckOutcome::ok(
@@ -232,16 +238,36 @@ impl Checks<'_> {
         )
     }
 
-    fn listeners(&self) -> CheckOutcome {
-        let config = self.context.config;
-        let is_local = |server: &Server| self.is_local(server);
-        let local = self
-            .services
-            .iter()
-            .filter(|s| s.servers.iter().any(is_local));
-        let local: Vec<_> = local.collect();
+    /// The services that have a server on this node.
+    fn local_services(&self) -> Vec<&Service<'_>> {
+        let is_local = |service: &&Service<'_>| service.servers.iter().any(|s| self.is_local(s));
+        self.services.iter().filter(is_local).collect()
+    }
+
+    fn nat(&self) -> CheckOutcome {
+        let local = self.local_services();
         if local.is_empty() {
-            return CheckOutcome::skipped("no direct frontend has a server on this node");
+            return CheckOutcome::skipped(NO_LOCAL_SERVER);
+        }
+        if self.is_running() {
+            return CheckOutcome::skipped("`ha-cli status` reports a NAT rule for a direct port");
+        }
+        let ports: Vec<_> = local
+            .iter()
+            .map(|s| (s.vip, &s.frontend.listeners[..]))
+            .collect();
+        match preflight::nat_problem(&self.settings, &self.vips, &ports) {
+            Ok(None) => CheckOutcome::ok("no NAT rule redirects a direct port"),
+            Ok(Some(problem)) => CheckOutcome::failed(problem.found, problem.remedy),
+            // The nftables and interface checks have reported it.
+            Err(error) => CheckOutcome::skipped(&error.to_string()),
+        }
+    }
+
+    fn listeners(&self) -> CheckOutcome {
+        let (config, local) = (self.context.config, self.local_services());
+        if local.is_empty() {
+            return CheckOutcome::skipped(NO_LOCAL_SERVER);
         }
         let mut found = Vec::new();
         for Service { frontend, vip, .. } in local {

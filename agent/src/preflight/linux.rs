@@ -1,7 +1,8 @@
 //! The local checks on Linux: kernel, privileges, file descriptors and clock.
 
+use super::change::{Topic, addresses_changed};
 use super::machine::{disk, listen, listeners};
-use super::{Check, CheckOutcome, Finding, PreflightContext, network, run_each};
+use super::{Check, CheckOutcome, Finding, PreflightContext, finding, network, run_each};
 use ha_config::VipMode;
 use ha_os::{clock, machine, process};
 
@@ -12,6 +13,31 @@ const FILES_RECOMMENDED: u64 = 65_536;
 
 /// Why the checks of kernel mode are skipped on some nodes.
 pub(super) const NO_KERNEL_VIP: &str = "needed only on a server with vip = \"kernel\"";
+
+/// The checks of kernel mode before a change of the configuration.
+pub(super) const TOPICS: [Topic; 3] = [
+    Topic {
+        key: "virtual_ip.address",
+        is_changed: addresses_changed,
+        check: |context| {
+            vec![
+                finding("interface", network::interface(context)),
+                finding("nftables", network::rules(context)),
+                finding("addresses", network::addresses(context)),
+            ]
+        },
+    },
+    Topic {
+        key: "frontend.listeners",
+        is_changed: |_, _| true,
+        check: |context| vec![finding("firewall", network::firewall(context))],
+    },
+    Topic {
+        key: "backend.source",
+        is_changed: |old, _| !network::uses_clientip(old),
+        check: |context| vec![finding("clientip", network::clientip(context))],
+    },
+];
 
 /// In output order.
 const CHECKS: [Check; 13] = [

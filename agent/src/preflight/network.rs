@@ -1,12 +1,13 @@
 //! Network checks for the virtual IP: interface, nftables, firewall and address conflicts.
 
 use super::linux::NO_KERNEL_VIP;
-use super::{CheckOutcome, PreflightContext, PreflightStage, Verdict, machine};
+use super::{BlockedPorts, CheckOutcome, PreflightContext, PreflightStage, Verdict, machine};
 use crate::vip::{self, LIFETIME_PROMISE_MIN};
-use ha_address::platform::preflight;
-use ha_address::{FenceMode, NFT_MIN, Vip, VipSettings};
+use ha_address::platform::preflight::{self, OpenPorts};
+use ha_address::{FenceMode, NFT_MIN, Vip, VipError, VipSettings};
+use ha_config::AgentConfig;
 use ha_core::model::node_address;
-use ha_core::model::{Source, VirtualIp};
+use ha_core::model::{ClusterConfig, LocalPorts, PortRange, Source, VirtualIp};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -20,6 +21,14 @@ fn settings(context: &PreflightContext) -> VipSettings {
 
 fn vips(context: &PreflightContext) -> Vec<Vip> {
     vip::vips(&context.config.interfaces, context.virtual_ips())
+}
+
+/// The verdict for rules that were not accepted. A busy machine must not make a change fail.
+fn rejected(context: &PreflightContext, error: &VipError) -> Verdict {
+    match (&context.stage, error) {
+        (PreflightStage::Applying, VipError::TimedOut(_)) => Verdict::Warning,
+        _ => context.denied(),
+    }
 }
 
 pub(super) fn interface(context: &PreflightContext) -> CheckOutcome {
@@ -36,16 +45,18 @@ pub(super) fn interface(context: &PreflightContext) -> CheckOutcome {
         .interfaces
         .keys()
         .filter(|n| !names.contains(&n.as_str()));
-    if let Some(name) = unknown.next().filter(|_| !names.is_empty()) {
-        return CheckOutcome::warning(
+    let unknown = unknown.next().filter(|_| !names.is_empty());
+    let remedy = "in agent.toml, set `interface`, or set `address` to an address of this machine";
+    match (
+        preflight::interfaces(&settings(context), &vips(context)),
+        unknown,
+    ) {
+        (Err(error), _) => CheckOutcome::failed(error.to_string(), remedy),
+        (Ok(_), Some(name)) => CheckOutcome::warning(
             format!("`interface` in agent.toml refers to virtual_ip {name}, which does not exist"),
             format!("use a name from cluster.toml: {}", names.join(", ")),
-        );
-    }
-    let remedy = "in agent.toml, set `interface`, or set `address` to an address of this machine";
-    match preflight::interfaces(&settings(context), &vips(context)) {
-        Err(error) => CheckOutcome::failed(error.to_string(), remedy),
-        Ok(found) if found.is_empty() => {
+        ),
+        (Ok(found), None) if found.is_empty() => {
             let found = context.config.interface.as_ref().map_or_else(
                 || format!("no interface has {}", context.config.address),
                 |name| format!("interface {name} does not exist"),
@@ -57,7 +68,7 @@ pub(super) fn interface(context: &PreflightContext) -> CheckOutcome {
                 CheckOutcome::failed(found, remedy)
             }
         }
-        Ok(found) => {
+        (Ok(found), None) => {
             let names: Vec<&str> = found.iter().map(|i| i.name.as_str()).collect();
             match found.iter().find(|i| !i.carrier) {
                 None => CheckOutcome::ok(format!("{} has carrier", names.join(", "))),
@@ -80,10 +91,10 @@ pub(super) fn rules(context: &PreflightContext) -> CheckOutcome {
     let (settings, proxy_port) = (settings(context), context.config.proxy_port);
     if let Err(error) = preflight::interception(&settings, proxy_port) {
         let remedy = format!(
-            "install nftables {NFT_MIN} or later and a kernel with nf_tables, nft_tproxy and \
-             nft_socket; this node cannot serve clients without them"
+            "install nftables {NFT_MIN} or later and a kernel with nf_tables, nft_tproxy, \
+             nft_socket and nft_fib_inet; this node cannot serve clients without them"
         );
-        return CheckOutcome(context.denied(), error.to_string(), remedy);
+        return CheckOutcome(rejected(context, &error), error.to_string(), remedy);
     }
     if let Some(problem) = preflight::bridge_problem(&settings, &vips(context), proxy_port) {
         return CheckOutcome::failed(problem.found, problem.remedy);
@@ -97,7 +108,7 @@ pub(super) fn rules(context: &PreflightContext) -> CheckOutcome {
             let verdict = if other_fence {
                 Verdict::Warning
             } else {
-                context.denied()
+                rejected(context, &error)
             };
             let remedy = format!(
                 "use a kernel with the arp and netdev families of nf_tables; without them the cluster needs a `failover_timeout` of at least {LIFETIME_PROMISE_MIN:?}"
@@ -153,6 +164,9 @@ pub(super) fn addresses(context: &PreflightContext) -> CheckOutcome {
             }
         }
     }
+    if context.stage == PreflightStage::Applying {
+        return CheckOutcome::skipped("the leader looks for other machines with a new address");
+    }
     match preflight::remote_conflicts(&settings, &vips, PROBE_TIMEOUT) {
         Err(error) => CheckOutcome::warning(
             error.to_string(),
@@ -175,6 +189,62 @@ pub(super) fn addresses(context: &PreflightContext) -> CheckOutcome {
     }
 }
 
+/// The ports of `vip` that a node's firewall must admit: those of the proxy, and the others.
+fn open_ports(cluster: &ClusterConfig, vip: &VirtualIp) -> [OpenPorts; 2] {
+    [true, false].map(|is_proxied| {
+        let frontends = cluster.frontends.iter();
+        let its =
+            frontends.filter(|f| f.virtual_ips.contains(&vip.name) && f.is_direct() != is_proxied);
+        let mut ports: Vec<_> = its.flat_map(|f| f.listeners.clone()).collect();
+        if let (false, LocalPorts::Listed(local)) = (is_proxied, &vip.floating.local_ports) {
+            ports.extend(local);
+        }
+        OpenPorts {
+            address: vip.address,
+            ports,
+            is_proxied,
+        }
+    })
+}
+
+/// Looks at the cluster port and at the ports of the virtual IPs. Finds nothing if the rules cannot be
+/// read, which preflight then reports.
+pub(crate) fn blocked_ports(
+    config: &AgentConfig,
+    cluster: Option<&ClusterConfig>,
+) -> Vec<BlockedPorts> {
+    let find = |settings: &VipSettings, vips: &[Vip], ports: &[OpenPorts]| {
+        let interface = preflight::interfaces(settings, vips)
+            .unwrap_or_default()
+            .pop();
+        let problems = preflight::firewall_problems(settings, vips, ports).unwrap_or_default();
+        let closed = problems.into_iter().filter_map(|problem| problem.closed);
+        closed.map(move |(manager, ports)| BlockedPorts {
+            manager,
+            ports,
+            interface: interface.as_ref().map(|i| i.name.clone()),
+        })
+    };
+    let own = OpenPorts {
+        address: config.listen.ip(),
+        ports: vec![PortRange::tcp(config.listen.port())],
+        is_proxied: false,
+    };
+    let mut blocked = Vec::from_iter(find(&VipSettings::new(own.address), &[], &[own]));
+    // Packet mode receives its frames before any firewall.
+    if let Some(cluster) = cluster.filter(|_| config.manages_kernel_addresses()) {
+        for virtual_ip in cluster.virtual_ips.chunks(1) {
+            let vips = vip::vips(&config.interfaces, virtual_ip);
+            blocked.extend(find(
+                &vip::settings(config),
+                &vips,
+                &open_ports(cluster, &virtual_ip[0]),
+            ));
+        }
+    }
+    blocked
+}
+
 /// Looks for firewall rules that would drop client traffic.
 pub(super) fn firewall(context: &PreflightContext) -> CheckOutcome {
     if !context.config.manages_kernel_addresses() {
@@ -183,13 +253,13 @@ pub(super) fn firewall(context: &PreflightContext) -> CheckOutcome {
     if context.virtual_ips().is_empty() || context.stage == PreflightStage::Starting {
         return CheckOutcome::skipped("the virtual IPs are unknown without --cluster");
     }
-    let ports = |v: &VirtualIp| {
-        let all = context.cluster.iter().flat_map(|c| &c.frontends);
-        let its = all.filter(|f| f.virtual_ips.contains(&v.name));
-        let listeners = its.flat_map(|f| f.listeners.clone());
-        (v.address, listeners.collect())
+    let of_vips = |c| {
+        context
+            .virtual_ips()
+            .iter()
+            .flat_map(move |v| open_ports(c, v))
     };
-    let ports: Vec<_> = context.virtual_ips().iter().map(ports).collect();
+    let ports: Vec<OpenPorts> = context.cluster.into_iter().flat_map(of_vips).collect();
     match preflight::firewall_problems(&settings(context), &vips(context), &ports) {
         // The nftables check has already reported a missing `nft`.
         Err(error) => CheckOutcome::skipped(&error.to_string()),
@@ -209,10 +279,16 @@ pub(super) fn firewall(context: &PreflightContext) -> CheckOutcome {
     }
 }
 
+pub(super) fn uses_clientip(cluster: &ClusterConfig) -> bool {
+    cluster
+        .backends
+        .iter()
+        .any(|b| b.source == Source::ClientIp)
+}
+
 /// Checks that local servers can see client addresses, if a backend requires that.
 pub(super) fn clientip(context: &PreflightContext) -> CheckOutcome {
-    let mut backends = context.cluster.iter().flat_map(|c| &c.backends);
-    if !backends.any(|b| b.source == Source::ClientIp) {
+    if !context.cluster.is_some_and(uses_clientip) {
         return CheckOutcome::skipped("no known backend has source = \"clientip\"");
     }
     if !context.config.manages_kernel_addresses() {

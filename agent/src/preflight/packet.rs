@@ -19,7 +19,8 @@ pub(super) fn check(context: &PreflightContext) -> Vec<Finding> {
     ]
 }
 
-/// A node that cannot own the virtual IP is still a useful member, so an obstacle only warns.
+/// A node that cannot own the virtual IP is still a useful member, so an obstacle only warns. A
+/// change must not cause one, because it could do so on every node.
 fn virtual_ip(facts: &Facts, context: &PreflightContext) -> CheckOutcome {
     const UNTIL_THEN: &str = "until then this node does not own the virtual IP; if it never should, set vip = \"none\" (`ha-agent setup --vip-mode none`)";
     let own = context
@@ -27,6 +28,16 @@ fn virtual_ip(facts: &Facts, context: &PreflightContext) -> CheckOutcome {
         .conflicting_virtual_ips(context.virtual_ips());
     if let Some(own) = own.first() {
         return CheckOutcome::failed(own.to_string(), node_address::REMEDY);
+    }
+    if context.stage == PreflightStage::Applying {
+        // A node without the driver owns no virtual IP anyway.
+        return match facts.obstacles.is_empty() || facts.driver.is_err() {
+            true => CheckOutcome::ok("the virtual IPs add no obstacle to packet mode"),
+            false => CheckOutcome::failed(
+                facts.obstacles.join("; "),
+                "correct the virtual IP, or set vip = \"none\" on a node that need not own it",
+            ),
+        };
     }
     if let Some((address, taken)) = facts.conflicts.first() {
         let (found, remedy) = taken.describe(*address);

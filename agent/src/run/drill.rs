@@ -12,7 +12,7 @@ use ha_core::base::id::Epoch;
 use ha_core::base::time::Timestamp;
 use ha_core::base::units::millis;
 use ha_core::control::drill::suspension;
-use ha_core::control::vip_probe::{ProbeTarget, VipObservation, ports, source};
+use ha_core::control::vip_probe::{PortKind, ProbeTarget, VipObservation, ports, source};
 use ha_node::environment::Boxed;
 use ha_os::{fault, service, wall_now};
 use ha_proto::control as pb;
@@ -71,10 +71,11 @@ impl Host {
         let facts = self.cx.consensus.facts();
         let mut proven = lock(&self.proven);
         proven.extend(&self.routine_probes.borrow().watched);
-        let mut why = "no virtual IP has a proxied TCP frontend";
+        let mut why = "no virtual IP has a TCP port that it can probe";
         let mut targets = Vec::new();
         for vip in &facts.config.virtual_ips {
-            let ports = ports(&facts, vip);
+            let mut ports = ports(&facts, &self.cx.member, vip);
+            ports.retain(|_, kind| *kind == PortKind::Proxied || crate::platform::HAS_KERNEL_MODE);
             if ports.is_empty() {
                 continue;
             }
@@ -87,13 +88,18 @@ impl Host {
                     why = "the VIP is an address of its own machine (`vip = \"bind\"`)"
                 }
                 None => why = "it is outside the VIP's subnet and has not reached the VIP",
-                Some((from, _)) => targets.extend(ports.into_iter().map(|port| ProbeTarget {
-                    from,
-                    at: SocketAddr::new(vip.address, port),
-                    full_size: false,
-                })),
+                Some((from, _)) => {
+                    targets.extend(ports.into_iter().map(|(port, kind)| ProbeTarget {
+                        kind,
+                        from,
+                        at: SocketAddr::new(vip.address, port),
+                        full_size: false,
+                    }))
+                }
             }
         }
+        // Only the proxy says which node answers, and takes part in a transfer.
+        targets.sort_by_key(|target| target.kind != PortKind::Proxied);
         match targets.is_empty() {
             true => Err(why.to_owned()),
             false => Ok(targets),
@@ -143,7 +149,7 @@ impl DrillHost for Host {
     fn check(self: Arc<Self>) -> Boxed<pb::DrillCheck> {
         Box::pin(async move {
             let mut done = match self.targets() {
-                Ok(targets) => check::run(&self.cx.consensus.facts(), targets).await,
+                Ok(targets) => check::run(&self.cx, targets).await,
                 Err(error) => pb::DrillCheck {
                     error,
                     ..pb::DrillCheck::default()

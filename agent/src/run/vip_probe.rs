@@ -2,12 +2,15 @@
 //! makes the decisions.
 
 use futures_util::future::join_all;
+use ha_address::VirtualIps;
 use ha_api::context::Context;
 use ha_config::{AgentConfig, VipMode};
 use ha_core::control::vip_probe::{
-    ClientPath, FULL_REQUEST, GREETING, PADDING, ProbeContext, ProbeFault, ProbeOutcome,
-    ProbeTarget, SMALL_REQUEST, SOURCE_PORTS, STEP_TIMEOUT, Schedule, VipObservation,
+    ClientPath, DIRECT_TTL, FULL_REQUEST, GREETING, PADDING, PortKind, ProbeContext, ProbeFault,
+    ProbeOutcome, ProbeTarget, SMALL_REQUEST, SOURCE_PORTS, STEP_TIMEOUT, Schedule, VipObservation,
 };
+use ha_core::model::LocalPorts;
+use ha_core::state::Facts;
 use ha_os::boot_now;
 use ha_proxy::Proxy;
 use std::io::{self, ErrorKind};
@@ -27,6 +30,7 @@ pub async fn run(
     config: AgentConfig,
     cx: Arc<Context>,
     proxy: Arc<Proxy>,
+    addresses: Arc<dyn VirtualIps>,
     seen: watch::Sender<VipObservation>,
 ) {
     let is_fenced = matches!(config.vip_mode(), VipMode::Kernel | VipMode::Packet);
@@ -42,7 +46,9 @@ pub async fn run(
         let targets = schedule.begin(boot_now(), &facts, &known);
         // Packet mode replies to the sender's MAC address, so it needs no route.
         let can_reply = |path| config.vip_mode() == VipMode::Packet || has_route(path);
-        schedule.check_routes(&facts, proxy.recent_clients(), &known, can_reply);
+        let mut served = proxy.recent_clients();
+        served.extend(local_port_clients(&facts, &addresses).await);
+        schedule.check_routes(&facts, served, &known, can_reply);
         let probes = targets.into_iter().map(|target| {
             // Without the fence, a VIP on this machine would lead to its own application.
             let is_remote = is_fenced || UdpSocket::bind((target.at.ip(), 0)).is_err();
@@ -68,6 +74,20 @@ pub async fn run(
 async fn context(cx: &Context) -> ProbeContext {
     let known = cx.driver.ask(|c| c.probe_context(boot_now()));
     known.await.unwrap_or_default()
+}
+
+async fn local_port_clients(facts: &Facts, addresses: &Arc<dyn VirtualIps>) -> Vec<ClientPath> {
+    let mut vips = facts.config.virtual_ips.iter();
+    if vips.all(|vip| vip.floating.local_ports == LocalPorts::None) {
+        return Vec::new();
+    }
+    let addresses = addresses.clone();
+    let read = tokio::task::spawn_blocking(move || addresses.local_port_clients()).await;
+    read.unwrap_or_else(|error| Err(error.into()))
+        .unwrap_or_else(|error| {
+            tracing::debug!(%error, "cannot read the clients of the local ports");
+            Vec::new()
+        })
 }
 
 /// Whether replies from the VIP can be routed to the client. Connecting a UDP socket looks up the
@@ -99,6 +119,10 @@ pub(super) fn open(
     socket.set_nodelay(true).ok()?;
     // Closing with a reset frees the port at once.
     socket.set_zero_linger().ok()?;
+    if target.kind != PortKind::Proxied {
+        let ttl = (target.kind == PortKind::Direct).then_some(DIRECT_TTL);
+        crate::platform::delay_handshake(&socket, target.at, ttl).ok()?;
+    }
     let mut ports = ports.take(SOURCE_PORTS.len());
     let is_bound = ports.any(|port| socket.bind(SocketAddr::new(target.from, port)).is_ok());
     is_bound.then_some(socket)
@@ -106,6 +130,9 @@ pub(super) fn open(
 
 async fn probe(socket: TcpSocket, target: ProbeTarget) -> Result<(), ProbeOutcome> {
     let mut stream = step(ProbeFault::NoAnswer, socket.connect(target.at)).await?;
+    if target.kind != PortKind::Proxied {
+        return Ok(());
+    }
     let mut greeting = [0; GREETING.len()];
     let greet = async {
         let request = match target.full_size {

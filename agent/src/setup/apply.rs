@@ -1,6 +1,7 @@
 //! Carries out a plan, and undoes it after a failure or an interruption.
 
 use super::cluster::Client;
+use super::firewall::{self, Firewall, Reversible};
 use super::grants::{DROP_IN, SERVICE_USER};
 use super::node::{Layout, Membership, Node, Request};
 use super::plan::{Action, NO_SERVICE_MANAGER, Plan};
@@ -81,9 +82,16 @@ impl Work<'_> {
             Action::Preflight => self.preflight().await?,
             Action::Install => self.install(undos)?,
             Action::Write { path, text } => write(path, text, undos)?,
-            Action::Run { command, undo } => {
-                system::run(command)?;
-                undos.push(Undo::Run(undo.clone()));
+            Action::Run { command, undo } => run_each(&[(command.clone(), undo.clone())], undos)?,
+            Action::RunEach(commands) => run_each(commands, undos)?,
+            Action::OpenPorts(firewall) => {
+                // The node has joined and is healthy, which a failure here must not undo.
+                let version = progress.status.config_version;
+                if let Err(why) = self.open_ports(*firewall, version, undos).await {
+                    note(&format!(
+                        "cannot open the ports: {why}. `ha-agent preflight` lists the commands"
+                    ));
+                }
             }
             Action::Enter => {
                 let data_dir = &self.layout.data_dir;
@@ -246,6 +254,32 @@ impl Work<'_> {
             problems.join("\n  ")
         )
     }
+
+    async fn open_ports(
+        &self,
+        firewall: Firewall,
+        version: u64,
+        undos: &mut Vec<Undo>,
+    ) -> Result<(), String> {
+        let mut client = Client::new(&self.layout.data_dir, &self.request.listen.to_string())?;
+        let text = client.configuration(version).await?;
+        let cluster = parse_cluster("cluster.toml", &text)
+            .map_err(|e| e.to_string())?
+            .config;
+        let closed = firewall::closed_ports(firewall, &self.node.config, Some(&cluster));
+        if let Some(step) = firewall.step(&closed) {
+            note(&step.text);
+        }
+        run_each(&firewall.commands(&closed), undos)
+    }
+}
+
+fn run_each(commands: &[Reversible], undos: &mut Vec<Undo>) -> Result<(), String> {
+    for (command, undo) in commands {
+        system::run(command)?;
+        undos.push(Undo::Run(undo.clone()));
+    }
+    Ok(())
 }
 
 fn write(path: &Path, text: &str, undos: &mut Vec<Undo>) -> Result<(), String> {

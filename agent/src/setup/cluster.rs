@@ -8,7 +8,7 @@ use ha_api::grpc::guard::ON_BEHALF;
 use ha_core::state::trust::Access;
 use ha_os::boot_now;
 use ha_proto::control::control_client::ControlClient;
-use ha_proto::control::{RemoveMemberRequest, StatusReply, StatusRequest};
+use ha_proto::control::{ConfigHistoryRequest, RemoveMemberRequest, StatusReply, StatusRequest};
 use ha_transport::channels::{self, IdlePolicy};
 use ha_trust::store::TrustStore;
 use ha_trust::tls::cause;
@@ -59,6 +59,18 @@ impl Client {
             }
             tokio::time::sleep(RETRY).await;
         }
+    }
+
+    /// The text of one version of `cluster.toml`.
+    pub(super) async fn configuration(&mut self, version: u64) -> Result<String, String> {
+        let reply = self
+            .0
+            .config_history(as_admin(ConfigHistoryRequest { version }))
+            .await;
+        let reply =
+            reply.map_err(|status| format!("cannot read the configuration: {}", cause(&status)))?;
+        let found = reply.into_inner().versions.pop();
+        Ok(found.ok_or("the cluster has no configuration")?.text)
     }
 
     pub(super) async fn remove_member(&mut self, name: &str) -> Result<(), String> {

@@ -60,6 +60,9 @@ pub struct Options {
     /// Do not run the preflight checks.
     #[arg(long)]
     pub(super) skip_preflight: bool,
+    /// Do not open any port in firewalld or ufw.
+    #[arg(long)]
+    pub(super) skip_firewall: bool,
 }
 
 pub(super) fn listen_address(text: &str) -> Result<SocketAddr, String> {

@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod tests;
 
+use super::firewall::{ClosedPorts, Firewall, Reversible};
 use super::grants::{self, Access};
 use super::node::{self, Layout, Membership, Node, Request};
 use ha_config::{AgentConfig, parse_cluster};
@@ -31,6 +32,8 @@ pub(super) struct Machine {
     pub has_polkit: bool,
     /// Windows: the firewall rule for the cluster port exists.
     pub has_firewall_rule: bool,
+    /// Linux: the firewall that setup may change, and the needed ports that it blocks.
+    pub firewall: Option<(Firewall, ClosedPorts)>,
 }
 
 #[derive(Debug, Default)]
@@ -78,6 +81,9 @@ pub(super) enum Action {
         command: Vec<String>,
         undo: Vec<String>,
     },
+    RunEach(Vec<Reversible>),
+    /// Opens the ports of the virtual IPs, which a joining node learns from the cluster.
+    OpenPorts(Firewall),
     /// Creates or joins the cluster.
     Enter,
     Start,
@@ -107,6 +113,9 @@ pub(super) fn plan(
             plan.notes.push("owning the virtual IP on Windows is experimental and needs Npcap: run `ha-cli drill` before clients depend on it".to_owned());
         }
     }
+    if let Some((firewall, closed)) = &machine.firewall {
+        steps.extend(firewall.step(closed));
+    }
     if !machine.has_node {
         steps.push(Step::new("check this machine", Action::Preflight));
     }
@@ -129,6 +138,15 @@ pub(super) fn plan(
     let start = "start the service, and start it at every boot";
     steps.push(Step::new(start, Action::Start));
     steps.push(Step::new("wait until the node is healthy", Action::Wait));
+    if let (Some((firewall, _)), Membership::Join { .. }) = (&machine.firewall, &request.membership)
+        && node.config.manages_kernel_addresses()
+    {
+        let text = format!(
+            "allow the ports of the virtual IPs in {}, from any address",
+            firewall.name()
+        );
+        steps.push(Step::new(text, Action::OpenPorts(*firewall)));
+    }
     if machine.service.is_none() {
         plan.notes.push(NO_SERVICE_MANAGER.to_owned());
     }

@@ -1,12 +1,13 @@
 //! Reads the state of the machine that a plan depends on. Changes nothing.
 
+use super::firewall::{self, ClosedPorts, Firewall};
 use super::grants::{self, Access, DROP_IN, POLKIT_RULE};
-use super::node::Layout;
+use super::node::{Layout, Membership, Request};
 use super::plan::Machine;
 use super::{platform, system};
 use crate::identity::{Identity, IdentityError};
-use ha_config::AgentConfig;
 use ha_config::cluster_file::FILE_MAX;
+use ha_config::{AgentConfig, parse_cluster};
 use ha_os::service::COMMANDS;
 use ha_os::text::{self, ReadError};
 use ha_profile::Platform;
@@ -68,6 +69,7 @@ pub(super) fn machine(
         access: BTreeMap::new(),
         has_polkit: false,
         has_firewall_rule: false,
+        firewall: None,
     };
     if let Platform::Windows { system_dir } = &layout.platform {
         let show = grants::netsh(system_dir, "show", config.listen.port());
@@ -86,6 +88,28 @@ pub(super) fn machine(
         }
     }
     Ok(machine)
+}
+
+/// The active firewall, and the ports that it blocks of those that are known before a join.
+pub(super) fn firewall(
+    request: &Request,
+    config: &AgentConfig,
+) -> Result<Option<(Firewall, ClosedPorts)>, String> {
+    let Some(active) = firewall::active() else {
+        return Ok(None);
+    };
+    let cluster = match &request.membership {
+        Membership::Create { source, text } => Some(
+            parse_cluster(source, text)
+                .map_err(|p| p.to_string())?
+                .config,
+        ),
+        Membership::Join { .. } => None,
+    };
+    Ok(Some((
+        active,
+        firewall::closed_ports(active, config, cluster.as_ref()),
+    )))
 }
 
 fn access(path: &Path) -> Result<Access, String> {

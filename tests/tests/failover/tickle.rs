@@ -48,7 +48,7 @@ fn a_thousand_idle_clients_are_reset_within_a_second_of_the_takeover() {
         assert_timing!(Stability, ping.is_ok(), "{ping:?}");
     }
     let sent = tickles_sent(cluster.machine(new));
-    assert_timing!(Stability, sent >= 1000, "{sent}");
+    assert_timing!(Stability, sent >= 4 * 1000, "{sent}");
     if std::env::var_os("HA_FULL").is_some() {
         cluster.restore(old);
         two_moves_in_quick_succession(&cluster);
@@ -86,7 +86,7 @@ fn a_rebooted_owner_resets_its_former_clients_through_its_firewall() {
     install_firewall(cluster.machine(owner));
     cluster.start_agent(owner);
     reset_times(idle);
-    assert!(tickles_sent(cluster.machine(owner)) >= 2);
+    assert!(tickles_sent(cluster.machine(owner)) >= 4 * 2);
 }
 
 #[test]
@@ -248,6 +248,7 @@ fn reset_times(idle: Vec<Idle>) -> Vec<Duration> {
     times
 }
 
+/// Counts segments, of which a tickle has four.
 fn tickles_sent(node: &Machine) -> u64 {
     let page = node.run(&["curl", "-sSf", "http://127.0.0.1:8404/metrics"], SOON);
     let page = page.ok().expect("the metrics");

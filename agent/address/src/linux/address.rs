@@ -11,7 +11,7 @@ pub(crate) mod plan;
 pub(crate) mod return_routes;
 pub(crate) mod service_ports;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -233,8 +233,16 @@ impl AddressThread {
                     .report_failure(format!("cannot list interfaces: {error}"));
             }
         };
+        let is_in_burst = self.schedule.is_some_and(|t| t.is_in_burst(boot_now()));
+        let mut gateways = BTreeMap::new();
         for placed in &plan.placed {
-            if let Err(error) = announce(&self.socket, placed, &links) {
+            let gateways = gateways
+                .entry(placed.index)
+                .or_insert_with(|| match is_in_burst {
+                    true => self.gateways(placed.index),
+                    false => Vec::new(),
+                });
+            if let Err(error) = announce(&self.socket, placed, &links, gateways) {
                 self.shared.report_failure(format!(
                     "cannot announce the virtual IP {}: {error}",
                     placed.address
@@ -248,6 +256,15 @@ impl AddressThread {
         if let Some(schedule) = &mut self.schedule {
             schedule.announced(at);
         }
+    }
+
+    /// The configured gateways, and those of the interface's default routes.
+    fn gateways(&mut self, index: u32) -> Vec<IpAddr> {
+        let mut all = addresses::default_gateways(&mut self.netlink, index);
+        all.extend(&self.shared.settings.gateways);
+        all.sort();
+        all.dedup();
+        all
     }
 
     /// Removes all managed addresses because the node has no lease.

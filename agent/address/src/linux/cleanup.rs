@@ -10,9 +10,11 @@ use super::instance_lock::InstanceLock;
 use super::netlink::{Netlink, addresses};
 use super::nftables::delete_all;
 use super::nftables::nft::Nft;
+use super::nftables::ruleset::INTERCEPT_GUARD;
 use super::{clientip, direct};
 use crate::types::{VipError, VipSettings};
 
+const TIMEOUT: Duration = Duration::from_millis(500);
 const TABLES_WITHIN: Duration = Duration::from_secs(2);
 
 /// Removes the agent's tables and managed addresses, and returns the addresses. They are found by
@@ -55,7 +57,7 @@ pub(crate) fn remove_leftovers(
     settings: &VipSettings,
     also: &[IpAddr],
 ) -> Result<Vec<IpAddr>, VipError> {
-    let mut route = Netlink::open(libc::NETLINK_ROUTE as isize, Duration::from_millis(500))
+    let mut route = Netlink::open(libc::NETLINK_ROUTE as isize, TIMEOUT)
         .map_err(VipError::kernel("open rtnetlink"))?;
     let removed = remove_addresses(&mut route, settings.mark, &also.iter().copied().collect())?;
     // An address may have expired already, while the fence still silences its services.
@@ -66,6 +68,11 @@ pub(crate) fn remove_leftovers(
         tracing::warn!("{error}");
     }
     return_routes::remove_all(&mut route);
+    if let Ok(mut netfilter) = Netlink::open(libc::NETLINK_NETFILTER as isize, TIMEOUT) {
+        for guard in [INTERCEPT_GUARD, direct::GUARD] {
+            guard.remove(&mut netfilter);
+        }
+    }
     delete_all(&Nft::new(&settings.nft), TABLES_WITHIN);
     Ok(removed)
 }

@@ -12,7 +12,9 @@
 //! ports.
 
 pub(crate) mod delivery;
+mod fallback;
 mod family;
+mod faults;
 pub(crate) mod marker;
 pub(crate) mod ports;
 pub mod prerequisites;
@@ -22,6 +24,7 @@ mod site;
 pub(crate) mod sockets;
 mod steering;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -37,17 +40,27 @@ use ha_core::routing::direct::{
 use ha_core::state::direct::{Destination, Link};
 
 use super::netlink::Netlink;
+use super::nftables::clients;
+use super::nftables::flush_guard::{FlushGuard, FlushGuardSpec};
 use super::nftables::nft::Nft;
 use super::nftables::ruleset::{Features, fence_sets};
 use super::shared::Shared;
 use crate::DirectKernel;
 use crate::types::{VipError, VipEvent, VipSettings};
 use delivery::{Delivery, PortKind};
+use fallback::Fallback;
 use family::FAMILIES;
+use faults::Faults;
 use ports::DirectPorts;
 use site::{LOOPBACK, Segment, Site};
 use steering::Steering;
 
+/// Guards the input chain of `ha_direct`.
+pub(crate) const GUARD: FlushGuardSpec = FlushGuardSpec {
+    name: "ha_guard_direct",
+    priority: -509,
+    stamp: 0x4870,
+};
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The thread's wait while there is nothing to check.
 const IDLE: Duration = Duration::from_secs(3600);
@@ -64,6 +77,7 @@ pub(crate) struct Direct {
     status: Mutex<Status>,
     /// Stays open, because closing a netfilter socket can block the lease renewals.
     reader: Mutex<Netlink>,
+    faults: Mutex<Faults>,
 }
 
 #[derive(Default)]
@@ -71,6 +85,8 @@ struct Status {
     plan: Arc<DirectPlan>,
     links: Vec<Link>,
     problem: Option<String>,
+    omission: Option<String>,
+    omitted_backends: BTreeMap<String, String>,
 }
 
 struct Installer {
@@ -85,6 +101,10 @@ struct Installer {
     served: DirectPorts,
     delivery: Delivery,
     steering: Steering,
+    fallback: Fallback,
+    guard: FlushGuard,
+    /// The last attempt left the rules that let packets pass the guard.
+    is_stamping: bool,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -120,12 +140,16 @@ impl Direct {
             served,
             delivery: Delivery::default(),
             steering: Steering::default(),
+            fallback: Fallback::default(),
+            guard: FlushGuard::new(GUARD),
+            is_stamping: false,
         };
         Ok(Direct {
             shared: shared.clone(),
             installer: Mutex::new(installer),
             status: Mutex::default(),
             reader: Mutex::new(reader),
+            faults: Mutex::new(Faults::new(Nft::new(&shared.settings.nft), open_sockets()?)),
         })
     }
 
@@ -149,10 +173,50 @@ impl Direct {
                 shared.report_failure(problem);
             }
         }
+        lock(&self.installer).drop_guard();
     }
 
-    fn reconcile(&self, installer: &mut Installer, plan: &Arc<DirectPlan>) -> Result<(), String> {
+    fn reconcile(&self, installer: &mut Installer, whole: &Arc<DirectPlan>) -> Result<(), String> {
+        let substitute = installer.fallback.substitute(whole);
+        let mut plan = substitute.clone().unwrap_or_else(|| whole.clone());
+        let is_retry = substitute.is_none() && installer.fallback.problem().is_some();
         let tries = if self.problem().is_some() { 1 } else { TRIES };
+        let mut outcome =
+            self.install_repeatedly(installer, &plan, if is_retry { 1 } else { tries });
+        if substitute.is_none() {
+            match outcome.clone() {
+                Ok(_) => installer.fallback.on_installed(whole),
+                Err(problem) => {
+                    if let Some(reduced) = installer.fallback.reduce(whole, &problem) {
+                        self.shared.report_failure(problem);
+                        plan = reduced;
+                        outcome = self.install_repeatedly(installer, &plan, tries);
+                    }
+                }
+            }
+        }
+        if !installer.is_stamping {
+            // The other ports of the virtual IPs must stay reachable.
+            installer.drop_guard();
+        }
+        let mut status = lock(&self.status);
+        status.plan = plan;
+        status.omitted_backends = installer.fallback.faults();
+        status.problem = outcome.as_ref().err().cloned();
+        status.omission = installer.fallback.problem().map(str::to_owned);
+        if let Ok(site) = &outcome {
+            status.links = site.links();
+        }
+        installer.site = outcome.as_ref().ok().cloned();
+        outcome.map(drop)
+    }
+
+    fn install_repeatedly(
+        &self,
+        installer: &mut Installer,
+        plan: &Arc<DirectPlan>,
+        tries: usize,
+    ) -> Result<Site, String> {
         let mut outcome = Err(VipError::Stopped.to_string());
         for attempt in 0..tries {
             if attempt > 0 {
@@ -168,14 +232,7 @@ impl Direct {
                 Err(error) => tracing::debug!(%error, "cannot install the rules of direct mode"),
             }
         }
-        let outcome = outcome.map_err(|e| format!("cannot install the rules of direct mode: {e}"));
-        let mut status = lock(&self.status);
-        status.problem = outcome.as_ref().err().cloned();
-        if let Ok(site) = &outcome {
-            status.links = site.links();
-        }
-        installer.site = outcome.as_ref().ok().cloned();
-        outcome.map(drop)
+        outcome.map_err(|e| format!("cannot install the rules of direct mode: {e}"))
     }
 }
 
@@ -186,8 +243,13 @@ impl Installer {
         (!plan.backends.is_empty() || self.site.is_none()).then_some(plan)
     }
 
+    fn drop_guard(&mut self) {
+        self.guard.cover(&mut self.netfilter, &BTreeSet::new());
+    }
+
     fn apply(&mut self, shared: &Shared, plan: &Arc<DirectPlan>) -> Result<Site, String> {
         let (direct, served) = (DirectPorts::of(&plan.backends), delivery::served(plan));
+        self.is_stamping = false;
         let site = Site::read(&mut self.route, &shared.plan(), direct.vips())?;
         if served != self.served {
             // The resets need the rules that are about to go.
@@ -198,12 +260,18 @@ impl Installer {
             self.served = served;
         }
         let routed = routes::apply(&mut self.route, &site, &self.served);
-        let delivered = self
-            .delivery
-            .apply(&self.nft, &mut self.netfilter, plan, &site);
+        let (vips, proxy_port) = (direct.vips().collect(), shared.settings.proxy_port);
+        self.guard.restrict(&mut self.netfilter, &vips);
+        let delivered =
+            self.delivery
+                .apply(&self.nft, &mut self.netfilter, plan, &site, proxy_port);
         let was_damaged = delivered.map_err(|e| e.to_string())?;
+        self.is_stamping = true;
+        self.guard.cover(&mut self.netfilter, &vips);
+        let serves_ipv4 = self.served.vips().any(|vip| vip.is_ipv4());
+        adjust_ufw(&mut self.netfilter, serves_ipv4);
         open_ports(shared, direct);
-        let was_damaged = self.steering.detect_damage(&mut self.netfilter) || was_damaged;
+        let was_damaged = self.steering.detect_damage(&mut self.netfilter, &site) || was_damaged;
         let steered = self
             .steering
             .apply(&self.nft, &mut self.netfilter, plan, &site);
@@ -215,6 +283,13 @@ impl Installer {
             shared.emit(VipEvent::Restored { what });
         }
         Ok(site)
+    }
+}
+
+/// A failure is no error here: ufw may be reloading, and the VIP owner's probe finds a lasting one.
+fn adjust_ufw(netfilter: &mut Netlink, serves_ipv4: bool) {
+    if let Err(error) = delivery::ufw::apply(netfilter, serves_ipv4) {
+        tracing::debug!(%error, "cannot change the rule for direct mode in ufw");
     }
 }
 
@@ -244,15 +319,19 @@ impl DirectKernel for Direct {
         let installer = &mut *guard;
         let was_idle = installer.plan_to_check().is_none();
         installer.steering.stick(sticky);
-        lock(&self.status).plan = plan.clone();
-        let before = installer.plan.replace(plan.clone());
+        let current = installer
+            .fallback
+            .substitute(&plan)
+            .unwrap_or_else(|| plan.clone());
+        let installed = std::mem::replace(&mut lock(&self.status).plan, current.clone());
+        installer.plan = Some(plan.clone());
         if let Some(site) = &installer.site
-            && before.is_some_and(|before| Arc::ptr_eq(&before, &plan))
+            && Arc::ptr_eq(&installed, &current)
         {
             let (nft, netfilter) = (&installer.nft, &mut installer.netfilter);
             if installer
                 .steering
-                .apply(nft, netfilter, &plan, site)
+                .apply(nft, netfilter, &current, site)
                 .is_ok()
             {
                 return Ok(());
@@ -273,6 +352,10 @@ impl DirectKernel for Direct {
         lock(&self.status).problem.clone()
     }
 
+    fn omission(&self) -> Option<String> {
+        lock(&self.status).omission.clone()
+    }
+
     fn seen_clients(&self) -> Result<Vec<SeenClient>, String> {
         let plan = lock(&self.status).plan.clone();
         steering::seen_clients(&mut lock(&self.reader), &plan).map_err(|e| {
@@ -287,6 +370,16 @@ impl DirectKernel for Direct {
 
     fn reset(&self, connections: &[DirectConnection]) -> Result<usize, String> {
         sockets::reset(connections).map_err(|e| e.to_string())
+    }
+
+    fn faults(&self) -> Result<BTreeMap<String, String>, String> {
+        let plan = lock(&self.status).plan.clone();
+        let families = FAMILIES.each_ref().map(|family| family.number);
+        let clients = clients::read(&mut lock(&self.reader), delivery::TABLE, families);
+        let find = |clients: Vec<_>| lock(&self.faults).find(&plan, &self.shared.plan(), &clients);
+        let mut faults = clients.and_then(find).map_err(|e| e.to_string())?;
+        faults.extend(lock(&self.status).omitted_backends.clone());
+        Ok(faults)
     }
 
     fn probe(&self, probe: &DirectProbe) -> DirectProbeResult {
@@ -317,8 +410,10 @@ pub(crate) fn remove_rules(settings: &VipSettings) -> Result<bool, VipError> {
         .map_err(VipError::kernel("remove the routes of direct mode"))?;
     if has_tables {
         let (nft, no_plan) = (Nft::new(&settings.nft), DirectPlan::default());
-        Delivery::default().apply(&nft, &mut netfilter, &no_plan, &no_site)?;
+        let port = settings.proxy_port;
+        Delivery::default().apply(&nft, &mut netfilter, &no_plan, &no_site, port)?;
     }
+    adjust_ufw(&mut netfilter, false);
     Ok(has_tables || had_address)
 }
 
@@ -331,6 +426,7 @@ pub(crate) fn check_rules(settings: &VipSettings, vips: &[IpAddr]) -> Result<(),
         carrier: true,
         address: None,
         unrouted: None,
+        others: Vec::new(),
     };
     let site = Site {
         segments: vips.iter().map(|vip| (*vip, segment.clone())).collect(),
@@ -357,7 +453,7 @@ pub(crate) fn check_rules(settings: &VipSettings, vips: &[IpAddr]) -> Result<(),
     let mut script = fence_sets(Features::TRIES[Features::TRIES.len() - 1]);
     script += &steering::script(&plan, &site);
     for family in FAMILIES.iter().filter(|f| vips.iter().any(|v| f.has(*v))) {
-        script += &delivery::rules::script(family);
+        script += &delivery::rules::script(family, settings.proxy_port);
         if family.ipv4 {
             script += &delivery::arp::script();
         }

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ha_core::control::vip_probe::ClientPath;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use tokio::sync::mpsc::Sender;
 
@@ -25,7 +26,8 @@ use super::fence::parking::Parking;
 use super::instance_lock::InstanceLock;
 use super::monitor::{MonitorSockets, notification_socket, update_carrier};
 use super::netlink::{Netlink, links};
-use super::nftables::elements::ElementSocket;
+use super::nftables::elements::{ElementSocket, NFPROTO_INET};
+use super::nftables::ruleset::INTERCEPT;
 use super::nftables::{DesiredConfig, Request};
 use super::packet::{PacketFilter, PacketSocket};
 use super::shared::Shared;
@@ -53,6 +55,8 @@ pub struct Kernel {
     clientip: Arc<ClientIpControl>,
     /// `None` without the nftables fence.
     direct: Option<Arc<Direct>>,
+    /// Stays open, because closing a netfilter socket can block the lease renewals.
+    reader: Mutex<Netlink>,
     /// Released last, after the tables have been deleted.
     _lock: InstanceLock,
 }
@@ -113,6 +117,7 @@ impl Kernel {
             stop: Some(stop),
             clientip: Arc::default(),
             direct: direct.transpose()?.map(Arc::new),
+            reader: Mutex::new(netfilter()?),
             _lock: lock,
         };
         kernel.spawn("ha-fence", move |s| fence::run(s, elements))?;
@@ -132,6 +137,18 @@ impl Kernel {
             kernel.spawn("ha-direct", move |_| direct.run())?;
         }
         Ok(kernel)
+    }
+
+    /// See [`VirtualIps::local_port_clients`](crate::VirtualIps::local_port_clients).
+    ///
+    /// # Errors
+    /// The kernel did not answer.
+    pub fn local_port_clients(&self) -> std::io::Result<Vec<ClientPath>> {
+        let mut reader = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = nftables::clients::read(&mut reader, INTERCEPT, [NFPROTO_INET; 2])?;
+        clients.sort();
+        clients.dedup_by_key(|path| (path.vip, path.network()));
+        Ok(clients)
     }
 
     /// The settings passed to `start`.

@@ -11,8 +11,11 @@
 //! ```
 
 pub(crate) mod bridge;
+pub(crate) mod clients;
 pub(crate) mod elements;
+pub(crate) mod flush_guard;
 pub(crate) mod nft;
+pub(crate) mod rule;
 pub(crate) mod ruleset;
 pub(crate) mod sets;
 
@@ -33,8 +36,9 @@ use super::netlink::{Netlink, addresses, links};
 use super::shared::Shared;
 use crate::types::{Intercept, Interference, Vip, VipError, VipEvent};
 use elements::NFPROTO_NETDEV;
+use flush_guard::FlushGuard;
 use nft::{Nft, NftObject};
-use ruleset::{FENCE, Features, INTERCEPT, Targets};
+use ruleset::{FENCE, Features, INTERCEPT, INTERCEPT_GUARD, Targets};
 use sets::SetContents;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -81,9 +85,11 @@ pub(crate) fn run(shared: &Arc<Shared>, netfilter: Netlink, route: Netlink, feat
         features,
         wanted: DesiredConfig::default(),
         written: InstalledTables::default(),
+        guard: FlushGuard::new(INTERCEPT_GUARD),
     };
     loop {
         if let Some(within) = shared.tables.change(|o| o.stop) {
+            tables.guard.cover(&mut tables.netfilter, &BTreeSet::new());
             return_routes::remove_all(&mut tables.route);
             delete_all(&tables.nft, within);
             return;
@@ -144,6 +150,7 @@ struct TablesThread {
     features: Features,
     wanted: DesiredConfig,
     written: InstalledTables,
+    guard: FlushGuard,
 }
 
 impl TablesThread {
@@ -179,7 +186,10 @@ impl TablesThread {
                 local.tcp.extend(direct.on(*address, Protocol::Tcp));
                 local.udp.extend(direct.on(*address, Protocol::Udp));
             }
+            let guarded = intercepts.iter().map(|i| i.address).collect();
+            self.guard.restrict(&mut self.netfilter, &guarded);
             self.fill(&plan, sets::of_intercepts(&intercepts))?;
+            self.guard.cover(&mut self.netfilter, &guarded);
             self.check_bridges(&plan);
         }
         self.shared.tables.change(|o| o.opened = direct);

@@ -3,6 +3,7 @@
 pub(crate) mod firewall;
 
 pub use super::direct::prerequisites as direct;
+pub use firewall::{FirewallProblem, OpenPorts};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -55,6 +56,13 @@ fn snapshot(settings: &VipSettings, vips: &[Vip]) -> Result<NetworkSnapshot, Vip
 }
 
 impl NetworkSnapshot {
+    /// The interface of a virtual IP, or of an address of this machine.
+    fn interface_of(&self, address: IpAddr) -> Option<&str> {
+        let own = || Some(self.known.iter().find(|a| a.address == address)?.index);
+        let index = self.plan.find(address).map(|p| p.index).or_else(own)?;
+        Some(&self.links.iter().find(|link| link.index == index)?.name)
+    }
+
     /// Returns the first placement error. Address conflicts are reported separately.
     fn check_placement(&mut self) -> Result<(), VipError> {
         let at = self
@@ -171,10 +179,9 @@ pub fn bridge_problem(
         .iter()
         .map(|v| (v.address.is_ipv4(), proxy_port))
         .collect();
-    let reinjects = bridge::kernel_can_reinject()
-        && Nft::new(&settings.nft)
-            .check(&reinjection(&targets))
-            .is_ok();
+    let check = || Nft::new(&settings.nft).check(&reinjection(&targets));
+    let reinjects =
+        bridge::kernel_can_reinject() && matches!(check(), Ok(()) | Err(VipError::TimedOut(_)));
     (!reinjects).then_some(problem)
 }
 
@@ -208,27 +215,43 @@ pub fn remote_conflicts(
     Ok(found)
 }
 
-/// Finds firewall rules and kernel settings that drop traffic for these VIPs and ports.
+/// Finds a NAT rule for one of these direct ports.
+///
+/// # Errors
+/// As [`firewall_problems`].
+pub fn nat_problem(
+    settings: &VipSettings,
+    vips: &[Vip],
+    ports: &[(IpAddr, &[PortRange])],
+) -> Result<Option<Interference>, VipError> {
+    let plan = vip_plan(settings, vips)?;
+    let rules = ForeignRules::load(&Nft::new(&settings.nft))?;
+    Ok(ports.iter().find_map(|(vip, ports)| {
+        firewall::find_nat(&rules, *vip, &plan.find(*vip)?.interface, ports)
+    }))
+}
+
+/// Finds firewall rules and kernel settings that drop traffic for these ports, whose addresses are
+/// among `vips` or belong to this machine.
 ///
 /// # Errors
 /// As [`interfaces`], or `nft` cannot list the rules.
 pub fn firewall_problems(
     settings: &VipSettings,
     vips: &[Vip],
-    ports: &[(IpAddr, Vec<PortRange>)],
-) -> Result<Vec<Interference>, VipError> {
+    ports: &[OpenPorts],
+) -> Result<Vec<FirewallProblem>, VipError> {
     let mut network = snapshot(settings, vips)?;
     network.check_placement()?;
-    let rules = ForeignRules::read(&Nft::new(&settings.nft).rules()?);
-    let placed = ports.iter().filter_map(|(address, ranges)| {
-        let placed = network.plan.find(*address)?;
-        Some((*address, placed.interface.clone(), ranges.clone()))
-    });
-    let placed: Vec<_> = placed.collect();
-    let mut found = firewall::find_drops(&rules, &placed);
+    let rules = ForeignRules::load(&Nft::new(&settings.nft))?;
+    let placed = ports
+        .iter()
+        .filter_map(|p| Some((p, network.interface_of(p.address)?)));
+    let mut found = firewall::find_drops(&rules, &Vec::from_iter(placed));
     found.extend(network.plan.interfaces().iter().filter_map(|(index, name)| {
         let strict = has_strict_rp_filter(name) && network.default_interface.is_some_and(|default| default != *index);
-        strict.then(|| Interference {
+        strict.then(|| FirewallProblem {
+            closed: None,
             found: format!("{name} drops packets from clients behind a router: strict rp_filter is on and the default route uses another interface"),
             remedy: format!("run `sysctl net.ipv4.conf.{name}.rp_filter=2` and save the setting in /etc/sysctl.d"),
         })

@@ -3,7 +3,7 @@
 
 use super::address::plan::VipPlan;
 use super::clock::boot_now;
-use crate::segment::tickle::packet;
+use crate::segment::tickle::packets;
 use ha_core::base::time::Instant;
 use ha_core::control::tickle::ClientConnection;
 use socket2::{Protocol, SockAddr, Socket, Type};
@@ -17,7 +17,7 @@ pub(crate) fn send(plan: &VipPlan, connections: &[ClientConnection]) -> io::Resu
     for placed in &plan.placed {
         let own = connections.iter().filter(|c| c.vip.ip() == placed.address);
         let mut packets = own
-            .filter_map(|c| Some((c.client.ip(), packet(c, now)?)))
+            .flat_map(|c| packets(c, now).map(|packet| (c.client.ip(), packet)))
             .peekable();
         if packets.peek().is_none() {
             continue;

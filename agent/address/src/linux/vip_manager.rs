@@ -19,6 +19,7 @@ use crate::{ReleaseReason, Traffic, VirtualIps};
 use ha_core::base::time::Instant;
 use ha_core::control::history::SegmentProbe;
 use ha_core::control::tickle::ClientConnection;
+use ha_core::control::vip_probe::ClientPath;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use std::net::IpAddr;
 use std::sync::mpsc;
@@ -387,6 +388,10 @@ impl VirtualIps for VipManager {
 
     fn tickle(&self, connections: &[ClientConnection]) -> std::io::Result<usize> {
         super::tickle::send(&self.kernel.plan(), connections)
+    }
+
+    fn local_port_clients(&self) -> std::io::Result<Vec<ClientPath>> {
+        self.kernel.local_port_clients()
     }
 
     fn broadcast(&self, payload: &[u8]) {

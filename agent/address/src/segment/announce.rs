@@ -44,11 +44,15 @@ impl AnnounceSchedule {
         self.due == self.claimed
     }
 
+    /// Whether announcements are frequent. The gateways are addressed only meanwhile.
+    pub fn is_in_burst(&self, now: Duration) -> bool {
+        now < self.burst_start + BURST_LENGTH
+    }
+
     /// Records an announcement and schedules the next.
     pub fn announced(&mut self, now: Duration) {
-        let in_burst = now < self.burst_start + BURST_LENGTH;
         self.due = now
-            + if in_burst {
+            + if self.is_in_burst(now) {
                 BURST_INTERVAL
             } else {
                 REFRESH_INTERVAL

@@ -46,6 +46,16 @@ pub fn announcements(address: IpAddr, mac: Mac) -> Vec<Vec<u8>> {
     }
 }
 
+/// Builds a request for the MAC address of `gateway`, from `address`. A router that ignores
+/// gratuitous ARP still learns the sender of a request for its own address (RFC 826).
+pub fn gateway_request(address: IpAddr, mac: Mac, gateway: IpAddr) -> Option<Vec<u8>> {
+    match (address, gateway) {
+        (IpAddr::V4(from), IpAddr::V4(to)) => Some(arp_request(mac, from, to)),
+        (IpAddr::V6(from), IpAddr::V6(to)) => Some(solicitation_from(mac, from, to)),
+        _ => None,
+    }
+}
+
 /// Builds a probe that any host with `address` must answer.
 pub fn probe(address: IpAddr, mac: Mac) -> Vec<u8> {
     match address {

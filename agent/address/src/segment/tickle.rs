@@ -8,16 +8,33 @@ use std::net::IpAddr;
 
 /// The window of CTDB's tickle ACKs, by which administrators recognise them in a capture.
 const WINDOW: u16 = 1234;
-/// A client that is opening a new connection on the same ports answers with a reset that has this
-/// sequence number. Linux connection tracking accepts 0 there without checking its window.
-const ACKNOWLEDGEMENT: u32 = 1;
+/// Half of the sequence space. A NAT router discards a segment if its sequence number or its
+/// acknowledgement number is ahead of the connection's, so a tickle has each in both halves.
+const HALF: u32 = 1 << 31;
+/// Neither is 0. A client that is opening a new connection on the same ports answers with a reset
+/// that has this sequence number, and Linux connection tracking accepts 0 outside its window.
+const ACKNOWLEDGEMENTS: [u32; 2] = [1, HALF + 1];
+/// The packets of one tickle.
+pub const PACKETS: usize = 2 * ACKNOWLEDGEMENTS.len();
 const HOP_LIMIT: u8 = 64;
 
-/// Returns the IP packet, or `None` if the addresses are of different families.
+/// Returns the IP packets of one tickle. There are none if the addresses differ in their family.
 ///
-/// The segment has no data, so it cannot alter a stream. Its sequence number depends on `now`,
-/// because a client may ignore one that happens to lie in its window.
-pub fn packet(connection: &ClientConnection, now: Instant) -> Option<Vec<u8>> {
+/// The segments have no data, so they cannot alter a stream. Their sequence number depends on
+/// `now`, because a client may ignore one that happens to lie in its window.
+pub fn packets(connection: &ClientConnection, now: Instant) -> impl Iterator<Item = Vec<u8>> {
+    let sequence = mix(now.0) as u32;
+    let numbers = [sequence, sequence ^ HALF].map(|s| ACKNOWLEDGEMENTS.map(|a| (s, a)));
+    numbers
+        .into_iter()
+        .flatten()
+        .filter_map(|numbers| packet(connection, numbers))
+}
+
+fn packet(
+    connection: &ClientConnection,
+    (sequence, acknowledgement): (u32, u32),
+) -> Option<Vec<u8>> {
     let ClientConnection { vip, client } = connection;
     let ip = match (vip.ip(), client.ip()) {
         (IpAddr::V4(from), IpAddr::V4(to)) => {
@@ -28,8 +45,8 @@ pub fn packet(connection: &ClientConnection, now: Instant) -> Option<Vec<u8>> {
         }
         _ => return None,
     };
-    let tcp = ip.tcp(vip.port(), client.port(), mix(now.0) as u32, WINDOW);
-    let tcp = tcp.ack(ACKNOWLEDGEMENT);
+    let tcp = ip.tcp(vip.port(), client.port(), sequence, WINDOW);
+    let tcp = tcp.ack(acknowledgement);
     let mut packet = vec![0; tcp.size(0)];
     tcp.write_to_slice(&mut packet, &[]).ok()?;
     Some(packet)
@@ -42,10 +59,11 @@ mod tests {
 
     fn tickle(vip: &str, client: &str, now: u64) -> Option<Vec<u8>> {
         let parse = |text: &str| text.parse().expect("a valid address");
-        packet(
+        packets(
             &ClientConnection::new(parse(vip), parse(client)),
             Instant(now),
         )
+        .next()
     }
 
     #[test]

@@ -74,7 +74,7 @@ impl Site {
         let run = move || direct::probe_servers(&settings(), &[vip(V4), vip(V6)], &probes);
         let result = self.net.within("a", run).unwrap().remove(0);
         println!("{result:?} after {:?}", boot_now() - start);
-        result.map(format_mac)
+        result.map(format_mac).map_err(|error| error.text)
     }
 
     #[track_caller]
@@ -250,7 +250,7 @@ fn a_node_is_probed_at_its_reported_mac_address() {
     }];
     // The node's own address may be on another network.
     let probe = || site.probe_node("192.0.2.2", links.clone(), &[(V6, OPEN)]);
-    assert!(probe().unwrap_err().contains("start `ha-agent` on it"));
+    assert!(probe().unwrap_err().contains("that it runs `ha-agent`"));
     site.add_vips_to_loopback();
     assert_eq!(probe(), Ok(mac));
 }
@@ -259,7 +259,7 @@ fn a_node_is_probed_at_its_reported_mac_address() {
 fn this_kernel_meets_the_prerequisites() {
     let Some(net) = Net::parallel() else { return };
     net.within("a", || {
-        assert_eq!(direct::kernel(&settings(), &[ip(V4), ip(V6)]), Ok(()));
+        direct::kernel(&settings(), &[ip(V4), ip(V6)]).unwrap();
         assert_eq!(direct::with_lro("lo").unwrap(), Vec::<String>::new());
         assert!(direct::with_lro("absent0").is_err());
     });

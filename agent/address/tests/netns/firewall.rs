@@ -235,7 +235,11 @@ fn firewall_rules_either_pass_clients_or_are_reported() {
         }
         let found = net.within("a", || {
             let settings = VipSettings::new(ip("10.77.0.1"));
-            let ports: Vec<_> = [V4, V6].map(|a| (ip(a), vec![PortRange::tcp(PORT)])).into();
+            let ports = [V4, V6].map(|address| preflight::OpenPorts {
+                address: ip(address),
+                ports: vec![PortRange::tcp(PORT)],
+                is_proxied: true,
+            });
             preflight::firewall_problems(&settings, &[vip(V4), vip(V6)], &ports).expect("checked")
         });
         assert_eq!(found.is_empty(), *served, "{name}: {found:?}");

@@ -5,6 +5,7 @@
 
 use crate::context::direct::ReportedCounts;
 use ha_core::base::id::{NodeId, ServerId};
+use ha_core::control::outage::direct_problem;
 use ha_core::model::{Frontend, Protocol};
 use ha_core::state::Facts;
 use ha_core::state::direct::{DirectHost, DirectServer, Phase};
@@ -162,7 +163,9 @@ impl<'a> DirectCounts<'a> {
                 Some(Phase::Joining | Phase::Leaving | Phase::Closing) | None => "joining",
             }
             .to_owned(),
-            problem: entry.map_or_else(String::new, |entry| entry.problem.clone()),
+            problem: direct_problem(self.facts, place.id)
+                .unwrap_or_default()
+                .to_owned(),
         })
     }
 

@@ -74,9 +74,7 @@ pub(super) fn select<'a>(
         }
     }
     let place = |connection: DirectConnection| {
-        let frontend = &routes
-            .any_frontend_at(Protocol::Tcp, connection.local)?
-            .spec;
+        let frontend = &routes.frontend_at(Protocol::Tcp, connection.local)?.spec;
         let server = *servers.get(frontend.backend.as_str())?;
         frontend.is_direct().then_some(Found {
             id: session_id(server, connection.cookie),

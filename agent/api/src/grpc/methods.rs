@@ -141,6 +141,7 @@ methods! {
     // Configuration
     Apply apply(ApplyRequest) -> ApplyReply: ADMIN change leader config.apply;
     Diff diff(ApplyRequest) -> ApplyReply: VIEWER read custom dry_run;
+    CheckConfigOnNode check_config_on_node(CheckConfigRequest) -> CheckConfigReply: MEMBER read local node_checks.check_config_on_node;
     Rollback rollback(RollbackRequest) -> ApplyReply: ADMIN change leader config.rollback;
     ConfigHistory config_history(ConfigHistoryRequest) -> ConfigHistoryReply: VIEWER read leader config.config_history;
     SetSecret set_secret(SetSecretRequest) -> TrustReply: ADMIN change leader trust::secrets::set_secret;

@@ -104,6 +104,7 @@ const CELLS: &str = "
     Control/DrillOnNode       -----m---
     Control/ClearCounters     --oal--OA
     Control/Apply             ---al---A
+    Control/CheckConfigOnNode -----m---
     Control/Rollback          ---al---A
     Control/RemoveMember      ---al---A
     Control/PromoteMember     ---al---A

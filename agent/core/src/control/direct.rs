@@ -39,12 +39,17 @@ pub struct DirectReport {
     /// The TCP connections of each local server, counted after `installed` was installed. A server
     /// is missing if the count failed.
     pub connections: BTreeMap<ServerId, u32>,
+    /// Why clients fail on a local server although the rules are in effect. Empty before record
+    /// version 3.
+    pub faults: BTreeMap<ServerId, String>,
 }
 
 /// Limit on the bytes of a text in a report or in the table.
 const TEXT_MAX: usize = 512;
 /// Limit on the links and on the counts in a report.
 const ENTRIES_MAX: usize = 1024;
+/// Limit on the faults in a report.
+const FAULTS_MAX: usize = 32;
 
 impl DirectReport {
     /// Truncates a report from an untrusted sender to the size limits.
@@ -56,6 +61,8 @@ impl DirectReport {
         while self.connections.len() > ENTRIES_MAX {
             self.connections.pop_last();
         }
+        let faults = self.faults.iter().take(FAULTS_MAX);
+        self.faults = faults.map(|(id, why)| (*id, bounded_text(why))).collect();
         self
     }
 
@@ -71,18 +78,37 @@ fn bounded_text(text: &str) -> String {
     text[..text.floor_char_boundary(TEXT_MAX)].to_owned()
 }
 
-/// Tests whether a server accepts forwarded packets. The VIP owner probes the servers for which no
-/// agent reports.
+/// Tests whether a server accepts forwarded packets. The VIP owner probes all servers but its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirectProbe {
     /// The server's own address.
     pub address: IpAddr,
     /// The links of its node. Empty for a receive-only server, whose MAC address the probe resolves.
     pub links: Vec<Link>,
-    /// Each virtual IP with one of its direct TCP ports, or `None` if it has only UDP ports.
+    /// Each virtual IP with one or more of its direct TCP ports, or `None` if it has only UDP ports.
     pub targets: Vec<(IpAddr, Option<u16>)>,
 }
 
-/// The server's MAC address if it accepts all targets and answers ARP for none. Otherwise the
-/// reason, with its remedy.
-pub type DirectProbeResult = Result<Mac, String>;
+/// The server's MAC address if it accepts all targets and answers ARP for none.
+pub type DirectProbeResult = Result<Mac, DirectProbeError>;
+
+/// Why a probe failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DirectProbeError {
+    /// The reason, with its remedy.
+    pub text: String,
+    /// The VIP owner could not send the probe.
+    pub is_local: bool,
+}
+
+impl DirectProbeError {
+    pub fn of_server(text: impl Into<String>) -> Self {
+        let (text, is_local) = (text.into(), false);
+        DirectProbeError { text, is_local }
+    }
+
+    pub fn local(text: impl Into<String>) -> Self {
+        let (text, is_local) = (text.into(), true);
+        DirectProbeError { text, is_local }
+    }
+}

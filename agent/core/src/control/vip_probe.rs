@@ -17,10 +17,16 @@
 //!           --PADDING--> <--PADDING--              after FULL_REQUEST only
 //!           --reset-->
 //! ```
+//!
+//! No agent answers on a direct or local port. There the standby resets the connection before the
+//! handshake is complete, so that the application does not see it.
 
 mod schedule;
+mod targets;
 
-pub use schedule::{ProbeContext, ProbeOutcome, ProbeTarget, Schedule, ports, source};
+pub use schedule::{ProbeContext, ProbeOutcome, ProbeTarget, Schedule};
+pub(crate) use targets::ALL_PORTS_VERSION;
+pub use targets::{PortKind, RANGE_MAX, ports, sample_ports, source};
 
 use crate::base::id::Epoch;
 use crate::base::network::Network;
@@ -34,6 +40,8 @@ use std::time::Duration;
 /// Below the ephemeral ports of Linux and Windows, so that the proxy never has to wait for the
 /// first bytes of a real client to tell it from a probe.
 pub const SOURCE_PORTS: Range<u16> = 27400..27432;
+/// The TTL or hop limit by which the VIP owner recognises a member's probe of a direct port.
+pub const DIRECT_TTL: u8 = 210;
 pub const SMALL_REQUEST: &[u8; 16] = b"\0ha-agent probe\x01";
 pub const FULL_REQUEST: &[u8; 16] = b"\0ha-agent probe\x02";
 pub const GREETING: &[u8; 16] = b"\0ha-agent owner\x01";
@@ -92,6 +100,9 @@ pub enum ProbeFault {
     Foreign,
     /// The owner has no route to a recent client. The failure's address is the client's network.
     NoReturnRoute,
+    /// Any failure of a direct or local port that has not passed since the agent started. The port
+    /// may be unused or closed to the nodes on purpose, so this only warns.
+    NeverOpen,
 }
 
 impl ProbeFault {
@@ -114,6 +125,7 @@ impl ProbeFault {
             Self::LargePackets => "small packets pass but full-size packets do not",
             Self::Foreign => "another program answers",
             Self::NoReturnRoute => "no route to clients",
+            Self::NeverOpen => "the port has not been seen open",
         }
     }
 
@@ -122,10 +134,13 @@ impl ProbeFault {
             "If only clients may use the port, set `probe_vip = false` in each agent.toml";
         match self {
             Self::Refused => format!(
-                "Check whether the firewall on {nodes} rejects the port (`ha-agent preflight`). {opt_out}"
+                "Check whether the firewall on {nodes} rejects the port (`ha-agent preflight`), and for a local port whether its program listens. {opt_out}"
             ),
             Self::NoAnswer => format!(
                 "Check whether the firewall on {nodes} drops the port, or a route is missing (`ha-agent preflight`). {opt_out}"
+            ),
+            Self::NeverOpen => format!(
+                "Check that the firewall on {nodes} admits the nodes (`ha-agent preflight`). For a local port, check that its program listens, or remove it from `local_ports`. {opt_out}"
             ),
             Self::NoRoute => {
                 format!("Check the routes, the VLAN and the firewall on {nodes}. {opt_out}")
@@ -250,6 +265,7 @@ impl fmt::Display for VipFault {
         let suspects = match (self.is_unanimous, self.observers.as_slice()) {
             (true, [only]) if fault.is_ambiguous() => format!("{owner} and {only}"),
             (true, _) => owner.clone(),
+            (false, _) if fault == ProbeFault::NeverOpen => owner.clone(),
             (false, _) => observers,
         };
         write!(f, ": {}. {}", fault.symptom(), fault.remedy(&suspects))

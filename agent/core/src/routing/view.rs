@@ -247,14 +247,9 @@ impl Routes {
         }
     }
 
-    /// The frontend that the proxy serves at this address.
+    /// The frontend at this address. The proxy gets the clients of a direct frontend only if the
+    /// kernel cannot forward their packets.
     pub fn frontend_at(&self, protocol: Protocol, local: SocketAddr) -> Option<&FrontendView> {
-        let found = self.any_frontend_at(protocol, local);
-        found.filter(|frontend| !frontend.spec.is_direct())
-    }
-
-    /// The proxied or direct frontend at this address.
-    pub fn any_frontend_at(&self, protocol: Protocol, local: SocketAddr) -> Option<&FrontendView> {
         let (address, port) = (local.ip().to_canonical(), local.port());
         let takes = |f: &FrontendView| {
             let mut listeners = f.spec.listeners.iter();

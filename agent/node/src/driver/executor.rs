@@ -10,7 +10,7 @@ use crate::environment::{
 };
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::control::controller::{Action, DropReason, Event};
-use ha_core::control::direct::DirectProbe;
+use ha_core::control::direct::{DirectProbe, DirectProbeError};
 use ha_core::control::lease::Lease;
 use ha_core::model::VirtualIp;
 use ha_core::model::node_address;
@@ -112,7 +112,9 @@ impl<R: Runtime> ActionExecutor<'_, R> {
         let probe = async move {
             let result = match forwarding {
                 Ok(forwarding) => forwarding.probe(probe).await,
-                Err(why) => Err(format!("the VIP owner cannot forward packets: {why}")),
+                Err(why) => Err(DirectProbeError::local(format!(
+                    "the VIP owner cannot forward packets: {why}"
+                ))),
             };
             handle.send(Event::DirectProbed { server, result });
         };

@@ -177,6 +177,7 @@ impl Installer<'_> {
         let has_rules = !wanted.plan.backends.is_empty();
         let failure = self.errors.0.clone().filter(|_| self.was_used);
         let problem = failure.or_else(|| has_rules.then(|| kernel.problem())?);
+        self.forwarder.link.omission.send_replace(kernel.omission());
         let links = has_rules.then(|| kernel.links());
         self.forwarder.link.update_report(|report| {
             report.problem = problem.unwrap_or_default();

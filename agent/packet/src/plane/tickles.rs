@@ -2,15 +2,17 @@
 
 use super::{Feed, Plane};
 use crate::engine::{self, Mode};
+use crate::link::Link;
 use crate::platform;
 use crate::tickle::{Route, Step, next_hop};
 use ha_address::Vip;
 use ha_address::segment::frames::{self, Mac};
-use ha_address::segment::tickle::packet;
+use ha_address::segment::tickle::{PACKETS, packets};
 use ha_core::base::network::Network;
 use ha_core::base::time::Instant;
 use ha_core::control::tickle::ClientConnection;
 use ha_tcp::{Hop, Wire as _};
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -51,7 +53,7 @@ impl Plane {
                     }
                     Step::Wait => {}
                 }
-                count += 1;
+                count += PACKETS;
             }
         }
         self.egress.flush();
@@ -68,8 +70,21 @@ impl Plane {
     }
 
     fn queue_tickle(&self, own: Hop, mac: Mac, connection: &ClientConnection, now: Instant) {
-        if let Some(packet) = packet(connection, now) {
+        for packet in packets(connection, now) {
             self.egress.send(Hop { mac, ..own }, &packet);
+        }
+    }
+
+    /// Queues a request from each VIP to each default gateway. See [`frames::gateway_request`].
+    pub(super) fn ask_gateways(&self, link: &Link) {
+        let routes = self.routes(&link.name, &[], &[]).unwrap_or_default();
+        let defaults = routes.iter().filter(|route| route.to.prefix == 0);
+        let gateways: BTreeSet<Ipv4Addr> = defaults.map(|route| route.gateway).collect();
+        for gateway in gateways.into_iter().filter(|g| !g.is_unspecified()) {
+            for vip in &link.vips {
+                let request = frames::arp_request(link.own.mac, *vip, gateway);
+                link.queue(&[&request], &self.egress.totals);
+            }
         }
     }
 

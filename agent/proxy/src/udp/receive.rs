@@ -207,7 +207,7 @@ impl Receiver {
         let counted = worker.counted_view();
         let routes = &counted.view.routes;
         // A datagram from a listener's address is one of the proxy's own replies, and would loop.
-        let is_ours = client.port() == 0 || routes.any_frontend_at(Protocol::Udp, client).is_some();
+        let is_ours = client.port() == 0 || routes.frontend_at(Protocol::Udp, client).is_some();
         let frontend = routes
             .frontend_at(Protocol::Udp, local)
             .filter(|_| !is_ours)

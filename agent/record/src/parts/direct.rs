@@ -1,4 +1,4 @@
-//! Layouts of direct mode. Only fields and commands of record version 2 contain them.
+//! Layouts of direct mode. Only fields and commands of record version 2 and later contain them.
 
 use crate::RecordError;
 use crate::bytes::{Decoder, Encoder};
@@ -36,6 +36,7 @@ structs! {
         installed: u64,
         links: Vec<Link>,
         connections: BTreeMap<ServerId, u32>,
+        [3] faults: BTreeMap<ServerId, String>,
     }
 }
 

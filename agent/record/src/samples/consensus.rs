@@ -214,6 +214,9 @@ fn vip_observation(at: RecordVersion) -> VipObservation {
         ProbeFault::Foreign,
         ProbeFault::NoReturnRoute,
     ];
+    let faults = faults
+        .into_iter()
+        .chain((at >= RecordVersion(3)).then_some(ProbeFault::NeverOpen));
     let failure = |(fault, port)| ProbeFailure {
         at: ([10, 0, 0, 100], port).into(),
         fault,
@@ -222,7 +225,7 @@ fn vip_observation(at: RecordVersion) -> VipObservation {
     VipObservation {
         epoch: Epoch(7),
         watched: [[10, 0, 0, 100].into()].into(),
-        failures: faults.into_iter().zip(5012u16..).map(failure).collect(),
+        failures: faults.zip(5012u16..).map(failure).collect(),
         clients: vec![ClientPath {
             vip: [10, 0, 0, 100].into(),
             client: [10, 0, 7, 21].into(),

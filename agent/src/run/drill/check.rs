@@ -1,14 +1,15 @@
 //! Tests from a standby that the VIP owner answers on every port and transfers data intact.
 
-use super::probe::greet;
+use super::probe::{greet, identify};
 use futures_util::{StreamExt as _, stream};
+use ha_api::context::Context;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Instant;
 use ha_core::base::units::millis;
 use ha_core::control::drill::{
-    IDENTIFY_REQUEST, TRANSFER_BYTES, TRANSFER_CHUNK, TRANSFER_REQUEST, TRANSFER_TIMEOUT, fill,
+    TRANSFER_BYTES, TRANSFER_CHUNK, TRANSFER_REQUEST, TRANSFER_TIMEOUT, fill,
 };
-use ha_core::control::vip_probe::{ProbeTarget, STEP_TIMEOUT};
+use ha_core::control::vip_probe::{PortKind, ProbeTarget, STEP_TIMEOUT};
 use ha_core::state::Facts;
 use ha_os::boot_now;
 use ha_proto::control as pb;
@@ -22,18 +23,20 @@ use tokio::net::TcpStream;
 const PORTS_WITHIN: Duration = Duration::from_secs(10);
 const PORTS_AT_ONCE: usize = 8;
 
-pub(super) async fn run(facts: &Facts, targets: Vec<ProbeTarget>) -> pb::DrillCheck {
-    let deadline = boot_now() + PORTS_WITHIN;
-    let tests = stream::iter(targets.clone()).map(|target| test_port(target, deadline));
+/// The proxied ports among `targets` come first. Without one there is no transfer.
+pub(super) async fn run(cx: &Context, targets: Vec<ProbeTarget>) -> pb::DrillCheck {
+    let (facts, deadline) = (cx.consensus.facts(), boot_now() + PORTS_WITHIN);
+    let tests = stream::iter(targets.clone()).map(|target| test_port(cx, target, deadline));
     let answers: Vec<_> = tests.buffered(PORTS_AT_ONCE).collect().await;
+    let is_proxied = |target: &&ProbeTarget| target.kind == PortKind::Proxied;
     let reachable = answers.iter().position(Result::is_ok);
     let mut done = pb::DrillTransfer {
         bytes: TRANSFER_BYTES as u64,
         ..pb::DrillTransfer::default()
     };
-    let transferred = match reachable {
-        Some(index) => transfer(facts, targets[index], &mut done).await,
-        None => Err("no port is reachable".to_owned()),
+    let transferred = match reachable.map(|index| &targets[index]).filter(is_proxied) {
+        Some(target) => transfer(&facts, *target, &mut done).await,
+        None => Err("no port of the proxy is reachable".to_owned()),
     };
     done.error = transferred.err().unwrap_or_default();
     let ports = targets
@@ -49,24 +52,26 @@ pub(super) async fn run(facts: &Facts, targets: Vec<ProbeTarget>) -> pb::DrillCh
         });
     pb::DrillCheck {
         ports: ports.collect(),
-        transfer: Some(done),
+        transfer: targets.first().filter(is_proxied).map(|_| done),
         ..pb::DrillCheck::default()
     }
 }
 
 /// Tries twice, because a source port may meet the remains of a connection that a fault cut.
-async fn connect(target: ProbeTarget, request: &[u8; 16]) -> Result<(TcpStream, NodeId), String> {
-    match greet(target, request, STEP_TIMEOUT).await {
-        Ok(greeted) => Ok(greeted),
-        Err(_) => greet(target, request, STEP_TIMEOUT).await,
+async fn twice<T, F: Future<Output = Result<T, String>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, String> {
+    match attempt().await {
+        Ok(done) => Ok(done),
+        Err(_) => attempt().await,
     }
 }
 
-async fn test_port(target: ProbeTarget, deadline: Instant) -> Result<NodeId, String> {
+async fn test_port(cx: &Context, target: ProbeTarget, deadline: Instant) -> Result<NodeId, String> {
     if boot_now() > deadline {
         return Err(format!("not tested within {PORTS_WITHIN:?}"));
     }
-    Ok(connect(target, IDENTIFY_REQUEST).await?.1)
+    twice(|| identify(cx, target, STEP_TIMEOUT)).await
 }
 
 async fn transfer(
@@ -74,7 +79,7 @@ async fn transfer(
     target: ProbeTarget,
     done: &mut pb::DrillTransfer,
 ) -> Result<(), String> {
-    let (mut stream, node) = connect(target, TRANSFER_REQUEST).await?;
+    let (mut stream, node) = twice(|| greet(target, TRANSFER_REQUEST, STEP_TIMEOUT)).await?;
     done.answered_by = facts.node_name(node);
     let why = match tokio::time::timeout(TRANSFER_TIMEOUT, exchange(&mut stream, done)).await {
         Ok(Ok(())) => return Ok(()),

@@ -1,6 +1,6 @@
 //! Records who answers for the virtual IPs during one step of a drill, by TCP and by ARP.
 
-use super::probe::greet;
+use super::probe::identify;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use ha_address::{ArpAnswer, VirtualIps, format_mac};
@@ -8,7 +8,7 @@ use ha_api::context::Context;
 use ha_core::base::id::Epoch;
 use ha_core::base::time::Instant;
 use ha_core::base::units::millis;
-use ha_core::control::drill::{self, IDENTIFY_REQUEST, Timeline};
+use ha_core::control::drill::{self, Timeline};
 use ha_core::control::vip_probe::ProbeTarget;
 use ha_os::boot_now;
 use ha_proto::control as pb;
@@ -139,10 +139,11 @@ impl Watch {
     async fn connect_repeatedly(self: Arc<Self>, target: ProbeTarget) {
         let mut ticks = tokio::time::interval(CONNECT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let cx = &*self.cx;
         let connect = || async move {
             let asked = boot_now();
-            let greeted = greet(target, IDENTIFY_REQUEST, CONNECT_TIMEOUT).await;
-            greeted.ok().map(|(_, node)| (node, asked, boot_now()))
+            let answered = identify(cx, target, CONNECT_TIMEOUT).await;
+            answered.ok().map(|node| (node, asked, boot_now()))
         };
         let mut pending = FuturesUnordered::new();
         while self.is_active() {

@@ -65,6 +65,7 @@ impl Case {
             access: BTreeMap::new(),
             has_polkit: true,
             has_firewall_rule: false,
+            firewall: None,
         };
         let layout = Layout {
             platform: Platform::Linux,

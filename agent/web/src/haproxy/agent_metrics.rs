@@ -232,7 +232,7 @@ pub(super) fn rejections(metrics: &mut Metrics<'_>, process: &pb::ProcessStats) 
         ),
         (
             "ha_agent_tickle_acks_total",
-            "Tickle ACKs sent to the clients of former VIP owners, including repeats.",
+            "Tickle ACK segments sent to the clients of former VIP owners, including repeats.",
             process.tickle_acks,
         ),
     ] {

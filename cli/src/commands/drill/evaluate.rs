@@ -236,9 +236,9 @@ fn judge_arp(report: &mut StepReport, owner: &str, observations: &[DrillObservat
 fn judge_check(report: &mut StepReport, owner: &str, check: &DrillCheck) {
     report.ports.clone_from(&check.ports);
     report.transfer.clone_from(&check.transfer);
-    let Some(transfer) = &check.transfer else {
+    if check.ports.is_empty() && check.transfer.is_none() {
         return report.fail(format!("no node could test the ports: {}", check.error));
-    };
+    }
     for port in check.ports.iter().filter(|port| port.answered_by != owner) {
         let why = match port.error.as_str() {
             "" => format!("{} answers", port.answered_by),
@@ -247,6 +247,10 @@ fn judge_check(report: &mut StepReport, owner: &str, check: &DrillCheck) {
         let (from, address) = (&check.node, &port.address);
         report.fail(format!("{from} cannot reach {address} on {owner}: {why}"));
     }
+    let Some(transfer) = &check.transfer else {
+        let note = "no transfer was tested, because that needs a proxied TCP frontend";
+        return report.notes.push(note.to_owned());
+    };
     if let Some(why) = transfer_problem(transfer, owner) {
         report.fail(format!(
             "the transfer between {} and {owner} failed: {why}",

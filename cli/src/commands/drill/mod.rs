@@ -48,7 +48,6 @@ pub(super) async fn run(ctx: &mut Context, args: DrillArgs) -> Result<Exit, Fail
         return Err(failure
             .remedy("a drill needs a healthy cluster that can lose a node: see `ha-cli status`"));
     }
-    plan::check_frontends(&before)?;
     let survey = ctx.cluster.drill_survey(false).await?;
     let plan = Plan::new(&survey, &args.node, &args.step)?;
     let mut progress = Progress::new(&ctx.out);

@@ -2,7 +2,7 @@
 
 use ha_core::base::units::{count, span};
 use ha_core::control::drill::Fault;
-use ha_proto::control::{DrillNode, DrillSurveyReply, FrontendStatus, StatusReply};
+use ha_proto::control::{DrillNode, DrillSurveyReply, StatusReply};
 
 use crate::commands::rolling::plan::{is_healthy, serves};
 use crate::exit::{Exit, Failure};
@@ -43,18 +43,6 @@ pub(super) fn check_release(status: &StatusReply) -> Result<(), Failure> {
     let message = format!("a drill needs a release after 0.2.0 on every node: {releases}");
     let remedy =
         "upgrade all nodes, and wait until `ha-cli status` shows that the upgrade is complete";
-    Err(Failure::new(Exit::Refused, message).remedy(remedy))
-}
-
-/// The observers recognise the VIP owner by its proxy's answers, which a direct port never gives.
-pub(super) fn check_frontends(status: &StatusReply) -> Result<(), Failure> {
-    let has_tcp = |f: &&FrontendStatus| f.listeners.split(',').any(|l| !l.contains("udp/"));
-    let tcp: Vec<&FrontendStatus> = status.frontends.iter().filter(has_tcp).collect();
-    if tcp.is_empty() || tcp.iter().any(|f| !f.is_direct()) {
-        return Ok(());
-    }
-    let message = "cannot start the drill: every TCP frontend is direct, and the drill needs a proxied port to see which node answers for the VIP";
-    let remedy = "add a frontend with forward = \"proxy\" on an unused TCP port, or test a planned move with `ha-cli move-leader`";
     Err(Failure::new(Exit::Refused, message).remedy(remedy))
 }
 
@@ -197,7 +185,7 @@ impl Plan {
         let direct: Vec<&str> = direct.map(|f| f.name.as_str()).collect();
         if !direct.is_empty() {
             lines.push(format!(
-                "Not tested: the direct frontends ({}). Their connections pause during each step and then continue.",
+                "The connections of the direct frontends ({}) pause during each step and then continue.",
                 direct.join(", ")
             ));
         }
@@ -241,6 +229,7 @@ pub(super) fn next(left: &mut Vec<Step>, owner: &str) -> Option<Step> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ha_proto::control::FrontendStatus;
     use ha_proto::control::{Condition, Endurance, NodeStatus, ServerStatus, VirtualIpStatus};
 
     fn survey() -> DrillSurveyReply {
@@ -303,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn direct_frontends_need_a_proxied_tcp_port_beside_them() {
+    fn the_plan_says_that_direct_connections_continue() {
         let status = |proxied: &str| {
             let frontend = |(forward, listeners): (&str, &str)| FrontendStatus {
                 name: forward.to_owned(),
@@ -318,10 +307,7 @@ mod tests {
                 ..healthy()
             }
         };
-        let refusal = check_frontends(&status("udp/137")).unwrap_err();
-        assert!(refusal.message.contains("every TCP frontend is direct"));
         let mixed = status("631,udp/137");
-        assert!(check_frontends(&mixed).is_ok());
         let text = Plan::new(&survey(), &[], &[])
             .unwrap()
             .describe(&mixed)

@@ -7,7 +7,7 @@ use crate::cluster::scheduler::{self, between, happens, world_now};
 use crate::cluster::state::State;
 use crate::cluster::trace;
 use crate::cluster::universe::{Universe, VIP};
-use ha_core::control::direct::{DirectProbe, DirectProbeResult};
+use ha_core::control::direct::{DirectProbe, DirectProbeError, DirectProbeResult};
 use ha_core::routing::direct::{DirectConnection, DirectPlan, SeenClient, StickyChange};
 use ha_core::state::direct::Link;
 use ha_node::environment::{Boxed, Forwarding};
@@ -236,7 +236,8 @@ impl Forwarding for KernelControl {
         Box::pin(async move {
             scheduler::world_ms(takes.unwrap_or(PROBE_TIMEOUT_MS)).await;
             let answer = takes.map(|_| mac_of(to));
-            answer.ok_or_else(|| "it does not answer a forwarded packet".to_owned())
+            answer
+                .ok_or_else(|| DirectProbeError::of_server("it does not answer a forwarded packet"))
         })
     }
 }

@@ -305,3 +305,14 @@ fn a_missing_route_to_clients_is_treated_like_a_failed_probe() {
         assert_eq!((site.moves(), site.verdict()), (2, VipVerdict::Reachable));
     }
 }
+
+#[test]
+fn a_port_that_was_never_open_warns_and_does_not_move_the_vip() {
+    for (seed, nodes) in (0..SEEDS).zip([2, 3, 5].into_iter().cycle()) {
+        let mut site = Site::new(seed, nodes);
+        site.fault = ProbeFault::NeverOpen;
+        site.run(60, &|_, _, port| port == FIRST);
+        assert_eq!(site.moves(), 0, "seed {seed}");
+        assert!(matches!(site.verdict(), VipVerdict::Doubtful(_)));
+    }
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::linux::netlink::Netlink;
-use crate::linux::netlink::addresses::{KernelAddress, OutboundRoute, full_prefix};
+use crate::linux::netlink::addresses::{KernelAddress, default_routes, full_prefix};
 
 /// An address on this machine that the agent did not add.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,13 +28,8 @@ pub(crate) struct HostAddresses {
 }
 
 impl HostAddresses {
-    /// Finds the default routes by looking up documentation addresses, which no other route covers.
     pub(crate) fn read(node: IpAddr, route: &mut Netlink) -> HostAddresses {
-        let destinations = ["192.0.2.1", "2001:db8::1"];
-        let routes: Vec<OutboundRoute> = destinations
-            .into_iter()
-            .filter_map(|f| crate::linux::netlink::addresses::route_to(route, f.parse().ok()?))
-            .collect();
+        let routes = default_routes(route);
         let v4 = routes
             .iter()
             .find(|w| w.source.is_some_and(|s| s.is_ipv4()));

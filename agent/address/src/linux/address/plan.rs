@@ -219,6 +219,7 @@ mod tests {
             name: name.into(),
             mac: None,
             carrier: true,
+            ..Link::default()
         }
     }
 

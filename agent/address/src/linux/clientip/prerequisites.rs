@@ -16,7 +16,11 @@ use crate::types::{VipError, VipSettings};
 /// Checks the prerequisites without changing anything.
 pub(crate) fn preflight(settings: &VipSettings) -> Option<ClientIpProblem> {
     if let Err(error) = Nft::new(&settings.nft).check(&rules::text()) {
-        return Some(unsupported(&error));
+        return Some(ClientIpProblem {
+            // A busy machine may still support the rules.
+            for_all: !matches!(error, VipError::TimedOut(_)),
+            ..unsupported(&error)
+        });
     }
     let mut route = Netlink::open(libc::NETLINK_ROUTE as isize, TIMEOUT).ok()?;
     let have = addresses::list(&mut route).ok()?;

@@ -5,6 +5,7 @@
 
 pub(super) mod arp;
 pub(super) mod rules;
+pub(super) mod ufw;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -23,7 +24,7 @@ use crate::linux::nftables::nft::{self, Nft, NftObject};
 use crate::linux::nftables::sets::{self, Element, SetContents, SetName, of_address, of_ports};
 use crate::types::VipError;
 
-const TABLE: &str = "ha_direct";
+pub(super) const TABLE: &str = "ha_direct";
 /// The number and the name of each table's family, and the addresses that need the table.
 const TABLES: [(u8, &str, &Family); 3] = [
     (FAMILIES[0].number, FAMILIES[0].ip, &FAMILIES[0]),
@@ -63,6 +64,7 @@ impl Delivery {
         netfilter: &mut Netlink,
         plan: &DirectPlan,
         site: &Site,
+        proxy_port: u16,
     ) -> Result<bool, VipError> {
         let mut was_damaged = false;
         for ((number, name, family), written) in TABLES.into_iter().zip(&mut self.0) {
@@ -78,7 +80,7 @@ impl Delivery {
                 was_damaged |= !written.is_empty();
                 let script = match number {
                     NFPROTO_ARP => arp::script(),
-                    _ => rules::script(family),
+                    _ => rules::script(family, proxy_port),
                 };
                 if let Err(error) = nft.run(&script) {
                     if found.is_empty() {
@@ -174,6 +176,20 @@ fn contents(family: &Family, plan: &DirectPlan, site: &Site) -> SetContents {
     // Cloned machines may share a MAC address, and the kernel refuses two values for one key.
     peers.sort();
     peers.dedup_by(|a, b| a.key == b.key);
+    let key_only = |key| Element {
+        key,
+        last: None,
+        data: None,
+    };
+    let members = peers.iter().map(|peer| key_only(peer.key.clone()));
+    contents.insert(set(family, "members"), members.collect());
+    let interfaces = site.segments.iter().filter(|(vip, _)| ours(vip));
+    let interfaces = interfaces.map(|(vip, segment)| {
+        key_only(with_bytes(*vip, |vip| {
+            [vip, &segment.index.to_ne_bytes()].concat()
+        }))
+    });
+    contents.insert(set(family, "interfaces"), interfaces.collect());
     contents.insert(set(family, "peers"), peers.into_iter().collect());
     let sources = site.segments.iter().filter(|(vip, _)| ours(vip));
     let sources = sources.filter_map(|(vip, s)| Some(to(of_address(*vip).key, s.address?)));

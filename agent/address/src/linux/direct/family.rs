@@ -20,7 +20,8 @@ pub(super) struct Family {
     pub(super) lease: &'static str,
     pub(super) icmp: &'static str,
     pub(super) icmp_errors: &'static str,
-    pub(super) fragment_id: &'static str,
+    pub(super) ether_type: u16,
+    fragment_id: &'static str,
     pub(super) more_fragments: &'static str,
     /// Matches a fragment that has no ports.
     pub(super) later_fragment: &'static str,
@@ -37,6 +38,7 @@ pub(super) const FAMILIES: [Family; 2] = [
         lease: "lease4",
         icmp: "icmp",
         icmp_errors: "destination-unreachable, time-exceeded, parameter-problem",
+        ether_type: 0x0800,
         fragment_id: "ip id",
         more_fragments: "ip frag-off & 0x2000 != 0",
         later_fragment: "ip frag-off & 0x1fff != 0",
@@ -51,6 +53,7 @@ pub(super) const FAMILIES: [Family; 2] = [
         lease: "lease6",
         icmp: "icmpv6",
         icmp_errors: "destination-unreachable, packet-too-big, time-exceeded, parameter-problem",
+        ether_type: 0x86dd,
         fragment_id: "frag id",
         more_fragments: "frag more-fragments 1",
         later_fragment: "frag frag-off != 0",
@@ -64,6 +67,13 @@ impl Family {
 
     pub(super) fn has(&self, address: IpAddr) -> bool {
         address.is_ipv4() == self.ipv4
+    }
+
+    /// The statement that sets the mark to a hash of a fragment's identification. nft 0.9.8 crashes
+    /// on a set whose key has that field itself.
+    pub(super) fn mark_fragment(&self) -> String {
+        let id = self.fragment_id;
+        format!("meta mark set jhash {id} mod 0x7fffffff seed 0x1")
     }
 
     /// The expression for the leading `prefix` bits of the source address.

@@ -17,6 +17,8 @@ pub(crate) const FINAL: u8 = 204;
 pub(crate) const FIRST_RETURNED: u8 = 206;
 /// From a server that was asked and has no socket for the packet.
 pub(crate) const ASKED_RETURNED: u8 = 208;
+/// From a standby that probes a direct port. The VIP owner answers it without forwarding.
+pub(crate) const PROBE: u8 = ha_core::control::vip_probe::DIRECT_TTL;
 
 /// The mark of a server's packets in both directions. They pass the fence without a lease.
 pub(crate) const SERVED: u32 = 0x4870_0000;
@@ -26,3 +28,5 @@ pub(crate) const OWN: u32 = SERVED | 1;
 pub(crate) const SEARCHING: u32 = SERVED | 2;
 /// The VIP owner has no server for the client.
 pub(crate) const REFUSED: u32 = SERVED | 3;
+/// The packet came from an interface that is not steered, and goes through loopback to the proxy.
+pub(crate) const PROXIED: u32 = SERVED | 4;

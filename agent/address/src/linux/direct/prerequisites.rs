@@ -27,20 +27,26 @@ const THREADS_MAX: usize = 32;
 ///
 /// # Errors
 /// The first one that is missing.
-pub fn kernel(settings: &VipSettings, vips: &[IpAddr]) -> Result<(), String> {
-    super::check_rules(settings, vips).map_err(|error| error.to_string())?;
+pub fn kernel(settings: &VipSettings, vips: &[IpAddr]) -> Result<(), VipError> {
+    super::check_rules(settings, vips)?;
     let family = |vip: &IpAddr| match vip {
-        IpAddr::V4(_) => (libc::AF_INET, "CONFIG_IP_MULTIPLE_TABLES"),
-        IpAddr::V6(_) => (libc::AF_INET6, "CONFIG_IPV6_MULTIPLE_TABLES"),
+        IpAddr::V4(_) => (
+            libc::AF_INET,
+            "list the routing rules (CONFIG_IP_MULTIPLE_TABLES)",
+        ),
+        IpAddr::V6(_) => (
+            libc::AF_INET6,
+            "list the routing rules (CONFIG_IPV6_MULTIPLE_TABLES)",
+        ),
     };
-    for (family, option) in vips.iter().map(family).collect::<BTreeSet<_>>() {
+    for (family, what) in vips.iter().map(family).collect::<BTreeSet<_>>() {
         let mut head = [0; 12];
         head[0] = family as u8;
         Netlink::open(libc::NETLINK_ROUTE as isize, Duration::from_millis(500))
             .and_then(|mut route| route.dump(RTM_GETRULE, &head, |_| {}, |_| Some(())))
-            .map_err(|error| format!("cannot list the routing rules ({option}): {error}"))?;
+            .map_err(VipError::kernel(what))?;
     }
-    sockets::check_support().map_err(|error| error.to_string())
+    sockets::check_support().map_err(VipError::kernel("use the socket diagnostics"))
 }
 
 /// Returns those of `interface` and the adapters below it that have large receive offload on. It
@@ -157,8 +163,8 @@ fn concurrently<T: Sync, R: Send>(
     Ok(results)
 }
 
-/// Finds the TCP `ports` on which local programs listen, but none on all addresses of the family of
-/// `vip`. Returns one listener for each.
+/// Finds the TCP `ports` on which local programs listen, but none on `vip` or on all addresses of
+/// its family. Returns one listener for each.
 ///
 /// # Errors
 /// The kernel cannot list sockets.
@@ -172,7 +178,8 @@ pub fn narrow_listeners(vip: IpAddr, ports: &[PortRange]) -> io::Result<Vec<Sock
             IpAddr::V4(_) => !s.is_v6_only(),
             IpAddr::V6(_) => s.local.is_ipv6(),
         };
-        Some((s.local, has_family && s.local.ip().is_unspecified()))
+        let is_wide = has_family && s.local.ip().is_unspecified();
+        Some((s.local, is_wide || s.local.ip() == vip))
     })?;
     let mut narrow: BTreeMap<_, _> = listeners.iter().map(|(at, _)| (at.port(), *at)).collect();
     for (at, _) in listeners.iter().filter(|(_, accepts)| *accepts) {

@@ -16,9 +16,11 @@ mod wire;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use ha_core::control::direct::{DirectProbe, DirectProbeResult};
+use ha_core::control::direct::{DirectProbe, DirectProbeError, DirectProbeResult};
+use ha_core::control::vip_probe::SOURCE_PORTS;
 use socket2::{Domain, Socket, Type};
 
 use crate::linux::address::plan::VipPlan;
@@ -36,7 +38,10 @@ const ROUNDS_MIN: usize = 2;
 
 /// Probes a server. Blocks for about 50 ms if it passes, and for less than a second otherwise.
 pub(crate) fn probe(plan: &VipPlan, probe: &DirectProbe) -> DirectProbeResult {
-    run(plan, probe).map_err(|problem| problem.to_string())
+    run(plan, probe).map_err(|problem| DirectProbeError {
+        text: problem.to_string(),
+        is_local: problem.is_local(),
+    })
 }
 
 /// The state of the test of one virtual IP.
@@ -164,6 +169,7 @@ impl Target {
             _ if self.is_claimed && is_node => ProbeProblem::NodeClaimsVip { vip, mac },
             _ if self.is_claimed => ProbeProblem::ClaimsVip { vip, mac },
             (Some(Answer::HalfOpen | Answer::Accepted), _) => return None,
+            (_, Some(port)) if is_node => ProbeProblem::NodeBlocks(SocketAddr::new(vip, port)),
             _ if is_node => ProbeProblem::NodeRefuses(vip),
             (Some(Answer::Returned), _) => ProbeProblem::Routes(vip),
             (None, Some(port)) => ProbeProblem::NoAnswer(SocketAddr::new(vip, port)),
@@ -173,17 +179,27 @@ impl Target {
 }
 
 /// Binds a TCP port on all addresses, so that no connection and no other probe uses it meanwhile.
+/// Nodes recognise a probe by its source port, one of the [`SOURCE_PORTS`].
 fn reserve_port() -> io::Result<(Socket, u16)> {
-    let bind = |any: IpAddr| -> io::Result<Socket> {
-        let at = SocketAddr::new(any, 0);
+    static TURN: AtomicUsize = AtomicUsize::new(0);
+    let bind_on = |any: IpAddr, port| -> io::Result<Socket> {
+        let at = SocketAddr::new(any, port);
         let socket = Socket::new(Domain::for_address(at), Type::STREAM, None)?;
         if any.is_ipv6() {
             socket.set_only_v6(false)?;
         }
         socket.bind(&at.into()).map(|()| socket)
     };
-    let socket =
-        bind(Ipv6Addr::UNSPECIFIED.into()).or_else(|_| bind(Ipv4Addr::UNSPECIFIED.into()))?;
+    let bind = |port| match bind_on(Ipv6Addr::UNSPECIFIED.into(), port) {
+        Err(e) if e.kind() != io::ErrorKind::AddrInUse => {
+            bind_on(Ipv4Addr::UNSPECIFIED.into(), port)
+        }
+        bound => bound,
+    };
+    let first = TURN.fetch_add(1, Relaxed) % SOURCE_PORTS.len();
+    let mut ports = SOURCE_PORTS.cycle().skip(first).take(SOURCE_PORTS.len());
+    let preferred = ports.find_map(|port| bind(port).ok());
+    let socket = preferred.map_or_else(|| bind(0), Ok)?;
     let at = socket.local_addr()?.as_socket();
     Ok((socket, at.ok_or(io::ErrorKind::AddrNotAvailable)?.port()))
 }

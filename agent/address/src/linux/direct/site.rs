@@ -30,6 +30,16 @@ pub(super) struct Segment {
     pub(super) address: Option<IpAddr>,
     /// The subnet of the virtual IP, if the interface has no address there.
     pub(super) unrouted: Option<Network>,
+    pub(super) others: Vec<OtherAdapter>,
+}
+
+/// A further interface that may be on the segment of a virtual IP.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct OtherAdapter {
+    pub(super) index: u32,
+    pub(super) name: String,
+    /// Its subnets in the family of the virtual IP, except those of that segment.
+    pub(super) subnets: BTreeSet<Network>,
 }
 
 impl Site {
@@ -58,6 +68,7 @@ impl Site {
                 carrier: link.carrier,
                 address: own_address(&own, link.index, vip),
                 unrouted: placed.unrouted.get(&vip).copied(),
+                others: other_adapters(&links, &own, link.index, vip),
             };
             Ok((vip, segment))
         };
@@ -77,6 +88,52 @@ impl Site {
         };
         self.segments.iter().map(link).collect()
     }
+
+    /// Whether the packets from this interface are steered.
+    pub(super) fn has_interface(&self, index: u32) -> bool {
+        let has = |s: &Segment| s.index == index || s.others.iter().any(|a| a.index == index);
+        index == LOOPBACK || self.segments.values().any(has)
+    }
+}
+
+/// Leaves out bridges, their ports and virtual interfaces without an address. Those of containers
+/// come and go, and each change rewrites the steering chains.
+fn other_adapters(
+    links: &[links::Link],
+    own: &[KernelAddress],
+    index: u32,
+    vip: IpAddr,
+) -> Vec<OtherAdapter> {
+    let of = |index: u32| {
+        let addresses = own.iter().filter(move |a| a.index == index);
+        addresses.filter(|a| !is_link_local(a.address))
+    };
+    let is_elsewhere = |subnet: &Network| {
+        subnet.address.is_ipv4() == vip.is_ipv4()
+            && !subnet.contains(vip)
+            && !of(index).any(|a| subnet.contains(a.address))
+    };
+    let links = links.iter().filter(|link| {
+        let is_used = link.kind.is_empty() || of(link.index).next().is_some();
+        link.index != index
+            && link.mac.is_some()
+            && !link.is_port
+            && link.kind != "bridge"
+            && is_used
+    });
+    let adapter = |link: &links::Link| {
+        let subnets = of(link.index).map(|a| Network::of(a.address, a.prefix));
+        OtherAdapter {
+            index: link.index,
+            name: link.name.clone(),
+            subnets: subnets.filter(is_elsewhere).collect(),
+        }
+    };
+    links.map(adapter).collect()
+}
+
+pub(super) fn is_link_local(address: IpAddr) -> bool {
+    matches!(address, IpAddr::V6(address) if address.is_unicast_link_local())
 }
 
 /// Chooses the address that other nodes are most likely to reach without a router.
@@ -85,9 +142,8 @@ fn own_address(own: &[KernelAddress], index: u32, vip: IpAddr) -> Option<IpAddr>
         .iter()
         .filter(|a| a.index == index && a.address.is_ipv4() == vip.is_ipv4());
     let best = candidates.min_by_key(|a| {
-        let is_link_local = matches!(a.address, IpAddr::V6(a) if a.is_unicast_link_local());
         let shares_subnet = Network::of(a.address, a.prefix).contains(vip);
-        (!shares_subnet, !is_link_local, a.is_secondary)
+        (!shares_subnet, !is_link_local(a.address), a.is_secondary)
     });
     best.map(|a| a.address)
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use ha_core::control::vip_probe::SOURCE_PORTS;
 use ha_core::model::{PortRange, Protocol};
 use ha_core::routing::direct::DirectConnection;
 
@@ -24,7 +25,8 @@ const BYTES_ACKED: usize = 120;
 const BYTES_RECEIVED: usize = 128;
 
 /// Lists the TCP connections to these ports of these virtual IPs, ordered by cookie. Handshakes
-/// count. Sockets that only wait for their timers do not.
+/// count, except those of probes. The proxy's sockets and those that only wait for their timers do
+/// not.
 ///
 /// # Errors
 /// The kernel lacks `CONFIG_INET_TCP_DIAG`, or the request failed.
@@ -101,7 +103,10 @@ fn connection(socket: TcpSocket<'_>) -> Option<DirectConnection> {
             .map_or(0, |b| u64::from_ne_bytes(*b));
         count.saturating_sub(u64::from(socket.state & states_with_fin != 0))
     };
-    (!only_waits(&socket)).then(|| DirectConnection {
+    let is_probe = socket.state == SYN_RECV && SOURCE_PORTS.contains(&socket.peer.port());
+    let is_agents = !socket.has_owner || socket.user == rustix::process::geteuid().as_raw();
+    let is_proxied = socket.is_transparent() && is_agents;
+    (!only_waits(&socket) && !is_probe && !is_proxied).then(|| DirectConnection {
         cookie: socket.cookie,
         client: socket.peer,
         local: socket.local,

@@ -96,7 +96,7 @@ impl Steering {
 
     /// Whether another program has changed the rules or flushed a set. The next [`Self::apply`]
     /// then writes everything. A failed read proves nothing.
-    pub(super) fn detect_damage(&mut self, netfilter: &mut Netlink) -> bool {
+    pub(super) fn detect_damage(&mut self, netfilter: &mut Netlink, site: &Site) -> bool {
         let Some(installed) = &self.installed else {
             return false;
         };
@@ -105,8 +105,19 @@ impl Steering {
             let sample = sticky.unwrap_or(&set.elements).keys().next();
             sample.is_some_and(|key| matches!(batch::contains(netfilter, name, key), Ok(false)))
         };
-        let is_damaged = installed.rules.sets.iter().any(is_flushed)
-            || objects(netfilter).is_ok_and(|found| found != installed.objects);
+        // The kernel deletes the base chain of an interface that disappears.
+        let is_gone = |object: &NftObject| {
+            let interfaces = installed.rules.interfaces.iter();
+            let mut gone = interfaces.filter(|(index, _)| !site.has_interface(**index));
+            gone.any(|(index, name)| object.chain == base_chain(*index, name))
+        };
+        let differs = |found: Vec<NftObject>| {
+            let [found, written] =
+                [&found, &installed.objects].map(|all| all.iter().filter(|o| !is_gone(o)));
+            !found.eq(written)
+        };
+        let is_damaged =
+            installed.rules.sets.iter().any(is_flushed) || objects(netfilter).is_ok_and(differs);
         if is_damaged {
             self.installed = None;
         }
@@ -136,7 +147,16 @@ impl Steering {
             Some(same) if Arc::ptr_eq(&same.plan, plan) && same.site.segments == site.segments => {
                 Some(same)
             }
-            before => Some(self.replace(nft, netfilter, before, plan, site)?),
+            before => {
+                let rules = self.add_rules(nft, before.as_ref(), plan, site);
+                let Ok(rules) = rules else {
+                    // A rejected script changes nothing, so the earlier rules keep working.
+                    self.installed =
+                        before.filter(|_| !matches!(rules, Err(VipError::TimedOut(_))));
+                    return rules.map(drop);
+                };
+                Some(self.switch(netfilter, before, rules, plan, site)?)
+            }
         };
         Ok(())
     }
@@ -158,22 +178,36 @@ impl Steering {
         commit_each(netfilter, changes.collect::<Vec<_>>().chunks(PIECE))
     }
 
-    fn replace(
+    /// Returns the rules of `plan`, and adds the chains that the kernel lacks. They are not in use yet.
+    fn add_rules(
         &mut self,
         nft: &Nft,
+        before: Option<&Installed>,
+        plan: &DirectPlan,
+        site: &Site,
+    ) -> Result<Rules, VipError> {
+        let none = Rules::default();
+        let old = before.map_or(&none, |before| &before.rules);
+        let mut new = Rules::of(plan, site, old.generation);
+        if new.chains != old.chains || new.interfaces != old.interfaces {
+            self.generation += 1;
+            new = Rules::of(plan, site, self.generation);
+            nft.run(&additions(old, &new))?;
+        }
+        Ok(new)
+    }
+
+    /// Puts the `new` rules to use, and removes the others.
+    fn switch(
+        &self,
         netfilter: &mut Netlink,
         before: Option<Installed>,
+        new: Rules,
         plan: &Arc<DirectPlan>,
         site: &Site,
     ) -> Result<Installed, VipError> {
         let (old, mut written) = before.map_or_else(Default::default, |b| (b.rules, b.objects));
-        let mut new = Rules::of(plan, site, old.generation);
-        let is_rebuilt = new.chains != old.chains || new.interfaces != old.interfaces;
-        if is_rebuilt {
-            self.generation += 1;
-            new = Rules::of(plan, site, self.generation);
-            nft.run(&additions(&old, &new))?;
-        }
+        let is_rebuilt = new.generation != old.generation;
         let none = Elements::new();
         let (mut unused, mut used) = (Vec::new(), Vec::new());
         for (name, set) in &new.sets {

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::message::{Message, attributes};
+use super::message::{Message, Messages, attributes};
 use super::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE, Netlink};
 
 pub(crate) const RTM_NEWADDR: u16 = 20;
@@ -19,6 +19,7 @@ pub(crate) const RTM_DELADDR: u16 = 21;
 const RTM_GETADDR: u16 = 22;
 const RTM_GETROUTE: u16 = 26;
 const RTA_DST: u16 = 1;
+const RTA_SRC: u16 = 2;
 const RTA_OIF: u16 = 4;
 const RTA_GATEWAY: u16 = 5;
 const RTA_PREFSRC: u16 = 7;
@@ -99,6 +100,35 @@ pub(crate) fn route_to(netlink: &mut Netlink, destination: IpAddr) -> Option<Out
     );
     // The kernel reports an unreachable destination as an error.
     found.ok().flatten()
+}
+
+/// The gateways of the default routes through the interface `index`.
+pub(crate) fn default_gateways(netlink: &mut Netlink, index: u32) -> Vec<IpAddr> {
+    let routes = default_routes(netlink).into_iter();
+    let routes = routes.filter(|route| route.index == Some(index));
+    routes.filter_map(|route| route.gateway).collect()
+}
+
+/// Finds the default routes by looking up documentation addresses, which no other route covers.
+pub(crate) fn default_routes(netlink: &mut Netlink) -> Vec<OutboundRoute> {
+    let destinations = ["192.0.2.1", "2001:db8::1"].into_iter();
+    let routes = destinations.filter_map(|to| route_to(netlink, to.parse().ok()?));
+    routes.collect()
+}
+
+/// Whether no route leads from `source` to `destination`. `prohibit` and `blackhole` routes are
+/// deliberate, and do not count as missing.
+pub(crate) fn lacks_route(netlink: &mut Netlink, source: IpAddr, destination: IpAddr) -> bool {
+    let mut route = [0; 12];
+    route[..2].copy_from_slice(&head(0, destination)[..2]);
+    route[2] = full_prefix(source);
+    let ends = |out: &mut Messages| {
+        with_bytes(destination, |bytes| out.put(RTA_DST, bytes));
+        with_bytes(source, |bytes| out.put(RTA_SRC, bytes));
+    };
+    let error = netlink.get(RTM_GETROUTE, &route, ends, |_| Some(())).err();
+    let code = error.and_then(|error| error.raw_os_error());
+    matches!(code, Some(libc::ENETUNREACH | libc::EHOSTUNREACH))
 }
 
 /// All addresses of this network namespace.

@@ -26,6 +26,13 @@ const SOCK_DESTROY: u16 = 21;
 const INET_DIAG_REQ_BYTECODE: u16 = 1;
 const INET_DIAG_INFO: u16 = 2;
 const INET_DIAG_SKV6ONLY: u16 = 11;
+const INET_DIAG_SOCKOPT: u16 = 22;
+/// The bit field `transparent` in the first byte of `struct inet_diag_sockopt`.
+const TRANSPARENT: u8 = if cfg!(target_endian = "little") {
+    1 << 5
+} else {
+    1 << 2
+};
 const INET_DIAG_BC_JMP: u8 = 1;
 const INET_DIAG_BC_S_GE: u8 = 2;
 const INET_DIAG_BC_S_LE: u8 = 3;
@@ -59,6 +66,8 @@ pub(crate) struct TcpSocket<'a> {
     pub(crate) peer: SocketAddr,
     /// False if no program has accepted it yet, or its program has closed it.
     pub(crate) has_owner: bool,
+    /// The user who created it. Meaningful only if it `has_owner`.
+    pub(crate) user: u32,
     attributes: &'a [u8],
 }
 
@@ -80,6 +89,7 @@ impl<'a> TcpSocket<'a> {
             local: end(0, 4)?,
             peer: end(2, 20)?,
             has_owner: head[HEAD - 4..] != [0; 4],
+            user: u32::from_ne_bytes(*head[HEAD - 8..].first_chunk()?),
             attributes,
         })
     }
@@ -92,6 +102,12 @@ impl<'a> TcpSocket<'a> {
     /// Whether a listener has `IPV6_V6ONLY`.
     pub(crate) fn is_v6_only(&self) -> bool {
         self.attribute(INET_DIAG_SKV6ONLY) == Some(&[1][..])
+    }
+
+    /// Whether it has `IP_TRANSPARENT`, as the proxy's sockets do. Linux 5.10 and later say so.
+    pub(crate) fn is_transparent(&self) -> bool {
+        let options = self.attribute(INET_DIAG_SOCKOPT).and_then(<[u8]>::first);
+        options.is_some_and(|options| options & TRANSPARENT != 0)
     }
 
     fn attribute(&self, wanted: u16) -> Option<&'a [u8]> {

@@ -9,12 +9,10 @@ use std::fs::read_to_string;
 
 use crate::linux::address::plan::{PlacedVip, VipPlan};
 use crate::linux::netlink::Netlink;
-use crate::linux::netlink::links::{HEAD, RTM_GETLINK};
+use crate::linux::netlink::links::{HEAD, IFLA_INFO_KIND, IFLA_LINKINFO, RTM_GETLINK};
 use crate::linux::netlink::message::{attributes, text};
 use crate::types::Interference;
 
-const IFLA_LINKINFO: u16 = 18;
-const IFLA_INFO_KIND: u16 = 1;
 const IFLA_INFO_DATA: u16 = 2;
 const IFLA_BR_NF_CALL_IPTABLES: u16 = 36;
 const IFLA_BR_NF_CALL_IP6TABLES: u16 = 37;

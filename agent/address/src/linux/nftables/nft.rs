@@ -11,6 +11,7 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use super::elements::{
     NFPROTO_ARP, NFPROTO_INET, NFPROTO_IPV4, NFPROTO_IPV6, NFPROTO_NETDEV, SUBSYSTEM,
 };
+use super::rule::{GETRULE, NEWRULE, RULE_HANDLE, RULE_TABLE};
 use super::ruleset::{FENCE, INTERCEPT, STEERING};
 use crate::linux::clock::boot_now;
 use crate::linux::netlink::Netlink;
@@ -23,14 +24,11 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const OUTPUT_MAX: u64 = 64 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const GETCHAIN: u16 = SUBSYSTEM | 4;
-const NEWCHAIN: u16 = SUBSYSTEM | 3;
-const GETRULE: u16 = SUBSYSTEM | 7;
-const NEWRULE: u16 = SUBSYSTEM | 6;
+pub(crate) const NEWCHAIN: u16 = SUBSYSTEM | 3;
 const CHAIN_TABLE: u16 = 1;
 pub(crate) const CHAIN_NAME: u16 = 3;
-const RULE_TABLE: u16 = 1;
 pub(crate) const RULE_CHAIN: u16 = 2;
-const HANDLE: [(u16, u16); 2] = [(NEWCHAIN, 2), (NEWRULE, 3)];
+const HANDLE: [(u16, u16); 2] = [(NEWCHAIN, 2), (NEWRULE, RULE_HANDLE)];
 
 /// One of the agent's chains or rules. Handles are never reused, so equal lists mean equal tables.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -140,6 +138,12 @@ impl Nft {
     }
 }
 
+/// The output of `iptables-save` or a program like it, if that succeeds within about 2 s.
+pub(crate) fn output_of(program: &str) -> Option<String> {
+    let printed = Nft::new(Path::new(program)).output(&[], "", TIMEOUT).ok()?;
+    Some(String::from_utf8_lossy(&printed).into_owned())
+}
+
 fn memory_file() -> io::Result<File> {
     Ok(memfd_create("ha-nft", MemfdFlags::CLOEXEC)?.into())
 }
@@ -173,6 +177,14 @@ pub(crate) fn objects_of(
     }
     all.sort();
     Ok(all)
+}
+
+/// The rules of all other programs.
+pub(crate) fn foreign_rules(netlink: &mut Netlink) -> io::Result<Vec<NftObject>> {
+    let read = |message: Message<'_>| {
+        object(*message.payload.first()?, message).filter(|rule| !rule.table.starts_with("ha_"))
+    };
+    netlink.dump(GETRULE, &[0; 4], |_| {}, read)
 }
 
 /// Returns commands that delete the chains among `objects`, with their rules. The commands use

@@ -10,7 +10,8 @@
 //!   packet sockets. Kernels before 5.16 have no egress hook.
 //! - `inet ha_intercept` sends the frontends' ports to the proxy, leaves the local ports alone and
 //!   rejects the rest. Except for the local ports, it disables connection tracking so that NAT
-//!   rules cannot rewrite the traffic.
+//!   rules cannot rewrite the traffic. It ignores what the node forwards to another VIP owner,
+//!   such as the packets of its containers.
 //! - `ip ha_intercept` and `ip6 ha_intercept`: see [`reinjection`].
 //!
 //! The fence lets through the IP packets that [direct mode](crate::linux::direct) has marked for a
@@ -24,6 +25,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use super::clients::{self, ClientIs};
+use super::flush_guard::FlushGuardSpec;
 use super::sets::{local_set, ports_set};
 use crate::linux::direct::marker::{FINAL, FIRST, SERVED};
 use crate::types::Intercept;
@@ -39,6 +42,16 @@ pub(crate) const SYN: &str = "tcp flags & (fin | syn | rst | ack) == syn";
 /// Input priority of the interception table. The host's firewall runs earlier, so it sees each
 /// packet on its real interface before any reinjection.
 const GUARD_PRIORITY: i32 = 1000;
+pub(crate) const INTERCEPT_GUARD: FlushGuardSpec = FlushGuardSpec {
+    name: "ha_guard_proxy",
+    priority: GUARD_PRIORITY + 3,
+    stamp: 0x4860,
+};
+/// A packet from loopback gets its socket after the firewall's prerouting chains. Recent kernels
+/// apply a reverse-path rule, such as firewalld's for IPv6, to such a packet if it has one.
+pub(crate) const LOOPED_PRIORITY: i32 = 1000;
+/// Matches packets for an address that this node has at present.
+const IS_LOCAL: &str = "fib daddr type local";
 /// Matches packets from a bridge, or from a kind of interface that can be stacked on one.
 const FROM_BRIDGE: &str = r#"meta iifkind { "bridge", "vlan", "macvlan", "ipvlan" }"#;
 /// Marks a packet for [`reinjection`]. The next chain clears the mark.
@@ -228,6 +241,9 @@ pub(crate) fn intercept(before: &Targets, now: &Targets) -> String {
     set("guarded6", "type ipv6_addr;");
     for (ipv4, address) in [(true, "ipv4_addr"), (false, "ipv6_addr")] {
         set(&local_set("other", ipv4), &format!("type {address};"));
+        for (name, declaration) in clients::declarations(ipv4) {
+            set(&name, &declaration);
+        }
         for protocol in PROTOCOLS {
             let kind = format!("type {address} . inet_service; flags interval;");
             set(&local_set(protocol, ipv4), &kind);
@@ -243,27 +259,38 @@ pub(crate) fn intercept(before: &Targets, now: &Targets) -> String {
         }
     }
     untracked(&mut text);
+    let redirect = |rules: &mut Chain<'_>, from: &str| {
+        for (ipv4, to_port) in now {
+            let (ip, loopback) = if *ipv4 {
+                ("ip", "127.0.0.1")
+            } else {
+                ("ip6", "[::1]")
+            };
+            for protocol in PROTOCOLS {
+                rules.add(&format!(
+                    "{ip} daddr . {protocol} dport @{} {from} tproxy {ip} to {loopback}:{to_port} accept",
+                    ports_set(protocol, *ipv4, *to_port)
+                ));
+            }
+        }
+    };
+    let base = format!("type filter hook prerouting priority {LOOPED_PRIORITY}");
+    redirect(
+        &mut Chain::open(&mut text, "inet", INTERCEPT, "looped", &base),
+        "iif lo",
+    );
     let base = "type filter hook prerouting priority mangle";
     let mut rules = Chain::open(&mut text, "inet", INTERCEPT, "pre", base);
-    for (ipv4, to_port) in now {
-        let (ip, loopback) = if *ipv4 {
-            ("ip", "127.0.0.1")
-        } else {
-            ("ip6", "[::1]")
-        };
-        for protocol in PROTOCOLS {
-            rules.add(&format!(
-                "{ip} daddr . {protocol} dport @{} tproxy {ip} to {loopback}:{to_port} accept",
-                ports_set(protocol, *ipv4, *to_port)
-            ));
-        }
-    }
+    redirect(&mut rules, &format!("iif != lo {IS_LOCAL}"));
     // Tracking has run by now. These rules leave a related ICMP error as it is, and keep one for a
     // proxied connection from being invalid.
     rules.add("meta l4proto icmp ip daddr @guarded4 notrack");
     rules.add("meta l4proto icmpv6 ip6 daddr @guarded6 notrack");
     let base = format!("type filter hook input priority {GUARD_PRIORITY}");
     let mut rules = Chain::open(&mut text, "inet", INTERCEPT, "input", &base);
+    for guarded in ["ip daddr @guarded4", "ip6 daddr @guarded6"] {
+        rules.add(&format!("{guarded} {}", INTERCEPT_GUARD.statement()));
+    }
     for (ipv4, to_port) in now {
         // A local client uses the VIP as its source, so the proxy's replies go to a non-transparent
         // socket on the VIP. Only the proxy sends from these ports.
@@ -373,6 +400,9 @@ fn untracked(text: &mut String) {
             ("output", "daddr") => "oif lo ",
             _ => "",
         };
+        if hook == "output" {
+            record_clients(&mut rules);
+        }
         // The host's firewall and NAT rules for its own services depend on tracking.
         for side in matches {
             accept_local(&mut rules, only(side), side);
@@ -386,9 +416,23 @@ fn untracked(text: &mut String) {
         }
         for side in matches {
             let local = only(side);
-            rules.add(&format!("{local}ip {side} @guarded4 notrack"));
-            rules.add(&format!("{local}ip6 {side} @guarded6 notrack"));
+            let owned = if hook == "prerouting" { IS_LOCAL } else { "" };
+            rules.add(&format!("{local}ip {side} @guarded4 {owned} notrack"));
+            rules.add(&format!("{local}ip6 {side} @guarded6 {owned} notrack"));
         }
+    }
+}
+
+/// Records the clients of the local ports by the answer to their SYN, which proves that a route to
+/// them existed. Direct mode keeps its own record.
+fn record_clients(rules: &mut Chain<'_>) {
+    for (ipv4, ip) in [(true, "ip"), (false, "ip6")] {
+        rules.add(&format!(
+            "tcp flags & (syn | ack) == syn | ack meta mark != {SERVED:#x} oif != lo \
+             {ip} saddr . tcp sport @{} {}",
+            local_set("tcp", ipv4),
+            clients::statements(ipv4, ClientIs::Destination)
+        ));
     }
 }
 

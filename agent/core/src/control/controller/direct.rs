@@ -22,7 +22,8 @@ impl Controller {
     pub(super) fn reconcile_direct(&mut self, now: Instant, actions: &mut Vec<Action>) {
         let mut planner = std::mem::take(&mut self.direct);
         let report = |node| self.direct_report(node);
-        let steps = planner.reconcile(now, &self.facts, (self.settings.me, &report));
+        let (me, probe_vip) = (self.settings.me, self.settings.probe_vip);
+        let steps = planner.reconcile(now, &self.facts, (me, &report), probe_vip);
         let probes = steps.probes.into_iter();
         actions.extend(probes.map(|(server, probe)| Action::ProbeDirect { server, probe }));
         actions.extend(steps.proposal.map(Action::Propose));

@@ -27,6 +27,8 @@ pub struct ControllerSettings {
     /// A newer record version is activated after all members have been reachable and supported it
     /// for this long.
     pub activate_after: Duration,
+    /// As the VIP owner, this node probes the direct ports of the other nodes.
+    pub probe_vip: bool,
 }
 
 impl ControllerSettings {
@@ -50,6 +52,7 @@ impl ControllerSettings {
             voters_max: VOTERS_MAX,
             steady_for: STEADY_FOR,
             activate_after: ACTIVATE_AFTER,
+            probe_vip: true,
         }
     }
 }

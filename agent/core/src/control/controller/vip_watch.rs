@@ -7,8 +7,10 @@
 use super::{Action, Controller, HandoverReason, NodeReport};
 use crate::base::id::{Epoch, NodeId};
 use crate::base::time::Instant;
-use crate::control::vip_probe::{ProbeContext, ProbeFailure, VipFault, VipObservation, VipVerdict};
-use crate::model::AdminState;
+use crate::control::vip_probe::{
+    ProbeContext, ProbeFailure, ProbeFault, VipFault, VipObservation, VipVerdict,
+};
+use crate::model::{AdminState, LocalPorts, Protocol};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -150,7 +152,9 @@ impl Controller {
         // Every observer of an address shares a unanimous failure.
         let is_own_fault = unanimous.iter().any(|f| {
             let watches = |(_, seen): &&Observer<'_>| seen.watched.contains(&f.at.ip());
-            !f.fault.is_ambiguous() || observers.iter().filter(watches).count() >= 2
+            let is_owners =
+                !f.fault.is_ambiguous() || observers.iter().filter(watches).count() >= 2;
+            is_owners && !self.may_be_application(f)
         });
         let watch = &self.vip_watch;
         let since = |since: Option<Instant>, found: &[ProbeFailure]| {
@@ -205,6 +209,22 @@ impl Controller {
         is_confirmed && is_own_fault
     }
 
+    /// Whether the program on a local port may be the cause. It may be starting, and would start
+    /// again on the next owner. A VIP follows its program only by its `check`.
+    fn may_be_application(&self, failure: &ProbeFailure) -> bool {
+        let mut vips = self.facts.config.virtual_ips.iter();
+        vips.find(|vip| vip.address == failure.at.ip())
+            .is_some_and(|vip| {
+                let LocalPorts::Listed(ports) = &vip.floating.local_ports else {
+                    return false;
+                };
+                ports
+                    .iter()
+                    .any(|p| p.contains(Protocol::Tcp, failure.at.port()))
+                    && (failure.fault == ProbeFault::Refused || vip.floating.on_gain.is_some())
+            })
+    }
+
     fn vip_fault(
         &self,
         observers: &[Observer<'_>],
@@ -244,20 +264,21 @@ impl Controller {
 }
 
 /// The failures that `counts` accepts, one for each port. With `unanimous`, only those that every
-/// observer of the address has.
+/// observer of the address has, on a port that one of them has seen open.
 fn failures(
     observers: &[Observer<'_>],
     counts: impl Fn(&ProbeFailure) -> bool,
     unanimous: bool,
 ) -> Vec<ProbeFailure> {
     let is_shared = |failure: &ProbeFailure| {
-        observers.iter().all(|(_, seen)| {
-            !seen.watched.contains(&failure.at.ip())
-                || seen
-                    .failures
-                    .iter()
-                    .any(|f| f.at == failure.at && counts(f))
-        })
+        failure.fault != ProbeFault::NeverOpen
+            && observers.iter().all(|(_, seen)| {
+                !seen.watched.contains(&failure.at.ip())
+                    || seen
+                        .failures
+                        .iter()
+                        .any(|f| f.at == failure.at && counts(f))
+            })
     };
     let all = observers.iter().flat_map(|(_, seen)| &seen.failures);
     let mut found: Vec<ProbeFailure> = all

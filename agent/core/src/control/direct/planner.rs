@@ -103,6 +103,7 @@ impl Planner {
         now: Instant,
         facts: &Facts,
         (me, reports): (NodeId, Reports<'_, '_>),
+        probe_vip: bool,
     ) -> Steps {
         self.is_due = false;
         let (Some(backends), table) = (&self.backends, &facts.direct) else {
@@ -117,6 +118,7 @@ impl Planner {
             me,
             reports,
             overdue: &overdue,
+            probe_vip,
         };
         let probes = self.probes.start_due(now, evidence.probes(backends));
         let next = evidence.next_table(backends, &self.probes);

@@ -1,4 +1,4 @@
-//! Schedules the probes of servers for which no agent reports, and keeps their verdicts.
+//! Schedules the probes of the servers, and keeps their verdicts.
 
 use super::{DirectProbe, DirectProbeResult};
 use crate::base::id::ServerId;
@@ -24,6 +24,7 @@ struct ProbeState {
     due: Instant,
     failures: u32,
     verdict: Option<DirectProbeResult>,
+    has_passed: bool,
 }
 
 impl Probes {
@@ -42,6 +43,7 @@ impl Probes {
                 due: now,
                 failures: 0,
                 verdict: None,
+                has_passed: false,
             });
             if now >= state.due {
                 state.due = now + RESULT_TIMEOUT;
@@ -59,9 +61,15 @@ impl Probes {
             Ok(_) => (0, now + INTERVAL),
             Err(_) => (state.failures.saturating_add(1), now + RETRY_INTERVAL),
         };
+        state.has_passed |= result.is_ok();
         if result.is_ok() || state.failures >= FALL {
             state.verdict = Some(result);
         }
+    }
+
+    /// Whether the server's present probe has ever passed. `None` if it has none.
+    pub(super) fn has_passed(&self, server: ServerId) -> Option<bool> {
+        Some(self.0.get(&server)?.has_passed)
     }
 
     pub(super) fn verdict(&self, server: ServerId) -> Option<&DirectProbeResult> {

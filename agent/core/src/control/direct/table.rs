@@ -3,7 +3,7 @@
 use super::probes::Probes;
 use super::{DirectProbe, DirectReport, bounded_text};
 use crate::base::id::{NodeId, ServerId};
-use crate::model::Protocol;
+use crate::control::vip_probe::{ALL_PORTS_VERSION, sample_ports};
 use crate::routing::balance::open_to_new_clients;
 use crate::routing::view::{BackendView, ClientKind, Routes, ServerView, Target};
 use crate::state::direct::{
@@ -14,6 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+/// The ports of one virtual IP on which a node's server is probed. Each probe covers them all.
+const PORTS_MAX: usize = 16;
+
 /// The report of each node that the leader can reach.
 pub(crate) type Reports<'f, 'r> = &'f dyn Fn(NodeId) -> Option<&'r DirectReport>;
 
@@ -21,22 +24,21 @@ pub(crate) type Reports<'f, 'r> = &'f dyn Fn(NodeId) -> Option<&'r DirectReport>
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct DirectBackend {
     view: Arc<BackendView>,
-    /// Each virtual IP with its first direct TCP port.
-    targets: BTreeMap<IpAddr, Option<u16>>,
+    /// Each virtual IP with its first direct TCP ports, in configuration order.
+    targets: BTreeMap<IpAddr, Vec<u16>>,
 }
 
 impl DirectBackend {
     pub(super) fn all(routes: &Routes) -> Vec<DirectBackend> {
-        let mut targets: BTreeMap<usize, BTreeMap<IpAddr, Option<u16>>> = BTreeMap::new();
+        let mut targets: BTreeMap<usize, BTreeMap<IpAddr, Vec<u16>>> = BTreeMap::new();
         for frontend in routes.frontends.iter().filter(|f| f.spec.is_direct()) {
             let Target::Backend(place) = frontend.to else {
                 continue;
             };
-            let mut listeners = frontend.spec.listeners.iter();
-            let port = listeners.find(|l| l.protocol == Protocol::Tcp);
             for vip in &frontend.addresses {
                 let known = targets.entry(place).or_default().entry(*vip).or_default();
-                *known = known.or(port.map(|p| p.first));
+                known.extend(frontend.spec.listeners.iter().flat_map(sample_ports));
+                known.truncate(PORTS_MAX);
             }
         }
         let backend = |(place, targets): (usize, _)| {
@@ -44,6 +46,22 @@ impl DirectBackend {
             Some(DirectBackend { view, targets })
         };
         targets.into_iter().filter_map(backend).collect()
+    }
+
+    /// One target for each virtual IP, which shows whether a machine accepts the address.
+    fn first_ports(&self) -> Vec<(IpAddr, Option<u16>)> {
+        let targets = self.targets.iter();
+        targets
+            .map(|(vip, ports)| (*vip, ports.first().copied()))
+            .collect()
+    }
+
+    /// A target for each TCP port, which shows whether a firewall admits clients.
+    fn all_ports(&self) -> Vec<(IpAddr, Option<u16>)> {
+        let targets = self.targets.iter();
+        targets
+            .flat_map(|(vip, ports)| ports.iter().map(|p| (*vip, Some(*p))))
+            .collect()
     }
 }
 
@@ -54,32 +72,43 @@ pub(super) struct Evidence<'a, 'r> {
     pub(super) reports: Reports<'a, 'r>,
     /// Servers that have been joining or unreachable for too long.
     pub(super) overdue: &'a BTreeSet<ServerId>,
+    /// The servers of working agents are probed too.
+    pub(super) probe_vip: bool,
 }
 
 impl Evidence<'_, '_> {
-    /// The probes of the receive-only servers, and of the servers whose agent does not report.
+    /// The probes of the receive-only servers, and of the servers on other nodes.
     pub(super) fn probes(&self, backends: &[DirectBackend]) -> BTreeMap<ServerId, DirectProbe> {
         let (table, mut probes) = (&self.facts.direct, BTreeMap::new());
+        let probes_agents = self.probe_vip && self.facts.active_version >= ALL_PORTS_VERSION;
         for backend in backends {
-            let probe = |address, links| DirectProbe {
+            let probe = |address, links, targets| DirectProbe {
                 address,
                 links,
-                targets: backend.targets.iter().map(|(v, p)| (*v, *p)).collect(),
+                targets,
             };
             let view = self.usable(backend, |id| table.servers.get(&id));
             for server in view.servers.iter().filter(|s| s.cut.is_none()) {
                 if let (None, Some(address)) = (self.managing_node(server), server.address) {
-                    probes.insert(server.id, probe(address, Vec::new()));
+                    probes.insert(server.id, probe(address, Vec::new(), backend.first_ports()));
                 }
             }
             for (id, entry) in self.entries_of(backend) {
                 if let (DirectHost::Node(node), Some(address)) = (entry.host, entry.address)
                     && !matches!(entry.phase, Phase::Joining | Phase::Stopped)
-                    && !(self.reports)(node).is_some_and(DirectReport::is_working)
                     && let Some(links) = table.nodes.get(&node)
                     && node != self.me
                 {
-                    probes.insert(id, probe(address, links.clone()));
+                    let targets = match self.working_report(entry) {
+                        None => backend.first_ports(),
+                        Some(_) if probes_agents && entry.phase == Phase::Active => {
+                            backend.all_ports()
+                        }
+                        Some(_) => Vec::new(),
+                    };
+                    if !targets.is_empty() {
+                        probes.insert(id, probe(address, links.clone(), targets));
+                    }
                 }
             }
         }
@@ -105,11 +134,18 @@ impl Evidence<'_, '_> {
             self.activate(&backend.view, &mut entries, probes);
             let ids = view.servers.iter().map(|s| s.id);
             let by_id: BTreeMap<ServerId, &DirectServer> = ids.zip(&entries).collect();
-            let view = self.usable(backend, |id| by_id.get(&id).copied());
-            route(&view, &mut entries);
+            route(&self.in_rotation(backend, &by_id, probes), &mut entries);
             for (server, entry) in backend.view.servers.iter().zip(&mut entries) {
-                // A brief fault of the kernel rules must not end the sticky sessions.
-                if (entry.search, entry.sticky) == (Search::Unreachable, Destination::Nowhere)
+                let gets_clients = entry.pinned == Destination::Server(server.id);
+                if gets_clients && !entry.problem.is_empty() && !server.suspect {
+                    entry.search = Search::Ask;
+                }
+                // A brief fault must not end the sticky sessions.
+                let is_searched = entry.search != Search::Skip;
+                let has_fault = entry.search == Search::Unreachable || !entry.problem.is_empty();
+                if is_searched
+                    && has_fault
+                    && entry.sticky == Destination::Nowhere
                     && server.accepts(ClientKind::Bound)
                 {
                     entry.sticky = Destination::Divert;
@@ -136,11 +172,54 @@ impl Evidence<'_, '_> {
         backend: &DirectBackend,
         entry: impl Fn(ServerId) -> Option<&'e DirectServer>,
     ) -> BackendView {
+        self.without(backend, |id| {
+            entry(id).is_some_and(|e| !e.problem.is_empty())
+        })
+    }
+
+    fn without(&self, backend: &DirectBackend, is_down: impl Fn(ServerId) -> bool) -> BackendView {
         let mut specs = self.facts.config.backends.iter();
         let spec = specs.find(|b| b.name == backend.view.name);
-        let has_problem = |id| entry(id).is_some_and(|e| !e.problem.is_empty());
         let on_up = spec.map(|b| b.on_up).unwrap_or_default();
-        backend.view.with_down(on_up, has_problem)
+        backend.view.with_down(on_up, is_down)
+    }
+
+    /// Like [`Self::usable`], but keeps a server whose node has working rules if that may help:
+    /// - no other server is left, and the fault may spare some clients;
+    /// - no node has ever passed the probe, so the firewalls may admit only the clients.
+    fn in_rotation(
+        &self,
+        backend: &DirectBackend,
+        entries: &BTreeMap<ServerId, &DirectServer>,
+        probes: &Probes,
+    ) -> BackendView {
+        let failing = |id| entries.get(&id).filter(|e| !e.problem.is_empty());
+        let report = |entry: &DirectServer| {
+            self.working_report(entry)
+                .filter(|_| entry.phase == Phase::Active)
+        };
+        let mut on_nodes = entries
+            .iter()
+            .filter(|(_, e)| matches!(e.host, DirectHost::Node(_)));
+        let is_probe_proven = on_nodes.any(|(id, _)| probes.has_passed(*id) == Some(true));
+        let view = self.without(backend, |id| {
+            let is_certain = |r: &DirectReport| is_probe_proven || r.faults.contains_key(&id);
+            failing(id).is_some_and(|entry| report(entry).is_none_or(is_certain))
+        });
+        match view.servers.iter().any(|s| s.accepts(ClientKind::New)) {
+            true => view,
+            false => self.without(backend, |id| {
+                failing(id).is_some_and(|e| report(e).is_none())
+            }),
+        }
+    }
+
+    /// The report of the server's node, if it confirms that the node's rules are in effect.
+    fn working_report(&self, entry: &DirectServer) -> Option<&DirectReport> {
+        let DirectHost::Node(node) = entry.host else {
+            return None;
+        };
+        (self.reports)(node).filter(|report| report.is_working())
     }
 
     fn next_number(&self) -> u64 {
@@ -218,6 +297,12 @@ impl Evidence<'_, '_> {
             _ => None,
         };
         let report = node.and_then(self.reports);
+        // A probe that the owner could not send says nothing against a working agent.
+        let is_working = report.is_some_and(DirectReport::is_working);
+        let failure = probes.verdict(id).map(|verdict| {
+            let failure = verdict.as_ref().err();
+            failure.filter(|failure| !(is_working && failure.is_local))
+        });
         let problem = match (node, report, entry.phase) {
             (_, _, Phase::Stopped) => Some(String::new()),
             (_, Some(report), _) if !report.problem.is_empty() => Some(report.problem.clone()),
@@ -229,22 +314,33 @@ impl Evidence<'_, '_> {
                     "{name} has not installed the forwarding table: check its disk and the agent's log"
                 ))
             }
-            (_, Some(report), phase) if report.is_working() || phase == Phase::Joining => {
+            (_, Some(_), Phase::Joining) => Some(String::new()),
+            (_, Some(report), Phase::Active) if report.faults.contains_key(&id) => {
+                report.faults.get(&id).cloned()
+            }
+            (_, Some(report), _) if report.is_working() && probes.has_passed(id).is_none() => {
                 Some(String::new())
             }
             (Some(node), None, Phase::Joining) => {
                 let name = self.facts.node_name(node);
                 Some(format!("the agent on {name} does not respond: start it"))
             }
-            _ => (probes.verdict(id)).map(|verdict| verdict.clone().err().unwrap_or_default()),
+            _ => failure.map(|failure| failure.map(|f| f.text.clone()).unwrap_or_default()),
         };
         if let Some(problem) = problem {
             entry.problem = bounded_text(&problem);
         }
+        // A server that fails only some clients keeps its connections. One that fails the probe and
+        // has none may be on another segment, where the packets of a search would be lost.
+        let is_cut_off = |report: &DirectReport| {
+            failure.flatten().is_some() && report.connections.get(&id) == Some(&0)
+        };
+        let returns_packets = entry.problem.is_empty()
+            || report.is_some_and(|report| report.is_working() && !is_cut_off(report));
         entry.search = match entry.phase {
             _ if node.is_none() => Search::Skip,
             Phase::Joining | Phase::Stopped => Search::Skip,
-            _ if entry.problem.is_empty() && !is_suspect => Search::Ask,
+            _ if returns_packets && !is_suspect => Search::Ask,
             _ if entry.search == Search::Skip || self.overdue.contains(&id) => Search::Skip,
             _ => Search::Unreachable,
         };

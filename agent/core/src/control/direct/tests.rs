@@ -4,7 +4,7 @@ use super::planner::{JOINING_MAX, UNREACHABLE_MAX};
 use super::*;
 use crate::base::id::NodeId;
 use crate::model::check::CheckKind;
-use crate::model::{AdminState, ClusterConfig, ForwardMode, OnDown, VirtualIp};
+use crate::model::{AdminState, ClusterConfig, ForwardMode, OnDown, PortRange, VirtualIp};
 use crate::routing::view::Routes;
 use crate::state::ClusterState;
 use crate::state::command::{AdminTarget, Command};
@@ -60,6 +60,8 @@ impl Cluster {
             probed: Vec::new(),
             now: 0,
         };
+        std::sync::Arc::make_mut(&mut cluster.state.facts).active_version =
+            crate::base::version::CURRENT.max;
         cluster.apply(configure(config));
         cluster
     }
@@ -82,7 +84,9 @@ impl Cluster {
         self.planner.note_routes(&routes);
         let reports = |n| self.reports.get(&n);
         let now = at_ms(self.now);
-        let steps = self.planner.reconcile(now, facts, (node(1), &reports));
+        let steps = self
+            .planner
+            .reconcile(now, facts, (node(1), &reports), true);
         self.probed.extend(steps.probes);
         steps.proposal
     }
@@ -271,12 +275,12 @@ fn a_server_whose_agent_is_down_keeps_its_clients_while_the_probe_passes() {
     let mut cluster = Cluster::active(direct_config());
     cluster.reports.remove(&node(2));
     cluster.plan();
-    let (id, probe) = cluster.probed.pop().unwrap();
-    assert_eq!((id, probe.links[0].mac[5]), (ServerId(2), 2));
+    let (_, probe) = cluster.probed.iter().rfind(|p| p.0 == ServerId(2)).unwrap();
+    assert_eq!(probe.links[0].mac[5], 2);
     assert_eq!(probe.targets, [(VIP.into(), Some(445))]);
-    cluster.answer_probe(2, Err("no answer".into()));
+    cluster.answer_probe(2, Err(DirectProbeError::of_server("no answer")));
     assert_eq!(cluster.server(2).share, 100, "one failure is no verdict");
-    cluster.answer_probe(2, Err("no answer".into()));
+    cluster.answer_probe(2, Err(DirectProbeError::of_server("no answer")));
     let failed = cluster.server(2);
     assert_eq!((failed.share, failed.search), (0, Search::Unreachable));
     cluster.answer_probe(2, Ok(MAC));
@@ -317,7 +321,7 @@ fn a_receive_only_server_needs_a_probe_and_is_never_searched() {
         (DirectHost::ReceiveOnly(MAC), 100, Search::Skip)
     );
     for _ in 0..2 {
-        cluster.answer_probe(3, Err("it answers ARP".into()));
+        cluster.answer_probe(3, Err(DirectProbeError::of_server("it answers ARP")));
     }
     let wrong = cluster.server(3);
     assert_eq!((wrong.share, &*wrong.problem), (0, "it answers ARP"));
@@ -334,4 +338,96 @@ fn a_lost_proposal_is_repeated_and_an_outdated_one_is_ignored() {
     assert_eq!(cluster.server(3).phase, Phase::Stopped);
     apply(&mut cluster.state, lost);
     assert_eq!(cluster.server(2).phase, Phase::Active);
+}
+
+impl Cluster {
+    fn fail_probe(&mut self, id: u32) {
+        for _ in 0..2 {
+            self.answer_probe(id, Err(DirectProbeError::of_server("no answer")));
+        }
+    }
+
+    fn shares(&self) -> [u32; 3] {
+        [1, 2, 3].map(|id| self.server(id).share)
+    }
+}
+
+#[test]
+fn the_owner_probes_every_tcp_port_of_the_other_nodes() {
+    let mut config = direct_config();
+    config.frontends[0].listeners.push(PortRange::tcp(631));
+    let probed = Cluster::active(config).probed;
+    let ports = [445, 631].map(|port| (IpAddr::from(VIP), Some(port)));
+    let ids: Vec<u32> = probed.iter().map(|(id, _)| id.0).collect();
+    assert_eq!(ids, [2, 3]);
+    assert!(probed.iter().all(|(_, probe)| probe.targets == ports));
+}
+
+#[test]
+fn a_server_behind_a_closed_firewall_loses_new_clients_and_keeps_its_connections() {
+    let mut cluster = Cluster::active(direct_config());
+    cluster.answer_probe(3, Ok(MAC));
+    cluster.report(2).connections.insert(ServerId(2), 1);
+    cluster.fail_probe(2);
+    assert_eq!(cluster.shares(), [100, 0, 100]);
+    let closed = cluster.server(2);
+    assert_eq!(
+        (closed.search, closed.sticky),
+        (Search::Ask, Destination::Divert)
+    );
+    cluster.report(2).connections.insert(ServerId(2), 0);
+    cluster.plan();
+    assert_eq!(cluster.server(2).search, Search::Unreachable);
+    cluster.answer_probe(2, Ok(MAC));
+    assert_eq!(
+        (cluster.shares(), &*cluster.server(2).problem),
+        ([100; 3], "")
+    );
+}
+
+#[test]
+fn servers_that_no_probe_has_ever_reached_are_reported_and_keep_their_clients() {
+    let mut cluster = Cluster::active(direct_config());
+    for id in [2, 3] {
+        cluster.report(id as u8).connections.insert(ServerId(id), 0);
+        cluster.fail_probe(id);
+        let server = cluster.server(id);
+        assert_eq!(
+            (&*server.problem, server.search),
+            ("no answer", Search::Ask)
+        );
+    }
+    assert_eq!(cluster.shares(), [100; 3]);
+}
+
+#[test]
+fn a_fault_takes_a_server_out_unless_every_server_has_one() {
+    let mut cluster = Cluster::active(direct_config());
+    for (i, shares) in [(1, [0, 100, 100]), (2, [0, 0, 100]), (3, [100; 3])] {
+        let id = u32::from(i);
+        cluster
+            .report(i)
+            .faults
+            .insert(ServerId(id), "no route".into());
+        cluster.plan();
+        let server = cluster.server(id);
+        assert_eq!((&*server.problem, server.search), ("no route", Search::Ask));
+        assert_eq!(cluster.shares(), shares);
+    }
+    cluster.report(2).faults.clear();
+    cluster.answer_probe(2, Ok(MAC));
+    assert_eq!(cluster.shares(), [0, 100, 0]);
+}
+
+#[test]
+fn a_probe_that_the_owner_cannot_send_takes_no_server_out() {
+    let mut cluster = Cluster::active(direct_config());
+    cluster.answer_probe(2, Ok(MAC));
+    for _ in 0..2 {
+        cluster.answer_probe(2, Err(DirectProbeError::local("too many open files")));
+    }
+    assert_eq!(
+        (cluster.shares(), &*cluster.server(2).problem),
+        ([100; 3], "")
+    );
 }

@@ -3,7 +3,8 @@
 //! The event log says which conditions have been announced, so a new leader ends what its
 //! predecessor began and announces nothing twice.
 
-use super::{Condition, ConditionKind, direct_problem};
+use super::direct::any_problem;
+use super::{Condition, ConditionKind};
 use crate::base::id::ServerId;
 use crate::base::time::{Instant, Timestamp};
 use crate::model::Severity;
@@ -227,7 +228,7 @@ impl Tracker {
             ConditionKind::DirectFailed => {
                 !is_seen(ConditionKind::ServerDown, subject)
                     && server_named(facts, subject)
-                        .is_none_or(|id| direct_problem(facts, id).is_none())
+                        .is_none_or(|id| any_problem(facts, id).is_none())
             }
             _ => true,
         };

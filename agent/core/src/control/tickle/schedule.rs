@@ -14,10 +14,10 @@ pub(super) const PAUSES: [Duration; 4] = [
     Duration::from_millis(1300),
     Duration::from_millis(3000),
 ];
-/// At most `BURST` tickles per `BURST_INTERVAL`, which is 20,000 per second. Each causes up to two
-/// more packets, and Linux queues 1000 per processor (`netdev_max_backlog`).
-pub(super) const BURST: usize = 200;
-pub(super) const BURST_INTERVAL: Duration = Duration::from_millis(10);
+/// At most `BURST` tickles per `BURST_INTERVAL`, which is 20,000 per second. Each is four packets
+/// and causes up to two more, and Linux queues 1000 per processor (`netdev_max_backlog`).
+pub(super) const BURST: usize = 60;
+pub(super) const BURST_INTERVAL: Duration = Duration::from_millis(3);
 
 /// The tickles that remain to be sent.
 #[derive(Debug, Default)]

@@ -172,7 +172,7 @@ fn repeats_wait_for_all_first_attempts() {
     let sent = run(schedule, |_| true);
     assert_eq!(sent.len(), all.len() * (PAUSES.len() + 1));
     assert!(sent[..all.len()].iter().map(|(_, c)| c).eq(&all));
-    assert_eq!(sent[all.len() - 1].0, Duration::from_millis(490));
+    assert_eq!(sent[all.len() - 1].0, Duration::from_millis(498));
 }
 
 #[test]

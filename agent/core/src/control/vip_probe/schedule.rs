@@ -1,8 +1,10 @@
 //! Decides which ports a standby probes and when, and which failures it reports.
 //!
-//! Each round probes the first port of one virtual IP with full-size packets, and the next few of
-//! the other ports. The probes of a round run together, because waking up costs more than a probe.
+//! Each round probes the first port of one virtual IP, with full-size packets if it is proxied, and
+//! the next few of the other ports. The probes of a round run together, because waking up costs
+//! more than a probe.
 
+use super::targets::{PortKind, ports, source};
 use super::{
     CLIENTS_MAX, ClientPath, FAILURES_MAX, ISOLATED, ProbeFailure, ProbeFault, VipObservation,
 };
@@ -10,7 +12,7 @@ use crate::base::id::{Epoch, NodeId};
 use crate::base::network::Network;
 use crate::base::time::Instant;
 use crate::base::version::RecordVersion;
-use crate::model::{Member, Protocol, VirtualIp};
+use crate::model::Member;
 use crate::state::Facts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -25,8 +27,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const PORTS_PER_ROUND: usize = 3;
 /// A port is reported once it has failed repeatedly for this long.
 const FAILING_FOR: Duration = Duration::from_millis(1900);
-/// Only the first and the last port of a longer range are probed.
-const RANGE_MAX: u16 = 16;
 /// A node that has never reached a virtual IP slows down after this many attempts.
 const FIRST_ATTEMPTS: u32 = 5;
 /// It then tries once in this many turns.
@@ -38,6 +38,8 @@ pub struct ProbeTarget {
     /// One of this member's addresses, by which the proxy recognises the probe.
     pub from: IpAddr,
     pub at: SocketAddr,
+    pub kind: PortKind,
+    /// The first port of its virtual IP. On a proxied port, the probe sends full-size packets.
     pub full_size: bool,
 }
 
@@ -78,6 +80,8 @@ pub struct Schedule {
     gave_up: bool,
     addresses: BTreeMap<IpAddr, Access>,
     failing: BTreeMap<SocketAddr, Failing>,
+    /// The direct and local ports that have passed.
+    proven: BTreeSet<SocketAddr>,
     /// The clients to report.
     clients: Vec<ClientPath>,
     /// The clients' networks to which this node had no route when it last owned the VIP.
@@ -123,6 +127,7 @@ impl Schedule {
             gave_up: false,
             addresses: BTreeMap::new(),
             failing: BTreeMap::new(),
+            proven: BTreeSet::new(),
             clients: Vec::new(),
             unrouted: BTreeSet::new(),
             is_widespread: false,
@@ -150,6 +155,7 @@ impl Schedule {
         let all = self.targets(facts, member);
         let is_configured = |at: &SocketAddr| all.iter().any(|target| target.at == *at);
         self.failing.retain(|at, _| is_configured(at));
+        self.proven.retain(is_configured);
         self.addresses
             .retain(|ip, _| all.iter().any(|target| target.at.ip() == *ip));
         if !cx.hears_owner {
@@ -210,7 +216,8 @@ impl Schedule {
     ) {
         if hears_owner {
             for (target, outcome) in outcomes {
-                self.note(now, target.at, *outcome);
+                let outcome = self.interpret(target, *outcome);
+                self.note(now, target.at, outcome);
             }
         } else {
             self.restart_series();
@@ -298,11 +305,15 @@ impl Schedule {
                 false => Access::Unproven { turns: 0 },
             };
             self.addresses.entry(vip.address).or_insert(access);
-            let ports = ports(facts, vip).into_iter().enumerate();
-            all.extend(ports.map(|(index, port)| ProbeTarget {
+            let ports = ports(facts, member, vip);
+            let first = ports
+                .iter()
+                .min_by_key(|(_, kind)| **kind != PortKind::Proxied);
+            all.extend(ports.iter().map(|(port, kind)| ProbeTarget {
                 from,
-                at: SocketAddr::new(vip.address, port),
-                full_size: index == 0,
+                at: SocketAddr::new(vip.address, *port),
+                kind: *kind,
+                full_size: first == Some((port, kind)),
             }));
         }
         all
@@ -316,6 +327,21 @@ impl Schedule {
                 *turns <= FIRST_ATTEMPTS || turns.is_multiple_of(SLOW_TURNS)
             }
             Some(Access::Abandoned) | None => false,
+        }
+    }
+
+    /// Judges the outcome on a direct or local port, where no agent answers.
+    fn interpret(&mut self, target: &ProbeTarget, outcome: ProbeOutcome) -> ProbeOutcome {
+        let is_reset = outcome == ProbeOutcome::Failed(ProbeFault::Refused);
+        if target.kind == PortKind::Proxied || outcome == ProbeOutcome::Inconclusive {
+            outcome
+        } else if outcome == ProbeOutcome::Reached || (is_reset && target.kind.may_refuse()) {
+            self.proven.insert(target.at);
+            ProbeOutcome::Reached
+        } else if self.proven.contains(&target.at) {
+            outcome
+        } else {
+            ProbeOutcome::Failed(ProbeFault::NeverOpen)
         }
     }
 
@@ -352,35 +378,6 @@ impl Schedule {
 
 fn owner(facts: &Facts) -> Option<(NodeId, Epoch)> {
     facts.holder.as_ref().map(|h| (h.node, h.epoch))
-}
-
-/// The member's address from which to probe `vip`, and whether it is in the VIP's subnet. A loopback
-/// VIP is not probed, because it leads to this machine.
-pub fn source(member: &Member, vip: &VirtualIp) -> Option<(IpAddr, bool)> {
-    let subnet = Network::of(vip.address, vip.prefix);
-    let own = [member.listen.ip(), member.address].map(|ip| ip.to_canonical());
-    own.into_iter()
-        .filter(|ip| ip.is_ipv4() == vip.address.is_ipv4())
-        .filter(|ip| !ip.is_loopback() && !vip.address.is_loopback())
-        .map(|ip| (ip, subnet.contains(ip)))
-        .max_by_key(|(_, in_subnet)| *in_subnet)
-}
-
-/// The TCP ports of `vip` to probe. A long range is represented by its first and last port. Direct
-/// ports are left out, because the application would receive the probe.
-pub fn ports(facts: &Facts, vip: &VirtualIp) -> BTreeSet<u16> {
-    let frontends = facts.config.frontends.iter();
-    let frontends = frontends.filter(|f| f.virtual_ips.contains(&vip.name) && !f.is_direct());
-    let ranges = frontends.flat_map(|f| &f.listeners);
-    let mut ports = BTreeSet::new();
-    for range in ranges.filter(|range| range.protocol == Protocol::Tcp) {
-        if range.last - range.first < RANGE_MAX {
-            ports.extend(range.first..=range.last);
-        } else {
-            ports.extend([range.first, range.last]);
-        }
-    }
-    ports
 }
 
 /// The `count` targets whose turn it is in `round`.

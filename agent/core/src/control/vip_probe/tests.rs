@@ -257,3 +257,37 @@ fn the_message_names_the_cause_and_the_suspect() {
     fault.is_unanimous = false;
     assert!(fault.to_string().contains("the MTU of node-2 matches"));
 }
+
+#[test]
+fn a_local_port_that_has_never_passed_is_reported_as_such() {
+    use crate::model::LocalPorts;
+    let mut standby = Standby::new("10.0.0.100");
+    let config = Arc::make_mut(&mut standby.facts.config);
+    config.frontends.clear();
+    let range = PortRange {
+        last: 50_100,
+        ..PortRange::tcp(50_000)
+    };
+    config.virtual_ips[0].floating.local_ports =
+        LocalPorts::Listed(vec![PortRange::tcp(21), range]);
+    assert_eq!(
+        standby.run(10, |_| REFUSED),
+        [],
+        "an older owner is not probed"
+    );
+    standby.facts.active_version = RecordVersion(3);
+    let faults = |standby: &Standby| {
+        let failures = standby.schedule.observation().failures;
+        Vec::from_iter(failures.iter().map(|f| (f.at.port(), f.fault)))
+    };
+    standby.run(10, |_| REFUSED);
+    assert_eq!(faults(&standby), [(21, ProbeFault::NeverOpen)]);
+    standby.run(4, reached);
+    standby.run(10, |_| REFUSED);
+    assert_eq!(faults(&standby), [(21, ProbeFault::Refused)]);
+    standby.run(10, |_| ProbeOutcome::Failed(ProbeFault::NoAnswer));
+    assert_eq!(
+        faults(&standby),
+        [21, 50_000, 50_100].map(|port| (port, ProbeFault::NoAnswer))
+    );
+}

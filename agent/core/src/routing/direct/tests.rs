@@ -5,6 +5,7 @@ mod seen;
 
 use super::*;
 use crate::base::time::Timestamp;
+use crate::control::vip_probe::{self, PortKind};
 use crate::model::{
     AdminState, ClusterConfig, ForwardMode, Frontend, Persistence, Pin, Protocol, VirtualIp,
 };
@@ -249,7 +250,7 @@ fn a_failover_report_gives_no_session_count_for_a_direct_server() {
 }
 
 #[test]
-fn direct_ports_are_hidden_from_the_proxy_the_vip_probe_and_clientip() {
+fn direct_ports_are_told_apart_by_the_proxy_the_vip_probe_and_clientip() {
     let facts = cluster(|c| {
         c.frontends.push(direct("fc", "b", 9100));
         for backend in &mut c.backends {
@@ -259,11 +260,21 @@ fn direct_ports_are_hidden_from_the_proxy_the_vip_probe_and_clientip() {
     let routes = routes(&facts);
     for (port, is_proxied) in [(515, false), (631, true)] {
         let (tcp, at) = (Protocol::Tcp, (VIP, port).into());
-        assert_eq!(routes.frontend_at(tcp, at).is_some(), is_proxied);
-        assert!(routes.any_frontend_at(tcp, at).is_some());
+        let frontend = routes.frontend_at(tcp, at).unwrap();
+        assert_eq!(frontend.spec.is_direct(), !is_proxied);
     }
-    let probed = crate::control::vip_probe::ports(&facts, &facts.config.virtual_ips[0]);
-    assert_eq!(probed, [631].into());
+    let mut facts = Facts::clone(&facts);
+    facts.active_version = crate::base::version::CURRENT.max;
+    let (member, vip) = (&facts.members[&node(1)], &facts.config.virtual_ips[0]);
+    let probed = vip_probe::ports(&facts, member, vip);
+    assert_eq!(
+        (probed[&631], probed[&9100]),
+        (PortKind::Proxied, PortKind::Direct)
+    );
+    let mut unknown = facts.clone();
+    unknown.direct = Default::default();
+    let probed = vip_probe::ports(&unknown, member, vip);
+    assert_eq!(probed, [(631, PortKind::Proxied)].into());
     let shown = crate::routing::clientip::of(&facts).servers;
     let expected = [1, 2, 3].map(|i| (link(i).address, vec![PortRange::tcp(631)]));
     assert_eq!(shown, expected);

@@ -63,7 +63,9 @@ pub(in crate::samples) fn report(at: RecordVersion) -> DirectReport {
     if at < RecordVersion(2) {
         return DirectReport::default();
     }
+    let fault = (at >= RecordVersion(3)).then(|| (ServerId(1), "no route".to_owned()));
     DirectReport {
+        faults: fault.into_iter().collect(),
         unsupported: "packet mode".to_owned(),
         problem: "no nftables".to_owned(),
         installed: 7,

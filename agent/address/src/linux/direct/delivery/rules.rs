@@ -3,7 +3,8 @@
 //! ```text
 //!  prerouting   a marker from a member, for a port with a local server --> mark SERVED
 //!  input        SERVED or OWN: no SYN and no connection --> back to the VIP owner
-//!               REFUSED --> reset;  any other packet for a direct port --> drop
+//!               REFUSED --> reset
+//!               not steered: from another interface --> the proxy;  otherwise --> drop
 //!  output       from a port with a local server --> mark SERVED
 //! ```
 //!
@@ -15,21 +16,28 @@
 //! the kernel's check of the source address:
 //! - the last step of a search, which a stateful firewall would drop instead of resetting;
 //! - a packet from this node's own address that the VIP owner sends back to this node's server;
-//! - on the VIP owner, another node's answer to a local client, because its source is local.
+//! - on the VIP owner, another node's answer to a local client, because its source is local;
+//! - a packet for the proxy, which a filtering bridge would otherwise not deliver.
 //!
 //! A client on the VIP owner has the virtual IP as its source, to which a server could not answer.
 //! The rules replace it with the node's own address, and restore it in the answers.
 
 use std::fmt::Write as _;
 
+use ha_core::control::vip_probe::SOURCE_PORTS;
+
 use super::TABLE;
+use crate::linux::direct::GUARD;
 use crate::linux::direct::family::{CONTINUES, Family, OPENS};
 use crate::linux::direct::marker::{
-    ASKED, ASKED_RETURNED, FINAL, FIRST, FIRST_RETURNED, OWN, REFUSED, SEARCHING, SERVED,
+    ASKED, ASKED_RETURNED, FINAL, FIRST, FIRST_RETURNED, OWN, PROXIED, REFUSED, SEARCHING, SERVED,
 };
+use crate::linux::nftables::clients::{self, ClientIs};
+use crate::linux::nftables::ruleset::LOOPED_PRIORITY;
 
 /// Before the fence, which looks at the mark.
-const BEFORE_FENCE: i32 = -510;
+const BEFORE_FENCE: i32 = GUARD.priority - 1;
+const AFTER_FIREWALL: i32 = 1001;
 /// After the rules of other programs that restore marks (`mangle`), and before NAT.
 const AFTER_MANGLE: i32 = -110;
 /// Fits any link. A search may send the packets of a local connection to other nodes.
@@ -38,22 +46,32 @@ const LOOPBACK_MSS: u16 = 1220;
 const NO_USER: u32 = u32::MAX;
 
 /// Creates the table, or replaces its rules and keeps the elements of its sets.
-pub(in crate::linux::direct) fn script(family: &Family) -> String {
+pub(in crate::linux::direct) fn script(family: &Family, proxy_port: u16) -> String {
     let table = format!("{} {TABLE}", family.ip);
-    let chains = [arriving(family), sorting(family), leaving(family)].concat();
+    let chains = [
+        arriving(family),
+        sorting(family),
+        unsteered(family, proxy_port),
+        leaving(family),
+    ]
+    .concat();
     let mut text = format!("add table {table}\n");
     // Writing to a String cannot fail.
     for set in sets(family) {
-        let _ = writeln!(text, "table {table} {{\n{set}\n}}");
+        // nft 0.9.8 crashes on a `table { … }` block for a table that the script has just added.
+        let (kind, rest) = set.split_once(' ').unwrap_or_default();
+        let _ = writeln!(text, "add {kind} {table} {rest}");
     }
     for (name, _) in &chains {
         let base = match *name {
-            "prerouting" => Some(AFTER_MANGLE),
-            "input" | "output" => Some(BEFORE_FENCE),
+            "prerouting" => Some((*name, AFTER_MANGLE)),
+            "input" | "output" => Some((*name, BEFORE_FENCE)),
+            "at_proxy" => Some(("prerouting", LOOPED_PRIORITY)),
+            "to_proxy" => Some(("input", AFTER_FIREWALL)),
             _ => None,
         };
-        let base = base.map_or_else(String::new, |priority| {
-            format!("{{ type filter hook {name} priority {priority}; policy accept; }}")
+        let base = base.map_or_else(String::new, |(hook, priority)| {
+            format!("{{ type filter hook {hook} priority {priority}; policy accept; }}")
         });
         let _ = writeln!(text, "add chain {table} {name} {base}");
         let _ = writeln!(text, "flush chain {table} {name}");
@@ -74,11 +92,16 @@ fn sets(family: &Family) -> Vec<String> {
     sets.extend(["direct_tcp", "direct_udp", "served_tcp", "served_udp"].map(ports));
     sets.extend([
         format!("map peers {{ type {address} . ether_addr : {address}; }}"),
+        // The keys of `peers`. Linux 6.1 cannot test whether a map has a key.
+        format!("set members {{ type {address} . ether_addr; }}"),
+        format!("set interfaces {{ type {address} . iface_index; }}"),
         format!("map sources {{ type {address} : {address}; }}"),
         // The ports of the UDP clients on the VIP owner. Answers to others must not use loopback,
         // which firewalls trust.
         "set callers { type inet_service; size 65535; flags dynamic,timeout; timeout 2m; }".into(),
     ]);
+    let recorded = clients::declarations(family.ipv4);
+    sets.extend(recorded.map(|(name, declaration)| format!("set {name} {{ {declaration} }}")));
     sets
 }
 
@@ -95,10 +118,14 @@ fn arriving(family: &Family) -> Vec<Chain> {
         later_fragment,
         ..
     } = family;
+    let (first, last) = (SOURCE_PORTS.start, SOURCE_PORTS.end - 1);
+    let record = clients::statements(family.ipv4, ClientIs::Source);
+    let record = format!("{OPENS} tcp sport != {first}-{last} {record}");
     // Nothing is dropped here, because this hook also sees what a filtering bridge forwards.
     let prerouting = format!(
-        "{ttl} {FIRST}-{FINAL} {ip} daddr . ether saddr @peers goto forwarded
-         {ttl} {FIRST_RETURNED} {ip} saddr @own {ip} daddr . ether saddr @peers goto own_returned
+        "meta mark {OWN:#x} {record}
+         {ttl} {FIRST}-{FINAL} {ip} daddr . ether saddr @members goto forwarded
+         {ttl} {FIRST_RETURNED} {ip} saddr @own {ip} daddr . ether saddr @members goto own_returned
          {ip} saddr @vips fib saddr type local fib daddr type local goto answered"
     );
     let forwarded = format!(
@@ -108,7 +135,8 @@ fn arriving(family: &Family) -> Vec<Chain> {
          {ip} daddr @served {icmp} type {{ echo-request, {icmp_errors} }} goto admit"
     );
     let admit = format!(
-        "meta mark set {SERVED:#x} {ip} saddr != @own accept
+        "{record}
+         meta mark set {SERVED:#x} {ip} saddr != @own accept
          jump sort
          dup to {loopback} device lo drop"
     );
@@ -146,14 +174,14 @@ fn sorting(family: &Family) -> Vec<Chain> {
     let Family {
         ip, ttl, loopback, ..
     } = family;
-    // The last two rules keep the VIP owner from resetting other servers' connections while its
-    // steering rules are being replaced.
+    let stamp = GUARD.statement();
     let input = format!(
-        "meta mark {SERVED:#x} iif lo accept
+        "{ip} daddr @vips {stamp}
+         meta mark {SERVED:#x} iif lo accept
          meta mark & 0xfffffffe == {SERVED:#x} goto sort
          meta mark {REFUSED:#x} goto refuse
-         {ip} daddr . tcp dport @direct_tcp drop
-         {ip} daddr . udp dport @direct_udp drop"
+         {ip} daddr . tcp dport @direct_tcp goto unsteered
+         {ip} daddr . udp dport @direct_udp goto unsteered"
     );
     let refuse = "meta l4proto tcp reject with tcp reset\nreject".to_owned();
     // `skuid` matches only a connection that the kernel has already found. `socket wildcard`
@@ -203,6 +231,39 @@ fn sorting(family: &Family) -> Vec<Chain> {
         ("bound", bound),
         ("bound_anyhow", bound_anyhow),
         ("stray", stray),
+    ]
+}
+
+/// No other server could answer a container on the VIP owner, so the proxy serves such a client.
+fn unsteered(family: &Family, proxy_port: u16) -> Vec<Chain> {
+    let Family { ip, loopback, .. } = family;
+    // The drops keep the VIP owner from resetting other servers' connections while its steering
+    // rules are being replaced. A transparent socket that is no listener continues a proxied session.
+    let unsteered = format!(
+        "meta mark {PROXIED:#x} iif lo accept
+         iif lo drop
+         {ip} daddr . iif @interfaces drop
+         {CONTINUES} socket wildcard 1 drop
+         {CONTINUES} socket transparent 1 accept
+         {CONTINUES} drop
+         meta mark set {PROXIED:#x}"
+    );
+    let to_proxy = format!("meta mark {PROXIED:#x} iif != lo dup to {loopback} device lo drop");
+    let proxy = match family.ipv4 {
+        true => format!("{loopback}:{proxy_port}"),
+        false => format!("[{loopback}]:{proxy_port}"),
+    };
+    let at_proxy = format!(
+        "iif != lo accept
+         meta mark != {PROXIED:#x} accept
+         meta l4proto tcp tproxy to {proxy} accept
+         meta l4proto udp tproxy to {proxy} accept
+         drop"
+    );
+    vec![
+        ("unsteered", unsteered),
+        ("to_proxy", to_proxy),
+        ("at_proxy", at_proxy),
     ]
 }
 

@@ -43,9 +43,13 @@ pub(in crate::linux::direct) enum ProbeProblem {
     )]
     ClaimsVip { vip: IpAddr, mac: Mac },
     #[error(
-        "the server's node does not accept packets for {0}, and its agent does not report: check that the node is running, and start `ha-agent` on it"
+        "the server's node does not accept packets for {0}: check that it is running `ha-agent`, and that it is on the VIP's network segment"
     )]
     NodeRefuses(IpAddr),
+    #[error(
+        "the server's node does not answer the VIP owner on {0}: check that it runs `ha-agent` on the VIP's network segment, and that its firewall lets the nodes reach that port, without a rate limit. Or set `probe_vip = false`"
+    )]
+    NodeBlocks(SocketAddr),
     #[error(
         "the server's node ({}) answers {} for {vip}, which is an IP address conflict: start `ha-agent` on it, or remove the address from it",
         format_mac(*.mac),
@@ -74,6 +78,16 @@ pub(in crate::linux::direct) enum ProbeProblem {
         "the VIP owner cannot probe the server: {0}. Run `ha-agent preflight` on the VIP owner"
     )]
     Io(#[from] io::Error),
+}
+
+impl ProbeProblem {
+    /// Whether the VIP owner could not send the probe.
+    pub(super) const fn is_local(&self) -> bool {
+        matches!(
+            self,
+            Self::NoInterface(_) | Self::NoSource { .. } | Self::NoTargets | Self::Io(_)
+        )
+    }
 }
 
 fn discovery(address: IpAddr) -> &'static str {
@@ -107,6 +121,7 @@ mod tests {
                 Routes(vip),
                 ClaimsVip { vip, mac },
                 NodeRefuses(vip),
+                NodeBlocks(SocketAddr::new(vip, u16::MAX)),
                 NodeClaimsVip { vip, mac },
                 SeveralAdapters(vip, vip),
                 OwnAddress(address),

@@ -10,10 +10,10 @@ use crate::linux::nftables::elements::{
     MAX_PER_MESSAGE, NFPROTO_NETDEV, SUBSYSTEM,
 };
 use crate::linux::nftables::nft::{CHAIN_NAME, RULE_CHAIN};
+use crate::linux::nftables::rule::DELRULE;
 use crate::linux::nftables::ruleset::{FENCE, STEERING};
 
 const DELCHAIN: u16 = SUBSYSTEM | 5;
-const DELRULE: u16 = SUBSYSTEM | 8;
 const GETSET: u16 = SUBSYSTEM | 10;
 const DELSET: u16 = SUBSYSTEM | 11;
 /// The attribute with the table's name has the same number in all of these messages.

@@ -30,10 +30,11 @@ use ha_core::state::direct::{Destination, Mac};
 use super::batch::{Elements, Value};
 use crate::linux::direct::family::{CONTINUES, FAMILIES, Family};
 use crate::linux::direct::marker::{
-    ASKED, ASKED_RETURNED, FINAL, FIRST, FIRST_RETURNED, OWN, REFUSED, SEARCHING, SERVED,
+    ASKED, ASKED_RETURNED, FINAL, FIRST, FIRST_RETURNED, OWN, PROBE, PROXIED, REFUSED, SEARCHING,
+    SERVED,
 };
 use crate::linux::direct::ports::ranges;
-use crate::linux::direct::site::{LOOPBACK, Segment, Site};
+use crate::linux::direct::site::{LOOPBACK, OtherAdapter, Segment, Site};
 use crate::linux::netlink::addresses::with_bytes;
 use crate::linux::nftables::ruleset::STEERING;
 
@@ -44,6 +45,7 @@ const DIVERT: u32 = u32::MAX - 2;
 const NO_BUCKET: u32 = u32::MAX - 3;
 const TO_MAC: &str = "@ll,0,48";
 const FROM_MAC: &str = "@ll,48,48";
+const ETHER_TYPE: &str = "@ll,96,16";
 const MARKS: &str = "type mark;";
 const MARK_TO_MARK: &str = "type mark : mark;";
 const MARK_TO_MAC: &str = "typeof meta mark : @ll,0,48;";
@@ -225,6 +227,8 @@ impl Rules {
             let mut elements = Elements::new();
             for (&address, segment) in site.segments.iter().filter(|s| family.has(*s.0)) {
                 rules.interfaces.insert(segment.index, segment.name.clone());
+                let others = segment.others.iter().map(|a| (a.index, a.name.clone()));
+                rules.interfaces.extend(others);
                 let vip = Vip {
                     address,
                     family,
@@ -274,18 +278,18 @@ impl Rules {
         reference
     }
 
-    /// Returns the first chain for packets from the VIP's interface, and that for loopback.
-    fn vip(&mut self, plan: &DirectPlan, vip: &Vip<'_>) -> [(u32, String); 2] {
+    /// Returns the first chain for the packets from each interface.
+    fn vip(&mut self, plan: &DirectPlan, vip: &Vip<'_>) -> Vec<(u32, String)> {
         let Family {
             ip,
             ttl,
             icmp,
             icmp_errors,
-            fragment_id,
+            address_type,
             later_fragment,
             ..
         } = vip.family;
-        let (mut ports, mut searches, mut fragments) = <(String, String, String)>::default();
+        let [mut ports, mut searches, mut fragments, mut probes] = <[String; 4]>::default();
         let mut servers = BTreeSet::new();
         for backend in &plan.backends {
             let listeners = || backend.listeners.iter().filter(|l| l.vip == vip.address);
@@ -293,12 +297,12 @@ impl Rules {
                 continue;
             }
             let lane = Lane { backend, vip };
-            let packet = format!("{ip} saddr . {fragment_id}");
-            let declaration = format!("typeof {packet}; {DYNAMIC} timeout {FRAGMENT_TIMEOUT};");
+            let declaration =
+                format!("type {address_type} . mark; {DYNAMIC} timeout {FRAGMENT_TIMEOUT};");
             let begun = self.set(lane.set_name("fragments"), &declaration, Elements::new());
             let send = self.send(&lane);
             let choose = self.choose(&lane, &begun, &send);
-            fragments += &format!("{packet} {begun} goto {choose}\n");
+            fragments += &format!("{ip} saddr . meta mark {begun} goto {choose}\n");
             for listener in listeners() {
                 let admit = self.admit(listener, vip.family, &choose, &send);
                 for protocol in [Protocol::Tcp, Protocol::Udp] {
@@ -310,37 +314,73 @@ impl Rules {
             if let Some(matches) = port_match(listeners().flat_map(|l| &l.ports), Protocol::Tcp) {
                 let search = self.search(&lane, &choose);
                 searches += &format!("{matches} goto {search}\n");
+                probes += &self.answer_probes(backend, &matches);
             }
             let targets = backend.targets.values();
             servers.extend(targets.filter_map(|target| mac_of(target, vip.address)));
         }
         let searches = self.chain("searches", searches + "drop");
+        let fragments = format!("{}\n{fragments}meta mark set 0", vip.family.mark_fragment());
         let fragments = self.chain("fragments", fragments);
-        let marked = self.marked(plan, vip, &searches);
+        let probes = self.chain("probes", probes);
+        let peers = plan.peers.iter().filter(|link| link.vip == vip.address);
+        let peers = peers.map(|link| (link.mac.to_vec(), Value::Member));
+        let peers = self.set(set_name(vip.address, "peers"), MACS, peers.collect());
+        let marked = self.marked(vip, &peers, &searches);
         let copy = self.copy(vip, &servers);
         let outside = format!(
             "{ttl} {}-{ASKED_RETURNED} jump {marked}
+             {ttl} {PROBE} {FROM_MAC} {peers} jump {probes}
              {later_fragment} goto {fragments}
              {ports}{icmp} type {{ {icmp_errors} }} goto {copy}",
             FIRST - 1
         );
         let inside = format!(
             "meta mark {SERVED:#x} accept
+             meta mark {PROXIED:#x} accept
              meta mark {SEARCHING:#x} goto {searches}
+             {ttl} {PROBE} jump {probes}
              {ports}"
         );
-        [
-            (vip.segment.index, self.chain("vip", outside)),
-            (LOOPBACK, self.chain("loopback", inside)),
-        ]
+        let outside = self.chain("vip", outside);
+        let mut entries = vec![(LOOPBACK, self.chain("loopback", inside))];
+        for adapter in &vip.segment.others {
+            entries.push((adapter.index, self.other_adapter(vip, adapter, &outside)));
+        }
+        entries.push((vip.segment.index, outside));
+        entries
+    }
+
+    /// Linux answers ARP on every interface, so a second adapter on the segment receives clients
+    /// too. The proxy serves those in the adapter's own subnets, which other servers may not reach.
+    fn other_adapter(&mut self, vip: &Vip<'_>, adapter: &OtherAdapter, outside: &str) -> String {
+        let Family { ip, ether_type, .. } = vip.family;
+        // A frame with a VLAN tag belongs to another interface.
+        let mut rules = format!("{ETHER_TYPE} != {ether_type:#x} accept\n");
+        for Network { address, prefix } in &adapter.subnets {
+            rules += &format!("{ip} saddr {address}/{prefix} accept\n");
+        }
+        self.chain("adapter", format!("{rules}goto {outside}"))
+    }
+
+    /// Returns the rules for a standby's probe of these ports. The probe goes to the local server
+    /// if that gets clients, and is otherwise reset. The VIP owner probes the other servers.
+    fn answer_probes(&mut self, backend: &BackendPlan, ports: &str) -> String {
+        let is_serving = backend
+            .local
+            .iter()
+            .any(|server| backend.buckets.contains(&server.id));
+        let serving = marks(is_serving.then_some(0));
+        let serving = self.set(set_name(&backend.name, "serving"), MARKS, serving);
+        format!(
+            "{ports} meta mark set 0 meta mark {serving} meta mark set {OWN:#x} accept
+             {ports} meta mark set {REFUSED:#x} accept\n"
+        )
     }
 
     /// Handles packets whose TTL is in the range of the markers.
-    fn marked(&mut self, plan: &DirectPlan, vip: &Vip<'_>, searches: &str) -> String {
+    fn marked(&mut self, vip: &Vip<'_>, peers: &str, searches: &str) -> String {
         let ttl = vip.family.ttl;
-        let peers = plan.peers.iter().filter(|link| link.vip == vip.address);
-        let peers = peers.map(|link| (link.mac.to_vec(), Value::Member));
-        let peers = self.set(set_name(vip.address, "peers"), MACS, peers.collect());
         // A former member that still has its rules would return a packet again and again. The
         // fourth rule is for packets that the previous owner has steered to this node.
         let rules = format!(
@@ -422,7 +462,6 @@ impl Rules {
             ip,
             address_type,
             more_fragments,
-            fragment_id,
             ..
         } = family;
         let servers = backend.buckets.iter().map(|id| mark_value(id.0));
@@ -436,8 +475,9 @@ impl Rules {
             )
         };
         let by_address = format!("type {address_type} : mark;");
+        let mark = family.mark_fragment();
         let mut rules =
-            format!("{more_fragments} update {begun} {{ {ip} saddr . {fragment_id} }}\n");
+            format!("{more_fragments} {mark} update {begun} {{ {ip} saddr . meta mark }}\n");
         let pin = |(network, to): &(Network, Destination)| {
             let mark = match to {
                 Destination::Server(id) => id.0,

@@ -1,0 +1,149 @@
+//! Finds what fails the clients of this node's servers although the rules are in effect.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use ha_core::base::network::Network;
+use ha_core::control::vip_probe::{ClientPath, RANGE_MAX};
+use ha_core::model::PortRange;
+use ha_core::routing::direct::{BackendPlan, DirectListener, DirectPlan};
+
+use super::prerequisites::narrow_listeners;
+use super::site::is_link_local;
+use crate::linux::address::plan::VipPlan;
+use crate::linux::clock::boot_now;
+use crate::linux::netlink::Netlink;
+use crate::linux::netlink::addresses::{self, KernelAddress};
+use crate::linux::nftables::nft::{self, Nft, NftObject};
+use crate::linux::preflight::firewall::{self, ForeignRules};
+
+/// Reading the firewall's rules starts programs, which can delay a lease renewal. They are read when
+/// they have changed, but at most this often.
+const RULES_INTERVAL: Duration = Duration::from_secs(6);
+/// Changes of the legacy tables of iptables cannot be seen, so the rules are also read this often.
+const RULES_VALID_FOR: Duration = Duration::from_secs(300);
+
+pub(super) struct Faults {
+    nft: Nft,
+    route: Netlink,
+    netfilter: Netlink,
+    rules: ForeignRules,
+    /// The rules of other programs when they were last read.
+    handles: Vec<NftObject>,
+    check_at: Duration,
+    reread_at: Duration,
+}
+
+impl Faults {
+    pub(super) fn new(nft: Nft, (netfilter, route): (Netlink, Netlink)) -> Faults {
+        Faults {
+            nft,
+            route,
+            netfilter,
+            rules: ForeignRules::default(),
+            handles: Vec::new(),
+            check_at: Duration::ZERO,
+            reread_at: Duration::ZERO,
+        }
+    }
+
+    /// The first fault of each backend that has a server on this node.
+    pub(super) fn find(
+        &mut self,
+        plan: &DirectPlan,
+        placed: &VipPlan,
+        clients: &[ClientPath],
+    ) -> io::Result<BTreeMap<String, String>> {
+        if boot_now() >= self.check_at {
+            self.refresh_rules()?;
+            self.check_at = boot_now() + RULES_INTERVAL;
+        }
+        let own = addresses::list(&mut self.route)?;
+        let mut faults = BTreeMap::new();
+        for backend in plan.backends.iter().filter(|b| !b.local.is_empty()) {
+            let mut found = self.missing_route(backend, placed, &own, clients);
+            for listener in &backend.listeners {
+                found = found.or_else(|| self.nat_rule(listener, placed));
+                found = found.or(narrow_listener(listener)?);
+            }
+            faults.extend(found.map(|fault| (backend.name.clone(), fault)));
+        }
+        Ok(faults)
+    }
+
+    fn refresh_rules(&mut self) -> io::Result<()> {
+        let handles = nft::foreign_rules(&mut self.netfilter)?;
+        if handles != self.handles || boot_now() >= self.reread_at {
+            match ForeignRules::load(&self.nft) {
+                Ok(rules) => {
+                    (self.rules, self.handles) = (rules, handles);
+                    self.reread_at = boot_now() + RULES_VALID_FOR;
+                }
+                Err(error) => tracing::debug!(%error, "cannot read the NAT rules"),
+            }
+        }
+        Ok(())
+    }
+
+    fn nat_rule(&self, listener: &DirectListener, placed: &VipPlan) -> Option<String> {
+        let interface = &placed.find(listener.vip)?.interface;
+        let problem = firewall::find_nat(&self.rules, listener.vip, interface, &listener.ports)?;
+        Some(format!("{}: {}", problem.found, problem.remedy))
+    }
+
+    /// Reports a fault if at least half of the routed client networks have no route. A single such
+    /// client among several others may be a scanner, and is ignored.
+    fn missing_route(
+        &mut self,
+        backend: &BackendPlan,
+        placed: &VipPlan,
+        own: &[KernelAddress],
+        clients: &[ClientPath],
+    ) -> Option<String> {
+        let subnets = own.iter().map(|a| Network::of(a.address, a.prefix));
+        let subnets: Vec<Network> = subnets.chain(placed.unrouted.values().copied()).collect();
+        let is_on_link = |client: IpAddr| {
+            matches!(client, IpAddr::V4(client) if client.is_link_local())
+                || is_link_local(client)
+                || subnets.iter().any(|subnet| subnet.contains(client))
+        };
+        let all = clients
+            .iter()
+            .filter(|path| backend.listeners.iter().any(|l| l.vip == path.vip));
+        let routed = all.clone().filter(|path| !is_on_link(path.client));
+        let networks: BTreeSet<Network> = routed.clone().map(ClientPath::network).collect();
+        let unrouted = routed.filter(|p| addresses::lacks_route(&mut self.route, p.vip, p.client));
+        let unrouted: Vec<Network> = unrouted.map(ClientPath::network).collect();
+        if unrouted.len() == 1 && all.count() > 2 {
+            return None;
+        }
+        let unrouted = BTreeSet::from_iter(unrouted);
+        let network = unrouted
+            .first()
+            .filter(|_| unrouted.len() * 2 >= networks.len())?;
+        Some(format!(
+            "its node has no route to clients in {network}: check the default gateway and the static routes there (`ip route`)"
+        ))
+    }
+}
+
+/// A range may include the ports of unrelated programs. A long one is therefore left out, and so is a
+/// listener on loopback within a short one.
+fn narrow_listener(listener: &DirectListener) -> io::Result<Option<String>> {
+    let ports = listener
+        .ports
+        .iter()
+        .filter(|r| r.last - r.first < RANGE_MAX);
+    let ports: Vec<PortRange> = ports.copied().collect();
+    let narrow = narrow_listeners(listener.vip, &ports)?;
+    let is_single = |port| ports.iter().any(|r| (r.first, r.last) == (port, port));
+    let mut narrow = narrow.into_iter();
+    Ok(narrow.find(|at| !at.ip().is_loopback() || is_single(at.port())).map(|at| {
+        let to = SocketAddr::new(listener.vip, at.port());
+        format!(
+            "its program listens only on {at}, so it refuses the clients of {to}: make it listen on all addresses (0.0.0.0, and :: for an IPv6 VIP)"
+        )
+    }))
+}

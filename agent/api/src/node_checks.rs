@@ -1,0 +1,223 @@
+//! Asks every reachable node whether it can carry out a configuration, before that is proposed.
+//!
+//! A node names only what the change introduces, so an existing fault never blocks a repair. A node
+//! that cannot answer, or is in maintenance, only causes a warning.
+
+use crate::context::Context;
+use crate::error::RequestError;
+use crate::member_client::{MemberClient, channel_pool, is_unimplemented};
+use crate::work_queue::WorkQueue;
+use futures_util::future::join_all;
+use ha_config::{PROBLEMS_MAX, Problem, parse_cluster};
+use ha_core::base::id::NodeId;
+use ha_core::base::text::printable;
+use ha_core::model::{AdminState, ClusterConfig, Member, Role, Source};
+use ha_node::environment::Boxed;
+use ha_proto::control as pb;
+use ha_transport::pool::ChannelPool;
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+/// Below the default timeouts of `ha-cli`: 5 s for a dry run, and 15 s for a change.
+const DRY_RUN_WITHIN: Duration = Duration::from_secs(3);
+const CHANGE_WITHIN: Duration = Duration::from_secs(8);
+
+/// This machine's part in the check.
+pub trait ConfigChecker: Send + Sync {
+    /// What is wrong with `new` on this machine and was not with `active`. Changes nothing.
+    fn check(
+        &self,
+        active: Arc<ClusterConfig>,
+        new: Arc<ClusterConfig>,
+    ) -> Boxed<Vec<pb::ConfigFinding>>;
+}
+
+/// Both ends of the check.
+pub struct NodeChecks {
+    cx: Arc<Context>,
+    checker: OnceLock<Arc<dyn ConfigChecker>>,
+    channels: OnceLock<ChannelPool>,
+    queue: WorkQueue,
+}
+
+/// A configuration that has passed the other checks.
+pub(crate) struct Change<'a> {
+    pub(crate) file: &'a str,
+    pub(crate) text: &'a str,
+    pub(crate) config: &'a ClusterConfig,
+    pub(crate) is_dry_run: bool,
+}
+
+impl NodeChecks {
+    pub(crate) fn new(cx: Arc<Context>) -> NodeChecks {
+        NodeChecks {
+            cx,
+            checker: OnceLock::new(),
+            channels: OnceLock::new(),
+            queue: WorkQueue::default(),
+        }
+    }
+
+    /// Lets this node answer.
+    pub fn attach(&self, checker: Arc<dyn ConfigChecker>) {
+        self.checker.get_or_init(|| checker);
+    }
+
+    pub(crate) async fn check_config_on_node(
+        &self,
+        r: pb::CheckConfigRequest,
+    ) -> Result<pb::CheckConfigReply, RequestError> {
+        let missing = || RequestError::unimplemented("this agent cannot check a configuration");
+        let checker = self.checker.get().ok_or_else(missing)?;
+        let is_read = r.dry_run;
+        let parse = move || parse_cluster("cluster.toml", &r.text);
+        // The permit also limits the checks that wait or run.
+        let (parsed, _permit) = self.queue.run(self.queue.reserve(is_read)?, parse).await?;
+        let parsed =
+            parsed.map_err(|problems| RequestError::invalid_argument(problems.to_string()))?;
+        let facts = self.cx.consensus.facts();
+        let new = facts.expand_labels(&Arc::new(parsed.config));
+        let findings = checker.check(facts.config.clone(), new).await;
+        Ok(pb::CheckConfigReply { findings })
+    }
+
+    /// Returns the warnings, or the reasons to refuse the change.
+    pub(crate) async fn ask_all(
+        &self,
+        change: &Change<'_>,
+        unreachable: &BTreeSet<NodeId>,
+    ) -> Result<Vec<String>, Vec<Problem>> {
+        let facts = self.cx.consensus.facts();
+        let new = facts.expand_labels(&Arc::new(change.config.clone()));
+        if !needs_node_check(&facts.config, &new) {
+            return Ok(Vec::new());
+        }
+        let mut servers: Vec<&Member> = facts.members.values().collect();
+        servers.retain(|member| member.role == Role::Server);
+        servers.sort_by_key(|member| &member.name);
+        let answers = servers.iter().map(|member| async {
+            match unreachable.contains(&member.id) {
+                true => Err("it is unreachable".to_owned()),
+                false => self.ask(member, change).await,
+            }
+        });
+        let (mut warnings, mut problems) = (Vec::new(), Vec::new());
+        for (member, answer) in servers.iter().zip(join_all(answers).await) {
+            let node = &member.name;
+            let findings = answer.unwrap_or_else(|why| {
+                warnings.push(format!(
+                    "{node} was not checked, because {why}: run `ha-agent preflight --cluster FILE` there"
+                ));
+                Vec::new()
+            });
+            let is_in_service = facts.admin_of(member.id) < AdminState::Maintenance;
+            for finding in findings.iter().take(PROBLEMS_MAX) {
+                let [found, remedy] = [&finding.found, &finding.remedy].map(|text| one_line(text));
+                match finding.failed && is_in_service {
+                    false => warnings.push(format!("{node}: {found}: {remedy}")),
+                    true => problems.push(Problem {
+                        file: change.file.to_owned(),
+                        line: line_of(change.text, &finding.key),
+                        key: finding.key.clone(),
+                        found: format!("a change that {node} cannot carry out: {found}"),
+                        remedy,
+                    }),
+                }
+            }
+        }
+        problems.truncate(PROBLEMS_MAX);
+        if problems.is_empty() {
+            Ok(warnings)
+        } else {
+            Err(problems)
+        }
+    }
+
+    /// The error is a clause that follows "because".
+    async fn ask(
+        &self,
+        member: &Member,
+        change: &Change<'_>,
+    ) -> Result<Vec<pb::ConfigFinding>, String> {
+        let request = pb::CheckConfigRequest {
+            text: change.text.to_owned(),
+            dry_run: change.is_dry_run,
+        };
+        let within = if change.is_dry_run {
+            DRY_RUN_WITHIN
+        } else {
+            CHANGE_WITHIN
+        };
+        let failed = |why: &str| format!("the request failed ({why})");
+        if member.id == self.cx.member.id {
+            let reply = tokio::time::timeout(within, self.check_config_on_node(request)).await;
+            let reply = reply.map_err(|_| failed(&format!("no response within {within:?}")))?;
+            return Ok(reply.map_err(|error| failed(&error.text))?.findings);
+        }
+        let addresses = self.cx.consensus.raft_status().addresses;
+        let address = addresses.get(&member.id).ok_or("its address is unknown")?;
+        let channels = self.channels.get_or_init(|| channel_pool(&self.cx));
+        let client = MemberClient::new(channels, member.id, address);
+        let client = client.map_err(|status| failed(status.message()))?;
+        let reply = client
+            .call_within("CheckConfigOnNode", request, within)
+            .await;
+        match reply {
+            Ok(pb::CheckConfigReply { findings }) => Ok(findings),
+            Err(status) if is_unimplemented(&status) => Err("it runs an older release".to_owned()),
+            Err(status) => Err(failed(status.message())),
+        }
+    }
+}
+
+/// Whether the change gives the kernel or the network adapter of a node anything else to do.
+fn needs_node_check(old: &ClusterConfig, new: &ClusterConfig) -> bool {
+    let demands = |config: &ClusterConfig| {
+        let vips = config.virtual_ips.iter();
+        let vips = vips.map(|v| {
+            (
+                v.name.clone(),
+                v.address,
+                v.prefix,
+                v.floating.local_ports.clone(),
+            )
+        });
+        let frontends = config.frontends.iter();
+        let frontends = frontends.map(|f| {
+            (
+                f.virtual_ips.clone(),
+                f.listeners.clone(),
+                f.is_direct().then(|| f.backend.clone()),
+            )
+        });
+        let in_kernel = config.backends.iter().filter(|backend| {
+            backend.source == Source::ClientIp
+                || config.frontends_of(&backend.name).any(|f| f.is_direct())
+        });
+        let nodes = in_kernel.map(|b| {
+            (
+                b.source,
+                Vec::from_iter(b.servers.iter().map(|s| s.node.clone())),
+            )
+        });
+        (
+            Vec::from_iter(vips),
+            Vec::from_iter(frontends),
+            Vec::from_iter(nodes),
+        )
+    };
+    demands(old) != demands(new)
+}
+
+/// A node's text may quote a program's output.
+fn one_line(text: &str) -> String {
+    printable(&Vec::from_iter(text.split_whitespace()).join(" ")).to_string()
+}
+
+/// The first line that begins with the last part of `key`, or 0.
+pub(crate) fn line_of(text: &str, key: &str) -> u32 {
+    let name = key.rsplit('.').next().unwrap_or(key);
+    let found = text.lines().position(|l| l.trim_start().starts_with(name));
+    found.map_or(0, |n| u32::try_from(n + 1).unwrap_or(u32::MAX))
+}

@@ -1,0 +1,36 @@
+//! Reports what fails the clients of the local servers although the rules are in effect.
+
+use super::{ErrorLog, Forwarder, Installed};
+use ha_core::base::version::RecordVersion;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// Older records cannot contain the faults.
+pub(super) const FIRST_VERSION: RecordVersion = RecordVersion(3);
+const INTERVAL: Duration = Duration::from_secs(2);
+
+pub(super) async fn run(forwarder: &Forwarder, mut installed: watch::Receiver<Installed>) {
+    let Forwarder { kernel, link, .. } = forwarder;
+    let mut errors = ErrorLog::default();
+    loop {
+        let plan = installed.borrow_and_update().derived.plan.clone();
+        if plan.backends.iter().all(|backend| backend.local.is_empty()) {
+            link.update_report(|report| report.faults.clear());
+            if installed.changed().await.is_err() {
+                return;
+            }
+            continue;
+        }
+        let message = "failed to check the servers of direct mode";
+        if let Some(found) = errors.check(kernel.faults().await, message) {
+            let mut faults = BTreeMap::new();
+            for (backend, fault) in found {
+                let servers = plan.backend(&backend).into_iter().flat_map(|b| &b.local);
+                faults.extend(servers.map(|server| (server.id, fault.clone())));
+            }
+            link.update_report(|report| report.faults = faults);
+        }
+        forwarder.clock.rest(INTERVAL).await;
+    }
+}
