@@ -3,7 +3,6 @@
 
 logs=$(mktemp -d)
 lanes=()
-export HA_EXPECTED_FAILURES=$logs/expected
 # Each lane is a process group.
 trap 'kill -- "${lanes[@]/#/-}" 2>/dev/null; rm -rf "$logs"' EXIT
 
@@ -53,7 +52,6 @@ finish() {
         "$SECONDS" $(($(stolen) - stolen_before))
     echo 'result wall/s  cpu/s  step'
     cat "$logs/results"
-    cat "$HA_EXPECTED_FAILURES" 2>/dev/null
     ! grep -q '^FAILED' "$logs/results"
 }
 

@@ -23,6 +23,7 @@ pub mod cluster;
 pub mod datagrams;
 pub mod disk;
 pub mod drill;
+pub mod firewall;
 pub mod guard;
 pub mod h2;
 pub mod linear;

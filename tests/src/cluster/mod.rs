@@ -1,6 +1,7 @@
 //! Starts, breaks and restores a cluster of `ha-agent` processes with sample servers.
 
 pub mod files;
+mod mode;
 mod operate;
 mod programs;
 mod recovery;
@@ -15,6 +16,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 pub use files::{Agent, Backend, Config, DIRECT, Frontend, Plan, Server, Timing};
+pub use mode::Mode;
 pub use operate::CUT_OFF;
 pub use programs::{agent_program, cached, cli_program, release_dir, script};
 pub use status::Status;

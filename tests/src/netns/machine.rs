@@ -10,6 +10,9 @@ use super::{Family, MANY_CLIENTS, MANY_CLIENTS6, pids_in, remove_namespace};
 use crate::process::{self, Finished, Process, must};
 use crate::sys;
 
+/// Allows for a firewall's tools in an emulated guest.
+const SCRIPT_WITHIN: Duration = Duration::from_secs(120);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Node,
@@ -23,7 +26,7 @@ pub struct Machine {
     /// From 1, in its role.
     pub number: u8,
     role: Role,
-    family: Family,
+    pub(super) family: Family,
     namespace: String,
     switch: String,
     dir: PathBuf,
@@ -117,6 +120,13 @@ impl Machine {
         let mut command = self.command(words[0]);
         command.args(&words[1..]);
         process::run(command, b"", bound)
+    }
+
+    /// Runs a shell script that must succeed, and returns its output.
+    #[track_caller]
+    pub fn sh(&self, script: &str) -> String {
+        let output = self.run(&["sh", "-ec", script], SCRIPT_WITHIN).ok();
+        output.unwrap_or_else(|why| panic!("{}: {script}: {why}", self.name))
     }
 
     /// Writes a kernel setting of this machine, as in `net/ipv4/ip_nonlocal_bind`.

@@ -1,6 +1,7 @@
 //! Creates and removes the switch and the machines, including leftovers of a crashed run.
 
 mod arp;
+mod behind;
 mod cuts;
 mod family;
 mod machine;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 pub use arp::Asking;
+pub use behind::CONTAINER_BRIDGE;
 pub use family::Family;
 pub use machine::{Machine, Role};
 

@@ -113,10 +113,3 @@ fn lose_the_owner(cluster: &mut Cluster, streams: &Streams) -> u8 {
     wait_for_reach(cluster, &all_but(old));
     old
 }
-
-/// Runs a shell script that must succeed, and returns its output.
-#[track_caller]
-fn sh(machine: &Machine, script: &str) -> String {
-    let output = machine.run(&["sh", "-ec", script], SOON).ok();
-    output.unwrap_or_else(|why| panic!("{}: {script}: {why}", machine.name))
-}

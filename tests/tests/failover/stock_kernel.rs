@@ -1,115 +1,117 @@
-//! One short failover for each mode, which `tests/vm/failover` also runs on a distribution's
-//! kernel. The guest is emulated, so these tests measure no time.
+//! A failover in each mode, behind each firewall. `tests/vm/failover` also runs these tests on a
+//! distribution's kernel. The guest is emulated, so they measure no time.
+//!
+//! ```text
+//!   client-2 -- client-1 (router) -- switch -- node-N -- client-(N + 2), a container
+//! ```
 
 use ha_tests::bench::streams::banners;
-use ha_tests::client::many;
-use ha_tests::cluster::{Cluster, Config, Plan, Timing};
+use ha_tests::client::{Session, many};
+use ha_tests::cluster::{AGENT_PORT, Cluster, Mode, Plan, Timing};
+use ha_tests::firewall::Firewall;
+use ha_tests::netns::Family;
 use ha_tests::scenario::SOON;
 use ha_tests::system::System as _;
-use ha_tests::{require_root, servers, wait};
+use ha_tests::{guard, servers, wait};
+use std::time::Duration;
 
 const PORT: u16 = 5022;
 const NODES: [u8; 3] = [1, 2, 3];
 const CLIENTS: u32 = 12;
+/// Allows for two repeated SYNs on a busy machine.
+const CONNECT: Duration = Duration::from_secs(5);
 
-/// Which servers answer the clients.
-#[derive(Clone, Copy, PartialEq)]
-enum Answers {
-    /// Every running server.
-    Balanced,
-    /// Every running server, and each sees the client's own address.
-    Transparent,
-    /// The VIP owner's server.
-    Owner,
+/// Generates the test `MODULE::NAME` for each cell.
+macro_rules! cells {
+    ($($module:ident $mode:ident: $($name:ident)+;)+) => {$(
+        mod $module {
+            use super::*;
+            $(#[test]
+            fn $name() {
+                let (firewall, family) = cells!(@$name);
+                fails_over(Mode::$mode, firewall, family);
+            })+
+        }
+    )+};
+    (@open) => { (None, Family::Four) };
+    (@ufw) => { (Some(Firewall::Ufw), Family::Four) };
+    (@firewalld) => { (Some(Firewall::Firewalld), Family::Four) };
+    (@firewalld_ipv6) => { (Some(Firewall::Firewalld), Family::Six) };
 }
 
-#[test]
-fn proxy() {
-    require_root!();
-    fails_over("kernel", Config::simple(PORT, &NODES), Answers::Balanced);
-}
-
-#[test]
-fn packet() {
-    require_root!();
-    fails_over("packet", Config::simple(PORT, &NODES), Answers::Balanced);
-}
-
-#[test]
-fn direct() {
-    require_root!();
-    fails_over("kernel", Config::direct(PORT, &NODES), Answers::Transparent);
-}
-
-#[test]
-fn clientip() {
-    require_root!();
-    let mut config = Config::simple(PORT, &NODES);
-    config.backends[0].settings += "source = \"clientip\"\n";
-    fails_over("kernel", config, Answers::Transparent);
-}
-
-#[test]
-fn floating() {
-    require_root!();
-    let config = Config {
-        frontends: vec![],
-        backends: vec![],
-        // Without frontends and backends, this continues the table of the VIP.
-        further: format!("local_ports = [{PORT}]\n"),
-        ..Config::simple(PORT, &NODES)
-    };
-    fails_over("kernel", config, Answers::Owner);
+cells! {
+    proxy Proxy: open ufw firewalld firewalld_ipv6;
+    direct Direct: open ufw firewalld firewalld_ipv6;
+    floating Floating: open ufw firewalld;
+    packet Packet: open ufw firewalld;
+    clientip ClientIp: open;
 }
 
 /// Suspends the owner's agent, so that only the fence keeps its machine from answering.
-fn fails_over(vip: &'static str, config: Config, answers: Answers) {
+fn fails_over(mode: Mode, firewall: Option<Firewall>, family: Family) {
+    if !guard::ready(firewall.map_or(&[], Firewall::programs)) {
+        return;
+    }
+    let mut plan = mode.plan(PORT).in_family(family);
+    plan.config.timing = Timing::Wan;
     let mut cluster = Cluster::machines_only(Plan {
-        vip,
-        ports: vec![PORT],
+        // Packet mode refuses a node that forwards packets, as the host of a container does.
+        clients: if mode == Mode::Packet { 2 } else { 5 },
         sample_servers: false,
-        as_service: true,
-        config: Config {
-            timing: Timing::Wan,
-            ..config
-        },
-        ..Plan::beside_others()
+        ..plan
     });
+    let topology = cluster.topology();
+    topology.put_behind_router(topology.client(2));
     let _servers = NODES.map(|node| {
+        if mode != Mode::Packet {
+            topology.put_in_container(topology.client(node + 2), topology.node(node));
+        }
         let banner = format!("server-{node} {{client}}");
-        servers::sample(cluster.machine(node), &banner, "0.0.0.0", &[PORT])
+        servers::sample(topology.node(node), &banner, family.any(), &[PORT])
     });
+    let start = |node| firewall.map(|f| f.start(topology.node(node), &[AGENT_PORT, PORT]));
+    let firewalls = NODES.map(start);
     cluster.init_three();
     cluster.wait_for_all_serving();
     let observer = cluster.observe();
     let old = cluster.wait_for_holder(SOON);
-    wait_for_service(&cluster, "the first owner to serve", answers, old);
+    wait_for_service(&cluster, "the first owner to serve", mode, old);
 
+    // The ufw rule of direct mode is lost with a reload, and must return.
+    if let Some(running) = &firewalls[usize::from(old) - 1] {
+        running.reload(cluster.machine(old));
+    }
     cluster.freeze(old);
     let new = cluster.wait_for_other_holder(old, SOON);
+    let routed = cluster.topology().client(2);
+    wait::until("service while the old owner is suspended", SOON, || {
+        let session = Session::open(routed, cluster.address(), CONNECT);
+        session.map_err(|error| error.to_string())
+    });
     cluster.thaw(old);
     cluster.wait_for_all_serving();
-    wait_for_service(&cluster, "the second owner to serve", answers, new);
+    wait_for_service(&cluster, "the second owner to serve", mode, new);
     let report = observer.finish();
     report.assert_changes_of_hand(cluster.plan.vip(), 1);
+    wait::until("a status without conditions", SOON, || {
+        let conditions = cluster.cli_json(&["status"])?["conditions"].to_string();
+        (conditions == "[]").then_some(()).ok_or(conditions)
+    });
 }
 
 #[track_caller]
-fn wait_for_service(cluster: &Cluster, what: &str, answers: Answers, owner: u8) {
-    let expected: Vec<String> = NODES
-        .into_iter()
-        .filter(|node| answers != Answers::Owner || *node == owner)
-        .map(|node| format!("server-{node}"))
-        .collect();
-    let (to, mut clients) = (cluster.address(), 0..0);
+fn wait_for_service(cluster: &Cluster, what: &str, mode: Mode, owner: u8) {
+    let expected = mode.servers(owner).into_iter();
+    let expected: Vec<String> = expected.map(|node| format!("server-{node}")).collect();
+    let (topology, to, mut clients) = (cluster.topology(), cluster.address(), 0..0);
     wait::until(what, SOON, || {
         // New clients each time, because direct mode chooses a server by a hash.
         clients = clients.end..clients.end + CLIENTS;
-        let banners = banners(cluster.topology().client(1), clients.clone(), to)?;
+        let banners = banners(topology.client(1), clients.clone(), to)?;
         let mut reached = Vec::new();
         for (index, banner) in clients.clone().zip(&banners) {
             let (server, seen) = banner.split_once(' ').expect("a name and an address");
-            if answers == Answers::Transparent {
+            if !matches!(mode, Mode::Proxy | Mode::Packet) {
                 assert_eq!(seen, many::address_like(to.ip(), index).to_string());
             }
             reached.push(server);
@@ -119,4 +121,11 @@ fn wait_for_service(cluster: &Cluster, what: &str, answers: Answers, owner: u8) 
         let is_complete = reached == expected;
         is_complete.then_some(()).ok_or(format!("{reached:?}"))
     });
+    // The proxy takes its servers in turn, so each client connects once for each.
+    for client in topology.clients().iter().chain(topology.nodes()) {
+        for _ in NODES {
+            let served = Session::open(client, to, CONNECT).and_then(|mut session| session.ping());
+            served.unwrap_or_else(|error| panic!("{what}, node-{owner}: {}: {error}", client.name));
+        }
+    }
 }

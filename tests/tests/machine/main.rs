@@ -3,6 +3,7 @@
 mod booted;
 mod broken_disk;
 mod files;
+mod firewalls;
 mod hooks;
 mod interference;
 mod limits;

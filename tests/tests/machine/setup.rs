@@ -1,4 +1,5 @@
-//! `ha-agent setup` on three booted machines, with the commands of the Dispatcher guide.
+//! `ha-agent setup` on booted machines, with the commands of the Dispatcher guide, and behind
+//! firewalls.
 
 use std::path::Path;
 use std::time::Duration;
@@ -6,7 +7,7 @@ use std::time::Duration;
 use ha_tests::booted::{Booted, Switch};
 use ha_tests::cluster::{agent_program, cli_program};
 use ha_tests::process::{Finished, must};
-use ha_tests::{require_root, wait};
+use ha_tests::{guard, require_root, wait};
 use serde_json::Value;
 
 const BOUND: Duration = Duration::from_secs(60);
@@ -17,6 +18,12 @@ const ANSWERS: &str =
 const SPOC_CONF: &str = "/opt/paragon/SPOC/conf/modules/spoc.conf";
 const FIRST: &str = "serverGUID=guid-1\r\nserverPORT=6010\r\nserverIP=10.79.0.1\r\n";
 const ADDED: &str = "serverGUID2=guid-3\r\nserverPORT2=6010\r\nserverIP2=10.79.0.3\r\n";
+
+const PORTS: &str = r#"
+virtual_ip = [{ name = "print", address = "10.79.0.100/24", local_ports = [631, "udp/137"] }]
+frontend = [{ name = "raw", virtual_ip = "print", listeners = [515, "9100-9102"], backend = "app" }]
+backend = [{ name = "app", server = [{ name = "one", address = "10.79.0.50" }] }]
+"#;
 
 /// Installs a simulated Paragon. Its user owns the files, and only `modules` is group-writable.
 const PARAGON: &str = r#"
@@ -105,29 +112,79 @@ fn boot(dir: &Path, switch: &Switch, number: u8) -> Result<Node, String> {
     Ok(Node(machine))
 }
 
-#[test]
-fn three_servers_are_set_up_with_one_command_each() {
-    require_root!(
+/// Boots machines with the programs in /opt/download. `None` has been reported as a skip.
+fn boot_all(dir: &tempfile::TempDir, count: u8) -> Option<(Vec<Node>, Switch)> {
+    let programs = [
         "strip",
         "unshare",
         "nsenter",
         "pivot_root",
         "systemctl",
         "pkaction",
-        "useradd"
-    );
-    let dir = tempfile::tempdir().expect("a directory");
+        "useradd",
+    ];
+    if !guard::ready(&programs) {
+        return None;
+    }
     for (name, program) in [("ha-agent", agent_program()), ("ha-cli", cli_program())] {
         let stripped = dir.path().join(name).display().to_string();
         must(&["strip", "-o", &stripped, &program], "");
     }
     let switch = Switch::start(dir.path());
-    let nodes: Result<Vec<Node>, String> = (1..=3).map(|n| boot(dir.path(), &switch, n)).collect();
-    let nodes = match nodes {
-        Ok(nodes) => nodes,
-        Err(why) => {
-            return ha_tests::guard::skip(&format!("needs to boot systemd in a namespace: {why}"));
-        }
+    let nodes: Result<Vec<Node>, String> =
+        (1..=count).map(|n| boot(dir.path(), &switch, n)).collect();
+    let skip = |why: &String| guard::skip(&format!("needs to boot systemd in a namespace: {why}"));
+    Some((nodes.inspect_err(skip).ok()?, switch))
+}
+
+#[test]
+fn setup_opens_the_needed_ports_in_ufw_and_firewalld() {
+    require_root!("ufw", "firewalld");
+    let dir = tempfile::tempdir().expect("a directory");
+    let Some((nodes, _switch)) = boot_all(&dir, 2) else {
+        return;
+    };
+    let (first, second) = (&nodes[0], &nodes[1]);
+    first.must("ufw allow from 10.9.0.0/16 to any port 631 proto tcp && ufw --force enable");
+    second.must("systemctl start firewalld");
+    std::fs::write(first.0.path("/opt/download/cluster.toml"), PORTS).expect("a file");
+    let create = "ha-agent setup --cluster /opt/download/cluster.toml";
+    let plan = |flag: &str| first.json(&format!("{create} --dry-run {flag}"))["steps"].to_string();
+    first.must("ufw deny 515/tcp");
+    assert!(plan("").contains("allow 7400/tcp,"), "{}", plan(""));
+    first.must("ufw delete deny 515/tcp");
+    let step = "allow 515/tcp, 7400/tcp, 9100:9102/tcp, 137/udp in ufw";
+    assert!(plan("").contains(step), "{}", plan(""));
+    assert!(!plan("--skip-firewall").contains("ufw"));
+    first.must(&format!("{create} --yes"));
+    let added = first.must("ufw show added");
+    assert!(
+        added.contains("ufw allow 9100:9102/tcp") && !added.contains("allow 631"),
+        "{added}"
+    );
+
+    let join = first.invite().1;
+    let listed = |scope: &str| second.must(&format!("firewall-cmd {scope} --list-ports"));
+    first.must("ufw reject 7400/tcp");
+    second.refuses(&format!("{join} --yes"), "all changes were undone");
+    assert_eq!([listed(""), listed("--permanent")], ["\n"; 2]);
+    first.must("ufw allow 7400/tcp");
+    second.must(&format!("{join} --yes"));
+    for scope in ["", "--permanent"] {
+        let mut ports: Vec<String> = listed(scope).split_whitespace().map(Into::into).collect();
+        ports.sort();
+        assert_eq!(
+            ports,
+            ["137/udp", "515/tcp", "631/tcp", "7400/tcp", "9100-9102/tcp"]
+        );
+    }
+}
+
+#[test]
+fn three_servers_are_set_up_with_one_command_each() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let Some((nodes, _switch)) = boot_all(&dir, 3) else {
+        return;
     };
     let (first, second, third) = (&nodes[0], &nodes[1], &nodes[2]);
     let create = creates_the_cluster(first);

@@ -9,10 +9,10 @@ use ha_tests::turn::Turn;
 use ha_tests::{require_root, sys, wait};
 use serde_json::Value;
 
-use super::{all_but, plan, sh, start};
+use super::{all_but, plan, start};
 
 fn has_rules(machine: &Machine) -> bool {
-    sh(machine, "nft list chains").contains("ha_direct")
+    machine.sh("nft list chains").contains("ha_direct")
 }
 
 #[test]
@@ -22,10 +22,9 @@ fn the_rules_outlive_a_stop_but_not_a_cleanup_another_mode_or_a_removal() {
     let owner = cluster.wait_for_agreed_holder(SOON);
     let node = all_but(owner)[0];
     let cleanup = |cluster: &Cluster, flag: &str| {
-        sh(
-            cluster.machine(node),
-            &format!("{} cleanup {flag}", agent_program()),
-        )
+        cluster
+            .machine(node)
+            .sh(&format!("{} cleanup {flag}", agent_program()))
     };
     let wait_for_rules = |cluster: &Cluster, wanted: bool| {
         wait::until("the rules to change", SOON, || {
@@ -64,7 +63,7 @@ fn the_rules_outlive_a_stop_but_not_a_cleanup_another_mode_or_a_removal() {
             .then_some(())
             .ok_or(log)
     });
-    let left = sh(cluster.machine(node), "ip rule; ip address");
+    let left = cluster.machine(node).sh("ip rule; ip address");
     assert!(!left.contains(&cluster.plan.vip().to_string()), "{left}");
 }
 
@@ -131,7 +130,7 @@ fn preflight_finds_a_narrow_listener_and_an_unprepared_server() {
     drop(narrow);
     let _wide = listen("0.0.0.0".to_owned());
     server.sysctl("net/ipv4/conf/all/arp_ignore", "1");
-    sh(server, &format!("ip address add {vip}/32 dev lo"));
+    server.sh(&format!("ip address add {vip}/32 dev lo"));
     let found = preflight();
     assert!(found.iter().all(|f| f.starts_with("ok: ")), "{found:#?}");
     assert!(!has_rules(node));

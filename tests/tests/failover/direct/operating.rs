@@ -13,8 +13,7 @@ use ha_tests::{require_root, wait};
 use serde_json::Value;
 
 use super::{
-    NODES, PORT, add_service, all_but, client, plan, session_with, sh, start, streams,
-    wait_for_reach,
+    NODES, PORT, add_service, all_but, client, plan, session_with, start, streams, wait_for_reach,
 };
 
 const STICKY: u16 = 5012;
@@ -71,7 +70,7 @@ fn switch_to(cluster: &mut Cluster, config: Config) {
 fn kernel_state(machine: &Machine) -> BTreeSet<String> {
     let script = "ip -brief address; ip route show table all; ip -4 rule; ip -6 rule
         nft --stateless --terse list ruleset";
-    let text = sh(machine, script);
+    let text = machine.sh(script);
     // The VIP's lifetime counts down.
     let line = |line: &str| line.split(" expires ").next().unwrap().to_owned();
     text.lines().map(line).collect()
@@ -116,17 +115,17 @@ fn a_flushed_standby_does_not_answer_for_the_vip(cluster: &Cluster, standby: u8)
     let (topology, vip) = (cluster.topology(), cluster.plan.vip());
     let (observer, streams) = (cluster.observe(), streams(cluster));
     cluster.freeze(standby);
-    sh(cluster.machine(standby), "nft flush ruleset");
+    cluster.machine(standby).sh("nft flush ruleset");
     wait::throughout("silence of the standby", Duration::from_secs(1), || {
         // The server must resolve its clients' router again, while it replies from the VIP.
-        sh(cluster.machine(standby), "ip neighbour flush dev eth0");
+        cluster.machine(standby).sh("ip neighbour flush dev eth0");
         let nodes = topology.who_answers(vip, Duration::from_secs(1));
         let is_silent = !nodes.contains(&standby);
         is_silent.then_some(()).ok_or(format!("{nodes:?} answer"))
     });
     cluster.thaw(standby);
     wait::until("the agent to restore its rules", SOON, || {
-        let tables = sh(cluster.machine(standby), "nft list chains");
+        let tables = cluster.machine(standby).sh("nft list chains");
         tables.contains("ha_direct").then_some(()).ok_or(tables)
     });
     wait_for_reach(cluster, &NODES);

@@ -9,7 +9,7 @@ use ha_tests::scenario::SOON;
 use ha_tests::system::System as _;
 use ha_tests::wait;
 
-use super::{NODES, PORT, client, plan, sh, start, wait_for_reach};
+use super::{NODES, PORT, client, plan, start, wait_for_reach};
 
 const EXTERNAL: u8 = 4;
 
@@ -31,13 +31,13 @@ fn a_server_gets_clients_only_when_it_is_set_up_correctly(family: Family) {
     wait_for_problem(&cluster, "add the VIP to a loopback adapter");
     wait_for_reach(&cluster, &NODES);
 
-    sh(machine, &format!("ip address add {vip} dev eth0"));
+    machine.sh(&format!("ip address add {vip} dev eth0"));
     wait_for_problem(&cluster, "IP address conflict");
 
     machine.sysctl("net/ipv4/conf/all/arp_ignore", "1");
     machine.sysctl("net/ipv4/conf/all/arp_announce", "2");
     let to_loopback = format!("ip address flush dev eth0 to {vip}; ip address add {vip} dev lo");
-    sh(machine, &to_loopback);
+    machine.sh(&to_loopback);
     wait_for_reach(&cluster, &[1, 2, 3, EXTERNAL]);
 
     let observer = cluster.observe();

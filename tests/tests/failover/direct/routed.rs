@@ -20,7 +20,7 @@ use ha_tests::system::System as _;
 use ha_tests::turn::Turn;
 use ha_tests::wait;
 
-use super::{NODES, PORT, all_but, is_full, lose_the_owner, plan, sh, streams, wait_for_reach};
+use super::{NODES, PORT, all_but, is_full, lose_the_owner, plan, streams, wait_for_reach};
 
 const BLOCK: usize = 1 << 20;
 
@@ -55,13 +55,13 @@ fn bulk_data_passes_a_narrow_link_and_stateful_firewalls(family: Family) {
     cluster.make_holder(all_but(server)[0], SOON);
 
     let router = topology.client(1);
-    sh(router, &format!("nft '{DROP_ICMP_ERRORS}'"));
+    router.sh(&format!("nft '{DROP_ICMP_ERRORS}'"));
     let (began, echoed) = (Instant::now(), AtomicUsize::new(0));
     std::thread::scope(|scope| {
         scope.spawn(|| send(&socket, blocks));
         scope.spawn(|| verify(&socket, blocks, &echoed));
         wait::until("the server to repeat oversized segments", SOON, || {
-            let rules = sh(router, "nft list table inet mute");
+            let rules = router.sh("nft list table inet mute");
             let dropped = rules.matches("packets 0 ").count() < 2;
             dropped.then_some(()).ok_or(rules)
         });
@@ -69,11 +69,11 @@ fn bulk_data_passes_a_narrow_link_and_stateful_firewalls(family: Family) {
             let blocks = echoed.load(Relaxed);
             (blocks == 0).then_some(()).ok_or(format!("{blocks} MiB"))
         });
-        sh(router, "nft delete table inet mute");
+        router.sh("nft delete table inet mute");
     });
     println!("{blocks} MiB each way in {:?}", began.elapsed());
     let query = format!("ip route get {far} from {}", cluster.plan.vip());
-    let route = sh(cluster.machine(server), &query);
+    let route = cluster.machine(server).sh(&query);
     assert!(route.contains("mtu 1400"), "{route}");
 
     let streams = streams(&cluster);
@@ -109,7 +109,7 @@ fn add_firewall(node: &Machine) {
             }}
         }}"
     );
-    sh(node, &format!("nft '{rules}'"));
+    node.sh(&format!("nft '{rules}'"));
     node.sysctl("net/ipv4/conf/all/rp_filter", "1");
 }
 
@@ -127,29 +127,23 @@ fn add_routers(topology: &Topology, family: Family) -> IpAddr {
     for (link, near, beyond, mtu) in [(1, router, middle, 1400), (2, middle, far, 1500)] {
         let (ours, theirs) = (address(link, 1), address(link, 2));
         let namespace = beyond.namespace();
-        sh(
-            near,
-            &format!(
-                "ip link add outward mtu {mtu} type veth peer name inward mtu {mtu} netns {namespace}
+        near.sh(&format!(
+            "ip link add outward mtu {mtu} type veth peer name inward mtu {mtu} netns {namespace}
                 ip address add {ours}/{length} dev outward
                 ip link set outward up"
-            ),
-        );
-        sh(
-            beyond,
-            &format!(
-                "ip link set eth0 down
+        ));
+        beyond.sh(&format!(
+            "ip link set eth0 down
                 ip address add {theirs}/{length} dev inward
                 ip link set inward up
                 ip route add default via {ours}"
-            ),
-        );
-        sh(near, &format!("ip route add {remote} via {theirs}"));
+        ));
+        near.sh(&format!("ip route add {remote} via {theirs}"));
         near.sysctl("net/ipv4/ip_forward", "1");
         near.sysctl("net/ipv6/conf/all/forwarding", "1");
     }
     for node in topology.nodes() {
-        sh(node, &format!("ip route add {remote} via {}", router.ip()));
+        node.sh(&format!("ip route add {remote} via {}", router.ip()));
     }
     address(2, 2)
 }

@@ -11,7 +11,7 @@ use ha_tests::servers::{cups, nginx::noise, samba};
 use ha_tests::system::System as _;
 use ha_tests::{require_root, wait};
 
-use super::{client, plan, sh};
+use super::{client, plan};
 
 const SMB: u16 = 445;
 /// The first VIP owner is node 1, which has no server.
@@ -45,7 +45,7 @@ fn an_smb_upload_and_a_cups_job_finish_across_the_death_of_the_vip_owner() {
     fs::write(&file, noise(SIZE as usize, 1)).unwrap();
     fs::write(&document, noise(SIZE as usize, 2)).unwrap();
     let shape = format!("tc qdisc add dev eth0 root tbf rate {RATE} burst 128k latency 50ms");
-    sh(machine, &shape);
+    machine.sh(&shape);
 
     // The uploads are no sign of an owner, so the observer sees node 1 only if it is asked.
     let observer = cluster.observe();
