@@ -126,12 +126,13 @@ fn a_change_that_fails_later_spares_the_other_frontends_and_can_be_undone() {
 #[test]
 fn a_direct_frontend_keeps_serving_if_no_node_can_install_a_second_one() {
     require_root!();
-    let (cluster, mut both) = start();
+    let (mut cluster, mut both) = start();
     let mut first = cluster.plan.config.clone();
     for config in [&mut first, &mut both] {
         config.frontends[0].settings = DIRECT.into();
     }
     cluster.apply(&first).unwrap();
+    cluster.plan.config = first;
     assert_serves(&cluster, PORT);
     let client = cluster.topology().client(1);
     let streams = Streams::open(
