@@ -9,8 +9,9 @@ use ha_address::platform::DeadHostResponder;
 use ha_address::{VipError, VipSettings};
 use socket2::SockRef;
 use std::io;
+use std::mem::MaybeUninit;
 use std::net::{Ipv4Addr, SocketAddr};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// Whether this system supports `vip = "kernel"`.
 pub const HAS_KERNEL_MODE: bool = true;
@@ -37,6 +38,21 @@ pub(crate) fn delay_handshake(
         (None, _) => {}
     }
     socket.set_tcp_quickack(false)
+}
+
+/// Like `connect`, but tells a firewall's ICMP "port unreachable" from the reset of a closed port.
+pub(crate) async fn connect_noting_icmp(
+    socket: TcpSocket,
+    to: SocketAddr,
+) -> io::Result<TcpStream> {
+    let errors = SockRef::from(&socket).try_clone()?;
+    socket.connect(to).await.map_err(|error| {
+        let flags = libc::MSG_ERRQUEUE | libc::MSG_DONTWAIT;
+        match errors.recv_with_flags(&mut [MaybeUninit::uninit()], flags) {
+            Ok(_) => io::ErrorKind::HostUnreachable.into(),
+            Err(_) => error,
+        }
+    })
 }
 
 /// Returns a function that sets the addresses to answer for, and returns whether it could.

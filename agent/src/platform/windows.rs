@@ -82,3 +82,10 @@ pub(crate) fn delay_handshake(
 ) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
+
+pub(crate) async fn connect_noting_icmp(
+    socket: tokio::net::TcpSocket,
+    to: SocketAddr,
+) -> io::Result<tokio::net::TcpStream> {
+    socket.connect(to).await
+}

@@ -18,7 +18,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpSocket;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::watch;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -128,8 +128,16 @@ pub(super) fn open(
     is_bound.then_some(socket)
 }
 
+/// Where a reset passes, a firewall's rejection must not.
+pub(super) async fn connect(socket: TcpSocket, target: ProbeTarget) -> io::Result<TcpStream> {
+    match target.kind.may_refuse() {
+        true => crate::platform::connect_noting_icmp(socket, target.at).await,
+        false => socket.connect(target.at).await,
+    }
+}
+
 async fn probe(socket: TcpSocket, target: ProbeTarget) -> Result<(), ProbeOutcome> {
-    let mut stream = step(ProbeFault::NoAnswer, socket.connect(target.at)).await?;
+    let mut stream = step(ProbeFault::NoAnswer, connect(socket, target)).await?;
     if target.kind != PortKind::Proxied {
         return Ok(());
     }

@@ -111,6 +111,9 @@ pub(super) async fn rollback(
     confirm::require(ctx, false, &question).await?;
     let applied = ctx.cluster.rollback(wanted, current).await;
     let applied = applied.map_err(with_history)?;
+    if !applied.reply.problems.is_empty() {
+        return report(ctx, &applied);
+    }
     ctx.out
         .line(&format!("version {} is active", applied.reply.version))?;
     Ok(Exit::Done)

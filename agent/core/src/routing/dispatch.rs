@@ -334,12 +334,14 @@ impl Dispatch {
         let Some(address) = server.address else {
             return Step::GiveUp(CloseReason::NoServer);
         };
+        let source = backend
+            .source
+            .address(self.client, self.local.ip(), address);
+        let is_direct = self.route.as_ref().is_some_and(|route| route.is_direct);
         let step = Step::Connect {
             server: server.id,
             address: SocketAddr::new(address, server.port.unwrap_or(self.local.port())),
-            source: backend
-                .source
-                .address(self.client, self.local.ip(), address),
+            source: source.filter(|_| !is_direct),
             within: backend.connect_timeout,
         };
         self.phase = Phase::Connecting(i);
@@ -678,6 +680,8 @@ impl Dispatch {
 #[derive(Clone, Debug)]
 struct Route {
     backend: Arc<BackendView>,
+    /// The frontend is direct, so no rules return the replies to a client's address to the proxy.
+    is_direct: bool,
     client_timeout: Duration,
     client_fin_timeout: Duration,
     client_keepalive: Duration,
@@ -688,6 +692,7 @@ impl Route {
     fn of(frontend: &FrontendView, backend: Arc<BackendView>) -> Route {
         Route {
             backend,
+            is_direct: frontend.spec.is_direct(),
             client_timeout: frontend.spec.client_timeout,
             client_fin_timeout: frontend.spec.client_fin_timeout,
             client_keepalive: frontend.spec.keepalive,

@@ -21,6 +21,7 @@ use tokio::net::TcpStream;
 
 /// Ports whose turn comes later than this are reported as not tested.
 const PORTS_WITHIN: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const PORTS_AT_ONCE: usize = 8;
 
 /// The proxied ports among `targets` come first. Without one there is no transfer.
@@ -71,7 +72,14 @@ async fn test_port(cx: &Context, target: ProbeTarget, deadline: Instant) -> Resu
     if boot_now() > deadline {
         return Err(format!("not tested within {PORTS_WITHIN:?}"));
     }
-    twice(|| identify(cx, target, STEP_TIMEOUT)).await
+    loop {
+        let answer = twice(|| identify(cx, target, STEP_TIMEOUT)).await;
+        // `on_gain` may still be starting the program.
+        if answer.is_ok() || target.kind != PortKind::Local || boot_now() > deadline {
+            return answer;
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
 }
 
 async fn transfer(

@@ -1,6 +1,6 @@
 //! Connects to the VIP and learns which node's agent answers.
 
-use crate::run::vip_probe::open;
+use crate::run::vip_probe::{connect, open};
 use ha_api::context::Context;
 use ha_core::base::id::NodeId;
 use ha_core::control::drill::IDENTIFY_REQUEST;
@@ -32,7 +32,7 @@ pub(super) async fn identify(
     if target.kind == PortKind::Proxied {
         return Ok(greet(target, IDENTIFY_REQUEST, within).await?.1);
     }
-    match tokio::time::timeout(within, socket(target)?.connect(target.at)).await {
+    match tokio::time::timeout(within, connect(socket(target)?, target)).await {
         Err(_) => return Err(format!("no answer within {within:?}")),
         Ok(Err(e)) if e.kind() != io::ErrorKind::ConnectionRefused || !target.kind.may_refuse() => {
             return Err(e.kind().to_string());

@@ -32,6 +32,7 @@ pub(super) struct Faults {
     rules: ForeignRules,
     /// The rules of other programs when they were last read.
     handles: Vec<NftObject>,
+    had_default_route: bool,
     check_at: Duration,
     reread_at: Duration,
 }
@@ -44,6 +45,7 @@ impl Faults {
             netfilter,
             rules: ForeignRules::default(),
             handles: Vec::new(),
+            had_default_route: false,
             check_at: Duration::ZERO,
             reread_at: Duration::ZERO,
         }
@@ -60,6 +62,7 @@ impl Faults {
             self.refresh_rules()?;
             self.check_at = boot_now() + RULES_INTERVAL;
         }
+        self.had_default_route |= !addresses::default_routes(&mut self.route).is_empty();
         let own = addresses::list(&mut self.route)?;
         let mut faults = BTreeMap::new();
         for backend in plan.backends.iter().filter(|b| !b.local.is_empty()) {
@@ -94,7 +97,8 @@ impl Faults {
     }
 
     /// Reports a fault if at least half of the routed client networks have no route. A single such
-    /// client among several others may be a scanner, and is ignored.
+    /// client among several others is ignored on a node that has never had a default
+    /// route, because it may be a scanner.
     fn missing_route(
         &mut self,
         backend: &BackendPlan,
@@ -116,7 +120,7 @@ impl Faults {
         let networks: BTreeSet<Network> = routed.clone().map(ClientPath::network).collect();
         let unrouted = routed.filter(|p| addresses::lacks_route(&mut self.route, p.vip, p.client));
         let unrouted: Vec<Network> = unrouted.map(ClientPath::network).collect();
-        if unrouted.len() == 1 && all.count() > 2 {
+        if !self.had_default_route && unrouted.len() == 1 && all.count() > 2 {
             return None;
         }
         let unrouted = BTreeSet::from_iter(unrouted);
@@ -129,8 +133,8 @@ impl Faults {
     }
 }
 
-/// A range may include the ports of unrelated programs. A long one is therefore left out, and so is a
-/// listener on loopback within a short one.
+/// A frontend with several ports may include those of unrelated programs. A long range is therefore
+/// left out, and so is a listener on loopback.
 fn narrow_listener(listener: &DirectListener) -> io::Result<Option<String>> {
     let ports = listener
         .ports
@@ -138,9 +142,9 @@ fn narrow_listener(listener: &DirectListener) -> io::Result<Option<String>> {
         .filter(|r| r.last - r.first < RANGE_MAX);
     let ports: Vec<PortRange> = ports.copied().collect();
     let narrow = narrow_listeners(listener.vip, &ports)?;
-    let is_single = |port| ports.iter().any(|r| (r.first, r.last) == (port, port));
+    let is_only_port = matches!(listener.ports[..], [only] if only.first == only.last);
     let mut narrow = narrow.into_iter();
-    Ok(narrow.find(|at| !at.ip().is_loopback() || is_single(at.port())).map(|at| {
+    Ok(narrow.find(|at| !at.ip().is_loopback() || is_only_port).map(|at| {
         let to = SocketAddr::new(listener.vip, at.port());
         format!(
             "its program listens only on {at}, so it refuses the clients of {to}: make it listen on all addresses (0.0.0.0, and :: for an IPv6 VIP)"

@@ -10,7 +10,7 @@ use crate::base::time::Instant;
 use crate::control::vip_probe::{
     ProbeContext, ProbeFailure, ProbeFault, VipFault, VipObservation, VipVerdict,
 };
-use crate::model::{AdminState, LocalPorts, Protocol};
+use crate::model::{AdminState, LocalPorts, PortRange, Protocol};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const CONFIRM_TIME: Duration = Duration::from_secs(2);
 const DOUBT_TIME: Duration = Duration::from_secs(10);
 /// A new owner counts its own last probes for this long, until its predecessor reports.
 const INHERIT_TIME: Duration = Duration::from_secs(5);
-/// A standby that has returned needs up to this long to report a fault on one port of ten.
+/// After its return or a takeover, a standby needs up to this long to report one port of ten.
 const RETURN_TIME: Duration = Duration::from_secs(15);
 /// The shortest silence of the owner that suspends the probes.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
@@ -149,12 +149,16 @@ impl Controller {
         unanimous.extend(own.clone().filter(is_current));
         let mut any = failures(&observers, is_current, false);
         any.extend(own.filter(|f| f.epoch == epoch && f.is_isolated()));
+        let began = self.vip_watch.unanimous_since.unwrap_or(now);
+        let from_takeover = self
+            .holding
+            .is_some_and(|h| began.saturating_since(h.since) < RETURN_TIME);
         // Every observer of an address shares a unanimous failure.
         let is_own_fault = unanimous.iter().any(|f| {
             let watches = |(_, seen): &&Observer<'_>| seen.watched.contains(&f.at.ip());
             let is_owners =
                 !f.fault.is_ambiguous() || observers.iter().filter(watches).count() >= 2;
-            is_owners && !self.may_be_application(f)
+            is_owners && !self.may_be_application(f, from_takeover)
         });
         let watch = &self.vip_watch;
         let since = |since: Option<Instant>, found: &[ProbeFailure]| {
@@ -209,20 +213,34 @@ impl Controller {
         is_confirmed && is_own_fault
     }
 
-    /// Whether the program on a local port may be the cause. It may be starting, and would start
-    /// again on the next owner. A VIP follows its program only by its `check`.
-    fn may_be_application(&self, failure: &ProbeFailure) -> bool {
-        let mut vips = self.facts.config.virtual_ips.iter();
-        vips.find(|vip| vip.address == failure.at.ip())
-            .is_some_and(|vip| {
-                let LocalPorts::Listed(ports) = &vip.floating.local_ports else {
-                    return false;
-                };
-                ports
-                    .iter()
-                    .any(|p| p.contains(Protocol::Tcp, failure.at.port()))
-                    && (failure.fault == ProbeFault::Refused || vip.floating.on_gain.is_some())
-            })
+    /// Whether the program on a direct or local port may be the cause, so that a move would not help.
+    /// It may be starting. If the port fails only later than `from_takeover`, it may be overloaded.
+    fn may_be_application(&self, failure: &ProbeFailure, from_takeover: bool) -> bool {
+        let config = &self.facts.config;
+        let Some(vip) = config
+            .virtual_ips
+            .iter()
+            .find(|vip| vip.address == failure.at.ip())
+        else {
+            return false;
+        };
+        let has_port = |ports: &[PortRange]| {
+            ports
+                .iter()
+                .any(|p| p.contains(Protocol::Tcp, failure.at.port()))
+        };
+        let mut direct = config.frontends.iter().filter(|f| f.is_direct());
+        match &vip.floating.local_ports {
+            LocalPorts::Listed(ports) if has_port(ports) => {
+                !from_takeover
+                    || failure.fault == ProbeFault::Refused
+                    || vip.floating.on_gain.is_some()
+            }
+            _ => {
+                !from_takeover
+                    && direct.any(|f| f.virtual_ips.contains(&vip.name) && has_port(&f.listeners))
+            }
+        }
     }
 
     fn vip_fault(
