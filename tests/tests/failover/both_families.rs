@@ -75,16 +75,30 @@ fn a_node_without_ipv6_says_so() {
         assert!(words.contains(word), "{word}: {words}");
     }
     assert_eq!(cluster.holder(), Some(holder), "nothing was changed");
-    // A follower without IPv6 cannot take over, and reports why.
+    // A follower without IPv6 refuses the change too. If it loses IPv6 later, it reports that.
     node.sysctl("net/ipv6/conf/eth0/disable_ipv6", "0");
     let other = cluster.other_than(holder);
     cluster
         .machine(other)
         .sysctl("net/ipv6/conf/eth0/disable_ipv6", "1");
-    cluster
-        .cli_at(holder, &["apply", "--yes", &file], SOON)
-        .ok()
-        .expect("applied");
+    let apply = || {
+        cluster
+            .cli_at(holder, &["apply", "--yes", &file], SOON)
+            .ok()
+    };
+    let refused = apply().expect_err("the follower's refusal");
+    assert!(
+        refused.contains(&format!("node-{other} cannot carry out")),
+        "{refused}"
+    );
+    let set_disabled = |value| {
+        cluster
+            .machine(other)
+            .sysctl("net/ipv6/conf/eth0/disable_ipv6", value)
+    };
+    set_disabled("0");
+    apply().expect("applied");
+    set_disabled("1");
     wait::until("the follower to say why it cannot take over", SOON, || {
         let said = cluster.cli_at(holder, &["explain", "vip"], SOON).text();
         match said.contains("IPv6 is disabled on eth0") {

@@ -11,13 +11,17 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
 #[tokio::test]
-async fn a_frontend_that_turns_direct_resets_its_sessions_and_serves_unsteered_clients() {
+async fn a_frontend_that_turns_direct_resets_its_sessions_and_accepts_no_more() {
     let (lab, at) = Lab::in_front_of(2, echo_server("a").await).await;
     let mut client = connect(at).await;
     assert_eq!(name_of(&mut client).await, 'a');
     lab.change(|frontend, _| frontend.spec.forward = ha_core::model::ForwardMode::Direct);
     expect_reset(&mut client).await;
-    assert_eq!(try_name(at).await, Some('a'));
+    // The listener closes a moment later.
+    let deadline = Instant::now() + Duration::from_secs(10);
+    while try_name(at).await.is_some() {
+        assert!(Instant::now() < deadline, "clients are still served");
+    }
 }
 
 #[tokio::test]
