@@ -291,7 +291,7 @@ async fn run_on(
         biased;
         () = stop.cancelled() => {}
         () = node.ended() => {
-            vips.release_and_wait(STOP_WITHIN).await;
+            vips.release_for_exit(STOP_WITHIN).await;
             writers.end().await;
             vip_actions.finish().await;
             return Err(why_ended(&node).into());
@@ -299,7 +299,7 @@ async fn run_on(
         why = node.consensus.history().fenced() => {
             tracing::error!("{why}");
             node.stop();
-            vips.release_and_wait(STOP_WITHIN).await;
+            vips.release_for_exit(STOP_WITHIN).await;
             let refusal = belonging::record_refusal(&config, &identity, &why);
             let durable = Identity::load(&config.data_dir).is_ok_and(|i| i.outdated.is_some());
             if durable && matches!(why, StaleReason::Diverged { .. }) {
@@ -320,7 +320,7 @@ async fn run_on(
         // Forward new connections until gratuitous ARP has reached the clients.
         env.clock.sleep(PASS_ON).await;
     }
-    vips.release_and_wait(STOP_WITHIN).await;
+    vips.release_for_exit(STOP_WITHIN).await;
     api_tasks.flush().await;
     writers.end().await;
     node.stop();

@@ -153,6 +153,14 @@ impl VipManager {
         tokio::time::timeout(within, removed).await.ok();
     }
 
+    /// Releases the VIPs before the agent exits. Each of the two steps takes at most `within`.
+    pub async fn release_for_exit(&self, within: Duration) {
+        self.release_and_wait(within).await;
+        let addresses = self.addresses();
+        let retired = tokio::task::spawn_blocking(move || addresses.retire_guards());
+        tokio::time::timeout(within, retired).await.ok();
+    }
+
     /// Removes the rules of direct mode for good, and waits at most `within` for that.
     pub async fn retire_direct_mode(&self, within: Duration) {
         let Ok(forwarding) = &self.forwarding else {

@@ -153,6 +153,11 @@ impl Direct {
         })
     }
 
+    pub(crate) fn retire_guard(&self) {
+        let installer = &mut *lock(&self.installer);
+        installer.guard.retire(&mut installer.netfilter);
+    }
+
     /// Runs until shutdown.
     pub(crate) fn run(&self) {
         let shared = &self.shared;

@@ -337,6 +337,16 @@ impl Kernel {
         }
     }
 
+    /// See [`VirtualIps::retire_guards`](crate::VirtualIps::retire_guards).
+    pub fn retire_guards(&self) {
+        let tables = &self.shared.tables;
+        tables.change(|o| (o.retire_guard, o.check) = (true, true));
+        if let Some(direct) = &self.direct {
+            direct.retire_guard();
+        }
+        tables.wait(SHUTDOWN, |o| (!o.retire_guard).then_some(()));
+    }
+
     /// Releases the VIPs, removes the tables and stops the threads. Blocks for at most about 1 s.
     pub fn shutdown(self) {
         drop(self);

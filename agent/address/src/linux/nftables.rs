@@ -73,6 +73,8 @@ pub(crate) struct TableRequests {
     pub(crate) direct_ports: Arc<DirectPorts>,
     /// Set by this thread to `direct_ports` once the table does.
     pub(crate) opened: Arc<DirectPorts>,
+    /// Tells the thread to delete its flush guard. The thread clears this when it has.
+    pub(crate) retire_guard: bool,
 }
 
 /// Runs until it is told to delete the tables.
@@ -100,6 +102,10 @@ pub(crate) fn run(shared: &Arc<Shared>, netfilter: Netlink, route: Netlink, feat
             }
             (std::mem::take(&mut o.check) || o.stop.is_some()).then_some(None)
         });
+        if shared.tables.read(|o| o.retire_guard) {
+            tables.guard.retire(&mut tables.netfilter);
+            shared.tables.change(|o| o.retire_guard = false);
+        }
         match request.flatten() {
             // Do not restore anything during shutdown.
             _ if shared.is_stopping() => {}

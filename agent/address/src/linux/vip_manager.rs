@@ -390,6 +390,10 @@ impl VirtualIps for VipManager {
         super::tickle::send(&self.kernel.plan(), connections)
     }
 
+    fn retire_guards(&self) {
+        self.kernel.retire_guards();
+    }
+
     fn local_port_clients(&self) -> std::io::Result<Vec<ClientPath>> {
         self.kernel.local_port_clients()
     }

@@ -10,7 +10,7 @@
 //!
 //! The guard also has the flag `persist` (Linux 6.9), because `nft -j list ruleset` in nftables
 //! before 1.1 crashes on a table with exactly one flag. The table therefore outlives a killed
-//! agent. Its addresses expire, so that it cannot block an older release.
+//! agent. Its addresses expire, so that it blocks an older release only briefly.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -175,7 +175,8 @@ pub(crate) struct FlushGuard {
     /// The guard exists while this is not empty.
     addresses: BTreeSet<IpAddr>,
     refresh_at: Duration,
-    is_unsupported: bool,
+    /// The kernel cannot protect a table, or the agent is stopping.
+    is_off: bool,
 }
 
 impl FlushGuard {
@@ -184,8 +185,14 @@ impl FlushGuard {
             table,
             addresses: BTreeSet::new(),
             refresh_at: Duration::ZERO,
-            is_unsupported: false,
+            is_off: false,
         }
+    }
+
+    /// Deletes the guard for good.
+    pub(crate) fn retire(&mut self, netfilter: &mut Netlink) {
+        self.cover(netfilter, &BTreeSet::new());
+        self.is_off = true;
     }
 
     /// Call before the guarded table stops stamping the packets for all other addresses.
@@ -196,7 +203,7 @@ impl FlushGuard {
     /// Call while the guarded table stamps the packets for `addresses`, at least every few seconds.
     pub(crate) fn cover(&mut self, netfilter: &mut Netlink, addresses: &BTreeSet<IpAddr>) {
         let is_fresh = addresses.is_empty() || boot_now() < self.refresh_at;
-        if self.is_unsupported || (*addresses == self.addresses && is_fresh) {
+        if self.is_off || (*addresses == self.addresses && is_fresh) {
             return;
         }
         let mut write = || {
@@ -215,7 +222,7 @@ impl FlushGuard {
                 tracing::debug!(%error, "the virtual IPs are not guarded against `nft flush ruleset`");
                 // Kernels reject an unknown flag with one of these.
                 let code = error.raw_os_error();
-                self.is_unsupported = matches!(code, Some(libc::EINVAL | libc::EOPNOTSUPP));
+                self.is_off = matches!(code, Some(libc::EINVAL | libc::EOPNOTSUPP));
             }
             None => {}
         }
