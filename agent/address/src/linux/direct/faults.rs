@@ -25,6 +25,14 @@ const RULES_INTERVAL: Duration = Duration::from_secs(6);
 /// Changes of the legacy tables of iptables cannot be seen, so the rules are also read this often.
 const RULES_VALID_FOR: Duration = Duration::from_secs(300);
 
+/// How this node reaches a client.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Route {
+    OnLink,
+    Present,
+    Missing,
+}
+
 pub(super) struct Faults {
     nft: Nft,
     route: Netlink,
@@ -64,9 +72,10 @@ impl Faults {
         }
         self.had_default_route |= !addresses::default_routes(&mut self.route).is_empty();
         let own = addresses::list(&mut self.route)?;
+        let routes = self.look_up_routes(placed, &own, clients);
         let mut faults = BTreeMap::new();
         for backend in plan.backends.iter().filter(|b| !b.local.is_empty()) {
-            let mut found = self.missing_route(backend, placed, &own, clients);
+            let mut found = self.missing_route(backend, &routes);
             for listener in &backend.listeners {
                 found = found.or_else(|| self.nat_rule(listener, placed));
                 found = found.or(narrow_listener(listener)?);
@@ -96,16 +105,13 @@ impl Faults {
         Some(format!("{}: {}", problem.found, problem.remedy))
     }
 
-    /// Reports a fault if at least half of the routed client networks have no route. A single such
-    /// client among several others is ignored on a node that has never had a default
-    /// route, because it may be a scanner.
-    fn missing_route(
+    /// Makes one lookup for each routed client, however many backends share its virtual IP.
+    fn look_up_routes(
         &mut self,
-        backend: &BackendPlan,
         placed: &VipPlan,
         own: &[KernelAddress],
         clients: &[ClientPath],
-    ) -> Option<String> {
+    ) -> Vec<(ClientPath, Route)> {
         let subnets = own.iter().map(|a| Network::of(a.address, a.prefix));
         let subnets: Vec<Network> = subnets.chain(placed.unrouted.values().copied()).collect();
         let is_on_link = |client: IpAddr| {
@@ -113,13 +119,33 @@ impl Faults {
                 || is_link_local(client)
                 || subnets.iter().any(|subnet| subnet.contains(client))
         };
-        let all = clients
+        let mut route_to = |path: &ClientPath| {
+            if is_on_link(path.client) {
+                Route::OnLink
+            } else if addresses::lacks_route(&mut self.route, path.vip, path.client) {
+                Route::Missing
+            } else {
+                Route::Present
+            }
+        };
+        clients.iter().map(|path| (*path, route_to(path))).collect()
+    }
+
+    /// Reports a fault if at least half of the routed client networks have no route. A single such
+    /// client among several others is ignored on a node that has never had a default route, because
+    /// it may be a scanner.
+    fn missing_route(
+        &self,
+        backend: &BackendPlan,
+        routes: &[(ClientPath, Route)],
+    ) -> Option<String> {
+        let all = routes
             .iter()
-            .filter(|path| backend.listeners.iter().any(|l| l.vip == path.vip));
-        let routed = all.clone().filter(|path| !is_on_link(path.client));
-        let networks: BTreeSet<Network> = routed.clone().map(ClientPath::network).collect();
-        let unrouted = routed.filter(|p| addresses::lacks_route(&mut self.route, p.vip, p.client));
-        let unrouted: Vec<Network> = unrouted.map(ClientPath::network).collect();
+            .filter(|(path, _)| backend.listeners.iter().any(|l| l.vip == path.vip));
+        let routed = all.clone().filter(|(_, route)| *route != Route::OnLink);
+        let networks: BTreeSet<Network> = routed.map(|(path, _)| path.network()).collect();
+        let unrouted = all.clone().filter(|(_, route)| *route == Route::Missing);
+        let unrouted: Vec<Network> = unrouted.map(|(path, _)| path.network()).collect();
         if !self.had_default_route && unrouted.len() == 1 && all.count() > 2 {
             return None;
         }
