@@ -1,7 +1,7 @@
 //! Carries out a plan, and undoes it after a failure or an interruption.
 
 use super::cluster::Client;
-use super::firewall::{self, Firewall, Reversible};
+use super::firewall::{self, Reversible};
 use super::grants::{DROP_IN, SERVICE_USER};
 use super::node::{Layout, Membership, Node, Request};
 use super::plan::{Action, NO_SERVICE_MANAGER, Plan};
@@ -10,6 +10,7 @@ use super::terminal::note;
 use super::undo::{self, Undo, about};
 use crate::preflight::{self, PreflightContext, PreflightStage, Verdict};
 use crate::{BoxError, bootstrap, install};
+use ha_address::FirewallManager;
 use ha_config::parse_cluster;
 use ha_os::fs::FileMode;
 use ha_os::process::StopSignal;
@@ -89,7 +90,7 @@ impl Work<'_> {
                 let version = progress.status.config_version;
                 if let Err(why) = self.open_ports(*firewall, version, undos).await {
                     note(&format!(
-                        "cannot open the ports: {why}. `ha-agent preflight` lists the commands"
+                        "cannot open the ports: {why}. `ha-agent preflight --cluster FILE` lists the commands"
                     ));
                 }
             }
@@ -257,7 +258,7 @@ impl Work<'_> {
 
     async fn open_ports(
         &self,
-        firewall: Firewall,
+        firewall: FirewallManager,
         version: u64,
         undos: &mut Vec<Undo>,
     ) -> Result<(), String> {
@@ -267,10 +268,10 @@ impl Work<'_> {
             .map_err(|e| e.to_string())?
             .config;
         let closed = firewall::closed_ports(firewall, &self.node.config, Some(&cluster));
-        if let Some(step) = firewall.step(&closed) {
+        if let Some(step) = firewall::step(firewall, &closed) {
             note(&step.text);
         }
-        run_each(&firewall.commands(&closed), undos)
+        run_each(&firewall::commands(firewall, &closed), undos)
     }
 }
 

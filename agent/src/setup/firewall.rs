@@ -11,119 +11,105 @@ use ha_core::model::{ClusterConfig, PortRange};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Firewall {
-    Firewalld,
-    Ufw,
-}
-
 /// A range of ports, and the zone of firewalld that it is closed in. `None` is the default zone.
 pub(super) type ClosedPorts = BTreeSet<(PortRange, Option<String>)>;
 
 /// A command and the one that reverses it.
 pub(super) type Reversible = (Vec<String>, Vec<String>);
 
-impl Firewall {
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Firewall::Firewalld => "firewalld",
-            Firewall::Ufw => "ufw",
-        }
-    }
-
-    /// The step that opens these ports, if there are any.
-    pub(super) fn step(self, closed: &ClosedPorts) -> Option<Step> {
-        let ports = closed.iter().map(|(range, _)| self.notation(*range));
-        let ports = Vec::from_iter(ports).join(", ");
-        let text = format!("allow {ports} in {}, from any address", self.name());
-        (!closed.is_empty()).then(|| Step::new(text, Action::RunEach(self.commands(closed))))
-    }
-
-    fn notation(self, range: PortRange) -> String {
-        let (first, last, protocol) = (range.first, range.last, range.protocol.word());
-        match self {
-            _ if first == last => format!("{first}/{protocol}"),
-            Firewall::Firewalld => format!("{first}-{last}/{protocol}"),
-            Firewall::Ufw => format!("{first}:{last}/{protocol}"),
-        }
-    }
-
-    /// firewalld is not reloaded, because that would discard the administrator's runtime rules.
-    pub(super) fn commands(self, closed: &ClosedPorts) -> Vec<Reversible> {
-        let mut commands = Vec::new();
-        for (range, zone) in closed {
-            let ports = self.notation(*range);
-            if self == Firewall::Ufw {
-                let allow = words(&["ufw", "allow", &ports, "comment", "ha-agent"]);
-                commands.push((allow, words(&["ufw", "delete", "allow", &ports])));
-                continue;
-            }
-            for scope in [None, Some("--permanent")] {
-                let command = |verb: &str| {
-                    let mut command = words(&["firewall-cmd", &format!("--{verb}-port={ports}")]);
-                    command.extend(zone.iter().map(|zone| format!("--zone={zone}")));
-                    command.extend(scope.map(str::to_owned));
-                    command
-                };
-                commands.push((command("add"), command("remove")));
-            }
-        }
-        commands
+pub(super) const fn name(firewall: FirewallManager) -> &'static str {
+    match firewall {
+        FirewallManager::Firewalld => "firewalld",
+        FirewallManager::Ufw => "ufw",
     }
 }
 
-pub(super) fn active() -> Option<Firewall> {
+/// The step that opens these ports, if there are any.
+pub(super) fn step(firewall: FirewallManager, closed: &ClosedPorts) -> Option<Step> {
+    let ports = closed.iter().map(|(range, _)| notation(firewall, *range));
+    let ports = Vec::from_iter(ports).join(", ");
+    let text = format!("allow {ports} in {}, from any address", name(firewall));
+    (!closed.is_empty()).then(|| Step::new(text, Action::RunEach(commands(firewall, closed))))
+}
+
+fn notation(firewall: FirewallManager, range: PortRange) -> String {
+    let (first, last, protocol) = (range.first, range.last, range.protocol.word());
+    match firewall {
+        _ if first == last => format!("{first}/{protocol}"),
+        FirewallManager::Firewalld => format!("{first}-{last}/{protocol}"),
+        FirewallManager::Ufw => format!("{first}:{last}/{protocol}"),
+    }
+}
+
+/// firewalld is not reloaded, because that would discard the administrator's runtime rules.
+pub(super) fn commands(firewall: FirewallManager, closed: &ClosedPorts) -> Vec<Reversible> {
+    let mut commands = Vec::new();
+    for (range, zone) in closed {
+        let ports = notation(firewall, *range);
+        if firewall == FirewallManager::Ufw {
+            let allow = words(&["ufw", "allow", &ports, "comment", "ha-agent"]);
+            commands.push((allow, words(&["ufw", "delete", "allow", &ports])));
+            continue;
+        }
+        for scope in [None, Some("--permanent")] {
+            let command = |verb: &str| {
+                let mut command = words(&["firewall-cmd", &format!("--{verb}-port={ports}")]);
+                command.extend(zone.iter().map(|zone| format!("--zone={zone}")));
+                command.extend(scope.map(str::to_owned));
+                command
+            };
+            commands.push((command("add"), command("remove")));
+        }
+    }
+    commands
+}
+
+pub(super) fn active() -> Option<FirewallManager> {
     if ha_os::WINDOWS {
         return None;
     }
     if system::run(&["firewall-cmd", "--state"]).is_ok() {
-        return Some(Firewall::Firewalld);
+        return Some(FirewallManager::Firewalld);
     }
     let settings = ha_os::text::read(Path::new("/etc/ufw/ufw.conf"), 1 << 16).ok()?;
     let is_enabled = settings.lines().any(|line| line.trim() == "ENABLED=yes");
-    is_enabled.then_some(Firewall::Ufw)
+    is_enabled.then_some(FirewallManager::Ufw)
 }
 
 /// The ports that this node needs and `firewall` blocks.
 pub(super) fn closed_ports(
-    firewall: Firewall,
+    firewall: FirewallManager,
     config: &AgentConfig,
     cluster: Option<&ClusterConfig>,
 ) -> ClosedPorts {
+    let denied = match firewall {
+        FirewallManager::Ufw => denied_in_ufw(),
+        FirewallManager::Firewalld => BTreeSet::new(),
+    };
     let mut closed = ClosedPorts::new();
+    let blocked = blocked_ports(config, cluster).into_iter();
     for BlockedPorts {
-        manager,
-        ports,
-        interface,
-    } in blocked_ports(config, cluster)
+        ports, interface, ..
+    } in blocked.filter(|b| b.manager == firewall)
     {
-        let ports = ports.into_iter();
-        match (firewall, manager) {
-            (Firewall::Firewalld, FirewallManager::Firewalld) => {
-                let zone = interface.as_deref().and_then(zone_of);
-                closed.extend(ports.map(|range| (range, zone.clone())));
-            }
-            (Firewall::Ufw, FirewallManager::Ufw) => {
-                closed.extend(
-                    ports
-                        .filter(|range| !is_denied_in_ufw(*range))
-                        .map(|range| (range, None)),
-                );
-            }
-            _ => {}
-        }
+        let zoned = interface.filter(|_| firewall == FirewallManager::Firewalld);
+        let zone = zoned.as_deref().and_then(zone_of);
+        let ports = ports
+            .into_iter()
+            .filter(|range| !denied.contains(&notation(firewall, *range)));
+        closed.extend(ports.map(|range| (range, zone.clone())));
     }
     closed
 }
 
-/// `ufw allow` would replace the administrator's rule for the same ports.
-fn is_denied_in_ufw(range: PortRange) -> bool {
-    let ports = Firewall::Ufw.notation(range);
+/// The ports that the administrator has denied, whose rules `ufw allow` would replace.
+fn denied_in_ufw() -> BTreeSet<String> {
     let rules = system::run(&["ufw", "show", "added"]).unwrap_or_default();
-    rules.lines().any(|rule| {
-        let words: Vec<&str> = rule.split_whitespace().collect();
-        matches!(words[..], ["ufw", "deny" | "reject", denied, ..] if denied == ports)
-    })
+    let denied = |rule: &str| match Vec::from_iter(rule.split_whitespace())[..] {
+        ["ufw", "deny" | "reject", ports, ..] => Some(ports.to_owned()),
+        _ => None,
+    };
+    rules.lines().filter_map(denied).collect()
 }
 
 fn zone_of(interface: &str) -> Option<String> {

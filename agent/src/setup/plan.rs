@@ -3,9 +3,10 @@
 #[cfg(test)]
 mod tests;
 
-use super::firewall::{ClosedPorts, Firewall, Reversible};
+use super::firewall::{self, ClosedPorts, Reversible};
 use super::grants::{self, Access};
 use super::node::{self, Layout, Membership, Node, Request};
+use ha_address::FirewallManager;
 use ha_config::{AgentConfig, parse_cluster};
 use ha_core::model::Role;
 use ha_core::model::node_address::REMEDY;
@@ -33,7 +34,7 @@ pub(super) struct Machine {
     /// Windows: the firewall rule for the cluster port exists.
     pub has_firewall_rule: bool,
     /// Linux: the firewall that setup may change, and the needed ports that it blocks.
-    pub firewall: Option<(Firewall, ClosedPorts)>,
+    pub firewall: Option<(FirewallManager, ClosedPorts)>,
 }
 
 #[derive(Debug, Default)]
@@ -83,7 +84,7 @@ pub(super) enum Action {
     },
     RunEach(Vec<Reversible>),
     /// Opens the ports of the virtual IPs, which a joining node learns from the cluster.
-    OpenPorts(Firewall),
+    OpenPorts(FirewallManager),
     /// Creates or joins the cluster.
     Enter,
     Start,
@@ -114,7 +115,7 @@ pub(super) fn plan(
         }
     }
     if let Some((firewall, closed)) = &machine.firewall {
-        steps.extend(firewall.step(closed));
+        steps.extend(firewall::step(*firewall, closed));
     }
     if !machine.has_node {
         steps.push(Step::new("check this machine", Action::Preflight));
@@ -143,7 +144,7 @@ pub(super) fn plan(
     {
         let text = format!(
             "allow the ports of the virtual IPs in {}, from any address",
-            firewall.name()
+            firewall::name(*firewall)
         );
         steps.push(Step::new(text, Action::OpenPorts(*firewall)));
     }

@@ -1,11 +1,12 @@
 //! Reads the state of the machine that a plan depends on. Changes nothing.
 
-use super::firewall::{self, ClosedPorts, Firewall};
+use super::firewall::{self, ClosedPorts};
 use super::grants::{self, Access, DROP_IN, POLKIT_RULE};
 use super::node::{Layout, Membership, Request};
 use super::plan::Machine;
 use super::{platform, system};
 use crate::identity::{Identity, IdentityError};
+use ha_address::FirewallManager;
 use ha_config::cluster_file::FILE_MAX;
 use ha_config::{AgentConfig, parse_cluster};
 use ha_os::service::COMMANDS;
@@ -94,7 +95,7 @@ pub(super) fn machine(
 pub(super) fn firewall(
     request: &Request,
     config: &AgentConfig,
-) -> Result<Option<(Firewall, ClosedPorts)>, String> {
+) -> Result<Option<(FirewallManager, ClosedPorts)>, String> {
     let Some(active) = firewall::active() else {
         return Ok(None);
     };
