@@ -118,7 +118,10 @@ impl NodeChecks {
                     false => warnings.push(format!("{node}: {found}: {remedy}")),
                     true => problems.push(Problem {
                         file: change.file.to_owned(),
-                        line: line_of(change.text, &finding.key),
+                        line: line_of(
+                            change.text,
+                            finding.key.rsplit('.').next().unwrap_or_default(),
+                        ),
                         key: finding.key.clone(),
                         found: format!("a change that {node} cannot carry out: {found}"),
                         remedy,
@@ -215,9 +218,8 @@ fn one_line(text: &str) -> String {
     printable(&Vec::from_iter(text.split_whitespace()).join(" ")).to_string()
 }
 
-/// The first line that begins with the last part of `key`, or 0.
+/// The first line that begins with `key`, or 0.
 pub(crate) fn line_of(text: &str, key: &str) -> u32 {
-    let name = key.rsplit('.').next().unwrap_or(key);
-    let found = text.lines().position(|l| l.trim_start().starts_with(name));
+    let found = text.lines().position(|l| l.trim_start().starts_with(key));
     found.map_or(0, |n| u32::try_from(n + 1).unwrap_or(u32::MAX))
 }
