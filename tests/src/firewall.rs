@@ -1,4 +1,4 @@
-//! The real ufw or firewalld on a test machine, with the package's default settings.
+//! The real ufw or firewalld on a test machine, with rules for the needed ports and for containers.
 
 use std::fmt::Write as _;
 use std::time::Duration;
