@@ -36,6 +36,15 @@ impl WatchedGate {
         self.changed.send_replace(());
     }
 
+    /// Completes at the first [`close`](WatchedGate::close) after this call.
+    pub(crate) fn next_close(self: &Arc<Self>) -> impl Future<Output = ()> + use<> {
+        let (this, mut changed, closings) = (self.clone(), self.subscribe(), self.closings());
+        async move {
+            // The sender lives as long as `this`.
+            let _ = changed.wait_for(|()| this.closings() != closings).await;
+        }
+    }
+
     /// Notifies of every [`close`](WatchedGate::close), of the first [`open`](WatchedGate::open)
     /// after it, and of any `open` that shortens the lease.
     pub fn subscribe(&self) -> watch::Receiver<()> {

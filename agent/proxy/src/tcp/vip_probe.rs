@@ -60,6 +60,7 @@ pub(super) fn inspect(
         return worker.prepare_abort(&stream);
     }
     let counted = Counted::new(inspections);
+    let lease_ended = worker.shared.gate.next_close();
     tokio::task::spawn_local(async move {
         let _counted = counted;
         let Ok(mut stream) = stream.into_stream() else {
@@ -69,7 +70,14 @@ pub(super) fn inspect(
         let mut request = [0; SMALL_REQUEST.len()];
         // A probe sends its request in one segment.
         let peek = poll_fn(|cx| stream.poll_peek(cx, &mut request));
-        match timeout(PATIENCE, peek).await {
+        let peeked = tokio::select! {
+            biased;
+            // The request or the reset of a probe may have gone to the next owner. If the VIP came
+            // back in time, the silent connection would be taken for a client.
+            () = lease_ended => return worker.prepare_abort(&stream),
+            peeked = timeout(PATIENCE, peek) => peeked,
+        };
+        match peeked {
             Ok(Ok(_)) if REQUESTS.contains(&&request) => {
                 let within = match request == *TRANSFER_REQUEST {
                     true => PATIENCE + TRANSFER_TIMEOUT,

@@ -24,5 +24,6 @@ crate::packet_lab::repeat_in_packet_mode! {
     lease::shutdown_resets_sessions_and_is_quick,
     records::session_records_have_the_server_and_close_reason,
     vip_probe::a_probe_ignores_access_rules_and_changes_no_counter,
+    vip_probe::a_silent_probe_ends_with_the_lease_even_if_another_lease_follows,
     vip_probe::a_probe_from_another_address_is_an_ordinary_client,
 }

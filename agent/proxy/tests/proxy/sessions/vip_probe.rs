@@ -2,8 +2,10 @@
 
 use crate::lab::*;
 use ha_core::control::vip_probe::{FULL_REQUEST, GREETING, PADDING, SMALL_REQUEST, SOURCE_PORTS};
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -63,4 +65,21 @@ pub async fn a_probe_from_another_address_is_an_ordinary_client() {
     let mut client = send_from_probe_port(own_address(), at, SMALL_REQUEST).await;
     assert_eq!(name_of(&mut client).await, 'a');
     assert_eq!(receive(&mut client, 16).await, SMALL_REQUEST);
+}
+
+/// After a move of the VIP, a probe's request and its reset go to the new owner.
+#[tokio::test]
+pub async fn a_silent_probe_ends_with_the_lease_even_if_another_lease_follows() {
+    let (lab, at, member) = with_member().await;
+    let mut silent = send_from_probe_port(member, at, b"").await;
+    // The listener accepts in order, so this greeting shows that `silent` is being inspected.
+    let mut later = send_from_probe_port(member, at, SMALL_REQUEST).await;
+    assert_eq!(receive(&mut later, GREETING.len()).await, GREETING);
+    lab.gate.close();
+    lab.gate.open(boot() + Duration::from_secs(3600));
+    let read = in_time(async { Ok::<_, io::Error>(silent.read_u8().await) }).await;
+    assert_eq!(
+        read.map_err(|e| e.kind()),
+        Err(io::ErrorKind::ConnectionReset)
+    );
 }
