@@ -31,7 +31,7 @@ use crate::BoxError;
 use crate::bootstrap::staging;
 use crate::environment::{self, Node};
 use crate::identity::Identity;
-use crate::vip::VipManager;
+use crate::vip::{VipEvents, VipManager};
 use data_plane::{ProxyBinder, ProxyDataPlane};
 use ha_api::Api;
 use ha_api::backup::BackupStatus;
@@ -105,15 +105,31 @@ async fn run_on(
     identity: Identity,
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
-    let settings = settings(&config, &identity);
-    let (promise, lease) = (settings.controller.promise, settings.controller.lease);
-    let gate = WatchedGate::new();
+    let ControllerSettings { promise, lease, .. } = settings(&config, &identity).controller;
     let trust = Arc::new(TrustStore::open(&config.data_dir)?);
-    let (vip_config, opens, keys) = (config.clone(), gate.clone(), trust.clone());
+    let (vip_config, opens, keys) = (config.clone(), WatchedGate::new(), trust.clone());
     // The fence's threads inherit their priority from the thread that starts them.
     let control = threads.others.clone();
     let start_vips = move || VipManager::start(&vip_config, opens, keys, promise, lease, control);
-    let (vips, vip_events) = threads.lease.spawn_blocking(start_vips).await??;
+    let started = threads.lease.spawn_blocking(start_vips).await??;
+    let vips = started.0.clone();
+    let result = run_node(threads, config, identity, trust, started, stop).await;
+    if result.is_err() {
+        vips.release_for_exit(STOP_WITHIN).await;
+    }
+    result
+}
+
+async fn run_node(
+    threads: &Handles,
+    config: AgentConfig,
+    identity: Identity,
+    trust: Arc<TrustStore>,
+    (vips, vip_events): (VipManager, VipEvents),
+    stop: CancellationToken,
+) -> Result<(), BoxError> {
+    let settings = settings(&config, &identity);
+    let (promise, gate) = (settings.controller.promise, vips.gate());
     let addresses: Arc<dyn Addresses> = Arc::new(vips.clone());
     let store: Arc<dyn LogStore> =
         Arc::new(SledStore::open_existing(&config.data_dir, identity.store)?);

@@ -1,7 +1,7 @@
 //! Tests from a standby that the VIP owner answers on every port and transfers data intact.
 
 use super::probe::{greet, identify};
-use futures_util::{StreamExt as _, stream};
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ha_api::context::Context;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Instant;
@@ -10,10 +10,12 @@ use ha_core::control::drill::{
     TRANSFER_BYTES, TRANSFER_CHUNK, TRANSFER_REQUEST, TRANSFER_TIMEOUT, fill,
 };
 use ha_core::control::vip_probe::{PortKind, ProbeTarget, STEP_TIMEOUT};
+use ha_core::model::VirtualIp;
 use ha_core::state::Facts;
 use ha_os::boot_now;
 use ha_proto::control as pb;
 use ring::digest::{Context as Hash, SHA256, SHA256_OUTPUT_LEN};
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -27,8 +29,11 @@ const PORTS_AT_ONCE: usize = 8;
 /// The proxied ports among `targets` come first. Without one there is no transfer.
 pub(super) async fn run(cx: &Context, targets: Vec<ProbeTarget>) -> pb::DrillCheck {
     let (facts, deadline) = (cx.consensus.facts(), boot_now() + PORTS_WITHIN);
-    let tests = stream::iter(targets.clone()).map(|target| test_port(cx, target, deadline));
-    let answers: Vec<_> = tests.buffered(PORTS_AT_ONCE).collect().await;
+    let tests = stream::iter(targets.clone().into_iter().enumerate());
+    let tests = tests.map(|(i, target)| test_port(cx, target, deadline).map(move |r| (i, r)));
+    // A port that is retried until the deadline must not hold up the later ones.
+    let answers: BTreeMap<_, _> = tests.buffer_unordered(PORTS_AT_ONCE).collect().await;
+    let answers = Vec::from_iter(answers.into_values());
     let is_proxied = |target: &&ProbeTarget| target.kind == PortKind::Proxied;
     let reachable = answers.iter().position(Result::is_ok);
     let mut done = pb::DrillTransfer {
@@ -72,10 +77,13 @@ async fn test_port(cx: &Context, target: ProbeTarget, deadline: Instant) -> Resu
     if boot_now() > deadline {
         return Err(format!("not tested within {PORTS_WITHIN:?}"));
     }
+    let config = cx.consensus.facts().config.clone();
+    let has_on_gain = |v: &VirtualIp| v.address == target.at.ip() && v.floating.on_gain.is_some();
+    let may_be_starting =
+        target.kind == PortKind::Local && config.virtual_ips.iter().any(has_on_gain);
     loop {
         let answer = twice(|| identify(cx, target, STEP_TIMEOUT)).await;
-        // `on_gain` may still be starting the program.
-        if answer.is_ok() || target.kind != PortKind::Local || boot_now() > deadline {
+        if answer.is_ok() || !may_be_starting || boot_now() > deadline {
             return answer;
         }
         tokio::time::sleep(RETRY_INTERVAL).await;

@@ -30,13 +30,11 @@ pub(crate) struct HostAddresses {
 impl HostAddresses {
     pub(crate) fn read(node: IpAddr, route: &mut Netlink) -> HostAddresses {
         let routes = default_routes(route);
-        let v4 = routes
-            .iter()
-            .find(|w| w.source.is_some_and(|s| s.is_ipv4()));
+        let v4 = routes[0].as_ref();
         HostAddresses {
             node: Some(node),
             default_interface: v4.and_then(|w| w.index),
-            sources: routes.iter().filter_map(|w| w.source).collect(),
+            sources: routes.iter().flatten().filter_map(|w| w.source).collect(),
         }
     }
 

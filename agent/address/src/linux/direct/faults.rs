@@ -40,7 +40,8 @@ pub(super) struct Faults {
     rules: ForeignRules,
     /// The rules of other programs when they were last read.
     handles: Vec<NftObject>,
-    had_default_route: bool,
+    /// Whether IPv4, and whether IPv6, has had a default route.
+    had_default_route: [bool; 2],
     check_at: Duration,
     reread_at: Duration,
 }
@@ -53,7 +54,7 @@ impl Faults {
             netfilter,
             rules: ForeignRules::default(),
             handles: Vec::new(),
-            had_default_route: false,
+            had_default_route: [false; 2],
             check_at: Duration::ZERO,
             reread_at: Duration::ZERO,
         }
@@ -70,7 +71,10 @@ impl Faults {
             self.refresh_rules()?;
             self.check_at = boot_now() + RULES_INTERVAL;
         }
-        self.had_default_route |= !addresses::default_routes(&mut self.route).is_empty();
+        let routes = addresses::default_routes(&mut self.route);
+        for (had, route) in self.had_default_route.iter_mut().zip(routes) {
+            *had |= route.is_some();
+        }
         let own = addresses::list(&mut self.route)?;
         let routes = self.look_up_routes(placed, &own, clients);
         let mut faults = BTreeMap::new();
@@ -146,7 +150,10 @@ impl Faults {
         let networks: BTreeSet<Network> = routed.map(|(path, _)| path.network()).collect();
         let unrouted = all.clone().filter(|(_, route)| *route == Route::Missing);
         let unrouted: Vec<Network> = unrouted.map(|(path, _)| path.network()).collect();
-        if !self.had_default_route && unrouted.len() == 1 && all.count() > 2 {
+        if let [only] = unrouted[..]
+            && !self.had_default_route[usize::from(only.address.is_ipv6())]
+            && all.count() > 2
+        {
             return None;
         }
         let unrouted = BTreeSet::from_iter(unrouted);

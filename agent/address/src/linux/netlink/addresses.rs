@@ -104,16 +104,15 @@ pub(crate) fn route_to(netlink: &mut Netlink, destination: IpAddr) -> Option<Out
 
 /// The gateways of the default routes through the interface `index`.
 pub(crate) fn default_gateways(netlink: &mut Netlink, index: u32) -> Vec<IpAddr> {
-    let routes = default_routes(netlink).into_iter();
+    let routes = default_routes(netlink).into_iter().flatten();
     let routes = routes.filter(|route| route.index == Some(index));
     routes.filter_map(|route| route.gateway).collect()
 }
 
-/// Finds the default routes by looking up documentation addresses, which no other route covers.
-pub(crate) fn default_routes(netlink: &mut Netlink) -> Vec<OutboundRoute> {
-    let destinations = ["192.0.2.1", "2001:db8::1"].into_iter();
-    let routes = destinations.filter_map(|to| route_to(netlink, to.parse().ok()?));
-    routes.collect()
+/// Finds the default routes of IPv4 and IPv6 by looking up documentation addresses, which no other
+/// route covers.
+pub(crate) fn default_routes(netlink: &mut Netlink) -> [Option<OutboundRoute>; 2] {
+    ["192.0.2.1", "2001:db8::1"].map(|to| route_to(netlink, to.parse().ok()?))
 }
 
 /// Whether no route leads from `source` to `destination`. `prohibit` and `blackhole` routes are

@@ -4,6 +4,7 @@ mod handover;
 mod possible_owners;
 mod suspicion;
 mod vip_check;
+mod vip_watch;
 mod voters;
 
 use super::*;

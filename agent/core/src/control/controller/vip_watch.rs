@@ -8,10 +8,12 @@ use super::{Action, Controller, HandoverReason, NodeReport};
 use crate::base::id::{Epoch, NodeId};
 use crate::base::time::Instant;
 use crate::control::vip_probe::{
-    ProbeContext, ProbeFailure, ProbeFault, VipFault, VipObservation, VipVerdict,
+    self, ProbeContext, ProbeFailure, ProbeFault, VipFault, VipObservation, VipVerdict,
 };
 use crate::model::{AdminState, LocalPorts, PortRange, Protocol};
+use crate::state::placement;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +28,8 @@ const DOUBT_TIME: Duration = Duration::from_secs(10);
 const INHERIT_TIME: Duration = Duration::from_secs(5);
 /// After its return or a takeover, a standby needs up to this long to report one port of ten.
 const RETURN_TIME: Duration = Duration::from_secs(15);
+/// The ports that [`RETURN_TIME`] covers. Each further port takes a standby one more second.
+const RETURN_PORTS: usize = 10;
 /// The shortest silence of the owner that suspends the probes.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 
@@ -34,7 +38,8 @@ pub(super) struct VipWatch {
     verdict: VipVerdict,
     /// This node's last report from before it owned the VIP.
     as_standby: Arc<NodeReport>,
-    unanimous_since: Option<Instant>,
+    /// Since when every standby has failed on each port.
+    unanimous_since: BTreeMap<SocketAddr, Instant>,
     doubted_since: Option<Instant>,
     /// When this owner last lacked the standbys that could probe it.
     unobserved_at: Option<Instant>,
@@ -81,8 +86,8 @@ impl Controller {
             .tried
             .retain(|_, at| now.saturating_since(*at) < HOLD_DOWN);
         let Some(holding) = self.holding else {
-            watch.unobserved_at = None;
-            (watch.unanimous_since, watch.doubted_since) = (None, None);
+            (watch.unobserved_at, watch.doubted_since) = (None, None);
+            watch.unanimous_since.clear();
             watch.as_standby = self.own.clone();
             self.vip_watch.verdict = self.standby_verdict(now);
             return;
@@ -149,27 +154,23 @@ impl Controller {
         unanimous.extend(own.clone().filter(is_current));
         let mut any = failures(&observers, is_current, false);
         any.extend(own.filter(|f| f.epoch == epoch && f.is_isolated()));
-        let began = self.vip_watch.unanimous_since.unwrap_or(now);
-        let from_takeover = self
-            .holding
-            .is_some_and(|h| began.saturating_since(h.since) < RETURN_TIME);
-        // Every observer of an address shares a unanimous failure.
-        let is_own_fault = unanimous.iter().any(|f| {
-            let watches = |(_, seen): &&Observer<'_>| seen.watched.contains(&f.at.ip());
-            let is_owners =
-                !f.fault.is_ambiguous() || observers.iter().filter(watches).count() >= 2;
-            is_owners && !self.may_be_application(f, from_takeover)
-        });
         let watch = &self.vip_watch;
-        let since = |since: Option<Instant>, found: &[ProbeFailure]| {
-            (!found.is_empty()).then(|| since.unwrap_or(now))
-        };
+        let began = |f: &ProbeFailure| watch.unanimous_since.get(&f.at).copied().unwrap_or(now);
         let lasts = |since: Option<Instant>, time| {
             since.is_some_and(|since| now.saturating_since(since) >= time)
         };
-        let unanimous_since = since(watch.unanimous_since, &unanimous);
-        let doubted_since = since(watch.doubted_since, &any);
-        let is_confirmed = lasts(unanimous_since, CONFIRM_TIME);
+        let confirmed = unanimous.iter();
+        let mut confirmed = confirmed.filter(|f| lasts(Some(began(f)), CONFIRM_TIME));
+        let is_confirmed = confirmed.clone().next().is_some();
+        // Every observer of an address shares a unanimous failure.
+        let is_own_fault = confirmed.any(|f| {
+            let watches = |(_, seen): &&Observer<'_>| seen.watched.contains(&f.at.ip());
+            let is_owners =
+                !f.fault.is_ambiguous() || observers.iter().filter(watches).count() >= 2;
+            is_owners && !self.may_be_application(f, began(f))
+        });
+        let unanimous_since = unanimous.iter().map(|f| (f.at, began(f))).collect();
+        let doubted_since = (!any.is_empty()).then(|| watch.doubted_since.unwrap_or(now));
         // A former owner that fails as a standby too has a fault of its own, such as its MTU.
         let fails_again =
             |(_, seen): &Observer<'_>| seen.gave_up && seen.failures.iter().any(is_current);
@@ -210,18 +211,15 @@ impl Controller {
         (watch.verdict, watch.unreached) = (verdict, unreached);
         (watch.unanimous_since, watch.doubted_since) = (unanimous_since, doubted_since);
         watch.unobserved_at = unobserved_at;
-        is_confirmed && is_own_fault
+        is_own_fault
     }
 
     /// Whether the program on a direct or local port may be the cause, so that a move would not help.
-    /// It may be starting. If the port fails only later than `from_takeover`, it may be overloaded.
-    fn may_be_application(&self, failure: &ProbeFailure, from_takeover: bool) -> bool {
+    /// It may be starting. If timeouts `began` long after the takeover, it may be overloaded.
+    fn may_be_application(&self, failure: &ProbeFailure, began: Instant) -> bool {
         let config = &self.facts.config;
-        let Some(vip) = config
-            .virtual_ips
-            .iter()
-            .find(|vip| vip.address == failure.at.ip())
-        else {
+        let mut vips = config.virtual_ips.iter();
+        let Some(vip) = vips.find(|vip| vip.address == failure.at.ip()) else {
             return false;
         };
         let has_port = |ports: &[PortRange]| {
@@ -229,18 +227,28 @@ impl Controller {
                 .iter()
                 .any(|p| p.contains(Protocol::Tcp, failure.at.port()))
         };
-        let mut direct = config.frontends.iter().filter(|f| f.is_direct());
-        match &vip.floating.local_ports {
-            LocalPorts::Listed(ports) if has_port(ports) => {
-                !from_takeover
-                    || failure.fault == ProbeFault::Refused
-                    || vip.floating.on_gain.is_some()
-            }
-            _ => {
-                !from_takeover
-                    && direct.any(|f| f.virtual_ips.contains(&vip.name) && has_port(&f.listeners))
-            }
+        let may_be_overload = || failure.fault.is_timeout() && !self.is_soon_after_takeover(began);
+        if matches!(&vip.floating.local_ports, LocalPorts::Listed(ports) if has_port(ports)) {
+            return failure.fault == ProbeFault::Refused
+                || vip.floating.on_gain.is_some()
+                || may_be_overload();
         }
+        let local = placement::on_node(&self.facts, self.settings.me);
+        let mut served = local.flat_map(|place| config.frontends_of(&place.backend.name));
+        served.any(|f| f.is_direct() && f.virtual_ips.contains(&vip.name) && has_port(&f.listeners))
+            && may_be_overload()
+    }
+
+    /// Whether a port that is first reported `at` that time may have failed since the takeover.
+    fn is_soon_after_takeover(&self, at: Instant) -> bool {
+        let facts = &*self.facts;
+        let (Some(holding), Some(me)) = (self.holding, facts.members.get(&self.settings.me)) else {
+            return false;
+        };
+        let vips = facts.config.virtual_ips.iter();
+        let ports: usize = vips.map(|vip| vip_probe::ports(facts, me, vip).len()).sum();
+        let more = Duration::from_secs(ports.saturating_sub(RETURN_PORTS) as u64);
+        at.saturating_since(holding.since) < RETURN_TIME + more
     }
 
     fn vip_fault(
