@@ -25,6 +25,8 @@ const CHALLENGE: u16 = 334;
 pub(super) struct Session {
     connection: AsyncSmtpConnection,
     timeouts: Timeouts,
+    /// Why STARTTLS failed, if the session is in plain text for that reason.
+    tls_failure: Option<String>,
 }
 
 impl Session {
@@ -55,7 +57,10 @@ impl Session {
         match within(timeouts.smtp_reply, started).await? {
             Ok(()) => Ok(session),
             // Opportunistic TLS failed, for example on an old protocol version. Use plain text.
-            Err(_) if opportunistic => Session::open((host, port), hello, timeouts).await,
+            Err(e) if opportunistic => Ok(Session {
+                tls_failure: Some(classify(&e).text),
+                ..Session::open((host, port), hello, timeouts).await?
+            }),
             Err(e) => Err(classify(&e)),
         }
     }
@@ -80,6 +85,7 @@ impl Session {
         Ok(Session {
             connection: greeted.map_err(|e| classify(&e))?,
             timeouts,
+            tls_failure: None,
         })
     }
 
@@ -139,8 +145,12 @@ impl Session {
             vec![MailParameter::SmtpUtfEight, body]
         };
         let reply = self.command(Mail::new(Some(from.clone()), parameters));
-        let refused = |e| classify(&e).context(format_args!("sender {from} was refused"));
-        reply.await?.map(drop).map_err(refused)
+        let reply = reply.await?;
+        let refused = |e| {
+            self.refusal(&e)
+                .context(format_args!("sender {from} was refused"))
+        };
+        reply.map(drop).map_err(refused)
     }
 
     /// Returns the refusal of this recipient, or an error if the whole session has failed.
@@ -153,7 +163,7 @@ impl Session {
         };
         match code(&error) {
             // 421 closes the connection, and 530 demands a login.
-            None | Some(421 | 530) => Err(classify(&error)),
+            None | Some(421 | 530) => Err(self.refusal(&error)),
             Some(code) => Ok(Some(Refusal {
                 recipient: to.to_string(),
                 // Section 4.5.3.1.10: in this reply, 552 stands for 452, too many recipients.
@@ -165,7 +175,18 @@ impl Session {
 
     pub(super) async fn start_data(&mut self) -> Result<(), DeliveryError> {
         let reply = self.command(Data).await?;
-        reply.map(drop).map_err(|e| classify(&e))
+        reply.map(drop).map_err(|e| self.refusal(&e))
+    }
+
+    /// After a failed STARTTLS, 530 demands TLS and not a login (RFC 3207, section 4).
+    fn refusal(&self, error: &SmtpError) -> DeliveryError {
+        let refusal = classify(error);
+        match &self.tls_failure {
+            Some(why) if code(error) == Some(530) => {
+                DeliveryError::temporary(format!("STARTTLS failed ({why}), then: {}", refusal.text))
+            }
+            _ => refusal,
+        }
     }
 
     /// Sends the message and the final dot, and ends the session.

@@ -108,6 +108,19 @@ async fn a_password_is_not_sent_without_tls() {
     assert!(error.unwrap_err().text.contains("STARTTLS is not offered"));
 }
 
+#[tokio::test]
+async fn a_relay_that_requires_tls_and_fails_to_start_it_is_retried() {
+    let server = SmtpMock::replying(&[
+        ("STARTTLS", "454 4.7.0 TLS not available"),
+        ("MAIL", "530 5.7.0 Must issue a STARTTLS command first"),
+    ])
+    .await;
+    let channel = server.channel(FROM, &["ops@example.org"]);
+    let error = deliver(&server_down(), &channel, None).await.unwrap_err();
+    assert_eq!(error.kind, FailureKind::Temporary, "{error}");
+    assert!(error.text.contains("STARTTLS failed (454"), "{error}");
+}
+
 /// Unfolds a header and decodes its encoded words (RFC 2047).
 fn header(data: &str, name: &str) -> String {
     let head = data.split_once("\r\n\r\n").unwrap().0.replace("\r\n ", " ");
