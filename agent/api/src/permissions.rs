@@ -121,7 +121,7 @@ impl Principal {
     pub fn by(&self, claimed: &str, node: &str) -> String {
         match &self.caller {
             Caller::User(name, _) => format!(
-                "{name} from {}",
+                "{name}{USER_FROM}{}",
                 self.from
                     .map_or_else(|| "an unknown address".to_owned(), |a| a.to_string())
             ),
@@ -139,6 +139,15 @@ impl Principal {
             Caller::Anonymous => String::new(),
         }
     }
+}
+
+/// Follows the name of a user in [`Principal::by`]. Stored tokens have it, so it must not change.
+const USER_FROM: &str = " from ";
+
+/// Whether a stored `by` names this user, and not a local account.
+pub(crate) fn is_by_user(by: &str, user: &str) -> bool {
+    by.strip_prefix(user)
+        .is_some_and(|rest| rest.starts_with(USER_FROM))
 }
 
 /// The node state that authentication depends on.

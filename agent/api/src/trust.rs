@@ -162,9 +162,37 @@ pub(crate) async fn remove_user(
     cx: &Context,
     r: pb::RemoveUserRequest,
 ) -> Result<pb::TrustReply, RequestError> {
+    // The first round leaves no token if the leader fails after the removal. The second finds a
+    // token that the user created meanwhile.
+    let mut revoked = revoke_tokens_of(cx, &r).await?;
     let command = TrustCommand::RemoveUser(r.name.clone());
     propose_trust(cx, &r.by, r.asked.as_ref(), command).await?;
-    Ok(message_reply(format!("user {} removed", r.name)))
+    revoked.extend(revoke_tokens_of(cx, &r).await?);
+    Ok(message_reply(match revoked.is_empty() {
+        true => format!("user {} removed", r.name),
+        false => format!(
+            "user {} removed; unused join tokens revoked: {}",
+            r.name,
+            revoked.join(", ")
+        ),
+    }))
+}
+
+/// Revokes the user's unused join tokens, and returns their ids.
+async fn revoke_tokens_of(
+    cx: &Context,
+    r: &pb::RemoveUserRequest,
+) -> Result<Vec<String>, RequestError> {
+    let (facts, now) = (cx.consensus.facts(), cx.env.clock.wall());
+    let mut revoked = Vec::new();
+    for (id, token) in &facts.trust.tokens {
+        let is_unused = token.used.is_none() && !token.revoked && token.expires > now;
+        if is_unused && crate::permissions::is_by_user(&token.by, &r.name) {
+            propose_trust(cx, &r.by, None, TrustCommand::RevokeToken(id.clone())).await?;
+            revoked.push(id.clone());
+        }
+    }
+    Ok(revoked)
 }
 
 /// Validates a password digest, which takes the place of a key.
