@@ -40,19 +40,20 @@ const HARMLESS_ERRORS: [(io::ErrorKind, &str); 3] = [
 /// of memory, and for a file that another program has opened or locked.
 const HARMLESS_WINDOWS_CODES: [u32; 8] = [112, 39, 1295, 8, 14, 5, 32, 33];
 
-/// Records a failed write or flush, unless the cause is a lack of space or memory.
-pub(super) fn record(dir: &Path, error: &io::Error) {
-    let Some(boot) = boot_id() else { return };
+/// Records a failed write or flush, unless the cause is a lack of space or memory. Returns whether
+/// it was recorded.
+pub(super) fn record(dir: &Path, error: &io::Error) -> bool {
+    let Some(boot) = boot_id() else { return false };
     let message = error.to_string();
     let has_code = |code| message.contains(&format!("(os error {code})"));
     if ha_os::WINDOWS && HARMLESS_WINDOWS_CODES.into_iter().any(has_code) {
-        return;
+        return false;
     }
     if HARMLESS_ERRORS
         .iter()
         .any(|(kind, text)| error.kind() == *kind || message.contains(text))
     {
-        return;
+        return false;
     }
     for path in marker_paths(dir) {
         let noted = path
@@ -68,6 +69,7 @@ pub(super) fn record(dir: &Path, error: &io::Error) {
             tracing::warn!(path = %path.display(), error = %e, "cannot record the disk failure");
         }
     }
+    true
 }
 
 fn marker_paths(dir: &Path) -> Vec<PathBuf> {

@@ -35,7 +35,10 @@ pub enum OpenError {
 
 pub(super) fn open_error_from_sled(dir: &Path, e: sled::Error) -> OpenError {
     match e {
-        sled::Error::Io(e) if e.to_string().contains("lock") => OpenError::InUse(dir.to_owned()),
+        // sled has only this text for a lock that was taken since `trial` looked.
+        sled::Error::Io(e) if e.to_string().starts_with("could not acquire lock") => {
+            OpenError::InUse(dir.to_owned())
+        }
         sled::Error::Io(error) => OpenError::Io {
             path: dir.to_owned(),
             error,

@@ -18,11 +18,14 @@
 mod disk_failure;
 mod durable_mark;
 mod error;
+mod monitor;
 mod snapshot;
+mod trial;
 pub mod version_file;
 mod writer;
 
 pub use error::OpenError;
+pub use monitor::StoreMonitor;
 
 use durable_mark::{DurableMark, DurablePoint};
 use error::open_error_from_sled;
@@ -37,14 +40,13 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use trial::TrialCopy;
 use writer::{Blobs, write_loop};
 
 /// The key of the store's ID.
 const STORE: &[u8] = b"s";
 /// The number of callbacks that may wait for the writer thread before callers block.
 const QUEUE_MAX: usize = 4096;
-/// The error with which Windows refuses to read a file that another sled instance has locked.
-const WINDOWS_LOCK_VIOLATION: i32 = 33;
 
 /// A [`LogStore`] in a directory that only one process can open at a time.
 pub struct SledStore {
@@ -54,6 +56,7 @@ pub struct SledStore {
     mark: Arc<Mutex<DurableMark>>,
     /// The write counter. It stays locked during a write, so that writes are numbered in order.
     writes: Mutex<u64>,
+    monitor: StoreMonitor,
     _writer: Writer,
 }
 
@@ -132,46 +135,21 @@ impl SledStore {
         }
         let sled_dir = dir.join("log");
         fs::create_dir_all(&sled_dir).map_err(io_error)?;
-        remove_torn_snapshots(&sled_dir).map_err(io_error)?;
-        read_through(&sled_dir.join("db")).map_err(|error| match error.raw_os_error() {
-            Some(WINDOWS_LOCK_VIOLATION) if ha_os::WINDOWS => OpenError::InUse(dir.to_owned()),
-            _ => io_error(error),
-        })?;
-        let db = open_sled(&sled_dir).or_else(|e| match e {
-            sled::Error::Corruption { .. } => {
-                // sled can rebuild its index snapshots from its log. Keep the old ones.
-                move_snapshots_aside(&sled_dir).map_err(sled::Error::Io)?;
-                open_sled(&sled_dir)
-            }
-            other => Err(other),
-        });
-        let db = db.map_err(|e| open_error_from_sled(dir, e))?;
-        let tree = db
-            .open_tree("raft")
-            .map_err(|e| open_error_from_sled(dir, e))?;
-        let damaged = |found: String| OpenError::Damaged {
-            path: dir.to_owned(),
-            found,
-        };
-        let last = check_records(&tree).map_err(damaged)?;
+        if trial::is_in_use(&sled_dir) {
+            return Err(OpenError::InUse(dir.to_owned()));
+        }
+        read_through(&sled_dir.join("db")).map_err(io_error)?;
         let mark = DurableMark::open(dir).map_err(io_error)?;
-        let writes = write_count(&tree).map_err(|e| damaged(e.to_string()))?;
-        if last.map_or(0, |l| l + 1) < mark.durable_point.end {
-            let found = format!(
-                "the log ends at entry {}, but entry {} was acknowledged",
-                last.map_or_else(|| "none".to_owned(), |l| l.to_string()),
-                mark.durable_point.end - 1
-            );
-            return Err(damaged(found));
+        if sled_dir.join("db").exists() {
+            // A disk without room for the copy must not prevent the start.
+            let copy = TrialCopy::of(dir, &sled_dir).map_err(io_error);
+            match copy.and_then(|copy| recover(dir, &copy.0, mark.durable_point).map(drop)) {
+                Ok(()) => {}
+                Err(error @ OpenError::Damaged { .. }) => return Err(error),
+                Err(error) => tracing::warn!(%error, "cannot check a copy of the Raft log first"),
+            }
         }
-        if writes < mark.durable_point.writes {
-            let found = format!(
-                "the last {} of {} acknowledged writes are missing",
-                mark.durable_point.writes - writes,
-                mark.durable_point.writes
-            );
-            return Err(damaged(found));
-        }
+        let (db, tree, writes) = recover(dir, &sled_dir, mark.durable_point)?;
         let file = open_to_sync(&sled_dir.join("db")).map_err(io_error)?;
         file.sync_all().map_err(io_error)?;
         sync_directory(&sled_dir)
@@ -181,12 +159,9 @@ impl SledStore {
         let mark = Arc::new(Mutex::new(mark));
         let (log, marked) = (tree.clone(), mark.clone());
         let blobs = Blobs::of(&sled_dir);
-        let at = dir.to_owned();
-        let write = move || {
-            write_loop(&db, &file, blobs, &log, &marked, &inbox, &|e| {
-                disk_failure::record(&at, e);
-            });
-        };
+        let monitor = StoreMonitor::new(dir);
+        let observer = monitor.clone();
+        let write = move || write_loop(&db, &file, blobs, &log, &marked, &inbox, &observer);
         let writer = std::thread::Builder::new()
             .name("ha-log".to_owned())
             .spawn(write)
@@ -197,8 +172,13 @@ impl SledStore {
             dir: dir.to_owned(),
             mark,
             writes: Mutex::new(writes),
+            monitor,
             _writer: Writer(Some(writer)),
         })
+    }
+
+    pub fn monitor(&self) -> StoreMonitor {
+        self.monitor.clone()
     }
 
     /// Applies a batch without making it durable.
@@ -261,6 +241,48 @@ impl Drop for Writer {
     }
 }
 
+/// Opens the log in `sled_dir`, and checks that it has everything up to `durable`. Also returns its
+/// number of writes. Errors name the data directory `dir`.
+fn recover(
+    dir: &Path,
+    sled_dir: &Path,
+    durable: DurablePoint,
+) -> Result<(sled::Db, sled::Tree, u64), OpenError> {
+    let of_sled = |e| open_error_from_sled(dir, e);
+    remove_torn_snapshots(sled_dir).map_err(|e| of_sled(sled::Error::Io(e)))?;
+    let db = open_sled(sled_dir).or_else(|e| match e {
+        sled::Error::Corruption { .. } => {
+            // sled can rebuild its index snapshots from its log. Keep the old ones.
+            move_snapshots_aside(sled_dir).map_err(sled::Error::Io)?;
+            open_sled(sled_dir)
+        }
+        other => Err(other),
+    });
+    let db = db.map_err(of_sled)?;
+    let tree = db.open_tree("raft").map_err(of_sled)?;
+    let damaged = |found: String| OpenError::Damaged {
+        path: dir.to_owned(),
+        found,
+    };
+    let last = check_records(&tree).map_err(damaged)?;
+    let writes = write_count(&tree).map_err(|e| damaged(e.to_string()))?;
+    if last.map_or(0, |l| l + 1) < durable.end {
+        return Err(damaged(format!(
+            "the log ends at entry {}, but entry {} was acknowledged",
+            last.map_or_else(|| "none".to_owned(), |l| l.to_string()),
+            durable.end - 1
+        )));
+    }
+    if writes < durable.writes {
+        return Err(damaged(format!(
+            "the last {} of {} acknowledged writes are missing",
+            durable.writes - writes,
+            durable.writes
+        )));
+    }
+    Ok((db, tree, writes))
+}
+
 fn open_sled(dir: &Path) -> sled::Result<sled::Db> {
     // `flush_every_ms` stays on, because sled reclaims space only in that thread, for up to half of
     // each interval. No acknowledgement waits for it, and each run syncs the file even if idle.
@@ -306,7 +328,7 @@ impl LogStore for SledStore {
         self.apply(batch).inspect_err(|e| {
             // A failure in sled's background flush surfaces only here.
             if e.kind() != io::ErrorKind::InvalidInput {
-                disk_failure::record(&self.dir, e);
+                self.monitor.on_failed(e);
             }
         })?;
         match durable {

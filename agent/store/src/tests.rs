@@ -88,10 +88,15 @@ fn corruption_never_silently_loses_acknowledged_writes() {
         copy_dir(dir.path(), copy.path());
         let mut bad = good.clone();
         bad[at] ^= 0xff;
-        fs::write(copy.path().join("log/db"), bad).unwrap();
+        fs::write(copy.path().join("log/db"), &bad).unwrap();
         match SledStore::open(copy.path()) {
             Err(e) => {
                 assert!(e.to_string().contains("ha-agent rejoin"), "{e}");
+                let left = fs::read(copy.path().join("log/db")).unwrap();
+                assert!(
+                    left == bad,
+                    "the refusal changed the log, byte {at} of {used}"
+                );
                 refused += 1;
             }
             Ok(store) => {
@@ -314,4 +319,20 @@ fn a_failed_write_blocks_opening_until_reboot() {
         SledStore::open(dir.path()),
         Err(OpenError::DiskFailed { .. })
     ));
+}
+
+#[test]
+fn the_monitor_notices_files_that_are_damaged_or_gone() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = SledStore::open(dir.path()).unwrap();
+    let (monitor, snapshot) = (store.monitor(), dir.path().join("snapshot"));
+    assert_eq!(monitor.damage(true), None);
+    write_snapshot(dir.path(), &StoredSnapshot::default()).unwrap();
+    assert_eq!(monitor.damage(true), None);
+    fs::write(&snapshot, "other bytes").unwrap();
+    assert_eq!(monitor.damage(true), Some("the Raft snapshot is damaged"));
+    fs::remove_file(&snapshot).unwrap();
+    assert_eq!(monitor.damage(false), Some("the Raft snapshot is gone"));
+    fs::remove_file(dir.path().join("mark")).unwrap();
+    assert_eq!(monitor.damage(false), Some("the Raft log is gone"));
 }

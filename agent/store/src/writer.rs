@@ -1,6 +1,7 @@
 //! The thread that makes writes durable.
 
 use super::durable_mark::DurableMark;
+use super::monitor::StoreMonitor;
 use super::{lock, pending_durable_point};
 use ha_node::log_store::FlushCallback;
 use ha_os::fs::{open_to_sync, sync_directory};
@@ -22,7 +23,7 @@ pub(super) fn write_loop(
     tree: &sled::Tree,
     mark: &Mutex<DurableMark>,
     inbox: &mpsc::Receiver<FlushCallback>,
-    on_failed: &dyn Fn(&io::Error),
+    monitor: &StoreMonitor,
 ) {
     let mut failed: Option<(io::ErrorKind, String)> = None;
     while let Ok(first) = inbox.recv() {
@@ -32,14 +33,14 @@ pub(super) fn write_loop(
             // The mark trails the durable data. A crash may leave an older mark, which requires
             // less.
             let durable_point = pending_durable_point(tree);
-            let flushed = db
-                .flush()
-                .map_err(io::Error::other)
-                .and_then(|_| blobs.sync())
-                .and_then(|()| file.sync_data());
+            let flushed = monitor.timed(|| {
+                db.flush().map_err(io::Error::other)?;
+                blobs.sync()?;
+                file.sync_data()
+            });
             let flushed = flushed.and_then(|()| lock(mark).raise(durable_point?));
             if let Err(e) = &flushed {
-                on_failed(e);
+                monitor.on_failed(e);
             }
             failed = flushed.err().map(|e| (e.kind(), e.to_string()));
         }

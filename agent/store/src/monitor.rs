@@ -1,0 +1,80 @@
+//! What can be known about an open store without using it.
+
+use super::snapshot::read_snapshot;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Observes a store, and does not keep it open.
+#[derive(Clone)]
+pub struct StoreMonitor {
+    dir: PathBuf,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+struct State {
+    flushing_since: Option<Instant>,
+    failure: Option<String>,
+    has_snapshot: bool,
+}
+
+impl StoreMonitor {
+    pub(super) fn new(dir: &Path) -> StoreMonitor {
+        StoreMonitor {
+            dir: dir.to_owned(),
+            state: Arc::default(),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs a flush, and notes how long it takes.
+    pub(super) fn timed<T>(&self, flush: impl FnOnce() -> T) -> T {
+        self.state().flushing_since = Some(Instant::now());
+        let result = flush();
+        self.state().flushing_since = None;
+        result
+    }
+
+    /// Notes a failed write or flush.
+    pub(super) fn on_failed(&self, error: &io::Error) {
+        if super::disk_failure::record(&self.dir, error) {
+            self.state().failure = Some(error.to_string());
+        }
+    }
+
+    /// How long the flush in progress has taken, or zero.
+    pub fn flush_time(&self) -> Duration {
+        self.state()
+            .flushing_since
+            .map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// The error that keeps the store from opening until the machine reboots.
+    pub fn failure(&self) -> Option<String> {
+        self.state().failure.clone()
+    }
+
+    /// Says which file is gone or damaged. This reads from the disk.
+    pub fn damage(&self, verifies_snapshot: bool) -> Option<&'static str> {
+        let is_gone = |file| matches!(self.dir.join(file).try_exists(), Ok(false));
+        if is_gone("log/db") || is_gone("mark") {
+            return Some("the Raft log is gone");
+        }
+        if is_gone("snapshot") {
+            return self
+                .state()
+                .has_snapshot
+                .then_some("the Raft snapshot is gone");
+        }
+        self.state().has_snapshot = true;
+        let bytes = verifies_snapshot.then(|| std::fs::read(self.dir.join("snapshot")).ok())??;
+        read_snapshot(&bytes)
+            .is_none()
+            .then_some("the Raft snapshot is damaged")
+    }
+}
