@@ -24,6 +24,11 @@ pub const RESERVE: u64 = 64 << 20;
 const BATCH_MAX: usize = 256;
 const SYNC_EVERY: Duration = Duration::from_secs(1);
 
+pub(crate) fn below_reserve(reserve: u64) -> io::Error {
+    let why = format!("less than {} MB of disk space is free", reserve / 1_000_000);
+    io::Error::new(io::ErrorKind::StorageFull, why)
+}
+
 /// A node's connection history. There must be only one writer.
 #[derive(Debug)]
 pub struct Journal {
@@ -90,11 +95,7 @@ impl Journal {
             fs::create_dir_all(&self.dir)?;
         }
         if free_space(&self.dir)? < self.reserve {
-            let why = format!(
-                "less than {} MB of disk space is free",
-                self.reserve / 1_000_000
-            );
-            return Err(io::Error::new(io::ErrorKind::StorageFull, why));
+            return Err(below_reserve(self.reserve));
         }
         let open = match &mut self.open {
             Some(open) => open,

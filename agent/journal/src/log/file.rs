@@ -19,6 +19,8 @@ pub(super) struct LogFile {
     file: File,
     size: u64,
     last_checked: Timestamp,
+    /// The disk had less than the reserve free at the last check.
+    lacks_room: bool,
 }
 
 impl LogFile {
@@ -31,6 +33,7 @@ impl LogFile {
             file,
             size,
             last_checked: Timestamp(0),
+            lacks_room: false,
         })
     }
 
@@ -48,6 +51,9 @@ impl LogFile {
             text.push('\n');
         }
         self.reopen_if_rotated(now)?;
+        if self.lacks_room {
+            return Err(crate::writer::below_reserve(crate::RESERVE));
+        }
         if self.max_size > 0 && self.size > 0 && self.size + text.len() as u64 > self.max_size {
             self.rotate()?;
         }
@@ -56,7 +62,7 @@ impl LogFile {
         Ok(())
     }
 
-    /// Detects whether the file was moved or truncated.
+    /// Detects whether the file was moved or truncated, and whether the disk has room.
     fn reopen_if_rotated(&mut self, now: Timestamp) -> io::Result<()> {
         if now.saturating_since(self.last_checked) < ROTATION_CHECK_INTERVAL
             && now >= self.last_checked
@@ -69,6 +75,12 @@ impl LogFile {
             *self = LogFile::open(&self.path, self.max_size)?;
         }
         self.last_checked = now;
+        let free = self
+            .path
+            .parent()
+            .and_then(|dir| ha_os::fs::free_space(dir).ok());
+        self.lacks_room =
+            self.file.metadata()?.is_file() && free.is_some_and(|free| free < crate::RESERVE);
         Ok(())
     }
 
