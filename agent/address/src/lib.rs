@@ -119,6 +119,11 @@ pub trait VirtualIps: Send + Sync + 'static {
 /// their connections. Every method except `links` and `problem` blocks, and each error is a
 /// sentence for the administrator.
 pub trait DirectKernel: Send + Sync + 'static {
+    /// A counter that rises while an install makes progress.
+    fn progress(&self) -> u64 {
+        0
+    }
+
     /// Replaces the rules atomically, and returns once packets follow them. `sticky` is applied to
     /// the sticky sessions of the earlier calls; the first call replaces those of an earlier run.
     /// After an error, both are kept and tried again every second and at the next call.

@@ -27,6 +27,7 @@ mod steering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -78,6 +79,8 @@ pub(crate) struct Direct {
     /// Stays open, because closing a netfilter socket can block the lease renewals.
     reader: Mutex<Netlink>,
     faults: Mutex<Faults>,
+    /// See [`Steering::progress`].
+    progress: Arc<AtomicU64>,
 }
 
 #[derive(Default)]
@@ -146,6 +149,7 @@ impl Direct {
         };
         Ok(Direct {
             shared: shared.clone(),
+            progress: installer.steering.progress.clone(),
             installer: Mutex::new(installer),
             status: Mutex::default(),
             reader: Mutex::new(reader),
@@ -347,6 +351,10 @@ impl DirectKernel for Direct {
             self.shared.direct.change(|check| *check = true);
         }
         outcome
+    }
+
+    fn progress(&self) -> u64 {
+        self.progress.load(Ordering::Relaxed)
     }
 
     fn links(&self) -> Vec<Link> {

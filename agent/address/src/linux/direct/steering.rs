@@ -2,7 +2,7 @@
 //!
 //! They are part of the `netdev ha_fence` table, so they test the lease element itself and cannot
 //! exist without the fence. A plan usually changes only set elements, in one transaction. If it
-//! needs other chains, `nft` adds them beside those in use, and that transaction switches to them:
+//! needs other chains, `nft` adds those beside the ones in use, and that transaction switches to them:
 //!
 //! ```text
 //!  nft: add chains and sets --> fill the new sets --> one transaction --> delete what is unused
@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ha_core::base::id::ServerId;
@@ -43,6 +44,10 @@ const PIECE: usize = 1024;
 const PAUSE: Duration = Duration::from_micros(200);
 /// A plan that changes more elements is split between backends, which are independent.
 const ATOMIC_MAX: usize = 2 * BUCKETS;
+/// The time that `nft` gets for a script grows with its length.
+const NFT_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+const NFT_TIME_PER_LINE: Duration = Duration::from_millis(1);
+const NFT_TIMEOUT_MAX: Duration = Duration::from_secs(7);
 /// Changes of sticky sessions that may pile up while installs fail. With more, the next
 /// successful install writes everything.
 const BACKLOG_MAX: usize = 65_536;
@@ -57,7 +62,8 @@ pub(super) struct Steering {
     forgotten: BTreeMap<String, BTreeSet<Vec<u8>>>,
     /// `None` if the kernel's state is unknown, so that everything must be written.
     installed: Option<Installed>,
-    generation: u64,
+    /// Counts the steps of all installs.
+    pub(super) progress: Arc<AtomicU64>,
 }
 
 struct Installed {
@@ -180,7 +186,7 @@ impl Steering {
 
     /// Returns the rules of `plan`, and adds the chains that the kernel lacks. They are not in use yet.
     fn add_rules(
-        &mut self,
+        &self,
         nft: &Nft,
         before: Option<&Installed>,
         plan: &DirectPlan,
@@ -188,11 +194,13 @@ impl Steering {
     ) -> Result<Rules, VipError> {
         let none = Rules::default();
         let old = before.map_or(&none, |before| &before.rules);
-        let mut new = Rules::of(plan, site, old.generation);
-        if new.chains != old.chains || new.interfaces != old.interfaces {
-            self.generation += 1;
-            new = Rules::of(plan, site, self.generation);
-            nft.run(&additions(old, &new))?;
+        let new = Rules::of(plan, site, old);
+        self.progress.fetch_add(1, Ordering::Relaxed);
+        let script = additions(old, &new);
+        if !script.is_empty() {
+            let more = NFT_TIME_PER_LINE * script.lines().count() as u32;
+            nft.run_within(&script, NFT_TIMEOUT_MAX.min(NFT_TIMEOUT_MIN + more))?;
+            self.progress.fetch_add(1, Ordering::Relaxed);
         }
         Ok(new)
     }
@@ -207,25 +215,32 @@ impl Steering {
         site: &Site,
     ) -> Result<Installed, VipError> {
         let (old, mut written) = before.map_or_else(Default::default, |b| (b.rules, b.objects));
-        let is_rebuilt = new.generation != old.generation;
+        let is_rebuilt = new.chains != old.chains || new.interfaces != old.interfaces;
         let none = Elements::new();
         let (mut unused, mut used) = (Vec::new(), Vec::new());
         for (name, set) in &new.sets {
             let is_entry = matches!(set.elements.values().next(), Some(Value::Goto(_)));
             match old.sets.get(name).map(|set| &set.elements) {
+                Some(have) if Arc::ptr_eq(have, &set.elements) => {}
                 None if !is_entry => {
                     let elements = self.sticky.get(name).unwrap_or(&set.elements);
                     unused.extend(batch::difference(name, &none, elements));
                 }
                 have => used.extend(batch::difference(
                     name,
-                    have.unwrap_or(&none),
+                    have.map_or(&none, |have| have),
                     &set.elements,
                 )),
             }
         }
-        commit_each(netfilter, unused.chunks(PIECE))?;
-        commit_each(netfilter, transactions(&mut used).into_iter())?;
+        let counted = |_: &&[Change<'_>]| {
+            self.progress.fetch_add(1, Ordering::Relaxed);
+        };
+        commit_each(netfilter, unused.chunks(PIECE).inspect(counted))?;
+        commit_each(
+            netfilter,
+            transactions(&mut used).into_iter().inspect(counted),
+        )?;
         if is_rebuilt {
             remove_except(netfilter, &new)?;
             written = objects(netfilter).map_err(VipError::kernel("read the nftables tables"))?;
@@ -313,11 +328,12 @@ pub(super) fn seen_clients(
 
 /// The script that creates all steering rules for a plan. The fence's sets must exist.
 pub(super) fn script(plan: &DirectPlan, site: &Site) -> String {
-    additions(&Rules::default(), &Rules::of(plan, site, 0))
+    let none = Rules::default();
+    additions(&none, &Rules::of(plan, site, &none))
 }
 
-/// The script that adds the chains of `new`, and the sets and base chains that `old` lacks. It
-/// fails without the fence's table.
+/// The script that adds the chains and sets of `new` that `old` lacks. It fails without the fence's
+/// table.
 fn additions(old: &Rules, new: &Rules) -> String {
     let table = format!("netdev {FENCE}");
     let mut text = String::new();
@@ -326,10 +342,11 @@ fn additions(old: &Rules, new: &Rules) -> String {
         let (kind, declaration) = (set.kind, &set.declaration);
         let _ = writeln!(text, "add {kind} {table} {name} {{ {declaration} }}");
     }
-    for name in new.chains.keys() {
+    let mut chains = new.chains.clone();
+    chains.retain(|name, _| !old.chains.contains_key(name));
+    for name in chains.keys() {
         let _ = writeln!(text, "add chain {table} {name}");
     }
-    let mut chains = new.chains.clone();
     for (index, device) in &new.interfaces {
         if old.interfaces.get(index) != Some(device) {
             let name = base_chain(*index, device);

@@ -18,6 +18,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use ha_core::base::id::ServerId;
 use ha_core::base::network::Network;
@@ -69,18 +70,19 @@ pub(super) struct Set {
     /// Never changes for one name.
     pub(super) declaration: String,
     /// Empty if packets or sticky sessions fill the set.
-    pub(super) elements: Elements,
+    pub(super) elements: Arc<Elements>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Rules {
-    /// Part of each chain's name, so that new chains can be built beside those in use.
-    pub(super) generation: u64,
-    /// The rules of each chain, on separate lines.
+    /// The rules of each chain, on separate lines. Its name has their hash, so a changed chain is
+    /// built beside the one in use, and an unchanged one is kept.
     pub(super) chains: BTreeMap<String, String>,
     pub(super) sets: BTreeMap<String, Set>,
     /// The interfaces that need a base chain with [`entry_rules`].
     pub(super) interfaces: BTreeMap<u32, String>,
+    /// The buckets of each backend as elements, which are reused while they stay the same.
+    buckets: BTreeMap<String, (Arc<[ServerId]>, Arc<Elements>)>,
 }
 
 /// The rules of every base chain. The lease element decides whether this node steers.
@@ -217,11 +219,22 @@ impl Lane<'_> {
 }
 
 impl Rules {
-    pub(super) fn of(plan: &DirectPlan, site: &Site, generation: u64) -> Rules {
-        let mut rules = Rules {
-            generation,
-            ..Rules::default()
-        };
+    pub(super) fn of(plan: &DirectPlan, site: &Site, before: &Rules) -> Rules {
+        let mut rules = Rules::default();
+        for BackendPlan { name, buckets, .. } in &plan.backends {
+            let known = before
+                .buckets
+                .get(name)
+                .filter(|(known, _)| known == buckets);
+            let entry = known.cloned().unwrap_or_else(|| {
+                let servers = buckets.iter().map(|id| mark_value(id.0));
+                (
+                    buckets.clone(),
+                    Arc::new((0..).map(mark_key).zip(servers).collect()),
+                )
+            });
+            rules.buckets.insert(name.clone(), entry);
+        }
         rules.interfaces.insert(LOOPBACK, "lo".to_owned());
         for family in &FAMILIES {
             let mut elements = Elements::new();
@@ -246,18 +259,17 @@ impl Rules {
     }
 
     fn chain(&mut self, role: &str, rules: String) -> String {
-        let (generation, number) = (self.generation, self.chains.len());
-        let name = format!("{STEERING}{generation}_{number}_{role}");
+        let name = format!("{STEERING}{:016x}_{role}", hash(&rules));
         self.chains.insert(name.clone(), rules);
         name
     }
 
     fn set(&mut self, name: String, declaration: &str, elements: Elements) -> String {
-        self.declare("set", name, declaration, elements)
+        self.declare("set", name, declaration, elements.into())
     }
 
     fn map(&mut self, name: String, declaration: &str, elements: Elements) -> String {
-        self.declare("map", name, declaration, elements)
+        self.declare("map", name, declaration, elements.into())
     }
 
     /// Returns the expression that refers to the set.
@@ -266,7 +278,7 @@ impl Rules {
         kind: &'static str,
         name: String,
         declaration: &str,
-        elements: Elements,
+        elements: Arc<Elements>,
     ) -> String {
         let reference = format!("@{name}");
         let set = Set {
@@ -464,9 +476,13 @@ impl Rules {
             more_fragments,
             ..
         } = family;
-        let servers = backend.buckets.iter().map(|id| mark_value(id.0));
-        let buckets = (0..).map(mark_key).zip(servers).collect();
-        let buckets = self.map(set_name(&backend.name, "buckets"), MARK_TO_MARK, buckets);
+        let buckets = self.buckets[&backend.name].1.clone();
+        let buckets = self.declare(
+            "map",
+            set_name(&backend.name, "buckets"),
+            MARK_TO_MARK,
+            buckets,
+        );
         let by_bucket = |next: &str| {
             format!(
                 "meta mark set jhash {client} mod {BUCKETS} seed {BUCKET_SEED:#x} \
