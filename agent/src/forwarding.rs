@@ -202,6 +202,10 @@ impl Forwarding for KernelForwarding {
         self.queue_install(plan, sticky, false)
     }
 
+    fn progress(&self) -> u64 {
+        self.kernel.progress()
+    }
+
     fn links(&self) -> Vec<Link> {
         self.kernel.links()
     }

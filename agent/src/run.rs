@@ -12,6 +12,7 @@ mod cross_checks;
 pub mod data_plane;
 mod dead_hosts;
 mod direct;
+mod disk_watch;
 mod drill;
 pub mod fenced;
 mod hooks;
@@ -131,8 +132,9 @@ async fn run_node(
     let settings = settings(&config, &identity);
     let (promise, gate) = (settings.controller.promise, vips.gate());
     let addresses: Arc<dyn Addresses> = Arc::new(vips.clone());
-    let store: Arc<dyn LogStore> =
-        Arc::new(SledStore::open_existing(&config.data_dir, identity.store)?);
+    let store = SledStore::open_existing(&config.data_dir, identity.store)?;
+    let disk_watch = disk_watch::DiskWatch::start(&config.data_dir, store.monitor())?;
+    let store: Arc<dyn LogStore> = Arc::new(store);
     version_file::record_agent_version(&config.data_dir)?;
     let me = identity.node_id;
     let disk = StoredState::read(&*store)?;
@@ -177,6 +179,7 @@ async fn run_node(
         vip_probe: probe_results.subscribe(),
         journal: journal.clone(),
         stalls,
+        disk: disk_watch,
         proxy: proxy.clone(),
         vips: vips.clone(),
         trust: trust.clone(),

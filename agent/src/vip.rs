@@ -9,7 +9,6 @@ use ha_address::{
 };
 use ha_config::{AgentConfig, VipMode};
 use ha_core::base::time::Instant;
-use ha_core::control::controller::NEVER_OWNS_VIP;
 use ha_core::control::history::{Beacon, SegmentProbe};
 use ha_core::model::{LocalPorts, PortRange, Protocol, Role, VirtualIp};
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
@@ -199,11 +198,13 @@ impl VipManager {
         self.addresses.clone()
     }
 
-    /// Why this node cannot own the virtual IP, if it cannot.
+    /// Whether this is a server with `vip = "none"`.
+    pub const fn never_owns(&self) -> bool {
+        self.never_owns
+    }
+
+    /// Why this node cannot own the virtual IP at present, if it cannot.
     pub fn obstacle(&self) -> Option<String> {
-        if self.never_owns {
-            return Some(NEVER_OWNS_VIP.to_owned());
-        }
         if let Some(name) = &*lock(&self.with_local_ports)
             && self.mode != VipMode::Kernel
         {

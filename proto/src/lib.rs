@@ -49,6 +49,11 @@ pub mod control {
         pub fn path(&self) -> String {
             format!("{}/{}", self.backend, self.server)
         }
+
+        /// Whether the server passes its checks, or has none, and is not drained or in maintenance.
+        pub fn is_up(&self) -> bool {
+            self.status.starts_with("UP") || self.status == "no check"
+        }
     }
 }
 

@@ -69,8 +69,7 @@ fn performance_data(status: &StatusReply) -> [(&'static str, u64, Option<u64>); 
         .iter()
         .filter(|n| is_reachable(&n.state))
         .count();
-    let is_up = |state: &str| state.starts_with("UP") || state == "no check";
-    let servers = status.servers.iter().filter(|s| is_up(&s.status)).count();
+    let servers = status.servers.iter().filter(|s| s.is_up()).count();
     let tolerance = status.endures.as_ref().map_or(0, |e| e.deaths);
     [
         ("nodes", count(nodes), Some(count(status.nodes.len()))),

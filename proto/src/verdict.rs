@@ -50,6 +50,16 @@ impl Verdict {
     }
 }
 
+impl StatusReply {
+    /// The warnings that may say more than the conditions.
+    pub fn other_warnings(&self) -> &[String] {
+        match self.warnings_are_conditions {
+            true => &[],
+            false => &self.warnings,
+        }
+    }
+}
+
 /// Lists the outages.
 fn outages(status: &StatusReply) -> Vec<String> {
     let critical = status.conditions.iter().filter(|c| c.severity == "crit");
@@ -58,7 +68,7 @@ fn outages(status: &StatusReply) -> Vec<String> {
         if !has_condition(status, "vip-down", "") {
             // Agents without conditions usually have the cause among the warnings.
             found.push("no node owns the virtual IPs".to_owned());
-            add_new(&mut found, &status.warnings);
+            add_new(&mut found, status.other_warnings());
         }
         return found;
     }
@@ -73,6 +83,7 @@ fn has_condition(status: &StatusReply, kind: &str, subject: &str) -> bool {
     conditions.any(|c| c.kind == kind && c.subject == subject)
 }
 
+/// Agents before 0.4.0 have warnings that are not conditions, and only their text tells them apart.
 fn add_new(found: &mut Vec<String>, warnings: &[String]) {
     for warning in warnings {
         // An unreachable node is also among the warnings.
@@ -107,7 +118,7 @@ fn degraded(status: &StatusReply) -> Vec<String> {
         .chain(down)
         .chain(full)
         .collect();
-    add_new(&mut found, &status.warnings);
+    add_new(&mut found, status.other_warnings());
     found
 }
 

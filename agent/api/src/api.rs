@@ -106,7 +106,9 @@ impl Api {
         self.spawn("notify", notify::run_notifier(self.notify.clone()));
         let notify = self.notify.clone();
         let send = move |alert| notify.send_directly(alert);
-        let watch = outages::watch_conditions(self.outages.clone(), send);
+        let notify = self.notify.clone();
+        let watch =
+            outages::watch_conditions(self.outages.clone(), send, move || notify.conditions());
         self.spawn("conditions", watch);
         if let Some(config) = backups {
             self.spawn(
@@ -120,6 +122,7 @@ impl Api {
         self.spawn("certificates", monitor);
         self.spawn("former", meet::notify_former_members(cx()));
         self.spawn("announce", meet::announce_address(cx()));
+        self.spawn("removed", meet::stop_if_removed(cx()));
         self.spawn("recheck", meet::recheck_membership(cx()));
         self.spawn("counters", counter_sync.clone().run());
         self.spawn(

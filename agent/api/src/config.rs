@@ -354,14 +354,22 @@ fn refused(facts: &Facts, problems: Vec<Problem>) -> pb::ApplyReply {
 
 /// Lists the changes of a version, or `None` if it or its predecessor is no longer retained.
 pub(crate) fn version_changes(facts: &Facts, version: u64) -> Option<Vec<String>> {
+    compared(facts, version).map(|(old, new)| changes(&old, &new))
+}
+
+/// The configurations before and after a version, if both are retained.
+pub(crate) fn compared(
+    facts: &Facts,
+    version: u64,
+) -> Option<(Arc<ClusterConfig>, Arc<ClusterConfig>)> {
     let at = facts.history.iter().position(|h| h.version == version)?;
     let effective = |h: &ConfigVersion| fin_timeouts::effective(&h.config, &h.text);
-    let new = &effective(&facts.history[at]);
+    let new = effective(&facts.history[at]);
     if version == 1 {
-        return Some(changes(&ClusterConfig::default(), new));
+        return Some((Arc::default(), new));
     }
     let old = facts.history.get(at.checked_sub(1)?)?;
-    (old.version + 1 == version).then(|| changes(&effective(old), new))
+    (old.version + 1 == version).then(|| (effective(old), new))
 }
 
 fn reworded(changes: Vec<String>) -> Vec<String> {

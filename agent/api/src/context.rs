@@ -18,6 +18,7 @@ use ha_core::control::controller::RaftRole;
 use ha_core::model::Member;
 use ha_core::state::Facts;
 use ha_core::state::command::{Command, Outcome, StampedCommand};
+use ha_core::state::events::typed::TypedEvent;
 use ha_core::state::request::Request;
 use ha_node::consensus::ProposeError;
 use ha_node::driver::DriverHandle;
@@ -151,8 +152,8 @@ impl Context {
         let attempt = asked.map(|asked| {
             let id = asked.id.parse();
             let id = id.map_err(|e| RequestError::invalid_argument(format!("asked.id: {e}")))?;
-            let asked = Timestamp(at.0.saturating_sub(asked.age_ms));
-            Ok(Request { id, asked })
+            let age = Duration::from_millis(asked.age_ms);
+            Ok(self.consensus.facts().answers.request(id, at, age))
         });
         attempt.transpose()
     }
@@ -175,7 +176,17 @@ impl Context {
     /// Records an event. A failure is only logged: callers find the problem again later.
     pub async fn record_event(&self, kind: &str, text: String) {
         let kind = kind.to_owned();
-        if let Err(error) = self.propose("", Command::Note { kind, text }).await {
+        self.try_to_record(Command::Note { kind, text }).await;
+    }
+
+    /// Like [`Context::record_event`], for a typed event.
+    pub(crate) async fn record(&self, event: TypedEvent) {
+        self.try_to_record(self.consensus.facts().record(event))
+            .await;
+    }
+
+    async fn try_to_record(&self, command: Command) {
+        if let Err(error) = self.propose("", command).await {
             tracing::debug!(?error, "event not recorded");
         }
     }

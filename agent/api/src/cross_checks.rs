@@ -10,7 +10,8 @@ use ha_core::base::id::NodeId;
 use ha_core::control::mesh::{
     self, CrossCheckReport, consistency_problems, mesh_problems, new_events,
 };
-use ha_core::model::{ClusterConfig, Member};
+use ha_core::control::outage::{Condition, ConditionKind};
+use ha_core::model::{ClusterConfig, Member, Severity};
 use ha_core::state::Facts;
 use ha_core::state::labels::with_label;
 use ha_proto::control as pb;
@@ -69,21 +70,33 @@ fn reports<'a>(snapshot: &'a ControllerStatus) -> impl Fn(NodeId) -> Option<&'a 
     |id| Some(&snapshot.reachable_report(id)?.said.among)
 }
 
-pub(crate) fn cross_check_warnings(facts: &Facts, snapshot: &ControllerStatus) -> Vec<String> {
+pub(crate) fn cross_check_conditions(facts: &Facts, snapshot: &ControllerStatus) -> Vec<Condition> {
     let reports = reports(snapshot);
     let meshes = facts.config.meshes.iter();
     let ways = meshes.flat_map(|mesh| mesh_problems(facts, mesh, &reports));
-    let ways =
-        ways.filter_map(|(way, fault)| Some(format!("connectivity check {way}: {}", fault?)));
+    let ways = ways.filter_map(|(way, fault)| {
+        let (kind, text) = (
+            ConditionKind::Connectivity,
+            format!("connectivity check {way}: {}", fault?),
+        );
+        Some(Condition::new(kind, &way, Severity::Warning, text))
+    });
     let sames = facts.config.sames.iter();
     let copies = sames.flat_map(|same| consistency_problems(facts, same, &reports));
     let copies = copies.filter_map(|(name, fault)| {
-        Some(format!(
+        let text = format!(
             "consistency check {name}: {} (see `ha-cli consistency diff {name}`)",
             fault?
+        );
+        Some(Condition::new(
+            ConditionKind::Consistency,
+            &name,
+            Severity::Warning,
+            text,
         ))
     });
     let lost = unused_labels(facts, facts.written()).into_iter();
+    let lost = lost.map(|text| Condition::advisory("label", text));
     lost.chain(ways).chain(copies).collect()
 }
 
@@ -240,12 +253,14 @@ impl CrossChecks {
 
 /// On the leader, records an event when a check starts or stops failing.
 pub(crate) async fn report_changes(cx: Arc<Context>) {
+    // The last event when there was last nothing to record.
+    let mut idle_at = None;
     loop {
         cx.env.clock.rest(EVALUATE_EVERY).await;
         let facts = cx.consensus.facts();
         let config = &facts.config;
-        let unasked = config.meshes.is_empty() && config.sames.is_empty();
-        if unasked || !cx.is_leader() {
+        let is_checking = !config.meshes.is_empty() || !config.sames.is_empty();
+        if !cx.is_leader() || (!is_checking && idle_at == Some(facts.events.last_seq())) {
             continue;
         }
         let said = cx.driver.ask(|c| {
@@ -259,10 +274,15 @@ pub(crate) async fn report_changes(cx: Arc<Context>) {
         let ways = ways.flat_map(|mesh| mesh::mesh_problems(&facts, mesh, of));
         let copies = config.sames.iter();
         let copies = copies.flat_map(|same| mesh::consistency_problems(&facts, same, of));
-        for (kind, found) in [("mesh", ways.collect()), ("same", copies.collect())] {
-            for text in new_events(&facts.events, kind, &found) {
-                cx.record_event(kind, text).await;
-            }
+        let mut events = new_events(&facts, ConditionKind::Connectivity, &ways.collect());
+        events.extend(new_events(
+            &facts,
+            ConditionKind::Consistency,
+            &copies.collect(),
+        ));
+        idle_at = events.is_empty().then(|| facts.events.last_seq());
+        for event in events {
+            cx.record(event).await;
         }
     }
 }

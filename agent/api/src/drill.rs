@@ -23,6 +23,7 @@ use ha_core::control::controller::NodeReport;
 use ha_core::control::drill::{Fault, initial_owner};
 use ha_core::model::Member;
 use ha_core::state::command::Command;
+use ha_core::state::events::typed::TypedEvent;
 use ha_node::environment::Boxed;
 use ha_proto::control as pb;
 use ha_transport::pool::ChannelPool;
@@ -326,8 +327,7 @@ impl Drills {
     }
 
     async fn audit(&self, by: &str, what: String) -> Result<(), RequestError> {
-        let (kind, text) = ("admin".to_owned(), format!("failover drill: {what}"));
-        let note = Command::Note { kind, text };
+        let note = (self.cx.consensus.facts()).record(TypedEvent::Drill { step: what });
         self.cx.propose(by, note).await.map(drop)
     }
 

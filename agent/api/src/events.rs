@@ -1,12 +1,13 @@
 //! Streams the cluster's event log and describes its events.
 
-use crate::config::version_changes;
+use crate::config::compared;
 use crate::context::Context;
 use crate::context::quorum::QuorumLoss;
 use crate::error::RequestError;
 use crate::permissions::{Permission, authorize};
 use ha_core::base::units::millis;
-use ha_core::model::diff;
+use ha_core::base::version::RecordVersion;
+use ha_core::model::{ClusterConfig, diff};
 use ha_core::state::Facts;
 use ha_core::state::events::{EventKind, EventRecord, TEXT_MAX, Wording};
 use ha_core::state::trust::Access;
@@ -98,7 +99,7 @@ pub(crate) fn events(
 fn matches_elsewhere(facts: &Facts, event: &EventRecord, text: &str) -> bool {
     event.what.kind().contains(text)
         || event.by.contains(text)
-        || describe_event(facts, &event.what, Wording::Audit).contains(text)
+        || describe(facts, &event.what, Wording::Audit, diff::changes).contains(text)
 }
 
 /// The machine-readable form of a server's health transition.
@@ -135,9 +136,37 @@ fn stale_marker(loss: QuorumLoss) -> pb::EventRecord {
 
 /// Describes an event. A configuration event lists its changes while both versions are retained.
 pub(crate) fn describe_event(facts: &Facts, what: &EventKind, wording: Wording) -> String {
+    // The audit logs of all nodes must match, and releases before 0.4.0 hide no credentials.
+    match wording == Wording::Audit && precedes_redaction(facts, what) {
+        true => describe(facts, what, wording, diff::unredacted_changes),
+        false => describe(facts, what, wording, diff::changes),
+    }
+}
+
+/// Whether this is a configuration that was applied before record version 3 was active.
+fn precedes_redaction(facts: &Facts, what: &EventKind) -> bool {
+    const FIRST: RecordVersion = RecordVersion(3);
+    let mut later = facts
+        .events
+        .kept()
+        .map(|e| &e.what)
+        .skip_while(|e| *e != what);
+    let activates =
+        |e: &EventKind| matches!(e, EventKind::VersionActivated { before, .. } if *before < FIRST);
+    matches!(what, EventKind::ConfigApplied { .. })
+        && (facts.active_version < FIRST || later.any(activates))
+}
+
+fn describe(
+    facts: &Facts,
+    what: &EventKind,
+    wording: Wording,
+    changes: fn(&ClusterConfig, &ClusterConfig) -> Vec<String>,
+) -> String {
     let mut line = what.text(wording);
     if let EventKind::ConfigApplied { version } = what {
-        let changes = version_changes(facts, *version).unwrap_or_default();
+        let changes =
+            compared(facts, *version).map_or_else(Vec::new, |(old, new)| changes(&old, &new));
         for (n, change) in changes.into_iter().enumerate() {
             let change = match wording {
                 Wording::Audit => change,

@@ -11,12 +11,13 @@ use crate::permissions::{Caller, Permission, authorize};
 use crate::trust::secrets::open_secret;
 use ha_core::base::units::millis;
 use ha_core::control::notify::{
-    ATTEMPT_TIMEOUT, CLAIM_TIMEOUT, DROPPED_EVENT, DeliveryAttempt, Failure, FailureKind, Notifier,
-    NotifyAction, NotifyContext, Receipt,
+    ATTEMPT_TIMEOUT, CLAIM_TIMEOUT, DeliveryAttempt, Failure, FailureKind, Notifier, NotifyAction,
+    NotifyContext, Receipt,
 };
+use ha_core::control::outage::Condition;
 use ha_core::model::{Destination, NotifyChannel};
 use ha_core::state::command::Command;
-use ha_core::state::events::EventKind;
+use ha_core::state::events::typed::TypedEvent;
 use ha_core::state::notify::{AuditHead, Lane, LaneKey, NotifyStep};
 use ha_core::state::trust::Digest;
 use ha_notify::{Delivered, DeliveryError, Message, SEND_MAX, Sender, minute_of_day};
@@ -70,13 +71,13 @@ impl Notifications {
         f(&mut lock(&self.notifier), &moment)
     }
 
-    /// Warnings about channels that cannot deliver.
-    pub(crate) fn warnings(&self) -> Vec<String> {
-        self.with_notifier(|notifier, _| notifier.warnings())
+    /// The channels that cannot deliver.
+    pub(crate) fn conditions(&self) -> Vec<Condition> {
+        lock(&self.notifier).conditions()
     }
 
     /// Sends an alert from this node, without the Raft log.
-    pub(crate) fn send_directly(&self, alert: EventKind) {
+    pub(crate) fn send_directly(&self, alert: TypedEvent) {
         self.with_notifier(|notifier, moment| notifier.send_directly(alert, moment));
     }
 
@@ -139,7 +140,7 @@ impl Notifications {
                 let queue = notifier.queue(n, m);
                 pb::NotifyInfo {
                     name: n.name.clone(),
-                    to: n.to.to_string(),
+                    to: n.to.redacted(),
                     waiting: queue.waiting as u64,
                     failed: queue.last_error,
                     waits_for: queue.waits_for,
@@ -184,7 +185,7 @@ impl Notifications {
         };
         let took = self.cx.env.clock.now().saturating_since(began);
         Ok(pb::NotifyTestReply {
-            to: notify.to.to_string(),
+            to: notify.to.redacted(),
             node: self.cx.member.name.clone(),
             took_ms: millis(took),
             failed,
@@ -272,15 +273,12 @@ fn spawn_delivery(service: &Arc<Notifications>, attempt: DeliveryAttempt) {
         }
         let dropped =
             service.with_notifier(|notifier, moment| notifier.ended(&attempt, outcome, moment));
-        if let Some(text) = dropped {
-            tracing::error!("{text}");
+        if let Some(dropped) = dropped {
+            tracing::error!("{}", dropped.display());
             // Two broken channels must not report each other for ever.
-            if attempt
-                .events
-                .iter()
-                .any(|e| e.event.what.kind() != DROPPED_EVENT)
-            {
-                service.cx.record_event(DROPPED_EVENT, text).await;
+            let mut typed = attempt.events.iter().map(|e| e.event.what.typed());
+            if !typed.all(|event| matches!(event, Some(TypedEvent::Dropped { .. }))) {
+                service.cx.record(dropped).await;
             }
         }
     };

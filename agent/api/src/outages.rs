@@ -7,10 +7,12 @@ use crate::lock;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::controller::{Controller, RaftRole};
-use ha_core::control::outage::{Change, Condition, ConditionKind, Observation, Tracker, log};
+use ha_core::control::outage::{
+    Change, Condition, ConditionKind, Observation, Tracker, log, node_conditions,
+};
 use ha_core::model::Severity;
 use ha_core::state::Facts;
-use ha_core::state::events::EventKind;
+use ha_core::state::events::typed::TypedEvent;
 use ha_proto::control as pb;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -40,9 +42,21 @@ impl Outages {
         }
     }
 
-    /// The current conditions. A follower with quorum has none, because it lacks the members'
-    /// reports.
+    /// The conditions of the nodes and of the service.
     pub(crate) async fn observe(
+        &self,
+        now: Instant,
+        facts: &Facts,
+        snapshot: &ControllerStatus,
+    ) -> Vec<Condition> {
+        let mut found = self.observe_service(now, facts, snapshot).await;
+        let stale = (&snapshot.fenced, &snapshot.has_lost_its_log);
+        found.extend(node_conditions(facts, stale, &snapshot.reports));
+        found
+    }
+
+    /// A follower with quorum finds nothing, because it lacks the members' reports.
+    async fn observe_service(
         &self,
         now: Instant,
         facts: &Facts,
@@ -104,7 +118,7 @@ impl Outages {
     }
 
     /// Observes once. Returns `None` if the agent is stopping.
-    async fn round(&self) -> Option<(Vec<Change>, Standing)> {
+    async fn round(&self, channels: Vec<Condition>) -> Option<(Vec<Change>, Standing)> {
         let (cx, now) = (&self.cx, self.cx.env.clock.now());
         let standing = cx.driver.ask(move |c| Standing::of(c, now)).await?;
         let facts = cx.consensus.facts();
@@ -113,7 +127,10 @@ impl Outages {
         let (conditions, leads) = if standing.leads || (is_member && standing.has_lost_quorum) {
             let snapshot = cx.controller_status(now).await.ok()?;
             let leads = snapshot.raft.role == RaftRole::Leader && !snapshot.out_of_touch;
-            (self.observe(now, &facts, &snapshot).await, leads)
+            (
+                [self.observe(now, &facts, &snapshot).await, channels].concat(),
+                leads,
+            )
         } else {
             (Vec::new(), false)
         };
@@ -167,15 +184,19 @@ impl Standing {
 }
 
 /// Observes this node's conditions until the agent stops. `send_directly` takes the alerts that
-/// cannot go through the Raft log.
-pub(crate) async fn watch_conditions(outages: Arc<Outages>, send_directly: impl Fn(EventKind)) {
+/// cannot go through the Raft log, and `channels` returns the conditions of the channels.
+pub(crate) async fn watch_conditions(
+    outages: Arc<Outages>,
+    send_directly: impl Fn(TypedEvent),
+    channels: impl Fn() -> Vec<Condition>,
+) {
     let cx = &outages.cx;
     outages.load_marker();
     // Unset until the Raft log has been replayed, so that old changes are not logged again.
     let mut logged: Option<Arc<Facts>> = None;
     loop {
         cx.env.clock.rest(EVERY).await;
-        let Some((changes, standing)) = outages.round().await else {
+        let Some((changes, standing)) = outages.round(channels()).await else {
             return;
         };
         let mut notes = Vec::new();
@@ -188,7 +209,7 @@ pub(crate) async fn watch_conditions(outages: Arc<Outages>, send_directly: impl 
                 Change::QuorumLost(alert) => (Severity::Critical, alert),
                 Change::QuorumRestored(alert) => (Severity::Notice, alert),
             };
-            write_log(severity, &alert.to_string());
+            write_log(severity, &alert.display());
             send_directly(alert);
             outages.save_marker().await;
         }
@@ -210,11 +231,9 @@ pub(crate) async fn watch_conditions(outages: Arc<Outages>, send_directly: impl 
     }
 }
 
-async fn record(cx: &Context, notes: Vec<EventKind>) {
+async fn record(cx: &Context, notes: Vec<TypedEvent>) {
     for note in notes {
-        if let EventKind::Note { kind, text } = note {
-            cx.record_event(&kind, text).await;
-        }
+        cx.record(note).await;
     }
 }
 

@@ -10,19 +10,19 @@ use crate::admin::scheduled_maintenance;
 use crate::context::Context;
 use crate::context::quorum::ControllerStatus;
 use crate::counters::CounterService;
-use crate::cross_checks::{consistency_statuses, cross_check_warnings, mesh_statuses};
+use crate::cross_checks::{consistency_statuses, cross_check_conditions, mesh_statuses};
 use crate::direct::counts::DirectCounts;
 use crate::error::RequestError;
 use crate::notify::Notifications;
 use crate::outages::Outages;
 use crate::status::certificates::CertificateMonitor;
-use crate::status::warnings::{cluster_warnings, condition_warnings, heavy_client_warnings};
+use crate::status::warnings::{cluster_advisories, condition_warnings, heavy_client_warnings};
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
 use ha_core::base::units::millis;
 use ha_core::base::version::{RecordVersion, VersionRange};
 use ha_core::control::controller::{FaultTolerance, RaftRole};
-use ha_core::control::outage::direct_problem;
+use ha_core::control::outage::{Condition, ConditionKind, direct_problem};
 use ha_core::model::{AdminState, ClusterConfig, Frontend, Group, GroupMember, Member, VirtualIp};
 use ha_core::routing::proxy_stats::{ProxyCounters, RefusalCount};
 use ha_core::routing::view::{ClientKind, Routes, ServerView};
@@ -33,6 +33,7 @@ use ha_core::state::placement::{self, Placement};
 use ha_core::state::server_status::{self, EffectiveState, StateCause};
 use ha_core::state::{Facts, ServerOverrides, Weight};
 use ha_proto::control as pb;
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -69,10 +70,11 @@ impl StatusService {
         &self,
         _: pb::StatusRequest,
     ) -> Result<pb::StatusReply, RequestError> {
-        let (now, snapshot, old) = self.cx.status_and_staleness().await?;
+        let (now, mut snapshot, old) = self.cx.status_and_staleness().await?;
+        snapshot.checks = self.cx.check_statuses().await;
         let applied = self.cx.consensus.read();
         let (facts, counters) = (&applied.facts, self.counters.totals(None).await);
-        let conditions = self.outages.observe(now, facts, &snapshot).await;
+        let mut conditions = self.outages.observe(now, facts, &snapshot).await;
         let heaviest = self.cx.data_plane.heaviest();
         let direct = DirectCounts::new(facts, &snapshot.direct, None);
         let direct_total = direct.total();
@@ -80,17 +82,31 @@ impl StatusService {
         let wall = self.cx.env.clock.wall();
         let frontends = facts.config.frontends.iter();
         let total = frontends.filter_map(|f| Some(counters.frontends.get(&f.name)?.total));
-        let mut warnings = condition_warnings(&conditions);
-        warnings.extend(cluster_warnings(facts, &snapshot, &counters, wall));
-        warnings.extend(cross_check_warnings(facts, &snapshot));
-        warnings.extend(incident_warnings(facts, &snapshot));
-        if leads {
-            warnings.extend(self.certificates.problems());
-        }
-        warnings.extend(heavy_client_warnings(&heaviest, &counters));
-        warnings.extend(self.notifications.warnings());
+        conditions.extend(cross_check_conditions(facts, &snapshot));
+        conditions.extend(self.notifications.conditions());
+        conditions.extend(cluster_advisories(facts, &snapshot, &counters, wall));
+        let certificates = leads.then(|| self.certificates.problems());
         let confirmation = self.cx.consensus.history().confirmation();
-        warnings.extend(confirmation.describe(&self.cx.member.name));
+        for (topic, texts) in [
+            ("action", incident_warnings(facts, &snapshot)),
+            ("certificate", certificates.unwrap_or_default()),
+            ("clients", heavy_client_warnings(&heaviest, &counters)),
+            (
+                "confirmation",
+                Vec::from_iter(confirmation.describe(&self.cx.member.name)),
+            ),
+        ] {
+            conditions.extend(
+                texts
+                    .into_iter()
+                    .map(|text| Condition::advisory(topic, text)),
+            );
+        }
+        conditions.sort_by_key(|c| Reverse(c.severity));
+        let warnings = condition_warnings(&conditions);
+        // Only a leader with quorum knows whether the rest is current.
+        let is_current = leads && !snapshot.out_of_touch;
+        conditions.retain(|c| is_current || c.kind == ConditionKind::QuorumLost);
         let name = |id: Option<NodeId>| id.map_or_else(String::new, |id| facts.node_name(id));
         let lease_left = snapshot
             .lease_until
@@ -168,6 +184,7 @@ impl StatusService {
             fence: self.cx.env.addresses.fence(),
             lease_left_ms: lease_left.as_millis() as u64,
             warnings,
+            warnings_are_conditions: is_current,
             conditions: self.outages.to_proto(conditions),
         })
     }

@@ -14,6 +14,7 @@ mod defaults;
 mod document;
 mod mistakes;
 mod problems;
+mod redact;
 pub mod units;
 mod validate;
 mod values;
@@ -26,6 +27,7 @@ pub use agent_file::{
 pub use cluster_file::{ClusterFile, direct_line, direct_owner_problem, parse_cluster};
 pub use defaults::default_values;
 pub use problems::{PROBLEMS_MAX, Problem, Problems};
+pub use redact::redact;
 pub use values::is_name;
 pub use warnings::{NodeNames, agent_warnings, cluster_warnings};
 

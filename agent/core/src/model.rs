@@ -19,6 +19,7 @@ mod notify;
 mod ports;
 pub mod proxy_header;
 mod rate;
+pub mod secrets;
 mod server;
 #[cfg(test)]
 pub(crate) mod testing;

@@ -31,6 +31,7 @@ mod queries;
 mod records;
 mod recovery;
 pub mod request;
+mod server_index;
 pub mod server_status;
 mod servers;
 pub mod stick;
@@ -45,6 +46,7 @@ pub use records::{
     OverrideRecord, PinRecord, ServerOverrides, Weight, WeightRecord,
 };
 pub use recovery::{FormerMember, NewGeneration, Recovery};
+pub use server_index::ServerIndex;
 pub use servers::PINS_MAX;
 
 use crate::base::id::{Epoch, NodeId, ServerId};
@@ -55,6 +57,7 @@ use crate::base::version::RecordVersion;
 use crate::model::{ClusterConfig, Member, Timing};
 use command::{Command, CommandResult, Outcome, Rejection, StampedCommand};
 use direct::DirectTable;
+use events::condition::OpenConditions;
 use events::{EventKind, EventLog};
 use failover_report::FailoverReports;
 use hooks::HookTurn;
@@ -145,6 +148,11 @@ pub struct Facts {
     pub erasures: Arc<Erasures>,
     /// The forwarding table of direct frontends.
     pub direct: Arc<DirectTable>,
+    /// The announced conditions, which outlast their events in the log. Empty before version 3.
+    #[serde(skip)]
+    pub open_conditions: Arc<OpenConditions>,
+    #[serde(skip)]
+    pub server_index: ServerIndex,
 }
 
 impl ClusterState {
@@ -281,6 +289,10 @@ impl ClusterState {
                 next.event(at, EventKind::Note { kind, text }, by);
                 Ok(Outcome::Done)
             }
+            Command::Record(event) => {
+                next.event(at, EventKind::Typed(event.map(|text| plain(text))), by);
+                Ok(Outcome::Done)
+            }
             Command::Plan(order) => next.plan(order, at, by),
             Command::Unplan(target) => next.unplan(target, at, by),
             Command::PlanDue { number } => next.advance_plan(*number, at),
@@ -365,6 +377,7 @@ impl Facts {
     }
 
     fn event(&mut self, at: Timestamp, what: EventKind, by: &str) {
+        self.note_condition(&what);
         let seen = (!self.config.whens.is_empty()).then(|| what.clone());
         Arc::make_mut(&mut self.events).add(at, what, by);
         if let Some(what) = seen {

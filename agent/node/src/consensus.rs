@@ -357,6 +357,12 @@ impl<R: Runtime> Consensus<R> {
         self.versions.halted().or(failed)
     }
 
+    /// Whether [`Consensus::failure`] is an error of the disk.
+    pub fn has_storage_failed(&self) -> bool {
+        self.versions.halted().is_none()
+            && has_storage_failed::<R>(&self.raft.metrics().borrow_watched())
+    }
+
     /// Starts an election. It always begins with a pre-vote, so that it cannot depose a healthy
     /// leader.
     pub async fn campaign(&self) {
@@ -397,6 +403,7 @@ impl<R: Runtime> Consensus<R> {
         let mut report = self.report.write().unwrap_or_else(PoisonError::into_inner);
         let report = Arc::make_mut(&mut report);
         (report.eligible, report.why_not) = (false, why_not.to_owned());
+        report.obstacle = Default::default();
     }
 
     fn term(&self) -> u64 {
@@ -718,6 +725,13 @@ fn propose_error<R: Runtime>(e: RaftError<Types<R>, ClientWriteError<Types<R>>>)
     }
 }
 
+fn has_storage_failed<R: Runtime>(m: &RaftMetrics<Types<R>>) -> bool {
+    matches!(
+        m.running_state,
+        Err(openraft::errors::Fatal::StorageError(_))
+    )
+}
+
 fn status_of<R: Runtime>(m: &RaftMetrics<Types<R>>) -> RaftStatus {
     let membership = m.membership_config.membership();
     RaftStatus {
@@ -725,6 +739,8 @@ fn status_of<R: Runtime>(m: &RaftMetrics<Types<R>>) -> RaftStatus {
             ServerState::Leader => RaftRole::Leader,
             ServerState::Candidate => RaftRole::Candidate,
             ServerState::Learner => RaftRole::Learner,
+            // Its term lasts for as long as a quorum grants the lease.
+            _ if has_storage_failed::<R>(m) && m.current_leader == Some(m.id) => RaftRole::Leader,
             _ => RaftRole::Follower,
         },
         term: m.current_term,

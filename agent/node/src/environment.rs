@@ -209,6 +209,10 @@ pub trait Addresses: Send + Sync + 'static {
 /// The kernel's part in direct mode. The rules outlive the agent, so that the local servers keep
 /// their connections. No method blocks, and each error is a sentence for the administrator.
 pub trait Forwarding: Send + Sync + 'static {
+    /// A counter that rises while an install makes progress.
+    fn progress(&self) -> u64 {
+        0
+    }
     /// Replaces the rules atomically, and completes once packets follow them. `sticky` is applied
     /// to the sticky sessions of the earlier calls; the first call replaces those of an earlier
     /// run. After an error, the implementation keeps both and tries again at the next call.
@@ -250,6 +254,14 @@ pub trait SelfCheck: Send + Sync + 'static {
     fn data_plane(&self) -> Boxed<Option<String>>;
     /// Why this node cannot own the virtual IPs at present, if it cannot.
     fn obstacle(&self) -> Option<String>;
+    /// Whether this is a server with `vip = "none"`.
+    fn never_owns_vip(&self) -> bool {
+        false
+    }
+    /// The state of the disk with the Raft log. The call must not wait for that disk.
+    fn disk(&self) -> DiskHealth {
+        DiskHealth::default()
+    }
     /// Whether this node answers for the virtual IPs.
     fn owns_vip(&self) -> bool {
         false
@@ -283,6 +295,17 @@ pub trait SelfCheck: Send + Sync + 'static {
     fn erased(&self) -> u64 {
         u64::MAX
     }
+}
+
+/// The state of the disk with the Raft log. The default is a healthy disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DiskHealth {
+    /// The problem and its remedy, which may be only an early warning.
+    pub problem: Option<String>,
+    /// The disk is full, stalled or has failed.
+    pub cannot_write: bool,
+    /// A new process would fail to use the disk.
+    pub prevents_restart: bool,
 }
 
 /// Why the addresses are released.

@@ -99,6 +99,10 @@ impl ForwarderLink {
         let why_not = match (report.problem.as_str(), report.unsupported.as_str()) {
             ("", "") if omission.is_some() => omission
                 .map(|why| format!("it does not serve the new or changed direct frontends: {why}")),
+            // The owner's earlier rules are in effect, so a move would only add an interruption.
+            ("", "") if report.is_installing && !*self.owns_vip.borrow() => {
+                Some("it is installing the rules of direct frontends".to_owned())
+            }
             ("", "") => (self.is_loading.load(Ordering::SeqCst))
                 .then(|| "it is loading the sticky sessions of direct frontends".to_owned()),
             ("", why) => (facts.config.has_direct_frontend())

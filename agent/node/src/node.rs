@@ -261,7 +261,7 @@ impl<R: Runtime> Node<R> {
     }
 
     /// Returns when an essential task has exited: the driver, the binder, the forwarder, the
-    /// reporter (which exits when Raft fails), or one wrapped by [`essential`](Node::essential).
+    /// reporter (which exits after Raft has failed), or one wrapped by [`essential`](Node::essential).
     /// Only one task may wait.
     pub async fn ended(&self) {
         self.ended.notified().await;

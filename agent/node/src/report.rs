@@ -16,8 +16,8 @@ use crate::forwarder::ForwarderLink;
 use crate::local_checks::{LocalChecks, LocalHealth};
 use crate::voter_ping::PingTracker;
 use ha_core::base::version::VersionRange;
-use ha_core::control::controller::{Event, NodeReport};
-use ha_core::control::vip_check;
+use ha_core::control::controller::{Controller, Event, NodeReport};
+use ha_core::control::vip_check::{self, CheckObstacle, NEVER_OWNS_VIP, ObstacleKind};
 use ha_core::model::Role;
 use ha_core::model::check::{CheckKind, HealthReason};
 use ha_core::model::node_address;
@@ -63,7 +63,7 @@ pub(crate) struct SelfCheckResult {
     servers: LocalHealth,
     /// Why the checks of the virtual IPs make this node ineligible, for the configuration version
     /// in `servers`.
-    vip_check: Option<String>,
+    vip_check: Option<CheckObstacle>,
 }
 
 impl<R: Runtime> Reporter<R> {
@@ -85,7 +85,7 @@ impl<R: Runtime> Reporter<R> {
         LocalChecks::new(self.env.prober.clone(), self.env.clock.clone())
     }
 
-    fn vip_check(&self, servers: &LocalChecks) -> Option<String> {
+    fn vip_check(&self, servers: &LocalChecks) -> Option<CheckObstacle> {
         servers.vips.obstacle(self.self_check.owns_vip())
     }
 
@@ -94,13 +94,14 @@ impl<R: Runtime> Reporter<R> {
         servers.begin_due(&facts, self.consensus.me());
     }
 
-    /// Checks and reports until Raft fails. The agent must then exit, so that it acknowledges
-    /// nothing that is not stored.
+    /// Checks and reports until Raft has failed and the agent should exit. Without Raft, the node
+    /// neither votes nor acknowledges entries.
     pub(crate) async fn run(self, mut found: SelfCheckResult, mut servers: LocalChecks) {
         let mut changed = self.env.prober.changed();
         let mut direct = self.forwarder.subscribe();
         // The forwarder may have reported before this task began.
         direct.mark_changed();
+        let mut has_warned = false;
         for round in 1u32.. {
             let mut pause = self.env.clock.rest(INTERVAL);
             loop {
@@ -135,10 +136,27 @@ impl<R: Runtime> Reporter<R> {
             self.publish(&found);
             self.driver
                 .send(Event::Sessions(self.self_check.sessions()));
-            if self.consensus.failure().is_some() {
-                return;
+            if let Some(error) = self.consensus.failure() {
+                if !self.is_needed_without_log().await {
+                    return;
+                }
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::error!(
+                        error,
+                        "cannot write the Raft log; the agent keeps running for the lease, and exits once it is not needed or can restart"
+                    );
+                }
             }
         }
+    }
+
+    async fn is_needed_without_log(&self) -> bool {
+        let (now, can_restart) = (
+            self.env.clock.now(),
+            !self.self_check.disk().prevents_restart,
+        );
+        let is_needed = move |c: &Controller| c.is_needed_without_log(now, can_restart);
+        self.consensus.has_storage_failed() && self.driver.ask(is_needed).await == Some(true)
     }
 
     fn publish(&self, found: &SelfCheckResult) {
@@ -146,17 +164,22 @@ impl<R: Runtime> Reporter<R> {
             // During a handover, `Node::hand_over` sets the report.
             return;
         }
-        let witness = (self.role == Role::Witness).then(|| {
-            // A server with `vip = "none"` also runs as a witness.
-            let unsupported = self.self_check.obstacle();
-            let unsupported =
-                unsupported.filter(|why| why == ha_core::control::controller::NEVER_OWNS_VIP);
-            unsupported.unwrap_or_else(|| "it is a witness".to_owned())
-        });
+        // A server with `vip = "none"` also runs as a witness.
+        let witness =
+            (self.role == Role::Witness).then(|| match self.self_check.never_owns_vip() {
+                true => (ObstacleKind::NeverOwnsVip, NEVER_OWNS_VIP.to_owned()),
+                false => (ObstacleKind::Other, "it is a witness".to_owned()),
+            });
+        let disk = self.self_check.disk();
+        let has_failed = self.consensus.has_storage_failed();
+        let cannot_write = disk.cannot_write || has_failed;
+        let failure = || "it cannot write its Raft log: see the agent's log".to_owned();
+        let disk = disk.problem.or_else(|| has_failed.then(failure));
         let (direct, cannot_forward) = self.forwarder.report(&self.consensus.facts());
         let fault = found.fault.as_ref();
         let other = fault
             .map(|f| format!("its proxy has failed: {f}"))
+            .or_else(|| disk.clone().filter(|_| cannot_write))
             .or_else(|| self.own_address())
             .or_else(|| self.self_check.obstacle())
             .or(cannot_forward);
@@ -175,7 +198,10 @@ impl<R: Runtime> Reporter<R> {
         }
         let report = NodeReport {
             eligible: why_not.is_none(),
-            why_not: why_not.unwrap_or_default(),
+            obstacle: why_not.as_ref().map(|(kind, _)| *kind).unwrap_or_default(),
+            why_not: why_not.map(|(_, text)| text).unwrap_or_default(),
+            disk: disk.unwrap_or_default(),
+            cannot_write,
             fence: self.env.addresses.fence(),
             down,
             failing: found.servers.failing.clone(),

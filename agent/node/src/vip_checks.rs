@@ -3,7 +3,7 @@
 use crate::environment::{Boxed, Clock, Prober};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ha_core::base::id::NodeId;
-use ha_core::control::vip_check::{DueCheck, VipChecks};
+use ha_core::control::vip_check::{CheckObstacle, DueCheck, VipChecks};
 use ha_core::model::Role;
 use ha_core::model::check::CheckResult;
 use ha_core::state::Facts;
@@ -47,7 +47,7 @@ impl VipProbes {
         }
     }
 
-    pub(crate) fn obstacle(&self, is_owner: bool) -> Option<String> {
+    pub(crate) fn obstacle(&self, is_owner: bool) -> Option<CheckObstacle> {
         self.checks.obstacle(is_owner)
     }
 }

@@ -3,6 +3,7 @@
 use ha_core::base::text::printable;
 use ha_core::base::time::Timestamp;
 use ha_core::model::Severity;
+use std::collections::BTreeSet;
 
 /// The maximum number of events listed. The rest are only counted.
 pub(crate) const LISTED_MAX: usize = 100;
@@ -38,9 +39,19 @@ pub struct MessageEvent {
     /// The user who caused the event. Empty if the cluster did.
     pub by: String,
     pub text: String,
+    /// Plainer words for a subject, if there are any.
+    pub summary: Option<String>,
+    /// Other events of the same message are likely to be its consequences.
+    pub is_cause: bool,
     /// The number and text of the audit log line, if the channel forwards the audit log.
     pub audit_line: Option<(u64, String)>,
     pub condition: Option<ConditionChange>,
+}
+
+impl MessageEvent {
+    fn headline(&self) -> &str {
+        self.summary.as_deref().unwrap_or(&self.text)
+    }
 }
 
 /// The beginning or end of a condition, such as a server being down.
@@ -58,19 +69,34 @@ impl Message {
         all.max().unwrap_or(Severity::Warning)
     }
 
-    /// Returns the most severe event and the number of others.
+    /// Returns the severity and the cause, and the number of other causes of that severity.
     pub fn subject(&self) -> String {
-        let worst = self.severity();
-        let first = self.lines.iter().find(|l| l.severity == worst);
-        let text = first.map_or("events expired before they could be sent", |l| {
-            l.text.as_str()
-        });
-        let short = one_line(text, SUBJECT_MAX);
-        let others = match self.lines.len() {
-            0 | 1 => String::new(),
-            n => format!(" (and {} more)", n - 1),
+        let rank = |event: &MessageEvent| (event.severity, event.is_cause);
+        let highest = self.lines.iter().map(rank).max();
+        let mut causes = self
+            .lines
+            .iter()
+            .filter(|e| Some(rank(e)) == highest)
+            .peekable();
+        let Some(first) = causes.peek().copied() else {
+            return format!(
+                "[{}] WARNING: events expired before they could be sent",
+                self.cluster
+            );
         };
-        format!("[{}] {short}{others}", self.cluster)
+        let label = match first.severity {
+            _ if first.condition.as_ref().is_some_and(|c| c.has_ended) => "RESOLVED",
+            Severity::Critical => "CRITICAL",
+            Severity::Warning => "WARNING",
+            Severity::Notice => "NOTICE",
+            Severity::Info => "INFO",
+        };
+        let others = match BTreeSet::from_iter(causes.map(MessageEvent::headline)).len() - 1 {
+            0 => String::new(),
+            n => format!(" (and {n} more)"),
+        };
+        let cause = one_line(first.headline(), SUBJECT_MAX);
+        format!("[{}] {label}: {cause}{others}", self.cluster)
     }
 
     /// Returns the plain text body, with one line per event.
@@ -153,6 +179,8 @@ pub(crate) mod tests {
             kind: "health".into(),
             by: String::new(),
             text: (*text).to_owned(),
+            summary: None,
+            is_cause: false,
             audit_line: None,
             condition: None,
         };
@@ -171,15 +199,31 @@ pub(crate) mod tests {
     #[test]
     fn the_subject_is_the_most_severe_event() {
         let one = message(&["server b/s is DOWN: L4CON"]);
-        assert_eq!(one.subject(), "[site] server b/s is DOWN: L4CON");
+        assert_eq!(one.subject(), "[site] WARNING: server b/s is DOWN: L4CON");
         let two = message(&["server b/s is DOWN: L4CON", "backend b has no server left"]);
         assert_eq!(
             two.subject(),
-            "[site] backend b has no server left (and 1 more)"
+            "[site] CRITICAL: backend b has no server left"
         );
         assert_eq!(two.severity(), Severity::Critical);
         let text = "2027-01-15T08:00:00.000Z  server b/s is DOWN: L4CON\n2027-01-15T08:00:00.000Z  backend b has no server left\n";
         assert_eq!(two.text(), text);
+    }
+
+    #[test]
+    fn the_subject_counts_causes_and_not_their_consequences() {
+        let mut three = message(&[
+            "server a/s is DOWN",
+            "server b/s is DOWN",
+            "server c/t is DOWN",
+        ]);
+        for event in &mut three.lines[..2] {
+            event.summary = Some("node-3 does not answer on port 5555".to_owned());
+        }
+        let subject = "[site] WARNING: node-3 does not answer on port 5555 (and 1 more)";
+        assert_eq!(three.subject(), subject);
+        (three.lines[2].text, three.lines[2].is_cause) = ("node-3 is unreachable".to_owned(), true);
+        assert_eq!(three.subject(), "[site] WARNING: node-3 is unreachable");
     }
 
     #[test]

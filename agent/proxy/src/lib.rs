@@ -276,6 +276,11 @@ impl Proxy {
         self.shared.recent_clients.list((self.shared.clock.now)())
     }
 
+    /// The TCP ports to which clients have just connected.
+    pub fn served_ports(&self) -> Vec<std::net::SocketAddr> {
+        self.shared.recent_clients.ports((self.shared.clock.now)())
+    }
+
     /// Resets all peak counters to their current values.
     pub fn reset_peaks(&self) {
         self.shared.stats.reset_peaks();

@@ -1,10 +1,11 @@
-//! Remembers one recent TCP client of each network, so that the agent can check its routes to them.
+//! Remembers one recent TCP client of each network, so that the agent can check its routes to them,
+//! and the ports that clients reach, so that it can check the standbys' probes.
 
 use ha_core::base::hash::mix;
 use ha_core::base::time::Instant;
-use ha_core::control::vip_probe::ClientPath;
+use ha_core::control::vip_probe::{ClientPath, SERVED_FOR};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -20,6 +21,10 @@ pub(crate) struct RecentClients {
     networks: Mutex<BTreeMap<(IpAddr, IpAddr), (ClientPath, Instant)>>,
     /// Fingerprints of network and second, so that most connections do not take the lock.
     noted: [AtomicU64; 32],
+    /// When a client last connected to each port.
+    ports: Mutex<BTreeMap<SocketAddr, Instant>>,
+    /// Like `noted`, for ports and quarters of a second.
+    noted_ports: [AtomicU64; 32],
 }
 
 impl RecentClients {
@@ -39,6 +44,25 @@ impl RecentClients {
         if networks.len() < NETWORKS_MAX || networks.contains_key(&key) {
             networks.insert(key, (path, now));
         }
+    }
+
+    pub(crate) fn note_port(&self, at: SocketAddr, now: Instant) {
+        let port = mix(mix(fold(at.ip())) ^ u64::from(at.port()));
+        let fingerprint = port ^ (now.0 >> 28);
+        let slot = &self.noted_ports[port as usize % self.noted_ports.len()];
+        if slot.load(Relaxed) != fingerprint
+            && let Ok(mut ports) = self.ports.try_lock()
+        {
+            slot.store(fingerprint, Relaxed);
+            ports.insert(at, now);
+        }
+    }
+
+    /// Forgets idle ports and lists the others.
+    pub(crate) fn ports(&self, now: Instant) -> Vec<SocketAddr> {
+        let mut ports = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        ports.retain(|_, at| now.saturating_since(*at) < SERVED_FOR);
+        ports.keys().copied().collect()
     }
 
     /// Forgets idle networks and lists the others.

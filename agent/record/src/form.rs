@@ -7,7 +7,8 @@
 //! there, is a compile error.
 //!
 //! At an older version, a newer field is read as its type's `Default`, and encoding any other value
-//! fails.
+//! fails. A field with `= VALUE` is instead left out there, and read as that value, which may refer
+//! to earlier fields. Only messages may have such a field, because it is lost.
 //!
 //! ```text
 //! structs! { Server { name: String, weight: u16, [2] zone: String } }
@@ -60,6 +61,11 @@ macro_rules! write_field {
             $out.needs($since, stringify!($field))
         }
     };
+    ($out:ident, $field:ident, $ty:ty, $since:literal; $older:expr) => {
+        if $out.version().0 >= $since {
+            <$ty as Codec>::write($field, $out)
+        }
+    };
 }
 
 macro_rules! read_field {
@@ -67,23 +73,26 @@ macro_rules! read_field {
         <$ty as Codec>::read($from)?
     };
     ($from:ident, $ty:ty, $since:literal) => {
+        read_field!($from, $ty, $since; <$ty>::default())
+    };
+    ($from:ident, $ty:ty, $since:literal; $older:expr) => {
         if $from.version().0 >= $since {
             <$ty as Codec>::read($from)?
         } else {
-            <$ty>::default()
+            $older
         }
     };
 }
 
 macro_rules! structs {
-    ($($name:ident { $($(#[$attr:meta])* $([$since:literal])? $field:ident : $ty:ty),* $(,)? })*) => {$(
+    ($($name:ident { $($(#[$attr:meta])* $([$since:literal])? $field:ident : $ty:ty $(= $older:expr)?),* $(,)? })*) => {$(
         impl Codec for $name {
             fn write(&self, out: &mut Encoder) {
                 let $name { $($(#[$attr])* $field),* } = self;
-                $($(#[$attr])* { write_field!(out, $field, $ty $(, $since)?); })*
+                $($(#[$attr])* { write_field!(out, $field, $ty $(, $since)? $(; $older)?); })*
             }
             fn read(from: &mut Decoder<'_>) -> Result<Self, RecordError> {
-                $($(#[$attr])* let $field = read_field!(from, $ty $(, $since)?);)*
+                $($(#[$attr])* let $field = read_field!(from, $ty $(, $since)? $(; $older)?);)*
                 Ok($name { $($(#[$attr])* $field),* })
             }
         }

@@ -6,12 +6,13 @@ use crate::form::Codec;
 use ha_core::base::id::{Epoch, NodeId, ServerId};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::VersionRange;
-use ha_core::control::controller::{NodeReport, Stalls};
+use ha_core::control::controller::{NodeReport, ObstacleKind, Stalls};
 use ha_core::control::direct::DirectReport;
 use ha_core::control::hooks::{HookReport, NodeDetails};
 use ha_core::control::incidents::ActionReport;
 use ha_core::control::lease::{Lease, LeaseRefusal};
 use ha_core::control::mesh::{BrokenPath, CrossCheckReport, DigestReport, MeshReport};
+use ha_core::control::vip_check::VipCheckState;
 use ha_core::control::vip_probe::{ClientPath, ProbeFailure, ProbeFault, VipObservation};
 use ha_core::model::check::HealthReason;
 use ha_core::state::labels::NodeLabels;
@@ -73,6 +74,9 @@ structs! {
         erased: u64,
         [2] vip_probe: VipObservation,
         [2] direct: DirectReport,
+        [3] obstacle: ObstacleKind = ObstacleKind::of_older_text(&why_not),
+        [3] disk: String = String::new(),
+        [3] cannot_write: bool = false,
     }
     NodeDetails { belongings: NodeLabels, hooks: BTreeMap<String, HookReport>, runs: ActionReport, among: CrossCheckReport }
     CrossCheckReport { meshes: BTreeMap<String, MeshReport>, copies: BTreeMap<String, DigestReport> }
@@ -80,13 +84,63 @@ structs! {
     BrokenPath { to: NodeId, port: u16, why: String }
     DigestReport { digest: Digest, trouble: String }
     HookReport { turn: u64, failed: String, differs: String, trouble: String }
-    VipObservation { epoch: Epoch, watched: BTreeSet<IpAddr>, failures: Vec<ProbeFailure>, clients: Vec<ClientPath>, gave_up: bool, overloaded: bool }
+    VipObservation { epoch: Epoch, watched: BTreeSet<IpAddr>, failures: Vec<ProbeFailure>, clients: Vec<ClientPath>, gave_up: bool, overloaded: bool, [3] wants_vip_back: bool = false, [3] served: Vec<SocketAddr> = Vec::new() }
     ClientPath { vip: IpAddr, client: IpAddr }
     ProbeFailure { at: SocketAddr, fault: ProbeFault, epoch: Epoch }
     Stalls { count: u32, last_at: Timestamp, last_for: Duration }
 }
 
 enums! {
+    ObstacleKind { 0 => Other, 1 => NeverOwnsVip, 2 => Check(state: VipCheckState) }
+    VipCheckState { 0 => Failing, 1 => Impaired, 2 => Pending, 3 => Barred }
     ProbeFault { 0 => Refused, 1 => NoAnswer, 2 => NoRoute, 3 => Silent, 4 => LargePackets, 5 => Foreign, 6 => NoReturnRoute, [3] 7 => NeverOpen }
     LeaseRefusal { 0 => LaterTerm(term: u64), 1 => Promised(to: NodeId), 2 => Released, 3 => JustStarted, 4 => UnknownTerm(known: u64) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{decode_message, encode_message};
+    use ha_core::base::version::{CURRENT, RecordVersion};
+
+    #[test]
+    fn an_older_report_has_its_obstacle_in_the_text() {
+        use {ObstacleKind::*, VipCheckState::*};
+        for (why_not, obstacle) in [
+            ("it has vip = \"none\"", NeverOwnsVip),
+            ("the check of virtual IP db (icmp) fails", Check(Failing)),
+            (
+                "it has two faults: the check of virtual IP db",
+                Check(Impaired),
+            ),
+            (
+                "the first check of virtual IP db is still running",
+                Check(Pending),
+            ),
+            (
+                "the required check of virtual IP db (icmp) fails",
+                Check(Barred),
+            ),
+            ("its proxy has failed", Other),
+        ] {
+            let received = |version, why_not: &str| {
+                let report = Arc::new(NodeReport {
+                    why_not: why_not.to_owned(),
+                    obstacle,
+                    ..NodeReport::default()
+                });
+                let answer = LeaseAnswer {
+                    result: Ok(()),
+                    report,
+                };
+                let bytes = encode_message(RecordVersion(version), CURRENT, &answer).unwrap();
+                decode_message::<LeaseAnswer>(CURRENT, &bytes)
+                    .unwrap()
+                    .report
+                    .obstacle
+            };
+            assert_eq!([received(1, why_not), received(2, why_not)], [obstacle; 2]);
+            assert_eq!(received(3, "any other wording"), obstacle);
+        }
+    }
 }

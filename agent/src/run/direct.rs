@@ -2,12 +2,9 @@
 
 use crate::preflight::{self, Finding, PreflightContext, PreflightStage, Verdict};
 use ha_api::context::Context;
-use ha_api::membership::meet::START_WITHIN;
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
-use ha_core::control::lineage::{ClusterLineage, StaleReason, stale_reason};
 use ha_core::state::Facts;
-use ha_transport::lineage::{self, places};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +13,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// The preflight checks are repeated after this many intervals.
 const CHECK_EVERY: u64 = 15;
 
-/// Logs each new preflight warning for direct mode, and stops a node that has been removed.
+/// Logs each new preflight warning for direct mode.
 pub(super) async fn watch(config: AgentConfig, cx: Arc<Context>) {
     let (config, mut logged, mut round) = (Arc::new(config), Vec::new(), 0);
     loop {
@@ -26,7 +23,6 @@ pub(super) async fn watch(config: AgentConfig, cx: Arc<Context>) {
             (logged, round) = (Vec::new(), 0);
             continue;
         }
-        stop_if_removed(&cx, &facts).await;
         if round % CHECK_EVERY == 0 {
             let (config, me) = (config.clone(), cx.member.id);
             let checking = tokio::task::spawn_blocking(move || warnings(&config, &facts, me));
@@ -37,22 +33,6 @@ pub(super) async fn watch(config: AgentConfig, cx: Arc<Context>) {
             logged = found;
         }
         round += 1;
-    }
-}
-
-/// A removed node gets no further table, so it would accept packets for the virtual IPs for ever.
-async fn stop_if_removed(cx: &Context, facts: &Facts) {
-    let (me, now) = (cx.member.id, cx.env.clock.now());
-    let is_cut_off = cx.driver.ask(move |c| c.has_lost_quorum(now)).await == Some(true);
-    if !is_cut_off && facts.members.contains_key(&me) {
-        return;
-    }
-    let mut known = ClusterLineage::of(facts);
-    known.generation = known.generation.max(cx.generation);
-    let question = lineage::question(facts.cluster_id, &known);
-    let heard = lineage::ask(&cx.trust, &places(facts, me), &question, START_WITHIN).await;
-    if let Some(why @ StaleReason::Removed { .. }) = stale_reason(&known, &lineage::agents(heard)) {
-        cx.consensus.history().fence(why);
     }
 }
 

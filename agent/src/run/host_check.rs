@@ -1,5 +1,6 @@
 //! This machine's health, as the node reports it to the leader.
 
+use super::disk_watch::DiskWatch;
 use super::hooks::SharedDetails;
 use super::stalls::SharedStalls;
 use crate::vip::VipManager;
@@ -10,7 +11,7 @@ use ha_core::control::controller::Stalls;
 use ha_core::control::hooks::NodeDetails;
 use ha_core::control::vip_probe::VipObservation;
 use ha_core::state::trust::Credentials;
-use ha_node::environment::{Boxed, SelfCheck};
+use ha_node::environment::{Boxed, DiskHealth, SelfCheck};
 use ha_node::incidents::ActionRuns;
 use ha_proxy::Proxy;
 use ha_trust::store::TrustStore;
@@ -21,6 +22,7 @@ use tokio::sync::watch;
 /// Collects this machine's health for the node's report.
 pub struct HostCheck {
     pub(super) journal: Arc<LocalJournal>,
+    pub(super) disk: Arc<DiskWatch>,
     pub(super) stalls: SharedStalls,
     pub(super) proxy: Arc<Proxy>,
     pub(super) vips: VipManager,
@@ -39,6 +41,14 @@ impl SelfCheck for HostCheck {
 
     fn obstacle(&self) -> Option<String> {
         self.vips.obstacle()
+    }
+
+    fn never_owns_vip(&self) -> bool {
+        self.vips.never_owns()
+    }
+
+    fn disk(&self) -> DiskHealth {
+        self.disk.health()
     }
 
     fn owns_vip(&self) -> bool {
@@ -66,6 +76,7 @@ impl SelfCheck for HostCheck {
         let mut seen = self.vip_probe.borrow().clone();
         // Without an epoch, record version 2 may not be active.
         seen.overloaded = seen.epoch != Epoch::default() && self.proxy.is_overloaded();
+        seen.served = self.proxy.served_ports();
         seen
     }
 

@@ -8,8 +8,7 @@ use ha_core::base::id::NodeId;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::controller::{Controller, Stalls};
 use ha_core::state::Facts;
-use ha_core::state::command::{Command, StampedCommand};
-use ha_core::state::events::EventKind;
+use ha_core::state::events::typed::TypedEvent;
 use ha_node::driver::DriverHandle;
 use ha_node::environment::Environment;
 use ha_os::process::{Priority, set_thread_priority};
@@ -19,7 +18,6 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-const KIND: &str = "stall";
 const EVERY: Duration = Duration::from_millis(100);
 /// A delay above this is more than scheduling latency, and longer than a single-site lease.
 const LATE: Duration = Duration::from_millis(500);
@@ -141,8 +139,14 @@ pub async fn record_stalls(env: Environment, consensus: Consensus, driver: Drive
             if !is_news(recorded.get(&id), &stalls, now, at) {
                 continue;
             }
-            let text = words(&facts.node_name(id), &stalls);
-            if is_written(&facts, &text) || write(&consensus, at, text).await {
+            let node = facts.node_name(id);
+            let event = TypedEvent::Stall {
+                text: words(&node, &stalls),
+                node,
+            };
+            // Only the leader can commit the event.
+            let record = || consensus.propose(facts.record(event.clone()).stamp(at, ""));
+            if is_written(&facts, &event) || record().await.is_ok() {
                 recorded.insert(id, ReportedStalls { stalls, at: now });
             }
         }
@@ -178,26 +182,9 @@ fn words(node: &str, stalls: &Stalls) -> String {
     )
 }
 
-fn is_written(facts: &Facts, text: &str) -> bool {
-    facts.events.after(0).any(|e| match &e.what {
-        EventKind::Note { kind, text: t } => kind == KIND && t == text,
-        _ => false,
-    })
-}
-
-/// Returns whether the event was committed, which only the leader can do.
-async fn write(consensus: &Consensus, at: Timestamp, text: String) -> bool {
-    let (kind, by) = (KIND.to_owned(), String::new());
-    let command = Command::Note { kind, text };
-    consensus
-        .propose(StampedCommand {
-            at,
-            by,
-            command,
-            request: None,
-        })
-        .await
-        .is_ok()
+fn is_written(facts: &Facts, event: &TypedEvent) -> bool {
+    let event = Some(event.map(String::as_str));
+    facts.events.kept().any(|e| e.what.typed() == event)
 }
 
 #[cfg(test)]

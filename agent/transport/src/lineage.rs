@@ -63,6 +63,7 @@ pub fn question(cluster: NodeId, known: &ClusterLineage) -> MeetRequest {
         listen: String::new(),
         address: String::new(),
         fenced: false,
+        recovered_from: Vec::new(),
     }
 }
 

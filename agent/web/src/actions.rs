@@ -281,10 +281,8 @@ impl<'a> Targets<'a> {
     fn of(target: &str, s: &'a StatusReply) -> Targets<'a> {
         let matches = |s: &ServerStatus| s.node == target || s.path() == target;
         let (servers, rest): (Vec<_>, Vec<_>) = s.servers.iter().partition(|s| matches(s));
-        let is_alternative = |o: &&ServerStatus| {
-            servers.iter().any(|s| s.backend == o.backend)
-                && (o.status.starts_with("UP") || o.status == "no check")
-        };
+        let is_alternative =
+            |o: &&ServerStatus| servers.iter().any(|s| s.backend == o.backend) && o.is_up();
         let others = rest.into_iter().filter(is_alternative).collect();
         Targets { servers, others }
     }

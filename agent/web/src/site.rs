@@ -18,6 +18,7 @@ use crate::routes::{Handler, Route, RouteError, find};
 use crate::sign_in::{SESSION_TTL, SignIn, SignInError};
 use crate::view::{self, Frame};
 use bytes::Bytes;
+use ha_proto::control::{ConfigHistoryReply, ConfigHistoryRequest};
 use headers::{accepts_html, basic, cookie, cookie_name, has_unqualified_host, is_same_origin};
 use http::header::{AUTHORIZATION, REFRESH, SET_COOKIE};
 use http::request::Parts;
@@ -69,6 +70,23 @@ impl Caller {
     /// Returns an API client that acts as this caller.
     fn client(&self) -> Client {
         (self.visitor.connect)(self.from)
+    }
+
+    /// The configuration versions. A caller who has not logged in gets no credentials.
+    async fn config_history(
+        &self,
+        version: u64,
+    ) -> Result<tonic::Response<ConfigHistoryReply>, tonic::Status> {
+        let mut reply = self
+            .client()
+            .config_history(ConfigHistoryRequest { version })
+            .await?;
+        if self.token.is_empty() {
+            for version in &mut reply.get_mut().versions {
+                version.text = ha_config::redact(&version.text);
+            }
+        }
+        Ok(reply)
     }
 
     fn frame<'a>(&'a self, title: &'a str, here: &'a str) -> Frame<'a> {

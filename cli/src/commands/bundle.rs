@@ -66,7 +66,7 @@ pub(super) async fn run(ctx: &mut Context, file: Option<PathBuf>) -> Result<Exit
         section(
             &mut text,
             ha_os::paths::agent_config(),
-            &redact_commands(&agent),
+            &ha_config::redact(&agent),
         );
     }
     progress.clear();
@@ -112,7 +112,7 @@ async fn add_cluster_sections(ctx: &mut Context, text: &mut String, progress: &m
     if version > 0 {
         let shown = ctx.cluster.config_history(version).await;
         let shown = shown.map(|h| h.versions.into_iter().map(|v| v.text).collect::<String>());
-        let shown = shown.map(|text| redact_headers(&redact_webhooks(&text)));
+        let shown = shown.map(|text| ha_config::redact(&text));
         note("config show", shown);
     }
     note("events", events(ctx).await);
@@ -160,51 +160,6 @@ async fn output(line: &str) -> String {
     }
 }
 
-/// A webhook URL may itself be a secret, so only its host is kept.
-fn redact_webhooks(text: &str) -> String {
-    let cut = |line: &str| {
-        let server = line.split_once("://").filter(|_| line.contains("webhook"));
-        let Some((scheme, rest)) = server else {
-            return format!("{line}\n");
-        };
-        let host: String = rest.chars().take_while(|c| !"/?\"'".contains(*c)).collect();
-        format!("{scheme}://{host}/...\" # redacted\n")
-    };
-    text.lines().map(cut).collect()
-}
-
-/// Removes HTTP headers, whose values may be tokens.
-fn redact_headers(text: &str) -> String {
-    let (mut kept, mut in_table, mut in_braces) = (String::new(), false, false);
-    for line in text.lines() {
-        let start = line.trim_start();
-        let has_key = line.contains("headers") && !start.starts_with('#');
-        if start.starts_with('[') {
-            in_table = has_key;
-        }
-        if in_table || in_braces || has_key {
-            let value = line.replace("{secret}", "");
-            in_braces = (in_braces || value.contains('{')) && !value.contains('}');
-            kept += "# redacted: headers\n";
-        } else {
-            kept += &format!("{line}\n");
-        }
-    }
-    kept
-}
-
-/// Removes commands, whose arguments may include passwords.
-fn redact_commands(text: &str) -> String {
-    let (mut kept, mut rest) = (String::new(), text);
-    while let Some(at) = rest.find("command") {
-        let end = rest[at..].find(']').map_or(rest.len(), |end| at + end + 1);
-        kept += &rest[..at];
-        kept += "command = [] # redacted";
-        rest = &rest[end..];
-    }
-    kept + rest
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -213,36 +168,5 @@ mod tests {
     fn nft_reads_no_set_elements() {
         let mut commands = LINUX.iter().filter(|command| command.starts_with("nft "));
         assert!(commands.all(|c| ["nft list chains", "nft -t list ruleset"].contains(c)));
-    }
-
-    #[test]
-    fn header_values_are_redacted() {
-        for headers in [
-            "headers = { X-Auth = \"t0ken\" }",
-            "headers.X-Auth = \"t0ken\"",
-            "headers = {\n A = \"{secret}\",\n B = \"t0ken\",\n}",
-            "[notify.headers]\nX-Auth = \"t0ken\"",
-        ] {
-            let cut = redact_headers(&format!(
-                "name = \"a\"\n{headers}\n[[notify]]\nname = \"b\""
-            ));
-            assert!(!cut.contains("t0ken"), "{cut}");
-            assert!(cut.contains("\"a\"") && cut.contains("\"b\""), "{cut}");
-        }
-    }
-
-    #[test]
-    fn possible_secrets_are_redacted() {
-        let cluster =
-            "[[notify]]\nwebhook = \"https://hooks.example.org/T0/xoxb-1\"\nname = \"a\"\n";
-        let cut = redact_webhooks(cluster);
-        assert!(cut.contains("hooks.example.org") && cut.contains("name = \"a\""));
-        assert!(!cut.contains("xoxb"), "{cut}");
-        let agent = "name = \"n\"\naction = [{ name = \"a\", command = [\"/bin/x\",\n \"-p\", \"word\"], user = \"u\" }]\n";
-        let cut = redact_commands(agent);
-        assert!(
-            cut.contains("user = \"u\"") && !cut.contains("word"),
-            "{cut}"
-        );
     }
 }

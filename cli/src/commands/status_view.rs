@@ -29,7 +29,7 @@ pub(super) fn render(status: &StatusReply, now_ms: u64, painter: Painter) -> Str
         }
     }
     let is_new = |warning: &&String| status.conditions.iter().all(|c| c.text != **warning);
-    let warnings: Vec<&String> = status.warnings.iter().filter(is_new).collect();
+    let warnings: Vec<&String> = status.other_warnings().iter().filter(is_new).collect();
     for warning in &warnings {
         text.push_str(&painter.paint(&format!("\nwarning: {warning}"), Tint::Warn));
     }

@@ -104,6 +104,7 @@ async fn run(universe: Arc<Universe>, me: usize, founding: bool) -> std::io::Res
         .on_applied(move |consensus| watched.on_applied(me, consensus));
     let (view, binder) = (parts.view(), parts.binder());
     let open = Open::new(planted == Planted::DoneLost);
+    open.disk.get_or_init(|| world.disk.clone());
     let settings = settings(&universe, me, role, speaks, founding);
     universe.with(|s| s.invariants.versions.on_started(world.id, speaks));
     let node = Node::start(parts, world.outside(), settings, open.clone())

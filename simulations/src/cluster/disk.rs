@@ -104,6 +104,10 @@ impl Disk {
         self.lock().is_suspect
     }
 
+    pub fn is_full(&self) -> bool {
+        self.lock().trouble == Some(DiskFault::Full)
+    }
+
     /// A new process opens the log. It knows nothing of earlier flush errors.
     pub fn reopen(&self) {
         self.lock().files[LOG].failed = false;

@@ -34,6 +34,8 @@ pub struct Open {
     counts: Mutex<BTreeMap<ServerId, u32>>,
     /// Its cluster-wide actions, if the theme has any.
     pub turns: OnceLock<Arc<ActionRuns>>,
+    /// The disk of its node.
+    pub disk: OnceLock<super::disk::Disk>,
     /// Planted bug: the results of actions are not reported.
     forgets: bool,
 }
@@ -58,6 +60,13 @@ impl SelfCheck for Open {
 
     fn obstacle(&self) -> Option<String> {
         None
+    }
+
+    fn disk(&self) -> ha_node::environment::DiskHealth {
+        ha_node::environment::DiskHealth {
+            prevents_restart: self.disk.get().is_some_and(super::disk::Disk::is_full),
+            ..Default::default()
+        }
     }
 
     fn sessions(&self) -> BTreeMap<ServerId, u32> {

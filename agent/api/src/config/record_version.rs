@@ -6,7 +6,7 @@ use ha_core::base::version::{CURRENT, RecordVersion};
 use ha_core::model::check::{CheckKind, VerifyHost};
 use ha_core::model::{ClusterConfig, EventFilter};
 use ha_core::state::Facts;
-use ha_core::state::events::filter::needs_version_2;
+use ha_core::state::events::filter::first_version;
 use ha_record::RecordError;
 use std::sync::Arc;
 
@@ -50,8 +50,8 @@ pub(super) fn problem(
             (key, only_line_with(text, key), what, RecordVersion(2))
         }
         _ => {
-            let needs = RecordVersion(2);
-            let name = new_event_name(config).filter(|_| active < needs)?;
+            let name = new_event_name(config, active)?;
+            let needs = first_version(name);
             let quoted = format!("{name:?}");
             let has_name = |line: &str| line.split('#').next().is_some_and(|l| l.contains(&quoted));
             let line = text.lines().zip(1..).find(|(line, _)| has_name(line));
@@ -108,9 +108,9 @@ fn only_line_with(text: &str, key: &str) -> u32 {
 }
 
 /// Any record version can store these names, but an older leader would send nothing for them.
-fn new_event_name(config: &ClusterConfig) -> Option<&String> {
+fn new_event_name(config: &ClusterConfig, active: RecordVersion) -> Option<&String> {
     config.notifies.iter().find_map(|n| match &n.wants {
-        EventFilter::Events(names) => names.iter().find(|name| needs_version_2(name)),
+        EventFilter::Events(names) => names.iter().find(|name| first_version(name) > active),
         EventFilter::From(_) => None,
     })
 }

@@ -20,6 +20,7 @@ use tokio::sync::Semaphore;
 
 /// After this many failover timeouts, an election no longer explains the loss of quorum.
 const LASTING: u32 = 10;
+const CHECKS_PER_QUERY: usize = 256;
 /// Time for a quorum to confirm the leadership. A forwarding follower waits for one second.
 const CONFIRMED_WITHIN: Duration = Duration::from_millis(500);
 
@@ -168,6 +169,29 @@ impl Context {
         Ok((now, snapshot, old))
     }
 
+    /// The status and the last result of each checked server. The lease thread formats only a few
+    /// in one iteration.
+    pub(crate) async fn check_statuses(&self) -> BTreeMap<ServerId, (String, String)> {
+        let ids: Vec<ServerId> = self
+            .consensus
+            .facts()
+            .server_ids
+            .values()
+            .copied()
+            .collect();
+        let mut all = BTreeMap::new();
+        for some in ids.chunks(CHECKS_PER_QUERY).map(<[ServerId]>::to_vec) {
+            let read = move |c: &Controller| {
+                Vec::from_iter(
+                    some.into_iter()
+                        .filter_map(|id| Some((id, c.check_status(id)?))),
+                )
+            };
+            all.extend(self.driver.ask(read).await.unwrap_or_default());
+        }
+        all
+    }
+
     /// Takes a snapshot of the controller. Fails if the driver has stopped.
     pub(crate) async fn controller_status(
         &self,
@@ -224,6 +248,7 @@ pub(crate) struct ControllerStatus {
     pub(crate) unreachable: BTreeSet<NodeId>,
     pub(crate) handing_over_to: Option<NodeId>,
     pub(crate) reports: BTreeMap<NodeId, NodeReport>,
+    /// Filled in by [`Context::check_statuses`] where it is needed.
     pub(crate) checks: BTreeMap<ServerId, (String, String)>,
     pub(crate) overlay: Overlay,
     pub(crate) successor: Option<NodeId>,
@@ -267,11 +292,7 @@ impl ControllerStatus {
                 .keys()
                 .filter_map(|id| Some((*id, c.report_of(*id)?.clone())))
                 .collect(),
-            checks: facts
-                .server_ids
-                .values()
-                .filter_map(|id| Some((*id, c.check_status(*id)?)))
-                .collect(),
+            checks: BTreeMap::new(),
             successor: c.best_successor(),
             direct: ReportedCounts::of(c),
         }

@@ -240,6 +240,7 @@ fn a_short_page_has_sessions_of_every_node() {
 fn node_2_reports(why_not: &str) -> BTreeMap<NodeId, NodeReport> {
     let mut report = NodeReport {
         why_not: why_not.into(),
+        obstacle: ha_core::control::controller::ObstacleKind::of_older_text(why_not),
         ..NodeReport::default()
     };
     report.direct.unsupported = "it uses packet mode".into();

@@ -37,6 +37,9 @@ const LEADER_REPLY_MAX: usize = 64 << 20;
 const LEADER_WITHIN: Duration = Duration::from_secs(60);
 /// How long to wait for the leader's status before answering from this node's data.
 const STATUS_WITHIN: Duration = Duration::from_secs(1);
+/// How long a status request waits for a handover. A forwarding node waits a little longer.
+const HANDOVER_WITHIN: Duration = Duration::from_millis(800);
+const HANDOVER_POLL: Duration = Duration::from_millis(20);
 /// Largest reply, in bytes, and timeout when querying every member. `ha-cli` waits longer.
 const MEMBER_REPLY_MAX: usize = 16 << 20;
 const MEMBER_WITHIN: Duration = Duration::from_secs(4);
@@ -215,8 +218,33 @@ impl ControlService {
 
 /// The handlers of the `custom` rows in `methods`.
 impl ControlService {
-    /// Falls back to this node's data if there is no leader or it does not reply.
+    /// Waits for a handover to finish, because the status would show an outage in the meantime.
     pub(super) async fn best_status(
+        &self,
+        origin: &Origin,
+        r: pb::StatusRequest,
+    ) -> RpcResult<pb::StatusReply> {
+        let (cx, clock) = (&self.api.cx, &self.api.cx.env.clock);
+        let deadline = clock.now() + HANDOVER_WITHIN;
+        let last_handover = async || {
+            let now = clock.now();
+            cx.driver.ask(move |c| c.last_handover(now)).await.flatten()
+        };
+        loop {
+            let before = last_handover().await;
+            if before.is_some_and(|(_, lasts)| lasts) && clock.now() < deadline {
+                clock.sleep(HANDOVER_POLL).await;
+                continue;
+            }
+            let reply = self.current_status(origin, r).await;
+            if clock.now() >= deadline || last_handover().await == before {
+                return reply;
+            }
+        }
+    }
+
+    /// Falls back to this node's data if there is no leader or it does not reply.
+    async fn current_status(
         &self,
         origin: &Origin,
         r: pb::StatusRequest,

@@ -54,7 +54,12 @@ pub(crate) async fn handle_meet(
         }
         _ => return Err(nodes_only()),
     };
-    let removed = facts.trust.removed.contains_key(&caller);
+    // A quorum does not yield to the recovery of a node that it has removed.
+    let former_id = NodeId::from_slice(&r.recovered_from);
+    let was_removed = former_id.is_some_and(|id| facts.trust.removed.contains_key(&id))
+        && r.generation > cluster_lineage(cx).generation;
+    let removed =
+        facts.trust.removed.contains_key(&caller) || (was_removed && !is_cut_off(cx).await);
     let known = cluster_lineage(cx);
     let mut original = None;
     if !removed && NodeId::from_slice(&r.cluster) == Some(live.identity.cluster) {
@@ -213,6 +218,31 @@ pub(crate) async fn recheck_membership(cx: Arc<Context>) {
     }
 }
 
+/// Stops this node once a member confirms its removal. The leader stops replicating to a removed
+/// node, which would otherwise report a lost quorum for ever.
+pub(crate) async fn stop_if_removed(cx: Arc<Context>) {
+    loop {
+        cx.env.clock.rest(RECHECK_EVERY).await;
+        let (me, facts) = (cx.member.id, cx.consensus.facts());
+        if facts.members.contains_key(&me) && !is_cut_off(&cx).await {
+            continue;
+        }
+        let known = cluster_lineage(&cx);
+        let question = lineage::question(facts.cluster_id, &known);
+        let heard = lineage::ask(&cx.trust, &places(&facts, me), &question, START_WITHIN).await;
+        if let Some(why @ StaleReason::Removed { .. }) =
+            stale_reason(&known, &lineage::agents(heard))
+        {
+            cx.consensus.history().fence(why);
+        }
+    }
+}
+
+async fn is_cut_off(cx: &Context) -> bool {
+    let now = cx.env.clock.now();
+    cx.driver.ask(move |c| c.has_lost_quorum(now)).await != Some(false)
+}
+
 /// On the leader, tells members from before a recovery that they are superseded.
 pub(crate) async fn notify_former_members(cx: Arc<Context>) {
     loop {
@@ -221,14 +251,26 @@ pub(crate) async fn notify_former_members(cx: Arc<Context>) {
         if former.is_empty() || !cx.is_leader() {
             continue;
         }
-        let cluster = cx.consensus.facts().cluster_id;
-        let question = lineage::question(cluster, &cluster_lineage(&cx));
+        let facts = cx.consensus.facts();
+        let question = MeetRequest {
+            recovered_from: facts
+                .recovered_from()
+                .map_or_else(Vec::new, |id| id.0.as_bytes().to_vec()),
+            ..lineage::question(facts.cluster_id, &cluster_lineage(&cx))
+        };
         for (place, heard) in lineage::ask(&cx.trust, &former, &question, START_WITHIN).await {
             let ContactResult::Agent(id, met) = heard else {
                 continue;
             };
             let own = cluster_lineage(&cx);
-            if met.known.generation < own.generation {
+            if met.known.generation < own.generation && met.removed {
+                tracing::error!(node = %place.name, "split brain: the cluster was recovered from a node that had been removed, and its members still have quorum");
+                if facts.members.len() == 1 {
+                    cx.consensus
+                        .history()
+                        .fence(StaleReason::Removed { says: met.name });
+                }
+            } else if met.known.generation < own.generation {
                 tracing::warn!(node = %place.name, %id, generation = met.known.generation, "node from before the recovery told to stop; run `ha-agent rejoin` on it");
             } else if let Some(rival @ StaleReason::Rival { .. }) = stale_reason(&own, &[met]) {
                 tracing::error!(node = %place.name, "{rival}");

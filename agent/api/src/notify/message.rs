@@ -5,10 +5,11 @@ use crate::events::describe_event;
 use crate::outages::Outages;
 use ha_core::control::notify::{DeliveryAttempt, Outgoing, Route};
 use ha_core::control::outage::ConditionKind;
+use ha_core::model::check::ProbeOrigin;
 use ha_core::model::{NotifyChannel, Severity};
-use ha_core::state::Facts;
 use ha_core::state::events::{EventKind, EventRecord, Wording};
 use ha_core::state::notify::AuditHead;
+use ha_core::state::{Facts, placement};
 use ha_notify::{ConditionChange, Message, MessageEvent};
 use ha_trust::audit;
 
@@ -36,6 +37,12 @@ pub(super) fn for_attempt(
             }
             _ => describe_event(facts, what, Wording::Display),
         };
+        let mut summary = summary(facts, what);
+        if outgoing.is_during_drill && !is_audit_log {
+            for text in summary.iter_mut().chain([&mut text]) {
+                text.insert_str(0, "during a failover drill: ");
+            }
+        }
         if attempt.shortened
             && let Some((cut, _)) = text.char_indices().nth(SHORTENED_TO)
         {
@@ -61,6 +68,9 @@ pub(super) fn for_attempt(
             kind: what.kind().to_owned(),
             by: by.clone(),
             text,
+            summary,
+            is_cause: matches!(what, EventKind::HolderChanged { .. })
+                || what.condition(ConditionKind::NodeDown).is_some(),
             audit_line,
             condition: condition.map(|(key, has_ended)| ConditionChange { key, has_ended }),
         }
@@ -78,6 +88,28 @@ pub(super) fn for_attempt(
         ..empty(cx, facts, notify, &part)
     };
     (message, end)
+}
+
+/// Says in plain words what a failed check means. Servers on one node and port get the same words.
+fn summary(facts: &Facts, what: &EventKind) -> Option<String> {
+    let EventKind::ServerWentDown { server, why } = what else {
+        return None;
+    };
+    let (backend, name) = server.split_once('/')?;
+    let place = placement::of(facts, facts.server_id(backend, name)?)?;
+    let host = place.node.map_or(name, |node| &node.name);
+    let kind = &place.check()?.kind;
+    let port = place
+        .probe(ProbeOrigin::Holder)
+        .filter(|_| kind.has_a_port());
+    Some(match port.map(|probe| probe.port) {
+        Some(port) if why.is_connect_failure() => format!("{host} does not answer on port {port}"),
+        Some(port) => format!(
+            "{host} fails its {} check on port {port}",
+            kind.plain().name()
+        ),
+        None => format!("{host} fails its health check ({kind})"),
+    })
 }
 
 /// Marks a gap in the audit chain. The line is hashed and another node may repeat the attempt, so
@@ -101,6 +133,7 @@ fn gap(attempt: &DeliveryAttempt) -> Outgoing {
         },
         severity: Severity::Notice,
         condition: None,
+        is_during_drill: false,
     }
 }
 
@@ -114,6 +147,8 @@ pub(super) fn for_test(cx: &Context, facts: &Facts, notify: &NotifyChannel, by: 
         kind: "test".to_owned(),
         by,
         text: format!("test message for notification channel {}", notify.name),
+        summary: None,
+        is_cause: false,
         audit_line: None,
         condition: None,
     };

@@ -1,4 +1,4 @@
-//! The warnings in `ha-cli status`.
+//! The advisory conditions in `ha-cli status`, and the `warnings` that are derived from all conditions.
 
 use crate::context::quorum::{ControllerStatus, majority_needed};
 use ha_core::base::time::Timestamp;
@@ -36,47 +36,44 @@ pub(crate) fn condition_warnings(conditions: &[Condition]) -> Vec<String> {
     warnings.map(|c| c.text.clone()).collect()
 }
 
-/// The warnings that are not conditions.
-pub(crate) fn cluster_warnings(
+pub(crate) fn cluster_advisories(
     facts: &Facts,
     snapshot: &ControllerStatus,
     counters: &ProxyCounters,
     now: Timestamp,
-) -> Vec<String> {
-    let mut found = conflict_warnings(facts, now);
-    found.extend(flapping_warning(facts, now));
-    found.extend(schedule_warnings(facts));
-    if snapshot.raft.leader.is_none() {
-        let voters: BTreeSet<_> = snapshot.raft.voters.iter().flatten().collect();
-        found.push(format!("no leader: {}", majority_needed(voters.len())));
-    }
-    for n in &snapshot.fenced {
-        let name = facts.node_name(*n);
-        found.push(format!(
-            "{name} is fenced because its data is stale (snapshot reverted): stop its agent and run `ha-agent rejoin` on it"
-        ));
-    }
-    for n in &snapshot.has_lost_its_log {
-        let name = facts.node_name(*n);
-        found.push(format!(
-            "{name} has lost Raft log entries that it acknowledged (disk reverted or replaced): stop its agent and run `ha-agent rejoin` on it"
-        ));
-    }
-    let backups = snapshot.reports.iter().map(|(n, r)| (n, &r.backup));
-    let unwritten = snapshot.reports.iter().map(|(n, r)| (n, &r.unwritten));
-    for (node, text) in backups.chain(unwritten).filter(|(_, t)| !t.is_empty()) {
-        found.push(format!("{}: {text}", facts.node_name(*node)));
-    }
-    for place in placement::all(facts) {
-        if let Some(node) = place.awaits() {
-            found.push(format!(
-                "server {} is on node {node}, which has not joined",
-                place.name()
-            ));
-        }
-    }
-    found.extend(dns_warnings(facts));
-    found.extend(recovery_warning(facts));
+) -> Vec<Condition> {
+    let voters: BTreeSet<_> = snapshot.raft.voters.iter().flatten().collect();
+    let no_leader = || format!("no leader: {}", majority_needed(voters.len()));
+    let unplaced = placement::all(facts).filter_map(|place| {
+        let (node, server) = (place.awaits()?, place.name());
+        Some(format!(
+            "server {server} is on node {node}, which has not joined"
+        ))
+    });
+    let topics: [(&str, Vec<String>); 8] = [
+        ("conflict", conflict_warnings(facts, now)),
+        ("flapping", Vec::from_iter(flapping_warning(facts, now))),
+        ("schedule", schedule_warnings(facts).collect()),
+        (
+            "leader",
+            Vec::from_iter(snapshot.raft.leader.is_none().then(no_leader)),
+        ),
+        ("server", unplaced.collect()),
+        ("dns", dns_warnings(facts).collect()),
+        ("recovery", Vec::from_iter(recovery_warning(facts))),
+        ("clients", counter_warnings(counters)),
+    ];
+    let advisories = |(topic, texts): (&'static str, Vec<String>)| {
+        texts
+            .into_iter()
+            .map(move |text| Condition::advisory(topic, text))
+    };
+    topics.into_iter().flat_map(advisories).collect()
+}
+
+/// Warns of clients that were refused or served without their sticky session.
+fn counter_warnings(counters: &ProxyCounters) -> Vec<String> {
+    let mut found = Vec::new();
     if counters.bindings_uncommitted > 0 {
         found.push(format!(
             "{} sessions were forwarded before their sticky session was committed: check for slow disks",

@@ -16,6 +16,8 @@ use std::net::{IpAddr, SocketAddr};
 use toml::Spanned;
 
 const KEY: &str = "frontend.forward";
+/// Each takes 4096 elements of an nftables map on every node.
+const DIRECT_BACKENDS_MAX: usize = 256;
 const NO_HEADER: &str =
     "direct mode does not change the data, and the servers see the client's address anyway";
 const NO_COUNT: &str = "the VIP owner forwards packets without counting or queueing connections";
@@ -81,7 +83,13 @@ impl Checker<'_> {
         for (raw, f) in frontends.filter(|(_, f)| f.is_direct()) {
             self.direct_frontend(raw, f, config);
             notes.extend(ignored_in_frontend(raw, f));
+            let known = users.len();
             users.entry(&f.backend).or_default().push(f);
+            if known == DIRECT_BACKENDS_MAX && users.len() > known {
+                let found = format!("\"direct\" for more than {DIRECT_BACKENDS_MAX} backends");
+                let remedy = "use forward = \"proxy\", or let frontends share a backend";
+                self.problem(start(&raw.name), KEY, found, remedy);
+            }
         }
         for (raw, backend) in raw_backends.iter().zip(&config.backends) {
             let Some(direct) = users.remove(backend.name.as_str()) else {

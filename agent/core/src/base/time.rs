@@ -102,6 +102,12 @@ pub fn format_duration(duration: Duration) -> String {
     }
 }
 
+/// The pause between two scans of `items` servers. Scanning after each of their events would cost
+/// quadratic time. Few servers need no pause, and 4096 get 16 ms.
+pub(crate) const fn scan_pause(items: usize) -> Duration {
+    Duration::from_millis(items as u64 / 256)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

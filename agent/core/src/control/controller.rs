@@ -16,6 +16,7 @@ mod campaign;
 mod check_quorum;
 mod checks;
 mod direct;
+mod disks;
 mod drains;
 mod event;
 mod handover;
@@ -38,6 +39,7 @@ use crate::base::id::{Epoch, NodeId, ServerId};
 use crate::base::time::{Instant, Timestamp};
 use crate::control::direct::Planner;
 use crate::control::lease::{LeaseGrants, LeaseRefusal};
+pub use crate::control::vip_check::{NEVER_OWNS_VIP, ObstacleKind};
 use crate::state::overlay::Overlay;
 use crate::state::{Facts, placement};
 pub use action::{Action, DropReason};
@@ -54,7 +56,6 @@ pub use handover::HandoverReason;
 use links::Links;
 pub use outages::Outages;
 use planned::PlanScheduler;
-pub use possible_owners::NEVER_OWNS_VIP;
 use server_timers::ServerTimers;
 pub use settings::{ACTIVATE_AFTER, ControllerSettings, LOG_STALL_MAX, STEADY_FOR, VOTERS_MAX};
 use std::collections::{BTreeMap, BTreeSet};
@@ -107,6 +108,8 @@ pub struct Controller {
     previous_leader: Option<NodeId>,
     /// The leader that last released the VIP, and its term, until a lease is granted again.
     released_by: Option<(NodeId, u64)>,
+    /// When this node last began a handover or learned of one, and the term that it ended.
+    moved_at: Option<(Instant, u64)>,
     voters: Voters,
     /// When this leader first saw the joint membership, or last tried to settle it.
     joint_since: Option<Instant>,
@@ -163,6 +166,7 @@ impl Controller {
             silent: BTreeSet::new(),
             previous_leader: None,
             released_by: None,
+            moved_at: None,
             voters: Voters::default(),
             joint_since: None,
             preferred_since: None,
@@ -192,7 +196,15 @@ impl Controller {
                     self.on_server_report(now, from, &report, &mut actions);
                     // A node that has just started refuses votes for one failover timeout. Handing
                     // the VIP to it would cause that much downtime.
-                    if result == Err(LeaseRefusal::JustStarted) {
+                    let is_starting = result == Err(LeaseRefusal::JustStarted);
+                    if is_starting
+                        || self
+                            .report_of(from)
+                            .is_none_or(|r| r.direct != report.direct)
+                    {
+                        self.direct.note_evidence();
+                    }
+                    if is_starting {
                         self.reports.remove(&from);
                     } else {
                         self.reports.insert(from, report);
@@ -211,6 +223,7 @@ impl Controller {
             }
             Event::Released { by, term } => {
                 self.released_by = Some((by, term));
+                self.moved_at = Some((now, term));
                 return actions;
             }
             Event::Promised { to } => {
@@ -248,6 +261,9 @@ impl Controller {
             Event::ConnectWorked(server) => self.checks.on_connect_worked(server),
             Event::Own(report) => {
                 self.on_server_report(now, self.settings.me, &report, &mut actions);
+                if self.own.direct != report.direct {
+                    self.direct.note_evidence();
+                }
                 self.own = report;
             }
             Event::Sessions(counts) => self.drains.on_sessions(counts),
@@ -507,6 +523,10 @@ impl Controller {
             }
             return;
         }
+        if self.lacks_write_quorum() {
+            // The stall counts from when enough disks work again.
+            self.log_moved = now;
+        }
         self.check_quorum(now, actions);
         self.send_lease(now, actions);
         self.reconcile_ownership(now, actions);
@@ -556,6 +576,7 @@ impl Controller {
         if self.unreachable_nodes().eq(self.silent.iter().copied()) {
             return None;
         }
+        self.direct.note_evidence();
         let silent = self.unreachable_nodes().collect();
         Some(std::mem::replace(&mut self.silent, silent))
     }
@@ -589,6 +610,7 @@ impl Controller {
         self.quorum_check.is_paused() || (!self.hold.is_released() && !self.log_is_stuck(now))
     }
 
+    /// Whether the log has stalled for so long that another leader should try.
     fn log_is_stuck(&self, now: Instant) -> bool {
         self.raft.committed < self.raft.last_log
             && now.saturating_since(self.log_moved) > self.settings.log_stall_max

@@ -42,6 +42,8 @@ pub struct DirectReport {
     /// Why clients fail on a local server although the rules are in effect. Empty before record
     /// version 3.
     pub faults: BTreeMap<ServerId, String>,
+    /// It has been installing a table for long. Its earlier rules are in effect meanwhile.
+    pub is_installing: bool,
 }
 
 /// Limit on the bytes of a text in a report or in the table.

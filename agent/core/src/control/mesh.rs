@@ -6,11 +6,13 @@
 //! ```
 
 use crate::base::id::NodeId;
-use crate::model::{ConsistencyCheck, Member, Mesh};
-use crate::state::events::{EventKind, EventLog};
+use crate::model::{ConsistencyCheck, Member, Mesh, Severity};
+use crate::state::Facts;
+use crate::state::events::condition::{ConditionKind, ConditionNote};
+use crate::state::events::rating::open_conditions;
+use crate::state::events::typed::TypedEvent;
 use crate::state::labels::with_label;
 use crate::state::trust::Digest;
-use crate::state::{Facts, stored_text};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -20,8 +22,6 @@ const ENTRIES_MAX: usize = 256;
 const TEXT_MAX: usize = 256;
 /// Limit on the events proposed at once, because one cause can break many paths.
 const EVENTS_MAX: usize = 16;
-/// Marks a recovery in an event. Leaders of all versions parse it, so it must never change.
-const RECOVERED: &str = stored_text::CHECK_RECOVERED.stored;
 
 /// A node's results of connectivity and consistency checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -132,8 +132,7 @@ pub fn mesh_problems<'a>(
                 continue;
             }
             let broken = broken.find(|w| w.port == at.port());
-            let (from, to) = (&from.name, facts.node_name(to));
-            let path = format!("{}: {from} to {to} at port {}", mesh.name, at.port());
+            let path = path_name(mesh, &from.name, &facts.node_name(to), at.port());
             found.insert(path, broken.map(|w| w.why.clone()));
         }
     }
@@ -189,30 +188,56 @@ pub fn consistency_problems<'a>(
     [(same.name.clone(), fault)].into()
 }
 
-/// The event texts for items that have failed or recovered since their last event of `kind`. A
-/// changed reason produces no event, because some reasons differ every time.
-pub fn new_events(events: &EventLog, kind: &str, found: &CheckProblems) -> Vec<String> {
-    let mut last_logged: BTreeMap<&str, &str> = BTreeMap::new();
-    for event in events.kept() {
-        let EventKind::Note { kind: k, text } = &event.what else {
-            continue;
+/// The events for the items that have failed, recovered or ceased to be checked. A changed reason
+/// produces no event, because some reasons differ every time.
+pub fn new_events(facts: &Facts, kind: ConditionKind, found: &CheckProblems) -> Vec<TypedEvent> {
+    let mut open = open_conditions(facts);
+    open.retain(|(open, _), _| *open == kind);
+    let event = |subject: &str, has_ended, text: &str| {
+        let note = ConditionNote {
+            kind,
+            subject,
+            severity: Severity::Warning,
+            has_ended,
+            text,
         };
-        if k == kind {
-            let parts = text.match_indices(": ");
-            let mut parts = parts.map(|(at, _)| (&text[..at], &text[at + 2..]));
-            if let Some((name, reported)) = parts.find(|(name, _)| found.contains_key(*name)) {
-                last_logged.insert(name, reported);
-            }
+        note.to_event()
+    };
+    let mut new = Vec::new();
+    for (name, fault) in found {
+        if open.remove(&(kind, name.clone())).is_some() != fault.is_some() {
+            new.push(event(
+                name,
+                fault.is_none(),
+                fault.as_deref().unwrap_or("recovered"),
+            ));
         }
     }
-    let new = found.iter().filter_map(|(name, fault)| {
-        let was_failing = last_logged
-            .get(name.as_str())
-            .is_some_and(|last| *last != RECOVERED);
-        let is_new = was_failing != fault.is_some();
-        is_new.then(|| format!("{name}: {}", fault.as_deref().unwrap_or(RECOVERED)))
-    });
-    new.take(EVENTS_MAX).collect()
+    // The other open items have no result at present.
+    if !open.is_empty() {
+        let checked = subjects(facts);
+        let gone = open.keys().filter(|(_, name)| !checked.contains(name));
+        new.extend(gone.map(|(_, name)| event(name, true, "no longer checked")));
+    }
+    new.truncate(EVENTS_MAX);
+    new
+}
+
+/// The names of all paths and consistency checks, including those of nodes in maintenance.
+fn subjects(facts: &Facts) -> BTreeSet<String> {
+    let mut all: BTreeSet<String> = facts.config.sames.iter().map(|s| s.name.clone()).collect();
+    for mesh in &facts.config.meshes {
+        let nodes = with_label(facts, &mesh.label);
+        for ((from, _), (to, _)) in nodes.iter().flat_map(|a| nodes.iter().map(move |b| (a, b))) {
+            let ports = mesh.ports.iter();
+            all.extend(ports.map(|port| path_name(mesh, &from.name, &to.name, *port)));
+        }
+    }
+    all
+}
+
+fn path_name(mesh: &Mesh, from: &str, to: &str, port: u16) -> String {
+    format!("{}: {from} to {to} at port {port}", mesh.name)
 }
 
 #[cfg(test)]

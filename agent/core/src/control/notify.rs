@@ -20,9 +20,11 @@ mod outbox;
 
 use crate::base::id::NodeId;
 use crate::base::time::{Instant, Timestamp};
+use crate::control::outage::{Condition, ConditionKind};
 use crate::model::{NotifyChannel, Severity};
 use crate::state::Facts;
 use crate::state::events::rating::Rated;
+use crate::state::events::typed::TypedEvent;
 use crate::state::events::{EventKind, EventRecord};
 use crate::state::notify::{AuditHead, Lane, LaneKey, NotifyStep};
 use channel::{ChannelState, Hold, Verdict};
@@ -37,8 +39,6 @@ pub const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the leader waits for the claim of a node that is reachable. A mail server may take ten
 /// minutes to accept a message.
 pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(16 * 60);
-/// The kind of the note that records a dropped message.
-pub const DROPPED_EVENT: &str = "notify-dropped";
 
 pub struct NotifyContext<'a> {
     pub now: Instant,
@@ -105,6 +105,7 @@ pub struct Outgoing {
     pub severity: Severity,
     /// The condition as `KIND/SUBJECT`, and whether the event ends it.
     pub condition: Option<(String, bool)>,
+    pub is_during_drill: bool,
 }
 
 impl Outgoing {
@@ -113,7 +114,8 @@ impl Outgoing {
         Outgoing {
             event: rated.event.clone(),
             severity: rated.severity,
-            condition: condition.map(|c| (format!("{}/{}", c.name, c.subject), c.has_ended)),
+            condition: condition.map(|c| (format!("{}/{}", c.kind.word(), c.subject), c.has_ended)),
+            is_during_drill: rated.is_during_drill,
         }
     }
 }
@@ -205,21 +207,24 @@ impl Notifier {
                 let retries = queues.deferred.step(notify, m.now);
                 steps.extend(retries.into_iter().map(NotifyAction::Send));
             }
-            for (lane, state) in Lane::ALL.into_iter().zip(&mut queues.lanes) {
-                let view = LaneView::of(notify, lane, m);
-                steps.extend(view.and_then(|view| state.step(&view, hold)));
+            let [urgent, usual] = &mut queues.lanes;
+            if let Some(view) = LaneView::of(notify, Lane::Urgent, m) {
+                let waits = usual.could_arrive_after(&view);
+                steps.extend(urgent.step(&view, if waits { Hold::Everything } else { hold }));
             }
+            let view = LaneView::of(notify, Lane::Usual, m);
+            steps.extend(view.and_then(|view| usual.step(&view, hold)));
         }
         steps
     }
 
     /// Queues a note that cannot go through the event log, for each channel that wants it.
-    pub fn send_directly(&mut self, what: EventKind, m: &NotifyContext<'_>) {
+    pub fn send_directly(&mut self, what: TypedEvent, m: &NotifyContext<'_>) {
         let event = EventRecord {
             seq: 0,
             at: m.wall,
             by: String::new(),
-            what,
+            what: EventKind::Typed(what),
         };
         let rated = Rated::alone(&event);
         // A line that only one node knows would break the hash chain of the audit log.
@@ -231,18 +236,21 @@ impl Notifier {
         }
     }
 
-    /// Records the result of an attempt. If the message is dropped, returns the text that says so.
+    /// Records the result of an attempt. If the message is dropped, returns the event that says so.
     pub fn ended(
         &mut self,
         attempt: &DeliveryAttempt,
         outcome: Result<Receipt, Failure>,
         m: &NotifyContext<'_>,
-    ) -> Option<String> {
+    ) -> Option<TypedEvent> {
         let name = &attempt.key.0;
         let notify = m.facts.config.notifies.iter().find(|n| n.name == *name)?;
         let queues = self.0.get_mut(name)?;
         match queues.ended(notify, attempt, outcome, m)? {
-            Verdict::Dropped(text) => Some(text),
+            Verdict::Dropped(text) => {
+                let channel = name.clone();
+                Some(TypedEvent::Dropped { channel, text })
+            }
             _ => None,
         }
     }
@@ -302,20 +310,28 @@ impl Notifier {
         }
     }
 
-    /// Warnings about channels that lose messages or have failed more than once in a row.
-    pub fn warnings(&self) -> Vec<String> {
-        let warning = |(name, queues): (&String, &Queues)| {
-            match queues.backoffs().find(|b| b.times > 1) {
-            Some(failed) => Some(format!(
-                "notification channel {name} has been failing since {} ({}): delivery is retried automatically; run `ha-cli notify test {name}` to retry now",
-                failed.since, failed.why
-            )),
-            None => queues.channel.problem.as_ref().map(|problem| {
-                format!("notification channel {name}: {problem}; correct this, then run `ha-cli notify test {name}`")
-            }),
-        }
+    /// The channels that lose messages or have failed more than once in a row.
+    pub fn conditions(&self) -> Vec<Condition> {
+        let condition = |(name, queues): (&String, &Queues)| {
+            let test = format!("`ha-cli notify test {name}`");
+            let text = match queues.backoffs().find(|b| b.times > 1) {
+                Some(failed) => format!(
+                    "notification channel {name} has been failing since {} ({}): delivery is retried automatically; run {test} to retry now",
+                    failed.since, failed.why
+                ),
+                None => {
+                    let problem = queues.channel.problem.as_ref()?;
+                    format!("notification channel {name}: {problem}; correct this, then run {test}")
+                }
+            };
+            Some(Condition::new(
+                ConditionKind::ChannelFailed,
+                name,
+                Severity::Warning,
+                text,
+            ))
         };
-        self.0.iter().filter_map(warning).collect()
+        self.0.iter().filter_map(condition).collect()
     }
 }
 

@@ -9,20 +9,21 @@
 
 mod direct;
 pub mod log;
+mod nodes;
 mod tracker;
 
 pub use crate::state::events::condition::ConditionKind;
 pub use direct::direct_problem;
+pub use nodes::node_conditions;
 pub use tracker::{Change, Tracker};
 
 use crate::base::id::NodeId;
 use crate::base::time::Timestamp;
 use crate::control::controller::{FaultTolerance, NodeReport};
 use crate::control::hooks::is_written_on;
-use crate::control::vip_probe::{VipVerdict, is_about_routes};
+use crate::control::vip_probe::VipVerdict;
 use crate::model::{AdminState, Group, GroupMember, Severity};
 use crate::routing::view::{BackendView, ClientKind, Routes};
-use crate::state::events::condition::ConditionNote;
 use crate::state::events::rating::has_frontend;
 use crate::state::events::{EventKind, EventTarget};
 use crate::state::overlay::Overlay;
@@ -35,11 +36,14 @@ use std::time::Duration;
 /// How long a node that has left maintenance may take to get its vote back.
 const VOTE_RETURNS_WITHIN: Duration = Duration::from_secs(30);
 
+/// The subject of a `vip-unreachable` that the owner finds in its own routes, without a standby.
+const ROUTES: &str = "routes";
+
 /// A current fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
     pub kind: ConditionKind,
-    /// A node, backend, server or hook; empty for the cluster.
+    /// A node, backend, server, hook, channel or topic; empty for the cluster.
     pub subject: String,
     /// Critical if clients are not served, a notice if the condition is planned.
     pub severity: Severity,
@@ -48,13 +52,17 @@ pub struct Condition {
 }
 
 impl Condition {
-    fn new(kind: ConditionKind, subject: &str, severity: Severity, text: String) -> Condition {
+    pub fn new(kind: ConditionKind, subject: &str, severity: Severity, text: String) -> Condition {
         Condition {
             kind,
             subject: subject.to_owned(),
             severity,
             text,
         }
+    }
+
+    pub fn advisory(topic: &str, text: String) -> Condition {
+        Condition::new(ConditionKind::Advisory, topic, Severity::Warning, text)
     }
 
     /// The only condition of a node without quorum, whose other knowledge is stale. `explanation`
@@ -165,6 +173,10 @@ impl Observation<'_> {
     }
 
     fn vip_unreachable(&self) -> Option<Condition> {
+        let subject = match self.probe {
+            VipVerdict::Doubtful(f) | VipVerdict::Unreachable(f) if f.is_about_routes() => ROUTES,
+            _ => "",
+        };
         let (severity, text) = match self.probe {
             VipVerdict::Unknown | VipVerdict::Reachable => return None,
             VipVerdict::Unobserved => self.announced_probe_fault()?,
@@ -173,7 +185,7 @@ impl Observation<'_> {
         };
         Some(Condition::new(
             ConditionKind::VipUnreachable,
-            "",
+            subject,
             severity,
             text,
         ))
@@ -182,11 +194,10 @@ impl Observation<'_> {
     /// The announced fault whose end only a standby can confirm.
     fn announced_probe_fault(&self) -> Option<(Severity, String)> {
         let events = self.facts.events.kept();
-        let notes = events.filter_map(|event| ConditionNote::of(&event.what));
-        let notes = notes.filter(|note| note.kind == ConditionKind::VipUnreachable);
-        let note = notes.last()?;
+        let notes = events.filter_map(|event| event.what.condition(ConditionKind::VipUnreachable));
+        let note = notes.filter(|note| note.subject != ROUTES).last()?;
         let has_vips = !self.facts.config.virtual_ips.is_empty();
-        (has_vips && !note.has_ended && !is_about_routes(note.text)).then(|| {
+        (has_vips && !note.has_ended).then(|| {
             let text = format!("no standby has confirmed a repair since: {}", note.text);
             (note.severity, text)
         })
@@ -247,7 +258,9 @@ impl Observation<'_> {
     }
 
     fn nodes_ineligible(&self) -> impl Iterator<Item = Condition> {
-        self.obstacles().map(|(node, why)| {
+        // A node that cannot write has a `disk-fault` for that.
+        let can_write = |(node, _): &(NodeId, &str)| !self.reports[node].cannot_write;
+        self.obstacles().filter(can_write).map(|(node, why)| {
             let name = self.facts.node_name(node);
             let text = format!("{name} cannot own the VIP: {why}");
             let severity = warning_unless(self.in_maintenance(node));

@@ -1,16 +1,40 @@
 //! Schedules the checks that the virtual IPs follow on this node, and derives its eligibility.
-//!
-//! The result travels as the `why_not` text of the node's report. The leader interprets it through
-//! [`VipCheckState::of`] and may run another release, so the prefixes must not change.
 
 use crate::base::time::Instant;
 use crate::model::check::{CheckResult, CheckRun, Probe};
 use crate::model::{Check, InitState, OnAllDown, VirtualIp};
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+/// The `why_not` of a server with `vip = "none"`. Releases before 0.4.0 compare this text.
+pub const NEVER_OWNS_VIP: &str = "it has vip = \"none\"";
+
+/// Why a node is ineligible, as far as that affects the choice of the VIP owner.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub enum ObstacleKind {
+    /// Also if the node is eligible.
+    #[default]
+    Other,
+    /// The node is ineligible by design, which is no fault.
+    NeverOwnsVip,
+    Check(VipCheckState),
+}
+
+impl ObstacleKind {
+    /// Decodes the `why_not` of record versions 1 and 2, which have no field for the kind.
+    pub fn of_older_text(why_not: &str) -> ObstacleKind {
+        let mut states = VipCheckState::ALL.into_iter();
+        match states.find(|state| why_not.starts_with(state.prefix())) {
+            Some(state) => ObstacleKind::Check(state),
+            None if why_not == NEVER_OWNS_VIP => ObstacleKind::NeverOwnsVip,
+            None => ObstacleKind::Other,
+        }
+    }
+}
+
 /// Why the checks make a node ineligible, from the weakest reason to the strongest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum VipCheckState {
     /// The node owns the virtual IPs only if no other node can.
     Failing,
@@ -23,6 +47,9 @@ pub enum VipCheckState {
 }
 
 impl VipCheckState {
+    const ALL: [Self; 4] = [Self::Failing, Self::Impaired, Self::Pending, Self::Barred];
+
+    /// How `why_not` begins. Releases before 0.4.0 recognise the state by it, so it must not change.
     const fn prefix(self) -> &'static str {
         match self {
             VipCheckState::Failing => "the check of virtual IP ",
@@ -31,22 +58,26 @@ impl VipCheckState {
             VipCheckState::Barred => "the required check of virtual IP ",
         }
     }
-
-    /// Reads the state from the `why_not` of a report.
-    pub fn of(why_not: &str) -> Option<VipCheckState> {
-        let states = [Self::Failing, Self::Impaired, Self::Pending, Self::Barred];
-        states.into_iter().find(|s| why_not.starts_with(s.prefix()))
-    }
 }
 
-/// The `why_not` of a node, given [`VipChecks::obstacle`] and any `other` obstacle.
-pub fn why_not(check: Option<String>, other: Option<String>) -> Option<String> {
+/// The state of the checks that make a node ineligible, and the text for its `why_not`.
+pub type CheckObstacle = (VipCheckState, String);
+
+/// Why a node is ineligible, given [`VipChecks::obstacle`] and any `other` obstacle.
+pub fn why_not(
+    check: Option<CheckObstacle>,
+    other: Option<String>,
+) -> Option<(ObstacleKind, String)> {
     match (check, other) {
-        (Some(check), Some(other)) if VipCheckState::of(&check) == Some(VipCheckState::Failing) => {
-            let prefix = VipCheckState::Impaired.prefix();
-            Some(format!("{prefix}{check}; {other}"))
+        (Some((VipCheckState::Failing, check)), Some(other)) => {
+            let state = VipCheckState::Impaired;
+            Some((
+                ObstacleKind::Check(state),
+                format!("{}{check}; {other}", state.prefix()),
+            ))
         }
-        (check, other) => check.or(other),
+        (Some((state, check)), _) => Some((ObstacleKind::Check(state), check)),
+        (None, other) => Some((ObstacleKind::Other, other?)),
     }
 }
 
@@ -115,7 +146,7 @@ impl VipChecks {
 
     /// Why the checks make this node ineligible, if they do. The VIP owner stays eligible until a
     /// new check has a result, so that a configuration change does not move the address.
-    pub fn obstacle(&self, is_owner: bool) -> Option<String> {
+    pub fn obstacle(&self, is_owner: bool) -> Option<CheckObstacle> {
         let down = self.0.iter().filter(|(_, t)| !t.run.health().is_up());
         let reasons = down.filter_map(|(name, tracked)| {
             let Some(failure) = &tracked.failure else {
@@ -130,7 +161,7 @@ impl VipChecks {
             Some((state, format!("{name} ({kind}) fails: {failure}")))
         });
         let (state, text) = reasons.max_by_key(|(state, _)| *state)?;
-        Some(format!("{}{text}", state.prefix()))
+        Some((state, format!("{}{text}", state.prefix())))
     }
 }
 
@@ -157,8 +188,12 @@ mod tests {
     }
 
     fn state(checks: &VipChecks, is_owner: bool) -> Option<VipCheckState> {
-        let why_not = checks.obstacle(is_owner)?;
-        Some(VipCheckState::of(&why_not).unwrap())
+        let (state, why_not) = checks.obstacle(is_owner)?;
+        assert_eq!(
+            ObstacleKind::of_older_text(&why_not),
+            ObstacleKind::Check(state)
+        );
+        Some(state)
     }
 
     #[test]

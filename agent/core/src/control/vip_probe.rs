@@ -50,6 +50,8 @@ pub const GREETING: &[u8; 16] = b"\0ha-agent owner\x01";
 pub const PADDING: [usize; 2] = [8192, 9216];
 /// The timeout of each step of a probe. It allows one retransmission of the SYN.
 pub const STEP_TIMEOUT: Duration = Duration::from_millis(1250);
+/// Shorter than a standby takes to report a failure, so that such a client came after the fault.
+pub const SERVED_FOR: Duration = Duration::from_millis(1500);
 /// A node tracks and reports only this many failures, those with the lowest addresses and ports.
 const FAILURES_MAX: usize = 12;
 /// Limit on the addresses in a report.
@@ -77,11 +79,6 @@ impl ClientPath {
 
 fn network_of(client: IpAddr) -> Network {
     Network::of(client, if client.is_ipv4() { 24 } else { 64 })
-}
-
-/// Whether the message of a [`VipFault`] is about the owner's routes, which no standby checks.
-pub fn is_about_routes(message: &str) -> bool {
-    message.contains(ProbeFault::NoReturnRoute.symptom())
 }
 
 /// How a probe failed.
@@ -114,6 +111,11 @@ impl ProbeFault {
     /// Whether a standby's own fault looks the same as the owner's.
     pub const fn is_ambiguous(self) -> bool {
         matches!(self, Self::NoRoute | Self::LargePackets)
+    }
+
+    /// Whether a client that connects disproves this fault of the owner.
+    pub const fn prevents_handshake(self) -> bool {
+        matches!(self, Self::Refused | Self::NoAnswer | Self::NoRoute)
     }
 
     const fn symptom(self) -> &'static str {
@@ -193,6 +195,10 @@ pub struct VipObservation {
     pub gave_up: bool,
     /// The node's proxy has more connections waiting than it can accept.
     pub overloaded: bool,
+    /// The node was the first to give up, only on the standbys' word, and had clients until then.
+    pub wants_vip_back: bool,
+    /// The proxied ports on which a client other than a member has connected within [`SERVED_FOR`].
+    pub served: Vec<SocketAddr>,
 }
 
 impl VipObservation {
@@ -201,6 +207,7 @@ impl VipObservation {
     pub fn bounded(mut self) -> Self {
         self.failures.truncate(FAILURES_MAX);
         self.clients.truncate(CLIENTS_MAX);
+        self.served.truncate(ADDRESSES_MAX);
         while self.watched.len() > ADDRESSES_MAX {
             self.watched.pop_last();
         }
@@ -233,6 +240,14 @@ pub struct VipFault {
     pub failures: Vec<ProbeFailure>,
     /// No node reaches these ports, so the owner is the likely cause.
     pub is_unanimous: bool,
+}
+
+impl VipFault {
+    /// Whether the fault is in the owner's routes, which no standby checks.
+    pub fn is_about_routes(&self) -> bool {
+        let mut faults = self.failures.iter().map(|failure| failure.fault);
+        faults.any(|fault| fault == ProbeFault::NoReturnRoute)
+    }
 }
 
 impl fmt::Display for VipFault {

@@ -13,8 +13,14 @@ use std::time::Duration;
 /// Further lines are only counted.
 const CHANGES_MAX: usize = 200;
 
-/// Returns the changes from `old` to `new`.
+/// Returns the changes from `old` to `new`, with credentials hidden.
 pub fn changes(old: &ClusterConfig, new: &ClusterConfig) -> Vec<String> {
+    let mut redactor = secrets::Redactor::default();
+    unredacted_changes(&redactor.config(old), &redactor.config(new))
+}
+
+/// The changes as the audit log has them before record version 3.
+pub fn unredacted_changes(old: &ClusterConfig, new: &ClusterConfig) -> Vec<String> {
     // The first configuration has no earlier cluster settings to compare with.
     let is_first = *old == ClusterConfig::default();
     let mut lines: Vec<String> = of_cluster(old, new)

@@ -193,10 +193,10 @@ impl Routes {
     }
 
     fn next(&self, facts: &Facts, overlay: &Overlay) -> Routes {
-        let shared = |made: BackendView| {
-            let mut before = self.backends.iter();
-            let same = before.find(|b| ***b == made).cloned();
-            same.unwrap_or_else(|| Arc::new(made))
+        let before: BTreeMap<&str, _> = self.backends.iter().map(|b| (&*b.name, b)).collect();
+        let shared = |made: BackendView| match before.get(made.name.as_str()) {
+            Some(same) if ***same == made => Arc::clone(same),
+            _ => Arc::new(made),
         };
         let backends = facts.config.backends.iter();
         let backends: Vec<Arc<BackendView>> = backends
@@ -431,12 +431,29 @@ impl BackendView {
     /// Server `i` or its substitute, whichever is `usable`. Both are usable if `i` is only suspect.
     /// The substitute is then preferred, unless it is suspect too.
     pub fn in_place_of(&self, i: usize, usable: impl Fn(usize) -> bool) -> Option<usize> {
+        let is_of = |s: &ServerView| s.substitute.is_some_and(|s| s.of == i && s.now);
+        self.own_or(i, usable, || self.servers.iter().position(is_of))
+    }
+
+    /// [`BackendView::in_place_of`] for many servers, without a search for each.
+    pub fn each_in_place(&self, usable: impl Fn(usize) -> bool) -> impl Fn(usize) -> Option<usize> {
+        let links = self.servers.iter().enumerate().rev();
+        let links = links.filter_map(|(j, s)| Some((s.substitute.filter(|s| s.now)?.of, j)));
+        let substitutes: BTreeMap<usize, usize> = links.collect();
+        move |i| self.own_or(i, &usable, || substitutes.get(&i).copied())
+    }
+
+    fn own_or(
+        &self,
+        i: usize,
+        usable: impl Fn(usize) -> bool,
+        substitute: impl FnOnce() -> Option<usize>,
+    ) -> Option<usize> {
         let own = Some(i).filter(|i| *i < self.servers.len() && usable(*i));
         if own.is_some_and(|i| !self.servers[i].suspect) {
             return own;
         }
-        let is_of = |s: &ServerView| s.substitute.is_some_and(|s| s.of == i && s.now);
-        let other = self.servers.iter().position(is_of).filter(|j| usable(*j));
+        let other = substitute().filter(|j| usable(*j));
         match (own, other) {
             (Some(own), Some(other)) if self.servers[other].suspect => Some(own),
             (own, other) => other.or(own),
@@ -449,7 +466,7 @@ impl BackendView {
         let usable = |i: usize| !excluded(i) && self.servers[i].accepts(ClientKind::New);
         (0..self.servers.len())
             .filter(|i| self.servers[*i].substitute.is_none())
-            .filter_map(|i| self.in_place_of(i, usable))
+            .filter_map(self.each_in_place(usable))
             .collect()
     }
 

@@ -12,6 +12,7 @@ use crate::base::version::{RecordVersion, VersionRange};
 use crate::model::check::{AgentCheckState, HealthReason};
 use crate::model::{AdminState, ClusterConfig, Member, StickyPolicy, Timing};
 use crate::state::direct::DirectTable;
+use crate::state::events::typed::TypedEvent;
 use crate::state::failover_report::FailoverTimeline;
 use crate::state::hooks::HookCommand;
 use crate::state::incidents::IncidentCommand;
@@ -230,6 +231,8 @@ pub enum Command {
         /// One line.
         text: String,
     },
+    /// Records a typed event. Build it with [`Facts::record`].
+    Record(TypedEvent),
     /// Schedules maintenance.
     Plan(MaintenancePlan),
     /// Cancels the target's next planned maintenance, or ends it if it has begun.
@@ -263,6 +266,7 @@ impl StampedCommand {
             | Command::AgentSaid { .. }
             | Command::Holder { .. }
             | Command::Note { .. }
+            | Command::Record(_)
             | Command::Incident(_)
             | Command::Tell { .. }
             | Command::Bind(_)

@@ -3,9 +3,11 @@
 pub mod condition;
 pub mod filter;
 mod kind;
+mod older_notes;
 pub mod rating;
 mod text;
 mod truncate;
+pub mod typed;
 
 pub use kind::{EventKind, EventTarget, TrustChange};
 pub use text::Wording;

@@ -172,10 +172,9 @@ pub fn in_backend<'a>(
 }
 
 pub fn of(facts: &Facts, id: ServerId) -> Option<Placement<'_>> {
-    let (backend, server) = facts.server_name(id)?;
-    let backend = facts.config.backends.iter().find(|b| b.name == backend)?;
-    let server = backend.servers.iter().find(|s| s.name == server)?;
-    Placement::of(facts, backend, server)
+    let (backend, server) = facts.position(id)?;
+    let backend = &facts.config.backends[backend];
+    Placement::of(facts, backend, &backend.servers[server])
 }
 
 /// The servers that run on a node.

@@ -52,6 +52,17 @@ impl Facts {
         self.recovery.as_ref().map_or(1, |r| r.generation)
     }
 
+    /// The id that the node which last recovered the cluster had before. It is the one id that the
+    /// recovery banned without keeping a former member, until other members rejoin.
+    pub fn recovered_from(&self) -> Option<NodeId> {
+        let recovery = self.recovery.as_ref()?;
+        let banned = self.trust.removed.iter();
+        let mut ids =
+            banned.filter(|(id, at)| **at == recovery.at && !recovery.former.contains_key(id));
+        let (id, _) = ids.next()?;
+        ids.next().is_none().then_some(*id)
+    }
+
     /// The members from before a recovery that are expected to rejoin, by name. A restore also
     /// lists the restored node's own predecessor as a former member, which is left out here.
     pub fn awaited_members(&self) -> BTreeMap<&str, (NodeId, &FormerMember)> {

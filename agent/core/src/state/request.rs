@@ -8,6 +8,7 @@
 //! ```
 
 use crate::base::time::{Instant, Timestamp};
+use crate::base::units::millis;
 use crate::state::command::{CommandResult, Rejection};
 use serde::Serialize;
 use std::collections::VecDeque;
@@ -91,6 +92,22 @@ impl ResponseCache {
     /// The retained responses, oldest first.
     pub fn kept(&self) -> impl ExactSizeIterator<Item = &CachedResponse> {
         self.kept.iter().map(|a| &**a)
+    }
+
+    /// The request for an attempt `at` that time, `age` after the first.
+    ///
+    /// After a fast clock is corrected, the last eviction seems to lie in the future, and
+    /// [`Self::lookup`] would reject every request that is a millisecond old. Such a request is
+    /// passed off as a first attempt if its response cannot have been evicted.
+    pub fn request(&self, id: RequestId, at: Timestamp, age: Duration) -> Request {
+        let asked = Timestamp(at.0.saturating_sub(millis(age)));
+        // Responses are evicted in order.
+        let has_older = || self.kept.iter().any(|a| a.at + SKEW < asked);
+        let is_retained = self.forgotten > at
+            && age < RESPONSE_RETENTION / 2
+            && (self.kept.len() < RESPONSES_MAX || has_older());
+        let asked = if is_retained { at } else { asked };
+        Request { id, asked }
     }
 
     /// The response to an earlier attempt, or a rejection if that may have been evicted. `None` for
@@ -265,6 +282,26 @@ mod tests {
             answers.lookup(again(99_999, now - 3000), Timestamp(now)),
             None,
             "a retry that began after all that is carried out"
+        );
+    }
+
+    #[test]
+    fn a_corrected_clock_blocks_no_request_and_repeats_none() {
+        let (now, minutes) = (Timestamp(1_000_000_000), |n: u64| {
+            Duration::from_secs(60 * n)
+        });
+        let mut answers = ResponseCache::default();
+        answers.remember(id(1), now + minutes(120), Ok(Outcome::Done));
+        answers.remember(id(2), now + minutes(131), Ok(Outcome::Configured(7)));
+        let lookup = |n, age| answers.lookup(answers.request(id(n), now, age), now);
+        assert_eq!(lookup(3, Duration::from_millis(5)), None);
+        assert_eq!(
+            lookup(2, Duration::from_secs(3)),
+            Some(Ok(Outcome::Configured(7)))
+        );
+        assert_eq!(
+            lookup(1, minutes(11)),
+            Some(Err(Rejection::AskedTooLongAgo))
         );
     }
 

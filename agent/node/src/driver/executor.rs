@@ -12,10 +12,12 @@ use ha_core::base::id::{NodeId, ServerId};
 use ha_core::control::controller::{Action, DropReason, Event};
 use ha_core::control::direct::{DirectProbe, DirectProbeError};
 use ha_core::control::lease::Lease;
+use ha_core::model::PortRange;
 use ha_core::model::VirtualIp;
 use ha_core::model::node_address;
 use ha_core::state::Facts;
 use ha_core::state::command::Command;
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -215,8 +217,10 @@ impl<R: Runtime> ActionExecutor<'_, R> {
 
     fn propose(&self, command: Command) {
         // Log events locally too: a node that is handing over may stop before they are committed.
-        if let Command::Note { text, .. } = &command {
-            tracing::info!("{text}");
+        match &command {
+            Command::Note { text, .. } => tracing::info!("{text}"),
+            Command::Record(event) => tracing::info!("{}", event.display()),
+            _ => {}
         }
         let (consensus, at) = (self.consensus.clone(), self.env.clock.wall());
         let task = async move {
@@ -248,17 +252,16 @@ pub fn configure_addresses(addresses: &dyn Addresses, facts: &Facts) {
         .filter(|v| own.iter().all(|o| o.virtual_ip != v.name))
         .cloned()
         .collect();
-    let intercepted: Vec<InterceptedPorts> = virtual_ips
-        .iter()
-        .map(|v| InterceptedPorts {
-            address: v.address,
-            ports: config
-                .frontends
-                .iter()
-                .filter(|f| f.virtual_ips.contains(&v.name) && !f.is_direct())
-                .flat_map(|f| f.listeners.clone())
-                .collect(),
-        })
-        .collect();
+    let mut ports: BTreeMap<&String, Vec<PortRange>> = BTreeMap::new();
+    for frontend in config.frontends.iter().filter(|f| !f.is_direct()) {
+        for name in &frontend.virtual_ips {
+            ports.entry(name).or_default().extend(&frontend.listeners);
+        }
+    }
+    let intercepted = virtual_ips.iter().map(|v| InterceptedPorts {
+        address: v.address,
+        ports: ports.get(&v.name).cloned().unwrap_or_default(),
+    });
+    let intercepted: Vec<InterceptedPorts> = intercepted.collect();
     addresses.configure(&virtual_ips, &intercepted);
 }

@@ -20,8 +20,10 @@ pub(super) const BATCH_MAX: usize = 4096;
 const BATCH_PAUSE: Duration = Duration::from_millis(1);
 /// Interval between checks of the links, the kernel's problem and expired sticky sessions.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A call that takes longer is a problem, so that no takeover waits for it.
+/// A call that takes longer is reported, so that no takeover waits for it.
 const SLOW_INSTALL: Duration = Duration::from_secs(2);
+/// A call that makes no progress for this long is a problem.
+const STALLED_INSTALL: Duration = Duration::from_secs(10);
 /// The pause after the first failure. It doubles with each further one.
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(2);
@@ -133,14 +135,22 @@ impl Installer<'_> {
         let Forwarder { kernel, clock, .. } = self.forwarder;
         self.is_new = false;
         let mut call = kernel.install(self.wanted.plan.clone(), sticky);
+        let (mut progress, mut moved_at) = (kernel.progress(), clock.now());
         let result = loop {
             if let Either::Left((result, _)) = select(&mut call, clock.sleep(SLOW_INSTALL)).await {
                 break result;
             }
+            if std::mem::replace(&mut progress, kernel.progress()) != progress {
+                moved_at = clock.now();
+            }
             // Direct mode may have begun during the call.
-            if self.was_used || uses_direct_mode(&(self.forwarder.read)().facts) {
+            if !self.was_used && !uses_direct_mode(&(self.forwarder.read)().facts) {
+                continue;
+            }
+            (self.forwarder.link).update_report(|report| report.is_installing = true);
+            if clock.now().saturating_since(moved_at) >= STALLED_INSTALL {
                 let problem = format!(
-                    "the kernel has not accepted the rules within {SLOW_INSTALL:?}: check whether the machine is overloaded"
+                    "the kernel has not accepted the rules within {STALLED_INSTALL:?}: check whether the machine is overloaded"
                 );
                 tracing::warn!("{problem}");
                 (self.forwarder.link).update_report(|report| report.problem = problem);
@@ -181,6 +191,7 @@ impl Installer<'_> {
         let links = has_rules.then(|| kernel.links());
         self.forwarder.link.update_report(|report| {
             report.problem = problem.unwrap_or_default();
+            report.is_installing = false;
             report.links = links.unwrap_or_default();
             if has_new_plan {
                 report.installed = wanted.plan.number;

@@ -284,7 +284,7 @@ async fn without_direct_frontends_the_task_removes_leftovers_and_then_sleeps() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_newest_plan_wins_and_a_slow_install_is_a_problem() {
+async fn the_newest_plan_wins_and_a_slow_install_keeps_only_a_standby_from_the_vip() {
     let lab = Lab::start(facts(1, Phase::Joining), 0);
     lab.kernel().install_time = Duration::from_secs(3);
     let changes = lab.link.subscribe();
@@ -296,10 +296,23 @@ async fn the_newest_plan_wins_and_a_slow_install_is_a_problem() {
     lab.kernel().install_time = Duration::ZERO;
     pass(30).await;
     assert!(changes.has_changed().unwrap());
-    assert!(lab.why_not().unwrap().contains("within 2s"));
+    assert!(lab.why_not().unwrap().contains("it is installing"));
+    lab.link.set_owner(true);
+    assert_eq!((&*lab.report().problem, lab.why_not()), ("", None));
+    lab.link.set_owner(false);
     pass(1000).await;
     assert_eq!(lab.kernel().installs, [(1, 0), (3, 0)]);
     assert_eq!((lab.report().installed, lab.why_not()), (3, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_install_without_progress_is_a_problem() {
+    let lab = Lab::start(facts(1, Phase::Joining), 0);
+    lab.kernel().install_time = Duration::from_secs(20);
+    pass(9900).await;
+    assert_eq!(lab.report().problem, "");
+    pass(200).await;
+    assert!(lab.report().problem.contains("within 10s"));
 }
 
 #[tokio::test(start_paused = true)]

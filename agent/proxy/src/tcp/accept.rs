@@ -267,6 +267,10 @@ fn admit_client(
         client: client.ip(),
     };
     shared.recent_clients.note(path, now);
+    // A program on this machine or on another member proves nothing about the clients' path.
+    if path.client != path.vip && !counted.view.routes.members.contains(&path.client) {
+        shared.recent_clients.note_port(local, now);
+    }
     let admitted = Admission {
         frontend: frontend.clone(),
         place,

@@ -14,6 +14,7 @@ use ha_core::state::command::{
     StampedCommand,
 };
 use ha_core::state::direct::DirectTable;
+use ha_core::state::events::typed::TypedEvent;
 use ha_core::state::failover_report::FailoverTimeline;
 use ha_core::state::hooks::HookCommand;
 use ha_core::state::incidents::IncidentCommand;
@@ -102,6 +103,7 @@ enums! {
         92 => Erased { up_to: u64 },
         [2] 28 => ForgetMember(node: NodeId),
         [2] 93 => Direct(table: Arc<DirectTable>),
+        [3] 94 => Record(event: TypedEvent),
     }
     HookCommand {
         0 => Begin { turn: u64, node: NodeId },

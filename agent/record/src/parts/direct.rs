@@ -37,6 +37,7 @@ structs! {
         links: Vec<Link>,
         connections: BTreeMap<ServerId, u32>,
         [3] faults: BTreeMap<ServerId, String>,
+        [3] is_installing: bool = false,
     }
 }
 

@@ -7,9 +7,11 @@ use ha_core::base::id::Epoch;
 use ha_core::base::time::Timestamp;
 use ha_core::base::version::{RecordVersion, VersionRange};
 use ha_core::model::check::HealthReason;
-use ha_core::model::{AdminState, Role};
+use ha_core::model::{AdminState, Role, Severity};
 use ha_core::state::Weight;
 use ha_core::state::command::DrainEnd;
+use ha_core::state::events::condition::{ConditionKind, ConditionNote};
+use ha_core::state::events::typed::{HandoverCause, TypedEvent};
 use ha_core::state::events::{EventKind, EventLog, EventRecord, EventTarget, TrustChange};
 use ha_core::state::trust::Access;
 use std::net::SocketAddr;
@@ -38,6 +40,7 @@ structs! {
         beside: bool,
     }
     EventRecord { seq: u64, at: Timestamp, by: String, what: EventKind }
+    ConditionNote { kind: ConditionKind, subject: String, severity: Severity, has_ended: bool, text: String }
 }
 
 enums! {
@@ -91,6 +94,35 @@ enums! {
         },
         62 => MaintenanceOver { target: EventTarget, why: String },
         63 => BackendWentDown { backend: String },
+        [3] 64 => Typed(event: TypedEvent),
+    }
+    TypedEvent {
+        0 => Condition(note: ConditionNote),
+        1 => Handover { from: String, to: String, cause: HandoverCause, reason: String },
+        2 => Stall { node: String, text: String },
+        3 => Dropped { channel: String, text: String },
+        4 => Drill { step: String },
+    }
+    HandoverCause { 0 => Requested, 1 => Planned, 2 => Fault }
+    ConditionKind {
+        0 => QuorumLost,
+        1 => VipDown,
+        2 => VipUnreachable,
+        3 => BackendDown,
+        4 => NodeDown,
+        5 => NodeIneligible,
+        6 => RedundancyLost,
+        7 => HookFailed,
+        8 => DirectFailed,
+        9 => ServerDown,
+        10 => MaintenanceLock,
+        11 => NodeStale,
+        12 => DiskFault,
+        13 => BackupFailed,
+        14 => ChannelFailed,
+        15 => Connectivity,
+        16 => Consistency,
+        17 => Advisory,
     }
     EventTarget { 0 => Node(name: String), 1 => Servers(names: Vec<String>) }
     TrustChange {

@@ -12,6 +12,7 @@ use ha_core::model::{AdminState, ClusterConfig, Member, StickyPolicy, Timing};
 use ha_core::state::command::DrainEnd;
 use ha_core::state::direct::DirectTable;
 use ha_core::state::events::EventLog;
+use ha_core::state::events::condition::OpenConditions;
 use ha_core::state::failover_report::FailoverReports;
 use ha_core::state::hooks::HookTurn;
 use ha_core::state::incidents::Incidents;
@@ -23,11 +24,20 @@ use ha_core::state::trust::TrustState;
 use ha_core::state::{
     AdminRecord, AdminSequence, ClusterState, ConfigVersion, DnsRecord, Erasure, Erasures, Facts,
     FormerMember, HealthRecord, HolderRecord, MaintenanceLock, MaintenancePlan, OverrideRecord,
-    PinRecord, PlanStep, PlannedMaintenance, Recovery, ServerOverrides, Weight, WeightRecord,
+    PinRecord, PlanStep, PlannedMaintenance, Recovery, ServerIndex, ServerOverrides, Weight,
+    WeightRecord,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+
+/// A cache, which takes no bytes.
+impl Codec for ServerIndex {
+    fn write(&self, _: &mut Encoder) {}
+    fn read(_: &mut Decoder<'_>) -> Result<Self, RecordError> {
+        Ok(ServerIndex::default())
+    }
+}
 
 structs! {
     ClusterState { clock: Timestamp, facts: Arc<Facts>, stick: StickIndex }
@@ -63,6 +73,8 @@ structs! {
         plans_made: u64,
         erasures: Arc<Erasures>,
         [2] direct: Arc<DirectTable>,
+        [3] open_conditions: Arc<OpenConditions>,
+        server_index: ServerIndex,
     }
     NodeLabels { labels: BTreeSet<String>, facts: BTreeMap<String, String> }
     HookTurn { turn: u64, node: NodeId, since: Timestamp, ended: Option<Timestamp>, failed: String, again: bool }

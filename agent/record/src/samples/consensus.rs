@@ -15,9 +15,11 @@ use crate::vote::{LogId, Vote};
 use ha_core::base::id::{Epoch, ServerId};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::RecordVersion;
+use ha_core::control::controller::ObstacleKind;
 use ha_core::control::controller::{NodeReport, Stalls};
 use ha_core::control::hooks::NodeDetails;
 use ha_core::control::lease::{Lease, LeaseRefusal};
+use ha_core::control::vip_check::VipCheckState;
 use ha_core::control::vip_probe::{ClientPath, ProbeFailure, ProbeFault, VipObservation};
 use ha_core::state::trust::Credentials;
 use model::hooks::{belongings, hook_said};
@@ -232,6 +234,8 @@ fn vip_observation(at: RecordVersion) -> VipObservation {
         }],
         gave_up: true,
         overloaded: false,
+        wants_vip_back: at >= RecordVersion(3),
+        served: Vec::from_iter((at >= RecordVersion(3)).then(|| ([10, 0, 0, 100], 515).into())),
     }
 }
 
@@ -242,7 +246,14 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
     };
     samples.message("lease", "lease", lease)?;
     samples.message("released", "released", Released)?;
+    let is_typed = samples.at >= RecordVersion(3);
     let report = NodeReport {
+        obstacle: match is_typed {
+            true => ObstacleKind::Check(VipCheckState::Barred),
+            false => ObstacleKind::Other,
+        },
+        disk: if is_typed { "its disk is full" } else { "" }.to_owned(),
+        cannot_write: is_typed,
         eligible: true,
         why_not: "its proxy".to_owned(),
         fence: "agent, nftables".to_owned(),

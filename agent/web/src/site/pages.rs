@@ -278,8 +278,7 @@ impl Pages {
         let version: u64 = wanted.parse().map_err(|_| unknown())?;
         let before = all.iter().map(|v| v.version).filter(|v| *v < version).max();
         let mut text = async |version| {
-            let request = ConfigHistoryRequest { version };
-            let reply = client.config_history(request).await?.into_inner();
+            let reply = caller.config_history(version).await?.into_inner();
             let found = reply.versions.into_iter().find(|v| v.version == version);
             found.ok_or_else(unknown)
         };
@@ -383,9 +382,7 @@ impl Pages {
             "failovers" => reply!(c.failovers(FailoversRequest {
                 number: number("number").unwrap_or(0).into(),
             })),
-            "configuration" => reply!(c.config_history(ConfigHistoryRequest {
-                version: number("version").unwrap_or(0).into(),
-            })),
+            "configuration" => reply!(caller.config_history(number("version").unwrap_or(0).into())),
             "authorities" => reply!(c.authorities(AuthoritiesRequest {})),
             "users" => reply!(c.users(UsersRequest {})),
             "tokens" => reply!(c.tokens(TokensRequest {})),

@@ -54,7 +54,10 @@ pub(super) fn health_problem(status: &StatusReply) -> Option<String> {
     if status.holder.is_empty() {
         return Some("no node owns the VIP".to_owned());
     }
-    if let Some(condition) = status.conditions.iter().find(|c| c.severity != "notice") {
+    // These kinds do not affect a failover.
+    let unrelated = ["advisory", "backup-failed", "notify-failed", "mesh", "same"];
+    let mut faults = status.conditions.iter().filter(|c| c.severity != "notice");
+    if let Some(condition) = faults.find(|c| !unrelated.contains(&c.kind.as_str())) {
         return Some(condition.text.clone());
     }
     for node in &status.nodes {

@@ -48,8 +48,7 @@ pub(super) fn next(status: &StatusReply, left: &mut Vec<String>, leader_last: bo
 
 /// Whether the server accepts clients. `ready --wait` is stricter and rejects `UP 2/3`.
 pub(in crate::commands) fn serves(server: &ServerStatus) -> bool {
-    (server.status.starts_with("UP") || server.status == "no check")
-        && server.direct_problem().is_none()
+    server.is_up() && server.direct_problem().is_none()
 }
 
 /// Whether the node is a voter or a learner by design. Nodes beyond seven voters stay learners, as

@@ -11,6 +11,7 @@ use super::age::HealthTimes;
 use super::{Action, CheckPurpose, Controller, NodeReport, ServersReport};
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::Instant;
+use crate::base::time::scan_pause;
 use crate::model::check::{
     CheckKind, CheckResult, CheckRun, CheckStatus, HealthReason, Probe, ProbeOrigin,
 };
@@ -34,6 +35,8 @@ const SHOWN_MAX: usize = 60;
 #[derive(Debug, Default)]
 pub struct Checks {
     watched: BTreeMap<ServerId, CheckedServer>,
+    /// With many servers, no check starts before this time. See [`scan_pause`].
+    next_scan: Option<Instant>,
     counts: Arc<BTreeMap<ServerId, CheckCounts>>,
 }
 
@@ -80,6 +83,11 @@ impl Checks {
 
     /// Starts the checks that are due. A server in maintenance is not checked.
     pub fn start_due(&mut self, now: Instant, facts: &Facts, actions: &mut Vec<Action>) {
+        if self.next_scan.is_some_and(|at| now < at) {
+            return;
+        }
+        let pause = scan_pause(self.watched.len());
+        self.next_scan = (!pause.is_zero()).then(|| now + pause);
         for (id, watched) in &mut self.watched {
             if watched.wanted_at().is_none_or(|at| at > now) {
                 continue;
@@ -258,6 +266,9 @@ impl Checks {
 
     /// When the next check is due, at most `limit`.
     pub fn next_due(&self, limit: Instant) -> Instant {
+        if let Some(at) = self.next_scan {
+            return at.min(limit);
+        }
         self.watched
             .values()
             .filter_map(CheckedServer::wanted_at)

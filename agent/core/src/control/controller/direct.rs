@@ -10,12 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 impl Controller {
     /// Whether this node's kernel has an outdated table. As the VIP owner, it would not search the
     /// servers that have joined since, and would reset their connections. A node that cannot
-    /// install the table is ineligible, and does not wait if it is the last resort.
+    /// install the table soon is ineligible, and does not wait if it is the last resort.
     pub(super) fn awaits_direct_table(&self) -> bool {
         let (table, own) = (&self.facts.direct, &self.own.direct);
         !table.is_empty()
             && own.installed < table.number
             && own.problem.is_empty()
+            && !own.is_installing
             && own.unsupported.is_empty()
     }
 

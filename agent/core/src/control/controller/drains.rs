@@ -3,7 +3,7 @@
 
 use super::{Action, Controller};
 use crate::base::id::ServerId;
-use crate::base::time::{Instant, Timestamp};
+use crate::base::time::{Instant, Timestamp, scan_pause};
 use crate::model::AdminState;
 use crate::state::command::{AdminTarget, Command, DrainEnd};
 use crate::state::direct::DirectHost;
@@ -20,6 +20,7 @@ const DRAIN_MIN: Duration = Duration::from_secs(1);
 /// The session counts and the pending proposals.
 #[derive(Debug, Default)]
 pub struct Drains {
+    next_scan: Instant,
     sessions: Option<BTreeMap<ServerId, u32>>,
     proposed: BTreeMap<String, Instant>,
 }
@@ -31,9 +32,13 @@ impl Controller {
         wall: Timestamp,
         actions: &mut Vec<Action>,
     ) {
-        if self.facts.server_admin.is_empty() && self.facts.node_admin.is_empty() {
+        let (facts, pause) = (&self.facts, scan_pause(self.facts.server_ids.len()));
+        if (facts.server_admin.is_empty() && facts.node_admin.is_empty())
+            || now < self.drains.next_scan
+        {
             return;
         }
+        self.drains.next_scan = now + pause * 16;
         let direct = self.settled_direct_connections();
         self.drains
             .reconcile((now, wall), &self.facts, &direct, actions);

@@ -1,6 +1,6 @@
 //! The controller's inputs.
 
-use super::HandoverReason;
+use super::{HandoverReason, ObstacleKind};
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::Timestamp;
 use crate::base::version::VersionRange;
@@ -67,7 +67,9 @@ pub struct NodeReport {
     /// The node can own the VIP: its proxy accepts, its interface has carrier, and it is not a
     /// witness.
     pub eligible: bool,
+    /// For people. No decision may depend on it.
     pub why_not: String,
+    pub obstacle: ObstacleKind,
     /// The fence that enforces its lease.
     pub fence: String,
     /// Local servers that its checks find down, with the reason.
@@ -101,6 +103,10 @@ pub struct NodeReport {
     /// The results of its probes of the VIP.
     pub vip_probe: VipObservation,
     pub direct: DirectReport,
+    /// What is wrong with its disk or its files, or empty.
+    pub disk: String,
+    /// Its disk is full, failed or stalled, so that it may be unable to vote or to store an entry.
+    pub cannot_write: bool,
 }
 
 /// The part of a report that concerns servers.
@@ -152,6 +158,7 @@ impl NodeReport {
             &mut self.clientip,
             &mut self.backup,
             &mut self.unwritten,
+            &mut self.disk,
         ] {
             if let Some((end, _)) = text.char_indices().nth(FIELD_MAX) {
                 text.truncate(end);

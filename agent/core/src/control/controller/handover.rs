@@ -15,7 +15,7 @@ use crate::base::time::Instant;
 use crate::control::lease::{Lease, LeaseGrants, VoterSets};
 use crate::control::vip_check::VipCheckState;
 use crate::model::{AdminState, Failback, Role};
-use crate::state::command::Command;
+use crate::state::events::typed::{HandoverCause, TypedEvent};
 use serde::Serialize;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -25,6 +25,8 @@ use std::time::Duration;
 /// A new leader waits this long before it fails back to the preferred node.
 const FAILBACK_DELAY: Duration = Duration::from_secs(2);
 
+/// A handover that takes longer is an outage.
+const HANDOVER_MAX: Duration = Duration::from_secs(2);
 /// Timeout for the replies to `Release`.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(50);
 /// Interval between transfer attempts.
@@ -56,6 +58,20 @@ pub enum HandoverReason {
     NoLeaseQuorum,
     /// No standby reaches the VIP on this node. The text names the likely cause.
     Unreachable(String),
+}
+
+impl HandoverReason {
+    pub const fn cause(&self) -> HandoverCause {
+        match self {
+            Self::Operator(_) => HandoverCause::Requested,
+            Self::Shutdown | Self::Administrative { .. } | Self::Failback => HandoverCause::Planned,
+            Self::NotEligible(_)
+            | Self::Witness
+            | Self::LogStuck
+            | Self::NoLeaseQuorum
+            | Self::Unreachable(_) => HandoverCause::Fault,
+        }
+    }
 }
 
 impl fmt::Display for HandoverReason {
@@ -258,18 +274,18 @@ impl Controller {
             || self.handover.is_some()
             || to == self.settings.me
             || !(self.raft.votes_throughout(to) || self.can_receive_vote(now, to))
-            || (reason != HandoverReason::Shutdown && self.vote_transfer_may_stall(to))
+            || (reason != HandoverReason::Shutdown
+                && (self.vote_transfer_may_stall(to) || self.lacks_write_quorum()))
         {
             return;
         }
-        actions.push(Action::Propose(Command::Note {
-            kind: "holder".to_owned(),
-            text: format!(
-                "{} hands over to {}: {reason}",
-                self.facts.node_name(self.settings.me),
-                self.facts.node_name(to)
-            ),
-        }));
+        actions.push(Action::Propose(self.facts.record(TypedEvent::Handover {
+            from: self.facts.node_name(self.settings.me),
+            to: self.facts.node_name(to),
+            cause: reason.cause(),
+            reason: reason.to_string(),
+        })));
+        self.moved_at = Some((now, self.raft.term));
         // The order is drop, release, transfer, even if this node does not own the VIP. With any
         // fence, the VIP is gone when the grants behind the lease expire.
         let beyond = self.settings.promise.saturating_sub(self.settings.lease);
@@ -281,6 +297,26 @@ impl Controller {
         self.drop_addresses(DropReason::Handover, actions);
         self.hold.release();
         self.handover = Some(Handover::start(now, to, reason, self.drops, gone));
+    }
+
+    /// When the last handover that this node knows of began, and whether it is still under way. It
+    /// is until the new owner is recorded and has heard from the other nodes.
+    pub fn last_handover(&self, now: Instant) -> Option<(Instant, bool)> {
+        let (at, term) = self.moved_at?;
+        let owner = self
+            .facts
+            .holder
+            .as_ref()
+            .map(|h| (Some(h.node), h.epoch.0));
+        let is_recorded =
+            self.raft.term > term && owner == Some((self.raft.leader, self.raft.term));
+        let mut others = self
+            .other_voters()
+            .chain(self.raft.learners.iter().copied());
+        let has_heard = others.all(|n| self.hold.heard(n).is_some())
+            || now.saturating_since(self.led_since) > self.settings.promise;
+        let is_over = is_recorded && (!self.leads() || (self.holding.is_some() && has_heard));
+        Some((at, !is_over && now.saturating_since(at) < HANDOVER_MAX))
     }
 
     pub(super) fn advance_handover(&mut self, now: Instant, actions: &mut Vec<Action>) {
@@ -370,7 +406,7 @@ impl Controller {
     /// A node whose check fails, but which would serve better than this one. Only the leader can
     /// own the VIP, so it must make way for that node.
     pub(super) fn better_last_resort(&self) -> Option<NodeId> {
-        let worst = match (self.settings.role, VipCheckState::of(&self.own.why_not)) {
+        let worst = match (self.settings.role, self.own.vip_check()) {
             (Role::Witness, _) | (_, Some(VipCheckState::Barred)) => VipCheckState::Impaired,
             (_, Some(VipCheckState::Impaired)) => VipCheckState::Failing,
             _ => return None,
@@ -388,7 +424,7 @@ impl Controller {
     /// The best node that the checks of the virtual IPs make ineligible, with `worst` as the limit.
     fn failing_successor(&self, worst: VipCheckState) -> Option<NodeId> {
         let ranked = self.electable_servers().filter_map(|n| {
-            let state = VipCheckState::of(&self.reports.get(&n)?.why_not)?;
+            let state = self.reports.get(&n)?.vip_check()?;
             (state <= worst).then(|| (state, self.facts.admin_of(n), n))
         });
         ranked.min().map(|(_, _, node)| node)
@@ -457,6 +493,9 @@ impl Controller {
             ));
         }
         self.check_admin_state(node, &name)?;
+        if self.lacks_write_quorum() {
+            return Err("too few voters can write to their disks to elect another owner: repair the disks that `ha-cli status` names".to_owned());
+        }
         match self.reports.get(&node) {
             Some(report) if !report.eligible => {
                 Err(format!("{name} cannot own the VIP: {}", report.why_not))

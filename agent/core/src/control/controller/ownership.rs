@@ -116,7 +116,7 @@ impl Controller {
     /// Whether the checks of the virtual IPs let this node own them. Taking them runs `on_gain`,
     /// so this node must not do that on a guess.
     fn checks_permit_vip(&self, now: Instant) -> bool {
-        let state = VipCheckState::of(&self.own.why_not);
+        let state = self.own.vip_check();
         if self.holding.is_some() {
             return state != Some(VipCheckState::Barred);
         }

@@ -7,16 +7,19 @@
 use super::{Controller, FaultTolerance, NodeReport};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use crate::control::vip_check::{ObstacleKind, VipCheckState};
 use std::collections::BTreeSet;
 
-/// The `why_not` of a server with `vip = "none"`. Other releases compare this text, so it must not
-/// change. Unlike a new field, it fits every record version.
-pub const NEVER_OWNS_VIP: &str = "it has vip = \"none\"";
-
 impl NodeReport {
-    /// Whether the node is ineligible by design, which is no fault.
     pub fn never_owns_vip(&self) -> bool {
-        self.why_not == NEVER_OWNS_VIP
+        self.obstacle == ObstacleKind::NeverOwnsVip
+    }
+
+    pub(super) const fn vip_check(&self) -> Option<VipCheckState> {
+        match self.obstacle {
+            ObstacleKind::Check(state) => Some(state),
+            ObstacleKind::Other | ObstacleKind::NeverOwnsVip => None,
+        }
     }
 }
 

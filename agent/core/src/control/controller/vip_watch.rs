@@ -3,6 +3,11 @@
 //! A node that hands over for this reason reports it until it has seen no failure for
 //! [`HOLD_DOWN`], and is not chosen again meanwhile. If every node has the fault, each therefore
 //! owns the VIP once, and the last keeps it.
+//!
+//! The standbys may be the ones at fault. Three rules limit the harm:
+//! - a client that connects to the owner outweighs their failures on that port;
+//! - if the last node has no client and the first had, the VIP returns to the first, once;
+//! - failures that were known when a user chose the owner move nothing until they have ended.
 
 use super::{Action, Controller, HandoverReason, NodeReport};
 use crate::base::id::{Epoch, NodeId};
@@ -11,8 +16,10 @@ use crate::control::vip_probe::{
     self, ProbeContext, ProbeFailure, ProbeFault, VipFault, VipObservation, VipVerdict,
 };
 use crate::model::{AdminState, LocalPorts, PortRange, Protocol};
+use crate::state::events::EventKind;
+use crate::state::events::typed::{HandoverCause, TypedEvent};
 use crate::state::placement;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +37,8 @@ const INHERIT_TIME: Duration = Duration::from_secs(5);
 const RETURN_TIME: Duration = Duration::from_secs(15);
 /// The ports that [`RETURN_TIME`] covers. Each further port takes a standby one more second.
 const RETURN_PORTS: usize = 10;
+/// An owner has clients if one has connected within this time.
+const CLIENTS_WITHIN: Duration = Duration::from_secs(600);
 /// The shortest silence of the owner that suspends the probes.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 
@@ -47,6 +56,15 @@ pub(super) struct VipWatch {
     unreached: Vec<ProbeFailure>,
     /// The nodes to which this node handed over, with the start of the hold-down.
     tried: BTreeMap<NodeId, Instant>,
+    /// The epoch in which this node last owned the VIP.
+    owned: Option<Epoch>,
+    /// When a client last connected in that epoch.
+    last_client: Option<Instant>,
+    /// The failing ports to which a client has connected since they began to fail.
+    disproved: BTreeSet<SocketAddr>,
+    /// The ports that were known to fail when a user moved the VIP to this node.
+    overridden: BTreeSet<SocketAddr>,
+    wants_vip_back: bool,
 }
 
 type Observer<'a> = (NodeId, &'a VipObservation);
@@ -63,6 +81,7 @@ impl Controller {
         ProbeContext {
             hears_owner: self.hears_owner(now),
             gave_up: !self.vip_watch.tried.is_empty(),
+            wants_vip_back: self.vip_watch.wants_vip_back && !self.vip_watch.tried.is_empty(),
             left_failing: self.vip_watch.unreached.clone(),
             clients: clients.copied().collect(),
         }
@@ -92,6 +111,10 @@ impl Controller {
             self.vip_watch.verdict = self.standby_verdict(now);
             return;
         };
+        if watch.owned.replace(holding.epoch) != Some(holding.epoch) {
+            self.begin_ownership(holding.epoch);
+        }
+        self.weigh_clients(now);
         let is_new = now.saturating_since(holding.since) < INHERIT_TIME;
         if !self.judge_vip(now, holding.epoch, is_new) {
             return;
@@ -99,14 +122,82 @@ impl Controller {
         let VipVerdict::Unreachable(fault) = &self.vip_watch.verdict else {
             return;
         };
-        let Some(to) = self.untried_successor(holding.epoch) else {
+        let (watch, mut failures) = (&self.vip_watch, fault.failures.iter());
+        let is_hearsay = failures.all(|f| f.fault.prevents_handshake());
+        let may_return = is_hearsay && watch.last_client.is_none();
+        let to = self.untried_successor(holding.epoch, |seen| !seen.gave_up);
+        let first =
+            || self.untried_successor(holding.epoch, |seen| may_return && seen.wants_vip_back);
+        let Some(to) = to.or_else(first) else {
             return;
         };
+        // The agent does not see the clients of direct and local ports.
+        let had_clients = watch
+            .last_client
+            .is_some_and(|at| now.saturating_since(at) < CLIENTS_WITHIN)
+            || self.facts.config.frontends.iter().all(|f| f.is_direct());
+        let is_first =
+            watch.tried.is_empty() && self.reports.values().all(|r| !r.vip_probe.gave_up);
         let reason = HandoverReason::Unreachable(fault.to_string());
         self.start_handover(now, Some(to), reason, actions);
         if self.handover.is_some() {
             self.vip_watch.tried.insert(to, now);
+            self.vip_watch.wants_vip_back = is_first && is_hearsay && had_clients;
         }
+    }
+
+    fn begin_ownership(&mut self, epoch: Epoch) {
+        let watch = &self.vip_watch;
+        let own = watch.unreached.iter().filter(|_| !watch.tried.is_empty());
+        let known = own.chain(&watch.as_standby.vip_probe.failures);
+        let mut overridden: BTreeSet<SocketAddr> = known.map(|f| f.at).collect();
+        if !overridden.is_empty() && !self.is_chosen_by_user(epoch) {
+            overridden.clear();
+        }
+        let watch = &mut self.vip_watch;
+        (watch.overridden, watch.wants_vip_back, watch.last_client) = (overridden, false, None);
+        watch.disproved.clear();
+    }
+
+    /// Whether this node acquired the VIP in `epoch` because a user asked for that.
+    fn is_chosen_by_user(&self, epoch: Epoch) -> bool {
+        let me = self.facts.node_name(self.settings.me);
+        let moves =
+            self.facts
+                .events
+                .kept()
+                .filter_map(|event| match (&event.what, event.what.typed()) {
+                    (EventKind::HolderChanged { epoch: other, .. }, _) => {
+                        (*other != epoch).then_some(false)
+                    }
+                    (_, Some(TypedEvent::Handover { to, cause, .. })) => {
+                        Some(to == me && cause == HandoverCause::Requested)
+                    }
+                    _ => None,
+                });
+        moves.last() == Some(true)
+    }
+
+    /// Notes the clients that contradict the standbys, and forgets the ports that work again.
+    fn weigh_clients(&mut self, now: Instant) {
+        let failing = self
+            .reports
+            .values()
+            .chain([&self.own])
+            .flat_map(|r| &r.vip_probe.failures);
+        let failing: BTreeSet<SocketAddr> = failing.map(|f| f.at).collect();
+        let is_settled = !self.vip_watch.overridden.is_empty() && !self.is_soon_after_takeover(now);
+        let (watch, served) = (&mut self.vip_watch, &self.own.vip_probe.served);
+        if !served.is_empty() {
+            watch.last_client = Some(now);
+        }
+        watch.disproved.retain(|at| failing.contains(at));
+        watch
+            .disproved
+            .extend(served.iter().filter(|at| failing.contains(at)));
+        watch
+            .overridden
+            .retain(|at| !is_settled || failing.contains(at));
     }
 
     fn hears_owner(&self, now: Instant) -> bool {
@@ -148,7 +239,10 @@ impl Controller {
         let is_flood = |f: &ProbeFailure| self.own.vip_probe.overloaded && f.fault.is_timeout();
         let counts = |f: &ProbeFailure| !is_flood(f) && !f.is_isolated();
         let is_current = |f: &ProbeFailure| f.epoch == epoch && counts(f);
-        let mut unanimous = failures(&observers, is_current, true);
+        let disproved = &self.vip_watch.disproved;
+        let stands =
+            |f: &ProbeFailure| !(f.fault.prevents_handshake() && disproved.contains(&f.at));
+        let mut unanimous = failures(&observers, |f| is_current(f) && stands(f), true);
         // The owner's own failures are missing routes, which need no second opinion.
         let own = self.own.vip_probe.failures.iter().copied();
         unanimous.extend(own.clone().filter(is_current));
@@ -167,7 +261,7 @@ impl Controller {
             let watches = |(_, seen): &&Observer<'_>| seen.watched.contains(&f.at.ip());
             let is_owners =
                 !f.fault.is_ambiguous() || observers.iter().filter(watches).count() >= 2;
-            is_owners && !self.may_be_application(f, began(f))
+            is_owners && !watch.overridden.contains(&f.at) && !self.may_be_application(f, began(f))
         });
         let unanimous_since = unanimous.iter().map(|f| (f.at, began(f))).collect();
         let doubted_since = (!any.is_empty()).then(|| watch.doubted_since.unwrap_or(now));
@@ -186,7 +280,7 @@ impl Controller {
             if inherits {
                 observers.push((me, inherited));
             }
-            failures(&observers, counts, true)
+            failures(&observers, |f| counts(f) && stands(f), true)
         } else {
             Vec::new()
         };
@@ -277,10 +371,14 @@ impl Controller {
 
     /// A report from an earlier epoch may predate the node's own handover. A node in maintenance
     /// would hand the VIP straight back.
-    fn untried_successor(&self, epoch: Epoch) -> Option<NodeId> {
+    fn untried_successor(
+        &self,
+        epoch: Epoch,
+        accepts: impl Fn(&VipObservation) -> bool,
+    ) -> Option<NodeId> {
         let is_untried = |node: &NodeId| {
             let seen = self.reports.get(node).map(|r| &r.vip_probe);
-            seen.is_some_and(|seen| seen.epoch == epoch && !seen.gave_up)
+            seen.is_some_and(|seen| seen.epoch == epoch && accepts(seen))
                 && !self.vip_watch.tried.contains_key(node)
                 && self.facts.admin_of(*node) < AdminState::Maintenance
         };

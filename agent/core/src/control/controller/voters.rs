@@ -115,7 +115,11 @@ impl Controller {
                 .copied()
                 .filter(|n| self.is_reachable(now, *n) && !reverted.contains(n))
                 .collect();
-            let deaths = ToleranceScore::of(set.len(), live.len())?.deaths;
+            // A node that cannot write still grants leases, but takes no part in an election.
+            let full = live.iter().filter(|n| self.cannot_write(**n)).count();
+            let deaths = ToleranceScore::of(set.len(), live.len())?
+                .deaths
+                .saturating_sub(full);
             let endurance = FaultTolerance {
                 deaths,
                 critical: if deaths == 0 { live } else { BTreeSet::new() },

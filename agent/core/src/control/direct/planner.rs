@@ -3,9 +3,9 @@
 use super::DirectProbe;
 use super::DirectProbeResult;
 use super::probes::Probes;
-use super::table::{DirectBackend, Evidence, Reports};
+use super::table::{DirectBackend, Evidence, Reports, entries_by_backend};
 use crate::base::id::{NodeId, ServerId};
-use crate::base::time::Instant;
+use crate::base::time::{Instant, scan_pause};
 use crate::routing::view::Routes;
 use crate::state::Facts;
 use crate::state::command::Command;
@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// Interval before a proposal that was not applied is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// A plan costs about as much as this many scans.
+const PLAN_PAUSES: u32 = 32;
 /// How long a server that cannot be asked keeps the search from resetting connections.
 pub(super) const UNREACHABLE_MAX: Duration = Duration::from_secs(60);
 
@@ -45,6 +47,11 @@ pub(crate) struct Planner {
     deadlines: BTreeMap<(ServerId, u64), Instant>,
     /// The last plan or the replicated table had an entry.
     is_in_use: bool,
+    /// When to plan again although the backends are the same, if at all.
+    plan_at: Option<Instant>,
+    /// The earliest time for a plan that only a report or a probe calls for.
+    rests_until: Instant,
+    next_probes: Instant,
 }
 
 /// Continues the `known` waits that last, and starts the new ones.
@@ -79,13 +86,24 @@ impl Planner {
     pub(crate) fn note_routes(&mut self, routes: &Routes) {
         let backends = DirectBackend::all(routes);
         if self.backends.as_ref() != Some(&backends) {
+            self.plan_at = Some(Instant::ZERO);
             self.is_due = self.is_in_use || !backends.is_empty();
             (self.backends, self.is_settled) = (Some(backends), false);
         }
     }
 
     pub(crate) fn on_probed(&mut self, now: Instant, server: ServerId, result: DirectProbeResult) {
-        self.probes.on_probed(now, server, result);
+        if self.probes.on_probed(now, server, result) {
+            self.note_evidence();
+        }
+    }
+
+    /// Call when a node's report or its reachability has changed.
+    pub(crate) fn note_evidence(&mut self) {
+        self.plan_at = Some(
+            self.plan_at
+                .map_or(self.rests_until, |at| at.min(self.rests_until)),
+        );
     }
 
     /// Whether [`Planner::reconcile`] should run without waiting for another event.
@@ -98,17 +116,37 @@ impl Planner {
         self.is_settled
     }
 
+    /// Plans only if an input has changed or a wait has ended.
     pub(crate) fn reconcile(
+        &mut self,
+        now: Instant,
+        facts: &Facts,
+        nodes: (NodeId, Reports<'_, '_>),
+        probe_vip: bool,
+    ) -> Steps {
+        self.is_due = false;
+        let (mut steps, pause) = (Steps::default(), scan_pause(facts.direct.servers.len()));
+        if self.backends.is_none() {
+            return steps;
+        }
+        if self.plan_at.is_some_and(|at| now >= at) {
+            self.rests_until = now + pause * PLAN_PAUSES;
+            steps.proposal = self.plan(now, facts, nodes, probe_vip);
+        }
+        if now >= self.next_probes {
+            (steps.probes, self.next_probes) = (self.probes.start_due(now), now + pause);
+        }
+        steps
+    }
+
+    fn plan(
         &mut self,
         now: Instant,
         facts: &Facts,
         (me, reports): (NodeId, Reports<'_, '_>),
         probe_vip: bool,
-    ) -> Steps {
-        self.is_due = false;
-        let (Some(backends), table) = (&self.backends, &facts.direct) else {
-            return Steps::default();
-        };
+    ) -> Option<Command> {
+        let (backends, table) = (self.backends.as_ref()?, &facts.direct);
         self.is_in_use = !backends.is_empty() || !table.is_empty();
         self.deadlines = deadlines(now, table, &self.deadlines);
         let overdue = self.deadlines.iter().filter(|(_, at)| now >= **at);
@@ -119,8 +157,15 @@ impl Planner {
             reports,
             overdue: &overdue,
             probe_vip,
+            entries: &entries_by_backend(table),
+            on_up: &facts
+                .config
+                .backends
+                .iter()
+                .map(|b| (&*b.name, b.on_up))
+                .collect(),
         };
-        let probes = self.probes.start_due(now, evidence.probes(backends));
+        self.probes.keep(now, evidence.probes(backends));
         let next = evidence.next_table(backends, &self.probes);
         self.is_settled = (&next.nodes, &next.servers) == (&table.nodes, &table.servers);
         let is_pending = |(number, at): (u64, Instant)| {
@@ -130,7 +175,12 @@ impl Planner {
         if proposes {
             self.proposed = Some((next.number, now));
         }
-        let proposal = proposes.then(|| Command::Direct(Arc::new(next)));
-        Steps { probes, proposal }
+        let retry = self
+            .proposed
+            .filter(|_| !self.is_settled)
+            .map(|(_, at)| at + RETRY_INTERVAL);
+        let waits = self.deadlines.values().copied().filter(|at| now < *at);
+        self.plan_at = waits.chain(retry).min();
+        proposes.then(|| Command::Direct(Arc::new(next)))
     }
 }

@@ -28,43 +28,49 @@ struct ProbeState {
 }
 
 impl Probes {
-    /// Returns the `wanted` probes that are due. The verdicts of all other probes are discarded.
-    pub(super) fn start_due(
-        &mut self,
-        now: Instant,
-        wanted: BTreeMap<ServerId, DirectProbe>,
-    ) -> Vec<(ServerId, DirectProbe)> {
-        let mut due = Vec::new();
+    /// Keeps the `wanted` probes. The verdicts of all other probes are discarded.
+    pub(super) fn keep(&mut self, now: Instant, wanted: BTreeMap<ServerId, DirectProbe>) {
         self.0
             .retain(|id, known| wanted.get(id) == Some(&known.probe));
         for (server, probe) in wanted {
-            let state = self.0.entry(server).or_insert(ProbeState {
+            self.0.entry(server).or_insert(ProbeState {
                 probe,
                 due: now,
                 failures: 0,
                 verdict: None,
                 has_passed: false,
             });
+        }
+    }
+
+    pub(super) fn start_due(&mut self, now: Instant) -> Vec<(ServerId, DirectProbe)> {
+        let mut due = Vec::new();
+        for (server, state) in &mut self.0 {
             if now >= state.due {
                 state.due = now + RESULT_TIMEOUT;
-                due.push((server, state.probe.clone()));
+                due.push((*server, state.probe.clone()));
             }
         }
         due
     }
 
-    pub(super) fn on_probed(&mut self, now: Instant, server: ServerId, result: DirectProbeResult) {
+    /// Returns whether the verdict has changed.
+    pub(super) fn on_probed(
+        &mut self,
+        now: Instant,
+        server: ServerId,
+        result: DirectProbeResult,
+    ) -> bool {
         let Some(state) = self.0.get_mut(&server) else {
-            return;
+            return false;
         };
         (state.failures, state.due) = match result {
             Ok(_) => (0, now + INTERVAL),
             Err(_) => (state.failures.saturating_add(1), now + RETRY_INTERVAL),
         };
         state.has_passed |= result.is_ok();
-        if result.is_ok() || state.failures >= FALL {
-            state.verdict = Some(result);
-        }
+        let is_verdict = result.is_ok() || state.failures >= FALL;
+        is_verdict && state.verdict.replace(result) != state.verdict
     }
 
     /// Whether the server's present probe has ever passed. `None` if it has none.

@@ -4,6 +4,7 @@ use super::probes::Probes;
 use super::{DirectProbe, DirectReport, bounded_text};
 use crate::base::id::{NodeId, ServerId};
 use crate::control::vip_probe::{ALL_PORTS_VERSION, sample_ports};
+use crate::model::OnUp;
 use crate::routing::balance::open_to_new_clients;
 use crate::routing::view::{BackendView, ClientKind, Routes, ServerView, Target};
 use crate::state::direct::{
@@ -74,6 +75,18 @@ pub(super) struct Evidence<'a, 'r> {
     pub(super) overdue: &'a BTreeSet<ServerId>,
     /// The servers of working agents are probed too.
     pub(super) probe_vip: bool,
+    pub(super) entries: &'a EntriesByBackend<'a>,
+    pub(super) on_up: &'a BTreeMap<&'a str, OnUp>,
+}
+
+type EntriesByBackend<'a> = BTreeMap<&'a str, Vec<(ServerId, &'a DirectServer)>>;
+
+pub(super) fn entries_by_backend(table: &DirectTable) -> EntriesByBackend<'_> {
+    let mut all = EntriesByBackend::new();
+    for (id, entry) in &table.servers {
+        all.entry(&entry.backend).or_default().push((*id, entry));
+    }
+    all
 }
 
 impl Evidence<'_, '_> {
@@ -151,8 +164,9 @@ impl Evidence<'_, '_> {
                     entry.sticky = Destination::Divert;
                 }
             }
+            let configured: BTreeSet<ServerId> = view.servers.iter().map(|s| s.id).collect();
             for (id, entry) in self.entries_of(backend) {
-                let is_removed = backend.view.servers.iter().all(|s| s.id != id);
+                let is_removed = !configured.contains(&id);
                 // After a rename, the new entry stands for the same sockets.
                 let replaces = |e: &DirectServer| e.host == entry.host && e.phase != Phase::Joining;
                 if is_removed && !entries.iter().any(replaces) {
@@ -178,10 +192,10 @@ impl Evidence<'_, '_> {
     }
 
     fn without(&self, backend: &DirectBackend, is_down: impl Fn(ServerId) -> bool) -> BackendView {
-        let mut specs = self.facts.config.backends.iter();
-        let spec = specs.find(|b| b.name == backend.view.name);
-        let on_up = spec.map(|b| b.on_up).unwrap_or_default();
-        backend.view.with_down(on_up, is_down)
+        let on_up = self.on_up.get(backend.view.name.as_str());
+        backend
+            .view
+            .with_down(on_up.copied().unwrap_or_default(), is_down)
     }
 
     /// Like [`Self::usable`], but keeps a server whose node has working rules if that may help:
@@ -230,8 +244,8 @@ impl Evidence<'_, '_> {
         &'e self,
         backend: &'e DirectBackend,
     ) -> impl Iterator<Item = (ServerId, &'e DirectServer)> {
-        let entries = self.facts.direct.servers.iter().map(|(id, e)| (*id, e));
-        entries.filter(|(_, e)| e.backend == backend.view.name)
+        let entries = self.entries.get(backend.view.name.as_str());
+        entries.into_iter().flatten().copied()
     }
 
     fn links(&self, node: NodeId) -> Option<Vec<Link>> {
@@ -297,8 +311,10 @@ impl Evidence<'_, '_> {
             _ => None,
         };
         let report = node.and_then(self.reports);
-        // A probe that the owner could not send says nothing against a working agent.
-        let is_working = report.is_some_and(DirectReport::is_working);
+        // A probe that the owner could not send says nothing against a working agent, or against a
+        // receive-only server that has passed.
+        let is_working = report.is_some_and(DirectReport::is_working)
+            || (node.is_none() && entry.phase == Phase::Active);
         let failure = probes.verdict(id).map(|verdict| {
             let failure = verdict.as_ref().err();
             failure.filter(|failure| !(is_working && failure.is_local))
@@ -417,8 +433,9 @@ fn route(view: &BackendView, entries: &mut [DirectServer]) {
     for i in open_to_new_clients(view) {
         entries[i].share = if is_active[i] { servers[i].share } else { 0 };
     }
+    let in_place_of = view.each_in_place(|j| servers[j].accepts(ClientKind::Bound));
     for (i, entry) in entries.iter_mut().enumerate() {
-        let Some(to) = view.in_place_of(i, |j| servers[j].accepts(ClientKind::Bound)) else {
+        let Some(to) = in_place_of(i) else {
             continue;
         };
         entry.pinned = match is_active[to] {

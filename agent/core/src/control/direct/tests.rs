@@ -82,6 +82,7 @@ impl Cluster {
         let facts = &self.state.facts;
         let routes = Routes::from_facts(facts, &self.overlay);
         self.planner.note_routes(&routes);
+        self.planner.note_evidence();
         let reports = |n| self.reports.get(&n);
         let now = at_ms(self.now);
         let steps = self
@@ -430,4 +431,34 @@ fn a_probe_that_the_owner_cannot_send_takes_no_server_out() {
         (cluster.shares(), &*cluster.server(2).problem),
         ([100; 3], "")
     );
+}
+
+#[test]
+fn a_probe_that_the_owner_cannot_send_takes_no_receive_only_server_out() {
+    let mut cluster = Cluster::new(direct_config());
+    cluster.report(3).unsupported = "it runs on Windows".into();
+    cluster.install(&[1, 2]);
+    cluster.answer_probe(3, Ok(MAC));
+    for _ in 0..2 {
+        cluster.answer_probe(3, Err(DirectProbeError::local("too many open files")));
+    }
+    assert_eq!(cluster.server(3).share, 100);
+}
+
+#[test]
+fn the_planner_reads_no_report_until_something_changes() {
+    let mut cluster = Cluster::active(direct_config());
+    let unread = |_| -> Option<&DirectReport> { panic!("the table was planned again") };
+    let (facts, routes) = (
+        &cluster.state.facts,
+        Routes::from_facts(&cluster.state.facts, &cluster.overlay),
+    );
+    for second in 1..100 {
+        cluster.planner.note_routes(&routes);
+        let now = at_ms(cluster.now + second * 1000);
+        let steps = cluster
+            .planner
+            .reconcile(now, facts, (node(1), &unread), true);
+        assert_eq!(steps.proposal, None);
+    }
 }

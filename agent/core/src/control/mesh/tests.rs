@@ -84,11 +84,11 @@ impl Site {
     fn new_events(&mut self) -> Vec<String> {
         let (ways, copies) = self.found();
         let mut all = Vec::new();
-        for (kind, found) in [("mesh", ways), ("same", copies)] {
-            for text in new_events(&self.state.facts.events, kind, &found) {
-                let (kind, said) = (kind.to_owned(), text.clone());
-                self.apply(Command::Note { kind, text: said });
-                all.push(text);
+        let kinds = [ConditionKind::Connectivity, ConditionKind::Consistency];
+        for (kind, found) in kinds.into_iter().zip([ways, copies]) {
+            for event in new_events(&self.state.facts, kind, &found) {
+                all.push(event.display());
+                self.apply(self.state.facts.record(event));
             }
         }
         all
@@ -149,8 +149,8 @@ fn failure_and_recovery_are_each_logged_once() {
     site.said.insert(node(1), well);
     site.said(2).copies.get_mut("queues").unwrap().digest.0[0] = 0;
     let over = [
-        "agents: node-1 to node-3 at port 7200: well again",
-        "queues: well again",
+        "agents: node-1 to node-3 at port 7200: recovered",
+        "queues: recovered",
     ];
     assert_eq!(site.new_events(), over);
     assert_eq!(site.new_events(), [""; 0]);
@@ -215,4 +215,18 @@ fn report_is_bounded() {
     let longest = kept.meshes.values().flat_map(|m| &m.broken);
     let longest = longest.map(|way| way.why.chars().count()).max();
     assert_eq!(longest, Some(255), "the first 256 of them");
+}
+
+#[test]
+fn the_failure_of_a_check_that_is_removed_ends() {
+    let mut site = site();
+    site.said(2).copies.get_mut("queues").unwrap().digest.0[0] = 1;
+    assert_eq!(site.new_events().len(), 1);
+    let (mut facts, none) = (Facts::clone(&site.state.facts), CheckProblems::new());
+    std::sync::Arc::make_mut(&mut facts.config).sames = vec![same()];
+    assert_eq!(new_events(&facts, ConditionKind::Consistency, &none), []);
+    std::sync::Arc::make_mut(&mut facts.config).sames.clear();
+    let ends = new_events(&facts, ConditionKind::Consistency, &none);
+    let ends: Vec<String> = ends.iter().map(TypedEvent::display).collect();
+    assert_eq!(ends, ["queues: no longer checked"]);
 }

@@ -187,11 +187,6 @@ impl ChannelState {
         self.dropped += 1;
         self.last_dropped = format!("{wall}: {text}");
         self.problem = Some(text.clone());
-        Verdict::Dropped(format!("{}{text}", dropped_prefix(&attempt.key.0)))
+        Verdict::Dropped(text)
     }
-}
-
-/// The start of the note about a message that the channel dropped.
-pub(super) fn dropped_prefix(channel: &str) -> String {
-    format!("notification channel {channel}: ")
 }

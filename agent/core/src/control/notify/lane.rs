@@ -1,17 +1,21 @@
 //! The queue of one lane of a channel: what is due, who sends it, and how urgent events get past a
 //! message that is slow or failing.
+//!
+//! The beginning and the end of one condition never arrive out of order:
+//! - the usual lane leaves out an event that a later urgent event of its condition supersedes;
+//! - it does not pass an urgent event of a condition that is still pending;
+//! - no event is sent while an earlier one of its condition is under way.
 
-use super::channel::{Backoff, Hold, Verdict, dropped_prefix};
-use super::{
-    CLAIM_TIMEOUT, DROPPED_EVENT, DeliveryAttempt, NotifyAction, NotifyContext, Outgoing, Route,
-};
+use super::channel::{Backoff, Hold, Verdict};
+use super::{CLAIM_TIMEOUT, DeliveryAttempt, NotifyAction, NotifyContext, Outgoing, Route};
 use crate::base::time::{Instant, Timestamp};
-use crate::model::{NotifyChannel, Rate};
-use crate::state::events::EventKind;
-use crate::state::events::condition::ConditionNote;
-use crate::state::events::rating::{Rated, rated};
+use crate::model::{Destination, NotifyChannel, Rate, Severity};
+use crate::state::events::EVENTS_MAX;
+use crate::state::events::condition::{ConditionKind, ConditionNote};
+use crate::state::events::rating::{Rated, open_conditions, rated};
+use crate::state::events::typed::TypedEvent;
 use crate::state::notify::{AuditHead, DeliveryClaim, DeliveryCursor, Lane, LaneKey, NotifyStep};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Related events share a message, which waits until no event has arrived for this long.
@@ -52,7 +56,7 @@ impl<'a> LaneView<'a> {
     }
 
     /// The wanted events of a lane that have not been sent, oldest first.
-    fn pending_in(&self, lane: Lane) -> impl Iterator<Item = Rated<'a>> + use<'a> {
+    fn pending_in(&self, lane: Lane) -> Vec<Rated<'a>> {
         let (notify, facts) = (self.notify, self.m.facts);
         let passed = |lane| {
             facts
@@ -61,31 +65,47 @@ impl<'a> LaneView<'a> {
                 .map_or(0, |c| c.up_to)
         };
         let (own, usual) = (passed(lane), passed(Lane::Usual));
-        let own_drops = dropped_prefix(&notify.name);
-        rated(facts).filter(move |r| {
-            // A syslog channel uses one lane, to keep all events in order.
-            let is_urgent = r.is_urgent && !notify.is_line_stream();
-            // Release 0.2.0 sends failovers in the usual lane.
-            let sent = if r.is_failover() { own.max(usual) } else { own };
-            let is_own_drop = || {
-                matches!(&r.event.what, EventKind::Note { kind, text }
-                    if kind == DROPPED_EVENT && text.starts_with(&own_drops))
+        // A syslog channel uses one lane, to keep all events in order.
+        let is_urgent = |r: &Rated<'_>| r.is_urgent && !notify.is_line_stream();
+        let is_about_itself = |r: &Rated<'_>| match r.event.what.typed() {
+            Some(TypedEvent::Dropped { channel, .. }) => channel == notify.name,
+            Some(TypedEvent::Condition(note)) if !notify.is_line_stream() => {
+                (note.kind, note.subject) == (ConditionKind::ChannelFailed, &notify.name)
+            }
+            _ => false,
+        };
+        let wanted = rated(facts).filter(|r| r.event.seq > own && r.is_wanted_by(notify));
+        let mut wanted: Vec<Rated<'a>> = wanted.collect();
+        let urgent = wanted.iter().filter(|r| is_urgent(r));
+        let last_urgent: BTreeMap<_, _> = urgent
+            .filter_map(|r| Some((r.change?.key(), r.event.seq)))
+            .collect();
+        wanted.retain(|r| {
+            let is_superseded = || {
+                r.change
+                    .is_some_and(|c| last_urgent.get(&c.key()) > Some(&r.event.seq))
             };
-            r.event.seq > sent
-                && is_urgent == (lane == Lane::Urgent)
-                && r.is_wanted_by(notify)
-                && !is_own_drop()
-        })
+            let belongs = match lane {
+                // Release 0.2.0 sends failovers in the usual lane.
+                Lane::Urgent => is_urgent(r) && !(r.is_failover() && r.event.seq <= usual),
+                Lane::Usual => !is_urgent(r) && !is_superseded(),
+            };
+            belongs && !is_about_itself(r)
+        });
+        wanted
     }
 
-    /// The last event that this lane may pass. The usual lane stops before a failover that is still
-    /// pending, which would otherwise count as sent.
+    /// The last event that this lane may pass. The usual lane stops before a pending failover, which
+    /// would otherwise count as sent, and before a pending urgent change of a condition.
     fn horizon(&self) -> u64 {
-        let failover = match self.key.1 {
-            Lane::Usual => self.pending_in(Lane::Urgent).find(Rated::is_failover),
-            Lane::Urgent => None,
+        let urgent = match self.key.1 {
+            Lane::Usual => self.pending_in(Lane::Urgent),
+            Lane::Urgent => Vec::new(),
         };
-        failover.map_or(self.m.facts.events.last_seq(), |r| r.event.seq - 1)
+        let first = urgent
+            .iter()
+            .find(|r| r.is_failover() || r.change.is_some());
+        first.map_or(self.m.facts.events.last_seq(), |r| r.event.seq - 1)
     }
 
     /// The number of events that were evicted before the cursor reached them.
@@ -98,18 +118,29 @@ impl<'a> LaneView<'a> {
         self.notify.at_most.filter(|_| self.key.1 == Lane::Usual)
     }
 
-    /// Says which rule holds back new messages, if one does.
-    fn restriction(&self) -> Option<String> {
-        if self.key.1 == Lane::Urgent || self.notify.is_line_stream() {
+    /// Says which rule holds back the `pending` events, if one does.
+    fn restriction(&self, pending: &[Rated<'_>]) -> Option<String> {
+        let (cursor, m) = (self.cursor, self.m);
+        // An alert would stay open if its end left the event log unsent.
+        let may_expire = |r: &Rated<'_>| {
+            r.change.is_some() && m.facts.events.last_seq() - r.event.seq > EVENTS_MAX as u64 / 2
+        };
+        if self.key.1 == Lane::Urgent
+            || self.notify.is_line_stream()
+            || pending.iter().any(may_expire)
+        {
             return None;
         }
-        let (cursor, m) = (self.cursor, self.m);
         if let Some(hours) = &self.notify.hours
             && (m.minute)(&hours.zone).is_some_and(|minute| !hours.has(minute))
         {
             return Some(format!("outside the channel's hours, {hours}"));
         }
-        let rate = self.rate()?;
+        let is_loss = |r: &Rated<'_>| {
+            let kinds = [ConditionKind::NodeDown, ConditionKind::RedundancyLost];
+            r.severity >= Severity::Warning && r.change.is_some_and(|c| kinds.contains(&c.kind))
+        };
+        let rate = self.rate().filter(|_| !pending.iter().any(is_loss))?;
         (cursor.counts(rate, m.wall) && cursor.counted >= rate.count).then(|| {
             format!(
                 "rate limit reached until {}",
@@ -124,12 +155,28 @@ impl<'a> LaneView<'a> {
         let waited = |r: &Rated<'_>, time| now.saturating_since(r.event.at) >= time;
         // A condition has been debounced already, and its alert has a deadline.
         let is_condition = |r: &Rated<'_>| ConditionNote::of(&r.event.what).is_some();
+        // The event may have been stamped by a node with a different clock.
+        let is_ahead = batch.last().is_some_and(|r| r.event.at > now);
+        let is_quiet = batch.last().is_some_and(|r| waited(r, BATCH_QUIET))
+            || batch
+                .iter()
+                .any(|r| is_condition(r) && waited(r, BATCH_QUIET));
         self.key.1 == Lane::Urgent
             || self.notify.is_line_stream()
-            // The event may have been stamped by a node with a different clock.
-            || batch.last().is_some_and(|r| r.event.at > now || waited(r, BATCH_QUIET))
+            || is_ahead
             || batch.first().is_some_and(|r| waited(r, BATCH_WAIT_MAX))
-            || batch.iter().any(|r| is_condition(r) && waited(r, BATCH_QUIET))
+            || (is_quiet && !self.awaits_lost_node())
+    }
+
+    /// Whether the loss of a node is about to be announced. It shares a message with the failures of
+    /// that node's servers, which come first.
+    fn awaits_lost_node(&self) -> bool {
+        let (facts, lost) = (self.m.facts, self.m.lost);
+        !lost.is_empty() && {
+            let open = open_conditions(facts);
+            let mut names = lost.iter().map(|node| facts.node_name(*node));
+            names.any(|name| !open.contains_key(&(ConditionKind::NodeDown, name)))
+        }
     }
 
     fn write(&self, now: DeliveryCursor) -> NotifyAction {
@@ -180,6 +227,8 @@ enum Ahead {
 pub(super) struct LaneState {
     /// The last event of the message that this node is sending, and when the attempt began.
     attempt: Option<(u64, Instant)>,
+    /// The conditions that begin or end in that message.
+    in_attempt: BTreeSet<(ConditionKind, String)>,
     /// A finished message that may not be committed yet. A dropped one has no audit head.
     done: Option<(u64, Option<AuditHead>)>,
     pub(super) backoff: Option<Backoff>,
@@ -249,10 +298,26 @@ impl LaneState {
         }
     }
 
+    /// Whether this lane's attempt could reach the receiver after the `other` lane's next message,
+    /// and contradict it. No receiver closes an alert by email, whose attempts can take minutes.
+    pub(super) fn could_arrive_after(&self, other: &LaneView<'_>) -> bool {
+        let is_mail = matches!(other.notify.to, Destination::Mail { .. });
+        self.attempt.is_some() && !is_mail && !self.in_attempt.is_empty() && {
+            let mut changes = other
+                .pending_in(other.key.1)
+                .into_iter()
+                .filter_map(|r| r.change);
+            changes.any(|c| self.in_attempt.contains(&(c.kind, c.subject.to_owned())))
+        }
+    }
+
     /// The events that the lane has yet to send.
     fn pending<'a>(&self, lane: &LaneView<'a>) -> Vec<Rated<'a>> {
         let unsent = |r: &Rated<'_>| self.ahead.get(&r.event.seq) != Some(&Ahead::Sent);
-        lane.pending_in(lane.key.1).filter(unsent).collect()
+        lane.pending_in(lane.key.1)
+            .into_iter()
+            .filter(unsent)
+            .collect()
     }
 
     /// The last event of the next message: as many as fit, before any that is under way.
@@ -275,7 +340,7 @@ impl LaneState {
         let mut pending = self.pending(lane);
         pending.retain(|r| r.event.seq <= horizon);
         if !pending.is_empty() {
-            let is_due = lane.is_settled(&pending) && lane.restriction().is_none();
+            let is_due = lane.is_settled(&pending) && lane.restriction(&pending).is_none();
             let end = self.message_end(lane, &pending).filter(|_| is_due);
             return end.map(|up_to| lane.claim(up_to));
         }
@@ -327,6 +392,8 @@ impl LaneState {
             return Some(lane.skip(up_to));
         }
         self.attempt = Some((up_to, lane.m.now));
+        let changes = pending.iter().filter_map(|r| r.change);
+        self.in_attempt = changes.map(|c| (c.kind, c.subject.to_owned())).collect();
         let events = pending.iter().map(Outgoing::of).collect();
         Some(NotifyAction::Send(DeliveryAttempt {
             up_to,
@@ -352,11 +419,17 @@ impl LaneState {
         {
             return None;
         }
-        let mut new = self.pending(lane);
+        let (mut new, mut behind) = (self.pending(lane), BTreeSet::new());
         new.retain(|r| {
-            r.is_urgent && r.event.seq > claimed && !self.ahead.contains_key(&r.event.seq)
+            let key = r.change.map(|c| c.key());
+            let overtakes = r.is_urgent
+                && r.event.seq > claimed
+                && !self.ahead.contains_key(&r.event.seq)
+                && key.is_none_or(|key| !behind.contains(&key));
+            behind.extend(key.filter(|_| !overtakes));
+            overtakes
         });
-        // An end alone stays behind its beginning.
+        // An end alone is not urgent enough.
         if new.iter().all(|r| r.change.is_some_and(|c| c.has_ended)) {
             return None;
         }
@@ -424,9 +497,9 @@ impl LaneState {
                 format!("{node} is sending, and the receiver has not replied yet")
             }
             _ => lane
-                .restriction()
+                .restriction(&pending)
                 .unwrap_or_else(|| match first > lane.horizon() {
-                    true => "a failover alert is sent first".to_owned(),
+                    true => "an urgent alert is sent first".to_owned(),
                     false => "related events are being collected".to_owned(),
                 }),
         };

@@ -159,6 +159,12 @@ impl World {
     }
 }
 
+impl Notifier {
+    fn warnings(&self) -> Vec<String> {
+        self.conditions().into_iter().map(|c| c.text).collect()
+    }
+}
+
 fn with(notifies: Vec<NotifyChannel>) -> ClusterConfig {
     ClusterConfig {
         notifies,

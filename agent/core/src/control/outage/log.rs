@@ -22,7 +22,7 @@ pub fn changes(before: &Facts, after: &Facts, leads: bool) -> Vec<LogLine> {
     let logged = before.events.last_seq();
     for new in rated(after).filter(|r| r.event.seq > logged) {
         let what = &new.event.what;
-        let is_note = matches!(what, EventKind::Note { .. });
+        let is_note = matches!(what, EventKind::Note { .. } | EventKind::Typed(_));
         let is_logged = match what.kind() {
             "admin" => true,
             "holder" | "member" => !(is_note && leads),

@@ -1,5 +1,6 @@
 //! Tests of the conditions, their tracking and the log, on three nodes with one server each.
 
+mod alerts;
 mod direct;
 
 use super::*;
@@ -10,6 +11,7 @@ use crate::model::{Backend, Check, ClusterConfig, VirtualIp};
 use crate::state::ClusterState;
 use crate::state::command::{AdminTarget, Command};
 use crate::state::events::rating::rated;
+use crate::state::events::typed::TypedEvent;
 use crate::testing::*;
 use Severity::{Critical, Notice, Warning};
 
@@ -90,6 +92,7 @@ impl Site {
     fn obstacle(&mut self, i: u8, why: &str) {
         let report = self.reports.get_mut(&node(i)).unwrap();
         (report.eligible, report.why_not) = (why.is_empty(), why.to_owned());
+        report.obstacle = crate::control::controller::ObstacleKind::of_older_text(why);
     }
 
     fn restart_tracker(&mut self) {
@@ -147,10 +150,12 @@ impl Site {
                 let (Change::Record(what)
                 | Change::QuorumLost(what)
                 | Change::QuorumRestored(what)) = &change;
-                let severity = ConditionNote::of(what).unwrap().severity;
-                all.push(format!("{second} {} {}", what.kind(), severity.word()));
-                if let Change::Record(EventKind::Note { kind, text }) = change {
-                    self.apply(Command::Note { kind, text });
+                let TypedEvent::Condition(note) = what else {
+                    panic!("{what:?}");
+                };
+                all.push(format!("{second} {} {}", what.kind(), note.severity.word()));
+                if let Change::Record(event) = change {
+                    self.apply(self.state.facts.record(event));
                 }
             }
             self.now += 1;
@@ -161,9 +166,12 @@ impl Site {
     /// Moves the VIP, and returns the severities of the events about the new owner.
     fn move_vip(&mut self, from: u8, to: u8, reason: Option<HandoverReason>) -> Vec<Severity> {
         if let Some(reason) = reason {
-            let text = format!("node-{from} hands over to node-{to}: {reason}");
-            let kind = "holder".to_owned();
-            self.apply(Command::Note { kind, text });
+            self.apply(self.state.facts.record(TypedEvent::Handover {
+                from: format!("node-{from}"),
+                to: format!("node-{to}"),
+                cause: reason.cause(),
+                reason: reason.to_string(),
+            }));
         }
         self.now += 1;
         let before = self.state.facts.events.last_seq();

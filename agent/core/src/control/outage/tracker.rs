@@ -1,6 +1,6 @@
 //! Debounces conditions, and decides when one has begun or ended.
 //!
-//! The event log says which conditions have been announced, so a new leader ends what its
+//! The replicated state says which conditions have been announced, so a new leader ends what its
 //! predecessor began and announces nothing twice.
 
 use super::direct::any_problem;
@@ -9,9 +9,9 @@ use crate::base::id::ServerId;
 use crate::base::time::{Instant, Timestamp};
 use crate::model::Severity;
 use crate::state::Facts;
-use crate::state::events::EventKind;
 use crate::state::events::condition::ConditionNote;
 use crate::state::events::rating::open_conditions;
+use crate::state::events::typed::TypedEvent;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -23,6 +23,8 @@ const RESTART: Duration = Duration::from_secs(8);
 const FAILOVER: Duration = Duration::from_secs(5);
 /// For faults that a check has already confirmed.
 const CONFIRMED: Duration = Duration::from_secs(2);
+/// Longer than a restart of a mail server or of another receiver.
+const RECEIVER_RESTART: Duration = Duration::from_secs(60);
 /// A condition that stays below its announced severity for this long ends and begins again, so that
 /// a relapse is announced. A restarted standby needs less to rejoin a failing VIP probe.
 const EASED_AFTER: Duration = Duration::from_secs(15);
@@ -35,11 +37,11 @@ type Key = (ConditionKind, String);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// Append this note to the event log. It is repeated until it is there.
-    Record(EventKind),
+    Record(TypedEvent),
     /// This node has lost quorum, and must send this note itself.
-    QuorumLost(EventKind),
+    QuorumLost(TypedEvent),
     /// It has quorum again, and must send this note to the same channels.
-    QuorumRestored(EventKind),
+    QuorumRestored(TypedEvent),
 }
 
 #[derive(Debug)]
@@ -149,7 +151,7 @@ impl Tracker {
             }
             let ends = self.ends(now.saturating_since(since), facts);
             let ends = ends.chain(self.eased(now));
-            let notes = self.beginnings(now).chain(ends).take(CHANGES_MAX);
+            let notes = self.beginnings(now, facts).chain(ends).take(CHANGES_MAX);
             changes.extend(notes.map(Change::Record));
         }
         changes
@@ -160,15 +162,16 @@ impl Tracker {
         use ConditionKind::*;
         let hold = match seen.condition.kind {
             QuorumLost | VipDown => FAILOVER.max(self.failover_timeout * 3),
-            NodeDown | NodeIneligible | RedundancyLost | DirectFailed => RESTART,
-            BackendDown | HookFailed => CONFIRMED,
+            NodeDown | NodeIneligible | RedundancyLost | DirectFailed | ServerDown => RESTART,
+            BackendDown | HookFailed | NodeStale | DiskFault | BackupFailed => CONFIRMED,
+            ChannelFailed => RECEIVER_RESTART,
             // The probe has failed several times by then. A new owner inherits those failures, so
             // it first lets the standbys probe again.
             VipUnreachable => match self.leads_since {
                 Some(since) if now.saturating_since(since) < CONFIRMED => return false,
                 _ => Duration::ZERO,
             },
-            ServerDown | MaintenanceLock => return false,
+            MaintenanceLock | Connectivity | Consistency | Advisory => return false,
         };
         seen.last == now && now.saturating_since(seen.since) >= hold
     }
@@ -194,21 +197,34 @@ impl Tracker {
         }
     }
 
-    fn beginnings(&self, now: Instant) -> impl Iterator<Item = EventKind> {
+    fn beginnings(&self, now: Instant, facts: &Facts) -> impl Iterator<Item = TypedEvent> {
+        // A failed check has its own event. This announces a failure that outlasts maintenance.
+        let fails_checks = |server: &str| {
+            let health = server_named(facts, server).and_then(|id| facts.health.get(&id));
+            health.is_some_and(|h| !h.up && !h.warms)
+        };
         let is_new = move |(key, seen): &(&Key, &Seen)| {
-            key.0 != ConditionKind::QuorumLost
-                && self.has_lasted(seen, now)
-                && self.open.1.get(*key) < Some(&seen.condition.severity)
+            let severity = seen.condition.severity;
+            self.has_lasted(seen, now)
+                && self.open.1.get(*key) < Some(&severity)
+                && match key.0 {
+                    ConditionKind::QuorumLost => false,
+                    ConditionKind::ServerDown => {
+                        severity > Severity::Notice && fails_checks(&key.1)
+                    }
+                    _ => true,
+                }
         };
         let new = self.seen.iter().filter(is_new);
         new.map(|(_, seen)| beginning(&seen.condition))
     }
 
     /// Ends what has become less severe. Once that is recorded, it begins at its present severity.
-    fn eased(&self, now: Instant) -> impl Iterator<Item = EventKind> {
+    fn eased(&self, now: Instant) -> impl Iterator<Item = TypedEvent> {
         self.open.1.iter().filter_map(move |(key, announced)| {
             let seen = self.seen.get(key)?;
             let has_eased = seen.condition.severity < *announced
+                && key.0 != ConditionKind::ServerDown
                 && seen.last == now
                 && now.saturating_since(seen.steady_since) >= EASED_AFTER;
             has_eased.then(|| {
@@ -219,12 +235,16 @@ impl Tracker {
         })
     }
 
-    fn ends(&self, led_for: Duration, facts: &Facts) -> impl Iterator<Item = EventKind> {
+    fn ends(&self, led_for: Duration, facts: &Facts) -> impl Iterator<Item = TypedEvent> {
         let is_seen = |kind, subject: &str| self.seen.contains_key(&(kind, subject.to_owned()));
         // A condition is not over merely because this node cannot observe it.
         let can_tell = move |(kind, subject): &Key| match kind {
             ConditionKind::VipUnreachable => !is_seen(ConditionKind::VipDown, ""),
-            ConditionKind::NodeIneligible => !is_seen(ConditionKind::NodeDown, subject),
+            ConditionKind::NodeIneligible
+            | ConditionKind::NodeStale
+            | ConditionKind::DiskFault
+            | ConditionKind::BackupFailed => !is_seen(ConditionKind::NodeDown, subject),
+            ConditionKind::Connectivity | ConditionKind::Consistency => false,
             ConditionKind::DirectFailed => {
                 !is_seen(ConditionKind::ServerDown, subject)
                     && server_named(facts, subject)
@@ -239,8 +259,8 @@ impl Tracker {
     }
 }
 
-fn beginning(condition: &Condition) -> EventKind {
-    let note = ConditionNote {
+fn beginning(condition: &Condition) -> TypedEvent {
+    let note: ConditionNote<&str> = ConditionNote {
         kind: condition.kind,
         subject: &condition.subject,
         severity: condition.severity,
@@ -250,8 +270,8 @@ fn beginning(condition: &Condition) -> EventKind {
     note.to_event()
 }
 
-fn end((kind, subject): &Key, severity: Severity, text: &str) -> EventKind {
-    let note = ConditionNote {
+fn end((kind, subject): &Key, severity: Severity, text: &str) -> TypedEvent {
+    let note: ConditionNote<&str> = ConditionNote {
         kind: *kind,
         subject,
         severity,
@@ -271,14 +291,19 @@ fn end_text(facts: &Facts, (kind, subject): &Key) -> String {
     use ConditionKind::*;
     let config = &facts.config;
     match kind {
-        NodeDown | NodeIneligible if facts.member_named(subject).is_none() => {
+        NodeDown | NodeIneligible | NodeStale | DiskFault | BackupFailed
+            if facts.member_named(subject).is_none() =>
+        {
             format!("{subject} is no longer a member")
         }
         BackendDown if config.backends.iter().all(|b| b.name != *subject) => {
             format!("backend {subject} is no longer configured")
         }
-        DirectFailed if server_named(facts, subject).is_none() => {
+        DirectFailed | ServerDown if server_named(facts, subject).is_none() => {
             format!("server {subject} is no longer configured")
+        }
+        ChannelFailed if config.notifies.iter().all(|n| n.name != *subject) => {
+            format!("notification channel {subject} is no longer configured")
         }
         VipDown | VipUnreachable if config.virtual_ips.is_empty() => {
             "no virtual IP is configured".to_owned()
@@ -295,7 +320,14 @@ fn end_text(facts: &Facts, (kind, subject): &Key) -> String {
         RedundancyLost => "redundancy restored: any one node can fail".to_owned(),
         HookFailed => format!("hook {subject} no longer reports a failure"),
         DirectFailed => format!("server {subject} no longer has a problem in direct mode"),
-        ServerDown => format!("server {subject} is UP"),
-        MaintenanceLock => "maintenance lock released".to_owned(),
+        ServerDown if server_named(facts, subject).is_some_and(|id| facts.in_maintenance(id)) => {
+            format!("server {subject} is in maintenance")
+        }
+        ServerDown => format!("server {subject} no longer counts as DOWN"),
+        NodeStale => format!("{subject} has current data again"),
+        DiskFault => format!("the disk of {subject} no longer has a problem"),
+        BackupFailed => format!("the backups of {subject} no longer fail"),
+        ChannelFailed => format!("notification channel {subject} no longer fails"),
+        MaintenanceLock | Connectivity | Consistency | Advisory => format!("{subject}: ended"),
     }
 }

@@ -59,6 +59,8 @@ pub struct ProbeContext {
     pub hears_owner: bool,
     /// See [`VipObservation::gave_up`].
     pub gave_up: bool,
+    /// See [`VipObservation::wants_vip_back`].
+    pub wants_vip_back: bool,
     /// The ports that no node reached when this node last owned the VIP.
     pub left_failing: Vec<ProbeFailure>,
     /// On the leader, the clients that earlier owners report.
@@ -78,6 +80,7 @@ pub struct Schedule {
     /// Counts the rounds, for the rotation.
     round: usize,
     gave_up: bool,
+    wants_vip_back: bool,
     addresses: BTreeMap<IpAddr, Access>,
     failing: BTreeMap<SocketAddr, Failing>,
     /// The direct and local ports that have passed.
@@ -125,6 +128,7 @@ impl Schedule {
             began: Instant::ZERO,
             round: 0,
             gave_up: false,
+            wants_vip_back: false,
             addresses: BTreeMap::new(),
             failing: BTreeMap::new(),
             proven: BTreeSet::new(),
@@ -143,7 +147,7 @@ impl Schedule {
 
     /// Begins a round and returns its probes.
     pub fn begin(&mut self, now: Instant, facts: &Facts, cx: &ProbeContext) -> Vec<ProbeTarget> {
-        (self.began, self.gave_up) = (now, cx.gave_up);
+        (self.began, self.gave_up, self.wants_vip_back) = (now, cx.gave_up, cx.wants_vip_back);
         self.follow_owner(owner(facts), cx);
         let is_standby = self.owner.is_some_and(|(node, _)| node != self.me);
         let member = facts.members.get(&self.me);
@@ -232,7 +236,7 @@ impl Schedule {
         self.next_round = self.began + interval;
     }
 
-    /// What this node reports. `overloaded` is left to the caller.
+    /// What this node reports. `overloaded` and `served` are left to the caller.
     pub fn observation(&self) -> VipObservation {
         let addresses = self.addresses.iter();
         let watched = addresses.filter(|(_, access)| **access == Access::Watched);
@@ -243,7 +247,8 @@ impl Schedule {
             failures: failures.chain(self.route_failures()).collect(),
             clients: self.clients.clone(),
             gave_up: self.gave_up,
-            overloaded: false,
+            wants_vip_back: self.wants_vip_back,
+            ..VipObservation::default()
         }
     }
 

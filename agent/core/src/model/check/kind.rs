@@ -1,6 +1,7 @@
 //! The kinds of health check and their settings.
 
 use super::{CheckClose, ConnectOptions, Probe, ProbeOrigin};
+use crate::model::secrets::without_query;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -336,7 +337,9 @@ impl fmt::Display for CheckKind {
             write!(f, " {port}")?;
         }
         match self {
-            CheckKind::Http(http) => write!(f, " {}", http.path),
+            CheckKind::Http(http) => {
+                write!(f, " {}", without_query(&http.path, || "...".to_owned()))
+            }
             CheckKind::Service { name } => write!(f, " {name}"),
             CheckKind::Command { action } => write!(f, " {action}"),
             CheckKind::Always { up } => f.write_str(if *up { " up" } else { " down" }),

@@ -47,6 +47,11 @@ impl HealthReason {
         }
     }
 
+    /// Whether no connection could be opened.
+    pub fn is_connect_failure(&self) -> bool {
+        matches!(self.code.as_str(), "L4CON" | "L4CON (observed)" | "L4TOUT")
+    }
+
     /// The reason in words, for display only: `connection timed out (L4TOUT, tcp 5022, checked from
     /// node-2)`.
     pub fn describe(&self) -> String {

@@ -1,14 +1,21 @@
-//! The kinds of condition, and the events that record the beginning and the end of one.
-//!
-//! Such an event is a [`EventKind::Note`], which every record version has. Its kind is the event's
-//! name, and its text starts with a tag: `[warning node-2]`, or `[was warning node-2]` for an end.
-//! Later leaders parse the tag, so its form must never change.
+//! The kinds of condition, the events that begin and end one, and the conditions that are open.
 
 use super::EventKind;
+use super::typed::{FIRST_VERSION, TypedEvent};
 use crate::model::Severity;
+use crate::state::Facts;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Limit on [`Facts::open_conditions`]. Beyond it, only the event log knows that a condition began.
+const OPEN_MAX: usize = 16_384;
+
+/// The highest severity of each condition that has begun and not ended, by kind and subject.
+pub type OpenConditions = BTreeMap<(ConditionKind, String), Severity>;
 
 /// A fault that lasts for a time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum ConditionKind {
     QuorumLost,
     /// No node owns the VIPs, or the owner knows that it cannot serve them.
@@ -26,11 +33,25 @@ pub enum ConditionKind {
     DirectFailed,
     ServerDown,
     MaintenanceLock,
+    /// A node's Raft log is older than what the node has acknowledged.
+    NodeStale,
+    /// A node's disk is nearly full or cannot be written, or its files are damaged or gone.
+    DiskFault,
+    BackupFailed,
+    /// A notification channel cannot deliver.
+    ChannelFailed,
+    /// A path of a connectivity check fails.
+    Connectivity,
+    /// The copies of a consistency check differ.
+    Consistency,
+    /// Anything else that needs attention. It is not announced, because it has events of its own or
+    /// describes the past.
+    Advisory,
 }
 
 impl ConditionKind {
-    /// The kinds that have notes. Servers and the maintenance lock have events of their own.
-    pub const NOTED: [ConditionKind; 9] = [
+    /// The kinds whose beginning and end the [`Tracker`](crate::control::outage::Tracker) announces.
+    pub const TRACKED: [ConditionKind; 14] = [
         Self::QuorumLost,
         Self::VipDown,
         Self::VipUnreachable,
@@ -40,7 +61,16 @@ impl ConditionKind {
         Self::RedundancyLost,
         Self::HookFailed,
         Self::DirectFailed,
+        Self::ServerDown,
+        Self::NodeStale,
+        Self::DiskFault,
+        Self::BackupFailed,
+        Self::ChannelFailed,
     ];
+
+    pub const fn is_cross_check(self) -> bool {
+        matches!(self, Self::Connectivity | Self::Consistency)
+    }
 
     /// The name of the condition and of its beginning.
     pub const fn word(self) -> &'static str {
@@ -61,97 +91,75 @@ impl ConditionKind {
             Self::DirectFailed => ("direct-failed", "direct-recovered"),
             Self::ServerDown => ("server-down", "server-up"),
             Self::MaintenanceLock => ("maintenance-lock", "maintenance-unlock"),
+            Self::NodeStale => ("node-stale", "node-repaired"),
+            Self::DiskFault => ("disk-fault", "disk-recovered"),
+            Self::BackupFailed => ("backup-failed", "backup-recovered"),
+            Self::ChannelFailed => ("notify-failed", "notify-recovered"),
+            Self::Connectivity => ("mesh", "mesh"),
+            Self::Consistency => ("same", "same"),
+            Self::Advisory => ("advisory", "advisory"),
         }
     }
 }
 
 /// The beginning or the end of a condition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ConditionNote<'a> {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct ConditionNote<S = String> {
     pub kind: ConditionKind,
-    /// A node, backend, server or hook; empty for the cluster.
-    pub subject: &'a str,
+    /// A node, backend, server, hook or channel; empty for the cluster.
+    pub subject: S,
     /// The severity of the beginning, also in the note of the end.
     pub severity: Severity,
     pub has_ended: bool,
-    pub text: &'a str,
+    pub text: S,
 }
 
-impl<'a> ConditionNote<'a> {
+impl<'a> ConditionNote<&'a str> {
     /// Returns `None` for any other event.
     pub fn of(what: &'a EventKind) -> Option<Self> {
-        let EventKind::Note { kind: name, text } = what else {
-            return None;
-        };
-        let (tag, text) = text.strip_prefix('[')?.split_once("] ")?;
-        let mut kinds = ConditionKind::NOTED.into_iter();
-        let kind = kinds.find(|k| k.words().0 == name || k.words().1 == name)?;
-        let tag = tag.strip_prefix("was ").unwrap_or(tag);
-        let (severity, subject) = tag.split_once(' ').unwrap_or((tag, ""));
-        Some(ConditionNote {
-            kind,
-            subject,
-            severity: Severity::ALL.into_iter().find(|s| s.word() == severity)?,
-            has_ended: kind.words().1 == name,
-            text,
-        })
+        match what.typed()? {
+            TypedEvent::Condition(note) => Some(note),
+            _ => None,
+        }
     }
 
-    /// The event to store.
-    pub fn to_event(self) -> EventKind {
-        let (name, was) = match self.has_ended {
-            false => (self.kind.words().0, ""),
-            true => (self.kind.words().1, "was "),
-        };
-        let tag = format!("{was}{} {}", self.severity.word(), self.subject);
-        EventKind::Note {
-            kind: name.to_owned(),
-            text: format!("[{}] {}", tag.trim_end(), self.text),
-        }
+    /// The event to record.
+    pub fn to_event(self) -> TypedEvent {
+        TypedEvent::Condition(self).map(|text| (*text).to_owned())
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::state::events::Wording;
-    use crate::state::events::filter::{EVENT_NAMES, is_audited};
-
-    #[test]
-    fn a_note_is_read_back_and_displayed_without_its_tag() {
-        for kind in ConditionKind::NOTED {
-            for (subject, has_ended) in [("", false), ("node-2", false), ("b", true)] {
-                let note = ConditionNote {
-                    kind,
-                    subject,
-                    severity: Severity::Critical,
-                    has_ended,
-                    text: "a [text] here: too",
-                };
-                let event = note.to_event();
-                assert_eq!(ConditionNote::of(&event), Some(note));
-                assert_eq!(event.to_string(), note.text);
-                assert!(EVENT_NAMES.iter().any(|(name, _)| *name == event.kind()));
-            }
+impl Facts {
+    /// Keeps [`Facts::open_conditions`] in step with a new event. This is part of the record format.
+    pub(in crate::state) fn note_condition(&mut self, what: &EventKind) {
+        if self.active_version < FIRST_VERSION {
+            return;
         }
-    }
-
-    /// Release 0.2.0 audits every unknown kind of note as stored, and all audit logs must match.
-    #[test]
-    fn a_note_is_audited_as_stored() {
-        let note = ConditionNote {
-            kind: ConditionKind::NodeDown,
-            subject: "node-2",
-            severity: Severity::Warning,
-            has_ended: true,
-            text: "node-2 is reachable again",
+        let (kind, subject, began) = match what {
+            EventKind::Typed(TypedEvent::Condition(note)) => {
+                let began = Some(note.severity).filter(|_| !note.has_ended);
+                (note.kind, &note.subject, began)
+            }
+            EventKind::ServerWentDown { server, .. } => {
+                (ConditionKind::ServerDown, server, Some(Severity::Warning))
+            }
+            EventKind::ServerWentUp { server, .. } => (ConditionKind::ServerDown, server, None),
+            EventKind::BackendWentDown { backend } => {
+                let severity = match self.config.frontends.iter().any(|f| f.backend == *backend) {
+                    true => Severity::Critical,
+                    false => Severity::Warning,
+                };
+                (ConditionKind::BackendDown, backend, Some(severity))
+            }
+            _ => return,
         };
-        let event = note.to_event();
-        assert!(is_audited(&event));
-        let stored = "[was warning node-2] node-2 is reachable again";
-        assert_eq!(
-            (event.kind(), &*event.text(Wording::Audit)),
-            ("node-up", stored)
+        let (open, key) = (
+            Arc::make_mut(&mut self.open_conditions),
+            (kind, subject.clone()),
         );
+        let before = open.remove(&key);
+        if let Some(severity) = began.filter(|_| open.len() < OPEN_MAX) {
+            open.insert(key, before.map_or(severity, |before| before.max(severity)));
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! The names and severities by which notification channels and triggers select events.
 
 use super::EventKind;
+use crate::base::version::RecordVersion;
 use crate::model::{Destination, EventFilter, NotifyChannel, Severity};
 
 /// The names that a channel's `events` accepts, with descriptions. The kinds shown by `ha-cli
@@ -70,13 +71,26 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
     ("direct-failed", "direct mode cannot use a server"),
     ("direct-recovered", "that problem has ended"),
     ("notify-dropped", "a notification was undeliverable"),
+    // The names from here on need record version 3.
+    ("node-stale", "a node's data was reverted or lost"),
+    ("node-repaired", "that node has current data again"),
+    (
+        "disk-fault",
+        "a node's disk is nearly full or failing, or its files are damaged",
+    ),
+    ("disk-recovered", "that problem has ended"),
+    ("backup-failed", "a scheduled backup failed"),
+    ("backup-recovered", "backups work again"),
+    ("notify-failed", "a notification channel cannot deliver"),
+    ("notify-recovered", "that channel delivers again"),
 ];
 
-/// Whether an agent that knows only record version 1 would match nothing with this event name.
-pub fn needs_version_2(name: &str) -> bool {
-    let names = EVENT_NAMES.iter().map(|(known, _)| *known);
-    let mut newer = names.skip_while(|known| *known != "outage");
-    newer.any(|known| known == name)
+/// The first record version whose agents match anything with this event name.
+pub fn first_version(name: &str) -> RecordVersion {
+    let position = |name| EVENT_NAMES.iter().position(|(known, _)| *known == name);
+    let firsts = ["outage", "node-stale"].into_iter();
+    let later = firsts.filter(|first| position(name) >= position(first));
+    RecordVersion(1 + later.count() as u32)
 }
 
 /// Event kinds that are irrelevant to an audit and can be numerous.
@@ -99,7 +113,7 @@ pub fn classify(what: &EventKind) -> (&str, Severity) {
         EventKind::LockTaken { .. }
         | EventKind::LockReturned
         | EventKind::MemberDescribed { .. } => ("", Info),
-        EventKind::Note { kind, .. } => match kind.as_str() {
+        EventKind::Note { .. } | EventKind::Typed(_) => match what.kind() {
             "claim" => ("", Critical),
             "active-server" => ("", Warning),
             "action-failed" | "certificate" | "dns" | "mesh" | "notify-dropped" | "same"

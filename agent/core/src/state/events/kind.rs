@@ -1,5 +1,6 @@
 //! The kinds of event: their structured data and their one-line text.
 
+use super::typed::TypedEvent;
 use crate::base::id::Epoch;
 use crate::base::time::Timestamp;
 use crate::base::version::{RecordVersion, VersionRange};
@@ -162,6 +163,7 @@ pub enum EventKind {
         /// One line. Display it through [`EventKind`], which rewords stored texts.
         text: String,
     },
+    Typed(TypedEvent),
 }
 
 /// The target of an administrative change, by name.
@@ -204,6 +206,7 @@ impl EventKind {
             | EventKind::Restored => "member",
             EventKind::Trust(_) => "trust",
             EventKind::Note { kind, .. } => kind,
+            EventKind::Typed(event) => event.kind(),
         }
     }
 }

@@ -1,13 +1,14 @@
 //! Rates each event in the context of the log: whether a move of the VIP was planned, and which
 //! condition the event begins or ends.
 
-use super::condition::{ConditionKind, ConditionNote};
+use super::condition::{ConditionKind, ConditionNote, OpenConditions};
 use super::filter::classify;
+use super::typed::{HandoverCause, TypedEvent};
 use super::{EventKind, EventRecord, EventTarget};
 use crate::base::time::Timestamp;
 use crate::model::{AdminState, EventFilter, NotifyChannel, Severity};
 use crate::state::failover_report::FLAPPING_WINDOW;
-use crate::state::{Facts, placement, stored_text};
+use crate::state::{Facts, placement};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,43 +25,51 @@ pub struct Rated<'a> {
     pub severity: Severity,
     /// No rate limit and no time window may delay it.
     pub is_urgent: bool,
+    /// It happened while a failover drill was running.
+    pub is_during_drill: bool,
     pub change: Option<ConditionChange<'a>>,
 }
 
 /// The condition that an event begins or ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConditionChange<'a> {
-    /// The event name of the beginning.
-    pub name: &'a str,
+    pub kind: ConditionKind,
     pub subject: &'a str,
     /// The severity of the beginning.
     pub severity: Severity,
     pub has_ended: bool,
 }
 
+impl<'a> ConditionChange<'a> {
+    pub const fn key(&self) -> (ConditionKind, &'a str) {
+        (self.kind, self.subject)
+    }
+}
+
 impl<'a> Rated<'a> {
     /// Rates an event without its context.
     pub fn alone(event: &'a EventRecord) -> Self {
         let plain = classify(&event.what).1;
-        let change = |name, subject, severity, has_ended| ConditionChange {
-            name,
+        let change = |kind, subject, severity, has_ended| ConditionChange {
+            kind,
             subject,
             severity,
             has_ended,
         };
         let change = match (&event.what, ConditionNote::of(&event.what)) {
-            (_, Some(n)) => Some(change(n.kind.word(), n.subject, n.severity, n.has_ended)),
+            (_, Some(n)) => Some(change(n.kind, n.subject, n.severity, n.has_ended)),
             (EventKind::ServerWentDown { server, .. }, _) => {
-                Some(change("server-down", server, plain, false))
+                Some(change(ConditionKind::ServerDown, server, plain, false))
             }
-            (EventKind::ServerWentUp { server, .. }, _) => {
-                Some(change("server-down", server, Severity::Warning, true))
-            }
+            (EventKind::ServerWentUp { server, .. }, _) => Some(change(
+                ConditionKind::ServerDown,
+                server,
+                Severity::Warning,
+                true,
+            )),
             (EventKind::BackendWentDown { backend }, _) => {
-                Some(change("backend-down", backend, plain, false))
+                Some(change(ConditionKind::BackendDown, backend, plain, false))
             }
-            (EventKind::Note { kind, text }, _) => cross_check(kind, text)
-                .map(|(subject, has_ended)| change(kind, subject, Severity::Warning, has_ended)),
             _ => None,
         };
         let began = change.map_or(plain, |c| c.severity);
@@ -69,6 +78,7 @@ impl<'a> Rated<'a> {
             event,
             severity: if has_ended { Severity::Notice } else { began },
             is_urgent: began == Severity::Critical,
+            is_during_drill: false,
             change,
         }
     }
@@ -82,8 +92,7 @@ impl<'a> Rated<'a> {
     pub fn is_failover(&self) -> bool {
         match &self.event.what {
             EventKind::HolderChanged { .. } => self.is_urgent,
-            EventKind::Note { kind, .. } => self.is_urgent && kind == "holder",
-            _ => false,
+            what => self.is_urgent && matches!(what.typed(), Some(TypedEvent::Handover { .. })),
         }
     }
 
@@ -96,42 +105,19 @@ impl<'a> Rated<'a> {
             (EventFilter::Events(_), None) => channel.wants(&self.event.what),
             (EventFilter::Events(names), Some(change)) => {
                 let selects = |name: &String| match name.as_str() {
-                    "outage" => ConditionKind::NOTED.iter().any(|k| k.word() == change.name),
-                    "health" => change.name == "backend-down",
-                    name => name == change.name,
+                    "outage" => {
+                        !change.kind.is_cross_check() && change.kind != ConditionKind::ServerDown
+                    }
+                    "health" => matches!(
+                        change.kind,
+                        ConditionKind::BackendDown | ConditionKind::ServerDown
+                    ),
+                    name => name == change.kind.word(),
                 };
                 channel.wants(&self.event.what) || names.iter().any(selects)
             }
         }
     }
-}
-
-/// The item that a connectivity or consistency check reports on, and whether it has recovered.
-fn cross_check<'a>(kind: &str, text: &'a str) -> Option<(&'a str, bool)> {
-    // A path is named `CHECK: NODE to NODE at port N`.
-    let skipped = match kind {
-        "mesh" => 1,
-        "same" => 0,
-        _ => return None,
-    };
-    let (at, _) = text.match_indices(": ").nth(skipped)?;
-    let has_recovered = text[at + 2..] == *stored_text::CHECK_RECOVERED.stored;
-    Some((&text[..at], has_recovered))
-}
-
-/// The two nodes of a handover, and whether it was planned. The texts are those of
-/// `HandoverReason`.
-fn parse_handover(text: &str) -> Option<(&str, &str, bool)> {
-    let (nodes, reason) = text.split_once(": ")?;
-    let (from, to) = nodes.split_once(" hands over to ")?;
-    let is_planned = reason.starts_with("requested by ")
-        || reason.ends_with(&format!(
-            " set {from} to {}",
-            AdminState::Maintenance.word()
-        ))
-        || reason == "the agent is stopping"
-        || reason == "the preferred node is healthy again";
-    Some((from, to, is_planned))
 }
 
 /// What the earlier events say.
@@ -144,9 +130,12 @@ struct Earlier<'a> {
     forced_at: Option<Timestamp>,
     /// The two latest failovers, oldest first.
     failovers: [Option<Timestamp>; 2],
-    /// With the severity of their failure.
-    servers_down: BTreeMap<&'a str, Severity>,
+    /// The servers that have had an event, with the severity of their failure if they are down.
+    servers: BTreeMap<&'a str, Option<Severity>>,
+    /// Older events have left the log.
+    is_incomplete: bool,
     is_locked: bool,
+    is_drilling: bool,
     /// The node that is drained under the maintenance lock.
     restarting: Option<&'a str>,
 }
@@ -156,23 +145,37 @@ impl<'a> Earlier<'a> {
         let mut rated = Rated::alone(event);
         let within = |at: Timestamp, limit| event.at.saturating_since(at) <= limit;
         let mut is_planned = false;
-        match &event.what {
-            EventKind::Note { kind, text } if kind == "holder" => {
-                // A node that only just became the leader hands over as part of a failover.
-                let by_owner = |from: &str| self.owner.is_none_or(|owner| owner == from);
-                let handover = parse_handover(text).filter(|(from, ..)| by_owner(from));
+        rated.is_during_drill = self.is_drilling;
+        match event.what.typed() {
+            Some(TypedEvent::Handover {
+                from, to, cause, ..
+            }) => {
                 self.handover = None;
-                match handover {
-                    Some((_, to, true)) => self.handover = Some((event.at, to)),
-                    Some((.., false)) => {
-                        let before = self.forced_at.replace(event.at);
-                        if !before.is_some_and(|at| within(at, RETRY_WITHIN)) {
-                            (rated.severity, rated.is_urgent) = (Severity::Warning, true);
-                        }
+                // A node that only just became the leader hands over as part of a failover.
+                let by_owner = self.owner.is_none_or(|owner| owner == from);
+                if by_owner && cause != HandoverCause::Fault {
+                    self.handover = Some((event.at, to));
+                } else if by_owner {
+                    let before = self.forced_at.replace(event.at);
+                    if !before.is_some_and(|at| within(at, RETRY_WITHIN)) {
+                        (rated.severity, rated.is_urgent) = (Severity::Warning, true);
                     }
-                    None => {}
                 }
             }
+            Some(TypedEvent::Stall { node, .. }) => {
+                let node = facts.member_named(node);
+                is_planned = node.is_some_and(|n| facts.is_under_maintenance(n.id));
+            }
+            Some(TypedEvent::Drill { .. }) => {
+                (self.is_drilling, rated.is_during_drill) = (self.is_locked, false);
+            }
+            Some(TypedEvent::Condition(note)) if note.kind == ConditionKind::ServerDown => {
+                let failure = Some(note.severity).filter(|_| !note.has_ended);
+                self.servers.insert(note.subject, failure);
+            }
+            _ => {}
+        }
+        match &event.what {
             EventKind::HolderChanged { node, .. } => {
                 self.forced_at = None;
                 let handover = self.handover.take();
@@ -196,16 +199,19 @@ impl<'a> Earlier<'a> {
                 if local.any(|place| place.name() == *server) {
                     rated.downgrade(Severity::Notice);
                 }
-                self.servers_down.insert(server, rated.severity);
+                self.servers.insert(server, Some(rated.severity));
             }
             EventKind::ServerWentUp { server, .. } => {
-                // The end of a warm-up follows no failure.
-                let failure = self.servers_down.remove(server.as_str());
+                // The end of a warm-up follows no failure, but a failure may have left the log.
+                let unknown = self.is_incomplete.then_some(Severity::Warning);
+                let failure = self.servers.insert(server, None).unwrap_or(unknown);
                 let change = rated.change.zip(failure);
                 rated.change = change.map(|(c, severity)| ConditionChange { severity, ..c });
             }
-            EventKind::LockTaken { .. } => self.is_locked = true,
-            EventKind::LockReturned => (self.is_locked, self.restarting) = (false, None),
+            EventKind::LockTaken { .. } => (self.is_locked, self.is_drilling) = (true, false),
+            EventKind::LockReturned => {
+                (self.is_locked, self.is_drilling, self.restarting) = (false, false, None);
+            }
             EventKind::AdminSet {
                 target: EventTarget::Node(node),
                 state,
@@ -217,10 +223,6 @@ impl<'a> Earlier<'a> {
             EventKind::BackendWentDown { backend } if !has_frontend(facts, backend) => {
                 // If its whole group fails, a critical note follows.
                 rated.downgrade(Severity::Warning);
-            }
-            EventKind::Note { kind, text } if kind == "stall" => {
-                let node = text.split(' ').next().and_then(|n| facts.member_named(n));
-                is_planned = node.is_some_and(|n| facts.is_under_maintenance(n.id));
             }
             _ => {}
         }
@@ -238,25 +240,30 @@ pub fn has_frontend(facts: &Facts, backend: &str) -> bool {
 
 /// The retained events, oldest first.
 pub fn rated(facts: &Facts) -> impl Iterator<Item = Rated<'_>> {
-    let mut earlier = Earlier::default();
+    let mut earlier = Earlier {
+        is_incomplete: facts.events.last_seq() > facts.events.len() as u64,
+        ..Earlier::default()
+    };
     facts.events.kept().map(move |e| earlier.rate(facts, e))
 }
 
-/// The conditions whose beginning is in the log and whose end is not, with their highest severity.
-pub fn open_conditions(facts: &Facts) -> BTreeMap<(ConditionKind, String), Severity> {
-    let mut open = BTreeMap::new();
+/// The conditions that have begun and not ended. The log decides on those that it still mentions,
+/// because it has their severity in context, and the notes of older versions.
+pub fn open_conditions(facts: &Facts) -> OpenConditions {
+    let mut logged = BTreeMap::<_, Option<Severity>>::new();
     for change in rated(facts).filter_map(|r| r.change) {
-        let mut kinds = ConditionKind::NOTED.into_iter();
-        let Some(kind) = kinds.find(|k| k.word() == change.name) else {
-            continue;
+        let highest = logged.entry(change.key()).or_default();
+        *highest = Some(change.severity)
+            .max(*highest)
+            .filter(|_| !change.has_ended);
+    }
+    let mut open = OpenConditions::clone(&facts.open_conditions);
+    for ((kind, subject), severity) in logged {
+        let key = (kind, subject.to_owned());
+        match severity {
+            Some(severity) => open.insert(key, severity),
+            None => open.remove(&key),
         };
-        let key = (kind, change.subject.to_owned());
-        if change.has_ended {
-            open.remove(&key);
-        } else {
-            let highest = open.entry(key).or_insert(change.severity);
-            *highest = change.severity.max(*highest);
-        }
     }
     open
 }

@@ -1,7 +1,7 @@
 //! The one-line text of each event.
 
 use super::condition::ConditionNote;
-use super::{EventKind, TrustChange};
+use super::{EventKind, TrustChange, older_notes};
 use crate::state::command::DrainEnd;
 use crate::state::{Weight, stored_text};
 use std::fmt;
@@ -174,9 +174,11 @@ impl EventKind {
                 => "address of {node} changed from {before} to {listen}"),
             Self::Note { text, .. } if w == Wording::Audit => text.clone(),
             Self::Note { kind, text } => match ConditionNote::of(self) {
-                Some(note) => note.text.to_owned(),
-                None => stored_text::reword_note(kind, text).into_owned(),
+                Some(note) if !note.kind.is_cross_check() => note.text.to_owned(),
+                _ => stored_text::reword_note(kind, text).into_owned(),
             },
+            Self::Typed(event) if w == Wording::Audit => older_notes::write(event),
+            Self::Typed(event) => event.display(),
         }
     }
 }

@@ -88,6 +88,11 @@ impl EventKind {
                 f(BoundedField::Text(text));
                 f(BoundedField::Text(kind));
             }
+            EventKind::Typed(event) => {
+                for text in event.texts() {
+                    f(BoundedField::Text(text));
+                }
+            }
             EventKind::ConfigApplied { .. }
             | EventKind::LockReturned
             | EventKind::Restored

@@ -41,6 +41,7 @@ fn rule(command: &Command) -> Rule {
         | Command::Holder { .. }
         | Command::Tell { .. }
         | Command::Incident(_)
+        | Command::Record(_)
         | Command::Note { .. } => Rule::WrittenOut,
         Command::Found { .. }
         | Command::Restore { .. }

@@ -264,6 +264,8 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
             },
         ),
     ];
+    let typed = events::typed(at).into_iter().next();
+    commands.extend(typed.map(|event| ("record", Command::Record(event))));
     commands.extend(incidents::orders());
     commands.extend(
         trust_orders()

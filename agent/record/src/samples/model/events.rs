@@ -1,6 +1,8 @@
 //! Samples of every event.
 
 use super::*;
+use ha_core::state::events::condition::{ConditionKind, ConditionNote};
+use ha_core::state::events::typed::{HandoverCause, TypedEvent};
 
 pub(super) fn happened() -> Vec<EventKind> {
     let text = |text: &str| text.to_owned();
@@ -126,4 +128,47 @@ pub(super) fn happened() -> Vec<EventKind> {
     all.extend(trust.into_iter().map(EventKind::Trust));
     all.extend(super::failovers::happened());
     all
+}
+
+fn condition_kinds() -> impl Iterator<Item = ConditionKind> {
+    use ConditionKind::{Advisory, Connectivity, Consistency, MaintenanceLock};
+    let others = [MaintenanceLock, Connectivity, Consistency, Advisory];
+    ConditionKind::TRACKED.into_iter().chain(others)
+}
+
+/// Empty before version 3.
+pub(super) fn typed(at: RecordVersion) -> Vec<TypedEvent> {
+    let condition = |kind| {
+        TypedEvent::Condition(ConditionNote {
+            kind,
+            subject: "node-2",
+            severity: ha_core::model::Severity::Warning,
+            has_ended: kind == ConditionKind::NodeDown,
+            text: "a fault",
+        })
+    };
+    let handover = |cause| TypedEvent::Handover {
+        from: "node-1",
+        to: "node-2",
+        cause,
+        reason: "a reason",
+    };
+    let mut all = Vec::from_iter(condition_kinds().map(condition));
+    all.extend(
+        [
+            HandoverCause::Requested,
+            HandoverCause::Planned,
+            HandoverCause::Fault,
+        ]
+        .map(handover),
+    );
+    let (node, channel, text) = ("node-1", "ops", "a text");
+    all.extend([
+        TypedEvent::Stall { node, text },
+        TypedEvent::Dropped { channel, text },
+        TypedEvent::Drill { step: text },
+    ]);
+    all.retain(|_| at >= RecordVersion(3));
+    let owned = |event: &TypedEvent<&str>| event.map(|text| (*text).to_owned());
+    all.iter().map(owned).collect()
 }

@@ -19,7 +19,8 @@ pub(in crate::samples) fn replayed(at: RecordVersion) -> ClusterState {
 /// A state that uses everything that exists at version `at`.
 pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
     let mut events = EventLog::default();
-    for what in events::happened() {
+    let typed = events::typed(at).into_iter().map(EventKind::Typed);
+    for what in events::happened().into_iter().chain(typed) {
         events.add(NOW, what, "alice");
     }
     let mut stick = StickIndex::default();
@@ -103,6 +104,14 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
         plans_made: 3,
         erasures: Arc::new(erasures()),
         direct: direct::table(at),
+        server_index: Default::default(),
+        open_conditions: Arc::new(BTreeMap::from_iter((at >= RecordVersion(3)).then(|| {
+            let kind = ha_core::state::events::condition::ConditionKind::ServerDown;
+            (
+                (kind, "a/server-2".to_owned()),
+                ha_core::model::Severity::Warning,
+            )
+        }))),
     };
     ClusterState {
         clock: NOW,

@@ -10,6 +10,7 @@ fn report(obstacle: Option<&str>) -> Arc<NodeReport> {
     Arc::new(NodeReport {
         eligible: obstacle.is_none(),
         why_not: obstacle.unwrap_or_default().to_owned(),
+        obstacle: ObstacleKind::of_older_text(obstacle.unwrap_or_default()),
         ..NodeReport::default()
     })
 }

@@ -9,6 +9,7 @@ const PENDING: &str = "the first check of virtual IP db is still running";
 fn ineligible(why: &str) -> Arc<NodeReport> {
     Arc::new(NodeReport {
         why_not: why.to_owned(),
+        obstacle: ObstacleKind::of_older_text(why),
         ..NodeReport::default()
     })
 }
@@ -77,7 +78,11 @@ fn a_leader_that_cannot_be_the_last_resort_hands_over_to_a_node_that_can() {
 fn a_node_with_a_second_obstacle_is_the_last_resort_only_if_no_other_can_be() {
     let both = |check: &str| {
         let other = Some("it has no carrier".to_owned());
-        crate::control::vip_check::why_not(Some(check.to_owned()), other).unwrap()
+        let ObstacleKind::Check(state) = ObstacleKind::of_older_text(check) else {
+            panic!("{check}");
+        };
+        let check = Some((state, check.to_owned()));
+        crate::control::vip_check::why_not(check, other).unwrap().1
     };
     let impaired = &*both(FAILING);
     assert!(impaired.contains(FAILING) && impaired.contains("no carrier"));

@@ -16,7 +16,7 @@ fn by_default() -> NotifyChannel {
     }
 }
 
-fn condition(kind: ConditionKind, severity: Severity, has_ended: bool) -> EventKind {
+fn condition(kind: ConditionKind, severity: Severity, has_ended: bool) -> TypedEvent {
     let note = ConditionNote {
         kind,
         subject: "x",
@@ -32,14 +32,16 @@ fn kinds(attempt: &DeliveryAttempt) -> Vec<&str> {
 }
 
 impl World {
-    fn event(&mut self, what: EventKind) {
+    fn event(&mut self, what: impl Into<EventKind>) {
+        let what = what.into();
         let facts = Arc::make_mut(&mut self.state.facts);
         Arc::make_mut(&mut facts.events).add(Timestamp(self.now * 1000), what, "");
     }
 
     fn fail(&mut self, attempt: &DeliveryAttempt, kind: FailureKind) -> Option<String> {
         let why = "refused".to_owned();
-        self.with(0, |t, m| t.ended(attempt, Err(Failure { kind, why }), m))
+        let dropped = self.with(0, |t, m| t.ended(attempt, Err(Failure { kind, why }), m));
+        dropped.as_ref().map(TypedEvent::display)
     }
 
     /// Ends an attempt in which the mail server refused some recipients temporarily.
@@ -48,7 +50,8 @@ impl World {
             deferred: recipients.iter().map(|to| (*to).to_owned()).collect(),
             ..Receipt::default()
         };
-        self.with(0, |t, m| t.ended(attempt, Ok(receipt), m))
+        let dropped = self.with(0, |t, m| t.ended(attempt, Ok(receipt), m));
+        dropped.as_ref().map(TypedEvent::display)
     }
 
     fn queue(&mut self) -> QueueStatus {
@@ -319,7 +322,7 @@ fn an_undeliverable_message_is_dropped_with_a_record() {
         "notification channel a: a message with 1 event was dropped (refused)"
     );
     world.apply(Command::Note {
-        kind: DROPPED_EVENT.into(),
+        kind: "notify-dropped".into(),
         text,
     });
     assert_eq!(world.counts(60), [], "not to the channel itself");

@@ -1,0 +1,159 @@
+//! The events that agents propose and that later decisions depend on.
+//!
+//! Record version 3 stores them with their fields. Before that they are stored as
+//! [notes](super::older_notes), and [`EventKind::typed`] returns both forms alike.
+
+use super::condition::{ConditionKind, ConditionNote};
+use super::{EventKind, older_notes};
+use crate::base::version::RecordVersion;
+use crate::state::command::Command;
+use crate::state::{Facts, stored_text};
+use serde::Serialize;
+
+/// The first version with typed events and with [`Facts::open_conditions`].
+pub const FIRST_VERSION: RecordVersion = RecordVersion(3);
+
+/// An event with owned or borrowed texts. No decision may depend on `text`, `reason` or `step`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum TypedEvent<S = String> {
+    Condition(ConditionNote<S>),
+    /// A leader begins to hand over.
+    Handover {
+        from: S,
+        to: S,
+        cause: HandoverCause,
+        reason: S,
+    },
+    /// A node's machine was paused.
+    Stall {
+        node: S,
+        text: S,
+    },
+    /// A notification channel gave up on a message.
+    Dropped {
+        channel: S,
+        text: S,
+    },
+    /// A step of a failover drill.
+    Drill {
+        step: S,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum HandoverCause {
+    /// A user chose the next owner.
+    Requested,
+    /// A stop, maintenance or a failback.
+    Planned,
+    Fault,
+}
+
+impl<S> TypedEvent<S> {
+    /// Converts each text.
+    pub fn map<'a, T>(&'a self, mut f: impl FnMut(&'a S) -> T) -> TypedEvent<T> {
+        match self {
+            Self::Condition(note) => TypedEvent::Condition(ConditionNote {
+                text: f(&note.text),
+                subject: f(&note.subject),
+                kind: note.kind,
+                severity: note.severity,
+                has_ended: note.has_ended,
+            }),
+            Self::Handover {
+                from,
+                to,
+                cause,
+                reason,
+            } => TypedEvent::Handover {
+                reason: f(reason),
+                from: f(from),
+                to: f(to),
+                cause: *cause,
+            },
+            Self::Stall { node, text } => TypedEvent::Stall {
+                text: f(text),
+                node: f(node),
+            },
+            Self::Dropped { channel, text } => TypedEvent::Dropped {
+                text: f(text),
+                channel: f(channel),
+            },
+            Self::Drill { step } => TypedEvent::Drill { step: f(step) },
+        }
+    }
+
+    /// The kind to filter by.
+    pub const fn kind(&self) -> &'static str {
+        match self {
+            Self::Condition(note) if note.has_ended => note.kind.words().1,
+            Self::Condition(note) => note.kind.word(),
+            Self::Handover { .. } => "holder",
+            Self::Stall { .. } => "stall",
+            Self::Dropped { .. } => "notify-dropped",
+            Self::Drill { .. } => "admin",
+        }
+    }
+}
+
+impl TypedEvent {
+    /// The texts in the order in which they are truncated.
+    pub(super) fn texts(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::Condition(note) => vec![&mut note.text, &mut note.subject],
+            Self::Handover {
+                from, to, reason, ..
+            } => vec![reason, from, to],
+            Self::Stall { node, text } => vec![text, node],
+            Self::Dropped { channel, text } => vec![text, channel],
+            Self::Drill { step } => vec![step],
+        }
+    }
+
+    /// The line for people.
+    pub fn display(&self) -> String {
+        match self {
+            Self::Condition(note) if note.kind.is_cross_check() => {
+                format!("{}: {}", note.subject, note.text)
+            }
+            Self::Condition(note) => note.text.clone(),
+            Self::Stall { text, .. } => stored_text::reword(text).into_owned(),
+            _ => older_notes::write(self),
+        }
+    }
+}
+
+impl From<TypedEvent> for EventKind {
+    fn from(event: TypedEvent) -> EventKind {
+        EventKind::Typed(event)
+    }
+}
+
+impl EventKind {
+    /// The typed form of the event, if it has one.
+    pub fn typed(&self) -> Option<TypedEvent<&str>> {
+        match self {
+            EventKind::Typed(event) => Some(event.map(String::as_str)),
+            EventKind::Note { kind, text } => older_notes::read(kind, text),
+            _ => None,
+        }
+    }
+
+    /// The event's note, if it begins or ends a condition of this kind.
+    pub fn condition(&self, kind: ConditionKind) -> Option<ConditionNote<&str>> {
+        ConditionNote::of(self).filter(|note| note.kind == kind)
+    }
+}
+
+impl Facts {
+    /// The command that records the event in the form of the active version.
+    pub fn record(&self, event: TypedEvent) -> Command {
+        if self.active_version >= FIRST_VERSION {
+            return Command::Record(event);
+        }
+        Command::Note {
+            kind: event.kind().to_owned(),
+            text: older_notes::write(&event),
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Watches the data directory: its free space, the Raft log's flushes, and the files that the next
+//! start needs. A thread of its own does the reading, because the disk may hang.
+
+use crate::identity::Identity;
+use ha_node::environment::DiskHealth;
+use ha_os::fs::free_space;
+use ha_store::StoreMonitor;
+use ha_trust::store::TrustStore;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The files are looked for once in this many intervals.
+const FILES_EVERY: u32 = 10;
+/// The snapshot, which can be large, is verified once in this many intervals.
+const SNAPSHOT_EVERY: u32 = 3600;
+const MB: u64 = 1 << 20;
+/// Less free space is a warning, which lasts until a quarter more is free.
+const LOW: u64 = 256 * MB;
+/// With less free space, the next segment of the Raft log or a snapshot may not fit.
+const FULL: u64 = 2 * MB;
+/// An agent whose log has failed restarts once this much is free.
+const ENOUGH_TO_RESTART: u64 = 16 * MB;
+/// The leader learns of a stalled disk before it gives up on a stalled log.
+const STALLED_AFTER: Duration = Duration::from_secs(20);
+
+pub(super) struct DiskWatch {
+    dir: PathBuf,
+    store: StoreMonitor,
+    found: Mutex<Found>,
+}
+
+#[derive(Clone, Default)]
+struct Found {
+    /// The free bytes, while they are few.
+    low: Option<u64>,
+    damage: Option<String>,
+}
+
+impl DiskWatch {
+    /// The thread ends after the result is dropped.
+    pub(super) fn start(dir: &Path, store: StoreMonitor) -> io::Result<Arc<DiskWatch>> {
+        let watch = Arc::new(DiskWatch {
+            dir: dir.to_owned(),
+            store,
+            found: Mutex::default(),
+        });
+        let weak = Arc::downgrade(&watch);
+        let thread = std::thread::Builder::new().name("ha-disk".to_owned());
+        thread.spawn(move || run(&weak))?;
+        Ok(watch)
+    }
+
+    pub(super) fn health(&self) -> DiskHealth {
+        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let (Found { low, damage }, dir) = (found.clone(), self.dir.display());
+        let is_below = |bytes| low.is_some_and(|free| free < bytes);
+        let (failure, is_stalled) = (
+            self.store.failure(),
+            self.store.flush_time() > STALLED_AFTER,
+        );
+        let problem = match (&failure, damage) {
+            (Some(error), _) => Some(format!(
+                "a write to {dir} has failed ({error}): check the disk and reboot the machine"
+            )),
+            _ if is_stalled => Some(format!(
+                "the disk of {dir} has not completed a write for {STALLED_AFTER:?}: check the storage"
+            )),
+            _ if is_below(FULL) => Some(format!("the disk of {dir} is full: free some space")),
+            (_, Some(damage)) => Some(format!(
+                "the agent could not start again ({damage}): save `ha-cli backup`, then stop the agent and run `ha-agent rejoin`"
+            )),
+            _ => low.map(|free| {
+                format!(
+                    "the disk of {dir} has only {} MB free: free some space",
+                    free / MB
+                )
+            }),
+        };
+        DiskHealth {
+            problem,
+            cannot_write: failure.is_some() || is_stalled || is_below(FULL),
+            prevents_restart: failure.is_some() || is_below(ENOUGH_TO_RESTART),
+        }
+    }
+
+    fn damage(&self, verifies_snapshot: bool) -> Option<String> {
+        let identity = || {
+            Identity::load(&self.dir)
+                .err()
+                .map(|_| "identity.json is damaged or gone")
+        };
+        let keys = || {
+            TrustStore::open(&self.dir)
+                .err()
+                .map(|_| "keyring.json is damaged or gone")
+        };
+        let damage = self.store.damage(verifies_snapshot);
+        damage.or_else(identity).or_else(keys).map(str::to_owned)
+    }
+}
+
+fn run(watch: &Weak<DiskWatch>) {
+    let mut found = Found::default();
+    for round in 1u32.. {
+        let Some(watch) = watch.upgrade() else { return };
+        let limit = if found.low.is_some() {
+            LOW + LOW / 4
+        } else {
+            LOW
+        };
+        found.low = free_space(&watch.dir).ok().filter(|free| *free < limit);
+        if round.is_multiple_of(FILES_EVERY) {
+            found.damage =
+                watch.damage(found.damage.is_some() || round.is_multiple_of(SNAPSHOT_EVERY));
+        }
+        *watch.found.lock().unwrap_or_else(PoisonError::into_inner) = found.clone();
+        drop(watch);
+        std::thread::sleep(INTERVAL);
+    }
+}
