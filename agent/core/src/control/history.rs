@@ -310,6 +310,17 @@ mod tests {
     }
 
     #[test]
+    fn of_any_two_diverged_nodes_exactly_one_is_fenced() {
+        let states = [(1, 10), (2, 10), (1, 12), (2, 12)];
+        let all = |of| states.map(|(voter, index)| history(of, &[&[voter]], index, 20));
+        for a in all(1) {
+            for b in all(2) {
+                assert_ne!(a.loses_to(&b), b.loses_to(&a), "{a:?} {b:?}");
+            }
+        }
+    }
+
+    #[test]
     fn the_vote_goes_to_the_newest_log_unless_it_has_moved_already() {
         let mut members = vec![history(2, &[&[1]], 10, 30), history(3, &[&[1]], 10, 20)];
         assert_eq!(successor(node(1), &members).map(|h| h.node), Some(node(2)));

@@ -172,6 +172,35 @@ mod tests {
     }
 
     #[test]
+    fn a_clock_that_jumps_past_the_window_takes_no_node_out() {
+        let mut night = Night::new();
+        night.plan(0.0, 2.0, 4.0);
+        night.pass(0.0, 1.0);
+        night.pass(24.0, 25.0);
+        assert_eq!(night.seen, [(0.0, AdminState::Ready)]);
+        assert!(night.state.facts.planned.is_empty());
+    }
+
+    #[test]
+    fn plans_for_every_node_take_only_one_out() {
+        let mut night = Night::new();
+        night.plan(0.0, 2.0, 4.0);
+        for i in [1, 3] {
+            let order = MaintenancePlan {
+                target: AdminTarget::Node(node(i)),
+                ..night.state.facts.planned[0].order.clone()
+            };
+            apply_at(&mut night.state, stamp(0.0), Command::Plan(order));
+        }
+        let states = |night: &Night| [1, 2, 3].map(|i| night.state.facts.admin_of(node(i)));
+        let ready = AdminState::Ready;
+        night.pass(0.0, 3.0);
+        assert_eq!(states(&night), [ready, AdminState::Maintenance, ready]);
+        night.pass(3.0, 5.0);
+        assert_eq!(states(&night), [ready; 3]);
+    }
+
+    #[test]
     fn manual_change_overrides_a_running_plan() {
         let mut night = Night::new();
         night.plan(0.0, 2.0, 4.0);

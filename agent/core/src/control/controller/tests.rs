@@ -2,6 +2,7 @@
 mod direct;
 mod handover;
 mod possible_owners;
+mod safeguards;
 mod suspicion;
 mod vip_check;
 mod vip_watch;

@@ -337,3 +337,15 @@ fn owner_changes_are_handled_in_order() {
     site.order(IncidentCommand::Forget { number: 1 }).unwrap();
     assert!(site.state.facts.incidents.open.is_empty());
 }
+
+#[test]
+fn an_outage_of_every_server_opens_an_incident_for_each() {
+    let mut site = site(whens());
+    for i in 1..=3 {
+        site.health(i, false, false);
+    }
+    site.later(120);
+    let opens = |order: &&IncidentCommand| matches!(order, IncidentCommand::Open { .. });
+    assert_eq!(site.lead().iter().filter(opens).count(), 3);
+    assert_eq!(site.lead().iter().filter(opens).count(), 0);
+}

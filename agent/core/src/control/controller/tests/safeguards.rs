@@ -1,0 +1,306 @@
+//! Tests that an automatic action does no harm if its evidence is wrong or every node has the fault.
+//!
+//! The rows are those of "Automatic actions" in `docs/design.md`. Many of the tests are in other
+//! modules and crates.
+//!
+//! | action | wrong evidence | fault on every node |
+//! |---|---|---|
+//! | Lease expiry | `an_owner_whose_grants_were_lost_briefly_takes_the_vip_back` | `with_every_link_down_the_vip_is_down_until_a_quorum_returns` |
+//! | Election | `a_follower_cut_off_and_healed_disturbs_nobody` | `a_stall_of_all_machines_at_once_ends_with_one_holder` |
+//! | Leader pause or handover | `a_returning_voter_ends_the_pause_early` | `with_every_link_down_the_vip_is_down_until_a_quorum_returns` |
+//! | Voter demotion | `a_voter_that_another_voter_hears_keeps_its_vote` | `voters_change_only_to_raise_fault_tolerance` |
+//! | Ineligible owner | `a_false_obstacle_moves_the_vip_only_to_an_eligible_node`, `down_after_three_misses_and_up_after_two_replies` | `with_an_obstacle_on_every_node_the_leader_keeps_or_takes_the_vip` |
+//! | Address conflict | `conflicts_are_reported_once_a_second_and_yielded_to_for_10_s` | `with_an_obstacle_on_every_node_the_leader_keeps_or_takes_the_vip` |
+//! | VIP check | `the_first_result_decides_and_later_ones_count_by_rise_and_fall` | `when_the_check_fails_everywhere_only_a_required_check_releases_the_vip` |
+//! | VIP probe | `clients_outweigh_standbys_that_reach_no_port`, `a_users_move_overrides_known_failures_but_not_new_ones` | `the_vip_returns_to_the_first_owner_once` |
+//! | Failback | `a_preferred_node_that_flaps_gets_no_failback` | `no_failback_while_every_node_has_an_obstacle` |
+//! | Handover by role | `witness_falls_back_to_a_drained_server` | `with_vip_none_on_all_running_nodes_nobody_owns_the_vip_and_the_voters_stay` |
+//! | Handover at shutdown | `failed_vote_move_keeps_the_vote_and_the_vip` | `a_stopping_leader_hands_over_although_the_check_fails_everywhere` |
+//! | Stalled log | `a_slow_log_that_makes_progress_keeps_the_vip` | `a_stalled_log_keeps_the_vip_when_every_disk_is_stalled` |
+//! | Disk fault | `an_owner_that_cannot_write_hands_over_only_if_a_quorum_can`, `an_owner_with_a_failed_log_exits_only_if_the_vip_can_return` | `the_vip_stays_in_service_when_every_disk_is_full` |
+//! | Watchdogs and exits | `a_stall_moves_the_address_once_at_most_and_is_counted` | `when_power_is_back_the_second_of_three_that_starts_brings_service_in_every_order` |
+//! | Unconfirmed sole voter | `the_last_survivor_serves_after_a_reboot_and_yields_until_it_is_confirmed` | `the_last_survivor_serves_after_a_reboot_and_yields_until_it_is_confirmed` |
+//! | Fencing | `a_sole_voter_must_have_every_committed_entry` | `of_any_two_diverged_nodes_exactly_one_is_fenced` |
+//! | Exit as obsolete | `a_quorum_ignores_the_recovery_of_a_node_that_it_removed` | `a_removed_node_stops_and_cannot_recover`, `detects_removal_and_rival_recoveries` |
+//! | Server down | `sporadic_failures_of_checks_and_connects_take_no_server_out`, `agent_check_is_proposed_only_when_changed`, `who_tracks_another_is_as_that_one_is` | `when_every_server_fails_the_vip_stays_and_checks_bring_them_back`, `when_nothing_is_usable_the_client_gets_a_reset_at_once` |
+//! | Suspect server | `answering_server_with_a_stopped_agent_stays_up` | `a_suspect_server_is_better_than_none` |
+//! | DNS | `unusable_addresses_are_rejected` | `name_keeps_its_last_address_when_resolution_fails` |
+//! | Direct server out | `a_server_behind_a_closed_firewall_loses_new_clients_and_keeps_its_connections`, `servers_that_no_probe_has_ever_reached_are_reported_and_keep_their_clients` | `a_fault_takes_a_server_out_unless_every_server_has_one` |
+//! | Direct rules | `the_newest_plan_wins_and_a_slow_install_keeps_only_a_standby_from_the_vip` | `a_direct_frontend_keeps_serving_if_no_node_can_install_a_second_one` |
+//! | Flush guard | none | `a_flushed_ruleset_exposes_no_server` |
+//! | Dead host | `arp_requests_are_answered_until_the_host_returns` | `node_has_failed_when_a_majority_cannot_reach_it` |
+//! | Scheduled maintenance | `a_clock_that_jumps_past_the_window_takes_no_node_out` | `plans_for_every_node_take_only_one_out`, `the_vip_stays_when_every_node_is_in_maintenance` |
+//! | Hook | `rollout_waits_for_the_servers_of_each_node`, `unused_label_empties_no_file` | `failure_stops_the_rollout_until_resumed`, `timeout_stops_the_rollout` |
+//! | Trigger | `short_outage_maintenance_and_power_cut_run_nothing` | `an_outage_of_every_server_opens_an_incident_for_each` |
+//! | Drill cleanup | `an_abandoned_drill_is_restored_and_then_unlocked` | `an_abandoned_drill_is_restored_and_then_unlocked` |
+
+use super::*;
+use crate::base::id::ServerId;
+use crate::model::check::{CheckKind, CheckResult};
+use crate::model::{Backend, ClusterConfig, Failback};
+use crate::testing::{backend, check, config, configure, server};
+
+fn healthy() -> Arc<NodeReport> {
+    Arc::new(NodeReport {
+        eligible: true,
+        ..NodeReport::default()
+    })
+}
+
+/// The controller sees this for a failed proxy, link or gateway, a conflict and failed rules.
+fn ineligible() -> Arc<NodeReport> {
+    Arc::new(NodeReport {
+        obstacle: ObstacleKind::Other,
+        ..NodeReport::default()
+    })
+}
+
+fn bad_disk() -> Arc<NodeReport> {
+    Arc::new(NodeReport {
+        cannot_write: true,
+        ..NodeReport::clone(&ineligible())
+    })
+}
+
+/// Runs for `ms` while every node grants the lease. Nodes 2 and 3 send the reports in `others`.
+fn run(node: &mut Node, ms: u64, others: &[Arc<NodeReport>; 2]) -> Vec<Action> {
+    let mut seen = Vec::new();
+    for _ in 0..ms.div_ceil(EVERY) {
+        let mut actions = node.wait(EVERY);
+        if let Some(lease) = sent(&actions) {
+            actions.extend(node.answer(1, lease));
+            for (from, report) in [n(2), n(3)].into_iter().zip(others) {
+                actions.extend(node.tell(Event::LeaseAnswered {
+                    from,
+                    lease,
+                    result: Ok(()),
+                    report: report.clone(),
+                }));
+            }
+        }
+        seen.extend(actions);
+    }
+    seen
+}
+
+#[track_caller]
+fn assert_keeps_vip(node: &mut Node, ms: u64, others: &[Arc<NodeReport>; 2]) {
+    assert!(node.c.holding().is_some());
+    assert_eq!(dropped(&run(node, ms, others)), None);
+}
+
+/// An established owner that knows the reports in `others` and has just reported `own`.
+fn owner(own: Arc<NodeReport>, others: &[Arc<NodeReport>; 2]) -> Node {
+    let mut node = Node::holding();
+    run(&mut node, 1000, others);
+    node.tell(Event::Own(own));
+    node
+}
+
+/// Reports a log whose entry after `committed` is pending.
+fn commit_up_to(node: &mut Node, committed: u64) {
+    node.tell(Event::Raft(RaftStatus {
+        last_log: committed + 1,
+        committed,
+        ..Node::news(RaftRole::Leader, 5, 5)
+    }));
+}
+
+#[test]
+fn an_owner_whose_grants_were_lost_briefly_takes_the_vip_back() {
+    let mut node = Node::holding();
+    let unanswered = rounds(&mut node, 8, |_| false);
+    assert_eq!(dropped(&unanswered), Some(DropReason::LeaseRanOut));
+    assert!(held(&rounds(&mut node, 1, |_| true)).is_some());
+    assert_eq!(node.c.handing_over_to(), None);
+}
+
+#[test]
+fn with_every_link_down_the_vip_is_down_until_a_quorum_returns() {
+    let mut node = Node::holding();
+    let unanswered = rounds(&mut node, 200, |_| false);
+    assert!(unanswered.contains(&PAUSE) && unanswered.contains(&RESUME));
+    assert_eq!((node.c.holding(), node.c.handing_over_to()), (None, None));
+    rounds(&mut node, 10, |_| true);
+    assert!(node.c.holding().is_some());
+}
+
+#[test]
+fn a_false_obstacle_moves_the_vip_only_to_an_eligible_node() {
+    let node = owner(ineligible(), &[ineligible(), healthy()]);
+    assert_eq!(node.c.handing_over_to(), Some(n(3)));
+
+    // The new owner keeps the VIP when the former one is eligible again.
+    let mut next = owner(healthy(), &[ineligible(), ineligible()]);
+    assert_keeps_vip(&mut next, 10_000, &[healthy(), healthy()]);
+}
+
+#[test]
+fn with_an_obstacle_on_every_node_the_leader_keeps_or_takes_the_vip() {
+    let others = [ineligible(), ineligible()];
+    assert_keeps_vip(&mut owner(ineligible(), &others), 60_000, &others);
+
+    let mut node = Node::new(Role::Server);
+    node.tell(Event::Own(ineligible()));
+    node.lead(5);
+    run(&mut node, EVERY, &others);
+    assert_keeps_vip(&mut node, 60_000, &others);
+}
+
+#[test]
+fn a_slow_log_that_makes_progress_keeps_the_vip() {
+    let mut node = Node::holding();
+    for committed in 1..=3 {
+        commit_up_to(&mut node, committed);
+        assert_keeps_vip(&mut node, 25_000, &[healthy(), healthy()]);
+    }
+}
+
+#[test]
+fn a_stalled_log_keeps_the_vip_when_every_disk_is_stalled() {
+    let (working, stalled) = ([healthy(), healthy()], [bad_disk(), bad_disk()]);
+    let mut node = Node::holding();
+    commit_up_to(&mut node, 9);
+    assert_keeps_vip(&mut node, 20_000, &working);
+    assert_keeps_vip(&mut node, EVERY, &stalled);
+    node.tell(Event::Own(bad_disk()));
+    assert_keeps_vip(&mut node, 90_000, &stalled);
+
+    // The disks get the full time to catch up.
+    node.tell(Event::Own(healthy()));
+    assert_keeps_vip(&mut node, 25_000, &working);
+    run(&mut node, 10_000, &working);
+    assert_eq!(node.c.handing_over_to(), Some(n(2)));
+}
+
+#[test]
+fn an_owner_that_cannot_write_hands_over_only_if_a_quorum_can() {
+    for others in [[bad_disk(), bad_disk()], [healthy(), bad_disk()]] {
+        let mut node = owner(bad_disk(), &others);
+        assert_keeps_vip(&mut node, 10_000, &others);
+        assert!(node.c.may_take_over(n(2)).is_err());
+        run(&mut node, EVERY, &[healthy(), healthy()]);
+        assert_eq!(node.c.handing_over_to(), Some(n(2)));
+    }
+}
+
+#[test]
+fn an_owner_with_a_failed_log_exits_only_if_the_vip_can_return() {
+    for (case, others, can_restart, stays) in [
+        ("successor", [healthy(), healthy()], false, false),
+        ("no successor", [ineligible(), ineligible()], false, true),
+        ("one writer", [healthy(), bad_disk()], false, true),
+        ("restart helps", [healthy(), bad_disk()], true, false),
+        ("no writer", [bad_disk(), bad_disk()], false, true),
+        ("restart is futile", [bad_disk(), bad_disk()], true, true),
+    ] {
+        let node = owner(bad_disk(), &others);
+        let is_needed = node.c.is_needed_without_log(at(node.now), can_restart);
+        assert_eq!(is_needed, stays, "{case}");
+    }
+}
+
+#[test]
+fn a_follower_with_a_failed_log_stays_for_the_lease_until_it_can_restart() {
+    let mut node = Node::new(Role::Server);
+    node.wait(5000);
+    node.tell(Event::Promised { to: n(2) });
+    assert!(node.c.is_needed_without_log(at(node.now), false));
+    assert!(!node.c.is_needed_without_log(at(node.now), true));
+}
+
+/// An owner that fails back to node 2 after 5 s.
+fn owner_with_failback() -> Node {
+    let mut node = Node::holding();
+    node.applied(configure(ClusterConfig {
+        failback: Failback::Auto {
+            prefer: "node-2".into(),
+            hold_down: Duration::from_secs(5),
+        },
+        ..config(Vec::new())
+    }));
+    node
+}
+
+#[test]
+fn a_preferred_node_that_flaps_gets_no_failback() {
+    let mut node = owner_with_failback();
+    for _ in 0..5 {
+        assert_keeps_vip(&mut node, 4000, &[healthy(), healthy()]);
+        assert_keeps_vip(&mut node, EVERY, &[ineligible(), healthy()]);
+    }
+    run(&mut node, 6000, &[healthy(), healthy()]);
+    assert_eq!(node.c.handing_over_to(), Some(n(2)));
+}
+
+#[test]
+fn no_failback_while_every_node_has_an_obstacle() {
+    let (mut node, others) = (owner_with_failback(), [ineligible(), ineligible()]);
+    run(&mut node, EVERY, &others);
+    node.tell(Event::Own(ineligible()));
+    assert_keeps_vip(&mut node, 20_000, &others);
+}
+
+#[test]
+fn the_vip_stays_when_every_node_is_in_maintenance() {
+    let mut node = Node::holding();
+    node.maintain(&[3, 2, 1]);
+    assert_keeps_vip(&mut node, 10_000, &[healthy(), healthy()]);
+}
+
+const SERVERS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
+
+/// An owner whose three servers are fully up, with `fall = 3`, `rise = 2` and `observe = 2`.
+fn owner_with_servers() -> Node {
+    let mut node = Node::holding();
+    node.applied(configure(config(vec![Backend {
+        check: Some(check(CheckKind::Icmp)),
+        observe: Some(2),
+        ..backend("b", (1..=3).map(server).collect())
+    }])));
+    check_all(&mut node, 3, &CheckResult::connected());
+    node
+}
+
+fn check_all(node: &mut Node, times: usize, result: &CheckResult) {
+    for server in SERVERS.repeat(times) {
+        node.tell(Event::Checked {
+            server,
+            purpose: CheckPurpose::Scheduled,
+            result: result.clone(),
+        });
+    }
+}
+
+fn servers_up(node: &Node) -> usize {
+    node.c.overlay().health.values().filter(|up| **up).count()
+}
+
+#[test]
+fn sporadic_failures_of_checks_and_connects_take_no_server_out() {
+    let mut node = owner_with_servers();
+    check_all(&mut node, 2, &CheckResult::timed_out());
+    for server in SERVERS.repeat(10) {
+        node.tell(Event::ConnectFailed(server));
+        node.tell(Event::ConnectWorked(server));
+    }
+    assert_eq!(servers_up(&node), 3);
+}
+
+#[test]
+fn when_every_server_fails_the_vip_stays_and_checks_bring_them_back() {
+    for is_observed in [false, true] {
+        let mut node = owner_with_servers();
+        if is_observed {
+            for server in SERVERS.repeat(6) {
+                node.tell(Event::ConnectFailed(server));
+            }
+        } else {
+            check_all(&mut node, 3, &CheckResult::timed_out());
+        }
+        assert_eq!(servers_up(&node), 0, "observed: {is_observed}");
+        assert_keeps_vip(&mut node, 10_000, &[healthy(), healthy()]);
+        check_all(&mut node, 2, &CheckResult::connected());
+        assert_eq!(servers_up(&node), 3, "observed: {is_observed}");
+    }
+}
