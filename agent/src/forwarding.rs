@@ -5,7 +5,7 @@
 
 use ha_address::{DirectKernel, VipError, VipSettings, VirtualIps};
 use ha_config::{AgentConfig, VipMode};
-use ha_core::control::direct::{DirectProbe, DirectProbeError, DirectProbeResult};
+use ha_core::control::direct::{DirectFault, DirectProbe, DirectProbeError, DirectProbeResult};
 use ha_core::model::Role;
 use ha_core::routing::direct::{DirectConnection, DirectPlan, SeenClient, StickyChange};
 use ha_core::state::direct::Link;
@@ -230,7 +230,7 @@ impl Forwarding for KernelForwarding {
         self.run_in(&self.sockets, move |kernel| kernel.reset(&connections))
     }
 
-    fn faults(&self) -> Boxed<Result<BTreeMap<String, String>, String>> {
+    fn faults(&self) -> Boxed<Result<BTreeMap<String, DirectFault>, String>> {
         self.run_in(&self.faults, |kernel| kernel.faults())
     }
 
@@ -275,7 +275,7 @@ mod tests {
         fn reset(&self, connections: &[DirectConnection]) -> Result<usize, String> {
             Ok(connections.len())
         }
-        fn faults(&self) -> Result<BTreeMap<String, String>, String> {
+        fn faults(&self) -> Result<BTreeMap<String, DirectFault>, String> {
             Ok(BTreeMap::new())
         }
         fn probe(&self, _: &DirectProbe) -> DirectProbeResult {

@@ -31,7 +31,7 @@ pub use types::{
 pub use validate::validate;
 
 use ha_core::base::time::Instant;
-use ha_core::control::direct::{DirectProbe, DirectProbeResult};
+use ha_core::control::direct::{DirectFault, DirectProbe, DirectProbeResult};
 use ha_core::control::history::SegmentProbe;
 use ha_core::control::tickle::ClientConnection;
 use ha_core::control::vip_probe::ClientPath;
@@ -146,7 +146,7 @@ pub trait DirectKernel: Send + Sync + 'static {
     /// Resets connections at both ends. Returns how many still existed.
     fn reset(&self, connections: &[DirectConnection]) -> Result<usize, String>;
     /// By backend, why clients fail on this node's server although the rules are in effect.
-    fn faults(&self) -> Result<BTreeMap<String, String>, String>;
+    fn faults(&self) -> Result<BTreeMap<String, DirectFault>, String>;
     /// Probes a server. Returns within about a second.
     fn probe(&self, probe: &DirectProbe) -> DirectProbeResult;
 }

@@ -10,7 +10,7 @@ use crate::log_store::LogStore;
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::controller::Stalls;
-use ha_core::control::direct::{DirectProbe, DirectProbeResult};
+use ha_core::control::direct::{DirectFault, DirectProbe, DirectProbeResult};
 use ha_core::control::history::{Beacon, HistoryReply, HistoryRequest, SegmentProbe};
 use ha_core::control::hooks::NodeDetails;
 use ha_core::control::vip_probe::VipObservation;
@@ -240,7 +240,7 @@ pub trait Forwarding: Send + Sync + 'static {
     /// Resets connections at both ends. Returns how many still existed.
     fn reset(&self, connections: Vec<DirectConnection>) -> Boxed<Result<usize, String>>;
     /// By backend, why clients fail on this node's server although the rules are in effect.
-    fn faults(&self) -> Boxed<Result<BTreeMap<String, String>, String>> {
+    fn faults(&self) -> Boxed<Result<BTreeMap<String, DirectFault>, String>> {
         Box::pin(std::future::ready(Ok(BTreeMap::new())))
     }
     /// Probes a server. Completes within about a second.

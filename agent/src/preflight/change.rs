@@ -1,7 +1,7 @@
 //! Finds the problems that a change of the configuration brings to this machine.
 
 use super::{Finding, MACHINE_TOPICS, PreflightContext, Verdict};
-use ha_core::model::ClusterConfig;
+use ha_core::model::{ClusterConfig, LocalPorts, Source};
 
 /// The checks that depend on one setting.
 pub(super) struct Topic {
@@ -18,11 +18,30 @@ const TOPICS: &[Topic] = &[
         check: super::packet::check,
     },
     Topic {
+        key: "virtual_ip.local_ports",
+        is_changed: |old, _| !has_local_ports(old),
+        check: |context| super::packet::refuse_if(context, has_local_ports, "local_ports"),
+    },
+    Topic {
+        key: "backend.source",
+        is_changed: |old, _| !uses_clientip(old),
+        check: |context| super::packet::refuse_if(context, uses_clientip, "source = \"clientip\""),
+    },
+    Topic {
         key: "frontend.forward",
         is_changed: |_, _| true,
         check: |context| super::check_direct(context, super::Members::new()),
     },
 ];
+
+fn has_local_ports(config: &ClusterConfig) -> bool {
+    let mut vips = config.virtual_ips.iter();
+    vips.any(|vip| vip.floating.local_ports != LocalPorts::None)
+}
+
+pub(super) fn uses_clientip(config: &ClusterConfig) -> bool {
+    config.backends.iter().any(|b| b.source == Source::ClientIp)
+}
 
 pub(super) fn addresses_changed(old: &ClusterConfig, new: &ClusterConfig) -> bool {
     let addresses = |config: &ClusterConfig| {

@@ -269,7 +269,7 @@ impl Checks<'_> {
         if local.is_empty() {
             return CheckOutcome::skipped(NO_LOCAL_SERVER);
         }
-        let mut found = Vec::new();
+        let (mut found, mut has_server) = (Vec::new(), false);
         for Service { frontend, vip, .. } in local {
             let narrow = match direct::narrow_listeners(*vip, &frontend.listeners) {
                 Ok(narrow) => narrow,
@@ -279,6 +279,7 @@ impl Checks<'_> {
             };
             let is_own = |at: &SocketAddr| *at == config.listen || at.port() == config.proxy_port;
             found.extend(narrow.iter().filter(|at| !is_own(at)).map(|at| {
+                has_server |= direct::is_likely_server(*at, &frontend.listeners);
                 let to = SocketAddr::new(*vip, at.port());
                 format!(
                     "a program listens only on {at}, so it refuses clients of {to} (frontend {})",
@@ -290,7 +291,10 @@ impl Checks<'_> {
             return CheckOutcome::ok("no program on a direct port is limited to one address");
         }
         let remedy = "make the program listen on all addresses (0.0.0.0, and :: for an IPv6 VIP); its health check can pass meanwhile";
-        CheckOutcome::warning(listed(&found), remedy)
+        match has_server && self.context.stage == PreflightStage::Applying {
+            true => CheckOutcome::failed(listed(&found), remedy),
+            false => CheckOutcome::warning(listed(&found), remedy),
+        }
     }
 }
 

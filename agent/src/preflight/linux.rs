@@ -34,7 +34,7 @@ pub(super) const TOPICS: [Topic; 3] = [
     },
     Topic {
         key: "backend.source",
-        is_changed: |old, _| !network::uses_clientip(old),
+        is_changed: |old, _| !super::change::uses_clientip(old),
         check: |context| vec![finding("clientip", network::clientip(context))],
     },
 ];

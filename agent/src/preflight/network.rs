@@ -7,7 +7,7 @@ use ha_address::platform::preflight::{self, OpenPorts};
 use ha_address::{FenceMode, NFT_MIN, Vip, VipError, VipSettings};
 use ha_config::AgentConfig;
 use ha_core::model::node_address;
-use ha_core::model::{ClusterConfig, LocalPorts, PortRange, Source, VirtualIp};
+use ha_core::model::{ClusterConfig, LocalPorts, PortRange, VirtualIp};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -279,16 +279,9 @@ pub(super) fn firewall(context: &PreflightContext) -> CheckOutcome {
     }
 }
 
-pub(super) fn uses_clientip(cluster: &ClusterConfig) -> bool {
-    cluster
-        .backends
-        .iter()
-        .any(|b| b.source == Source::ClientIp)
-}
-
 /// Checks that local servers can see client addresses, if a backend requires that.
 pub(super) fn clientip(context: &PreflightContext) -> CheckOutcome {
-    if !context.cluster.is_some_and(uses_clientip) {
+    if !context.cluster.is_some_and(super::change::uses_clientip) {
         return CheckOutcome::skipped("no known backend has source = \"clientip\"");
     }
     if !context.config.manages_kernel_addresses() {

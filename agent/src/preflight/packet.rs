@@ -3,7 +3,7 @@
 use super::{CheckOutcome, Finding, PreflightContext, PreflightStage, finding};
 use crate::vip;
 use ha_config::VipMode;
-use ha_core::model::node_address;
+use ha_core::model::{ClusterConfig, node_address};
 use ha_packet::Facts;
 
 pub(super) fn check(context: &PreflightContext) -> Vec<Finding> {
@@ -17,6 +17,28 @@ pub(super) fn check(context: &PreflightContext) -> Vec<Finding> {
         finding("virtual IP", virtual_ip(&facts, context)),
         finding("offloads", offloads(&facts)),
     ]
+}
+
+/// Refuses a setting that would keep this node, and so perhaps every node, from owning the virtual IP.
+pub(super) fn refuse_if(
+    context: &PreflightContext,
+    is_used: fn(&ClusterConfig) -> bool,
+    setting: &str,
+) -> Vec<Finding> {
+    let has_driver = || {
+        ha_packet::preflight(&vip::settings(context.config), &[])
+            .driver
+            .is_ok()
+    };
+    if context.config.vip_mode() != VipMode::Packet
+        || !context.cluster.is_some_and(is_used)
+        || !has_driver()
+    {
+        return Vec::new();
+    }
+    let found = format!("packet mode does not support `{setting}`");
+    let remedy = "remove the setting, or set vip = \"none\" on this node and let Linux nodes in kernel mode own the virtual IP";
+    vec![finding("virtual IP", CheckOutcome::failed(found, remedy))]
 }
 
 /// A node that cannot own the virtual IP is still a useful member, so an obstacle only warns. A

@@ -93,6 +93,31 @@ fn packet_mode_with_every_fault() {
     run(Mode::Packet);
 }
 
+#[test]
+fn a_direct_node_without_a_route_to_one_network_of_three_is_a_warning() {
+    require_root!();
+    let cluster = Cluster::start(Mode::Direct.plan(PORT));
+    let client = cluster.topology().client(1);
+    let served = many::ask(client, 3 * 256, cluster.address(), SOON);
+    assert!(served.values().all(|o| matches!(o, Outcome::Answered(_))));
+    let (standby, router) = (
+        cluster.other_than(cluster.wait_for_agreed_holder(SOON)),
+        client.ip(),
+    );
+    cluster.machine(standby).sh(&format!(
+        "ip route add 10.78.2.0/23 via {router}; ip route del {MANY_CLIENTS}"
+    ));
+    let text = format!(
+        "server-{standby} may fail its clients in direct mode: its node has no route to clients in 10.78.1.0/24"
+    );
+    wait::until("the warning", LIMIT, || {
+        let said = cluster.cli_at(standby, &["status", "--check"], SOON);
+        (said.code == Some(1) && said.text().contains(&text))
+            .then_some(())
+            .ok_or(said.text())
+    });
+}
+
 fn run(mode: Mode) {
     let mut plan = mode.plan(PORT);
     plan.config.timing = Timing::Wan;

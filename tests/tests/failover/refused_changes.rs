@@ -8,7 +8,7 @@ use ha_tests::cluster::{Backend, Cluster, Config, DIRECT, Frontend, Mode, Timing
 use ha_tests::guard::find_program;
 use ha_tests::scenario::SOON;
 use ha_tests::system::System as _;
-use ha_tests::{require_root, wait};
+use ha_tests::{require_root, servers, wait};
 
 const PORT: u16 = 5022;
 const OTHER_PORT: u16 = 9100;
@@ -96,8 +96,29 @@ fn apply_names_the_node_that_cannot_carry_out_a_change() {
     ));
     assert_refused("published port of a container");
     machine.sh("iptables -t nat -F");
+
+    let narrow = servers::sample(machine, "narrow", &machine.ip().to_string(), &[9101]);
+    let mut wider = direct.clone();
+    wider.frontends[1].listeners += ", 9101";
+    cluster.write_config(&wider);
+    assert_refused("a program listens only on");
+    drop(narrow);
     cluster.apply(&direct).unwrap();
     assert_serves(&cluster, OTHER_PORT);
+}
+
+#[test]
+fn packet_mode_refuses_the_settings_that_need_kernel_mode() {
+    require_root!();
+    let cluster = Cluster::start(Mode::Packet.plan(PORT));
+    for (mode, setting) in [(Mode::Floating, "local_ports"), (Mode::ClientIp, "source")] {
+        let said = cluster.apply(&mode.plan(PORT).config).expect_err(setting);
+        assert!(
+            said.contains(&format!("packet mode does not support `{setting}")),
+            "{said}"
+        );
+    }
+    assert_serves(&cluster, PORT);
 }
 
 #[test]

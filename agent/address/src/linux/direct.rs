@@ -33,7 +33,7 @@ use std::time::Duration;
 
 use ha_core::base::id::ServerId;
 use ha_core::base::network::Network;
-use ha_core::control::direct::{DirectProbe, DirectProbeResult};
+use ha_core::control::direct::{DirectFault, DirectProbe, DirectProbeResult};
 use ha_core::model::PortRange;
 use ha_core::routing::direct::{
     BackendPlan, DirectConnection, DirectListener, DirectPlan, SeenClient, StickyChange,
@@ -385,13 +385,14 @@ impl DirectKernel for Direct {
         sockets::reset(connections).map_err(|e| e.to_string())
     }
 
-    fn faults(&self) -> Result<BTreeMap<String, String>, String> {
+    fn faults(&self) -> Result<BTreeMap<String, DirectFault>, String> {
         let plan = lock(&self.status).plan.clone();
         let families = FAMILIES.each_ref().map(|family| family.number);
         let clients = clients::read(&mut lock(&self.reader), delivery::TABLE, families);
         let find = |clients: Vec<_>| lock(&self.faults).find(&plan, &self.shared.plan(), &clients);
         let mut faults = clients.and_then(find).map_err(|e| e.to_string())?;
-        faults.extend(lock(&self.status).omitted_backends.clone());
+        let omitted = lock(&self.status).omitted_backends.clone().into_iter();
+        faults.extend(omitted.map(|(backend, why)| (backend, DirectFault::Major(why))));
         Ok(faults)
     }
 

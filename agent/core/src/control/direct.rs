@@ -44,6 +44,17 @@ pub struct DirectReport {
     pub faults: BTreeMap<ServerId, String>,
     /// It has been installing a table for long. Its earlier rules are in effect meanwhile.
     pub is_installing: bool,
+    /// Like `faults`, for those that leave the server in rotation.
+    pub warnings: BTreeMap<ServerId, String>,
+}
+
+/// Why clients fail on a local server although the rules are in effect. Each text has the remedy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DirectFault {
+    /// The server should get no new clients.
+    Major(String),
+    /// Few clients fail, and they may fail on every node.
+    Minor(String),
 }
 
 /// Limit on the bytes of a text in a report or in the table.
@@ -63,8 +74,10 @@ impl DirectReport {
         while self.connections.len() > ENTRIES_MAX {
             self.connections.pop_last();
         }
-        let faults = self.faults.iter().take(FAULTS_MAX);
-        self.faults = faults.map(|(id, why)| (*id, bounded_text(why))).collect();
+        for texts in [&mut self.faults, &mut self.warnings] {
+            let kept = texts.iter().take(FAULTS_MAX);
+            *texts = kept.map(|(id, why)| (*id, bounded_text(why))).collect();
+        }
         self
     }
 

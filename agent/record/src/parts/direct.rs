@@ -38,6 +38,7 @@ structs! {
         connections: BTreeMap<ServerId, u32>,
         [3] faults: BTreeMap<ServerId, String>,
         [3] is_installing: bool = false,
+        [3] warnings: BTreeMap<ServerId, String> = BTreeMap::new(),
     }
 }
 

@@ -39,7 +39,7 @@ impl Fallback {
         Some(&self.in_use.as_ref()?.problem)
     }
 
-    /// The backends that are left out, each with the reason.
+    /// The backends of the frontends that are left out, each with the reason.
     pub(super) fn faults(&self) -> BTreeMap<String, String> {
         let Some(Reduced {
             whole,
@@ -50,10 +50,10 @@ impl Fallback {
         else {
             return BTreeMap::new();
         };
-        let omitted = whole
-            .backends
-            .iter()
-            .filter(|b| plan.backend(&b.name).is_none());
+        let omitted = whole.backends.iter().filter(|b| {
+            plan.backend(&b.name)
+                .is_none_or(|kept| kept.listeners != b.listeners)
+        });
         omitted.map(|b| (b.name.clone(), problem.clone())).collect()
     }
 

@@ -6,11 +6,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use ha_core::base::network::Network;
-use ha_core::control::vip_probe::{ClientPath, RANGE_MAX};
-use ha_core::model::PortRange;
+use ha_core::control::direct::DirectFault;
+use ha_core::control::vip_probe::ClientPath;
 use ha_core::routing::direct::{BackendPlan, DirectListener, DirectPlan};
 
-use super::prerequisites::narrow_listeners;
+use super::prerequisites::{is_likely_server, narrow_listeners};
 use super::site::is_link_local;
 use crate::linux::address::plan::VipPlan;
 use crate::linux::clock::boot_now;
@@ -66,7 +66,7 @@ impl Faults {
         plan: &DirectPlan,
         placed: &VipPlan,
         clients: &[ClientPath],
-    ) -> io::Result<BTreeMap<String, String>> {
+    ) -> io::Result<BTreeMap<String, DirectFault>> {
         if boot_now() >= self.check_at {
             self.refresh_rules()?;
             self.check_at = boot_now() + RULES_INTERVAL;
@@ -79,11 +79,14 @@ impl Faults {
         let routes = self.look_up_routes(placed, &own, clients);
         let mut faults = BTreeMap::new();
         for backend in plan.backends.iter().filter(|b| !b.local.is_empty()) {
-            let mut found = self.missing_route(backend, &routes);
+            let mut found = None;
             for listener in &backend.listeners {
                 found = found.or_else(|| self.nat_rule(listener, placed));
                 found = found.or(narrow_listener(listener)?);
             }
+            let found = found
+                .map(DirectFault::Major)
+                .or_else(|| self.missing_route(backend, &routes));
             faults.extend(found.map(|fault| (backend.name.clone(), fault)));
         }
         Ok(faults)
@@ -135,14 +138,14 @@ impl Faults {
         clients.iter().map(|path| (*path, route_to(path))).collect()
     }
 
-    /// Reports a fault if at least half of the routed client networks have no route. A single such
+    /// The fault is major if at least half of the routed client networks have no route. A single such
     /// client among several others is ignored on a node that has never had a default route, because
     /// it may be a scanner.
     fn missing_route(
         &self,
         backend: &BackendPlan,
         routes: &[(ClientPath, Route)],
-    ) -> Option<String> {
+    ) -> Option<DirectFault> {
         let all = routes
             .iter()
             .filter(|(path, _)| backend.listeners.iter().any(|l| l.vip == path.vip));
@@ -157,27 +160,20 @@ impl Faults {
             return None;
         }
         let unrouted = BTreeSet::from_iter(unrouted);
-        let network = unrouted
-            .first()
-            .filter(|_| unrouted.len() * 2 >= networks.len())?;
-        Some(format!(
+        let network = unrouted.first()?;
+        let rated = match unrouted.len() * 2 >= networks.len() {
+            true => DirectFault::Major,
+            false => DirectFault::Minor,
+        };
+        Some(rated(format!(
             "its node has no route to clients in {network}: check the default gateway and the static routes there (`ip route`)"
-        ))
+        )))
     }
 }
 
-/// A frontend with several ports may include those of unrelated programs. A long range is therefore
-/// left out, and so is a listener on loopback.
 fn narrow_listener(listener: &DirectListener) -> io::Result<Option<String>> {
-    let ports = listener
-        .ports
-        .iter()
-        .filter(|r| r.last - r.first < RANGE_MAX);
-    let ports: Vec<PortRange> = ports.copied().collect();
-    let narrow = narrow_listeners(listener.vip, &ports)?;
-    let is_only_port = matches!(listener.ports[..], [only] if only.first == only.last);
-    let mut narrow = narrow.into_iter();
-    Ok(narrow.find(|at| !at.ip().is_loopback() || is_only_port).map(|at| {
+    let mut narrow = narrow_listeners(listener.vip, &listener.ports)?.into_iter();
+    Ok(narrow.find(|at| is_likely_server(*at, &listener.ports)).map(|at| {
         let to = SocketAddr::new(listener.vip, at.port());
         format!(
             "its program listens only on {at}, so it refuses the clients of {to}: make it listen on all addresses (0.0.0.0, and :: for an IPv6 VIP)"

@@ -7,6 +7,7 @@ use std::os::fd::AsRawFd as _;
 use std::time::Duration;
 
 use ha_core::control::direct::{DirectProbe, DirectProbeResult};
+use ha_core::control::vip_probe::RANGE_MAX;
 use ha_core::model::{PortRange, Protocol};
 use socket2::{Domain, Socket, Type};
 
@@ -186,4 +187,12 @@ pub fn narrow_listeners(vip: IpAddr, ports: &[PortRange]) -> io::Result<Vec<Sock
         narrow.remove(&at.port());
     }
     Ok(narrow.into_values().collect())
+}
+
+/// Whether the listener `at` belongs to the server of a frontend with these ports. Several ports may
+/// include those of unrelated programs, so a long range and a listener on loopback are left out.
+pub fn is_likely_server(at: SocketAddr, ports: &[PortRange]) -> bool {
+    let is_only_port = matches!(ports, [only] if only.first == only.last);
+    let mut short = ports.iter().filter(|r| r.last - r.first < RANGE_MAX);
+    short.any(|r| r.contains(Protocol::Tcp, at.port())) && (is_only_port || !at.ip().is_loopback())
 }

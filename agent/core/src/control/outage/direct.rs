@@ -52,9 +52,14 @@ impl Observation<'_> {
         let servers = backends.flat_map(|b| b.servers.iter().map(move |s| (b, s)));
         let in_service = servers.filter(|(_, s)| s.up && s.admin != AdminState::Maintenance);
         in_service.filter_map(|(backend, server)| {
-            let problem = any_problem(self.facts, server.id)?;
+            let warning = || {
+                self.heard()
+                    .find_map(|(_, r)| r.direct.warnings.get(&server.id))
+            };
+            let problem =
+                any_problem(self.facts, server.id).or_else(|| warning().map(String::as_str))?;
             let name = format!("{}/{}", backend.name, server.name);
-            let text = match is_kept_despite_problem(self.facts, server.id) {
+            let text = match direct_problem(self.facts, server.id).is_none() {
                 true => format!("server {name} may fail its clients in direct mode: {problem}"),
                 false => format!("server {name} gets no clients in direct mode: {problem}"),
             };

@@ -66,6 +66,10 @@ pub(in crate::samples) fn report(at: RecordVersion) -> DirectReport {
     let fault = (at >= RecordVersion(3)).then(|| (ServerId(1), "no route".to_owned()));
     DirectReport {
         is_installing: at >= RecordVersion(3),
+        warnings: fault
+            .iter()
+            .map(|(_, why)| (ServerId(2), why.clone()))
+            .collect(),
         faults: fault.into_iter().collect(),
         unsupported: "packet mode".to_owned(),
         problem: "no nftables".to_owned(),
