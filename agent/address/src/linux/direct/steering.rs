@@ -156,9 +156,11 @@ impl Steering {
             before => {
                 let rules = self.add_rules(nft, before.as_ref(), plan, site);
                 let Ok(rules) = rules else {
-                    // A rejected script changes nothing, so the earlier rules keep working.
-                    self.installed =
-                        before.filter(|_| !matches!(rules, Err(VipError::TimedOut(_))));
+                    // The earlier rules keep working. A script that timed out may have added its chains.
+                    let is_rejected = !matches!(rules, Err(VipError::TimedOut(_)));
+                    self.installed = before.filter(|before| {
+                        is_rejected || remove_except(netfilter, &before.rules).is_ok()
+                    });
                     return rules.map(drop);
                 };
                 Some(self.switch(netfilter, before, rules, plan, site)?)
@@ -195,7 +197,6 @@ impl Steering {
         let none = Rules::default();
         let old = before.map_or(&none, |before| &before.rules);
         let new = Rules::of(plan, site, old);
-        self.progress.fetch_add(1, Ordering::Relaxed);
         let script = additions(old, &new);
         if !script.is_empty() {
             let more = NFT_TIME_PER_LINE * script.lines().count() as u32;
