@@ -6,7 +6,7 @@ mod slack;
 mod teams;
 
 use crate::message::{LISTED_MAX, Message};
-use ha_core::model::{Severity, WebhookFormat};
+use ha_core::model::WebhookFormat;
 
 /// The number of characters of an event that a chat message shows.
 const EVENT_MAX: usize = 1000;
@@ -21,17 +21,6 @@ pub(crate) fn bodies(message: &Message, format: WebhookFormat, secret: &str) -> 
         WebhookFormat::Slack => vec![slack::body(message)],
         WebhookFormat::PagerDuty => pagerduty::bodies(message, secret),
     }
-}
-
-/// Returns the first line of a chat message.
-fn title(message: &Message) -> String {
-    let severity = match message.severity() {
-        Severity::Critical => "CRITICAL",
-        Severity::Warning => "WARNING",
-        Severity::Notice => "NOTICE",
-        Severity::Info => "INFO",
-    };
-    format!("{severity} {}", message.subject())
 }
 
 /// Renders the text lines of as many events as fit into `bytes`. The newest events are kept.

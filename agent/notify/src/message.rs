@@ -49,7 +49,7 @@ pub struct MessageEvent {
 }
 
 impl MessageEvent {
-    fn headline(&self) -> &str {
+    pub(crate) fn headline(&self) -> &str {
         self.summary.as_deref().unwrap_or(&self.text)
     }
 }

@@ -32,7 +32,7 @@ pub(super) fn bodies(message: &Message, routing_key: &str) -> Vec<String> {
         events.push(if change.has_ended {
             json!({ "event_action": "resolve", "dedup_key": dedup_key(&key) })
         } else {
-            let summary = format!("[{}] {}", message.cluster, event.text);
+            let summary = format!("[{}] {}", message.cluster, event.headline());
             trigger(&part(message, vec![event.clone()], 0), &key, &summary)
         });
     }

@@ -1,6 +1,6 @@
 //! The body for a Slack incoming webhook.
 
-use super::{defuse, fit, title};
+use super::{defuse, fit};
 use crate::message::Message;
 use serde_json::json;
 
@@ -8,7 +8,7 @@ use serde_json::json;
 const TEXT_MAX: usize = 4000;
 
 pub(super) fn body(message: &Message) -> String {
-    let title = title(message);
+    let title = message.subject();
     let text = fit(message, TEXT_MAX, |lines| {
         // Slack reads `<...>` as a mention or link, and decodes only these three entities.
         defuse(&format!("{title}\n{}", lines.join("\n")))

@@ -1,6 +1,6 @@
 //! The body for a Microsoft Teams workflow: a message with one Adaptive Card.
 
-use super::{defuse, fit, title};
+use super::{defuse, fit};
 use crate::message::Message;
 use ha_core::model::Severity;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ pub(super) fn body(message: &Message) -> String {
         Severity::Notice | Severity::Info => "default",
     };
     let title = paragraph(
-        &title(message),
+        &message.subject(),
         json!({ "weight": "bolder", "size": "medium", "color": colour }),
     );
     let footer = paragraph(

@@ -93,13 +93,13 @@ async fn event_text_makes_no_mention_or_link() {
 
     let json = &post(WebhookFormat::Json, &hostile).await[0];
     let line = format!("&lt;!channel> {defused} a&b -> ops@example.org");
-    let expected = format!("[site] {line}\n2027-01-15T08:00:00.000Z  {line}\n");
+    let expected = format!("[site] WARNING: {line}\n2027-01-15T08:00:00.000Z  {line}\n");
     assert_eq!(visible(&json["text"]), expected);
     assert_eq!(json["events"][0]["text"], HOSTILE);
 
     let json = &post(WebhookFormat::Slack, &hostile).await[0];
     let line = format!("&lt;!channel&gt; {defused} a&amp;b -&gt; ops@example.org");
-    let expected = format!("WARNING [site] {line}\n2027-01-15T08:00:00.000Z  {line}");
+    let expected = format!("[site] WARNING: {line}\n2027-01-15T08:00:00.000Z  {line}");
     assert_eq!(visible(&json["text"]), expected);
     assert_eq!(json["mrkdwn"], false);
 
@@ -127,7 +127,11 @@ async fn a_large_message_keeps_its_worst_and_newest_events_within_the_limits() {
     large.lines[3].severity = Severity::Critical;
     for format in WebhookFormat::ALL {
         let body = post(format, &large).await[0].to_string();
-        for part in ["[site] event 3 ", "event 149 ", "events are not listed"] {
+        for part in [
+            "[site] CRITICAL: event 3 ",
+            "event 149 ",
+            "events are not listed",
+        ] {
             assert!(body.contains(part), "{format:?}: {part}");
         }
     }
@@ -174,7 +178,7 @@ async fn pagerduty_gets_one_alert_per_condition_and_resolves_it() {
     assert_eq!(bodies[2]["payload"]["severity"], "warning");
     assert_eq!(
         bodies[4]["payload"]["summary"],
-        "[site] failover (and 1 more)"
+        "[site] WARNING: failover (and 1 more)"
     );
 
     // Another node resolves the alert, even if its key had to be shortened.

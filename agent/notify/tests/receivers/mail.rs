@@ -117,7 +117,7 @@ async fn a_relay_that_requires_tls_and_fails_to_start_it_is_retried() {
     .await;
     let channel = server.channel(FROM, &["ops@example.org"]);
     let error = deliver(&server_down(), &channel, None).await.unwrap_err();
-    assert_eq!(error.kind, FailureKind::Temporary, "{error}");
+    assert_eq!(error.kind, Temporary, "{error}");
     assert!(error.text.contains("STARTTLS failed (454"), "{error}");
 }
 
@@ -173,7 +173,7 @@ async fn names_and_text_are_encoded_as_mime() {
         ("Content-Type", "text/plain; charset=utf-8"),
         ("Auto-Submitted", "auto-generated"),
         ("From", from),
-        ("Subject", &format!("[site] {event} (and 1 more)")),
+        ("Subject", &format!("[site] WARNING: {event} (and 1 more)")),
         ("Bcc", ""),
     ] {
         assert_eq!(header(&mail.data, name), value, "{}", mail.data);

@@ -86,6 +86,8 @@ fn message(texts: &[&str]) -> Message {
         kind: "health".into(),
         by: String::new(),
         text: (*text).to_owned(),
+        summary: None,
+        is_cause: false,
         audit_line: None,
         condition: None,
     };
