@@ -64,6 +64,7 @@ struct Caller {
     from: Option<IpAddr>,
     /// The CSRF token. Empty for read-only access.
     token: String,
+    is_anonymous: bool,
 }
 
 impl Caller {
@@ -81,7 +82,7 @@ impl Caller {
             .client()
             .config_history(ConfigHistoryRequest { version })
             .await?;
-        if self.token.is_empty() {
+        if self.is_anonymous {
             for version in &mut reply.get_mut().versions {
                 version.text = ha_config::redact(&version.text);
             }
@@ -250,6 +251,7 @@ impl Site {
                     visitor: visitor.clone(),
                     from: *from,
                     token: self.sign_in.token(session),
+                    is_anonymous: false,
                 });
             }
             Ingress::Port {
@@ -263,6 +265,7 @@ impl Site {
             visitor,
             from: Some(from),
             token: String::new(),
+            is_anonymous: false,
         };
         if !open {
             if let Some(session) = cookie(head)
@@ -282,7 +285,10 @@ impl Site {
             }
         }
         if anonymous && has_unqualified_host(head) {
-            return Ok(reads(self.host.anonymous_user()));
+            return Ok(Caller {
+                is_anonymous: true,
+                ..reads(self.host.anonymous_user())
+            });
         }
         Err(Box::new(sign_in_failed(head, SignInError::Invalid)))
     }

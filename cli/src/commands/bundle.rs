@@ -36,7 +36,8 @@ const LINUX: &[&str] = &[
     "uname -a",
     "cat /etc/os-release",
     "timedatectl",
-    "systemctl status ha-agent --no-pager --full",
+    // `systemctl status` would show the arguments of a running action.
+    "systemctl show ha-agent --no-pager -p UnitFileState,DropInPaths,ActiveState,SubState,StatusText,Result,ExecMainStatus,NRestarts,ActiveEnterTimestamp,MemoryCurrent,TasksCurrent",
     "journalctl -u ha-agent -n 5000 --no-pager -o short-iso-precise",
     "ip -details addr",
     "ip route show table all",

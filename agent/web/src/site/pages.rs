@@ -277,7 +277,7 @@ impl Pages {
         };
         let version: u64 = wanted.parse().map_err(|_| unknown())?;
         let before = all.iter().map(|v| v.version).filter(|v| *v < version).max();
-        let mut text = async |version| {
+        let text = async |version| {
             let reply = caller.config_history(version).await?.into_inner();
             let found = reply.versions.into_iter().find(|v| v.version == version);
             found.ok_or_else(unknown)
