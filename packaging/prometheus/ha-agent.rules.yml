@@ -56,7 +56,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The cluster has a warning, such as a failed backup or notification.
+          summary: The cluster has a warning, such as an expiring certificate.
           description: Run `ha-cli status` to read it.
 
       - alert: HaAgentOverloaded

@@ -30,6 +30,8 @@ pub const AGAIN: &str = "again";
 pub const CUT_OFF: &str = "cut-off";
 /// A [`HINT`] value: nothing was changed, and the caller must confirm with `yes`.
 pub const CONFIRM: &str = "confirm";
+/// A [`HINT`] value: nothing was changed, and a drain or maintenance with `force` would succeed.
+pub const FORCE: &str = "force";
 
 /// The node-to-node protocol. Bodies are opaque; only `ha-agent` knows their encoding.
 pub mod consensus {

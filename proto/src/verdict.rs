@@ -53,8 +53,8 @@ impl Verdict {
 impl StatusReply {
     /// The warnings that may say more than the conditions.
     pub fn other_warnings(&self) -> &[String] {
-        match self.warnings_are_conditions {
-            true => &[],
+        match self.warnings_are_classified {
+            true => &self.advisories,
             false => &self.warnings,
         }
     }

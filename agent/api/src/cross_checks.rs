@@ -96,7 +96,7 @@ pub(crate) fn cross_check_conditions(facts: &Facts, snapshot: &ControllerStatus)
         ))
     });
     let lost = unused_labels(facts, facts.written()).into_iter();
-    let lost = lost.map(|text| Condition::advisory("label", text));
+    let lost = lost.map(Condition::advisory);
     lost.chain(ways).chain(copies).collect()
 }
 

@@ -22,7 +22,6 @@ use ha_core::base::version::RecordVersion;
 use ha_core::control::controller::NodeReport;
 use ha_core::control::drill::{Fault, initial_owner};
 use ha_core::model::Member;
-use ha_core::state::command::Command;
 use ha_core::state::events::typed::TypedEvent;
 use ha_node::environment::Boxed;
 use ha_proto::control as pb;

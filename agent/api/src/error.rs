@@ -37,6 +37,8 @@ pub enum ErrorKind {
     NoQuorum,
     /// Nothing was changed, and the caller must confirm the request.
     Confirm,
+    /// Nothing was changed, because of a safety check that `force` overrides.
+    NeedsForce,
     /// The operation started but had a different result than requested.
     Aborted,
     /// The operation timed out and may still complete.
@@ -71,6 +73,7 @@ constructors! {
     unavailable Unavailable,
     no_quorum NoQuorum,
     confirm Confirm,
+    needs_force NeedsForce,
     aborted Aborted,
     deadline_exceeded DeadlineExceeded,
     unimplemented Unimplemented,
@@ -121,6 +124,9 @@ pub(crate) fn rejection_error(r: &Rejection) -> RequestError {
         | Rejection::NameTaken(_)
         | Rejection::AddressTaken(..)
         | Rejection::AddressOfVirtualIp(..) => RequestError::already_exists(r.to_string()),
+        Rejection::LastServer { .. }
+        | Rejection::OtherNodeOut { .. }
+        | Rejection::Locked { .. } => RequestError::needs_force(r.to_string()),
         Rejection::TextRefused { .. } => RequestError::invalid_argument(r.to_string()),
         _ => RequestError::failed_precondition(r.to_string()),
     }

@@ -10,12 +10,12 @@ pub mod streams;
 pub mod web_ui;
 
 use crate::error::{ErrorKind, RequestError};
-use ha_proto::{AGAIN, CONFIRM, CUT_OFF, HINT};
+use ha_proto::{AGAIN, CONFIRM, CUT_OFF, FORCE, HINT};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 /// If two kinds share a code, the code maps back to the first.
-const CODES: [(ErrorKind, Code); 14] = [
+const CODES: [(ErrorKind, Code); 15] = [
     (ErrorKind::InvalidArgument, Code::InvalidArgument),
     (ErrorKind::NotFound, Code::NotFound),
     (ErrorKind::AlreadyExists, Code::AlreadyExists),
@@ -26,6 +26,7 @@ const CODES: [(ErrorKind, Code); 14] = [
     (ErrorKind::Unavailable, Code::Unavailable),
     (ErrorKind::NoQuorum, Code::Unavailable),
     (ErrorKind::Confirm, Code::FailedPrecondition),
+    (ErrorKind::NeedsForce, Code::FailedPrecondition),
     (ErrorKind::Aborted, Code::Aborted),
     (ErrorKind::DeadlineExceeded, Code::DeadlineExceeded),
     (ErrorKind::Unimplemented, Code::Unimplemented),
@@ -40,6 +41,7 @@ impl From<RequestError> for Status {
             ErrorKind::Unavailable => Some(AGAIN),
             ErrorKind::NoQuorum => Some(CUT_OFF),
             ErrorKind::Confirm => Some(CONFIRM),
+            ErrorKind::NeedsForce => Some(FORCE),
             _ => None,
         };
         if let Some(hint) = hint {

@@ -66,6 +66,7 @@ impl Notifications {
             leads: self.cx.is_leader(),
             facts: &facts,
             lost: &self.outages.lost_nodes(&facts),
+            awaits_node_down: self.outages.awaits_node_down(),
             minute: &|zone: &str| minute_of_day(zone, wall),
         };
         f(&mut lock(&self.notifier), &moment)

@@ -3,6 +3,7 @@
 
 use crate::context::Context;
 use crate::context::quorum::ControllerStatus;
+use crate::cross_checks::cross_check_conditions;
 use crate::lock;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::{Instant, Timestamp};
@@ -52,6 +53,7 @@ impl Outages {
         let mut found = self.observe_service(now, facts, snapshot).await;
         let stale = (&snapshot.fenced, &snapshot.has_lost_its_log);
         found.extend(node_conditions(facts, stale, &snapshot.reports));
+        found.extend(cross_check_conditions(facts, snapshot));
         found
     }
 
@@ -107,6 +109,10 @@ impl Outages {
     /// The text of a current condition, with its cause and the next step.
     pub(crate) fn text(&self, kind: ConditionKind, subject: &str) -> Option<String> {
         lock(&self.tracker).text(kind, subject).map(str::to_owned)
+    }
+
+    pub(crate) fn awaits_node_down(&self) -> bool {
+        lock(&self.tracker).awaits_node_down()
     }
 
     pub(crate) fn lost_nodes(&self, facts: &Facts) -> BTreeSet<NodeId> {

@@ -10,7 +10,7 @@ use crate::admin::scheduled_maintenance;
 use crate::context::Context;
 use crate::context::quorum::ControllerStatus;
 use crate::counters::CounterService;
-use crate::cross_checks::{consistency_statuses, cross_check_conditions, mesh_statuses};
+use crate::cross_checks::{consistency_statuses, mesh_statuses};
 use crate::direct::counts::DirectCounts;
 use crate::error::RequestError;
 use crate::notify::Notifications;
@@ -82,31 +82,23 @@ impl StatusService {
         let wall = self.cx.env.clock.wall();
         let frontends = facts.config.frontends.iter();
         let total = frontends.filter_map(|f| Some(counters.frontends.get(&f.name)?.total));
-        conditions.extend(cross_check_conditions(facts, &snapshot));
         conditions.extend(self.notifications.conditions());
-        conditions.extend(cluster_advisories(facts, &snapshot, &counters, wall));
-        let certificates = leads.then(|| self.certificates.problems());
-        let confirmation = self.cx.consensus.history().confirmation();
-        for (topic, texts) in [
-            ("action", incident_warnings(facts, &snapshot)),
-            ("certificate", certificates.unwrap_or_default()),
-            ("clients", heavy_client_warnings(&heaviest, &counters)),
-            (
-                "confirmation",
-                Vec::from_iter(confirmation.describe(&self.cx.member.name)),
-            ),
-        ] {
-            conditions.extend(
-                texts
-                    .into_iter()
-                    .map(|text| Condition::advisory(topic, text)),
-            );
+        let mut advisories = cluster_advisories(facts, &snapshot, &counters, wall);
+        advisories.extend(incident_warnings(facts, &snapshot));
+        if leads {
+            advisories.extend(self.certificates.problems());
         }
+        advisories.extend(heavy_client_warnings(&heaviest, &counters));
+        let confirmation = self.cx.consensus.history().confirmation();
+        advisories.extend(confirmation.describe(&self.cx.member.name));
+        conditions.extend(advisories.into_iter().map(Condition::advisory));
         conditions.sort_by_key(|c| Reverse(c.severity));
         let warnings = condition_warnings(&conditions);
         // Only a leader with quorum knows whether the rest is current.
         let is_current = leads && !snapshot.out_of_touch;
         conditions.retain(|c| is_current || c.kind == ConditionKind::QuorumLost);
+        let advisories = conditions.extract_if(.., |c| c.kind == ConditionKind::Advisory);
+        let advisories = advisories.map(|c| c.text).collect();
         let name = |id: Option<NodeId>| id.map_or_else(String::new, |id| facts.node_name(id));
         let lease_left = snapshot
             .lease_until
@@ -184,7 +176,8 @@ impl StatusService {
             fence: self.cx.env.addresses.fence(),
             lease_left_ms: lease_left.as_millis() as u64,
             warnings,
-            warnings_are_conditions: is_current,
+            warnings_are_classified: is_current,
+            advisories,
             conditions: self.outages.to_proto(conditions),
         })
     }

@@ -216,3 +216,32 @@ async fn a_change_that_one_node_cannot_carry_out_is_refused_with_its_reason() {
         "{old}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_node_reports_a_fault_during_a_planned_move() {
+    let cluster = TestCluster::start(3, SITE).await;
+    sleep(Duration::from_secs(5)).await;
+    let request = pb::MoveLeaderRequest {
+        to: "node-2".to_owned(),
+        ..Default::default()
+    };
+    let watch = async |node| {
+        // The clock stands still for the first samples, so that they interleave with each message.
+        for sample in 0..150 {
+            let status = cluster.status(node).await;
+            let is_calm = status.conditions.is_empty()
+                && status.warnings.is_empty()
+                && status.cut_off.is_empty();
+            assert!(
+                is_calm && !status.holder.is_empty(),
+                "node-{node}: {status:?}"
+            );
+            if sample > 50 {
+                sleep(Duration::from_millis(5)).await;
+            }
+        }
+    };
+    let mut admin = cluster.admin(1);
+    let (moved, ..) = tokio::join!(admin.move_leader(request), watch(1), watch(2), watch(3));
+    assert_eq!(moved.unwrap().into_inner().to, "node-2");
+}

@@ -57,8 +57,7 @@ use crate::base::version::RecordVersion;
 use crate::model::{ClusterConfig, Member, Timing};
 use command::{Command, CommandResult, Outcome, Rejection, StampedCommand};
 use direct::DirectTable;
-use events::condition::OpenConditions;
-use events::{EventKind, EventLog};
+use events::{EventKind, EventLog, EventRecord};
 use failover_report::FailoverReports;
 use hooks::HookTurn;
 use incidents::Incidents;
@@ -148,9 +147,9 @@ pub struct Facts {
     pub erasures: Arc<Erasures>,
     /// The forwarding table of direct frontends.
     pub direct: Arc<DirectTable>,
-    /// The announced conditions, which outlast their events in the log. Empty before version 3.
+    /// The changes of conditions that have left `events` and still matter. Empty before version 3.
     #[serde(skip)]
-    pub open_conditions: Arc<OpenConditions>,
+    pub expired_changes: Arc<Vec<Arc<EventRecord>>>,
     #[serde(skip)]
     pub server_index: ServerIndex,
 }
@@ -377,7 +376,7 @@ impl Facts {
     }
 
     fn event(&mut self, at: Timestamp, what: EventKind, by: &str) {
-        self.note_condition(&what);
+        self.keep_expiring_change();
         let seen = (!self.config.whens.is_empty()).then(|| what.clone());
         Arc::make_mut(&mut self.events).add(at, what, by);
         if let Some(what) = seen {

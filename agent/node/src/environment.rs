@@ -262,6 +262,10 @@ pub trait SelfCheck: Send + Sync + 'static {
     fn disk(&self) -> DiskHealth {
         DiskHealth::default()
     }
+    /// Whether a new process could use that disk. The node asks repeatedly after its log has failed.
+    fn can_restart(&self) -> bool {
+        true
+    }
     /// Whether this node answers for the virtual IPs.
     fn owns_vip(&self) -> bool {
         false
@@ -304,8 +308,6 @@ pub struct DiskHealth {
     pub problem: Option<String>,
     /// The disk is full, stalled or has failed.
     pub cannot_write: bool,
-    /// A new process would fail to use the disk.
-    pub prevents_restart: bool,
 }
 
 /// Why the addresses are released.

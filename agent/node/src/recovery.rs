@@ -76,7 +76,9 @@ pub fn fit_into_entry(mut facts: Facts) -> std::io::Result<Facts> {
     facts.active_version = facts.active_version.max(CURRENT.min);
     // 1 KiB is left for the command's tag, timestamp and author.
     while encode(facts.active_version, &facts)?.len() > PROPOSAL_MAX - (1 << 10) {
-        if !Arc::make_mut(&mut facts.events).forget_half() {
+        if !Arc::make_mut(&mut facts.events).forget_half()
+            && std::mem::take(&mut facts.expired_changes).is_empty()
+        {
             let history = Arc::make_mut(&mut facts.history);
             // Keep the active configuration. If it is still too large, the proposal reports that.
             if history.len() <= 1 {

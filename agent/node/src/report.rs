@@ -133,10 +133,12 @@ impl<R: Runtime> Reporter<R> {
             }
             self.begin_due(&mut servers);
             (found.servers, found.vip_check) = (servers.health(), self.vip_check(&servers));
+            // The controller must have a report of the failure before it is asked about it.
+            let failure = self.consensus.failure();
             self.publish(&found);
             self.driver
                 .send(Event::Sessions(self.self_check.sessions()));
-            if let Some(error) = self.consensus.failure() {
+            if let Some(error) = failure {
                 if !self.is_needed_without_log().await {
                     return;
                 }
@@ -151,10 +153,7 @@ impl<R: Runtime> Reporter<R> {
     }
 
     async fn is_needed_without_log(&self) -> bool {
-        let (now, can_restart) = (
-            self.env.clock.now(),
-            !self.self_check.disk().prevents_restart,
-        );
+        let (now, can_restart) = (self.env.clock.now(), self.self_check.can_restart());
         let is_needed = move |c: &Controller| c.is_needed_without_log(now, can_restart);
         self.consensus.has_storage_failed() && self.driver.ask(is_needed).await == Some(true)
     }
@@ -179,11 +178,12 @@ impl<R: Runtime> Reporter<R> {
         let fault = found.fault.as_ref();
         let other = fault
             .map(|f| format!("its proxy has failed: {f}"))
-            .or_else(|| disk.clone().filter(|_| cannot_write))
             .or_else(|| self.own_address())
             .or_else(|| self.self_check.obstacle())
             .or(cannot_forward);
-        let why_not = witness.or_else(|| vip_check::why_not(found.vip_check.clone(), other));
+        let why_not = witness
+            .or_else(|| vip_check::why_not(found.vip_check.clone(), other))
+            .or_else(|| Some((ObstacleKind::Disk, disk.clone().filter(|_| cannot_write)?)));
         let lacks = self.env.addresses.lacks_for_clientip();
         let mut down = found.servers.down.clone();
         if let Some(lacks) = lacks.as_ref().filter(|l| l.for_all) {

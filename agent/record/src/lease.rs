@@ -84,14 +84,14 @@ structs! {
     BrokenPath { to: NodeId, port: u16, why: String }
     DigestReport { digest: Digest, trouble: String }
     HookReport { turn: u64, failed: String, differs: String, trouble: String }
-    VipObservation { epoch: Epoch, watched: BTreeSet<IpAddr>, failures: Vec<ProbeFailure>, clients: Vec<ClientPath>, gave_up: bool, overloaded: bool, [3] wants_vip_back: bool = false, [3] served: Vec<SocketAddr> = Vec::new() }
+    VipObservation { epoch: Epoch, watched: BTreeSet<IpAddr>, failures: Vec<ProbeFailure>, clients: Vec<ClientPath>, gave_up: bool, overloaded: bool, [3] is_proxy_only: bool = false, [3] reaches_nothing: bool = false, [3] wants_vip_back: bool = false, [3] served: Vec<SocketAddr> = Vec::new() }
     ClientPath { vip: IpAddr, client: IpAddr }
     ProbeFailure { at: SocketAddr, fault: ProbeFault, epoch: Epoch }
     Stalls { count: u32, last_at: Timestamp, last_for: Duration }
 }
 
 enums! {
-    ObstacleKind { 0 => Other, 1 => NeverOwnsVip, 2 => Check(state: VipCheckState) }
+    ObstacleKind { 0 => Other, 1 => NeverOwnsVip, 2 => Check(state: VipCheckState), 3 => Disk }
     VipCheckState { 0 => Failing, 1 => Impaired, 2 => Pending, 3 => Barred }
     ProbeFault { 0 => Refused, 1 => NoAnswer, 2 => NoRoute, 3 => Silent, 4 => LargePackets, 5 => Foreign, 6 => NoReturnRoute, [3] 7 => NeverOpen }
     LeaseRefusal { 0 => LaterTerm(term: u64), 1 => Promised(to: NodeId), 2 => Released, 3 => JustStarted, 4 => UnknownTerm(known: u64) }

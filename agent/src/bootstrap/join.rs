@@ -182,7 +182,7 @@ async fn send_join(
         .map(tonic::Response::into_inner)
         .map_err(|s| match s.code() {
             // The TLS handshake failed, so the token was not sent.
-            _ if cause(&s).contains(tls::OTHER_CLUSTER) => JoinError::Final(format!(
+            _ if tls::is_other_cluster(&s) => JoinError::Final(format!(
                 "{address} is not the cluster of this token: {}",
                 tls::OTHER_CLUSTER
             )),

@@ -153,7 +153,7 @@ async fn ask(
         Ok(Ok(reply)) => Ok(reply.into_inner()),
         Ok(Err(status)) if status.code() == Code::Unimplemented => Err(RequestError::Unsupported),
         Ok(Err(status)) => Err(match cause(&status) {
-            cause if cause.contains(tls::OTHER_CLUSTER) => RequestError::OtherCluster(cause),
+            cause if tls::is_other_cluster(&status) => RequestError::OtherCluster(cause),
             cause => RequestError::Unreachable(cause),
         }),
         Err(_) => Err(RequestError::Unreachable(format!(

@@ -5,7 +5,7 @@ use crate::BoxError;
 use crate::identity::Identity;
 use ha_api::membership::meet::{START_WITHIN, announcement};
 use ha_config::AgentConfig;
-use ha_core::control::lineage::{FENCED_PREFIX, StaleReason, stale_reason};
+use ha_core::control::lineage::{FENCED_PREFIX, StaleReason, refused_recovery, stale_reason};
 use ha_core::state::Facts;
 use ha_node::recovery::StoredState;
 use ha_transport::lineage::{self, PeerAddress, places};
@@ -40,7 +40,8 @@ pub async fn check(
         listen: m.listen,
     }));
     let heard = lineage::ask(trust, &places, &question, START_WITHIN).await;
-    match stale_reason(&known, &lineage::agents(heard)) {
+    let met = lineage::agents(heard);
+    match stale_reason(&known, &met).or_else(|| refused_recovery(facts, &met)) {
         None => Ok(()),
         Some(why) => Err(record_refusal(config, identity, &why)),
     }

@@ -6,10 +6,11 @@ use ha_node::environment::DiskHealth;
 use ha_os::fs::free_space;
 use ha_store::StoreMonitor;
 use ha_trust::store::TrustStore;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
+use std::{fs, io};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The files are looked for once in this many intervals.
@@ -30,6 +31,8 @@ pub(super) struct DiskWatch {
     dir: PathBuf,
     store: StoreMonitor,
     found: Mutex<Found>,
+    wants_trial: AtomicBool,
+    has_passed_trial: AtomicBool,
 }
 
 #[derive(Clone, Default)]
@@ -46,6 +49,8 @@ impl DiskWatch {
             dir: dir.to_owned(),
             store,
             found: Mutex::default(),
+            wants_trial: AtomicBool::new(false),
+            has_passed_trial: AtomicBool::new(false),
         });
         let weak = Arc::downgrade(&watch);
         let thread = std::thread::Builder::new().name("ha-disk".to_owned());
@@ -82,8 +87,24 @@ impl DiskWatch {
         DiskHealth {
             problem,
             cannot_write: failure.is_some() || is_stalled || is_below(FULL),
-            prevents_restart: failure.is_some() || is_below(ENOUGH_TO_RESTART),
         }
+    }
+
+    /// The first call starts the trial writes, which also find a quota or a lack of inodes.
+    pub(super) fn can_restart(&self) -> bool {
+        self.wants_trial.store(true, Relaxed);
+        self.has_passed_trial.load(Relaxed) && self.store.failure().is_none()
+    }
+
+    fn passes_trial(&self, low: Option<u64>) -> bool {
+        let path = self.dir.join("write-trial");
+        self.wants_trial.load(Relaxed)
+            && self.store.failure().is_none()
+            && low.is_none_or(|free| free >= ENOUGH_TO_RESTART)
+            && {
+                let written = fs::write(&path, vec![0; FULL as usize]);
+                fs::remove_file(&path).and(written).is_ok()
+            }
     }
 
     fn damage(&self, verifies_snapshot: bool) -> Option<String> {
@@ -117,6 +138,9 @@ fn run(watch: &Weak<DiskWatch>) {
                 watch.damage(found.damage.is_some() || round.is_multiple_of(SNAPSHOT_EVERY));
         }
         *watch.found.lock().unwrap_or_else(PoisonError::into_inner) = found.clone();
+        watch
+            .has_passed_trial
+            .store(watch.passes_trial(found.low), Relaxed);
         drop(watch);
         std::thread::sleep(INTERVAL);
     }

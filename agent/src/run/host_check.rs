@@ -51,6 +51,10 @@ impl SelfCheck for HostCheck {
         self.disk.health()
     }
 
+    fn can_restart(&self) -> bool {
+        self.disk.can_restart()
+    }
+
     fn owns_vip(&self) -> bool {
         self.proxy.gate().is_open(ha_os::boot_now())
     }
@@ -76,6 +80,7 @@ impl SelfCheck for HostCheck {
         let mut seen = self.vip_probe.borrow().clone();
         // Without an epoch, record version 2 may not be active.
         seen.overloaded = seen.epoch != Epoch::default() && self.proxy.is_overloaded();
+        seen.is_proxy_only = ha_os::WINDOWS;
         seen.served = self.proxy.served_ports();
         seen
     }

@@ -1,10 +1,12 @@
 //! What can be known about an open store without using it.
 
 use super::snapshot::read_snapshot;
+use ha_core::base::time::Instant;
+use ha_os::boot_now;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Observes a store, and does not keep it open.
 #[derive(Clone)]
@@ -34,7 +36,7 @@ impl StoreMonitor {
 
     /// Runs a flush, and notes how long it takes.
     pub(super) fn timed<T>(&self, flush: impl FnOnce() -> T) -> T {
-        self.state().flushing_since = Some(Instant::now());
+        self.state().flushing_since = Some(boot_now());
         let result = flush();
         self.state().flushing_since = None;
         result
@@ -51,7 +53,7 @@ impl StoreMonitor {
     pub fn flush_time(&self) -> Duration {
         self.state()
             .flushing_since
-            .map_or(Duration::ZERO, |since| since.elapsed())
+            .map_or(Duration::ZERO, |since| boot_now().saturating_since(since))
     }
 
     /// The error that keeps the store from opening until the machine reboots.

@@ -63,7 +63,9 @@ pub fn question(cluster: NodeId, known: &ClusterLineage) -> MeetRequest {
         listen: String::new(),
         address: String::new(),
         fenced: false,
-        recovered_from: Vec::new(),
+        recovered_from: known
+            .recovered_from
+            .map_or_else(Vec::new, |id| id.0.as_bytes().to_vec()),
     }
 }
 
@@ -135,6 +137,7 @@ fn parse_reply(reply: MeetReply) -> Option<ContactResult> {
     let known = ClusterLineage {
         generation: reply.generation,
         recovered,
+        recovered_from: None,
     };
     let (name, removed) = (reply.name, reply.removed);
     Some(ContactResult::Agent(

@@ -186,6 +186,11 @@ fn roots(authorities: &[Vec<u8>]) -> Result<Arc<RootCertStore>, TrustError> {
 /// text, so it must not change.
 pub const OTHER_CLUSTER: &str = "it belongs to another cluster than the token, or its authority was changed since the token was made";
 
+/// Whether a request failed with [`OTHER_CLUSTER`], which rustls and other agents give only as text.
+pub fn is_other_cluster(error: &dyn std::error::Error) -> bool {
+    cause(error).contains(OTHER_CLUSTER)
+}
+
 #[derive(Debug)]
 struct FingerprintVerifier {
     authority: Option<Digest>,

@@ -62,11 +62,8 @@ impl SelfCheck for Open {
         None
     }
 
-    fn disk(&self) -> ha_node::environment::DiskHealth {
-        ha_node::environment::DiskHealth {
-            prevents_restart: self.disk.get().is_some_and(super::disk::Disk::is_full),
-            ..Default::default()
-        }
+    fn can_restart(&self) -> bool {
+        !self.disk.get().is_some_and(super::disk::Disk::is_full)
     }
 
     fn sessions(&self) -> BTreeMap<ServerId, u32> {

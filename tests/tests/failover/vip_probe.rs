@@ -1,9 +1,10 @@
 //! The standbys' probes find a missing route, an MTU mismatch and a firewall rule on the VIP owner.
+//! A firewall on the standbys leaves the VIP with the working node.
 
 use std::time::{Duration, Instant};
 
-use ha_tests::client::many;
-use ha_tests::cluster::{Cluster, Plan};
+use ha_tests::client::{Session, many};
+use ha_tests::cluster::{AGENT_PORT, Cluster, Plan, Timing};
 use ha_tests::netns::MANY_CLIENTS;
 use ha_tests::process::must;
 use ha_tests::require_root;
@@ -91,4 +92,65 @@ fn an_unreachable_owner_hands_over_and_the_last_candidate_reports_the_cause() {
 
     let bindings = cluster.status().expect("status").bindings;
     assert_eq!(bindings, 1, "only the client has a sticky session");
+}
+
+/// A cluster whose standbys have a firewall that admits only the agents' port. Returns the owner too.
+fn with_blocked_standbys() -> (Cluster, u8) {
+    let mut plan = Plan::beside_others();
+    plan.config.timing = Timing::Wan;
+    let cluster = Cluster::start(plan);
+    let owner = cluster.wait_for_agreed_holder(SOON);
+    for node in (1..=3).filter(|node| *node != owner) {
+        for (hook, side) in [("input", "iif"), ("output", "oif")] {
+            cluster.machine(node).sh(&format!(
+                "nft 'add table ip wall
+                add chain ip wall {hook} {{ type filter hook {hook} priority 0; policy drop; }}
+                add rule ip wall {hook} {side} lo accept
+                add rule ip wall {hook} tcp dport {AGENT_PORT} accept
+                add rule ip wall {hook} tcp sport {AGENT_PORT} accept'"
+            ));
+        }
+    }
+    (cluster, owner)
+}
+
+#[test]
+fn an_owner_with_clients_keeps_the_vip_when_the_standbys_are_blocked() {
+    require_root!();
+    let (cluster, owner) = with_blocked_standbys();
+    let (client, last) = (
+        cluster.topology().client(1),
+        *cluster.plan.ports.last().unwrap(),
+    );
+    wait::until("a warning about the standbys", 2 * NOTICED, || {
+        client
+            .connect(cluster.address_on(last), SOON)
+            .expect("the owner accepts");
+        assert_eq!(cluster.holders(), [owner]);
+        let said = cluster.cli_at(owner, &["status", "--check"], SOON);
+        assert_ne!(said.code, Some(2), "{}", said.text());
+        let status = cluster.cli_at(owner, &["status"], SOON).text();
+        status
+            .contains("cannot reach the VIP")
+            .then_some(())
+            .ok_or(status)
+    });
+}
+
+#[test]
+fn an_idle_owner_gets_the_vip_back_from_blocked_standbys() {
+    require_root!();
+    let (cluster, owner) = with_blocked_standbys();
+    cluster.wait_for_other_holder(owner, NOTICED);
+    wait::until("the VIP to return", 2 * NOTICED, || {
+        let owners = cluster.holders();
+        (owners == [owner])
+            .then_some(())
+            .ok_or(format!("{owners:?}"))
+    });
+    cluster.assert_vip_stays(owner, Duration::from_secs(10));
+    wait::until("a client to be served", NOTICED, || {
+        Session::open(cluster.topology().client(1), cluster.address(), SOON)
+            .map_err(|e| e.to_string())
+    });
 }

@@ -1,10 +1,12 @@
-//! The VIP owner's disk is full, failing or read-only. It reports this and gives up the VIP.
+//! The VIP owner's disk is full, failing or read-only. It reports this, and gives up the VIP if
+//! the other nodes can write.
 
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ha_tests::cluster::{Config, Plan};
+use ha_tests::client::{Outcome, many};
+use ha_tests::cluster::{Cluster, Config, Mode, Plan, Timing};
 use ha_tests::process::must;
 use ha_tests::scenario::{SOON, Watched};
 use ha_tests::system::System;
@@ -34,7 +36,7 @@ fn a_holder_whose_disk_is_full_says_so_gives_way_and_comes_back() {
     drop(disk);
     std::fs::remove_dir_all(machines).expect("nothing is left behind");
     assert!(
-        words.contains("is full (No space left on device): free some space"),
+        words.contains("is full") && words.contains("free some space"),
         "it does not say that its disk is full:\n{words}"
     );
 }
@@ -50,6 +52,117 @@ fn a_holder_whose_disk_is_broken_says_so_gives_way_and_comes_back() {
 fn a_holder_whose_disk_has_become_read_only_says_so_gives_way_and_comes_back() {
     require_root!("cc");
     flushes_fail(libc::EROFS, "Read-only file system");
+}
+
+#[test]
+fn the_vip_stays_in_service_when_every_disk_is_full() {
+    require_root!("mount", "umount");
+    every_disk_fills(Mode::Proxy);
+}
+
+#[test]
+fn direct_mode_stays_in_service_when_every_disk_is_full() {
+    require_root!("mount", "umount");
+    every_disk_fills(Mode::Direct);
+}
+
+fn every_disk_fills(mode: Mode) {
+    let mut plan = Plan {
+        as_service: false,
+        ..mode.plan(5022)
+    };
+    plan.config.timing = Timing::Wan;
+    plan.config.backends[0].settings += "persistence = { expire = \"30m\" }\n";
+    let mut cluster = Cluster::machines_only(plan);
+    let disks = [1, 2, 3].map(|node| {
+        cluster.start_server(node);
+        std::fs::create_dir(cluster.data(node)).expect("a directory");
+        Mount::over(&cluster.data(node), "size=48m,mode=700")
+    });
+    cluster.init_three();
+    cluster.wait_for_all_serving();
+    let (owner, observer) = (cluster.wait_for_agreed_holder(SOON), cluster.observe());
+    warns_of(&cluster, owner, &["MB free"]);
+    disks[usize::from(owner) - 1].fill();
+    let others = (1..).zip(&disks).filter(|(node, _)| *node != owner);
+    others.for_each(|(_, disk)| disk.fill());
+    warns_of(
+        &cluster,
+        owner,
+        &["1/data is full", "2/data is full", "3/data is full"],
+    );
+
+    let mut config = cluster.plan.config.clone();
+    config.further = "# padding\n".repeat(50_000);
+    let mut acknowledged = 1;
+    for port in 6000.. {
+        config.frontends[0].listeners = format!("5022, {port}");
+        if cluster.apply(&config).is_err() {
+            break;
+        }
+        acknowledged += 1;
+        assert!(acknowledged < 50, "the full disks take every change");
+    }
+    // A stalled log makes a leader give up after 30 s.
+    let mut clients = 0;
+    wait::throughout("service for new clients", Duration::from_secs(35), || {
+        std::thread::sleep(Duration::from_secs(1));
+        clients += 1;
+        let served = many::ask(
+            cluster.topology().client(1),
+            clients,
+            cluster.address(),
+            SOON,
+        );
+        let is_served = served.values().all(|o| matches!(o, Outcome::Answered(_)));
+        (is_served && cluster.holders() == [owner])
+            .then_some(())
+            .ok_or(format!("{served:?}"))
+    });
+    assert!(
+        cluster
+            .agent_log(owner)
+            .contains("cannot write the Raft log")
+    );
+    warns_of(&cluster, cluster.other_than(owner), &["is full"]);
+
+    disks.iter().for_each(Mount::empty);
+    wait::until("changes to work again", 4 * SOON, || {
+        // This is the part of the service manager.
+        for node in 1..=3 {
+            if cluster.agent_ended(node) {
+                cluster.start_agent(node);
+            }
+        }
+        cluster.token(owner, &[])
+    });
+    let version = cluster.cli_json(&["status"]).expect("status")["config_version"].as_u64();
+    assert!(version >= Some(acknowledged), "{version:?}");
+    observer.finish().assert_single_holder();
+}
+
+#[test]
+fn a_node_reports_that_its_files_are_gone() {
+    require_root!();
+    let cluster = Cluster::start(Plan::beside_others());
+    std::fs::remove_dir_all(cluster.data(2).join("log")).expect("the log");
+    std::fs::write(cluster.data(3).join("identity.json"), "{").expect("the identity");
+    warns_of(
+        &cluster,
+        1,
+        &["the Raft log is gone", "identity.json is damaged"],
+    );
+}
+
+/// Waits until `status --check` is WARNING, and status has these texts.
+#[track_caller]
+fn warns_of(cluster: &Cluster, node: u8, texts: &[&str]) {
+    wait::until(&format!("a warning of {texts:?}"), 2 * SOON, || {
+        let status = cluster.cli_at(node, &["status"], SOON).text();
+        let check = cluster.cli_at(node, &["status", "--check"], SOON);
+        let warns = check.code == Some(1) && texts.iter().all(|text| status.contains(text));
+        warns.then_some(()).ok_or(check.text())
+    });
 }
 
 fn flushes_fail(errno: i32, said: &str) {

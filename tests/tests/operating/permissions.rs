@@ -113,14 +113,16 @@ fn a_removed_member_is_not_heard_from_the_moment_of_its_removal() {
         .expect("removed");
     let asked = Instant::now();
     let said = cluster.cli_at(gone, &["status"], SOON);
+    let is_refused = said.code == Some(4) && said.stderr.contains("was removed from the cluster");
+    // The agent exits within a second or two, which can precede the request.
     assert!(
-        said.code == Some(4) && said.stderr.contains("was removed from the cluster"),
+        is_refused || (said.code != Some(0) && cluster.identity(gone)["outdated"].is_string()),
         "{said:?}"
     );
     println!("refused {:?} after the removal", asked.elapsed());
     wait::until("its agent to say so", SOON, || {
         let log = cluster.agent_log(gone);
-        if log.contains("peer rejected this node") {
+        if log.contains("reports that this node was removed") {
             Ok(())
         } else {
             Err("not yet".into())

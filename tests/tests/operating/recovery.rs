@@ -13,7 +13,7 @@ use ha_tests::system::System;
 use ha_tests::wait;
 
 const BOUND: Duration = Duration::from_secs(30);
-const NAMED: [&str; 6] = [
+pub(crate) const NAMED: [&str; 6] = [
     "recover",
     "--alone",
     "--switched-off",

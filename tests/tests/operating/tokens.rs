@@ -7,6 +7,8 @@ use ha_tests::require_root;
 use ha_tests::scenario::SOON;
 use ha_tests::wait;
 
+use crate::remote_user;
+
 #[test]
 fn who_has_no_good_token_is_refused_each_with_a_message_of_its_own() {
     require_root!();
@@ -151,4 +153,25 @@ fn token_of_another_cluster(cluster: &mut Cluster) -> String {
     cluster.stop_agent(3);
     std::fs::remove_dir_all(data).expect("the other cluster is gone");
     token
+}
+
+#[test]
+fn removing_a_user_revokes_only_that_users_tokens() {
+    require_root!();
+    let cluster = founded(2);
+    let [removed, kept] = ["ops", "ops2"].map(|user| {
+        let context = remote_user::context(&cluster, user, "admin");
+        let made = remote_user::by(cluster.machine(2), &context, &["token", "create"]);
+        let made: serde_json::Value =
+            serde_json::from_str(&made.ok().expect("a token")).expect("JSON");
+        made["token"].as_str().expect("a token").to_owned()
+    });
+    cluster
+        .cli(&["user", "remove", "ops"])
+        .expect("the removal");
+    let said = refused(&cluster, 2, &["--token", &removed]);
+    assert!(said.contains("revoked"), "{said}");
+    cluster
+        .join_with(2, 1, &["--token", &kept])
+        .expect("the other token");
 }

@@ -6,10 +6,11 @@ mod activation;
 
 use ha_tests::client::many;
 use ha_tests::cluster::{Cluster, Plan, agent_program, release_dir};
-use ha_tests::require_root;
 use ha_tests::scenario::{SOON, Watched};
+use ha_tests::servers::receivers::Receivers;
 use ha_tests::system::System;
 use ha_tests::wait;
+use ha_tests::{assert_timing, require_root};
 use serde_json::Value;
 
 const LATEST_RELEASE: &str = "0.3.0";
@@ -71,15 +72,45 @@ fn json(cluster: &Cluster, words: &[&str]) -> Value {
     serde_json::from_str(&cluster.cli(words).expect("the command succeeds")).expect("JSON")
 }
 
+fn notify_of_moves(cluster: &Cluster) -> Receivers {
+    let (machine, dir) = (cluster.topology().client(2), cluster.topology().dir());
+    Receivers::certificates(machine, dir);
+    let receivers = Receivers::start(machine, dir);
+    let mut config = cluster.plan.config.clone();
+    config.further = format!(
+        "[[notify]]\nname = \"moves\"\nwebhook = \"http://{}:8080/\"\nevents = \"holder\"\nat_most = \"0\"\n",
+        machine.ip()
+    );
+    cluster.apply(&config).expect("the channel");
+    receivers
+}
+
+fn assert_moves_are_notices(receivers: &Receivers) {
+    let messages = receivers.told();
+    let events = messages
+        .iter()
+        .filter(|m| m["way"] == "hook")
+        .flat_map(|m| m["body"]["events"].as_array())
+        .flatten();
+    let (notices, alarms): (Vec<_>, Vec<_>) = events.partition(|e| e["severity"] == "notice");
+    assert!(notices.len() >= 7, "{notices:?}");
+    assert_timing!(
+        Stability,
+        alarms.is_empty(),
+        "planned moves raised {alarms:?}"
+    );
+}
+
 #[test]
 fn three_nodes_upgrade_roll_back_and_upgrade_under_traffic() {
-    require_root!();
+    require_root!("openssl", "rsyslogd", "aiosmtpd");
     let from = std::env::var("HA_UPGRADE_FROM").unwrap_or_else(|_| LATEST_RELEASE.into());
     let Some(release) = release_dir(&from) else {
         return;
     };
     let plan = Plan {
         release: Some(release),
+        clients: 2,
         ..Plan::default()
     };
     let (old, new) = (plan.agent_program(), agent_program());
@@ -89,6 +120,7 @@ fn three_nodes_upgrade_roll_back_and_upgrade_under_traffic() {
         sticky: many::Map::default(),
         tokens: Vec::new(),
     };
+    let receivers = notify_of_moves(&upgrade.run.cluster);
     upgrade.verify();
     println!("before the upgrade: {}", upgrade.run.client.history());
     let active_version = |cluster: &Cluster| {
@@ -112,6 +144,10 @@ fn three_nodes_upgrade_roll_back_and_upgrade_under_traffic() {
     });
     upgrade.write();
     upgrade.verify();
+    // Release 0.2.0 rates every move as a failover.
+    if initial > 1 {
+        assert_moves_are_notices(&receivers);
+    }
     // `finish` fails if two nodes ever answered for the VIP. Each step moves it at most twice.
     upgrade.run.finish().assert_no_connect_failed(2 * 7);
 }

@@ -5,7 +5,9 @@ use crate::context::{Context, internal_command};
 use crate::error::RequestError;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
-use ha_core::control::lineage::{ClusterLineage, PeerInfo, StaleReason, stale_reason};
+use ha_core::control::lineage::{
+    ClusterLineage, PeerInfo, StaleReason, refused_recovery, stale_reason,
+};
 use ha_core::state::command::Command;
 use ha_proto::consensus::{MeetReply, MeetRequest};
 use ha_transport::lineage::{self, ContactResult, PeerAddress, places};
@@ -105,6 +107,7 @@ fn apply_peer_report(
         known: ClusterLineage {
             generation: r.generation,
             recovered: None,
+            recovered_from: None,
         },
         removed: false,
         original: None,
@@ -252,12 +255,7 @@ pub(crate) async fn notify_former_members(cx: Arc<Context>) {
             continue;
         }
         let facts = cx.consensus.facts();
-        let question = MeetRequest {
-            recovered_from: facts
-                .recovered_from()
-                .map_or_else(Vec::new, |id| id.0.as_bytes().to_vec()),
-            ..lineage::question(facts.cluster_id, &cluster_lineage(&cx))
-        };
+        let question = lineage::question(facts.cluster_id, &cluster_lineage(&cx));
         for (place, heard) in lineage::ask(&cx.trust, &former, &question, START_WITHIN).await {
             let ContactResult::Agent(id, met) = heard else {
                 continue;
@@ -265,10 +263,8 @@ pub(crate) async fn notify_former_members(cx: Arc<Context>) {
             let own = cluster_lineage(&cx);
             if met.known.generation < own.generation && met.removed {
                 tracing::error!(node = %place.name, "split brain: the cluster was recovered from a node that had been removed, and its members still have quorum");
-                if facts.members.len() == 1 {
-                    cx.consensus
-                        .history()
-                        .fence(StaleReason::Removed { says: met.name });
+                if let Some(why) = refused_recovery(&facts, &[met]) {
+                    cx.consensus.history().fence(why);
                 }
             } else if met.known.generation < own.generation {
                 tracing::warn!(node = %place.name, %id, generation = met.known.generation, "node from before the recovery told to stop; run `ha-agent rejoin` on it");

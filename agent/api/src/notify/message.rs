@@ -174,3 +174,33 @@ fn empty(cx: &Context, facts: &Facts, notify: &NotifyChannel, part: &str) -> Mes
         silent_until: None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_state::{add_member, configure};
+    use ha_core::model::Role;
+    use ha_core::model::check::{CheckKind, CheckResult, HealthReason};
+    use ha_core::state::ClusterState;
+
+    #[test]
+    fn a_refused_check_is_summarised_by_its_node_and_port() {
+        let text = r#"
+            virtual_ip = [{ name = "v", address = "10.0.0.100/24" }]
+            frontend = [{ name = "f", virtual_ip = "v", listeners = [515], backend = "b" }]
+            backend = [{ name = "b", check = { tcp = 5555 }, server = [{ name = "s", node = "node-3" }] }]
+        "#;
+        let mut state = ClusterState::default();
+        add_member(&mut state, "node-3", Role::Server);
+        configure(
+            &mut state,
+            ha_config::parse_cluster("c", text).unwrap().config,
+        );
+        let (server, why) = (
+            "b/s".to_owned(),
+            HealthReason::of(&CheckResult::refused(), &CheckKind::Icmp),
+        );
+        let summary = summary(&state.facts, &EventKind::ServerWentDown { server, why });
+        assert_eq!(summary.unwrap(), "node-3 does not answer on port 5555");
+    }
+}

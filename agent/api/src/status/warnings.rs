@@ -41,7 +41,7 @@ pub(crate) fn cluster_advisories(
     snapshot: &ControllerStatus,
     counters: &ProxyCounters,
     now: Timestamp,
-) -> Vec<Condition> {
+) -> Vec<String> {
     let voters: BTreeSet<_> = snapshot.raft.voters.iter().flatten().collect();
     let no_leader = || format!("no leader: {}", majority_needed(voters.len()));
     let unplaced = placement::all(facts).filter_map(|place| {
@@ -50,25 +50,15 @@ pub(crate) fn cluster_advisories(
             "server {server} is on node {node}, which has not joined"
         ))
     });
-    let topics: [(&str, Vec<String>); 8] = [
-        ("conflict", conflict_warnings(facts, now)),
-        ("flapping", Vec::from_iter(flapping_warning(facts, now))),
-        ("schedule", schedule_warnings(facts).collect()),
-        (
-            "leader",
-            Vec::from_iter(snapshot.raft.leader.is_none().then(no_leader)),
-        ),
-        ("server", unplaced.collect()),
-        ("dns", dns_warnings(facts).collect()),
-        ("recovery", Vec::from_iter(recovery_warning(facts))),
-        ("clients", counter_warnings(counters)),
-    ];
-    let advisories = |(topic, texts): (&'static str, Vec<String>)| {
-        texts
-            .into_iter()
-            .map(move |text| Condition::advisory(topic, text))
-    };
-    topics.into_iter().flat_map(advisories).collect()
+    let mut found = conflict_warnings(facts, now);
+    found.extend(flapping_warning(facts, now));
+    found.extend(schedule_warnings(facts));
+    found.extend(snapshot.raft.leader.is_none().then(no_leader));
+    found.extend(unplaced);
+    found.extend(dns_warnings(facts));
+    found.extend(recovery_warning(facts));
+    found.extend(counter_warnings(counters));
+    found
 }
 
 /// Warns of clients that were refused or served without their sticky session.

@@ -115,6 +115,8 @@ pub struct Controller {
     joint_since: Option<Instant>,
     preferred_since: Option<Instant>,
     vip_watch: VipWatch,
+    /// Since when this node has been unable to write.
+    disk_failed_at: Option<Instant>,
 }
 
 /// This node's ownership of the VIP.
@@ -171,6 +173,7 @@ impl Controller {
             joint_since: None,
             preferred_since: None,
             vip_watch: VipWatch::default(),
+            disk_failed_at: None,
         }
     }
 
@@ -264,6 +267,9 @@ impl Controller {
                 if self.own.direct != report.direct {
                     self.direct.note_evidence();
                 }
+                self.disk_failed_at = report
+                    .cannot_write
+                    .then(|| self.disk_failed_at.unwrap_or(now));
                 self.own = report;
             }
             Event::Sessions(counts) => self.drains.on_sessions(counts),
@@ -610,10 +616,12 @@ impl Controller {
         self.quorum_check.is_paused() || (!self.hold.is_released() && !self.log_is_stuck(now))
     }
 
-    /// Whether the log has stalled for so long that another leader should try.
+    /// Whether the log has stalled for so long that another leader should try. An owner without a
+    /// successor keeps serving.
     fn log_is_stuck(&self, now: Instant) -> bool {
         self.raft.committed < self.raft.last_log
             && now.saturating_since(self.log_moved) > self.settings.log_stall_max
+            && (self.holding.is_none() || self.fallback_successor().is_some())
     }
 
     /// A voter in both halves of a joint membership appears twice.

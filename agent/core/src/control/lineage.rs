@@ -17,6 +17,8 @@ pub struct ClusterLineage {
     pub generation: u64,
     /// The id and name of the node that last recovered the cluster, and the time.
     pub recovered: Option<(NodeId, String, Timestamp)>,
+    /// The id that this recovering node had before, if it is known.
+    pub recovered_from: Option<NodeId>,
 }
 
 impl ClusterLineage {
@@ -26,6 +28,7 @@ impl ClusterLineage {
         ClusterLineage {
             generation: facts.generation(),
             recovered: recovery.map(|r| (r.node, r.by.clone(), r.at)),
+            recovered_from: recovery.and_then(|r| r.was),
         }
     }
 }
@@ -152,6 +155,14 @@ pub fn stale_reason(own: &ClusterLineage, met: &[PeerInfo]) -> Option<StaleReaso
         })
 }
 
+/// Why a node that has recovered alone must stop: members with quorum had removed it before. Once
+/// another node has joined it, an administrator must choose between the two clusters.
+pub fn refused_recovery(facts: &Facts, met: &[PeerInfo]) -> Option<StaleReason> {
+    let refuses = |m: &&PeerInfo| m.removed && m.known.generation < facts.generation();
+    let says = met.iter().find(refuses)?.name.clone();
+    (facts.members.len() == 1).then_some(StaleReason::Removed { says })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -162,6 +173,7 @@ mod tests {
         ClusterLineage {
             generation,
             recovered,
+            recovered_from: None,
         }
     }
 

@@ -48,6 +48,9 @@ pub struct NotifyContext<'a> {
     pub facts: &'a Facts,
     /// The nodes that the leader cannot reach.
     pub lost: &'a BTreeSet<NodeId>,
+    /// The loss of a node is about to be announced. It shares a message with the failures of that
+    /// node's servers, which come first.
+    pub awaits_node_down: bool,
     /// Returns the minute of the day in a time zone, or `None` if the zone is unknown.
     pub minute: &'a dyn Fn(&str) -> Option<u16>,
 }
@@ -200,6 +203,7 @@ impl Notifier {
             if queues.channel.follow_settings(notify, m) {
                 queues.retry_now(m.now);
             }
+            queues.channel.follow_leadership(notify, m);
             let hold = queues.channel.hold(notify, m.now);
             let alert = queues.outbox.step(notify, hold, m.now);
             steps.extend(alert.map(NotifyAction::Send));
@@ -208,11 +212,13 @@ impl Notifier {
                 steps.extend(retries.into_iter().map(NotifyAction::Send));
             }
             let [urgent, usual] = &mut queues.lanes;
-            if let Some(view) = LaneView::of(notify, Lane::Urgent, m) {
-                let waits = usual.could_arrive_after(&view);
-                steps.extend(urgent.step(&view, if waits { Hold::Everything } else { hold }));
-            }
             let view = LaneView::of(notify, Lane::Usual, m);
+            let urgent_hold = match &view {
+                Some(view) if usual.could_contradict_urgent(view) => Hold::Everything,
+                _ => hold,
+            };
+            let urgent_view = LaneView::of(notify, Lane::Urgent, m);
+            steps.extend(urgent_view.and_then(|view| urgent.step(&view, urgent_hold)));
             steps.extend(view.and_then(|view| usual.step(&view, hold)));
         }
         steps

@@ -19,7 +19,7 @@ pub use tracker::{Change, Tracker};
 
 use crate::base::id::NodeId;
 use crate::base::time::Timestamp;
-use crate::control::controller::{FaultTolerance, NodeReport};
+use crate::control::controller::{FaultTolerance, NodeReport, ObstacleKind};
 use crate::control::hooks::is_written_on;
 use crate::control::vip_probe::VipVerdict;
 use crate::model::{AdminState, Group, GroupMember, Severity};
@@ -43,7 +43,7 @@ const ROUTES: &str = "routes";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
     pub kind: ConditionKind,
-    /// A node, backend, server, hook, channel or topic; empty for the cluster.
+    /// A node, backend, server, hook, channel or check; empty for the cluster.
     pub subject: String,
     /// Critical if clients are not served, a notice if the condition is planned.
     pub severity: Severity,
@@ -61,8 +61,8 @@ impl Condition {
         }
     }
 
-    pub fn advisory(topic: &str, text: String) -> Condition {
-        Condition::new(ConditionKind::Advisory, topic, Severity::Warning, text)
+    pub fn advisory(text: String) -> Condition {
+        Condition::new(ConditionKind::Advisory, "", Severity::Warning, text)
     }
 
     /// The only condition of a node without quorum, whose other knowledge is stale. `explanation`
@@ -125,6 +125,13 @@ impl Observation<'_> {
             .map(|(node, report)| (node, report.why_not.as_str()))
     }
 
+    /// Such a node has a `disk-fault`, and serves a VIP that it has.
+    fn lacks_only_disk(&self, node: NodeId) -> bool {
+        self.reports
+            .get(&node)
+            .is_some_and(|r| r.obstacle == ObstacleKind::Disk)
+    }
+
     fn vip_down(&self) -> Option<Condition> {
         if self.facts.config.virtual_ips.is_empty() {
             return None;
@@ -134,7 +141,7 @@ impl Observation<'_> {
         let own_obstacle = self.obstacles().find(|(node, _)| *node == self.me);
         let text = match (self.owns, own_obstacle) {
             // An owner with an obstacle hands over if it can.
-            (true, Some((me, why))) if !any_eligible => format!(
+            (true, Some((me, why))) if !any_eligible && !self.lacks_only_disk(me) => format!(
                 "{} owns the virtual IPs but cannot serve them, and no other node can take over: {why}",
                 name(me)
             ),
@@ -193,7 +200,7 @@ impl Observation<'_> {
 
     /// The announced fault whose end only a standby can confirm.
     fn announced_probe_fault(&self) -> Option<(Severity, String)> {
-        let events = self.facts.events.kept();
+        let events = self.facts.known_events();
         let notes = events.filter_map(|event| event.what.condition(ConditionKind::VipUnreachable));
         let note = notes.filter(|note| note.subject != ROUTES).last()?;
         let has_vips = !self.facts.config.virtual_ips.is_empty();
@@ -258,9 +265,8 @@ impl Observation<'_> {
     }
 
     fn nodes_ineligible(&self) -> impl Iterator<Item = Condition> {
-        // A node that cannot write has a `disk-fault` for that.
-        let can_write = |(node, _): &(NodeId, &str)| !self.reports[node].cannot_write;
-        self.obstacles().filter(can_write).map(|(node, why)| {
+        let is_other = |(node, _): &(NodeId, &str)| !self.lacks_only_disk(*node);
+        self.obstacles().filter(is_other).map(|(node, why)| {
             let name = self.facts.node_name(node);
             let text = format!("{name} cannot own the VIP: {why}");
             let severity = warning_unless(self.in_maintenance(node));

@@ -19,6 +19,8 @@ pub enum ObstacleKind {
     /// The node is ineligible by design, which is no fault.
     NeverOwnsVip,
     Check(VipCheckState),
+    /// The node cannot write, but has no other obstacle. It can serve a VIP that it has.
+    Disk,
 }
 
 impl ObstacleKind {

@@ -26,7 +26,7 @@ mod targets;
 
 pub use schedule::{ProbeContext, ProbeOutcome, ProbeTarget, Schedule};
 pub(crate) use targets::ALL_PORTS_VERSION;
-pub use targets::{PortKind, RANGE_MAX, ports, sample_ports, source};
+pub use targets::{PortKind, RANGE_MAX, can_probe, ports, sample_ports, source};
 
 use crate::base::id::Epoch;
 use crate::base::network::Network;
@@ -195,7 +195,11 @@ pub struct VipObservation {
     pub gave_up: bool,
     /// The node's proxy has more connections waiting than it can accept.
     pub overloaded: bool,
-    /// The node was the first to give up, only on the standbys' word, and had clients until then.
+    /// The node's system cannot probe direct and local ports.
+    pub is_proxy_only: bool,
+    /// No probe of this node has passed since its failures began, as if its own firewall stopped them.
+    pub reaches_nothing: bool,
+    /// The node was the first to give up, and did so only on the standbys' word.
     pub wants_vip_back: bool,
     /// The proxied ports on which a client other than a member has connected within [`SERVED_FOR`].
     pub served: Vec<SocketAddr>,

@@ -1,6 +1,7 @@
 //! The replicated, bounded event log.
 
 pub mod condition;
+mod expired;
 pub mod filter;
 mod kind;
 mod older_notes;

@@ -11,6 +11,7 @@ pub use carry_over::NewGeneration;
 use super::Facts;
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::Timestamp;
+use crate::base::version::RecordVersion;
 use crate::model::check::AgentCheckState;
 use crate::model::{Member, Server, node_address};
 use crate::state::AdminRecord;
@@ -33,6 +34,9 @@ pub struct Recovery {
     pub by: String,
     /// Earlier members that have not rejoined under their names, by their old ids.
     pub former: BTreeMap<NodeId, FormerMember>,
+    /// The recovering node's earlier id. `None` after a restore, and before record version 3.
+    #[serde(skip)]
+    pub was: Option<NodeId>,
 }
 
 /// A member from before a recovery.
@@ -50,17 +54,6 @@ impl Facts {
     /// Starts at 1 and increases with each recovery and restore.
     pub fn generation(&self) -> u64 {
         self.recovery.as_ref().map_or(1, |r| r.generation)
-    }
-
-    /// The id that the node which last recovered the cluster had before. It is the one id that the
-    /// recovery banned without keeping a former member, until other members rejoin.
-    pub fn recovered_from(&self) -> Option<NodeId> {
-        let recovery = self.recovery.as_ref()?;
-        let banned = self.trust.removed.iter();
-        let mut ids =
-            banned.filter(|(id, at)| **at == recovery.at && !recovery.former.contains_key(id));
-        let (id, _) = ids.next()?;
-        ids.next().is_none().then_some(*id)
     }
 
     /// The members from before a recovery that are expected to rejoin, by name. A restore also
@@ -113,6 +106,7 @@ impl Facts {
         next.begin_generation(member, at);
         if let Some(recovery) = &mut next.recovery {
             recovery.former.remove(&was);
+            recovery.was = (facts.active_version >= RecordVersion(3)).then_some(was);
         }
         next.node_admin.extend(admin.map(|a| (member.id, a)));
         let (generation, node) = (next.generation(), member.name.clone());
@@ -178,6 +172,7 @@ impl Facts {
             node: member.id,
             by: member.name.clone(),
             former,
+            was: None,
         });
     }
 

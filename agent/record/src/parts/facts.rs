@@ -11,8 +11,7 @@ use ha_core::model::check::{AgentCheckState, HealthReason};
 use ha_core::model::{AdminState, ClusterConfig, Member, StickyPolicy, Timing};
 use ha_core::state::command::DrainEnd;
 use ha_core::state::direct::DirectTable;
-use ha_core::state::events::EventLog;
-use ha_core::state::events::condition::OpenConditions;
+use ha_core::state::events::{EventLog, EventRecord};
 use ha_core::state::failover_report::FailoverReports;
 use ha_core::state::hooks::HookTurn;
 use ha_core::state::incidents::Incidents;
@@ -73,7 +72,7 @@ structs! {
         plans_made: u64,
         erasures: Arc<Erasures>,
         [2] direct: Arc<DirectTable>,
-        [3] open_conditions: Arc<OpenConditions>,
+        [3] expired_changes: Arc<Vec<Arc<EventRecord>>>,
         server_index: ServerIndex,
     }
     NodeLabels { labels: BTreeSet<String>, facts: BTreeMap<String, String> }
@@ -135,6 +134,7 @@ structs! {
         node: NodeId,
         by: String,
         former: BTreeMap<NodeId, FormerMember>,
+        [3] was: Option<NodeId>,
     }
     Erasures { last: u64, open: VecDeque<Erasure> }
     Erasure { number: u64, clients: Network, at: Timestamp }

@@ -234,6 +234,8 @@ fn vip_observation(at: RecordVersion) -> VipObservation {
         }],
         gave_up: true,
         overloaded: false,
+        is_proxy_only: at >= RecordVersion(3),
+        reaches_nothing: false,
         wants_vip_back: at >= RecordVersion(3),
         served: Vec::from_iter((at >= RecordVersion(3)).then(|| ([10, 0, 0, 100], 515).into())),
     }

@@ -20,6 +20,7 @@ fn known(generation: u64) -> ClusterLineage {
     ClusterLineage {
         generation,
         recovered: None,
+        recovered_from: None,
     }
 }
 

@@ -55,7 +55,7 @@ pub(super) fn health_problem(status: &StatusReply) -> Option<String> {
         return Some("no node owns the VIP".to_owned());
     }
     // These kinds do not affect a failover.
-    let unrelated = ["advisory", "backup-failed", "notify-failed", "mesh", "same"];
+    let unrelated = ["backup-failed", "notify-failed", "mesh", "same"];
     let mut faults = status.conditions.iter().filter(|c| c.severity != "notice");
     if let Some(condition) = faults.find(|c| !unrelated.contains(&c.kind.as_str())) {
         return Some(condition.text.clone());

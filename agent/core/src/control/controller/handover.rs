@@ -13,7 +13,7 @@ use super::{Action, Controller, DropReason};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::control::lease::{Lease, LeaseGrants, VoterSets};
-use crate::control::vip_check::VipCheckState;
+use crate::control::vip_check::{ObstacleKind, VipCheckState};
 use crate::model::{AdminState, Failback, Role};
 use crate::state::events::typed::{HandoverCause, TypedEvent};
 use serde::Serialize;
@@ -275,7 +275,7 @@ impl Controller {
             || to == self.settings.me
             || !(self.raft.votes_throughout(to) || self.can_receive_vote(now, to))
             || (reason != HandoverReason::Shutdown
-                && (self.vote_transfer_may_stall(to) || self.lacks_write_quorum()))
+                && (self.vote_transfer_may_stall(to) || self.disks_prevent_handover(now)))
         {
             return;
         }
@@ -360,7 +360,7 @@ impl Controller {
     fn handover_reason(&mut self, now: Instant) -> Option<(Option<NodeId>, HandoverReason)> {
         let settled = now.saturating_since(self.led_since) > self.settings.promise * 2;
         if self.log_is_stuck(now) {
-            return Some((None, HandoverReason::LogStuck));
+            return Some((self.fallback_successor(), HandoverReason::LogStuck));
         }
         if settled
             && now.saturating_since(self.quorum_seen) > self.settings.promise * 2
@@ -424,7 +424,10 @@ impl Controller {
     /// The best node that the checks of the virtual IPs make ineligible, with `worst` as the limit.
     fn failing_successor(&self, worst: VipCheckState) -> Option<NodeId> {
         let ranked = self.electable_servers().filter_map(|n| {
-            let state = self.reports.get(&n)?.vip_check()?;
+            let report = self.reports.get(&n)?;
+            // A disk that seems full may still take a vote.
+            let disk = (report.obstacle == ObstacleKind::Disk).then_some(VipCheckState::Impaired);
+            let state = report.vip_check().or(disk)?;
             (state <= worst).then(|| (state, self.facts.admin_of(n), n))
         });
         ranked.min().map(|(_, _, node)| node)

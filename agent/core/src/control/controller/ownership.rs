@@ -104,13 +104,16 @@ impl Controller {
     /// A leader may own the VIP once it has applied an entry of its own term, because it then knows
     /// every committed entry. An owner that becomes ineligible keeps the VIP until it has handed
     /// over.
-    fn may_own_vip(&self) -> bool {
+    pub(super) fn may_own_vip(&self) -> bool {
         self.claim_permitted
             && self.settings.role == Role::Server
             && self.raft.applied_term == self.raft.term
             && self.handover.is_none()
             && (self.holding.is_some() || !self.awaits_direct_table())
-            && (self.own.eligible || self.holding.is_some() || self.fallback_successor().is_none())
+            && (self.own.eligible
+                || self.holding.is_some()
+                || self.fallback_successor().is_none()
+                || self.lacks_write_quorum())
     }
 
     /// Whether the checks of the virtual IPs let this node own them. Taking them runs `on_gain`,

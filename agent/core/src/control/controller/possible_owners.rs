@@ -18,7 +18,7 @@ impl NodeReport {
     pub(super) const fn vip_check(&self) -> Option<VipCheckState> {
         match self.obstacle {
             ObstacleKind::Check(state) => Some(state),
-            ObstacleKind::Other | ObstacleKind::NeverOwnsVip => None,
+            ObstacleKind::Other | ObstacleKind::Disk | ObstacleKind::NeverOwnsVip => None,
         }
     }
 }

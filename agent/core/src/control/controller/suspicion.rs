@@ -15,6 +15,7 @@ use crate::state::placement;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+/// A long failover timeout stands for distant nodes, so the timeout grows to a quarter of it.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
 /// Interval between probes. Three failures take half a second.
 const PROBE_INTERVAL: Duration = Duration::from_millis(150);
@@ -89,7 +90,7 @@ impl Suspicion {
                 continue;
             }
             self.probed.insert(id, now);
-            if let Some(probe) = place.quick_probe(PROBE_TIMEOUT) {
+            if let Some(probe) = place.quick_probe(PROBE_TIMEOUT.max(settings.promise / 4)) {
                 actions.push(Action::Probe {
                     server: id,
                     probe,

@@ -2,11 +2,12 @@
 //!
 //! A node that hands over for this reason reports it until it has seen no failure for
 //! [`HOLD_DOWN`], and is not chosen again meanwhile. If every node has the fault, each therefore
-//! owns the VIP once, and the last keeps it.
+//! owns the VIP once.
 //!
 //! The standbys may be the ones at fault. Three rules limit the harm:
-//! - a client that connects to the owner outweighs their failures on that port;
-//! - if the last node has no client and the first had, the VIP returns to the first, once;
+//! - a client that connects to the owner outweighs their failures on that port, and all their failures
+//!   if they reach no port;
+//! - if no client shows that the last node is better, the VIP returns to the first, once;
 //! - failures that were known when a user chose the owner move nothing until they have ended.
 
 use super::{Action, Controller, HandoverReason, NodeReport};
@@ -18,7 +19,7 @@ use crate::control::vip_probe::{
 use crate::model::{AdminState, LocalPorts, PortRange, Protocol};
 use crate::state::events::EventKind;
 use crate::state::events::typed::{HandoverCause, TypedEvent};
-use crate::state::placement;
+use crate::state::{Facts, placement};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -37,8 +38,6 @@ const INHERIT_TIME: Duration = Duration::from_secs(5);
 const RETURN_TIME: Duration = Duration::from_secs(15);
 /// The ports that [`RETURN_TIME`] covers. Each further port takes a standby one more second.
 const RETURN_PORTS: usize = 10;
-/// An owner has clients if one has connected within this time.
-const CLIENTS_WITHIN: Duration = Duration::from_secs(600);
 /// The shortest silence of the owner that suspends the probes.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 
@@ -58,12 +57,13 @@ pub(super) struct VipWatch {
     tried: BTreeMap<NodeId, Instant>,
     /// The epoch in which this node last owned the VIP.
     owned: Option<Epoch>,
-    /// When a client last connected in that epoch.
-    last_client: Option<Instant>,
-    /// The failing ports to which a client has connected since they began to fail.
+    /// A client has connected to some port since the standbys began to reach none.
+    has_clients: bool,
+    /// The failing ports to which a client has connected since every standby began to fail.
     disproved: BTreeSet<SocketAddr>,
-    /// The ports that were known to fail when a user moved the VIP to this node.
-    overridden: BTreeSet<SocketAddr>,
+    /// The ports that were known to fail when a user moved the VIP to this node, and when each last
+    /// failed for all standbys.
+    overridden: BTreeMap<SocketAddr, Instant>,
     wants_vip_back: bool,
 }
 
@@ -98,7 +98,7 @@ impl Controller {
             Some(_) => &watch.unreached,
             None => &self.own.vip_probe.failures,
         };
-        if !failing.is_empty() {
+        if failing.iter().any(|f| f.fault != ProbeFault::NeverOpen) {
             watch.tried.values_mut().for_each(|at| *at = now);
         }
         watch
@@ -112,7 +112,7 @@ impl Controller {
             return;
         };
         if watch.owned.replace(holding.epoch) != Some(holding.epoch) {
-            self.begin_ownership(holding.epoch);
+            self.begin_ownership(now, holding.epoch);
         }
         self.weigh_clients(now);
         let is_new = now.saturating_since(holding.since) < INHERIT_TIME;
@@ -124,38 +124,33 @@ impl Controller {
         };
         let (watch, mut failures) = (&self.vip_watch, fault.failures.iter());
         let is_hearsay = failures.all(|f| f.fault.prevents_handshake());
-        let may_return = is_hearsay && watch.last_client.is_none();
+        let may_return = is_hearsay && watch.disproved.is_empty();
         let to = self.untried_successor(holding.epoch, |seen| !seen.gave_up);
         let first =
             || self.untried_successor(holding.epoch, |seen| may_return && seen.wants_vip_back);
         let Some(to) = to.or_else(first) else {
             return;
         };
-        // The agent does not see the clients of direct and local ports.
-        let had_clients = watch
-            .last_client
-            .is_some_and(|at| now.saturating_since(at) < CLIENTS_WITHIN)
-            || self.facts.config.frontends.iter().all(|f| f.is_direct());
         let is_first =
             watch.tried.is_empty() && self.reports.values().all(|r| !r.vip_probe.gave_up);
         let reason = HandoverReason::Unreachable(fault.to_string());
         self.start_handover(now, Some(to), reason, actions);
         if self.handover.is_some() {
             self.vip_watch.tried.insert(to, now);
-            self.vip_watch.wants_vip_back = is_first && is_hearsay && had_clients;
+            self.vip_watch.wants_vip_back = is_first && is_hearsay;
         }
     }
 
-    fn begin_ownership(&mut self, epoch: Epoch) {
+    fn begin_ownership(&mut self, now: Instant, epoch: Epoch) {
         let watch = &self.vip_watch;
         let own = watch.unreached.iter().filter(|_| !watch.tried.is_empty());
         let known = own.chain(&watch.as_standby.vip_probe.failures);
-        let mut overridden: BTreeSet<SocketAddr> = known.map(|f| f.at).collect();
+        let mut overridden: BTreeMap<_, _> = known.map(|f| (f.at, now)).collect();
         if !overridden.is_empty() && !self.is_chosen_by_user(epoch) {
             overridden.clear();
         }
         let watch = &mut self.vip_watch;
-        (watch.overridden, watch.wants_vip_back, watch.last_client) = (overridden, false, None);
+        (watch.overridden, watch.wants_vip_back, watch.has_clients) = (overridden, false, false);
         watch.disproved.clear();
     }
 
@@ -180,24 +175,37 @@ impl Controller {
 
     /// Notes the clients that contradict the standbys, and forgets the ports that work again.
     fn weigh_clients(&mut self, now: Instant) {
-        let failing = self
-            .reports
-            .values()
-            .chain([&self.own])
-            .flat_map(|r| &r.vip_probe.failures);
+        let observers: Vec<Observer<'_>> = self.observers().collect();
+        let shared = failures(&self.facts, &observers, |_| true, true);
+        let failing = shared.iter().chain(&self.own.vip_probe.failures);
         let failing: BTreeSet<SocketAddr> = failing.map(|f| f.at).collect();
-        let is_settled = !self.vip_watch.overridden.is_empty() && !self.is_soon_after_takeover(now);
+        let is_unobserved = observers.is_empty();
+        let reach_nothing =
+            !failing.is_empty() && observers.iter().all(|(_, seen)| seen.reaches_nothing);
         let (watch, served) = (&mut self.vip_watch, &self.own.vip_probe.served);
-        if !served.is_empty() {
-            watch.last_client = Some(now);
-        }
+        watch.has_clients = reach_nothing && (watch.has_clients || !served.is_empty());
         watch.disproved.retain(|at| failing.contains(at));
         watch
             .disproved
             .extend(served.iter().filter(|at| failing.contains(at)));
-        watch
-            .overridden
-            .retain(|at| !is_settled || failing.contains(at));
+        watch.overridden.retain(|at, failed| {
+            if is_unobserved || failing.contains(at) {
+                *failed = now;
+            }
+            // A standby that has restarted has yet to report the port again.
+            now < *failed + RETURN_TIME
+        });
+    }
+
+    /// The reachable standbys that probe a virtual IP.
+    fn observers(&self) -> impl Iterator<Item = Observer<'_>> {
+        let reports = self.reports.iter().map(|(id, r)| (*id, &r.vip_probe));
+        reports.filter(|(id, seen)| {
+            *id != self.settings.me
+                && !seen.watched.is_empty()
+                && !self.silent.contains(id)
+                && self.facts.members.contains_key(id)
+        })
     }
 
     fn hears_owner(&self, now: Instant) -> bool {
@@ -216,7 +224,7 @@ impl Controller {
         }
         let is_current = |f: &ProbeFailure| f.epoch == Epoch(self.raft.term);
         let observers = [(self.settings.me, own)];
-        let failures = failures(&observers, is_current, false);
+        let failures = failures(&self.facts, &observers, is_current, false);
         if failures.is_empty() {
             return VipVerdict::Reachable;
         }
@@ -226,29 +234,21 @@ impl Controller {
     /// Updates the owner's verdict. Returns whether this node is confirmed to be at fault.
     fn judge_vip(&mut self, now: Instant, epoch: Epoch, is_new: bool) -> bool {
         let me = self.settings.me;
-        let is_observer = |(id, seen): &Observer<'_>| {
-            *id != me && !seen.watched.is_empty() && !self.silent.contains(id)
-        };
-        let reports = self.reports.iter().map(|(id, r)| (*id, &r.vip_probe));
-        let mut observers: Vec<Observer<'_>> = reports
-            .filter(|(id, _)| self.facts.members.contains_key(id))
-            .filter(is_observer)
-            .collect();
+        let mut observers: Vec<Observer<'_>> = self.observers().collect();
         let is_observed = !observers.is_empty();
         // Moving a flood to another node would not help.
         let is_flood = |f: &ProbeFailure| self.own.vip_probe.overloaded && f.fault.is_timeout();
         let counts = |f: &ProbeFailure| !is_flood(f) && !f.is_isolated();
         let is_current = |f: &ProbeFailure| f.epoch == epoch && counts(f);
-        let disproved = &self.vip_watch.disproved;
-        let stands =
-            |f: &ProbeFailure| !(f.fault.prevents_handshake() && disproved.contains(&f.at));
-        let mut unanimous = failures(&observers, |f| is_current(f) && stands(f), true);
+        let (watch, facts) = (&self.vip_watch, &*self.facts);
+        let is_disproved = |at| watch.has_clients || watch.disproved.contains(&at);
+        let stands = |f: &ProbeFailure| !(f.fault.prevents_handshake() && is_disproved(f.at));
+        let mut unanimous = failures(facts, &observers, |f| is_current(f) && stands(f), true);
         // The owner's own failures are missing routes, which need no second opinion.
         let own = self.own.vip_probe.failures.iter().copied();
         unanimous.extend(own.clone().filter(is_current));
-        let mut any = failures(&observers, is_current, false);
+        let mut any = failures(facts, &observers, is_current, false);
         any.extend(own.filter(|f| f.epoch == epoch && f.is_isolated()));
-        let watch = &self.vip_watch;
         let began = |f: &ProbeFailure| watch.unanimous_since.get(&f.at).copied().unwrap_or(now);
         let lasts = |since: Option<Instant>, time| {
             since.is_some_and(|since| now.saturating_since(since) >= time)
@@ -256,12 +256,14 @@ impl Controller {
         let confirmed = unanimous.iter();
         let mut confirmed = confirmed.filter(|f| lasts(Some(began(f)), CONFIRM_TIME));
         let is_confirmed = confirmed.clone().next().is_some();
-        // Every observer of an address shares a unanimous failure.
         let is_own_fault = confirmed.any(|f| {
-            let watches = |(_, seen): &&Observer<'_>| seen.watched.contains(&f.at.ip());
+            let confirms =
+                |(_, seen): &&Observer<'_>| seen.failures.iter().any(|own| own.at == f.at);
             let is_owners =
-                !f.fault.is_ambiguous() || observers.iter().filter(watches).count() >= 2;
-            is_owners && !watch.overridden.contains(&f.at) && !self.may_be_application(f, began(f))
+                !f.fault.is_ambiguous() || observers.iter().filter(confirms).count() >= 2;
+            is_owners
+                && !watch.overridden.contains_key(&f.at)
+                && !self.may_be_application(f, began(f))
         });
         let unanimous_since = unanimous.iter().map(|f| (f.at, began(f))).collect();
         let doubted_since = (!any.is_empty()).then(|| watch.doubted_since.unwrap_or(now));
@@ -280,7 +282,7 @@ impl Controller {
             if inherits {
                 observers.push((me, inherited));
             }
-            failures(&observers, |f| counts(f) && stands(f), true)
+            failures(facts, &observers, |f| counts(f) && stands(f), true)
         } else {
             Vec::new()
         };
@@ -388,20 +390,19 @@ impl Controller {
 }
 
 /// The failures that `counts` accepts, one for each port. With `unanimous`, only those that every
-/// observer of the address has, on a port that one of them has seen open.
+/// observer of the port has, on a port that one of them has seen open.
 fn failures(
+    facts: &Facts,
     observers: &[Observer<'_>],
     counts: impl Fn(&ProbeFailure) -> bool,
     unanimous: bool,
 ) -> Vec<ProbeFailure> {
     let is_shared = |failure: &ProbeFailure| {
         failure.fault != ProbeFault::NeverOpen
-            && observers.iter().all(|(_, seen)| {
-                !seen.watched.contains(&failure.at.ip())
-                    || seen
-                        .failures
-                        .iter()
-                        .any(|f| f.at == failure.at && counts(f))
+            && observers.iter().all(|observer| {
+                let mut own = observer.1.failures.iter();
+                own.any(|f| f.at == failure.at && counts(f))
+                    || !vip_probe::can_probe(facts, *observer, failure.at)
             })
     };
     let all = observers.iter().flat_map(|(_, seen)| &seen.failures);

@@ -159,7 +159,7 @@ impl Controller {
                 .copied()
                 .filter(|n| {
                     let lacks = behind == LagPolicy::IsMissing && !self.is_caught_up(*n);
-                    lacks || !self.is_reachable(now, *n)
+                    lacks || self.cannot_write(*n) || !self.is_reachable(now, *n)
                 })
                 .collect();
             if (set.len() - missing.len()) * 2 <= set.len() {

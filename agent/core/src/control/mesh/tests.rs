@@ -2,11 +2,12 @@
 
 use super::*;
 use crate::base::time::Timestamp;
+use crate::model::ClusterConfig;
 use crate::model::DigestSource;
 use crate::state::ClusterState;
 use crate::state::command::Command;
 use crate::state::labels::NodeLabels;
-use crate::testing::{apply_at, member, node};
+use crate::testing::{apply_at, config, configure, member, node};
 use std::time::Duration;
 
 const PORTS: [u16; 2] = [7200, 6000];
@@ -62,6 +63,12 @@ fn site() -> Site {
         said.copies.insert("queues".into(), DigestReport::default());
         site.said.insert(node, said);
     }
+    let (meshes, sames) = (vec![mesh()], vec![same()]);
+    site.apply(configure(ClusterConfig {
+        meshes,
+        sames,
+        ..config(Vec::new())
+    }));
     site
 }
 
@@ -223,7 +230,6 @@ fn the_failure_of_a_check_that_is_removed_ends() {
     site.said(2).copies.get_mut("queues").unwrap().digest.0[0] = 1;
     assert_eq!(site.new_events().len(), 1);
     let (mut facts, none) = (Facts::clone(&site.state.facts), CheckProblems::new());
-    std::sync::Arc::make_mut(&mut facts.config).sames = vec![same()];
     assert_eq!(new_events(&facts, ConditionKind::Consistency, &none), []);
     std::sync::Arc::make_mut(&mut facts.config).sames.clear();
     let ends = new_events(&facts, ConditionKind::Consistency, &none);

@@ -4,6 +4,8 @@
 use super::{DeliveryAttempt, Failure, FailureKind, NotifyContext, Receipt, Route};
 use crate::base::time::{Instant, Timestamp, format_duration};
 use crate::model::{Destination, NotifyChannel};
+use crate::state::events::condition::ConditionKind;
+use crate::state::events::rating::open_conditions;
 use crate::state::notify::{AuditHead, Lane};
 use crate::state::trust::SecretRecord;
 use std::time::Duration;
@@ -66,6 +68,7 @@ pub(super) struct ChannelState {
     pub(super) problem: Option<String>,
     pub(super) dropped: u64,
     pub(super) last_dropped: String,
+    was_leader: bool,
 }
 
 impl ChannelState {
@@ -87,6 +90,17 @@ impl ChannelState {
         }
         self.settings = Some((m.facts.config_version, notify.clone(), secret.cloned()));
         true
+    }
+
+    /// A new leader adopts what has been announced about the channel, until its own next attempt.
+    pub(super) fn follow_leadership(&mut self, notify: &NotifyChannel, m: &NotifyContext<'_>) {
+        let is_new = !std::mem::replace(&mut self.was_leader, m.leads) && m.leads;
+        if is_new && self.pause(m).is_none() {
+            let key = (ConditionKind::ChannelFailed, notify.name.clone());
+            let problem =
+                || "the previous leader could not deliver (see `ha-cli events`)".to_owned();
+            self.problem = open_conditions(m.facts).contains_key(&key).then(problem);
+        }
     }
 
     pub(super) fn hold(&self, notify: &NotifyChannel, now: Instant) -> Hold {

@@ -10,9 +10,8 @@ use super::channel::{Backoff, Hold, Verdict};
 use super::{CLAIM_TIMEOUT, DeliveryAttempt, NotifyAction, NotifyContext, Outgoing, Route};
 use crate::base::time::{Instant, Timestamp};
 use crate::model::{Destination, NotifyChannel, Rate, Severity};
-use crate::state::events::EVENTS_MAX;
 use crate::state::events::condition::{ConditionKind, ConditionNote};
-use crate::state::events::rating::{Rated, open_conditions, rated};
+use crate::state::events::rating::{Rated, rated};
 use crate::state::events::typed::TypedEvent;
 use crate::state::notify::{AuditHead, DeliveryClaim, DeliveryCursor, Lane, LaneKey, NotifyStep};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +23,8 @@ const BATCH_QUIET: Duration = Duration::from_secs(2);
 const BATCH_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Urgent events overtake a message that has been under way for this long.
 const OVERTAKE_AFTER: Duration = Duration::from_secs(2);
+/// An urgent event waits this long for a former leader's message about the same condition.
+const IN_FLIGHT_MAX: Duration = Duration::from_secs(30);
 /// No further events overtake while this many are under way.
 const AHEAD_MAX: usize = 16;
 /// The replicated cursor advances past filtered events only once there are this many.
@@ -74,6 +75,13 @@ impl<'a> LaneView<'a> {
             }
             _ => false,
         };
+        // The audit log has one mark for all events that have expired.
+        let expired = facts.events.last_seq() - facts.events.len() as u64;
+        let own = if notify.receives_audit_log() {
+            own.max(expired)
+        } else {
+            own
+        };
         let wanted = rated(facts).filter(|r| r.event.seq > own && r.is_wanted_by(notify));
         let mut wanted: Vec<Rated<'a>> = wanted.collect();
         let urgent = wanted.iter().filter(|r| is_urgent(r));
@@ -114,6 +122,11 @@ impl<'a> LaneView<'a> {
         first.map_or(0, |first| first.seq.saturating_sub(self.cursor.up_to + 1))
     }
 
+    /// Whether the receiver may close an alert. Email closes none, and its attempts can take minutes.
+    const fn tracks_alerts(&self) -> bool {
+        !matches!(self.notify.to, Destination::Mail { .. })
+    }
+
     fn rate(&self) -> Option<Rate> {
         self.notify.at_most.filter(|_| self.key.1 == Lane::Usual)
     }
@@ -121,14 +134,7 @@ impl<'a> LaneView<'a> {
     /// Says which rule holds back the `pending` events, if one does.
     fn restriction(&self, pending: &[Rated<'_>]) -> Option<String> {
         let (cursor, m) = (self.cursor, self.m);
-        // An alert would stay open if its end left the event log unsent.
-        let may_expire = |r: &Rated<'_>| {
-            r.change.is_some() && m.facts.events.last_seq() - r.event.seq > EVENTS_MAX as u64 / 2
-        };
-        if self.key.1 == Lane::Urgent
-            || self.notify.is_line_stream()
-            || pending.iter().any(may_expire)
-        {
+        if self.key.1 == Lane::Urgent || self.notify.is_line_stream() {
             return None;
         }
         if let Some(hours) = &self.notify.hours
@@ -165,18 +171,7 @@ impl<'a> LaneView<'a> {
             || self.notify.is_line_stream()
             || is_ahead
             || batch.first().is_some_and(|r| waited(r, BATCH_WAIT_MAX))
-            || (is_quiet && !self.awaits_lost_node())
-    }
-
-    /// Whether the loss of a node is about to be announced. It shares a message with the failures of
-    /// that node's servers, which come first.
-    fn awaits_lost_node(&self) -> bool {
-        let (facts, lost) = (self.m.facts, self.m.lost);
-        !lost.is_empty() && {
-            let open = open_conditions(facts);
-            let mut names = lost.iter().map(|node| facts.node_name(*node));
-            names.any(|name| !open.contains_key(&(ConditionKind::NodeDown, name)))
-        }
+            || (is_quiet && !self.m.awaits_node_down)
     }
 
     fn write(&self, now: DeliveryCursor) -> NotifyAction {
@@ -227,8 +222,6 @@ enum Ahead {
 pub(super) struct LaneState {
     /// The last event of the message that this node is sending, and when the attempt began.
     attempt: Option<(u64, Instant)>,
-    /// The conditions that begin or end in that message.
-    in_attempt: BTreeSet<(ConditionKind, String)>,
     /// A finished message that may not be committed yet. A dropped one has no audit head.
     done: Option<(u64, Option<AuditHead>)>,
     pub(super) backoff: Option<Backoff>,
@@ -298,17 +291,25 @@ impl LaneState {
         }
     }
 
-    /// Whether this lane's attempt could reach the receiver after the `other` lane's next message,
-    /// and contradict it. No receiver closes an alert by email, whose attempts can take minutes.
-    pub(super) fn could_arrive_after(&self, other: &LaneView<'_>) -> bool {
-        let is_mail = matches!(other.notify.to, Destination::Mail { .. });
-        self.attempt.is_some() && !is_mail && !self.in_attempt.is_empty() && {
-            let mut changes = other
-                .pending_in(other.key.1)
-                .into_iter()
-                .filter_map(|r| r.change);
-            changes.any(|c| self.in_attempt.contains(&(c.kind, c.subject.to_owned())))
-        }
+    /// Whether this lane's message, on this node or on a former leader, could reach the receiver after
+    /// the urgent lane's next message and contradict it.
+    pub(super) fn could_contradict_urgent(&self, lane: &LaneView<'_>) -> bool {
+        let m = lane.m;
+        let is_awaited = |taken: &DeliveryClaim| {
+            let known = self.waits.filter(|(known, ..)| known == taken);
+            taken.node != m.me && known.is_none_or(|(_, since, _)| m.now < since + IN_FLIGHT_MAX)
+        };
+        let elsewhere = lane.cursor.taken.filter(is_awaited).map(|t| t.up_to);
+        let up_to = self.attempt.map(|(up_to, _)| up_to).or(elsewhere);
+        up_to
+            .filter(|_| m.leads && lane.tracks_alerts())
+            .is_some_and(|up_to| {
+                let sent = rated(m.facts)
+                    .filter(|r| (lane.cursor.up_to + 1..=up_to).contains(&r.event.seq));
+                let sent: BTreeSet<_> = sent.filter_map(|r| Some(r.change?.key())).collect();
+                let mut urgent = lane.pending_in(Lane::Urgent).into_iter();
+                urgent.any(|r| r.change.is_some_and(|c| sent.contains(&c.key())))
+            })
     }
 
     /// The events that the lane has yet to send.
@@ -392,8 +393,6 @@ impl LaneState {
             return Some(lane.skip(up_to));
         }
         self.attempt = Some((up_to, lane.m.now));
-        let changes = pending.iter().filter_map(|r| r.change);
-        self.in_attempt = changes.map(|c| (c.kind, c.subject.to_owned())).collect();
         let events = pending.iter().map(Outgoing::of).collect();
         Some(NotifyAction::Send(DeliveryAttempt {
             up_to,

@@ -91,6 +91,7 @@ impl World {
             leads,
             facts: &facts,
             lost: &self.lost,
+            awaits_node_down: false,
             minute: &minute,
         };
         f(&mut self.nodes[n], &moment)

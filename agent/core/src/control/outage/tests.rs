@@ -106,7 +106,7 @@ impl Site {
         let (facts, overlay) = (&self.state.facts, Overlay::default());
         let live = &facts.members.keys().copied().collect() - &self.unreachable;
         let tolerance = FaultTolerance {
-            deaths: live.len() - 2,
+            deaths: live.len().saturating_sub(2),
             critical: live,
             alone: false,
             sole_owner: None,
@@ -124,7 +124,12 @@ impl Site {
             reports: &self.reports,
             tolerance: Some(&tolerance),
         };
-        observation.conditions()
+        let none = BTreeSet::new();
+        [
+            observation.conditions(),
+            node_conditions(facts, (&none, &none), &self.reports),
+        ]
+        .concat()
     }
 
     fn found(&self) -> Vec<(&'static str, Severity)> {
@@ -523,5 +528,38 @@ fn the_log_uses_the_wording_of_haproxy() {
     assert_eq!(
         log::changes(&site.state.facts, &site.state.facts, false),
         []
+    );
+}
+
+#[test]
+fn full_disks_on_every_node_are_no_outage() {
+    let mut site = Site::new();
+    for report in site.reports.values_mut() {
+        (report.eligible, report.cannot_write, report.obstacle) = (false, true, ObstacleKind::Disk);
+        report.disk = "its disk is full".to_owned();
+    }
+    assert_eq!(site.found(), [("disk-fault", Warning); 3]);
+}
+
+#[test]
+fn only_the_events_of_a_running_drill_are_marked() {
+    let mut site = Site::new();
+    let (owner, expires) = ("drill".to_owned(), site.wall() + Duration::from_secs(600));
+    site.apply(Command::Lock {
+        owner: owner.clone(),
+        purpose: "a drill".to_owned(),
+        expires,
+    });
+    site.health(1, false, "L4CON");
+    site.apply(site.state.facts.record(TypedEvent::Drill {
+        step: "a step".to_owned(),
+    }));
+    site.health(2, false, "L4CON");
+    site.apply(Command::Unlock { owner });
+    site.health(1, true, "L4OK");
+    let changes = rated(&site.state.facts).filter(|r| r.change.is_some());
+    assert_eq!(
+        Vec::from_iter(changes.map(|r| r.is_during_drill)),
+        [false, true, false]
     );
 }

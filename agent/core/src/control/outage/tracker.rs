@@ -11,7 +11,7 @@ use crate::model::Severity;
 use crate::state::Facts;
 use crate::state::events::condition::ConditionNote;
 use crate::state::events::rating::open_conditions;
-use crate::state::events::typed::TypedEvent;
+use crate::state::events::typed::{FIRST_VERSION, TypedEvent};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -113,6 +113,13 @@ impl Tracker {
         lost.map(|seen| seen.condition.subject.as_str())
     }
 
+    /// Whether a node is unreachable, and that has yet to be announced.
+    pub fn awaits_node_down(&self) -> bool {
+        self.seen
+            .keys()
+            .any(|key| key.0 == ConditionKind::NodeDown && !self.open.1.contains_key(key))
+    }
+
     /// The start of the loss of quorum that this node has announced and not yet ended.
     pub const fn quorum_lost_at(&self) -> Option<Timestamp> {
         self.quorum_lost_at
@@ -209,6 +216,16 @@ impl Tracker {
                 && self.open.1.get(*key) < Some(&severity)
                 && match key.0 {
                     ConditionKind::QuorumLost => false,
+                    // An older leader would never end these.
+                    ConditionKind::ServerDown
+                    | ConditionKind::NodeStale
+                    | ConditionKind::DiskFault
+                    | ConditionKind::BackupFailed
+                    | ConditionKind::ChannelFailed
+                        if facts.active_version < FIRST_VERSION =>
+                    {
+                        false
+                    }
                     ConditionKind::ServerDown => {
                         severity > Severity::Notice && fails_checks(&key.1)
                     }
@@ -239,7 +256,10 @@ impl Tracker {
         let is_seen = |kind, subject: &str| self.seen.contains_key(&(kind, subject.to_owned()));
         // A condition is not over merely because this node cannot observe it.
         let can_tell = move |(kind, subject): &Key| match kind {
-            ConditionKind::VipUnreachable => !is_seen(ConditionKind::VipDown, ""),
+            ConditionKind::VipUnreachable => {
+                let mut kinds = self.seen.keys().map(|(kind, _)| *kind);
+                !kinds.any(|seen| seen == *kind || seen == ConditionKind::VipDown)
+            }
             ConditionKind::NodeIneligible
             | ConditionKind::NodeStale
             | ConditionKind::DiskFault
@@ -255,8 +275,25 @@ impl Tracker {
         let over = self.open.1.iter().filter(move |(key, _)| {
             led_for >= self.settles_in() && !self.seen.contains_key(*key) && can_tell(key)
         });
-        over.map(move |(key, severity)| end(key, *severity, &end_text(facts, key)))
+        over.flat_map(move |(key, severity)| {
+            let own_end = end(key, *severity, &end_text(facts, key));
+            end_for_removed_node(facts, key)
+                .into_iter()
+                .chain([own_end])
+        })
     }
+}
+
+/// A node that is removed while it is unreachable never ends the alert that it may have sent itself.
+fn end_for_removed_node(facts: &Facts, (kind, node): &Key) -> Option<TypedEvent> {
+    (*kind == ConditionKind::NodeDown && facts.member_named(node).is_none()).then(|| {
+        let text = format!("{node} was removed, which ends any alert about its quorum");
+        end(
+            &(ConditionKind::QuorumLost, node.clone()),
+            Severity::Critical,
+            &text,
+        )
+    })
 }
 
 fn beginning(condition: &Condition) -> TypedEvent {

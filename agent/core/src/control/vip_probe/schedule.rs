@@ -83,6 +83,8 @@ pub struct Schedule {
     wants_vip_back: bool,
     addresses: BTreeMap<IpAddr, Access>,
     failing: BTreeMap<SocketAddr, Failing>,
+    /// No probe has passed since the round in which the first port failed.
+    reaches_nothing: bool,
     /// The direct and local ports that have passed.
     proven: BTreeSet<SocketAddr>,
     /// The clients to report.
@@ -109,8 +111,10 @@ enum Access {
     Abandoned,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Failing {
+    /// The fault is not [`ProbeFault::NeverOpen`].
+    was_open: bool,
     /// When the current series of failed probes began.
     since: Option<Instant>,
     reported: Option<ProbeFailure>,
@@ -131,6 +135,7 @@ impl Schedule {
             wants_vip_back: false,
             addresses: BTreeMap::new(),
             failing: BTreeMap::new(),
+            reaches_nothing: false,
             proven: BTreeSet::new(),
             clients: Vec::new(),
             unrouted: BTreeSet::new(),
@@ -219,15 +224,24 @@ impl Schedule {
         outcomes: &[(ProbeTarget, ProbeOutcome)],
     ) {
         if hears_owner {
+            let (was_failing, mut has_passed) = (self.failing.values().any(|f| f.was_open), false);
             for (target, outcome) in outcomes {
                 let outcome = self.interpret(target, *outcome);
+                has_passed |= outcome == ProbeOutcome::Reached;
                 self.note(now, target.at, outcome);
             }
+            self.reaches_nothing = !was_failing || (self.reaches_nothing && !has_passed);
         } else {
             self.restart_series();
         }
         while self.failing.len() > FAILURES_MAX {
-            self.failing.pop_last();
+            // Ports that have never been open must not hide a new failure.
+            let least = self
+                .failing
+                .iter()
+                .max_by_key(|(at, f)| (!f.was_open, **at));
+            let least = least.map(|(at, _)| *at);
+            self.failing.retain(|at, _| Some(*at) != least);
         }
         let interval = match self.failing.is_empty() && self.route_failures().next().is_none() {
             true => ROUND_INTERVAL,
@@ -236,7 +250,7 @@ impl Schedule {
         self.next_round = self.began + interval;
     }
 
-    /// What this node reports. `overloaded` and `served` are left to the caller.
+    /// What this node reports. `overloaded`, `served` and `is_proxy_only` are left to the caller.
     pub fn observation(&self) -> VipObservation {
         let addresses = self.addresses.iter();
         let watched = addresses.filter(|(_, access)| **access == Access::Watched);
@@ -247,6 +261,7 @@ impl Schedule {
             failures: failures.chain(self.route_failures()).collect(),
             clients: self.clients.clone(),
             gave_up: self.gave_up,
+            reaches_nothing: self.reaches_nothing && !self.failing.is_empty(),
             wants_vip_back: self.wants_vip_back,
             ..VipObservation::default()
         }
@@ -280,7 +295,14 @@ impl Schedule {
         if before.is_some_and(|(node, _)| node == self.me) {
             for failure in &cx.left_failing {
                 let (since, reported) = (None, Some(*failure));
-                self.failing.insert(failure.at, Failing { since, reported });
+                self.failing.insert(
+                    failure.at,
+                    Failing {
+                        was_open: true,
+                        since,
+                        reported,
+                    },
+                );
                 self.addresses.insert(failure.at.ip(), Access::Watched);
             }
         }
@@ -365,9 +387,8 @@ impl Schedule {
             }
             (ProbeOutcome::Failed(fault), Access::Expected | Access::Watched) => {
                 *access = Access::Watched;
-                let (since, reported) = (None, None);
-                let failing = self.failing.entry(at);
-                let failing = failing.or_insert(Failing { since, reported });
+                let failing = self.failing.entry(at).or_default();
+                failing.was_open = fault != ProbeFault::NeverOpen;
                 let since = *failing.since.get_or_insert(self.began);
                 if since < self.began && now.saturating_since(since) >= FAILING_FOR {
                     failing.reported = Some(ProbeFailure { at, fault, epoch });

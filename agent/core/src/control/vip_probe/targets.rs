@@ -1,11 +1,13 @@
 //! Which ports of a virtual IP a member can probe, and from which address.
 
+use super::VipObservation;
+use crate::base::id::NodeId;
 use crate::base::network::Network;
 use crate::base::version::RecordVersion;
-use crate::model::{LocalPorts, Member, PortRange, Protocol, VirtualIp};
+use crate::model::{Frontend, LocalPorts, Member, PortRange, Protocol, VirtualIp};
 use crate::state::Facts;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// Only the first and the last port of a longer range are probed.
 pub const RANGE_MAX: u16 = 16;
@@ -45,12 +47,39 @@ pub fn source(member: &Member, vip: &VirtualIp) -> Option<(IpAddr, bool)> {
         .max_by_key(|(_, in_subnet)| *in_subnet)
 }
 
-/// The TCP ports of `vip` that `member` can probe. The VIP owner knows a probe of a direct port by
-/// the member's MAC address, and would forward any other to the application.
-pub fn ports(facts: &Facts, member: &Member, vip: &VirtualIp) -> BTreeMap<u16, PortKind> {
+/// The VIP owner knows a probe of a direct port by the member's MAC address, and would forward any
+/// other to the application.
+fn is_known_to_owner(facts: &Facts, member: &Member, vip: &VirtualIp) -> bool {
     let mut links = facts.direct.nodes.get(&member.id).into_iter().flatten();
-    let is_known = links.any(|link| link.vip == vip.address)
-        && source(member, vip).is_some_and(|(_, in_subnet)| in_subnet);
+    links.any(|link| link.vip == vip.address)
+        && source(member, vip).is_some_and(|(_, in_subnet)| in_subnet)
+}
+
+/// Whether the node that reports `seen` probes the port `at`, so that its silence means success.
+pub fn can_probe(facts: &Facts, (node, seen): (NodeId, &VipObservation), at: SocketAddr) -> bool {
+    let vip = facts
+        .config
+        .virtual_ips
+        .iter()
+        .find(|vip| vip.address == at.ip());
+    let knows_kind = |(vip, member): (&VirtualIp, &Member)| {
+        let has_port = |f: &&Frontend| {
+            f.listeners
+                .iter()
+                .any(|p| p.contains(Protocol::Tcp, at.port()))
+                && f.virtual_ips.contains(&vip.name)
+        };
+        match facts.config.frontends.iter().find(has_port) {
+            Some(frontend) => !frontend.is_direct() || is_known_to_owner(facts, member, vip),
+            None => !seen.is_proxy_only,
+        }
+    };
+    seen.watched.contains(&at.ip()) && vip.zip(facts.members.get(&node)).is_none_or(knows_kind)
+}
+
+/// The TCP ports of `vip` that `member` can probe.
+pub fn ports(facts: &Facts, member: &Member, vip: &VirtualIp) -> BTreeMap<u16, PortKind> {
+    let is_known = is_known_to_owner(facts, member, vip);
     let mut ports = BTreeMap::new();
     let frontends = facts.config.frontends.iter();
     for frontend in frontends.filter(|f| f.virtual_ips.contains(&vip.name)) {

@@ -291,3 +291,40 @@ fn a_local_port_that_has_never_passed_is_reported_as_such() {
         [21, 50_000, 50_100].map(|port| (port, ProbeFault::NoAnswer))
     );
 }
+
+#[test]
+fn ports_that_were_never_open_do_not_hide_a_new_failure() {
+    let mut standby = Standby::new("10.0.0.100");
+    standby.facts.active_version = RecordVersion(3);
+    Arc::make_mut(&mut standby.facts.config).virtual_ips[0]
+        .floating
+        .local_ports = crate::model::LocalPorts::Listed((1..=16).map(PortRange::tcp).collect());
+    standby.run(30, |port| if port <= 16 { REFUSED } else { reached(port) });
+    standby.run(30, |port| {
+        if port <= 16 {
+            REFUSED
+        } else {
+            blocked(5004)(port)
+        }
+    });
+    assert!(standby.failures().contains(&(5004, 1)));
+}
+
+#[test]
+fn a_standby_reaches_nothing_until_any_probe_passes() {
+    let mut standby = Standby::new("10.0.0.100");
+    let mut reaches_nothing_but = |open: std::ops::Range<u16>| {
+        standby.run(12, |port| {
+            if open.contains(&port) {
+                reached(port)
+            } else {
+                REFUSED
+            }
+        });
+        standby.schedule.observation().reaches_nothing
+    };
+    assert_eq!(
+        [5000..5010, 0..0, 5007..5008].map(&mut reaches_nothing_but),
+        [false, true, false]
+    );
+}

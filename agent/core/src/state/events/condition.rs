@@ -1,18 +1,9 @@
-//! The kinds of condition, the events that begin and end one, and the conditions that are open.
+//! The kinds of condition, and the events that begin and end one.
 
 use super::EventKind;
-use super::typed::{FIRST_VERSION, TypedEvent};
+use super::typed::TypedEvent;
 use crate::model::Severity;
-use crate::state::Facts;
 use serde::Serialize;
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-/// Limit on [`Facts::open_conditions`]. Beyond it, only the event log knows that a condition began.
-const OPEN_MAX: usize = 16_384;
-
-/// The highest severity of each condition that has begun and not ended, by kind and subject.
-pub type OpenConditions = BTreeMap<(ConditionKind, String), Severity>;
 
 /// A fault that lasts for a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -126,40 +117,5 @@ impl<'a> ConditionNote<&'a str> {
     /// The event to record.
     pub fn to_event(self) -> TypedEvent {
         TypedEvent::Condition(self).map(|text| (*text).to_owned())
-    }
-}
-
-impl Facts {
-    /// Keeps [`Facts::open_conditions`] in step with a new event. This is part of the record format.
-    pub(in crate::state) fn note_condition(&mut self, what: &EventKind) {
-        if self.active_version < FIRST_VERSION {
-            return;
-        }
-        let (kind, subject, began) = match what {
-            EventKind::Typed(TypedEvent::Condition(note)) => {
-                let began = Some(note.severity).filter(|_| !note.has_ended);
-                (note.kind, &note.subject, began)
-            }
-            EventKind::ServerWentDown { server, .. } => {
-                (ConditionKind::ServerDown, server, Some(Severity::Warning))
-            }
-            EventKind::ServerWentUp { server, .. } => (ConditionKind::ServerDown, server, None),
-            EventKind::BackendWentDown { backend } => {
-                let severity = match self.config.frontends.iter().any(|f| f.backend == *backend) {
-                    true => Severity::Critical,
-                    false => Severity::Warning,
-                };
-                (ConditionKind::BackendDown, backend, Some(severity))
-            }
-            _ => return,
-        };
-        let (open, key) = (
-            Arc::make_mut(&mut self.open_conditions),
-            (kind, subject.clone()),
-        );
-        let before = open.remove(&key);
-        if let Some(severity) = began.filter(|_| open.len() < OPEN_MAX) {
-            open.insert(key, before.map_or(severity, |before| before.max(severity)));
-        }
     }
 }

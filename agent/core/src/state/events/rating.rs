@@ -1,7 +1,7 @@
 //! Rates each event in the context of the log: whether a move of the VIP was planned, and which
 //! condition the event begins or ends.
 
-use super::condition::{ConditionKind, ConditionNote, OpenConditions};
+use super::condition::{ConditionKind, ConditionNote};
 use super::filter::classify;
 use super::typed::{HandoverCause, TypedEvent};
 use super::{EventKind, EventRecord, EventTarget};
@@ -130,10 +130,9 @@ struct Earlier<'a> {
     forced_at: Option<Timestamp>,
     /// The two latest failovers, oldest first.
     failovers: [Option<Timestamp>; 2],
-    /// The servers that have had an event, with the severity of their failure if they are down.
-    servers: BTreeMap<&'a str, Option<Severity>>,
-    /// Older events have left the log.
-    is_incomplete: bool,
+    /// With the severity of their failure.
+    servers_down: BTreeMap<&'a str, Severity>,
+    config_version: u64,
     is_locked: bool,
     is_drilling: bool,
     /// The node that is drained under the maintenance lock.
@@ -170,8 +169,10 @@ impl<'a> Earlier<'a> {
                 (self.is_drilling, rated.is_during_drill) = (self.is_locked, false);
             }
             Some(TypedEvent::Condition(note)) if note.kind == ConditionKind::ServerDown => {
-                let failure = Some(note.severity).filter(|_| !note.has_ended);
-                self.servers.insert(note.subject, failure);
+                match note.has_ended {
+                    true => self.servers_down.remove(note.subject),
+                    false => self.servers_down.insert(note.subject, note.severity),
+                };
             }
             _ => {}
         }
@@ -199,12 +200,12 @@ impl<'a> Earlier<'a> {
                 if local.any(|place| place.name() == *server) {
                     rated.downgrade(Severity::Notice);
                 }
-                self.servers.insert(server, Some(rated.severity));
+                let highest = self.servers_down.entry(server).or_insert(rated.severity);
+                *highest = rated.severity.max(*highest);
             }
             EventKind::ServerWentUp { server, .. } => {
-                // The end of a warm-up follows no failure, but a failure may have left the log.
-                let unknown = self.is_incomplete.then_some(Severity::Warning);
-                let failure = self.servers.insert(server, None).unwrap_or(unknown);
+                // The end of a warm-up follows no failure.
+                let failure = self.servers_down.remove(server.as_str());
                 let change = rated.change.zip(failure);
                 rated.change = change.map(|(c, severity)| ConditionChange { severity, ..c });
             }
@@ -220,9 +221,18 @@ impl<'a> Earlier<'a> {
                 let is_restarting = self.is_locked && *state == AdminState::Drain;
                 self.restarting = is_restarting.then_some(node);
             }
-            EventKind::BackendWentDown { backend } if !has_frontend(facts, backend) => {
-                // If its whole group fails, a critical note follows.
-                rated.downgrade(Severity::Warning);
+            EventKind::ConfigApplied { version } => self.config_version = *version,
+            EventKind::BackendWentDown { backend } => {
+                // The end must go to the same channels, whatever is configured by then.
+                let then = facts
+                    .history
+                    .iter()
+                    .find(|h| h.version >= self.config_version);
+                let config = then.map_or(&facts.config, |then| &then.config);
+                if config.frontends.iter().all(|f| f.backend != *backend) {
+                    // If its whole group fails, a critical note follows.
+                    rated.downgrade(Severity::Warning);
+                }
             }
             _ => {}
         }
@@ -238,32 +248,30 @@ pub fn has_frontend(facts: &Facts, backend: &str) -> bool {
     facts.config.frontends.iter().any(|f| f.backend == backend)
 }
 
-/// The retained events, oldest first.
+/// Rates [`Facts::known_events`].
 pub fn rated(facts: &Facts) -> impl Iterator<Item = Rated<'_>> {
+    let replaced = facts.events.kept().find_map(|event| match event.what {
+        EventKind::ConfigApplied { version } => Some(version.saturating_sub(1)),
+        _ => None,
+    });
     let mut earlier = Earlier {
-        is_incomplete: facts.events.last_seq() > facts.events.len() as u64,
+        config_version: replaced.unwrap_or(facts.config_version),
         ..Earlier::default()
     };
-    facts.events.kept().map(move |e| earlier.rate(facts, e))
+    facts.known_events().map(move |e| earlier.rate(facts, e))
 }
 
-/// The conditions that have begun and not ended. The log decides on those that it still mentions,
-/// because it has their severity in context, and the notes of older versions.
-pub fn open_conditions(facts: &Facts) -> OpenConditions {
-    let mut logged = BTreeMap::<_, Option<Severity>>::new();
+/// The conditions that have begun and not ended, with their highest severity.
+pub fn open_conditions(facts: &Facts) -> BTreeMap<(ConditionKind, String), Severity> {
+    let mut open = BTreeMap::new();
     for change in rated(facts).filter_map(|r| r.change) {
-        let highest = logged.entry(change.key()).or_default();
-        *highest = Some(change.severity)
-            .max(*highest)
-            .filter(|_| !change.has_ended);
-    }
-    let mut open = OpenConditions::clone(&facts.open_conditions);
-    for ((kind, subject), severity) in logged {
-        let key = (kind, subject.to_owned());
-        match severity {
-            Some(severity) => open.insert(key, severity),
-            None => open.remove(&key),
-        };
+        let key = (change.kind, change.subject.to_owned());
+        if change.has_ended {
+            open.remove(&key);
+        } else {
+            let highest = open.entry(key).or_insert(change.severity);
+            *highest = change.severity.max(*highest);
+        }
     }
     open
 }

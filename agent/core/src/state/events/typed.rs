@@ -10,7 +10,7 @@ use crate::state::command::Command;
 use crate::state::{Facts, stored_text};
 use serde::Serialize;
 
-/// The first version with typed events and with [`Facts::open_conditions`].
+/// The first version with typed events and with [`Facts::expired_changes`].
 pub const FIRST_VERSION: RecordVersion = RecordVersion(3);
 
 /// An event with owned or borrowed texts. No decision may depend on `text`, `reason` or `step`.

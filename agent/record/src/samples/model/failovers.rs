@@ -99,7 +99,7 @@ pub(super) fn happened() -> [EventKind; 3] {
     ]
 }
 
-pub(super) fn recovery() -> Recovery {
+pub(super) fn recovery(at: RecordVersion) -> Recovery {
     let former = |i: u8, admin| FormerMember {
         belongings: hooks::belongings(),
         name: format!("node-{i}"),
@@ -107,6 +107,7 @@ pub(super) fn recovery() -> Recovery {
         admin,
     };
     Recovery {
+        was: (at >= RecordVersion(3)).then(|| NodeId::from_random(9)),
         generation: 2,
         at: NOW,
         node: node(1),

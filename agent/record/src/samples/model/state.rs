@@ -23,6 +23,10 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
     for what in events::happened().into_iter().chain(typed) {
         events.add(NOW, what, "alice");
     }
+    let typed = events
+        .kept()
+        .find(|e| matches!(e.what, EventKind::Typed(_)));
+    let expired_changes = Vec::from_iter(typed.cloned().map(Arc::new));
     let mut stick = StickIndex::default();
     for (key, entry) in (1..=5).map(binding) {
         stick.put(key, entry, 100);
@@ -95,7 +99,7 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
         }),
         trust: Arc::new(trust()),
         events: Arc::new(events),
-        recovery: Some(recovery()),
+        recovery: Some(recovery(at)),
         belongings: Arc::new([(node(1), belongings())].into()),
         hooks: Arc::new([("spoc".to_owned(), hook_turn())].into()),
         incidents: Arc::new(incidents::incidents()),
@@ -105,13 +109,7 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
         erasures: Arc::new(erasures()),
         direct: direct::table(at),
         server_index: Default::default(),
-        open_conditions: Arc::new(BTreeMap::from_iter((at >= RecordVersion(3)).then(|| {
-            let kind = ha_core::state::events::condition::ConditionKind::ServerDown;
-            (
-                (kind, "a/server-2".to_owned()),
-                ha_core::model::Severity::Warning,
-            )
-        }))),
+        expired_changes: Arc::new(expired_changes),
     };
     ClusterState {
         clock: NOW,

@@ -251,9 +251,10 @@ impl Connection {
 }
 
 fn failed(status: &Status) -> Reply {
+    let hint = status.metadata().get(ha_proto::HINT);
     match status.code() {
         Code::PermissionDenied => refused(DENIED),
-        _ if status.message().contains("--force") => refused(format!(
+        _ if hint.is_some_and(|hint| hint == ha_proto::FORCE) => refused(format!(
             "{} (not available on this socket: use `ha-cli` with --force)",
             status.message()
         )),

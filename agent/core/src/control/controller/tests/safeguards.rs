@@ -27,7 +27,7 @@
 //! | DNS | `unusable_addresses_are_rejected` | `name_keeps_its_last_address_when_resolution_fails` |
 //! | Direct server out | `a_server_behind_a_closed_firewall_loses_new_clients_and_keeps_its_connections`, `servers_that_no_probe_has_ever_reached_are_reported_and_keep_their_clients` | `a_fault_takes_a_server_out_unless_every_server_has_one` |
 //! | Direct rules | `the_newest_plan_wins_and_a_slow_install_keeps_only_a_standby_from_the_vip` | `a_direct_frontend_keeps_serving_if_no_node_can_install_a_second_one` |
-//! | Flush guard | none | `a_flushed_ruleset_exposes_no_server` |
+//! | Flush guard | `three_nodes_upgrade_roll_back_and_upgrade_under_traffic` | `a_flushed_ruleset_exposes_no_server` |
 //! | Dead host | `arp_requests_are_answered_until_the_host_returns` | `node_has_failed_when_a_majority_cannot_reach_it` |
 //! | Scheduled maintenance | `a_clock_that_jumps_past_the_window_takes_no_node_out` | `plans_for_every_node_take_only_one_out`, `the_vip_stays_when_every_node_is_in_maintenance` |
 //! | Hook | `rollout_waits_for_the_servers_of_each_node`, `unused_label_empties_no_file` | `failure_stops_the_rollout_until_resumed`, `timeout_stops_the_rollout` |
@@ -58,7 +58,8 @@ fn ineligible() -> Arc<NodeReport> {
 fn bad_disk() -> Arc<NodeReport> {
     Arc::new(NodeReport {
         cannot_write: true,
-        ..NodeReport::clone(&ineligible())
+        obstacle: ObstacleKind::Disk,
+        ..NodeReport::default()
     })
 }
 
@@ -162,8 +163,9 @@ fn a_stalled_log_keeps_the_vip_when_every_disk_is_stalled() {
     let mut node = Node::holding();
     commit_up_to(&mut node, 9);
     assert_keeps_vip(&mut node, 20_000, &working);
-    assert_keeps_vip(&mut node, EVERY, &stalled);
     node.tell(Event::Own(bad_disk()));
+    // The owner notices first.
+    assert_keeps_vip(&mut node, 2000, &working);
     assert_keeps_vip(&mut node, 90_000, &stalled);
 
     // The disks get the full time to catch up.
@@ -194,7 +196,9 @@ fn an_owner_with_a_failed_log_exits_only_if_the_vip_can_return() {
         ("no writer", [bad_disk(), bad_disk()], false, true),
         ("restart is futile", [bad_disk(), bad_disk()], true, true),
     ] {
-        let node = owner(bad_disk(), &others);
+        let mut node = owner(bad_disk(), &others);
+        assert!(node.c.is_needed_without_log(at(node.now), can_restart));
+        run(&mut node, 3100, &others);
         let is_needed = node.c.is_needed_without_log(at(node.now), can_restart);
         assert_eq!(is_needed, stays, "{case}");
     }
@@ -207,6 +211,50 @@ fn a_follower_with_a_failed_log_stays_for_the_lease_until_it_can_restart() {
     node.tell(Event::Promised { to: n(2) });
     assert!(node.c.is_needed_without_log(at(node.now), false));
     assert!(!node.c.is_needed_without_log(at(node.now), true));
+}
+
+#[test]
+fn a_stalled_log_keeps_the_vip_without_a_successor() {
+    let others = [ineligible(), ineligible()];
+    let mut node = owner(healthy(), &others);
+    commit_up_to(&mut node, 9);
+    assert_keeps_vip(&mut node, 60_000, &others);
+}
+
+#[test]
+fn an_owner_without_a_log_outlasts_a_missed_lease() {
+    for others in [[bad_disk(), bad_disk()], [healthy(), bad_disk()]] {
+        let mut node = owner(bad_disk(), &others);
+        node.wait(700);
+        assert!(node.c.is_needed_without_log(at(node.now), false));
+        run(&mut node, 1000, &others);
+        assert_keeps_vip(&mut node, 1000, &others);
+        node.wait(5000);
+        assert!(!node.c.is_needed_without_log(at(node.now), false));
+    }
+}
+
+#[test]
+fn a_witness_hands_over_although_the_servers_disks_seem_full() {
+    let mut node = Node::new(Role::Witness);
+    node.lead(5);
+    run(&mut node, 1000, &[bad_disk(), bad_disk()]);
+    assert_eq!(node.c.handing_over_to(), Some(n(2)));
+}
+
+#[test]
+fn no_change_of_voters_depends_on_a_node_that_cannot_write() {
+    let mut node = owner(healthy(), &[healthy(), bad_disk()]);
+    node.tell(Event::Raft(RaftStatus {
+        matched: [(n(2), 1), (n(3), 1)].into(),
+        ..Node::news(RaftRole::Leader, 5, 5)
+    }));
+    let may_keep = |other| {
+        node.c
+            .may_change_to(at(node.now), &[n(1), n(other)].into(), LagPolicy::IsMissing)
+            .is_ok()
+    };
+    assert_eq!([2, 3].map(may_keep), [true, false]);
 }
 
 /// An owner that fails back to node 2 after 5 s.

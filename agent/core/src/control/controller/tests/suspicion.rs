@@ -143,3 +143,14 @@ fn servers_of_a_returning_node_are_checked_immediately() {
     };
     assert!(actions.iter().any(checked), "not after 5 s: {actions:?}");
 }
+
+#[test]
+fn the_quick_probe_scales_with_the_failover_timeout() {
+    let facts = holding(Some(readme_check())).c.facts().clone();
+    let settings = ControllerSettings::of(n(1), Role::Server, Duration::from_secs(2));
+    let mut actions = Vec::new();
+    Suspicion::default().watch(at(0), &settings, &facts, None, &[n(3)].into(), &mut actions);
+    assert!(
+        matches!(&actions[..], [Action::Probe { probe, .. }] if probe.within.as_millis() == 500)
+    );
+}

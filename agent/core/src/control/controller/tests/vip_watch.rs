@@ -1,7 +1,8 @@
 //! Tests of which failed probes move the VIP.
 use super::*;
-use crate::control::vip_probe::{ProbeFailure, ProbeFault, VipObservation};
+use crate::control::vip_probe::{ProbeFailure, ProbeFault, VipObservation, VipVerdict};
 use crate::model::{Floating, LocalPorts, PortRange, VirtualIp};
+use crate::state::events::typed::{HandoverCause, TypedEvent};
 use std::net::{IpAddr, Ipv4Addr};
 
 const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 100));
@@ -24,31 +25,180 @@ fn owner(ports: u16) -> Node {
     node
 }
 
-/// Both standbys report these failures for some time. Returns whether the owner hands over.
-fn hands_over(node: &mut Node, seconds: u64, failures: &[(u16, ProbeFault)]) -> bool {
+/// The report of a standby with these failures under the present owner.
+fn standby(node: &Node, failures: &[(u16, ProbeFault)]) -> VipObservation {
     let epoch = Epoch(node.c.raft().term);
     let failures = failures.iter().map(|(port, fault)| ProbeFailure {
         at: (VIP, *port).into(),
         fault: *fault,
         epoch,
     });
-    node.healthy = Arc::new(NodeReport {
+    VipObservation {
+        epoch,
+        watched: [VIP].into(),
+        failures: failures.collect(),
+        ..VipObservation::default()
+    }
+}
+
+fn report(vip_probe: VipObservation) -> Arc<NodeReport> {
+    Arc::new(NodeReport {
         eligible: true,
-        vip_probe: VipObservation {
-            epoch,
-            watched: [VIP].into(),
-            failures: failures.collect(),
-            ..VipObservation::default()
-        },
+        vip_probe,
         ..NodeReport::default()
-    });
-    let until = node.now + seconds * 1000;
+    })
+}
+
+/// Nodes 2 and 3 report this for some time. Returns the node to which the owner hands over.
+fn successor(node: &mut Node, seconds: u64, seen: [&VipObservation; 2]) -> Option<NodeId> {
+    let (reports, until) = (
+        seen.map(|seen| report(seen.clone())),
+        node.now + seconds * 1000,
+    );
     while node.now < until && node.c.handing_over_to().is_none() {
-        if let Some(lease) = sent(&node.wait(EVERY)) {
-            node.answer_all(&[1, 2, 3], lease);
+        let Some(lease) = sent(&node.wait(EVERY)) else {
+            continue;
+        };
+        node.answer(1, lease);
+        for (from, report) in (2..).zip(&reports) {
+            node.healthy = report.clone();
+            node.answer(from, lease);
         }
     }
-    node.c.handing_over_to().is_some()
+    node.c.handing_over_to()
+}
+
+/// Both standbys report these failures for some time. Returns whether the owner hands over.
+fn hands_over(node: &mut Node, seconds: u64, failures: &[(u16, ProbeFault)]) -> bool {
+    let seen = standby(node, failures);
+    successor(node, seconds, [&seen; 2]).is_some()
+}
+
+/// A client connects to the owner's port once.
+fn connect(node: &mut Node, port: u16) {
+    for served in [vec![(VIP, port).into()], Vec::new()] {
+        node.tell(Event::Own(report(VipObservation {
+            served,
+            ..VipObservation::default()
+        })));
+    }
+}
+
+/// Node 2 owns the VIP for one term, and hands it back.
+fn get_vip_back(node: &mut Node, cause: HandoverCause) {
+    let term = node.c.raft().term;
+    node.tell(Event::Raft(Node::news(
+        RaftRole::Follower,
+        term + 1,
+        term + 1,
+    )));
+    node.applied(vip_owner(2, term + 1, ""));
+    node.applied(Command::Record(TypedEvent::Handover {
+        from: "node-2".into(),
+        to: "node-1".into(),
+        cause,
+        reason: String::new(),
+    }));
+    lead(node, term + 2, &[1, 2, 3]);
+}
+
+/// Neither is a local port.
+const LPD: (u16, ProbeFault) = (515, ProbeFault::NoAnswer);
+const RAW: (u16, ProbeFault) = (9100, ProbeFault::NoAnswer);
+
+#[test]
+fn clients_outweigh_standbys_that_reach_no_port() {
+    for (failure, reaches_nothing, client, moves) in [
+        (LPD, true, None, true),
+        (LPD, true, Some(9100), false),
+        (LPD, false, Some(515), false),
+        // The owner's firewall blocks one port.
+        (LPD, false, Some(9100), true),
+        ((515, ProbeFault::LargePackets), true, Some(515), true),
+    ] {
+        let mut node = owner(0);
+        connect(&mut node, 515);
+        let seen = VipObservation {
+            reaches_nothing,
+            ..standby(&node, &[failure])
+        };
+        assert_eq!(successor(&mut node, 1, [&seen; 2]), None);
+        client.into_iter().for_each(|port| connect(&mut node, port));
+        let moved = successor(&mut node, 60, [&seen; 2]).is_some();
+        assert_eq!(moved, moves, "{seen:?} {client:?}");
+        assert!(moves || matches!(node.c.vip_verdict(), VipVerdict::Doubtful(_)));
+    }
+}
+
+#[test]
+fn the_vip_returns_to_the_first_owner_once() {
+    let tried = |node: &Node, wants_vip_back| VipObservation {
+        gave_up: true,
+        wants_vip_back,
+        ..standby(node, &[LPD, RAW])
+    };
+    let wants_vip_back = |node: &Node| node.c.probe_context(at(node.now)).wants_vip_back;
+    for has_client in [false, true] {
+        let mut last = owner(0);
+        let seen = [&tried(&last, false), &tried(&last, true)];
+        successor(&mut last, 1, seen);
+        if has_client {
+            connect(&mut last, 515);
+        }
+        assert_eq!(
+            successor(&mut last, 60, seen),
+            (!has_client).then_some(n(3))
+        );
+        assert!(!wants_vip_back(&last));
+    }
+    let mut first = owner(0);
+    assert!(hands_over(&mut first, 10, &[LPD, RAW]) && wants_vip_back(&first));
+    get_vip_back(&mut first, HandoverCause::Fault);
+    let seen = tried(&first, false);
+    assert_eq!(successor(&mut first, 60, [&seen; 2]), None);
+    assert!(!wants_vip_back(&first));
+}
+
+#[test]
+fn a_users_move_overrides_known_failures_but_not_new_ones() {
+    for (between, later) in [(&[LPD][..], &[LPD, RAW][..]), (&[], &[LPD])] {
+        let mut node = owner(0);
+        assert!(hands_over(&mut node, 10, &[LPD]));
+        get_vip_back(&mut node, HandoverCause::Requested);
+        assert!(!hands_over(&mut node, 60, &[LPD]));
+        // The standbys restart.
+        assert!(!hands_over(&mut node, 5, &[]) && !hands_over(&mut node, 10, &[LPD]));
+        assert!(!hands_over(&mut node, 20, between));
+        assert!(hands_over(&mut node, 10, later), "{later:?}");
+    }
+}
+
+#[test]
+fn a_port_that_was_never_open_does_not_prolong_the_hold_down() {
+    for (fault, is_held_down) in [(ProbeFault::NeverOpen, false), (ProbeFault::NoAnswer, true)] {
+        let mut node = owner(1);
+        assert!(hands_over(&mut node, 10, &[LPD]));
+        node.tell(Event::Raft(Node::news(RaftRole::Follower, 6, 6)));
+        node.tell(Event::Own(report(standby(&node, &[(1, fault)]))));
+        node.wait(3_600_000);
+        assert_eq!(node.c.probe_context(at(node.now)).gave_up, is_held_down);
+    }
+}
+
+#[test]
+fn a_standby_that_cannot_probe_a_port_has_no_veto() {
+    for is_proxy_only in [false, true] {
+        let mut node = owner(1);
+        let failing = standby(&node, &[(1, ProbeFault::NoAnswer)]);
+        let silent = VipObservation {
+            is_proxy_only,
+            ..standby(&node, &[])
+        };
+        assert_eq!(
+            successor(&mut node, 10, [&failing, &silent]).is_some(),
+            is_proxy_only
+        );
+    }
 }
 
 #[test]
@@ -75,4 +225,14 @@ fn an_early_refusal_does_not_date_a_later_timeout_on_another_port() {
     assert!(!hands_over(&mut node, 60, &[refused]));
     let failures = [refused, (2, ProbeFault::NoAnswer)];
     assert!(!hands_over(&mut node, 10, &failures));
+}
+
+#[test]
+fn a_client_disproves_no_failure_that_begins_later() {
+    let mut node = owner(0);
+    let seen = [&standby(&node, &[LPD]), &standby(&node, &[])];
+    successor(&mut node, 1, seen);
+    connect(&mut node, 515);
+    assert_eq!(successor(&mut node, 60, seen), None);
+    assert!(hands_over(&mut node, 10, &[LPD]));
 }

@@ -178,7 +178,9 @@ fn an_end_reaches_the_channels_that_got_the_beginning() {
     let server = || ("b/s".to_owned(), "L4CON".into());
     let down = |(server, why)| EventKind::ServerWentDown { server, why };
     let up = |(server, why)| EventKind::ServerWentUp { server, why };
-    let node = |severity, has_ended| condition(ConditionKind::NodeDown, severity, has_ended);
+    let node = |severity, has_ended| {
+        EventKind::Typed(condition(ConditionKind::NodeDown, severity, has_ended))
+    };
     let mesh = |result| EventKind::Note {
         kind: "mesh".into(),
         text: format!("m: node-0 to node-1 at port 1: {result}"),
@@ -490,4 +492,20 @@ fn a_refused_login_pauses_the_channel_until_its_secret_changes() {
     let (name, sealed) = ("smtp".to_owned(), vec![1]);
     assert!(world.apply(Command::Trust(TrustCommand::SetSecret { name, sealed })));
     assert_eq!(world.turn(0).len(), 1);
+}
+
+#[test]
+fn a_failed_channel_stays_a_condition_under_the_next_leader_until_it_delivers() {
+    let mut world = World::new(vec![mail("x")]);
+    world.event(condition(
+        ConditionKind::ChannelFailed,
+        Severity::Warning,
+        false,
+    ));
+    world.leader = 1;
+    assert_eq!(world.sent_within(120), []);
+    assert_eq!(world.nodes[1].conditions().len(), 1);
+    world.note("y");
+    world.sent_within(10);
+    assert_eq!(world.nodes[1].conditions(), []);
 }

@@ -1,0 +1,61 @@
+//! Keeps the beginnings and ends of conditions after they have left the event log.
+//!
+//! They stay until the condition has ended and every notification channel has passed that end, so no
+//! flood of events can leave an alert open. These rules are part of the record format.
+
+use super::rating::Rated;
+use super::typed::FIRST_VERSION;
+use super::{EVENTS_MAX, EventRecord};
+use crate::state::Facts;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Beyond this, the conditions that have ended are dropped first, and then the oldest.
+const EXPIRED_MAX: usize = 8192;
+/// Pruning reads all expired changes, so it runs once in this many events.
+const PRUNE_EVERY: u64 = 128;
+
+impl Facts {
+    /// The expired changes and then the event log, oldest first.
+    pub fn known_events(&self) -> impl Iterator<Item = &EventRecord> {
+        self.expired_changes
+            .iter()
+            .map(Arc::as_ref)
+            .chain(self.events.kept())
+    }
+
+    /// Call before an event is added.
+    pub(in crate::state) fn keep_expiring_change(&mut self) {
+        let expires = self.active_version >= FIRST_VERSION && self.events.len() >= EVENTS_MAX;
+        let Some(oldest) = self.events.kept().next().filter(|_| expires) else {
+            return;
+        };
+        if Rated::alone(oldest).change.is_some() {
+            Arc::make_mut(&mut self.expired_changes).push(Arc::new(oldest.clone()));
+        }
+        if oldest.seq.is_multiple_of(PRUNE_EVERY) {
+            let passed = self.told.values().map(|cursor| cursor.up_to).min();
+            let passed = passed.filter(|_| self.expired_changes.len() <= EXPIRED_MAX);
+            self.expired_changes =
+                Arc::new(pruned(&self.expired_changes, passed.unwrap_or(u64::MAX)));
+        }
+    }
+}
+
+/// Drops each end up to the event `passed`, with the earlier changes of its condition.
+fn pruned(changes: &[Arc<EventRecord>], passed: u64) -> Vec<Arc<EventRecord>> {
+    let (mut ended, mut kept) = (BTreeSet::new(), Vec::new());
+    for event in changes.iter().rev() {
+        let Some(change) = Rated::alone(event).change else {
+            continue;
+        };
+        if change.has_ended && event.seq <= passed {
+            ended.insert(change.key());
+        }
+        if !ended.contains(&change.key()) && kept.len() < EXPIRED_MAX {
+            kept.push(event.clone());
+        }
+    }
+    kept.reverse();
+    kept
+}
