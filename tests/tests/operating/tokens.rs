@@ -159,6 +159,7 @@ fn token_of_another_cluster(cluster: &mut Cluster) -> String {
 fn removing_a_user_revokes_only_that_users_tokens() {
     require_root!();
     let cluster = founded(2);
+    cluster.wait_for_agreed_holder(SOON);
     let [removed, kept] = ["ops", "ops2"].map(|user| {
         let context = remote_user::context(&cluster, user, "admin");
         let made = remote_user::by(cluster.machine(2), &context, &["token", "create"]);
