@@ -49,6 +49,7 @@ struct KernelState {
     installs: Vec<(u64, usize)>,
     install_time: Duration,
     install_error: Option<String>,
+    progress: u64,
     problem: Option<String>,
     links: Vec<Link>,
     connections: Vec<DirectConnection>,
@@ -79,6 +80,9 @@ impl Forwarding for Kernel {
         state.installs.push((plan.number, sticky.len()));
         let result = state.install_error.clone().map_or(Ok(()), Err);
         after(state.install_time, result)
+    }
+    fn progress(&self) -> u64 {
+        self.0.lock().unwrap().progress
     }
     fn links(&self) -> Vec<Link> {
         self.0.lock().unwrap().links.clone()
@@ -303,6 +307,23 @@ async fn the_newest_plan_wins_and_a_slow_install_keeps_only_a_standby_from_the_v
     pass(1000).await;
     assert_eq!(lab.kernel().installs, [(1, 0), (3, 0)]);
     assert_eq!((lab.report().installed, lab.why_not()), (3, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_install_that_makes_progress_is_never_a_problem() {
+    let lab = Lab::start(facts(1, Phase::Joining), 0);
+    lab.link.set_owner(true);
+    lab.kernel().install_time = Duration::from_secs(60);
+    for second in 1..60 {
+        pass(1000).await;
+        lab.kernel().progress = second / 7;
+        assert_eq!((&*lab.report().problem, lab.why_not()), ("", None));
+    }
+    assert!(lab.report().is_installing);
+    pass(2000).await;
+    assert_eq!(lab.kernel().installs, [(1, 0)]);
+    let report = lab.report();
+    assert_eq!((report.installed, report.is_installing), (1, false));
 }
 
 #[tokio::test(start_paused = true)]

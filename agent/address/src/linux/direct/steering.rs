@@ -394,6 +394,71 @@ fn objects(netfilter: &mut Netlink) -> io::Result<Vec<NftObject>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::linux::direct::site::Segment;
+    use ha_core::model::PortRange;
+    use ha_core::routing::direct::{BackendPlan, DirectListener, Target};
+
+    const VIP: [u8; 4] = [10, 0, 0, 100];
+
+    fn rules_of(backends: std::ops::Range<u16>, before: &Rules) -> Rules {
+        let backend = |n: u16| BackendPlan {
+            name: format!("b{n}"),
+            listeners: vec![DirectListener {
+                frontend: format!("f{n}"),
+                vip: VIP.into(),
+                ports: vec![PortRange::tcp(5000 + n)],
+                allow: Vec::new(),
+                deny: Vec::new(),
+            }],
+            targets: [(ServerId(n.into()), Target::Local)].into(),
+            buckets: vec![ServerId(n.into()); BUCKETS].into(),
+            mask_v4: 32,
+            mask_v6: 128,
+            ..BackendPlan::default()
+        };
+        let plan = DirectPlan {
+            backends: backends.map(backend).collect(),
+            ..DirectPlan::default()
+        };
+        let segment = Segment {
+            index: 2,
+            name: "eth0".to_owned(),
+            mac: [2; 6],
+            carrier: true,
+            address: None,
+            unrouted: None,
+            others: Vec::new(),
+        };
+        let site = Site {
+            segments: [(VIP.into(), segment)].into(),
+            ..Site::default()
+        };
+        Rules::of(&plan, &site, before)
+    }
+
+    #[test]
+    fn a_new_backend_leaves_the_chains_and_buckets_of_the_others_alone() {
+        let old = rules_of(2..5, &Rules::default());
+        // The new backend comes first, so the others change their positions.
+        let new = rules_of(1..5, &old);
+        let script = additions(&old, &new);
+        for role in ["_choose", "_send", "_search"] {
+            let chains = Vec::from_iter(old.chains.keys().filter(|name| name.ends_with(role)));
+            assert_eq!(chains.len(), 3, "{role}");
+            for name in chains {
+                assert_eq!(new.chains.get(name), old.chains.get(name));
+                assert!(!script.contains(&format!("{FENCE} {name}")), "{script}");
+            }
+            let added = script.lines().filter(|line| line.starts_with("add chain"));
+            assert_eq!(added.filter(|line| line.ends_with(role)).count(), 1);
+        }
+        let buckets = Vec::from_iter(old.sets.iter().filter(|s| s.0.ends_with("_buckets")));
+        assert_eq!(buckets.len(), 3);
+        for (name, set) in buckets {
+            assert!(Arc::ptr_eq(&set.elements, &new.sets[name].elements));
+            assert!(!script.contains(name.as_str()), "{script}");
+        }
+    }
 
     #[test]
     fn changes_that_are_never_installed_use_limited_memory() {

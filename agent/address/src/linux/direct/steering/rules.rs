@@ -477,12 +477,11 @@ impl Rules {
             ..
         } = family;
         let buckets = self.buckets[&backend.name].1.clone();
-        let buckets = self.declare(
-            "map",
-            set_name(&backend.name, "buckets"),
-            MARK_TO_MARK,
-            buckets,
-        );
+        // With a size, the kernel does not rehash the map while it is filled. A transaction that
+        // replaces every bucket holds each twice.
+        let declaration = format!("{MARK_TO_MARK} size {};", 2 * BUCKETS);
+        let name = set_name(&backend.name, "buckets");
+        let buckets = self.declare("map", name, &declaration, buckets);
         let by_bucket = |next: &str| {
             format!(
                 "meta mark set jhash {client} mod {BUCKETS} seed {BUCKET_SEED:#x} \
