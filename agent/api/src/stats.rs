@@ -72,17 +72,16 @@ impl StatsService {
         };
         let now = self.cx.env.clock.now();
         let turn = self.cx.snapshots.0.acquire().await;
-        let snapshot = self.cx.driver.ask(move |c| {
-            (
-                ControllerStatus::of(now, c),
-                c.check_snapshots(),
-                c.outages(),
-            )
-        });
+        let snapshot = self
+            .cx
+            .driver
+            .ask(move |c| (ControllerStatus::of(now, c), c.outages()));
         let snapshot = snapshot.await;
         drop(turn);
-        let (snapshot, checks, outages) =
+        let (snapshot, outages) =
             snapshot.ok_or_else(|| RequestError::unavailable("the agent is stopping"))?;
+        let checks = self.cx.ask_per_server(|c, id| Some(c.check_snapshot(id)));
+        let checks = checks.await;
         let facts = &self.cx.consensus.facts();
         let counters = self.counters.totals(of.as_ref().map(|m| m.id)).await;
         let sources = StatsSources {

@@ -100,13 +100,20 @@ impl ClusterConfig {
     /// Returns the number of sessions at which a backend is at full load. As in HAProxy, the
     /// default is a tenth of its frontends' total `maxconn`.
     pub fn fullconn(&self, backend: &Backend) -> u32 {
-        if backend.fullconn > 0 {
-            return backend.fullconn;
+        backend.fullconn_behind(self.frontends_of(&backend.name))
+    }
+}
+
+impl Backend {
+    /// [`ClusterConfig::fullconn`] for a caller that has the backend's frontends.
+    pub(crate) fn fullconn_behind<'a>(
+        &self,
+        frontends: impl IntoIterator<Item = &'a Frontend>,
+    ) -> u32 {
+        if self.fullconn > 0 {
+            return self.fullconn;
         }
-        let all: u64 = self
-            .frontends_of(&backend.name)
-            .map(|f| u64::from(f.maxconn))
-            .sum();
+        let all: u64 = frontends.into_iter().map(|f| u64::from(f.maxconn)).sum();
         u32::try_from(all.div_ceil(10)).unwrap_or(u32::MAX)
     }
 }

@@ -20,7 +20,6 @@ pub use iterations::{Iteration, SlowestIterations};
 use crate::consensus::types::Runtime;
 use crate::consensus::{Consensus, Heartbeats, MembershipSeen};
 use crate::environment::{Boxed, Environment};
-use crate::fin_timeouts;
 use crate::forwarder::ForwarderLink;
 use crate::publisher::Publisher;
 use executor::ActionExecutor;
@@ -56,7 +55,6 @@ pub struct Driver<R: Runtime> {
     handle: DriverHandle,
     view: Publisher,
     forwarder: Arc<ForwarderLink>,
-    fin_timeouts: fin_timeouts::Cache,
     replies: LeaseReplyCache,
     heartbeats: Heartbeats,
     configured: Option<u64>,
@@ -89,7 +87,6 @@ impl<R: Runtime> Driver<R> {
             handle,
             view,
             forwarder,
-            fin_timeouts: fin_timeouts::Cache::default(),
             replies: LeaseReplyCache::default(),
             heartbeats: Heartbeats::default(),
             configured: None,
@@ -269,8 +266,7 @@ impl<R: Runtime> Driver<R> {
     }
 
     fn publish(&mut self) {
-        let (before, facts) = (self.view.routes(), self.consensus.facts());
-        let facts = self.fin_timeouts.correct(&facts);
+        let (before, facts) = (self.view.routes(), self.consensus.effective_facts());
         let routes = Routes::updated(&before, &facts, &self.controller.overlay());
         let now = self.env.clock.now();
         self.controller.note_routes(now, &before, &routes);

@@ -66,25 +66,27 @@ pub fn proposal(facts: &Facts, mut parsed: ClusterConfig, text: String) -> (Clus
     (parsed, text)
 }
 
-/// Remembers the last result, so that the driver scans the text once per configuration.
+/// Remembers the last result, so that the text is scanned once per configuration.
 #[derive(Default)]
 pub(crate) struct Cache {
-    stored: Arc<ClusterConfig>,
-    effective: Arc<ClusterConfig>,
+    stored: Arc<Facts>,
+    effective: Arc<Facts>,
 }
 
 impl Cache {
     /// `facts` with the effective configuration, for building routes.
-    pub(crate) fn correct<'a>(&mut self, facts: &'a Facts) -> Cow<'a, Facts> {
-        if !Arc::ptr_eq(&self.stored, &facts.config) {
-            self.stored = facts.config.clone();
-            self.effective = effective(&facts.config, current_text(facts));
+    pub(crate) fn correct(&mut self, facts: &Arc<Facts>) -> Arc<Facts> {
+        if !Arc::ptr_eq(&self.stored, facts) {
+            let config = match Arc::ptr_eq(&self.stored.config, &facts.config) {
+                true => self.effective.config.clone(),
+                false => effective(&facts.config, current_text(facts)),
+            };
+            (self.stored, self.effective) = (facts.clone(), facts.clone());
+            if !Arc::ptr_eq(&config, &facts.config) {
+                Arc::make_mut(&mut self.effective).config = config;
+            }
         }
-        let mut facts = Cow::Borrowed(facts);
-        if !Arc::ptr_eq(&self.stored, &self.effective) {
-            facts.to_mut().config = self.effective.clone();
-        }
-        facts
+        self.effective.clone()
     }
 }
 
@@ -107,7 +109,7 @@ fn values_mut(config: &mut ClusterConfig) -> impl Iterator<Item = &mut Duration>
 
 /// For each frontend and each backend of a valid file, in order: whether it sets its key.
 ///
-/// The driver calls this on the lease thread, so it makes one pass and builds no document.
+/// Later log entries wait for this, so it makes one pass and builds no document.
 fn tables_with_key(text: &str) -> [Vec<bool>; 2] {
     let source = Source::new(text);
     let mut found = [Vec::new(), Vec::new()];

@@ -169,9 +169,16 @@ impl Context {
         Ok((now, snapshot, old))
     }
 
-    /// The status and the last result of each checked server. The lease thread formats only a few
-    /// in one iteration.
+    /// The status and the last result of each checked server.
     pub(crate) async fn check_statuses(&self) -> BTreeMap<ServerId, (String, String)> {
+        self.ask_per_server(Controller::check_status).await
+    }
+
+    /// Queries the controller for each server. The lease thread handles only a few in one iteration.
+    pub(crate) async fn ask_per_server<T: Send + 'static>(
+        &self,
+        query: fn(&Controller, ServerId) -> Option<T>,
+    ) -> BTreeMap<ServerId, T> {
         let ids: Vec<ServerId> = self
             .consensus
             .facts()
@@ -182,10 +189,7 @@ impl Context {
         let mut all = BTreeMap::new();
         for some in ids.chunks(CHECKS_PER_QUERY).map(<[ServerId]>::to_vec) {
             let read = move |c: &Controller| {
-                Vec::from_iter(
-                    some.into_iter()
-                        .filter_map(|id| Some((id, c.check_status(id)?))),
-                )
+                Vec::from_iter(some.into_iter().filter_map(|id| Some((id, query(c, id)?))))
             };
             all.extend(self.driver.ask(read).await.unwrap_or_default());
         }

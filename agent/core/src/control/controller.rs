@@ -20,6 +20,7 @@ mod disks;
 mod drains;
 mod event;
 mod handover;
+mod health_batch;
 mod hold_down;
 mod links;
 mod outages;
@@ -36,7 +37,7 @@ mod vip_watch;
 mod voters;
 
 use crate::base::id::{Epoch, NodeId, ServerId};
-use crate::base::time::{Instant, Timestamp};
+use crate::base::time::{Instant, Timestamp, scan_pause};
 use crate::control::direct::Planner;
 use crate::control::lease::{LeaseGrants, LeaseRefusal};
 pub use crate::control::vip_check::{NEVER_OWNS_VIP, ObstacleKind};
@@ -53,6 +54,7 @@ use event::ServersReport;
 pub use event::{CheckPurpose, Event, NodeReport, RaftRole, RaftStatus, Stalls};
 use handover::Handover;
 pub use handover::HandoverReason;
+use health_batch::HealthBatch;
 use links::Links;
 pub use outages::Outages;
 use planned::PlanScheduler;
@@ -90,6 +92,7 @@ pub struct Controller {
     log_moved: Instant,
     reports: BTreeMap<NodeId, Arc<NodeReport>>,
     checks: Checks,
+    health_batch: HealthBatch,
     outages: Arc<BTreeMap<String, Outages>>,
     drains: Drains,
     direct: Planner,
@@ -103,6 +106,8 @@ pub struct Controller {
     campaign: Campaign,
     /// The suspect servers in the last view.
     suspects: BTreeSet<ServerId>,
+    /// The earliest time to update `suspects` while the same nodes are unreachable.
+    next_suspects: Instant,
     /// Nodes that were unreachable at the last step.
     silent: BTreeSet<NodeId>,
     previous_leader: Option<NodeId>,
@@ -154,6 +159,7 @@ impl Controller {
             log_moved: now,
             reports: BTreeMap::new(),
             checks: Checks::default(),
+            health_batch: HealthBatch::default(),
             outages: Arc::default(),
             drains: Drains::default(),
             direct: Planner::default(),
@@ -165,6 +171,7 @@ impl Controller {
             suspicion: Suspicion::default(),
             campaign: Campaign::default(),
             suspects: BTreeSet::new(),
+            next_suspects: now,
             silent: BTreeSet::new(),
             previous_leader: None,
             released_by: None,
@@ -282,8 +289,11 @@ impl Controller {
                 return actions;
             }
         }
+        let servers = self.facts.server_ids.len();
+        self.health_batch.merge(now, servers, &mut actions);
         self.reconcile(now, wall, &mut actions);
         self.on_reachability(now, silent_before, &mut actions);
+        self.health_batch.discard_superseded(&actions);
         actions
     }
 
@@ -320,6 +330,9 @@ impl Controller {
             if self.direct.is_due() {
                 at = now;
             }
+        }
+        if let Some(due) = self.health_batch.due_at() {
+            at = at.min(due);
         }
         if let Some(h) = &self.handover {
             at = at.min(h.next_deadline());
@@ -381,9 +394,9 @@ impl Controller {
         self.checks.words(server)
     }
 
-    /// This node's check counters and last result for each server.
-    pub fn check_snapshots(&self) -> BTreeMap<ServerId, CheckSnapshot> {
-        self.checks.seen()
+    /// This node's check counters and last result for a server.
+    pub fn check_snapshot(&self, server: ServerId) -> CheckSnapshot {
+        self.checks.snapshot(server)
     }
 
     /// The check counters alone. They are shared, because callers read them every second.
@@ -455,6 +468,9 @@ impl Controller {
             self.handover = None;
             self.reports.clear();
             self.links = Links::default();
+            if std::mem::take(&mut self.health_batch).due_at().is_some() {
+                actions.push(Action::Refresh);
+            }
             self.quorum_check = CheckQuorum::new(now);
         }
         if self.leads() && (!was_leader || new_term) {
@@ -594,6 +610,10 @@ impl Controller {
         before: Option<BTreeSet<NodeId>>,
         actions: &mut Vec<Action>,
     ) {
+        if before.is_none() && now < self.next_suspects {
+            return;
+        }
+        self.next_suspects = now + scan_pause(self.facts.server_ids.len()) * 8;
         let suspects = self.suspicion.suspects(&self.facts, &self.silent);
         if suspects != self.suspects {
             self.suspects = suspects;

@@ -30,7 +30,7 @@ pub struct ClientIpProblem {
 
 /// Derives the configuration from the replicated state.
 pub fn of(facts: &Facts) -> ClientIpConfig {
-    let servers: Vec<_> = shown(facts).filter_map(reached_at).collect();
+    let servers: Vec<_> = shown(facts).filter_map(|p| reached_at(facts, p)).collect();
     if servers.is_empty() {
         return ClientIpConfig::default();
     }
@@ -52,7 +52,7 @@ fn shown(facts: &Facts) -> impl Iterator<Item = Placement<'_>> {
     let backends = facts.config.backends.iter();
     // Direct mode preserves client addresses by itself.
     let is_only_direct = |name| {
-        let mut frontends = facts.config.frontends_of(name).peekable();
+        let mut frontends = facts.frontends_of(name).into_iter().peekable();
         frontends.peek().is_some() && frontends.all(|f| f.is_direct())
     };
     let backends =
@@ -60,12 +60,14 @@ fn shown(facts: &Facts) -> impl Iterator<Item = Placement<'_>> {
     backends.flat_map(|b| placement::in_backend(facts, b))
 }
 
-fn reached_at(place: Placement<'_>) -> Option<(IpAddr, Vec<PortRange>)> {
+fn reached_at(facts: &Facts, place: Placement<'_>) -> Option<(IpAddr, Vec<PortRange>)> {
     let mut ports = place.client_ports();
+    let frontends = facts.frontends_of(&place.backend.name);
     let is_proxied = |ports: &PortRange| {
-        let mut frontends = place.config.frontends_of(&place.backend.name);
         place.server.port.is_some()
-            || frontends.any(|f| !f.is_direct() && f.listeners.contains(ports))
+            || frontends
+                .iter()
+                .any(|f| !f.is_direct() && f.listeners.contains(ports))
     };
     ports.retain(|p| p.protocol == Protocol::Tcp && is_proxied(p));
     // A server without a frontend gets no clients.

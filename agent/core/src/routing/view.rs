@@ -11,6 +11,7 @@ use crate::model::{
 use crate::state::overlay::Overlay;
 use crate::state::stick::{StickEntry, StickKey, StickTable};
 use crate::state::{Facts, placement, server_status};
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -532,7 +533,7 @@ fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> BackendView {
         table,
         on_down: b.on_down,
         fullconn: if b.servers.iter().any(|s| s.minconn > 0) {
-            facts.config.fullconn(b)
+            b.fullconn_behind(facts.frontends_of(&b.name))
         } else {
             0
         },
@@ -625,17 +626,22 @@ impl GroupView {
     }
 }
 
+fn places_by_name(servers: &[ServerView]) -> BTreeMap<&str, usize> {
+    servers.iter().map(|s| s.name.as_str()).zip(0..).collect()
+}
+
 /// Links each substitute (`instead_of`) to its primary. While the primary is down, the substitute
 /// takes its clients, with its weight and backup flag. Bindings continue to name the primary.
 fn link_substitutes(b: &Backend, servers: &mut [ServerView]) {
-    let named = |servers: &[ServerView], name: &str| servers.iter().position(|s| s.name == name);
-    for spec in &b.servers {
-        let Some(primary) = spec.instead_of.as_deref() else {
-            continue;
-        };
-        let Some((i, of)) = named(servers, &spec.name).zip(named(servers, primary)) else {
-            continue;
-        };
+    let links: Vec<(usize, usize)> = {
+        let places = LazyCell::new(|| places_by_name(servers));
+        let links = b.servers.iter().filter_map(|spec| {
+            let primary = spec.instead_of.as_deref()?;
+            Some((*places.get(spec.name.as_str())?, *places.get(primary)?))
+        });
+        links.collect()
+    };
+    for (i, of) in links {
         let (share, weight, backup) = {
             let of = &servers[of];
             (of.share, of.weight, of.backup)
@@ -688,7 +694,8 @@ fn pin_map(facts: &Facts, b: &Backend, servers: &[ServerView]) -> NetworkMap<usi
         let pin = |any| (Network::of(any, 0), place.unwrap_or(usize::MAX));
         return all.into_iter().map(pin).collect();
     }
-    let place = |name: &str| servers.iter().position(|s| s.name == name);
+    let by_name = LazyCell::new(|| places_by_name(servers));
+    let place = |name: &str| by_name.get(name).copied();
     let of_pin = |pin: &Pin| {
         let server = place(&pin.server).unwrap_or(usize::MAX);
         let each = pin.clients.iter();
@@ -696,11 +703,13 @@ fn pin_map(facts: &Facts, b: &Backend, servers: &[ServerView]) -> NetworkMap<usi
             .collect::<Vec<_>>()
     };
     // A runtime pin comes later, so it overrides a configured pin of the same clients.
-    let given = facts.pins.iter().filter(|((name, _), _)| *name == b.name);
-    let given = given.filter_map(|((_, clients), pin)| {
-        let place = servers.iter().position(|s| s.id == pin.server)?;
-        Some((*clients, place))
-    });
+    let first = (b.name.clone(), Network::of(Ipv4Addr::UNSPECIFIED.into(), 0));
+    let given = facts
+        .pins
+        .range(first..)
+        .take_while(|((name, _), _)| *name == b.name);
+    let by_id = LazyCell::new(|| BTreeMap::from_iter(servers.iter().map(|s| s.id).zip(0usize..)));
+    let given = given.filter_map(|((_, clients), pin)| Some((*clients, *by_id.get(&pin.server)?)));
     b.pins.iter().flat_map(of_pin).chain(given).collect()
 }
 

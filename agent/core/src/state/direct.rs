@@ -56,7 +56,7 @@ pub struct DirectServer {
 }
 
 /// The machine of a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum DirectHost {
     /// Its node has not joined, or no probe has found its MAC address.
     Unknown,

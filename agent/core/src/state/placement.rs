@@ -5,9 +5,7 @@
 
 use crate::base::id::{NodeId, ServerId};
 use crate::model::check::{Probe, ProbeHeader, ProbeOrigin};
-use crate::model::{
-    Backend, Check, ClusterConfig, Frontend, Member, PortRange, Protocol, SendProxy, Server,
-};
+use crate::model::{Backend, Check, ClusterConfig, Member, PortRange, Protocol, SendProxy, Server};
 use crate::state::Facts;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -23,12 +21,18 @@ pub struct Placement<'a> {
     pub node: Option<&'a Member>,
     /// The address of its DNS name.
     resolved: Option<IpAddr>,
+    facts: &'a Facts,
 }
 
 impl<'a> Placement<'a> {
     fn of(facts: &'a Facts, backend: &'a Backend, server: &'a Server) -> Option<Self> {
-        Some(Placement {
-            id: facts.server_id(&backend.name, &server.name)?,
+        let id = facts.server_id(&backend.name, &server.name)?;
+        Some(Placement::with_id(facts, id, backend, server))
+    }
+
+    fn with_id(facts: &'a Facts, id: ServerId, backend: &'a Backend, server: &'a Server) -> Self {
+        Placement {
+            id,
             backend,
             server,
             config: &facts.config,
@@ -37,7 +41,8 @@ impl<'a> Placement<'a> {
                 .dns_name
                 .as_ref()
                 .and_then(|name| facts.dns.get(name)?.address),
-        })
+            facts,
+        }
     }
 
     /// Its own address, else that of its node or its DNS name. `None` while unknown.
@@ -83,12 +88,7 @@ impl<'a> Placement<'a> {
 
     /// The listeners of all frontends that use its backend.
     fn listeners(&self) -> impl Iterator<Item = &'a PortRange> {
-        let (config, backend) = (self.config, &self.backend.name);
-        let leads_here = move |f: &&Frontend| {
-            let mut behind = config.backends_behind(f).into_iter();
-            behind.any(|b| b == backend)
-        };
-        let frontends = config.frontends.iter().filter(leads_here);
+        let frontends = self.facts.frontends_of(&self.backend.name).into_iter();
         frontends.flat_map(|f| &f.listeners)
     }
 
@@ -174,7 +174,12 @@ pub fn in_backend<'a>(
 pub fn of(facts: &Facts, id: ServerId) -> Option<Placement<'_>> {
     let (backend, server) = facts.position(id)?;
     let backend = &facts.config.backends[backend];
-    Placement::of(facts, backend, &backend.servers[server])
+    Some(Placement::with_id(
+        facts,
+        id,
+        backend,
+        &backend.servers[server],
+    ))
 }
 
 /// The servers that run on a node.

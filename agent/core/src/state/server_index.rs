@@ -1,9 +1,10 @@
-//! Finds a server in the configuration by its id, without a linear search.
+//! Finds a server in the configuration by its id, and the frontends of a backend, without
+//! a linear search.
 
 use super::Facts;
 use crate::base::id::ServerId;
-use crate::model::ClusterConfig;
-use std::collections::BTreeMap;
+use crate::model::{ClusterConfig, Frontend};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// A cache that is no part of the state: it is neither stored nor compared.
@@ -16,6 +17,10 @@ struct Index {
     config: Arc<ClusterConfig>,
     ids: Arc<BTreeMap<(String, String), ServerId>>,
     positions: BTreeMap<ServerId, (usize, usize)>,
+    /// The frontends that name each backend or group.
+    frontends: BTreeMap<String, Vec<usize>>,
+    /// The groups that contain each backend.
+    groups: BTreeMap<String, Vec<usize>>,
 }
 
 impl ServerIndex {
@@ -44,15 +49,32 @@ impl Eq for ServerIndex {}
 impl Facts {
     /// The index of the server's backend in the configuration, and its own in that backend.
     pub(super) fn position(&self, id: ServerId) -> Option<(usize, usize)> {
+        self.index().positions.get(&id).copied()
+    }
+
+    /// [`ClusterConfig::frontends_of`] for callers that visit every backend.
+    pub(crate) fn frontends_of(&self, backend: &str) -> Vec<&Frontend> {
+        let (index, config) = (self.index(), &self.config);
+        let groups = index.groups.get(backend).into_iter().flatten();
+        let names = groups
+            .map(|g| config.groups[*g].name.as_str())
+            .chain([backend]);
+        let found = names.filter_map(|name| index.frontends.get(name));
+        let found: BTreeSet<usize> = found.flatten().copied().collect();
+        found.into_iter().map(|f| &config.frontends[f]).collect()
+    }
+
+    /// Builds the index now, so that the first reader does not have to.
+    pub fn prepare_index(&self) {
+        self.index();
+    }
+
+    fn index(&self) -> Arc<Index> {
         let is_current = |index: &Arc<Index>| {
             Arc::ptr_eq(&index.config, &self.config) && Arc::ptr_eq(&index.ids, &self.server_ids)
         };
         let index = self.server_index.get().filter(is_current);
-        index
-            .unwrap_or_else(|| self.build_index())
-            .positions
-            .get(&id)
-            .copied()
+        index.unwrap_or_else(|| self.build_index())
     }
 
     fn build_index(&self) -> Arc<Index> {
@@ -65,10 +87,25 @@ impl Facts {
                 );
             }
         }
+        let mut frontends: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+        for (f, frontend) in self.config.frontends.iter().enumerate() {
+            frontends
+                .entry(frontend.backend.clone())
+                .or_default()
+                .push(f);
+        }
+        let mut groups: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+        for (g, group) in self.config.groups.iter().enumerate() {
+            for member in &group.members {
+                groups.entry(member.backend.clone()).or_default().push(g);
+            }
+        }
         let index = Arc::new(Index {
             config: self.config.clone(),
             ids: self.server_ids.clone(),
             positions,
+            frontends,
+            groups,
         });
         let cache = self.server_index.0.lock();
         *cache.unwrap_or_else(PoisonError::into_inner) = Some(index.clone());

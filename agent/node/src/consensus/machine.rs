@@ -8,9 +8,11 @@
 //! a server visits every binding. Readers never wait for that, because their lock is held only to
 //! copy pointers.
 
+use super::Consensus;
 use super::convert::RecordConvert;
 use super::types::{Applied, LogId, Membership, Proposal, Runtime, Snapshot, SnapshotMeta, Types};
 use super::versions::Versions;
+use crate::fin_timeouts;
 use crate::log_store::{LogStore, StoredSnapshot};
 use futures_util::{Stream, TryStreamExt};
 use ha_core::base::time::Timestamp;
@@ -44,12 +46,18 @@ struct Inner<R: Runtime> {
     applied: Option<LogId<R>>,
     membership: Membership<R>,
     state: ClusterState,
+    fin_timeouts: fin_timeouts::Cache,
 }
 
 impl<R: Runtime> Inner<R> {
-    fn for_readers(&self) -> AppliedState {
+    /// Also does the work for a new configuration that would otherwise fall to the lease thread.
+    fn for_readers(&mut self) -> AppliedState {
+        let effective_facts = self.fin_timeouts.correct(&self.state.facts);
+        self.state.facts.prepare_index();
+        effective_facts.prepare_index();
         AppliedState {
             facts: self.state.facts.clone(),
+            effective_facts,
             stick: self.state.stick.table().clone(),
             clock: self.state.clock,
             applied_term: self.applied.map_or(0, |l| l.leader_id.term),
@@ -63,6 +71,8 @@ impl<R: Runtime> Inner<R> {
 pub struct AppliedState {
     /// Everything but the bindings.
     pub facts: Arc<Facts>,
+    /// `facts` with the corrections of [`fin_timeouts`].
+    pub effective_facts: Arc<Facts>,
     pub stick: StickTable,
     /// The latest timestamp of an applied command.
     pub clock: Timestamp,
@@ -70,6 +80,13 @@ pub struct AppliedState {
     pub applied_term: u64,
     /// The index of the newest applied entry.
     pub applied_index: u64,
+}
+
+impl<R: Runtime> Consensus<R> {
+    /// The current [`AppliedState::effective_facts`], at the cost of one pointer copy.
+    pub(crate) fn effective_facts(&self) -> Arc<Facts> {
+        self.machine.published().effective_facts.clone()
+    }
 }
 
 impl<R: Runtime> Clone for StateMachine<R> {
@@ -100,6 +117,7 @@ impl<R: Runtime> StateMachine<R> {
             applied: None,
             membership: Membership::<R>::default(),
             state: ClusterState::default(),
+            fin_timeouts: fin_timeouts::Cache::default(),
         };
         if let Some(stored) = store.load_snapshot()? {
             let meta = header_of::<R>(&versions, &stored.header)?;
@@ -155,7 +173,7 @@ impl<R: Runtime> StateMachine<R> {
         self.published().facts.clone()
     }
 
-    fn publish(&self, inner: &Inner<R>) {
+    fn publish(&self, inner: &mut Inner<R>) {
         let next = inner.for_readers();
         let before = std::mem::replace(&mut *self.published(), next);
         // Drop outside the lock: this may be the last reference to many bindings.
@@ -272,7 +290,7 @@ impl<R: Runtime> RaftStateMachine<Types<R>> for StateMachine<R> {
                         Applied(Ok(ha_core::state::command::Outcome::Done))
                     }
                 };
-                self.publish(&inner);
+                self.publish(&mut inner);
                 answer
             };
             (self.listener)(self.read().stick);
@@ -301,7 +319,7 @@ impl<R: Runtime> RaftStateMachine<Types<R>> for StateMachine<R> {
             (inner.applied, inner.membership, inner.state) =
                 (meta.last_log_id, meta.last_membership.clone(), state);
             self.versions.applied(active);
-            self.publish(&inner);
+            self.publish(&mut inner);
         }
         (self.listener)(self.read().stick);
         Ok(())

@@ -224,7 +224,13 @@ impl<R: Runtime> ActionExecutor<'_, R> {
         }
         let (consensus, at) = (self.consensus.clone(), self.env.clock.wall());
         let task = async move {
-            match consensus.propose(command.clone().stamp(at, "")).await {
+            let result = consensus.propose(command.clone().stamp(at, "")).await;
+            // A whole table can take a megabyte of text.
+            let command: &dyn std::fmt::Debug = match &command {
+                Command::Direct(_) => &"the table of direct mode",
+                other => other,
+            };
+            match result {
                 Ok(Ok(_)) => {}
                 Ok(Err(rejection)) => tracing::info!(?command, %rejection, "refused"),
                 Err(e) => tracing::info!(?command, error = %e, "failed to commit a command"),

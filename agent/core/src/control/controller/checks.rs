@@ -308,18 +308,14 @@ impl Checks {
         all.retain(|id, _| known(id) || self.watched.contains_key(id));
     }
 
-    /// A snapshot for each server that is checked or has counters.
-    pub fn seen(&self) -> BTreeMap<ServerId, CheckSnapshot> {
-        let mut seen: BTreeMap<ServerId, CheckSnapshot> = BTreeMap::new();
-        for (id, counts) in self.counts.iter() {
-            seen.entry(*id).or_default().counts = *counts;
+    /// Empty for a server that is not checked and has no counters.
+    pub fn snapshot(&self, server: ServerId) -> CheckSnapshot {
+        let run = self.watched.get(&server).map(|watched| &watched.here);
+        CheckSnapshot {
+            counts: self.counts.get(&server).copied().unwrap_or_default(),
+            last: run.and_then(|run| run.last().cloned()),
+            health: run.map(|run| run.health().scale()),
         }
-        for (id, watched) in &self.watched {
-            let seen = seen.entry(*id).or_default();
-            seen.last = watched.here.last().cloned();
-            seen.health = Some(watched.here.health().scale());
-        }
-        seen
     }
 }
 

@@ -5,6 +5,7 @@ use crate::base::id::{NodeId, ServerId};
 use crate::base::time::Instant;
 use crate::control::direct::DirectReport;
 use crate::state::direct::{DirectHost, DirectServer, Phase};
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Controller {
@@ -53,10 +54,11 @@ impl Controller {
         let table = &self.facts.direct;
         let is_settled = self.direct.is_settled() && self.own.direct.installed >= table.number;
         // After a rename, a joining server has the connections of its former entry.
-        let is_renamed = |server: &DirectServer| {
-            let mut others = table.servers.values().filter(|e| e.phase != Phase::Joining);
-            others.any(|e| (&e.backend, e.host) == (&server.backend, server.host))
-        };
+        let joined = LazyCell::new(|| {
+            let joined = table.servers.values().filter(|e| e.phase != Phase::Joining);
+            BTreeSet::from_iter(joined.map(|e| (e.host, &e.backend)))
+        });
+        let is_renamed = |server: &DirectServer| joined.contains(&(server.host, &server.backend));
         let count = |id, server: &DirectServer| match server.phase {
             Phase::Stopped => Some(0),
             Phase::Joining if !is_renamed(server) => Some(0),

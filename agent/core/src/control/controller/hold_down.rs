@@ -8,6 +8,7 @@ use crate::state::Facts;
 use crate::state::overlay::Overlay;
 use crate::state::placement::{self, Placement};
 use crate::state::server_status;
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -92,12 +93,13 @@ impl HoldDown {
             status.up && status.admin != AdminState::Maintenance && place.address().is_some()
         };
         // A substitute counts only while its primary is not serving.
+        let serving = LazyCell::new(|| {
+            let serving = placement::in_backend(facts, backend).filter(|p| serves(p));
+            BTreeSet::from_iter(serving.map(|p| p.server.name.as_str()))
+        });
         let is_idle = |place: &Placement<'_>| {
-            let of = place.server.instead_of.as_ref();
-            of.is_some_and(|of| {
-                let mut all = placement::in_backend(facts, backend);
-                all.any(|p| p.server.name == *of && serves(&p))
-            })
+            let of = place.server.instead_of.as_deref();
+            of.is_some_and(|of| serving.contains(of))
         };
         let usable = placement::in_backend(facts, backend).filter(|place| {
             let status = stand(place);

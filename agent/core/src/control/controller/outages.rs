@@ -6,7 +6,7 @@
 use super::Controller;
 use crate::base::time::Instant;
 use crate::routing::view::{BackendView, Routes};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -66,8 +66,8 @@ impl Controller {
             Arc::make_mut(&mut self.outages).insert(backend.name.clone(), next);
         }
         if self.outages.len() > after.backends.len() {
-            let is_there = |name: &String| after.backends.iter().any(|b| b.name == *name);
-            Arc::make_mut(&mut self.outages).retain(|name, _| is_there(name));
+            let names: BTreeSet<&String> = after.backends.iter().map(|b| &b.name).collect();
+            Arc::make_mut(&mut self.outages).retain(|name, _| names.contains(name));
         }
     }
 

@@ -8,7 +8,7 @@
 
 use super::{Action, CheckPurpose, ControllerSettings};
 use crate::base::id::{NodeId, ServerId};
-use crate::base::time::Instant;
+use crate::base::time::{Instant, scan_pause};
 use crate::model::check::CheckResult;
 use crate::state::Facts;
 use crate::state::placement;
@@ -31,6 +31,7 @@ pub struct Suspicion {
     probed: BTreeMap<ServerId, Instant>,
     answered: BTreeMap<ServerId, Instant>,
     now: Instant,
+    next_scan: Instant,
 }
 
 impl Suspicion {
@@ -79,6 +80,10 @@ impl Suspicion {
             self.probed.clear();
             return;
         }
+        if now < self.next_scan {
+            return;
+        }
+        self.next_scan = now + scan_pause(facts.server_ids.len()) * 2;
         let silent = unreachable.iter().chain(&old_leader).copied();
         for place in placement::on_nodes(facts, silent) {
             let id = place.id;

@@ -36,6 +36,8 @@ pub(crate) struct Steps {
 pub(crate) struct Planner {
     /// The backends behind direct frontends. `None` until the routes reflect the applied state.
     backends: Option<Vec<DirectBackend>>,
+    /// The backends from before the replicated state changed.
+    outdated: Option<Vec<DirectBackend>>,
     /// The backends have changed since the last plan.
     is_due: bool,
     /// The last plan equalled the replicated table.
@@ -80,13 +82,18 @@ impl Planner {
 
     /// Stops planning until the next routes, because the replicated state has changed.
     pub(crate) fn invalidate(&mut self) {
-        (self.backends, self.is_due, self.is_settled) = (None, false, false);
+        self.outdated = self.backends.take().or(self.outdated.take());
+        (self.is_due, self.is_settled) = (false, false);
     }
 
     pub(crate) fn note_routes(&mut self, routes: &Routes) {
         let backends = DirectBackend::all(routes);
         if self.backends.as_ref() != Some(&backends) {
-            self.plan_at = Some(Instant::ZERO);
+            // Otherwise each applied table would cause the next while probe results arrive.
+            match self.outdated.take().as_ref() == Some(&backends) {
+                true => self.note_evidence(),
+                false => self.plan_at = Some(Instant::ZERO),
+            }
             self.is_due = self.is_in_use || !backends.is_empty();
             (self.backends, self.is_settled) = (Some(backends), false);
         }

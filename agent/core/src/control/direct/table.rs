@@ -165,11 +165,11 @@ impl Evidence<'_, '_> {
                 }
             }
             let configured: BTreeSet<ServerId> = view.servers.iter().map(|s| s.id).collect();
+            let joined = entries.iter().filter(|e| e.phase != Phase::Joining);
+            let joined: BTreeSet<DirectHost> = joined.map(|e| e.host).collect();
             for (id, entry) in self.entries_of(backend) {
-                let is_removed = !configured.contains(&id);
                 // After a rename, the new entry stands for the same sockets.
-                let replaces = |e: &DirectServer| e.host == entry.host && e.phase != Phase::Joining;
-                if is_removed && !entries.iter().any(replaces) {
+                if !configured.contains(&id) && !joined.contains(&entry.host) {
                     let retired = self.retire(id, entry, probes);
                     next.servers.extend(retired.map(|entry| (id, entry)));
                 }
