@@ -40,6 +40,8 @@ pub(crate) struct LocalChecks {
     in_flight: FuturesUnordered<Boxed<LocalProbe>>,
     pub(crate) vips: VipProbes,
     config_version: u64,
+    /// The position of the first server that [`CONCURRENCY`] left out. The next round starts there.
+    resume_at: usize,
 }
 
 struct LocalServer {
@@ -82,6 +84,7 @@ impl LocalChecks {
             servers: BTreeMap::new(),
             in_flight: FuturesUnordered::new(),
             config_version: 0,
+            resume_at: 0,
         }
     }
 
@@ -90,7 +93,7 @@ impl LocalChecks {
         let now = self.clock.now();
         self.config_version = facts.config_version;
         self.vips.begin_due(facts, me);
-        let mut wanted = BTreeSet::new();
+        let (mut wanted, mut probes) = (BTreeSet::new(), Vec::new());
         for place in placement::on_node(facts, me) {
             let (Some(check), Some(probe)) = (place.check(), place.probe(ProbeOrigin::Node)) else {
                 continue;
@@ -115,9 +118,16 @@ impl LocalChecks {
                 };
                 self.servers.insert(place.id, local);
             }
-            if self.in_flight.len() < CONCURRENCY {
-                self.begin(place.id, probe, now);
+            probes.push((probes.len(), place.id, probe));
+        }
+        let first = std::mem::take(&mut self.resume_at).min(probes.len());
+        probes.rotate_left(first);
+        for (position, server, probe) in probes {
+            if self.in_flight.len() >= CONCURRENCY {
+                self.resume_at = position;
+                break;
             }
+            self.begin(server, probe, now);
         }
         self.servers.retain(|id, _| wanted.contains(id));
     }

@@ -210,3 +210,11 @@ async fn an_http_check_runs_only_on_schedule() {
     watch(&mut local, &facts, me, 35 * SECOND).await;
     assert_eq!(prober.asked.lock().unwrap()[&20], 4);
 }
+
+#[tokio::test(start_paused = true)]
+async fn every_server_of_many_gets_its_turn() {
+    let ports: Vec<u16> = (1..=1024).map(|n| n * 10).collect();
+    let ((facts, me), prober) = (facts(&ports, &tcp(SECOND)), Arc::default());
+    watch(&mut probing(&prober), &facts, me, 5 * SECOND).await;
+    assert_eq!(prober.asked.lock().unwrap().len(), ports.len());
+}
