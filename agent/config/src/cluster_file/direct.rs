@@ -18,6 +18,8 @@ use toml::Spanned;
 const KEY: &str = "frontend.forward";
 /// Each takes 4096 elements of an nftables map on every node.
 const DIRECT_BACKENDS_MAX: usize = 256;
+/// The VIP owner probes each every two seconds, and each change replicates the whole table.
+const DIRECT_SERVERS_MAX: usize = 1024;
 const NO_HEADER: &str =
     "direct mode does not change the data, and the servers see the client's address anyway";
 const NO_COUNT: &str = "the VIP owner forwards packets without counting or queueing connections";
@@ -91,10 +93,19 @@ impl Checker<'_> {
                 self.problem(start(&raw.name), KEY, found, remedy);
             }
         }
+        let mut servers = 0;
         for (raw, backend) in raw_backends.iter().zip(&config.backends) {
             let Some(direct) = users.remove(backend.name.as_str()) else {
                 continue;
             };
+            let known = servers;
+            servers += backend.servers.len();
+            if known <= DIRECT_SERVERS_MAX && servers > DIRECT_SERVERS_MAX {
+                let found =
+                    format!("more than {DIRECT_SERVERS_MAX} servers behind direct frontends");
+                let remedy = "remove servers, or use forward = \"proxy\" for some backends";
+                self.problem(start(&raw.name), "backend.server", found, remedy);
+            }
             let used = DirectUse {
                 raw,
                 backend,

@@ -170,3 +170,31 @@ fn a_proxied_frontend_can_share_the_backend() {
         "{problem}"
     );
 }
+
+/// Each backend has its own direct frontend.
+fn large(backends: usize, servers_each: usize) -> String {
+    let mut text = "[[virtual_ip]]\nname = 'v'\naddress = '10.0.0.100/16'\n".to_owned();
+    for b in 1..=backends {
+        text += &format!(
+            "[[frontend]]\nname = 'f{b}'\nvirtual_ip = 'v'\nlisteners = [{}]\nbackend = 'b{b}'\n\
+             forward = 'direct'\n[[backend]]\nname = 'b{b}'\n",
+            20_000 + b
+        );
+        for s in 1..=servers_each {
+            text += &format!("[[backend.server]]\nname = 's{s}'\naddress = '10.0.1.{s}'\n");
+        }
+    }
+    text
+}
+
+#[test]
+fn direct_mode_has_lower_limits_than_the_proxy() {
+    valid(&large(256, 4));
+    for (text, limit) in [
+        (large(257, 1), "256 backends"),
+        (large(5, 205), "1024 servers"),
+    ] {
+        assert!(only_problem(&text).found.contains(limit), "{limit}");
+        valid(&text.replacen("'direct'", "'proxy'", 1));
+    }
+}
