@@ -1,6 +1,7 @@
 //! Measures memory, driver latency and failover downtime with 1,000,000 sticky sessions, 1,000
-//! servers, 200 listeners and 50,000 open sessions.
+//! servers, 200 listeners and 50,000 open sessions, in proxy or direct mode.
 
+mod changes;
 mod report;
 
 use std::fmt::Write as _;
@@ -14,32 +15,39 @@ use ha_tests::bench::iterations::slowest_iterations;
 use ha_tests::bench::usage::resident;
 use ha_tests::bench::{echo, option, refuse_unknown};
 use ha_tests::client::GapClient;
-use ha_tests::cluster::{Cluster, Plan, Timing, agent_program};
+use ha_tests::cluster::{Cluster, Config, Plan, Timing, agent_program};
 use ha_tests::netns::VIP4;
 use ha_tests::system::System as _;
 use ha_tests::{guard, sys, wait};
 use report::{Report, print_table};
 
 const USAGE: &str = "usage: bench-scale [--bindings N] [--sessions N] [--servers N] [--listeners N]
+                   [--backends N] [--forward proxy|direct]
                    [--timing lan|fast|wan] [--keep FILE] [--output table|json]
 
 Needs root (network namespaces) and about 4 GiB of memory. Three nodes, one client machine with as many addresses as
 bindings. Memory is the resident size of the agents, before and after. The limit of open files is raised; where the
 machine allows too few for the sessions, it says so and makes fewer. With all of it a follower is restarted, and then
-removed and joined again with an empty disk, and a server is taken out of the configuration.
-Ends with 1 when a client gave up, or when of a turn of a driver more than a tenth of the lease was its own doing: it
+removed and joined again with an empty disk, and the VIP owner loses power.
+The servers are spread over the backends. The first three of each run on the nodes, and the others on a further machine.
+One more backend with three servers measures the downtime. While status and stats are polled, a server is removed, one is
+drained, and all on the further machine fail and recover. net.ipv4.neigh.default.gc_thresh3 must be three times --servers.
+Ends with 1 when a client gave up, a poll failed, or when of a turn of a driver more than a tenth of the lease was its own doing: it
 computed, or it slept. That it waited for a processor is told beside, and is the machine's.
 
 To make the bindings takes ten minutes. --keep writes them to FILE; a run that finds FILE, of the same sizes and less
-than a day old, restores them from it, and lets a twentieth as many new clients push old ones out.";
+than a day old, restores them from it, and lets a twentieth as many new clients push old ones out.
+--bindings 0 --sessions 0 skips the clients.";
 
-/// Behind the listeners: one address for each server, all of them local to node 1.
+/// The servers that are not on a node. Each has an address on [`SERVER_MACHINE`].
 const SERVERS: &str = "10.80.0.0/16";
 /// Logs each new slowest iteration immediately, because the killed VIP owner logs no summary.
 const LOG: &str =
     "warn,openraft=error,ha_agent=info,ha_api=info,ha_node=info,ha_node::driver::iterations=debug";
-const SERVER_PORT: u16 = 9100;
+const SERVER_MACHINE: u8 = 2;
+const SERVER_PORT: u16 = FIRST_LISTENER;
 const FIRST_LISTENER: u16 = 20_000;
+const STATS_SOCKET: &str = "stats.sock";
 const PROBE_PORT: u16 = 5022;
 /// The time that a node may take to return with all sticky sessions.
 const BACK: Duration = Duration::from_secs(120);
@@ -53,6 +61,8 @@ fn main() -> ExitCode {
             "--bindings",
             "--sessions",
             "--servers",
+            "--backends",
+            "--forward",
             "--listeners",
             "--timing",
             "--keep",
@@ -73,6 +83,12 @@ fn main() -> ExitCode {
         bindings: number("--bindings", 1_000_000),
         sessions: sessions_here(number("--sessions", 50_000)),
         servers: number("--servers", 1000),
+        backends: number("--backends", 1),
+        is_direct: match option("--forward").as_deref() {
+            None | Some("proxy") => false,
+            Some("direct") => true,
+            Some(_) => panic!("--forward takes proxy or direct"),
+        },
         listeners: number("--listeners", 200),
         keep: option("--keep").map(|file| std::path::absolute(file).expect("--keep takes a file")),
         timing: option("--timing").map_or(Timing::Lan, |word| {
@@ -81,6 +97,10 @@ fn main() -> ExitCode {
             named.expect("--timing takes lan, fast or wan")
         }),
     };
+    assert!(
+        (1..wanted.servers).contains(&wanted.backends),
+        "--backends must be at least 1 and less than --servers"
+    );
     let report = measure(&wanted);
     match option("--output").as_deref() {
         Some("json") => println!(
@@ -89,7 +109,7 @@ fn main() -> ExitCode {
         ),
         _ => print_table(&report),
     }
-    if report.turns_are_short() && report.gave_up == 0 {
+    if report.turns_are_short() && report.gave_up == 0 && report.load.failed_polls == 0 {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -115,18 +135,28 @@ struct Wanted {
     bindings: u32,
     sessions: u32,
     servers: u32,
+    backends: u32,
+    is_direct: bool,
     listeners: u32,
     timing: Timing,
     keep: Option<PathBuf>,
 }
 
 fn measure(wanted: &Wanted) -> Report {
+    let socket =
+        format!("runtime_socket = {{ path = \"{{dir}}/{STATS_SOCKET}\", level = \"admin\" }}\n");
     let mut cluster = Cluster::machines_only(Plan {
         ports: vec![PROBE_PORT],
+        clients: SERVER_MACHINE,
+        agent_says: (1..=3).map(|node| (node, socket.clone())).collect(),
         agent_env: vec![("HA_LOG".to_owned(), LOG.to_owned())],
         ..Plan::default()
     });
-    prepare(&cluster);
+    if wanted.is_direct {
+        // The harness then expects the VIP on every node's loopback interface.
+        cluster.plan.config = Config::direct(PROBE_PORT, &[1, 2, 3]);
+    }
+    prepare(&cluster, wanted);
     let config = cluster.machine(1).dir().join("scale.toml");
     let with_servers = |servers| {
         std::fs::write(&config, cluster_file(wanted, servers))
@@ -157,6 +187,7 @@ fn measure(wanted: &Wanted) -> Report {
     let lease_ms = promise_ms.expect("it was made with one") * 4 / 5;
     let probe = GapClient::start(cluster.topology().client(1), cluster.address_on(PROBE_PORT));
     probe.wait_for_service(20, Duration::from_secs(60));
+    changes::wait_until_ready(&cluster);
     let holder = cluster.wait_for_agreed_holder(Duration::from_secs(20));
     let follower = cluster.other_than(holder);
     let rss = |cluster: &Cluster, node| resident(cluster.agent(node).pid());
@@ -164,23 +195,25 @@ fn measure(wanted: &Wanted) -> Report {
 
     let bound = crowd_of(&cluster, newcomers, false, "bindings");
     let (full, full_follower) = (rss(&cluster, holder), rss(&cluster, follower));
-    let bindings = cluster
-        .status_at(holder)
-        .expect("the holder answers")
-        .bindings;
-    assert!(
-        bindings >= u64::from(wanted.bindings - bound.gave_up),
-        "there are {bindings} bindings only: remove a --keep file that is old or of other sizes"
-    );
+    // In direct mode, the sticky sessions follow the connections.
+    let bindings = wait::until("the sticky sessions", Duration::from_secs(10), || {
+        let bindings = cluster.status_at(holder)?.bindings;
+        if bindings >= u64::from(wanted.bindings - bound.gave_up) {
+            return Ok(bindings);
+        }
+        Err(format!(
+            "only {bindings}: remove a --keep file that is old or of other sizes"
+        ))
+    });
     let stays = crowd_of(&cluster, 0..wanted.sessions, true, "sessions");
     let with_sessions = rss(&cluster, holder);
     let to_keep = wanted.keep.as_deref().filter(|_| kept.is_none());
     let (restarted, joined) = come_back(&mut cluster, follower, holder, to_keep);
 
-    eprintln!("a server is taken out, with its bindings");
-    let fewer = with_servers(wanted.servers.saturating_sub(1).max(1));
-    let applied = cluster.cli_at(holder, &["apply", "--yes", &fewer], BACK);
-    applied.ok().unwrap_or_else(|why| panic!("{why}"));
+    changes::wait_until_ready(&cluster);
+    let fewer = wanted.servers - 1;
+    let external = fewer.saturating_sub(3 * wanted.backends);
+    let load = changes::measure(&cluster, holder, &with_servers(fewer), external as usize);
     assert_eq!(
         cluster.wait_for_agreed_holder(BACK),
         holder,
@@ -212,10 +245,12 @@ fn measure(wanted: &Wanted) -> Report {
     }
     let from_empty = |figure| kept.is_none().then_some(figure);
     Report {
+        load,
         bindings,
         bindings_per_second: f64::from(bound.answered) / bound.took.as_secs_f64(),
-        holder_bytes_per_binding: from_empty(per(full, idle, bound.answered)),
-        follower_bytes_per_binding: from_empty(per(full_follower, idle_follower, bound.answered)),
+        holder_bytes_per_binding: per(full, idle, bound.answered).and_then(from_empty),
+        follower_bytes_per_binding: per(full_follower, idle_follower, bound.answered)
+            .and_then(from_empty),
         sessions: stays.answered,
         bytes_per_session: per(with_sessions, full, stays.answered),
         idle_rss_mib: from_empty(idle as f64 / f64::from(1 << 20)),
@@ -284,7 +319,7 @@ fn with_backup(cluster: &Cluster, node: u8, words: &[&str], file: &Path) {
     done.ok().unwrap_or_else(|why| panic!("{why}"));
 }
 
-fn prepare(cluster: &Cluster) {
+fn prepare(cluster: &Cluster, wanted: &Wanted) {
     let must = |node: u8, words: &str| {
         let words: Vec<_> = words.split(' ').collect();
         let done = cluster.machine(node).run(&words, Duration::from_secs(5));
@@ -296,10 +331,7 @@ fn prepare(cluster: &Cluster) {
             node,
             &format!("ip route add {} via {}", crowd::NETWORK, client.ip4()),
         );
-        if node != 1 {
-            let first = cluster.machine(1).ip4();
-            must(node, &format!("ip route add {SERVERS} via {first}"));
-        }
+        must(node, &format!("ip route add {SERVERS} dev eth0"));
         cluster
             .machine(node)
             .sysctl("net/ipv4/tcp_max_tw_buckets", "5000");
@@ -307,18 +339,35 @@ fn prepare(cluster: &Cluster) {
             .machine(node)
             .sysctl("net/ipv4/ip_local_port_range", "1024 65000");
     }
-    must(1, &format!("ip route add local {SERVERS} dev lo"));
+    let servers = cluster.topology().client(SERVER_MACHINE);
+    let mut script = format!("route add {} via {}\n", crowd::NETWORK, client.ip4());
+    for index in 0..wanted.servers {
+        let _ = writeln!(script, "addr add {}/32 dev eth0", server_address(index));
+    }
+    if wanted.is_direct {
+        servers.sysctl("net/ipv4/conf/all/arp_ignore", "1");
+        servers.sysctl("net/ipv4/conf/all/arp_announce", "2");
+        let _ = writeln!(script, "addr add {VIP4}/32 dev lo");
+    }
+    let file = servers.dir().join("addresses");
+    std::fs::write(&file, script).expect("the script is written");
+    let done = servers.run(&["ip", "-batch", &file.to_string_lossy()], BACK);
+    done.ok().unwrap_or_else(|why| panic!("{why}"));
     let local = format!("ip route add local {} dev lo", crowd::NETWORK);
     let words: Vec<_> = local.split(' ').collect();
     let done = client.run(&words, Duration::from_secs(5));
     done.ok().unwrap_or_else(|why| panic!("{local}: {why}"));
     client.sysctl("net/ipv4/tcp_max_tw_buckets", "5000");
     let everywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, SERVER_PORT));
-    sys::in_netns(cluster.machine(1).namespace(), || {
-        echo::serve(everywhere, 1)
-    })
-    .and_then(|served| served)
-    .expect("the server listens");
+    for machine in (1..=3).map(|node| cluster.machine(node)).chain([servers]) {
+        sys::in_netns(machine.namespace(), || echo::serve(everywhere, 1))
+            .and_then(|served| served)
+            .expect("the server listens");
+    }
+}
+
+fn server_address(index: u32) -> Ipv4Addr {
+    Ipv4Addr::from(u32::from(Ipv4Addr::new(10, 80, 0, 1)) + index)
 }
 
 fn cluster_file(wanted: &Wanted, servers: u32) -> String {
@@ -327,37 +376,47 @@ fn cluster_file(wanted: &Wanted, servers: u32) -> String {
         wanted.timing.word(),
         wanted.bindings + 1000
     );
-    let last =
-        FIRST_LISTENER + u16::try_from(wanted.listeners).expect("at most 40000 listeners") - 1;
-    let ports: Vec<_> = (FIRST_LISTENER..=last)
-        .map(|port| port.to_string())
-        .collect();
-    let _ = write!(
-        text,
-        "\n[[frontend]]\nname = \"front\"\nvirtual_ip = \"print\"\nlisteners = [{}]\nbackend = \"back\"\n\
-         limit = {{ sessions = 0 }}\n\
-         \n[[frontend]]\nname = \"probe\"\nvirtual_ip = \"print\"\nlisteners = [{PROBE_PORT}]\nbackend = \"probe\"\n\
-         \n[[backend]]\nname = \"probe\"\nbalance = \"roundrobin\"\ncheck = {{ tcp = {PROBE_PORT}, inter = \"1s\" }}\n",
-        ports.join(", ")
-    );
+    let (forward, port) = match wanted.is_direct {
+        true => ("forward = \"direct\"", String::new()),
+        false => (
+            "limit = { sessions = 0 }",
+            format!("port = {SERVER_PORT}\n"),
+        ),
+    };
+    let service = |name: &str, ports: &[u32]| {
+        format!(
+            "\n[[frontend]]\nname = \"to-{name}\"\nvirtual_ip = \"print\"\nlisteners = {ports:?}\n\
+             backend = \"{name}\"\n{forward}\n\
+             \n[[backend]]\nname = \"{name}\"\nbalance = \"roundrobin\"\n"
+        )
+    };
+    text += &service("probe", &[PROBE_PORT.into()]);
+    let _ = writeln!(text, "check = {{ tcp = {PROBE_PORT}, inter = \"1s\" }}");
     for node in 1..=3 {
         let _ = write!(
             text,
             "[[backend.server]]\nname = \"server-{node}\"\nnode = \"node-{node}\"\n"
         );
     }
-    let _ = write!(
-        text,
-        "\n[[backend]]\nname = \"back\"\nbalance = \"roundrobin\"\n\
-         persistence = {{ by = \"client-ip\", expire = \"24h\", group = \"mfp\" }}\n\
-         check = {{ tcp = {SERVER_PORT}, inter = \"5s\" }}\n"
-    );
-    for index in 0..servers {
-        let address = Ipv4Addr::from(u32::from(Ipv4Addr::new(10, 80, 0, 1)) + index);
-        let _ = write!(
-            text,
-            "[[backend.server]]\nname = \"s{index}\"\naddress = \"{address}\"\nport = {SERVER_PORT}\n"
-        );
+    for backend in 0..wanted.backends {
+        let share_of = |all: u32| (backend..all).step_by(wanted.backends as usize);
+        let listeners = share_of(wanted.listeners.max(wanted.backends));
+        let ports = Vec::from_iter(listeners.map(|n| u32::from(FIRST_LISTENER) + n));
+        text += &service(&format!("b{backend}"), &ports);
+        if backend == 0 {
+            text += "persistence = { by = \"client-ip\", expire = \"24h\", group = \"mfp\" }\n";
+        }
+        let _ = writeln!(text, "check = {{ tcp = {SERVER_PORT}, inter = \"5s\" }}");
+        for (index, place) in share_of(servers).zip(1..) {
+            let host = match place {
+                1..=3 => format!("node = \"node-{place}\""),
+                _ => format!("address = \"{}\"", server_address(index)),
+            };
+            let _ = write!(
+                text,
+                "[[backend.server]]\nname = \"s{index}\"\n{host}\n{port}"
+            );
+        }
     }
     text
 }
@@ -376,6 +435,6 @@ fn crowd_of(cluster: &Cluster, clients: std::ops::Range<u32>, stay: bool, what: 
     .expect("the client's namespace is there")
 }
 
-fn per(after: u64, before: u64, count: u32) -> f64 {
-    after.saturating_sub(before) as f64 / f64::from(count.max(1))
+fn per(after: u64, before: u64, count: u32) -> Option<f64> {
+    (count > 0).then(|| after.saturating_sub(before) as f64 / f64::from(count))
 }

@@ -1,5 +1,6 @@
 //! The results of the scale benchmark and their limits.
 
+use crate::changes::LeaseLoad;
 use ha_tests::bench::iterations::SlowestIterations;
 use serde::Serialize;
 
@@ -13,10 +14,11 @@ pub struct Report {
     pub follower_bytes_per_binding: Option<f64>,
     pub idle_rss_mib: Option<f64>,
     pub sessions: u32,
-    pub bytes_per_session: f64,
+    pub bytes_per_session: Option<f64>,
     pub full_rss_mib: f64,
     pub gave_up: u32,
     pub longest_turns_ms: Vec<(String, SlowestIterations)>,
+    pub load: LeaseLoad,
     pub lease_ms: u64,
     /// Until the leader reaches a restarted follower that has the whole table on disk.
     pub restart_ms: f64,
@@ -49,7 +51,7 @@ pub fn print_table(r: &Report) {
             r.follower_bytes_per_binding,
             "bytes",
         ),
-        ("per session", Some(r.bytes_per_session), "bytes"),
+        ("per session", r.bytes_per_session, "bytes"),
         ("of the holder, idle", r.idle_rss_mib, "MiB"),
         ("of the holder, with all", Some(r.full_rss_mib), "MiB"),
     ] {
@@ -63,6 +65,16 @@ pub fn print_table(r: &Report) {
             println!("longest turn, {measure:<16}{ms:>16.2} ms  {what} ({of})");
         }
     }
+    for (phase, percent) in [
+        ("steady", r.load.steady_percent),
+        ("during changes", r.load.changing_percent),
+    ] {
+        println!("lease thread, {phase:<20}{percent:>12.1} % of a core");
+    }
+    println!(
+        "status and stats requests         {:>12} ({} failed)",
+        r.load.polls, r.load.failed_polls
+    );
     let verdict = if r.turns_are_short() {
         "well"
     } else {
