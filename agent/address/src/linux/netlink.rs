@@ -137,6 +137,26 @@ impl Netlink {
         Err(io::ErrorKind::Interrupted.into())
     }
 
+    /// Dumps nftables objects. Each lease renewal marks a long dump as interrupted although these
+    /// objects are unchanged, so two equal dumps in a row also count.
+    pub(crate) fn dump_steady<T: PartialEq>(
+        &mut self,
+        kind: u16,
+        head: &[u8],
+        fill: impl Fn(&mut Messages),
+        read: impl Fn(Message<'_>) -> Option<T>,
+    ) -> io::Result<Vec<T>> {
+        let mut before = None;
+        for _ in 0..DUMP_TRIES {
+            let (found, is_interrupted) = self.query(NLM_F_DUMP, kind, head, &fill, &read)?;
+            if !is_interrupted || before.as_ref() == Some(&found) {
+                return Ok(found);
+            }
+            before = Some(found);
+        }
+        Err(io::ErrorKind::Interrupted.into())
+    }
+
     /// Dumps a table that changes all the time. Entries may be missing or repeated.
     pub(crate) fn dump_changing<T>(
         &mut self,

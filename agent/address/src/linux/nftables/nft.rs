@@ -172,8 +172,13 @@ pub(crate) fn objects_of(
     for &(family, table) in tables {
         let read = |message: Message<'_>| object(family, message).filter(|p| p.table == table);
         let head = [family, 0, 0, 0];
-        all.extend(netlink.dump(GETCHAIN, &head, |_| {}, read)?);
-        all.extend(netlink.dump(GETRULE, &head, |out| out.put_str(RULE_TABLE, table), read)?);
+        all.extend(netlink.dump_steady(GETCHAIN, &head, |_| {}, read)?);
+        all.extend(netlink.dump_steady(
+            GETRULE,
+            &head,
+            |out| out.put_str(RULE_TABLE, table),
+            read,
+        )?);
     }
     all.sort();
     Ok(all)
@@ -184,7 +189,7 @@ pub(crate) fn foreign_rules(netlink: &mut Netlink) -> io::Result<Vec<NftObject>>
     let read = |message: Message<'_>| {
         object(*message.payload.first()?, message).filter(|rule| !rule.table.starts_with("ha_"))
     };
-    netlink.dump(GETRULE, &[0; 4], |_| {}, read)
+    netlink.dump_steady(GETRULE, &[0; 4], |_| {}, read)
 }
 
 /// Returns commands that delete the chains among `objects`, with their rules. The commands use

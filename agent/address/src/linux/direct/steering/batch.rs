@@ -135,7 +135,7 @@ pub(super) fn list_sets(netlink: &mut Netlink) -> io::Result<Vec<String>> {
         let (_, name) = attributes(message.payload.get(4..)?).find(|a| a.0 == SET_NAME)?;
         Some(text(name)).filter(|name| name.starts_with(STEERING))
     };
-    match netlink.dump(GETSET, &HEAD, |out| out.put_str(TABLE_NAME, FENCE), name) {
+    match netlink.dump_steady(GETSET, &HEAD, |out| out.put_str(TABLE_NAME, FENCE), name) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         found => found,
     }
