@@ -330,7 +330,7 @@ impl Controller {
                 || may_be_overload();
         }
         let local = placement::on_node(&self.facts, self.settings.me);
-        let mut served = local.flat_map(|place| config.frontends_of(&place.backend.name));
+        let mut served = local.flat_map(|place| self.facts.frontends_of(&place.backend.name));
         served.any(|f| f.is_direct() && f.virtual_ips.contains(&vip.name) && has_port(&f.listeners))
             && may_be_overload()
     }
