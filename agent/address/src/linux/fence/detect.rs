@@ -63,7 +63,8 @@ fn try_nftables(settings: &VipSettings) -> Result<Features, VipError> {
 
 /// Exercises the element operations. Returns whether in-place renewal works.
 fn try_elements(elements: &mut ElementSocket, members: &[IpAddr]) -> io::Result<bool> {
-    elements.claim(members, MIN_TTL)?;
+    // The renewal fails if the elements expire first, as they would on a busy machine.
+    elements.claim(members, MIN_TTL * 500)?;
     elements.renew(members, MIN_TTL)?;
     // This is the operation that `renew` uses for in-place renewal.
     elements.prolong(members, MIN_TTL * 10)?;
