@@ -108,18 +108,20 @@ impl DiskWatch {
     }
 
     fn damage(&self, verifies_snapshot: bool) -> Option<String> {
-        let identity = || {
-            Identity::load(&self.dir)
-                .err()
-                .map(|_| "identity.json is damaged or gone")
-        };
-        let keys = || {
-            TrustStore::open(&self.dir)
-                .err()
-                .map(|_| "keyring.json is damaged or gone")
-        };
-        let damage = self.store.damage(verifies_snapshot);
-        damage.or_else(identity).or_else(keys).map(str::to_owned)
+        let of_store = self.store.damage(verifies_snapshot).map(str::to_owned);
+        of_store
+            .or_else(|| self.damage_of("identity.json", || Identity::load(&self.dir).is_ok()))
+            .or_else(|| self.damage_of("keyring.json", || TrustStore::open(&self.dir).is_ok()))
+    }
+
+    fn damage_of(&self, file: &str, loads: impl Fn() -> bool) -> Option<String> {
+        // A lack of file descriptors or of memory says nothing about the file.
+        let is_damaged = !loads()
+            && match fs::read(self.dir.join(file)) {
+                Ok(_) => !loads(),
+                Err(error) => error.kind() == io::ErrorKind::NotFound,
+            };
+        is_damaged.then(|| format!("{file} is damaged or gone"))
     }
 }
 
