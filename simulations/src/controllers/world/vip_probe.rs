@@ -205,6 +205,7 @@ fn a_fault_on_every_node_tries_each_once_and_is_reported_without_a_break() {
             site.run(1, &blocked);
         }
         let mut owners = site.owners.clone();
+        assert_eq!(owners.pop(), Some(owners[0]), "seed {seed}: no return");
         owners.sort_unstable();
         assert_eq!(owners, Vec::from_iter(0..usize::from(nodes)), "seed {seed}");
         site.run(2, &|_, _, _| false);
@@ -218,10 +219,10 @@ fn each_node_gets_one_more_try_only_an_hour_after_the_fault_has_ended() {
     // More than an hour on the slowest clock.
     let hour = 4100;
     site.run(hour, &|_, _, _| true);
-    assert_eq!(site.moves(), 2);
+    assert_eq!(site.moves(), 3);
     site.run(hour, &|_, _, _| false);
     site.run(60, &|_, _, _| true);
-    assert_eq!(site.moves(), 4, "{:?}", site.owners);
+    assert_eq!(site.moves(), 6, "{:?}", site.owners);
 }
 
 #[test]
