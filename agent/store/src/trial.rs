@@ -15,7 +15,10 @@ pub(super) fn is_in_use(sled_dir: &Path) -> bool {
     let file = File::open(sled_dir.join("db"));
     file.is_ok_and(|file| match file.try_lock() {
         // Windows releases the lock of a closed file only after a delay.
-        Ok(()) => file.unlock().is_err(),
+        Ok(()) => {
+            file.unlock().ok();
+            false
+        }
         Err(error) => matches!(error, TryLockError::WouldBlock),
     })
 }
