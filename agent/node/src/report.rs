@@ -143,7 +143,7 @@ impl<R: Runtime> Reporter<R> {
                     return;
                 }
                 if !std::mem::replace(&mut has_warned, true) {
-                    tracing::error!(
+                    tracing::warn!(
                         error,
                         "cannot write the Raft log; the agent keeps running for the lease, and exits once it is not needed or can restart"
                     );
