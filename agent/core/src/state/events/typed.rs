@@ -1,7 +1,7 @@
 //! The events that agents propose and that later decisions depend on.
 //!
 //! Record version 3 stores them with their fields. Before that they are stored as
-//! [notes](super::older_notes), and [`EventKind::typed`] returns both forms alike.
+//! notes, and [`EventKind::typed`] returns both forms alike.
 
 use super::condition::{ConditionKind, ConditionNote};
 use super::{EventKind, older_notes};
