@@ -3,9 +3,10 @@
 //! They stay until the condition has ended and every notification channel has passed that end, so no
 //! flood of events can leave an alert open. These rules are part of the record format.
 
-use super::rating::Rated;
-use super::typed::FIRST_VERSION;
-use super::{EVENTS_MAX, EventRecord};
+use super::condition::{ConditionKind, ConditionNote};
+use super::rating::{Rated, backend_severity, oldest_config_version};
+use super::typed::{FIRST_VERSION, TypedEvent};
+use super::{EVENTS_MAX, EventKind, EventRecord, Wording};
 use crate::state::Facts;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,6 +25,21 @@ impl Facts {
             .chain(self.events.kept())
     }
 
+    /// A backend's failure gets its severity, which depends on events that will expire too.
+    fn self_contained(&self, oldest: &EventRecord) -> EventRecord {
+        let mut event = oldest.clone();
+        if let EventKind::BackendWentDown { backend } = &oldest.what {
+            event.what = EventKind::Typed(TypedEvent::Condition(ConditionNote {
+                kind: ConditionKind::BackendDown,
+                subject: backend.clone(),
+                severity: backend_severity(self, oldest_config_version(self), backend),
+                has_ended: false,
+                text: oldest.what.text(Wording::Audit),
+            }));
+        }
+        event
+    }
+
     /// Call before an event is added.
     pub(in crate::state) fn keep_expiring_change(&mut self) {
         let expires = self.active_version >= FIRST_VERSION && self.events.len() >= EVENTS_MAX;
@@ -31,7 +47,8 @@ impl Facts {
             return;
         };
         if Rated::alone(oldest).change.is_some() {
-            Arc::make_mut(&mut self.expired_changes).push(Arc::new(oldest.clone()));
+            let kept = Arc::new(self.self_contained(oldest));
+            Arc::make_mut(&mut self.expired_changes).push(kept);
         }
         if oldest.seq.is_multiple_of(PRUNE_EVERY) {
             let passed = self.told.values().map(|cursor| cursor.up_to).min();

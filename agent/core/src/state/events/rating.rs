@@ -223,16 +223,7 @@ impl<'a> Earlier<'a> {
             }
             EventKind::ConfigApplied { version } => self.config_version = *version,
             EventKind::BackendWentDown { backend } => {
-                // The end must go to the same channels, whatever is configured by then.
-                let then = facts
-                    .history
-                    .iter()
-                    .find(|h| h.version >= self.config_version);
-                let config = then.map_or(&facts.config, |then| &then.config);
-                if config.frontends.iter().all(|f| f.backend != *backend) {
-                    // If its whole group fails, a critical note follows.
-                    rated.downgrade(Severity::Warning);
-                }
+                rated.downgrade(backend_severity(facts, self.config_version, backend));
             }
             _ => {}
         }
@@ -248,14 +239,30 @@ pub fn has_frontend(facts: &Facts, backend: &str) -> bool {
     facts.config.frontends.iter().any(|f| f.backend == backend)
 }
 
-/// Rates [`Facts::known_events`].
-pub fn rated(facts: &Facts) -> impl Iterator<Item = Rated<'_>> {
+/// The severity of a backend's failure under a configuration version. Its end must go to the same
+/// channels, whatever is configured by then. If its whole group fails, a critical note follows.
+pub(super) fn backend_severity(facts: &Facts, version: u64, backend: &str) -> Severity {
+    let then = facts.history.iter().find(|h| h.version >= version);
+    let config = then.map_or(&facts.config, |then| &then.config);
+    match config.frontends.iter().any(|f| f.backend == backend) {
+        true => Severity::Critical,
+        false => Severity::Warning,
+    }
+}
+
+/// The configuration version that was active at the oldest event in the log.
+pub(super) fn oldest_config_version(facts: &Facts) -> u64 {
     let replaced = facts.events.kept().find_map(|event| match event.what {
         EventKind::ConfigApplied { version } => Some(version.saturating_sub(1)),
         _ => None,
     });
+    replaced.unwrap_or(facts.config_version)
+}
+
+/// Rates [`Facts::known_events`].
+pub fn rated(facts: &Facts) -> impl Iterator<Item = Rated<'_>> {
     let mut earlier = Earlier {
-        config_version: replaced.unwrap_or(facts.config_version),
+        config_version: oldest_config_version(facts),
         ..Earlier::default()
     };
     facts.known_events().map(move |e| earlier.rate(facts, e))

@@ -288,13 +288,21 @@ fn an_alert_ends_although_its_events_have_expired() {
 
 #[test]
 fn a_critical_alert_ends_when_its_backend_loses_its_frontend() {
-    let mut paged = Paged::new(Critical, 1);
-    paged.reconfigure(|c| c.frontends[0].backend = "b".into());
-    paged.health("b", 1..=3, false);
-    paged.run(10);
-    paged.reconfigure(|c| c.frontends[0].backend = "spare".into());
-    paged.run(30);
-    assert_eq!(paged.received, [["+backend-down/b"], ["-backend-down/b"]]);
+    for is_flooded in [false, true] {
+        let mut paged = Paged::new(Critical, 1);
+        paged.reconfigure(|c| c.frontends[0].backend = "b".into());
+        paged.health("b", 1..=3, false);
+        paged.run(10);
+        paged.reconfigure(|c| c.frontends[0].backend = "spare".into());
+        if is_flooded {
+            paged.flood();
+        }
+        paged.run(30);
+        assert_eq!(
+            paged.received.concat(),
+            ["+backend-down/b", "-backend-down/b"]
+        );
+    }
 }
 
 #[test]
