@@ -23,7 +23,7 @@ const BATCH_QUIET: Duration = Duration::from_secs(2);
 const BATCH_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Urgent events overtake a message that has been under way for this long.
 const OVERTAKE_AFTER: Duration = Duration::from_secs(2);
-/// An urgent event waits this long for a former leader's message about the same condition.
+/// An urgent change of a condition waits this long for a former leader's message.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(30);
 /// No further events overtake while this many are under way.
 const AHEAD_MAX: usize = 16;
@@ -248,7 +248,13 @@ impl LaneState {
         };
         self.ahead.retain(|seq, _| *seq > cursor.up_to);
         self.done = self.done.filter(|(up_to, _)| cursor.up_to < *up_to);
+        // The claim lasts while an event overtakes it, so that the next leader waits for that too.
+        let keeps_claim = lane.tracks_alerts() && self.is_overtaking();
         if let Some((up_to, trail)) = self.done {
+            if keeps_claim {
+                return (m.leads && hold != Hold::Everything)
+                    .then(|| self.overtake(lane, up_to, Instant::ZERO))?;
+            }
             return Some(match trail {
                 _ if !m.leads => report(up_to, Some(trail.unwrap_or(cursor.trail))),
                 Some(trail) => lane.write(cursor.with(lane.rate(), up_to, trail, m.wall)),
@@ -259,7 +265,7 @@ impl LaneState {
             (self.backoff, self.waits, self.nothing) = (None, None, None);
             let abandoned = cursor
                 .taken
-                .filter(|t| t.node == m.me && self.attempt.is_none());
+                .filter(|t| t.node == m.me && self.attempt.is_none() && !keeps_claim);
             return abandoned.map(|taken| report(taken.up_to, None));
         }
         let is_untried = |r: &Rated<'_>| {
@@ -418,11 +424,16 @@ impl LaneState {
         {
             return None;
         }
+        // Only the node with the claim sends conditions, because no other knows what is under way.
+        let holds_changes = lane.tracks_alerts()
+            && lane.m.now < since + IN_FLIGHT_MAX
+            && lane.cursor.taken.is_some_and(|t| t.node != lane.m.me);
         let (mut new, mut behind) = (self.pending(lane), BTreeSet::new());
         new.retain(|r| {
             let key = r.change.map(|c| c.key());
             let overtakes = r.is_urgent
                 && r.event.seq > claimed
+                && !(holds_changes && r.change.is_some())
                 && !self.ahead.contains_key(&r.event.seq)
                 && key.is_none_or(|key| !behind.contains(&key));
             behind.extend(key.filter(|_| !overtakes));
@@ -480,9 +491,11 @@ impl LaneState {
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        self.attempt.is_some()
-            || self.done.is_some()
-            || self.ahead.values().any(|a| *a == Ahead::Sending)
+        self.attempt.is_some() || self.done.is_some() || self.is_overtaking()
+    }
+
+    fn is_overtaking(&self) -> bool {
+        self.ahead.values().any(|a| *a == Ahead::Sending)
     }
 
     /// The number of events that wait and the reason, if any wait.

@@ -217,7 +217,8 @@ fn after_random_faults_the_open_alerts_are_the_conditions() {
     } else {
         100
     };
-    for seed in 0..seeds {
+    // In the last two, the leader changes while an urgent event overtakes a slow message.
+    for seed in (0..seeds).chain([758, 1763]) {
         let mut draws = seed << 32;
         let mut below = |limit| {
             draws += 1;
