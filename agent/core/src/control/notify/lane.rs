@@ -268,6 +268,11 @@ impl LaneState {
                 .filter(|t| t.node == m.me && self.attempt.is_none() && !keeps_claim);
             return abandoned.map(|taken| report(taken.up_to, None));
         }
+        // The urgent lane's wait counts from here, also while this lane is held.
+        if let Some(taken) = cursor.taken.filter(|taken| taken.node != m.me) {
+            let known = self.waits.filter(|(known, ..)| *known == taken);
+            self.waits = known.or(Some((taken, m.now, m.now + CLAIM_TIMEOUT)));
+        }
         let is_untried = |r: &Rated<'_>| {
             r.is_urgent && r.event.seq > self.hurried && !self.ahead.contains_key(&r.event.seq)
         };
@@ -283,9 +288,7 @@ impl LaneState {
             (Some((up_to, since)), _) => self.overtake(lane, up_to, since),
             (None, Some(taken)) if taken.node == m.me => self.send(lane, taken.up_to),
             (None, Some(taken)) => {
-                let known = self.waits.filter(|(known, ..)| *known == taken);
-                let waits = known.unwrap_or((taken, m.now, m.now + CLAIM_TIMEOUT));
-                let (_, since, until) = *self.waits.insert(waits);
+                let (_, since, until) = self.waits?;
                 let is_gone =
                     m.lost.contains(&taken.node) || !m.facts.members.contains_key(&taken.node);
                 match is_gone || until <= m.now {

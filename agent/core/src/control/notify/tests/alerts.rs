@@ -509,3 +509,23 @@ fn a_failed_channel_stays_a_condition_under_the_next_leader_until_it_delivers() 
     world.sent_within(10);
     assert_eq!(world.nodes[1].conditions(), []);
 }
+
+#[test]
+fn a_paused_channel_waits_only_briefly_for_a_former_leaders_message() {
+    let to = Destination::Webhook {
+        url: "https://chat.example.org/".into(),
+    };
+    let mut world = World::new(vec![NotifyChannel { to, ..mail("a") }]);
+    world.leader = 1;
+    world.event(condition(ConditionKind::VipDown, Severity::Warning, false));
+    world.now += 5;
+    assert_eq!(world.turn(1).len(), 1);
+    let alert = condition(ConditionKind::QuorumLost, Severity::Critical, false);
+    world.with(0, |t, m| t.send_directly(alert, m));
+    let refused = world.turn(0).remove(0);
+    world.fail(&refused, FailureKind::LoginRefused);
+    world.leader = 0;
+    world.event(condition(ConditionKind::VipDown, Severity::Critical, false));
+    assert_eq!(world.counts(20), []);
+    assert_ne!(world.counts(20), []);
+}
