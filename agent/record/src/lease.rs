@@ -84,7 +84,7 @@ structs! {
     BrokenPath { to: NodeId, port: u16, why: String }
     DigestReport { digest: Digest, trouble: String }
     HookReport { turn: u64, failed: String, differs: String, trouble: String }
-    VipObservation { epoch: Epoch, watched: BTreeSet<IpAddr>, failures: Vec<ProbeFailure>, clients: Vec<ClientPath>, gave_up: bool, overloaded: bool, [3] is_proxy_only: bool = false, [3] reaches_nothing: bool = false, [3] wants_vip_back: bool = false, [3] served: Vec<SocketAddr> = Vec::new() }
+    VipObservation { epoch: Epoch, watched: BTreeSet<IpAddr>, failures: Vec<ProbeFailure>, clients: Vec<ClientPath>, gave_up: bool, overloaded: bool, [3] is_proxy_only: bool = false, [3] reaches_nothing: bool = false, [3] wants_vip_back: bool = false, [3] served: Vec<SocketAddr> = Vec::new(), [3] may_have_routes: bool = false }
     ClientPath { vip: IpAddr, client: IpAddr }
     ProbeFailure { at: SocketAddr, fault: ProbeFault, epoch: Epoch }
     Stalls { count: u32, last_at: Timestamp, last_for: Duration }

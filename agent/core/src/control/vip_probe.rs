@@ -199,8 +199,11 @@ pub struct VipObservation {
     pub is_proxy_only: bool,
     /// No probe of this node has passed since its failures began, as if its own firewall stopped them.
     pub reaches_nothing: bool,
-    /// The node was the first to give up, and did so only on the standbys' word.
+    /// The node was the first to give up and did so only on the standbys' word, or it handed over to
+    /// a node that had failed before.
     pub wants_vip_back: bool,
+    /// The node gave up only because the standbys could not connect.
+    pub may_have_routes: bool,
     /// The proxied ports on which a client other than a member has connected within [`SERVED_FOR`].
     pub served: Vec<SocketAddr>,
 }

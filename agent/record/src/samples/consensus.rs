@@ -237,6 +237,7 @@ fn vip_observation(at: RecordVersion) -> VipObservation {
         is_proxy_only: at >= RecordVersion(3),
         reaches_nothing: false,
         wants_vip_back: at >= RecordVersion(3),
+        may_have_routes: at >= RecordVersion(3),
         served: Vec::from_iter((at >= RecordVersion(3)).then(|| ([10, 0, 0, 100], 515).into())),
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! A node that hands over for this reason reports it until it has seen no failure for
 //! [`HOLD_DOWN`], and is not chosen again meanwhile. If every node has the fault, each therefore
-//! owns the VIP once.
+//! owns the VIP once. A closed port says nothing about a node's routes, so an owner without routes
+//! tries such a node again, and gets the VIP back if the port is still closed.
 //!
 //! The standbys may be the ones at fault. Three rules limit the harm:
 //! - a client that connects to the owner outweighs their failures on that port, and all their failures
@@ -54,7 +55,7 @@ pub(super) struct VipWatch {
     /// The ports that no node reaches, or reached when this node last owned the VIP.
     unreached: Vec<ProbeFailure>,
     /// The nodes to which this node handed over, with the start of the hold-down.
-    tried: BTreeMap<NodeId, Instant>,
+    tried: BTreeMap<(NodeId, Attempt), Instant>,
     /// The epoch in which this node last owned the VIP.
     owned: Option<Epoch>,
     /// A client has connected to some port since the standbys began to reach none.
@@ -65,6 +66,14 @@ pub(super) struct VipWatch {
     /// failed for all standbys.
     overridden: BTreeMap<SocketAddr, Instant>,
     wants_vip_back: bool,
+}
+
+/// Why a node is chosen. Each reason applies to a node once in a hold-down, which bounds the moves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Attempt {
+    First,
+    ForRoutes,
+    Return,
 }
 
 type Observer<'a> = (NodeId, &'a VipObservation);
@@ -125,10 +134,19 @@ impl Controller {
         let (watch, mut failures) = (&self.vip_watch, fault.failures.iter());
         let is_hearsay = failures.all(|f| f.fault.prevents_handshake());
         let may_return = is_hearsay && watch.disproved.is_empty();
-        let to = self.untried_successor(holding.epoch, |seen| !seen.gave_up);
-        let first =
-            || self.untried_successor(holding.epoch, |seen| may_return && seen.wants_vip_back);
-        let Some(to) = to.or_else(first) else {
+        let mut attempts = [Attempt::First, Attempt::ForRoutes, Attempt::Return].into_iter();
+        let chosen = attempts.find_map(|attempt| {
+            let accepts = |seen: &VipObservation| match attempt {
+                Attempt::First => !seen.gave_up,
+                Attempt::ForRoutes => fault.is_about_routes() && seen.may_have_routes,
+                Attempt::Return => may_return && seen.wants_vip_back,
+            };
+            Some((
+                self.untried_successor(holding.epoch, attempt, accepts)?,
+                attempt,
+            ))
+        });
+        let Some((to, attempt)) = chosen else {
             return;
         };
         let is_first =
@@ -136,8 +154,9 @@ impl Controller {
         let reason = HandoverReason::Unreachable(fault.to_string());
         self.start_handover(now, Some(to), reason, actions);
         if self.handover.is_some() {
-            self.vip_watch.tried.insert(to, now);
-            self.vip_watch.wants_vip_back = is_first && is_hearsay;
+            self.vip_watch.tried.insert((to, attempt), now);
+            self.vip_watch.wants_vip_back =
+                (is_first && is_hearsay) || attempt == Attempt::ForRoutes;
         }
     }
 
@@ -376,12 +395,13 @@ impl Controller {
     fn untried_successor(
         &self,
         epoch: Epoch,
+        attempt: Attempt,
         accepts: impl Fn(&VipObservation) -> bool,
     ) -> Option<NodeId> {
         let is_untried = |node: &NodeId| {
             let seen = self.reports.get(node).map(|r| &r.vip_probe);
             seen.is_some_and(|seen| seen.epoch == epoch && accepts(seen))
-                && !self.vip_watch.tried.contains_key(node)
+                && !self.vip_watch.tried.contains_key(&(*node, attempt))
                 && self.facts.admin_of(*node) < AdminState::Maintenance
         };
         let untried = self.successors().filter(is_untried);

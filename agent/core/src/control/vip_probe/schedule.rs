@@ -81,6 +81,7 @@ pub struct Schedule {
     round: usize,
     gave_up: bool,
     wants_vip_back: bool,
+    may_have_routes: bool,
     addresses: BTreeMap<IpAddr, Access>,
     failing: BTreeMap<SocketAddr, Failing>,
     /// No probe has passed since the round in which the first port failed.
@@ -133,6 +134,7 @@ impl Schedule {
             round: 0,
             gave_up: false,
             wants_vip_back: false,
+            may_have_routes: false,
             addresses: BTreeMap::new(),
             failing: BTreeMap::new(),
             reaches_nothing: false,
@@ -153,6 +155,8 @@ impl Schedule {
     /// Begins a round and returns its probes.
     pub fn begin(&mut self, now: Instant, facts: &Facts, cx: &ProbeContext) -> Vec<ProbeTarget> {
         (self.began, self.gave_up, self.wants_vip_back) = (now, cx.gave_up, cx.wants_vip_back);
+        let mut faults = cx.left_failing.iter().map(|failure| failure.fault);
+        self.may_have_routes = cx.gave_up && faults.all(ProbeFault::prevents_handshake);
         self.follow_owner(owner(facts), cx);
         let is_standby = self.owner.is_some_and(|(node, _)| node != self.me);
         let member = facts.members.get(&self.me);
@@ -263,6 +267,7 @@ impl Schedule {
             gave_up: self.gave_up,
             reaches_nothing: self.reaches_nothing && !self.failing.is_empty(),
             wants_vip_back: self.wants_vip_back,
+            may_have_routes: self.may_have_routes,
             ..VipObservation::default()
         }
     }

@@ -46,7 +46,7 @@ pub(super) struct Fault {
     pub(super) recovery: Option<&'static str>,
 }
 
-/// A node that clients could not reach is not tried again until its agent restarts, so the faults
+/// A node that clients could not reach is rarely tried again before its agent restarts, so the faults
 /// of one VIP owner come before those that restart agents, and the faults of all nodes come last.
 pub(super) const FAULTS: [Fault; 16] = [
     Fault {

@@ -236,3 +236,46 @@ fn a_client_disproves_no_failure_that_begins_later() {
     assert_eq!(successor(&mut node, 60, seen), None);
     assert!(hands_over(&mut node, 10, &[LPD]));
 }
+
+#[test]
+fn an_owner_without_routes_tries_a_node_that_gave_up_for_another_fault() {
+    for may_have_routes in [false, true] {
+        let mut node = owner(0);
+        let unrouted = standby(&node, &[(0, ProbeFault::NoReturnRoute)]);
+        node.tell(Event::Own(report(unrouted)));
+        let seen = VipObservation {
+            gave_up: true,
+            may_have_routes,
+            ..standby(&node, &[])
+        };
+        assert_eq!(
+            successor(&mut node, 10, [&seen; 2]).is_some(),
+            may_have_routes
+        );
+        assert_eq!(
+            node.c.probe_context(at(node.now)).wants_vip_back,
+            may_have_routes
+        );
+    }
+}
+
+#[test]
+fn a_node_that_is_still_unreachable_returns_the_vip() {
+    let mut node = owner(0);
+    assert!(hands_over(&mut node, 10, &[LPD]));
+    get_vip_back(&mut node, HandoverCause::Fault);
+    let seen = [true, false].map(|wants_vip_back| VipObservation {
+        gave_up: true,
+        wants_vip_back,
+        ..standby(&node, &[LPD])
+    });
+    assert_eq!(successor(&mut node, 10, seen.each_ref()), Some(n(2)));
+    get_vip_back(&mut node, HandoverCause::Fault);
+    let epoch = Epoch(node.c.raft().term);
+    let seen = seen.map(|seen| VipObservation {
+        epoch,
+        failures: standby(&node, &[LPD]).failures,
+        ..seen
+    });
+    assert_eq!(successor(&mut node, 60, seen.each_ref()), None, "only once");
+}
