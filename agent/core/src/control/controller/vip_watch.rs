@@ -3,7 +3,7 @@
 //! A node that hands over for this reason reports it until it has seen no failure for
 //! [`HOLD_DOWN`], and is not chosen again meanwhile. If every node has the fault, each therefore
 //! owns the VIP once. A closed port says nothing about a node's routes, so an owner without routes
-//! tries such a node again, and gets the VIP back if the port is still closed.
+//! tries such a node again, and gets the VIP back once if nobody can connect to it.
 //!
 //! The standbys may be the ones at fault. Three rules limit the harm:
 //! - a client that connects to the owner outweighs their failures on that port, and all their failures
@@ -72,8 +72,10 @@ pub(super) struct VipWatch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Attempt {
     First,
+    /// Undoes [`Attempt::ForRoutes`], because a node without routes still serves its own subnet.
+    ReturnToUnrouted,
     ForRoutes,
-    Return,
+    ReturnToFirst,
 }
 
 type Observer<'a> = (NodeId, &'a VipObservation);
@@ -133,13 +135,25 @@ impl Controller {
         };
         let (watch, mut failures) = (&self.vip_watch, fault.failures.iter());
         let is_hearsay = failures.all(|f| f.fault.prevents_handshake());
-        let may_return = is_hearsay && watch.disproved.is_empty();
-        let mut attempts = [Attempt::First, Attempt::ForRoutes, Attempt::Return].into_iter();
+        let may_return = watch.disproved.is_empty()
+            && fault.failures.iter().any(|f| f.fault.prevents_handshake());
+        let mut attempts = [
+            Attempt::First,
+            Attempt::ReturnToUnrouted,
+            Attempt::ForRoutes,
+            Attempt::ReturnToFirst,
+        ]
+        .into_iter();
         let chosen = attempts.find_map(|attempt| {
             let accepts = |seen: &VipObservation| match attempt {
                 Attempt::First => !seen.gave_up,
                 Attempt::ForRoutes => fault.is_about_routes() && seen.may_have_routes,
-                Attempt::Return => may_return && seen.wants_vip_back,
+                Attempt::ReturnToUnrouted => {
+                    may_return && seen.wants_vip_back && !seen.may_have_routes
+                }
+                Attempt::ReturnToFirst => {
+                    may_return && is_hearsay && seen.wants_vip_back && seen.may_have_routes
+                }
             };
             Some((
                 self.untried_successor(holding.epoch, attempt, accepts)?,

@@ -135,6 +135,7 @@ fn the_vip_returns_to_the_first_owner_once() {
     let tried = |node: &Node, wants_vip_back| VipObservation {
         gave_up: true,
         wants_vip_back,
+        may_have_routes: true,
         ..standby(node, &[LPD, RAW])
     };
     let wants_vip_back = |node: &Node| node.c.probe_context(at(node.now)).wants_vip_back;
@@ -278,4 +279,23 @@ fn a_node_that_is_still_unreachable_returns_the_vip() {
         ..seen
     });
     assert_eq!(successor(&mut node, 60, seen.each_ref()), None, "only once");
+}
+
+#[test]
+fn a_closed_node_prefers_the_unrouted_owner_to_the_first_even_without_routes() {
+    for own in [&[][..], &[(0, ProbeFault::NoReturnRoute)]] {
+        let mut node = owner(0);
+        node.tell(Event::Own(report(standby(&node, own))));
+        let seen = [true, false].map(|may_have_routes| VipObservation {
+            gave_up: true,
+            wants_vip_back: true,
+            may_have_routes,
+            ..standby(&node, &[LPD])
+        });
+        assert_eq!(
+            successor(&mut node, 10, seen.each_ref()),
+            Some(n(3)),
+            "{own:?}"
+        );
+    }
 }
