@@ -251,6 +251,9 @@ async fn run_node(
         "connectivity",
         Box::pin(cross_checks::check_connectivity(cx(), details.clone())),
     );
+    data_plane::ask_agents(&proxy, &api.closed_ports);
+    let closed_ports = api.closed_ports.clone();
+    spawn("listeners", Box::pin(closed_ports.watch_listeners()));
     let checks = api.cross_checks.clone();
     spawn(
         "consistency",

@@ -5,6 +5,7 @@ use crate::admin::sessions::SessionService;
 use crate::audit::log::AuditLog;
 use crate::audit::{self, AuditService};
 use crate::backup::{self, BackupStatus};
+use crate::closed_ports::ClosedPorts;
 use crate::config::ConfigService;
 use crate::context::Context;
 use crate::counters::CounterService;
@@ -32,6 +33,7 @@ use std::sync::Arc;
 /// The shared context, and the topics that have state of their own.
 pub struct Api {
     pub cx: Arc<Context>,
+    pub closed_ports: Arc<ClosedPorts>,
     pub cross_checks: Arc<CrossChecks>,
     pub drills: Drills,
     pub node_checks: Arc<NodeChecks>,
@@ -65,6 +67,7 @@ impl Api {
         let node_checks = Arc::new(NodeChecks::new(cx.clone()));
         Arc::new(Api {
             audit: AuditService::new(cx.clone(), Arc::new(AuditLog::of(data_dir))),
+            closed_ports: Arc::new(ClosedPorts::new(cx.clone())),
             drills: Drills::new(cx.clone()),
             config: ConfigService::new(cx.clone(), node_checks.clone()),
             node_checks,

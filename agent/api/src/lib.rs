@@ -9,6 +9,7 @@ mod admin;
 mod api;
 mod audit;
 pub mod backup;
+pub mod closed_ports;
 mod config;
 pub mod context;
 mod counters;

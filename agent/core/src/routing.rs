@@ -9,6 +9,7 @@ pub mod dispatch;
 pub mod endpoints;
 pub mod gate;
 pub mod journal;
+pub mod listeners;
 pub mod proxy_stats;
 pub mod session_log;
 pub mod view;

@@ -10,6 +10,6 @@ use linux as platform;
 #[cfg(windows)]
 use windows as platform;
 
-pub use platform::{boot_id, ephemeral_ports, hostname, kernel_release, port_owner};
+pub use platform::{boot_id, ephemeral_ports, hostname, kernel_release, port_owner, tcp_listeners};
 #[cfg(windows)]
 pub use windows::is_server;

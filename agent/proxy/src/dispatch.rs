@@ -6,6 +6,7 @@
 use crate::binder;
 use crate::entry::SessionEntry;
 use crate::events::ProxyEvent;
+use crate::listener_query::Attempt;
 use crate::pool::{Acquired, QueueTicket, Slot};
 use crate::stats::{RouteStats, ServerStats};
 use crate::trace::SessionTrace;
@@ -14,7 +15,7 @@ use ha_core::base::id::ServerId;
 use ha_core::routing::balance::Loads;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::dispatch::{
-    COMMIT_WAIT, Dispatch, DispatchContext, Forward, QueueRequest, Step, StepResult,
+    AskAgent, COMMIT_WAIT, Dispatch, DispatchContext, Forward, QueueRequest, Step, StepResult,
 };
 use ha_core::routing::view::ServerView;
 use ha_core::routing::waiters::Queue;
@@ -136,6 +137,8 @@ async fn run_steps<C: Connector>(
     mut happened: StepResult,
 ) -> Result<Forward, CloseReason> {
     let mut pending: Option<AwaitedBinding> = None;
+    // How long the last refusal waited for the server's agent.
+    let mut waited = Duration::ZERO;
     loop {
         happened = match next(worker, dispatch, happened) {
             Step::Settle => {
@@ -168,52 +171,47 @@ async fn run_steps<C: Connector>(
                 address,
                 source,
                 within,
-            } => match connect(
-                worker,
-                entry,
-                client,
-                dispatch,
-                held,
-                (address, source, within),
-            )
-            .await
-            {
-                Ok(connected) => {
-                    held.server = Some(connected);
-                    note_reached(worker, held);
-                    if C::PROVES_LIVENESS {
-                        note_working(worker, held, server);
+                ask_agent,
+            } => {
+                let attempt = Attempt {
+                    server,
+                    address,
+                    within,
+                };
+                if let Some(stats) = &held.stats {
+                    held.trace
+                        .connects(worker, entry, stats, dispatch.is_balanced());
+                }
+                let mut result = tokio::select! {
+                    biased;
+                    // This comes first, because a purge does not see a session that is connecting.
+                    () = server_changed(worker, dispatch) => StepResult::ServerChanged,
+                    outcome = client.connect(address, source, within) => {
+                        note_outcome::<C>(worker, entry, held, &attempt, outcome)?
                     }
-                    StepResult::Connected
-                }
-                Err(ConnectError::ClientGone) => return Err(CloseReason::ClientGone),
-                Err(ConnectError::Resources(error)) => {
-                    tracing::warn!(%address, %error, "failed to connect to server: this machine is out of resources");
-                    let shared = &worker.shared;
-                    shared.report.note_shed(shared.stats.sessions.load(Relaxed));
-                    return Err(CloseReason::Resources);
-                }
-                Err(ConnectError::NoPort(error)) => {
+                    () = attempt.found_closed(worker), if ask_agent != AskAgent::Never => {
+                        note_failed(worker, held, server);
+                        StepResult::NotListening
+                    }
+                };
+                if result != StepResult::Connected {
                     release_slot(entry, held, server);
-                    tracing::warn!(%address, %error, "no source port left towards this server; trying another server");
-                    StepResult::NoPortLeft
                 }
-                Err(ConnectError::Server(error)) => {
-                    release_slot(entry, held, server);
-                    note_failed(worker, held, server);
-                    tracing::debug!(client = %entry.client(), %address, %error, "connect failed");
-                    StepResult::ConnectFailed
+                if result == StepResult::ConnectFailed && ask_agent == AskAgent::IfSlowOrRefused {
+                    let refused = Instant::now();
+                    if attempt.is_closed(worker).await {
+                        result = StepResult::NotListening;
+                    }
+                    waited = refused.elapsed();
                 }
-                Err(ConnectError::TimedOut) => {
-                    release_slot(entry, held, server);
-                    note_failed(worker, held, server);
-                    held.trace.timed_out = true;
-                    tracing::debug!(client = %entry.client(), %address, "connect timed out");
-                    StepResult::ConnectTimedOut
+                if result == StepResult::NotListening {
+                    tracing::debug!(client = %entry.client(), %address, "the server's agent reports that the application is not listening");
                 }
-            },
+                result
+            }
             Step::Pause(pause) => {
-                sleep(pause).await;
+                release_server(entry, held);
+                sleep(pause.saturating_sub(std::mem::take(&mut waited))).await;
                 StepResult::Paused
             }
             Step::Commit => {
@@ -233,19 +231,69 @@ async fn run_steps<C: Connector>(
     }
 }
 
-async fn connect<C: Connector>(
+/// Completes when the server that the session is connecting to may no longer get it.
+async fn server_changed(worker: &Worker, dispatch: &Dispatch) {
+    loop {
+        let changed = worker.routes_changed.notified();
+        if !dispatch.still_connects(&worker.counted_view().view) {
+            return;
+        }
+        changed.await;
+    }
+}
+
+/// Counts a finished connect, and keeps its connection.
+fn note_outcome<C: Connector>(
     worker: &Worker,
     entry: &SessionEntry,
-    client: &C,
-    dispatch: &Dispatch,
     held: &mut ServerHold<C::Server>,
-    (address, source, within): (SocketAddr, Option<IpAddr>, Duration),
-) -> Result<C::Server, ConnectError> {
-    if let Some(stats) = &held.stats {
-        let balanced = dispatch.is_balanced();
-        held.trace.connects(worker, entry, stats, balanced);
+    &Attempt {
+        server, address, ..
+    }: &Attempt,
+    outcome: Result<C::Server, ConnectError>,
+) -> Result<StepResult, CloseReason> {
+    match outcome {
+        Ok(connected) => {
+            held.server = Some(connected);
+            entry.set_server(server);
+            note_reached(worker, held);
+            if C::PROVES_LIVENESS {
+                note_working(worker, held, server);
+            }
+            Ok(StepResult::Connected)
+        }
+        Err(ConnectError::ClientGone) => Err(CloseReason::ClientGone),
+        Err(ConnectError::Resources(error)) => {
+            tracing::warn!(%address, %error, "failed to connect to server: this machine is out of resources");
+            let shared = &worker.shared;
+            shared.report.note_shed(shared.stats.sessions.load(Relaxed));
+            Err(CloseReason::Resources)
+        }
+        Err(ConnectError::NoPort(error)) => {
+            tracing::warn!(%address, %error, "no source port left towards this server; trying another server");
+            Ok(StepResult::NoPortLeft)
+        }
+        Err(ConnectError::Server(error)) => {
+            note_failed(worker, held, server);
+            tracing::debug!(client = %entry.client(), %address, %error, "connect failed");
+            Ok(StepResult::ConnectFailed)
+        }
+        Err(ConnectError::TimedOut) => {
+            note_failed(worker, held, server);
+            held.trace.timed_out = true;
+            tracing::debug!(client = %entry.client(), %address, "connect timed out");
+            Ok(StepResult::ConnectTimedOut)
+        }
     }
-    client.connect(address, source, within).await
+}
+
+/// Frees the slot, and resets a connection that is unused because the client was bound elsewhere.
+fn release_server<S>(entry: &SessionEntry, held: &mut ServerHold<S>) {
+    if held.server.take().is_some() {
+        held.trace.disconnected();
+        entry.wait_for(entry.server());
+    }
+    held.slot = None;
 }
 
 /// Frees the slot. Ending the server's sessions then no longer affects this one.
@@ -360,7 +408,7 @@ async fn slot<C: Connector>(
     request: QueueRequest,
     held: &mut ServerHold<C::Server>,
 ) -> Result<StepResult, CloseReason> {
-    held.slot = None;
+    release_server(entry, held);
     let slot = match acquire(worker, dispatch, &request)? {
         Acquired::Now(slot) => slot,
         Acquired::Full => return Ok(StepResult::QueueFull),
@@ -381,7 +429,7 @@ async fn slot<C: Connector>(
     if held.stats.is_none() {
         return Ok(StepResult::ServerChanged);
     }
-    entry.set_server(server);
+    entry.wait_for(Some(server));
     held.slot = Some(slot);
     Ok(StepResult::GotSlot(server))
 }

@@ -32,7 +32,7 @@ pub(super) enum Side {
 /// Milliseconds between checks of a session whose timers depend on its send queues.
 const RECHECK: u32 = 1000;
 const NO_SERVER: u64 = u64::MAX;
-/// Flags a server ID as queued for, without a slot.
+/// Flags a server ID as one that the session is not using yet.
 const WAITED_FOR: u64 = 1 << 32;
 
 /// The state of one session. Only its worker writes, so plain loads and stores are enough.
@@ -148,7 +148,7 @@ impl SessionEntry {
         known.then_some(ServerId((number & u64::from(u32::MAX)) as u32))
     }
 
-    /// The server on which the session occupies a slot.
+    /// The server to which the session is connected, and on which it occupies a slot.
     pub(super) fn held_server(&self) -> Option<ServerId> {
         u32::try_from(self.server.load(Relaxed)).ok().map(ServerId)
     }
@@ -157,7 +157,7 @@ impl SessionEntry {
         self.server.store(u64::from(server.0), Relaxed);
     }
 
-    /// Marks the session as queued for `server`, or for any server.
+    /// Marks the session as queued for or connecting to `server`, or as queued for any server.
     pub(super) fn wait_for(&self, server: Option<ServerId>) {
         let number = server.map_or(NO_SERVER, |s| u64::from(s.0) | WAITED_FOR);
         self.server.store(number, Relaxed);

@@ -36,6 +36,7 @@ mod http;
 #[cfg(target_os = "linux")]
 mod linux;
 mod listen;
+mod listener_query;
 mod outbox;
 mod pool;
 mod probe_state;
@@ -70,6 +71,7 @@ pub use gate::WatchedGate;
 pub use http::HEADERS_MAX;
 #[cfg(feature = "testing")]
 pub use http::passed_on;
+pub use listener_query::ListenerQuery;
 pub use outbox::{DropCounter, OutboxReader};
 
 pub use settings::{Clock, ListenMode, ProxyError, ProxySettings};
@@ -164,6 +166,7 @@ impl Proxy {
             },
             clock,
             stats: stats::Stats::new(gate.counter()),
+            listener_query: Default::default(),
             probes: Default::default(),
             recent_clients: Default::default(),
             gate,
@@ -264,6 +267,11 @@ impl Proxy {
     /// Sets the ID with which the proxy answers a drill's probes. Only the first call counts.
     pub fn set_node(&self, node: ha_core::base::id::NodeId) {
         self.shared.probes.node.get_or_init(|| node);
+    }
+
+    /// Sets how the proxy asks a server's agent about its application. Only the first call counts.
+    pub fn set_listener_query(&self, query: ListenerQuery) {
+        self.shared.listener_query.get_or_init(|| query);
     }
 
     /// Whether connections have recently had to wait in a listener's backlog.

@@ -3,6 +3,7 @@
 use super::binder::Binder;
 use super::events::EventSender;
 use super::gate::WatchedGate;
+use super::listener_query::ListenerQuery;
 use super::probe_state::Probes;
 use super::recent_clients::RecentClients;
 use super::reserves::Reserves;
@@ -10,8 +11,8 @@ use super::settings::Clock;
 use super::stats::Stats;
 use super::table::Table;
 use ha_packet::Clients;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 use tokio_util::sync::CancellationToken;
 
 pub(super) struct Shared {
@@ -22,6 +23,7 @@ pub(super) struct Shared {
     pub(super) clock: Clock,
     pub(super) gate: Arc<WatchedGate>,
     pub(super) binder: Arc<dyn Binder>,
+    pub(super) listener_query: OnceLock<ListenerQuery>,
     pub(super) stats: Stats,
     pub(super) probes: Probes,
     pub(super) recent_clients: RecentClients,

@@ -129,6 +129,11 @@ impl SessionTrace {
         self.connected = Some(now);
     }
 
+    /// Forgets a connection that the session did not use.
+    pub(super) fn disconnected(&mut self) {
+        self.connected = None;
+    }
+
     /// Counts a session that got no server.
     pub(super) fn gave_up(&self, reason: CloseReason) {
         let what = match reason {

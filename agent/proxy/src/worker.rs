@@ -175,7 +175,7 @@ impl Worker {
             return;
         }
         self.table.cut(|entry| {
-            // A session that is only queued for the server is dispatched again instead.
+            // A session that has not connected yet is dispatched again instead.
             let (cut, all) = cut.get(&entry.held_server()?)?;
             // TCP sessions survive, but a UDP flow ends so that its next datagram gets another
             // server.

@@ -1,5 +1,6 @@
 //! Connects the proxy to the Raft log, the driver and the control API.
 
+use ha_api::closed_ports::ClosedPorts;
 use ha_api::data_plane::DataPlane;
 use ha_core::base::id::ServerId;
 use ha_core::control::controller::Event;
@@ -38,6 +39,16 @@ fn convert(binding: ha_node::binder::Binding) -> Binding {
         entry: binding.entry,
         committed: binding.committed,
     }
+}
+
+/// Lets the proxy ask a server's agent whether its application is listening.
+pub fn ask_agents(proxy: &Proxy, closed_ports: &Arc<ClosedPorts>) {
+    // The API owns the proxy, so a strong reference would form a cycle.
+    let closed_ports = Arc::downgrade(closed_ports);
+    proxy.set_listener_query(Box::new(move |server, at| match closed_ports.upgrade() {
+        Some(closed_ports) => Box::pin(closed_ports.is_closed(server, at)),
+        None => Box::pin(std::future::ready(false)),
+    }));
 }
 
 /// Passes the proxy's events to the driver or to the log.

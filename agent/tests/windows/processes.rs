@@ -141,5 +141,8 @@ fn the_owner_of_a_port_is_named() {
         assert!(owner.starts_with(&expected) || is_unknown, "{any}: {owner}");
         let elsewhere = SocketAddr::from((Ipv4Addr::new(127, 9, 9, 9), at.port()));
         assert_eq!(machine::port_owner(elsewhere), None);
+        assert!(machine::tcp_listeners().unwrap().contains(&at));
+        drop(taken);
+        assert!(!machine::tcp_listeners().unwrap().contains(&at));
     }
 }

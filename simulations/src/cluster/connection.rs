@@ -14,7 +14,7 @@ use ha_core::base::id::ServerId;
 use ha_core::base::time::Timestamp;
 use ha_core::control::controller::Event;
 use ha_core::routing::dispatch::{
-    BindingState, COMMIT_WAIT, Dispatch, Forward, QueueRequest, Step, StepResult,
+    AskAgent, BindingState, COMMIT_WAIT, Dispatch, Forward, QueueRequest, Step, StepResult,
 };
 use ha_core::routing::view::{ClientKind, ServerView, View};
 use ha_core::routing::waiters::Queue;
@@ -41,6 +41,10 @@ pub(super) struct Connection<'a> {
     /// The client's own server, with the time of the refusal, if it has only refused.
     refused: BTreeMap<ServerId, u64>,
     asked: Option<(StickKey, StickEntry, oneshot::Receiver<()>)>,
+    /// The client's own server, while the session avoids it on its agent's report.
+    stopped: Option<ServerId>,
+    /// The server that has accepted the connection.
+    reached: Option<ServerId>,
     slot: Option<Slot>,
     /// The world time at which the client gives up.
     goes_at: u64,
@@ -63,6 +67,8 @@ impl<'a> Connection<'a> {
             failed: Vec::new(),
             refused: BTreeMap::new(),
             asked: None,
+            stopped: None,
+            reached: None,
             slot: None,
             goes_at: world_now() + PATIENCE.as_nanos() as u64,
         }
@@ -103,10 +109,21 @@ impl<'a> Connection<'a> {
             return;
         };
         let node = own.address.and_then(|a| self.universe.node_with(a));
+        // Otherwise the session is replacing the unusable binding of a concurrent one.
+        let is_move = self.failed.contains(&own.id);
         let refused = node.zip(self.refused.get(&own.id));
         self.universe.with(|s| {
             let outcome = affinity::on_bind(self.client, own, proposed, &self.failed);
             s.check(outcome);
+            if is_move {
+                s.check(affinity::on_move(
+                    self.client,
+                    own,
+                    proposed,
+                    self.reached,
+                    self.stopped,
+                ));
+            }
             if let Some((node, at)) = refused
                 && own.accepts(ClientKind::Bound)
             {
@@ -133,7 +150,9 @@ impl<'a> Connection<'a> {
                 self.expect(proposal.server, Assignment::Proposed);
                 self.chosen(
                     proposal.server,
-                    self.own(&self.decided).is_none() && self.failed.is_empty(),
+                    self.own(&self.decided).is_none()
+                        && self.failed.is_empty()
+                        && self.reached.is_none(),
                 );
                 // A client that is already bound there also binds while another change is pending.
                 if self.own(&self.decided).map(|own| own.id) != Some(proposal.server) {
@@ -161,8 +180,11 @@ impl<'a> Connection<'a> {
                 self.asked = Some((key, binding.entry, binding.committed));
                 StepResult::Refreshed
             }
-            Step::Connect { server, .. } => self.connect(server).await,
+            Step::Connect {
+                server, ask_agent, ..
+            } => self.connect(server, ask_agent).await,
             Step::Pause(pause) => {
+                (self.stopped, self.slot) = (None, None);
                 scheduler::sleep(pause).await;
                 StepResult::Paused
             }
@@ -202,7 +224,7 @@ impl<'a> Connection<'a> {
         matches!(tokio::time::timeout(within, committed).await, Ok(Ok(())))
     }
 
-    async fn connect(&mut self, id: ServerId) -> StepResult {
+    async fn connect(&mut self, id: ServerId, ask_agent: AskAgent) -> StepResult {
         let Some(server) = server_of(&self.decided, id) else {
             return StepResult::ConnectFailed;
         };
@@ -218,7 +240,10 @@ impl<'a> Connection<'a> {
                 self.slot = None;
                 return StepResult::ConnectFailed;
             }
-            ConnectResult::Accepted => return StepResult::Connected,
+            ConnectResult::Accepted => {
+                self.reached = Some(id);
+                return StepResult::Connected;
+            }
             ConnectResult::Refused if belonged && !self.failed.contains(&id) => {
                 self.refused.insert(id, world_now());
             }
@@ -228,8 +253,18 @@ impl<'a> Connection<'a> {
         self.slot = None;
         self.running.driver.send(Event::ConnectFailed(id));
         self.failed.push(id);
+        // Every second client gets no answer, as from an older agent.
+        let node = server.address.and_then(|a| self.universe.node_with(a));
+        let is_answered = ask_agent == AskAgent::IfSlowOrRefused
+            && self.client.is_multiple_of(2)
+            && node.is_some_and(|node| self.universe.running(node).is_some());
         match reached {
             ConnectResult::Nothing => StepResult::ConnectTimedOut,
+            ConnectResult::Refused if is_answered => {
+                self.stopped = self.stopped.or(Some(id).filter(|_| belonged));
+                self.universe.with(|s| s.counts.add("sessions diverted"));
+                StepResult::NotListening
+            }
             _ => StepResult::ConnectFailed,
         }
     }

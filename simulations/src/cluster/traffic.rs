@@ -124,7 +124,7 @@ async fn serve(
     let (mut turns, mut happened) = (RoundRobinStates::default(), StepResult::Arrived);
     loop {
         let view = connection.seen();
-        let chooses = !matches!(happened, StepResult::Bound(_) | StepResult::Connected);
+        let chooses = !matches!(happened, StepResult::Bound(_));
         let step = dispatch.step(
             happened,
             &mut DispatchContext {

@@ -1,5 +1,6 @@
 //! Statistics and argument parsing shared by the benchmarks.
 
+pub mod application;
 pub mod crowd;
 pub mod direct_speed;
 pub mod echo;

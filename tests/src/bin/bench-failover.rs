@@ -3,21 +3,25 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
+use ha_tests::bench::application::{self, Applications, Waits};
 use ha_tests::bench::faults::{Fault, Results, Series, series};
 use ha_tests::bench::{forwards_directly, option, refuse_unknown, survival};
 use ha_tests::cluster::{Cluster, Config, Plan, Timing, agent_program};
-use ha_tests::peer::{self, Adverts, Peer};
+use ha_tests::peer::{self, Adverts, Peer, Tuning};
 use ha_tests::system::System;
 use ha_tests::{guard, sys};
 
 const USAGE: &str = "usage: bench-failover [--runs N] [--timing lan|fast] [--vip kernel|packet] [--only ours|theirs] \
-[--fault machine-lost|process-killed|process-stopped|graceful-move] [--output table|json]
+[--fault machine-lost|process-killed|process-stopped|graceful-move|application-stopped|application-stopped-port-silent] [--output table|json]
        bench-failover --forward direct [--connections N] [--peer-runs N] [other options except --vip]
 
 Needs root (network namespaces). The gap is the longest time between the starts of
 two consecutive successful connections of a client that makes one every 5 ms.
 theirs: keepalived (advert_int 1 with --timing lan, 0.1 with fast) + HAProxy.
 With --vip packet, ours is packet mode and theirs is ha-agent in kernel mode.
+
+The application faults stop a sticky device's server, and the gap is the device's wait for another.
+Both systems then have the settings of the paragon profile.
 
 With --forward direct, 1000 connections (or --connections) stay open through --runs deaths of the
 VIP owner and as many planned moves. The deaths take the three kinds in turn. Theirs gets
@@ -47,10 +51,6 @@ fn main() -> ExitCode {
     let fast = option("--timing").as_deref() == Some("fast");
     let is_packet = option("--vip").as_deref() == Some("packet");
     let timing = if fast { Timing::Fast } else { Timing::Lan };
-    let agents = |vip| {
-        let plan = Plan::timed(timing);
-        Cluster::start(Plan { vip, ..plan })
-    };
     let only = option("--only");
     let wanted = option("--fault");
     let faults: Vec<_> = Fault::ALL
@@ -58,6 +58,12 @@ fn main() -> ExitCode {
         .filter(|fault| wanted.as_deref().is_none_or(|name| name == fault.name()))
         .collect();
 
+    let mut stops = application::FAULTS.to_vec();
+    stops.retain(|(fault, _)| wanted.as_deref().is_none_or(|name| name == *fault));
+    if faults.is_empty() && stops.is_empty() {
+        eprintln!("name a known --fault\n{USAGE}");
+        return ExitCode::from(2);
+    }
     if only.as_deref() != Some("theirs") {
         // Fail now, and not after half an hour of the reference system's runs.
         agent_program();
@@ -71,30 +77,46 @@ fn main() -> ExitCode {
         return measure_survival(timing, adverts, &faults, runs);
     }
     let mut results = BTreeMap::<&str, Results>::new();
-    if only.as_deref() != Some("ours") {
-        match peer::available() {
-            _ if is_packet => {
-                results.insert("theirs", measure(&mut agents("kernel"), &faults, runs));
+    let mut waits = BTreeMap::new();
+    // The `vip` of ha-agent, or `None` for keepalived and HAProxy.
+    let systems = [
+        ("theirs", is_packet.then_some("kernel")),
+        ("ours", Some(if is_packet { "packet" } else { "kernel" })),
+    ];
+    for (name, vip) in systems {
+        if only.as_deref().is_some_and(|only| only != name) {
+            continue;
+        }
+        if let (None, Err(missing)) = (vip, peer::available()) {
+            eprintln!("{name}: left out, {missing}");
+            continue;
+        }
+        let start = |plan, tuning| -> Box<dyn Applications> {
+            match vip {
+                Some(vip) => Box::new(Cluster::start(Plan { vip, ..plan })),
+                None => Box::new(Peer::tuned(3, adverts, tuning)),
             }
-            Ok(()) => {
-                results.insert(
-                    "theirs",
-                    measure(&mut Peer::start(3, adverts), &faults, runs),
-                );
-            }
-            Err(missing) => eprintln!("theirs: left out, {missing}"),
+        };
+        if !faults.is_empty() {
+            let mut system = start(Plan::timed(timing), Tuning::Fast);
+            results.insert(name, measure(&mut *system, &faults, runs));
+        }
+        for &(fault, is_silent) in &stops {
+            let mut system = start(application::vendor_plan(timing), Tuning::Vendor);
+            waits.insert(
+                (fault, name),
+                application::measure(&mut *system, is_silent, runs),
+            );
         }
     }
-    if only.as_deref() != Some("theirs") {
-        let vip = if is_packet { "packet" } else { "kernel" };
-        results.insert("ours", measure(&mut agents(vip), &faults, runs));
-    }
-    match option("--output").as_deref() {
-        Some("json") => println!(
-            "{}",
-            serde_json::to_string_pretty(&results).expect("plain data")
-        ),
-        _ => print_table(&results, &faults),
+    if option("--output").as_deref() == Some("json") {
+        let mut all = serde_json::json!(results);
+        for ((fault, system), found) in &waits {
+            all[system][fault] = serde_json::json!(found);
+        }
+        println!("{all:#}");
+    } else {
+        print_table(&results, &faults, &waits);
     }
     let violated = results
         .get("ours")
@@ -172,7 +194,11 @@ fn measure(system: &mut dyn System, faults: &[Fault], runs: usize) -> Results {
         .collect()
 }
 
-fn print_table(results: &BTreeMap<&str, Results>, faults: &[Fault]) {
+fn print_table(
+    results: &BTreeMap<&str, Results>,
+    faults: &[Fault],
+    waits: &BTreeMap<(&str, &str), Waits>,
+) {
     let head = [
         "fault",
         "system",
@@ -189,7 +215,7 @@ fn print_table(results: &BTreeMap<&str, Results>, faults: &[Fault]) {
     let row = |cells: [String; 11]| {
         let [fault, system, runs, rest @ ..] = cells;
         println!(
-            "{fault:<15} {system:<7} {runs:>5} {}",
+            "{fault:<31} {system:<7} {runs:>5} {}",
             rest.map(|cell| format!("{cell:>12}")).concat()
         );
     };
@@ -250,6 +276,34 @@ fn print_table(results: &BTreeMap<&str, Results>, faults: &[Fault]) {
                 String::new(),
                 String::new(),
             ]);
+        }
+    }
+    for (&(fault, system), found) in waits {
+        let short_row = |system: &str, runs, [median, p99, max]: [String; 3], failed| {
+            let mut cells = [
+                fault.into(),
+                system.into(),
+                runs,
+                median,
+                p99,
+                max,
+                String::new(),
+                String::new(),
+                failed,
+            ]
+            .into_iter();
+            row(std::array::from_fn(|_| cells.next().unwrap_or_default()));
+        };
+        let figures = |of: &Waits| [of.wait.median, of.wait.p99, of.wait.max];
+        short_row(
+            system,
+            found.runs.to_string(),
+            figures(found).map(ms),
+            found.failed.to_string(),
+        );
+        if let ("theirs", Some(ours)) = (system, waits.get(&(fault, "ours"))) {
+            let ratio = |i: usize| format!("{:.1}x", figures(found)[i] / figures(ours)[i]);
+            short_row("ratio", String::new(), [0, 1, 2].map(ratio), String::new());
         }
     }
     println!(

@@ -46,7 +46,20 @@ pub(super) fn keepalived(topology: &Topology, number: u8, adverts: Adverts) -> S
     )
 }
 
-pub(super) fn haproxy(topology: &Topology, number: u8, port: u16) -> String {
+/// HAProxy's checks and retries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tuning {
+    /// For the shortest failover.
+    Fast,
+    /// As in the `paragon` profile: the vendor's checks, and the default timeout and retries.
+    Vendor,
+}
+
+pub(super) fn haproxy(topology: &Topology, number: u8, port: u16, tuning: Tuning) -> String {
+    let (inter, connect, redispatch) = match tuning {
+        Tuning::Fast => ("1s", "1s", "redispatch 1"),
+        Tuning::Vendor => ("5s", "5s", "redispatch"),
+    };
     let me = topology.node(number);
     let peers: String = topology
         .nodes()
@@ -56,11 +69,11 @@ pub(super) fn haproxy(topology: &Topology, number: u8, port: u16) -> String {
     let servers: String = topology
         .nodes()
         .iter()
-        .map(|node| format!("  server server-{} {}:{port} check inter 1s fall 3 rise 2 on-marked-down shutdown-sessions\n", node.number, node.ip4()))
+        .map(|node| format!("  server server-{} {}:{port} check inter {inter} fall 3 rise 2 on-marked-down shutdown-sessions\n", node.number, node.ip4()))
         .collect();
     format!(
         "global\n  maxconn 8000\n  nbthread 2\n  localpeer {name}\n  stats socket {dir}/haproxy.sock mode 600 level admin\n\
-         defaults\n  mode tcp\n  timeout connect 1s\n  timeout client 30m\n  timeout server 30m\n  retries 3\n  option redispatch 1\n\
+         defaults\n  mode tcp\n  timeout connect {connect}\n  timeout client 30m\n  timeout server 30m\n  retries 3\n  option {redispatch}\n\
          peers nodes\n{peers}\
          frontend paragon\n  bind {VIP4}:{port}\n  default_backend terminal-servers\n\
          backend terminal-servers\n  balance roundrobin\n  stick-table type ip size 200k expire 30m peers nodes\n  stick on src\n{servers}",

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use crate::bench::application::Applications;
 use crate::guard::find_program;
 use crate::netns::{Topology, VIP4};
 use crate::process::Process;
@@ -14,11 +15,12 @@ use crate::servers;
 use crate::system::System;
 use crate::turn::Turn;
 use crate::wait;
-pub use config::Adverts;
+pub use config::{Adverts, Tuning};
 
 pub const PORT: u16 = 5022;
 
 pub struct Peer {
+    tuning: Tuning,
     adverts: Adverts,
     keepalived: BTreeMap<u8, Process>,
     haproxy: BTreeMap<u8, Process>,
@@ -43,10 +45,15 @@ pub fn available() -> Result<(), String> {
 impl Peer {
     /// Starts the nodes and one client machine, and waits for service.
     pub fn start(nodes: u8, adverts: Adverts) -> Peer {
+        Peer::tuned(nodes, adverts, Tuning::Fast)
+    }
+
+    pub fn tuned(nodes: u8, adverts: Adverts, tuning: Tuning) -> Peer {
         let name = format!("keepalived ({adverts}) + HAProxy");
         let (keepalived, haproxy, servers) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let topology = Topology::new(nodes, 1, Turn::Alone);
         let mut peer = Peer {
+            tuning,
             topology,
             adverts,
             keepalived,
@@ -78,19 +85,28 @@ impl Peer {
     fn start_node(&mut self, number: u8) {
         let machine = self.topology.node(number);
         machine.sysctl("net/ipv4/ip_nonlocal_bind", "1");
+        self.start_server(number);
+        self.start_haproxy(number);
+        self.start_keepalived(number);
+    }
+
+    fn start_server(&mut self, number: u8) {
+        let machine = self.topology.node(number);
         let own = machine.ip4().to_string();
         self.servers.insert(
             number,
             servers::sample(machine, &format!("server-{number}"), &own, &[PORT]),
         );
-        self.start_haproxy(number);
-        self.start_keepalived(number);
     }
 
     fn start_haproxy(&mut self, number: u8) {
         let machine = self.topology.node(number);
         let file = machine.dir().join("haproxy.cfg");
-        std::fs::write(&file, config::haproxy(&self.topology, number, PORT)).expect("haproxy.cfg");
+        std::fs::write(
+            &file,
+            config::haproxy(&self.topology, number, PORT, self.tuning),
+        )
+        .expect("haproxy.cfg");
         let program = find_program("haproxy").expect("available() was asked");
         // -db: foreground, one process, so that its pid is the one that was started.
         let process = machine.spawn("haproxy", program, &["-db", "-f", &file.to_string_lossy()]);
@@ -182,6 +198,17 @@ impl Peer {
                 ready.then_some(()).ok_or_else(|| keepalived.tail())
             },
         );
+    }
+}
+
+impl Applications for Peer {
+    fn stop_application(&mut self, node: u8) {
+        self.servers.remove(&node).expect("the server runs").kill();
+    }
+
+    fn start_application(&mut self, node: u8) {
+        self.start_server(node);
+        self.restore(node);
     }
 }
 

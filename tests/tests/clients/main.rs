@@ -20,4 +20,5 @@ mod prometheus;
 mod servers;
 mod session_log;
 mod statistics;
+mod stopped_application;
 mod udp;

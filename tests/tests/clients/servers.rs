@@ -199,11 +199,11 @@ fn a_server_that_dies_costs_its_clients_no_failed_connection_and_gets_new_ones_w
     run.served_again();
     run.cluster.kill_server(node);
     let gap = run.noticed_since(before);
-    // As in HAProxy, a sticky client retries its server twice, a second apart, and is then
-    // redispatched. It is never refused, but an open request may fail.
+    // The server's agent reports the closed port, so the client is diverted without a turn-around.
+    // It is never refused, but an open request may fail.
     ha_tests::assert_timing!(
         Latency,
-        gap.stall >= Duration::from_millis(900) && gap.stall < Duration::from_secs(5),
+        gap.stall < Duration::from_secs(1),
         "waited {:?}",
         gap.stall
     );

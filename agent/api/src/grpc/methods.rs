@@ -129,6 +129,7 @@ methods! {
     DirectSessionsOfNode direct_sessions_of_node(DirectSessionsRequest) -> SessionsReply: MEMBER read local direct::local::sessions;
     EndDirectSessionsOfNode end_direct_sessions_of_node(DirectSessionsRequest) -> EndSessionsReply: MEMBER unattributed local direct::local::end_sessions;
     ShareConnections share_connections(ShareConnectionsRequest) -> ShareConnectionsReply: MEMBER unattributed local tickles.share_connections;
+    ClosedPorts closed_ports(ClosedPortsRequest) -> ClosedPortsReply: MEMBER read local closed_ports.answer;
     Whereis whereis(WhereisRequest) -> WhereisReply: VIEWER read leader sessions.whereis;
     Tables tables(TablesRequest) -> TablesReply: VIEWER read leader admin::sticky::tables;
     Unbind unbind(UnbindRequest) -> UnbindReply: OPERATOR change leader admin::sticky::unbind;

@@ -62,6 +62,7 @@ const CELLS: &str = "
     Consensus/History         -----m---
     Consensus/Meet            svoalmVOA
     Control/Numbers           -----m---
+    Control/ClosedPorts       -----m---
     Control/ShareConnections  -----m---
     Control/Join              svoalmVOA
     Control/Reach             svoalmVOA

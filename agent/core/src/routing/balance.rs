@@ -98,7 +98,7 @@ pub struct ClientInfo {
     pub client: IpAddr,
     /// The destination address.
     pub to: IpAddr,
-    /// The client's sticky server is in another group member and is temporarily unusable.
+    /// The client's sticky server is temporarily unusable, which this backend's view does not show.
     pub is_away: bool,
 }
 

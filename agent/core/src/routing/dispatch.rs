@@ -9,8 +9,9 @@
 //!                 +---- queue full, server changed -----------+
 //! ```
 //!
-//! As in HAProxy, a sticky or hashed client retries its server after the turn-around delay and is
-//! redispatched only on its last attempt. Other clients are redispatched immediately.
+//! A new client is bound before it connects, so that its concurrent sessions agree. An existing
+//! binding moves only after the connect, so that a port on which no server listens moves nobody.
+//! `retry` decides what follows a failed connect.
 //!
 //! A UDP connect proves nothing. A closed port shows only after the first datagram, and the caller
 //! then reports [`StepResult::ConnectFailed`]. Such a flow is redispatched immediately, because
@@ -20,10 +21,11 @@
 //! [`Dispatch`] performs no I/O. The proxy and the simulation both execute each [`Step`] and pass
 //! back a [`StepResult`]. [`crate::routing::balance`] chooses the server.
 
+mod retry;
 mod step;
 
 pub use step::{
-    BindingState, COMMIT_WAIT, DispatchContext, Forward, PendingBindings, QueueRequest,
+    AskAgent, BindingState, COMMIT_WAIT, DispatchContext, Forward, PendingBindings, QueueRequest,
     RecentBinding, Step, StepResult,
 };
 
@@ -67,8 +69,13 @@ pub struct Dispatch {
     /// diverted and the binding is unchanged.
     diverted: bool,
     /// The sticky server that this session could not use, although the binding stays: local ports
-    /// ran out, or its UDP port is closed.
+    /// ran out, its UDP port is closed, or its application is not listening.
     set_aside: Option<ServerId>,
+    diversion: retry::Diversion,
+    /// The binding moves to the current server if the connect succeeds.
+    moves: bool,
+    /// The session is connected to the server of its slot.
+    is_connected: bool,
 }
 
 /// The result that the session waits for. Servers are indexes into the route's backend.
@@ -107,6 +114,9 @@ impl Dispatch {
             balanced: false,
             diverted: false,
             set_aside: None,
+            diversion: retry::Diversion::Untried,
+            moves: false,
+            is_connected: false,
         }
     }
 
@@ -135,14 +145,17 @@ impl Dispatch {
                 self.full.extend(self.server(i).map(|s| s.id));
                 self.choose(ctx)
             }
-            (Phase::Queued(_) | Phase::QueuedForAny, H::ServerChanged) => self.choose(ctx),
+            (Phase::Queued(_) | Phase::QueuedForAny | Phase::Connecting(_), H::ServerChanged) => {
+                self.choose(ctx)
+            }
             (Phase::Queued(_) | Phase::QueuedForAny, H::QueueTimeout) => {
                 Step::GiveUp(CloseReason::QueueTimeout)
             }
+            (Phase::Connecting(i), H::Connected) if self.moves => self.move_binding(i, ctx),
             (Phase::Connecting(i), H::Connected) => self.connected(i),
             (
                 Phase::Connecting(i) | Phase::Unproven(i),
-                H::ConnectFailed | H::ConnectTimedOut | H::NoPortLeft,
+                H::ConnectFailed | H::ConnectTimedOut | H::NotListening | H::NoPortLeft,
             ) => self.failed(i, result, ctx),
             (Phase::Committing(i), H::Committed) => self.forward(i, BindingState::Committed),
             (Phase::Committing(i), H::Uncommitted) => self.forward(i, BindingState::Uncommitted),
@@ -156,6 +169,22 @@ impl Dispatch {
             {
                 self.phase = Phase::Over;
                 Step::GiveUp(CloseReason::AgentsPort)
+            }
+            Step::Connect {
+                server,
+                address,
+                source,
+                within,
+                ..
+            } => Step::Connect {
+                server,
+                address,
+                source,
+                within,
+                ask_agent: self.ask_agent(server, ctx.view),
+            },
+            Step::GiveUp(CloseReason::ConnectFailed | CloseReason::QueueFull) => {
+                self.undo_diversion().unwrap_or(step)
             }
             step => step,
         }
@@ -199,7 +228,7 @@ impl Dispatch {
         let Some((frontend, backend)) = frontend.zip(backend) else {
             return Step::GiveUp(CloseReason::NoFrontend);
         };
-        self.slot = None;
+        (self.slot, self.moves, self.is_connected) = (None, false, false);
         self.route = Some(Route::of(frontend, backend.clone()));
         let again = again.and_then(|again| {
             let same = |s: &ServerView| s.id == again && s.accepts(ClientKind::Bound);
@@ -207,7 +236,9 @@ impl Dispatch {
             let there = backend.servers.iter().position(same);
             there.filter(|i| pinned.is_none_or(|p| p == backend.bound_as(*i)))
         });
-        let is_away = own.is_some_and(|own| backend.servers.iter().all(|s| s.id != own.id));
+        let is_away = own.is_some_and(|own| {
+            self.diversion.is_from(own.id) || backend.servers.iter().all(|s| s.id != own.id)
+        });
         let picked = again.map_or_else(|| self.pick(&backend, is_away, ctx), Pick::Sticky);
         self.balanced = !matches!(picked, Pick::Sticky(_));
         let i = match picked {
@@ -238,6 +269,10 @@ impl Dispatch {
         if self.diverted {
             return self.wait(i);
         }
+        if !is_bound && self.protocol == Protocol::Tcp && self.has_binding(ctx) {
+            self.moves = true;
+            return self.wait(i);
+        }
         if !is_bound || self.is_under_way(ctx) {
             return self.bind(i, 0, ctx.now);
         }
@@ -248,6 +283,27 @@ impl Dispatch {
                 Step::Refresh(key, entry)
             }
             None => self.wait(i),
+        }
+    }
+
+    /// Whether the client is bound to any server, usable or not.
+    fn has_binding(&self, ctx: &DispatchContext<'_>) -> bool {
+        let key = self.backend().and_then(|b| b.stick_key(self.client));
+        key.is_some_and(|key| self.asked.is_some() || ctx.view.stick.get(&key, ctx.now).is_some())
+    }
+
+    /// Moves the binding to server `i`, which has accepted the connection. Meanwhile another session
+    /// may have moved the client, or its server may have recovered. That server takes precedence.
+    fn move_binding(&mut self, i: usize, ctx: &mut DispatchContext<'_>) -> Step {
+        (self.moves, self.is_connected) = (false, true);
+        let current = self.slot.and_then(|id| ctx.view.routes.server(id));
+        let takes_client = current.is_some_and(|(backend, server)| {
+            server.accepts(ClientKind::New) && self.pin(ctx.view, backend).is_none()
+        });
+        match self.sticky_server(ctx.view, ctx.now) {
+            None if takes_client => self.bind(i, 0, ctx.now),
+            Some(own) if self.slot == Some(own.id) => self.go_to(i, true, ctx),
+            _ => self.choose(ctx),
         }
     }
 
@@ -316,14 +372,18 @@ impl Dispatch {
             return Step::GiveUp(CloseReason::NoServer);
         }
         if self.slot == Some(server.id) {
-            return self.connect(i);
+            return if self.is_connected {
+                self.connected(i)
+            } else {
+                self.connect(i)
+            };
         }
         let line = QueueRequest {
             queue: Queue::Server(server.id),
             longest: backend.maxqueue,
             within: backend.queue_timeout,
         };
-        (self.phase, self.slot) = (Phase::Queued(i), None);
+        (self.phase, self.slot, self.is_connected) = (Phase::Queued(i), None, false);
         Step::Wait(line)
     }
 
@@ -343,6 +403,8 @@ impl Dispatch {
             address: SocketAddr::new(address, server.port.unwrap_or(self.local.port())),
             source: source.filter(|_| !is_direct),
             within: backend.connect_timeout,
+            // `step` decides this from the current view.
+            ask_agent: AskAgent::Never,
         };
         self.phase = Phase::Connecting(i);
         step
@@ -621,60 +683,6 @@ impl Dispatch {
         let found = view.routes.backends.iter().find(|b| b.name == *name);
         found.map(AsRef::as_ref)
     }
-
-    /// Handles a failed connect: retries, redispatches or gives up.
-    fn failed(&mut self, i: usize, how: StepResult, ctx: &mut DispatchContext<'_>) -> Step {
-        let Some((backend, server)) = self.backend().zip(self.server(i)) else {
-            return Step::GiveUp(CloseReason::Internal);
-        };
-        let (retries, redispatch, id) = (backend.retries, backend.redispatch, server.id);
-        let pause = backend.connect_timeout.min(TURN_AROUND);
-        let others = |(j, s): (usize, &ServerView)| {
-            j != i && s.accepts(ClientKind::New) && !self.failed.contains(&s.id)
-        };
-        let others = !self.is_pinned()
-            && (backend.servers.iter().enumerate().any(others)
-                || !self.failed.is_empty()
-                || self.has_other_members(&backend.name, ctx.view));
-        let no_port = how == StepResult::NoPortLeft;
-        let by_udp = self.protocol == Protocol::Udp;
-        if self.retried >= retries {
-            return Step::GiveUp(if no_port {
-                CloseReason::Resources
-            } else {
-                CloseReason::ConnectFailed
-            });
-        }
-        self.retried += 1;
-        self.full.clear();
-        self.slot = None;
-        let found = ctx.view.routes.server(id);
-        let serves = found.is_some_and(|(_, s)| s.accepts(ClientKind::Bound));
-        let leaves = self.retried == retries || !self.belongs || !serves || no_port || by_udp;
-        if redispatch && leaves && others {
-            let stays_bound = no_port || (by_udp && self.belongs);
-            self.set_aside = self.set_aside.or(Some(id).filter(|_| stays_bound));
-            self.failed.push(id);
-            return self.choose(ctx);
-        }
-        self.again = Some(id);
-        // A connect that timed out needs no further delay.
-        if how == StepResult::ConnectTimedOut {
-            return self.choose(ctx);
-        }
-        self.phase = Phase::Pausing;
-        Step::Pause(pause)
-    }
-
-    /// Whether another member of the group accepts new clients.
-    fn has_other_members(&self, here: &str, view: &View) -> bool {
-        let frontend = view.routes.frontend_at(self.protocol, self.local);
-        let takes = |s: &ServerView| s.accepts(ClientKind::New) && !self.failed.contains(&s.id);
-        frontend.is_some_and(|frontend| {
-            let mut others = view.routes.behind(frontend).filter(|b| b.name != here);
-            others.any(|b| b.servers.iter().any(takes))
-        })
-    }
 }
 
 #[derive(Clone, Debug)]
@@ -703,9 +711,6 @@ impl Route {
 
 /// Limit on binding attempts, when the binding that another session made names an unusable server.
 const BIND_ROUNDS: u8 = 2;
-
-/// Longest pause before the same server is tried again (HAProxy's turn-around).
-const TURN_AROUND: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests;

@@ -2,6 +2,7 @@
 
 use crate::users::{self, UserId};
 use std::fs;
+use std::io::{self, BufRead as _, BufReader};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The state of a listening socket in `/proc/net/tcp`.
@@ -44,9 +45,11 @@ pub fn ephemeral_ports() -> Option<u32> {
 ///
 /// It blocks on a user lookup.
 pub fn port_owner(at: SocketAddr) -> Option<String> {
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(fs::read_to_string);
-    let text = tables.into_iter().flatten().collect::<String>();
-    let (uid, inode) = text.lines().find_map(|line| listener(line, at))?;
+    let Listener { uid, inode, .. } = listeners().ok()?.into_iter().find(|listener| {
+        let address = listener.at.ip();
+        listener.at.port() == at.port()
+            && (address.is_unspecified() || address.to_canonical() == at.ip().to_canonical())
+    })?;
     let user = users::name_blocking(UserId(uid));
     Some(match process_with(inode) {
         Some((pid, program)) => format!("process {pid} ({program}, user {user})"),
@@ -54,16 +57,48 @@ pub fn port_owner(at: SocketAddr) -> Option<String> {
     })
 }
 
-/// Parses a line of `/proc/net/tcp`. Returns the user and inode if the socket listens on `at`.
-fn listener(line: &str, at: SocketAddr) -> Option<(u32, u64)> {
+/// The addresses of all TCP listeners.
+///
+/// # Errors
+/// The kernel's tables cannot be read.
+pub fn tcp_listeners() -> io::Result<Vec<SocketAddr>> {
+    Ok(listeners()?.iter().map(|listener| listener.at).collect())
+}
+
+struct Listener {
+    at: SocketAddr,
+    uid: u32,
+    inode: u64,
+}
+
+fn listeners() -> io::Result<Vec<Listener>> {
+    let v6 = match fs::File::open("/proc/net/tcp6") {
+        // IPv6 is disabled.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        opened => Some(opened?),
+    };
+    let mut found = Vec::new();
+    for table in std::iter::once(fs::File::open("/proc/net/tcp")?).chain(v6) {
+        // The kernel lists the listeners first. Small reads keep it from searching for further rows.
+        for line in BufReader::with_capacity(256, table).lines().skip(1) {
+            match listener(&line?) {
+                Some(listener) => found.push(listener),
+                None => break,
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Parses a line of `/proc/net/tcp`. Returns `None` for a socket that does not listen.
+fn listener(line: &str) -> Option<Listener> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let (address, port) = fields.get(1)?.split_once(':')?;
-    let listening =
-        u16::from_str_radix(port, 16).ok()? == at.port() && *fields.get(3)? == TCP_LISTEN;
-    let address = address_of(address)?;
-    let matches =
-        listening && (address.is_unspecified() || address.to_canonical() == at.ip().to_canonical());
-    matches.then(|| Some((fields.get(7)?.parse().ok()?, fields.get(9)?.parse().ok()?)))?
+    (*fields.get(3)? == TCP_LISTEN).then_some(Listener {
+        at: SocketAddr::new(address_of(address)?, u16::from_str_radix(port, 16).ok()?),
+        uid: fields.get(7)?.parse().ok()?,
+        inode: fields.get(9)?.parse().ok()?,
+    })
 }
 
 /// Parses hexadecimal 32-bit words in native byte order.

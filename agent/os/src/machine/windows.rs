@@ -9,7 +9,7 @@ use std::os::windows::io::AsRawHandle as _;
 use std::path::Path;
 use std::ptr::{null, null_mut};
 use windows_sys::Wdk::System::SystemServices::RtlGetVersion;
-use windows_sys::Win32::Foundation::{ERROR_INSUFFICIENT_BUFFER, FILETIME};
+use windows_sys::Win32::Foundation::{ERROR_INSUFFICIENT_BUFFER, ERROR_NOT_SUPPORTED, FILETIME};
 use windows_sys::Win32::NetworkManagement::IpHelper::{
     GetExtendedTcpTable, TCP_TABLE_OWNER_PID_LISTENER,
 };
@@ -109,7 +109,7 @@ pub fn ephemeral_ports() -> Option<u32> {
 /// Describes the TCP listener on `at` or on the wildcard address with that port, for example as
 /// `process 812 (java.exe)`. Returns `None` if there is none.
 pub fn port_owner(at: SocketAddr) -> Option<String> {
-    let (_, _, pid) = listeners().into_iter().find(|(address, port, _)| {
+    let (_, _, pid) = listeners().ok()?.into_iter().find(|(address, port, _)| {
         *port == at.port()
             && (address.is_unspecified() || address.to_canonical() == at.ip().to_canonical())
     })?;
@@ -121,21 +121,30 @@ pub fn port_owner(at: SocketAddr) -> Option<String> {
     })
 }
 
+/// The addresses of all TCP listeners.
+///
+/// # Errors
+/// The system's tables cannot be read.
+pub fn tcp_listeners() -> io::Result<Vec<SocketAddr>> {
+    let all = listeners()?.into_iter();
+    Ok(all.map(|(ip, port, _)| SocketAddr::new(ip, port)).collect())
+}
+
 /// The address, port and process of each TCP listener.
-fn listeners() -> Vec<(IpAddr, u16, u32)> {
+fn listeners() -> io::Result<Vec<(IpAddr, u16, u32)>> {
     let port = |word: u32| u16::from_be(word as u16);
     // The rows are `MIB_TCPROW_OWNER_PID` and `MIB_TCP6ROW_OWNER_PID`.
-    let v4 = tcp_table::<6>(AF_INET).into_iter();
+    let v4 = tcp_table::<6>(AF_INET)?.into_iter();
     let v4 = v4.map(|row| (row[1].to_ne_bytes().into(), port(row[2]), row[5]));
-    let v6 = tcp_table::<14>(AF_INET6).into_iter().map(|row| {
+    let v6 = tcp_table::<14>(AF_INET6)?.into_iter().map(|row| {
         let address: [u8; 16] = std::array::from_fn(|i| row[i / 4].to_ne_bytes()[i % 4]);
         (address.into(), port(row[5]), row[13])
     });
-    v4.chain(v6).collect()
+    Ok(v4.chain(v6).collect())
 }
 
 /// The listeners of one address family, as rows of `WORDS` 32-bit words.
-fn tcp_table<const WORDS: usize>(family: u16) -> Vec<[u32; WORDS]> {
+fn tcp_table<const WORDS: usize>(family: u16) -> io::Result<Vec<[u32; WORDS]>> {
     let mut size = 4096;
     // The table can grow between two calls.
     for _ in 0..4 {
@@ -145,13 +154,17 @@ fn tcp_table<const WORDS: usize>(family: u16) -> Vec<[u32; WORDS]> {
         match unsafe { GetExtendedTcpTable(buffer, &raw mut size, 0, family.into(), class, 0) } {
             0 => {
                 let rows = table[1..].as_chunks().0.iter();
-                return rows.take(table[0] as usize).copied().collect();
+                return Ok(rows.take(table[0] as usize).copied().collect());
             }
             ERROR_INSUFFICIENT_BUFFER => {}
-            _ => break,
+            // The address family is not installed.
+            ERROR_NOT_SUPPORTED => return Ok(Vec::new()),
+            code => return Err(io::Error::from_raw_os_error(code as i32)),
         }
     }
-    Vec::new()
+    Err(io::Error::from_raw_os_error(
+        ERROR_INSUFFICIENT_BUFFER as i32,
+    ))
 }
 
 fn program(pid: u32) -> Option<String> {

@@ -11,6 +11,7 @@ mod route;
 mod segments;
 mod selection;
 mod slots;
+mod stopped;
 mod vip_probe;
 
 crate::packet_lab::repeat_in_packet_mode! {

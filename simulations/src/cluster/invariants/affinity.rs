@@ -135,6 +135,28 @@ pub fn on_bind(
     Ok(())
 }
 
+/// A binding moves only to a server that the session has `reached`, and not because the application
+/// on a usable server has `stopped`.
+pub fn on_move(
+    client: usize,
+    own: &ServerView,
+    proposed: ServerId,
+    reached: Option<ServerId>,
+    stopped: Option<ServerId>,
+) -> Result<(), String> {
+    let fault = if reached != Some(proposed) {
+        "before it has connected"
+    } else if stopped == Some(own.id) && own.accepts(ClientKind::Bound) {
+        "although it was only diverted"
+    } else {
+        return Ok(());
+    };
+    Err(format!(
+        "affinity: client {client} is rebound from server {} to {} {fault}",
+        own.id.0, proposed.0
+    ))
+}
+
 /// One second in nanoseconds, less a margin for a fast clock.
 const TURN_AROUND: u64 = 900_000_000;
 

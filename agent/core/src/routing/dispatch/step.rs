@@ -29,12 +29,12 @@ pub enum Step {
     /// Propose a binding's new use time and report [`StepResult::Refreshed`]. The commit is awaited
     /// as for a new binding. Otherwise the next VIP owner could expire the binding too early.
     Refresh(StickKey, StickEntry),
-    /// Release any slot and acquire one from this queue. Report [`StepResult::GotSlot`],
+    /// Release any connection and slot, and acquire a slot. Report [`StepResult::GotSlot`],
     /// [`StepResult::QueueFull`], [`StepResult::ServerChanged`] or [`StepResult::QueueTimeout`].
     Wait(QueueRequest),
     /// Connect and report [`StepResult::Connected`]. On failure, release the slot and report
-    /// [`StepResult::ConnectFailed`], [`StepResult::ConnectTimedOut`] or
-    /// [`StepResult::NoPortLeft`].
+    /// [`StepResult::ConnectFailed`], [`StepResult::ConnectTimedOut`],
+    /// [`StepResult::NotListening`], [`StepResult::NoPortLeft`] or [`StepResult::ServerChanged`].
     Connect {
         server: ServerId,
         address: SocketAddr,
@@ -42,8 +42,9 @@ pub enum Step {
         source: Option<IpAddr>,
         /// The connect timeout.
         within: Duration,
+        ask_agent: AskAgent,
     },
-    /// Sleep, then report [`StepResult::Paused`].
+    /// Sleep until this long after the failure, then report [`StepResult::Paused`].
     Pause(Duration),
     /// Wait up to [`COMMIT_WAIT`] for the binding to commit. Report [`StepResult::Committed`] or
     /// [`StepResult::Uncommitted`].
@@ -52,6 +53,16 @@ pub enum Step {
     /// unreachable before its first reply.
     Forward(Forward),
     GiveUp(CloseReason),
+}
+
+/// When a connect asks the server's agent whether the application is listening.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AskAgent {
+    /// The session could not go to another server.
+    Never,
+    /// A refusal sends the session to another server anyway.
+    IfSlow,
+    IfSlowOrRefused,
 }
 
 /// How a binding request treats a binding that was committed a moment ago.
@@ -143,13 +154,15 @@ pub enum StepResult {
     /// The session holds a slot on this server.
     GotSlot(ServerId),
     QueueFull,
-    /// The server stopped accepting this session while it was queued.
+    /// The server stopped accepting this session while it was queued or connecting.
     ServerChanged,
     QueueTimeout,
     Connected,
     /// The server refused the connection or was unreachable.
     ConnectFailed,
     ConnectTimedOut,
+    /// The server's agent reports that the application has stopped listening on the port.
+    NotListening,
     /// This machine has no free source port for the server. The server is not at fault, and another
     /// may work.
     NoPortLeft,

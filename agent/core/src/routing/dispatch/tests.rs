@@ -1,6 +1,7 @@
 //! Tests of dispatch as scripts, with each result on the left and the next step on the right.
 
 mod groups;
+mod stopped;
 
 use super::*;
 use crate::base::network::Network;
@@ -338,19 +339,11 @@ fn no_client_is_sent_to_the_port_of_an_agent() {
 fn failed_connect_is_redispatched_until_retries_run_out() {
     let mut script = Script::in_view(view(backend(), None));
     let first = script.play(&[H::Arrived, bound(1), SLOT, H::ConnectFailed]);
+    assert_eq!(first[3], "wait 2");
     assert_eq!(
-        first[3], "settle",
-        "the binding to the one that failed is under way"
-    );
-    assert_eq!(
-        script.play(&[H::Settled, bound(2), SLOT, H::ConnectFailed]),
-        [
-            "bind again 2",
-            "wait 2",
-            "connect 2 10.0.0.2:5022",
-            "give up ConnectFailed"
-        ],
-        "both have failed"
+        script.play(&[SLOT, H::ConnectFailed]),
+        ["connect 2 10.0.0.2:5022", "give up ConnectFailed"],
+        "both have failed, and the binding has not moved"
     );
     let mut never = backend();
     never.retries = 0;
@@ -414,8 +407,8 @@ fn sticky_client_is_redispatched_only_on_its_last_attempt() {
             connect,
             "pause 1s",
             connect,
-            "bind again 2",
             "connect 2 10.0.0.2:5022",
+            "bind again 2",
             "commit"
         ][..9]
     );
@@ -428,7 +421,7 @@ fn sticky_client_is_redispatched_only_on_its_last_attempt() {
     );
     assert_eq!(
         failing(backend(), H::ConnectTimedOut)[1..5],
-        [connect, connect, connect, "bind again 2"],
+        [connect, connect, connect, "connect 2 10.0.0.2:5022"],
         "what took its whole time has waited long enough"
     );
 }
@@ -463,7 +456,7 @@ fn down_server_is_left_immediately_and_the_only_server_never() {
     script.view = view(down, Some((1, NOW)));
     assert_eq!(
         script.next(H::ConnectFailed),
-        "bind again 2",
+        "wait 2",
         "the checks know by now"
     );
     let mut alone = backend();
@@ -543,8 +536,8 @@ fn backend_queue_takes_any_free_slot_and_binds() {
 fn full_queue_or_server_change_chooses_again() {
     let mut script = Script::in_view(view(backend(), Some((1, NOW))));
     assert_eq!(
-        script.play(&[H::Arrived, H::QueueFull, bound(2)]),
-        ["wait 1", "bind 2", "wait 2"]
+        script.play(&[H::Arrived, H::QueueFull]),
+        ["wait 1", "wait 2"]
     );
     assert_eq!(script.next(H::QueueFull), "give up QueueFull");
     let mut waits = Script::in_view(view(backend(), Some((1, NOW))));
@@ -739,13 +732,13 @@ fn failing_substitute_is_redispatched() {
     Arc::make_mut(&mut routes.backends[0]).retries = 1;
     let mut script = Script::in_view(v);
     assert_eq!(
-        script.play(&[H::Arrived, SLOT, H::ConnectFailed, bound(2), SLOT]),
+        script.play(&[H::Arrived, SLOT, H::ConnectFailed, SLOT, H::Connected]),
         [
             "wait 3",
             "connect 3 10.0.0.3:6001",
-            "bind again 2",
             "wait 2",
-            "connect 2 10.0.0.2:5022"
+            "connect 2 10.0.0.2:5022",
+            "bind again 2"
         ]
     );
 }

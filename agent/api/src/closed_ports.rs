@@ -1,0 +1,133 @@
+//! Asks a server's agent whether the application has stopped listening, and answers that request.
+//!
+//! The messages use connections of their own, and are handled on the control threads.
+
+mod batch;
+
+use crate::context::Context;
+use crate::error::RequestError;
+use crate::lock;
+use crate::member_client::{MemberClient, channel_pool};
+use batch::Batch;
+use ha_core::base::id::{NodeId, ServerId};
+use ha_core::routing::listeners::ListenerHistory;
+use ha_core::state::placement;
+use ha_proto::control as pb;
+use ha_transport::pool::ChannelPool;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::runtime::Handle;
+
+/// The interval at which a node notes its listeners without a request.
+const SCAN_EVERY: Duration = Duration::from_secs(5);
+/// Allows for a TLS handshake between sites.
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// The table of queried server addresses is cleared at this size.
+const ADDRESSES_MAX: usize = 1024;
+
+type Query = Batch<Arc<[u32]>>;
+
+/// Both ends of the query.
+pub struct ClosedPorts {
+    cx: Arc<Context>,
+    threads: Handle,
+    channels: ChannelPool,
+    queries: Mutex<BTreeMap<(NodeId, IpAddr), Query>>,
+    scans: Batch<()>,
+    history: Arc<Mutex<ListenerHistory>>,
+}
+
+impl ClosedPorts {
+    pub(crate) fn new(cx: Arc<Context>) -> ClosedPorts {
+        ClosedPorts {
+            threads: Handle::current(),
+            channels: channel_pool(&cx),
+            queries: Mutex::default(),
+            scans: Batch::default(),
+            history: Arc::default(),
+            cx,
+        }
+    }
+
+    /// Notes this machine's listeners until the process exits.
+    pub async fn watch_listeners(self: Arc<Self>) {
+        loop {
+            self.scan().await;
+            self.cx.env.clock.sleep(SCAN_EVERY).await;
+        }
+    }
+
+    /// Whether the server's agent reports that its application has stopped listening on `at`. It
+    /// is `false` if that is unknown, as for a server without an agent or with one before 0.4.
+    pub async fn is_closed(self: Arc<Self>, server: ServerId, at: SocketAddr) -> bool {
+        let Some(node) = self.node_of(server, at.ip()) else {
+            return false;
+        };
+        let query = {
+            let mut queries = lock(&self.queries);
+            if queries.len() >= ADDRESSES_MAX {
+                queries.clear();
+            }
+            queries.entry((node, at.ip())).or_default().clone()
+        };
+        let ports = query
+            .run(&self.threads, self.clone().ask(node, at.ip()))
+            .await;
+        ports.is_some_and(|ports| ports.contains(&at.port().into()))
+    }
+
+    fn node_of(&self, server: ServerId, address: IpAddr) -> Option<NodeId> {
+        let facts = self.cx.consensus.facts();
+        let by_address = || facts.members.values().find(|m| m.address == address);
+        Some(placement::of(&facts, server)?.node.or_else(by_address)?.id)
+    }
+
+    async fn ask(self: Arc<Self>, node: NodeId, address: IpAddr) -> Option<Arc<[u32]>> {
+        let request = pb::ClosedPortsRequest {
+            address: address.to_string(),
+        };
+        let reply: pb::ClosedPortsReply = if node == self.cx.member.id {
+            self.answer(request).await.ok()?
+        } else {
+            let addresses = self.cx.consensus.raft_status().addresses;
+            let client = MemberClient::new(&self.channels, node, addresses.get(&node)?).ok()?;
+            let reply = client
+                .call_within("ClosedPorts", request, ANSWER_WITHIN)
+                .await;
+            reply
+                .inspect_err(|error| tracing::debug!(%address, %error, "listener query failed"))
+                .ok()?
+        };
+        Some(reply.ports.into())
+    }
+
+    pub(crate) async fn answer(
+        &self,
+        request: pb::ClosedPortsRequest,
+    ) -> Result<pb::ClosedPortsReply, RequestError> {
+        let invalid = |_| RequestError::invalid_argument("`address` must be an IP address");
+        let address = request.address.parse().map_err(invalid)?;
+        let unreadable = || RequestError::internal("cannot list this machine's TCP listeners");
+        self.scan().await.ok_or_else(unreadable)?;
+        let ports = lock(&self.history).closed_ports(address);
+        Ok(pb::ClosedPortsReply {
+            ports: ports.into_iter().map(u32::from).collect(),
+        })
+    }
+
+    /// Brings the history up to date. `None`: the listeners cannot be read.
+    async fn scan(&self) -> Option<()> {
+        let (history, clock) = (self.history.clone(), self.cx.env.clock.clone());
+        let scan = async move {
+            let found = tokio::task::spawn_blocking(ha_os::machine::tcp_listeners).await;
+            let log = |error: &io::Error| tracing::debug!(%error, "cannot list the TCP listeners");
+            let listeners = found.ok()?.inspect_err(log).ok()?;
+            lock(&history).record(clock.now(), listeners);
+            Some(())
+        };
+        self.scans.run(&self.threads, scan).await
+    }
+}

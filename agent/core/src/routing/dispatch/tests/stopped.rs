@@ -1,0 +1,130 @@
+//! An application that is not listening, a server that fails during a connect, and moving bindings.
+
+use super::*;
+
+/// Three servers and a client of the first.
+fn sticky(change: impl FnOnce(&mut BackendView)) -> View {
+    let mut backend = backend();
+    backend.servers.push(server(3));
+    change(&mut backend);
+    view(backend, Some((1, NOW)))
+}
+
+fn connecting(view: View) -> Script {
+    let mut script = Script::in_view(view);
+    script.play(&[H::Arrived, SLOT]);
+    script
+}
+
+#[test]
+fn all_sessions_are_diverted_to_one_server_and_the_binding_stays() {
+    let (mut turns, mut ends) = (RoundRobinStates::default(), Vec::new());
+    for retries in 1..=3 {
+        let mut script = connecting(sticky(|b| b.retries = retries));
+        script.turns = turns;
+        ends.extend(script.play(&[H::NotListening, SLOT, H::Connected]).pop());
+        turns = script.turns;
+    }
+    ends.dedup();
+    assert!(
+        ends == ["forward 2 AsBefore"] || ends == ["forward 3 AsBefore"],
+        "{ends:?}"
+    );
+}
+
+#[test]
+fn a_diverted_session_does_not_wait_for_its_refresh() {
+    let mut script = Script::in_view(view(backend(), Some((1, Timestamp(NOW.0 - 450_000)))));
+    script.play(&[H::Arrived, H::Refreshed, SLOT, H::NotListening, SLOT]);
+    assert_eq!(script.next(H::Connected), "forward 2 AsBefore");
+}
+
+#[test]
+fn the_agent_is_asked_only_if_the_session_could_be_redispatched() {
+    let asks = |mut script: Script| {
+        script.step(H::Arrived);
+        match script.step(SLOT) {
+            Step::Connect { ask_agent, .. } => ask_agent,
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(
+        asks(Script::in_view(sticky(|_| ()))),
+        AskAgent::IfSlowOrRefused
+    );
+    assert_eq!(
+        asks(Script::in_view(sticky(|b| b.servers[0].up = false))),
+        AskAgent::IfSlow
+    );
+    assert_eq!(asks(flow(sticky(|_| ()))), AskAgent::Never);
+    for view in [
+        pinned(None),
+        sticky(|b| b.redispatch = false),
+        sticky(|b| b.retries = 0),
+        sticky(|b| (b.servers[1].up, b.servers[2].suspect) = (false, true)),
+    ] {
+        assert_eq!(asks(Script::in_view(view)), AskAgent::Never);
+    }
+}
+
+#[test]
+fn a_session_that_no_other_server_takes_keeps_its_retries() {
+    let mut script = connecting(sticky(|_| ()));
+    script.play(&[H::NotListening, SLOT, H::NotListening, SLOT]);
+    for _ in 0..2 {
+        assert_eq!(
+            script.play(&[H::ConnectFailed, H::Paused, SLOT]),
+            ["pause 1s", "wait 1", "connect 1 10.0.0.1:5022"]
+        );
+    }
+    assert_eq!(
+        script.play(&[H::ConnectFailed, SLOT, H::ConnectFailed])[2],
+        "give up ConnectFailed"
+    );
+}
+
+#[test]
+fn a_connect_to_a_failed_server_is_dispatched_again_without_a_retry() {
+    let mut script = connecting(sticky(|b| b.retries = 0));
+    let continues = |change: fn(&mut BackendView)| script.dispatch.still_connects(&sticky(change));
+    assert!(continues(|b| b.servers[0].admin = AdminState::Drain));
+    assert!(continues(|b| b
+        .servers
+        .iter_mut()
+        .for_each(|s| s.up = false)));
+    assert!(!continues(|b| b.servers[0].up = false));
+    assert!(!continues(
+        |b| b.servers[0].cut = Some(CutReason::Maintenance)
+    ));
+    script.view = sticky(|b| (b.retries, b.servers[0].up) = (0, false));
+    assert_eq!(
+        script.play(&[H::ServerChanged, SLOT, H::Connected, bound(2), H::Committed]),
+        [
+            "wait 2",
+            "connect 2 10.0.0.2:5022",
+            "bind 2",
+            "commit",
+            "forward 2 Committed"
+        ]
+    );
+}
+
+#[test]
+fn a_move_yields_to_what_happened_during_the_connect() {
+    let moving = || connecting(sticky(|b| b.servers[0].up = false));
+    assert_eq!(
+        moving().play(&[H::Connected, bound(3), SLOT, H::Connected]),
+        ["bind 2", "wait 3", "connect 3 10.0.0.3:5022", "commit"],
+        "another session has moved the client"
+    );
+    let drained = sticky(|b| (b.servers[0].up, b.servers[1].admin) = (false, AdminState::Drain));
+    for (view, step) in [
+        (sticky(|_| ()), "wait 1"),
+        (drained, "wait 3"),
+        (view(backend(), Some((2, NOW))), "forward 2 AsBefore"),
+    ] {
+        let mut script = moving();
+        script.view = view;
+        assert_eq!(script.next(H::Connected), step);
+    }
+}

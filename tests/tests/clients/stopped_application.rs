@@ -1,0 +1,74 @@
+//! A sticky device connects to a port without a listener, while its server counts as up.
+
+use std::time::Duration;
+
+use ha_tests::bench::application::{served_by, set_silent};
+use ha_tests::client::Session;
+use ha_tests::cluster::{Cluster, Plan};
+use ha_tests::require_root;
+use ha_tests::scenario::SOON;
+use ha_tests::system::System;
+
+const PORT: u16 = 5022;
+/// A port of the frontend on which no server listens.
+const UNUSED: u16 = 5012;
+
+/// Returns the cluster and the device's server. No check or timeout can help the device in time.
+fn start() -> (Cluster, u8) {
+    let mut plan = Plan::beside_others();
+    plan.ports = vec![PORT];
+    plan.config.backends[0].settings = format!(
+        "persistence = {{}}\nconnect_timeout = \"2m\"\ncheck = {{ tcp = {PORT}, inter = \"1s\", fall = 100 }}\n"
+    );
+    let cluster = Cluster::start(plan);
+    let home = served_by(&cluster, SOON).expect("a server");
+    (cluster, home)
+}
+
+#[test]
+fn a_device_is_diverted_while_its_application_restarts() {
+    require_root!();
+    let (mut cluster, home) = start();
+    for owner in [home, cluster.other_than(home)] {
+        cluster.make_holder(owner, SOON);
+        for is_silent in [true, false] {
+            set_silent(cluster.machine(home), PORT, is_silent);
+            cluster.kill_server(home);
+            let other = served_by(&cluster, SOON).expect("another server");
+            assert_eq!(served_by(&cluster, SOON), Ok(other));
+            cluster.start_server(home);
+            assert_eq!(served_by(&cluster, SOON), Ok(home));
+        }
+    }
+}
+
+#[test]
+fn a_port_that_is_unused_or_behind_nat_moves_no_device() {
+    require_root!();
+    let (cluster, home) = start();
+    cluster.make_holder(cluster.other_than(home), SOON);
+    let open = || {
+        Session::open(
+            cluster.topology().client(1),
+            cluster.address_on(UNUSED),
+            SOON,
+        )
+    };
+    assert!(open().is_err());
+    assert_eq!(served_by(&cluster, SOON), Ok(home));
+
+    for machine in cluster.topology().nodes() {
+        let own = machine.ip4();
+        machine.sh(&format!("nft 'add table ip app; add chain ip app in {{ type nat hook prerouting priority -100; }}; add rule ip app in ip daddr {own} tcp dport {UNUSED} dnat to {own}:{PORT}'"));
+    }
+    // The first SYN is lost, so the connect is slow.
+    let machine = cluster.machine(home);
+    machine.sh(&format!("nft 'add chain ip app loss {{ type filter hook prerouting priority -300; }}; add rule ip app loss tcp dport {UNUSED} drop'"));
+    std::thread::scope(|scope| {
+        let session = scope.spawn(open);
+        std::thread::sleep(Duration::from_millis(700));
+        machine.sh("nft flush chain ip app loss");
+        let session = session.join().expect("no panic").expect("a session");
+        assert_eq!(session.server, format!("server-{home}"));
+    });
+}
