@@ -8,7 +8,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
-use ha_address::segment::frames::{self, AddressClaim, Mac};
+use ha_segment::frames::{self, AddressClaim, Mac};
 use ha_tcp::Hop;
 use ipv4::{Header, ICMP, TCP, UDP, checksum, number};
 use packets::{MTU_MIN, Message, UDP_HEADER};

@@ -8,8 +8,8 @@ use crate::plane::Plane;
 use crate::platform::{self, Watcher};
 use crate::probe::{self, Target, VIP_PROBE};
 use crate::sync::lock;
-use ha_address::{Intercept, Vip, VipEvent, format_mac};
 use ha_os::boot_now;
+use ha_segment::{Intercept, Vip, VipEvent, format_mac};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -23,7 +23,7 @@ const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum interval between warnings about checksums.
 const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
-/// What the callers of [`VirtualIps`](ha_address::VirtualIps) share with this thread. The lock is
+/// What the callers of [`VirtualIps`](ha_segment::VirtualIps) share with this thread. The lock is
 /// held only to copy data.
 #[derive(Default)]
 pub(crate) struct Status {
@@ -84,7 +84,7 @@ impl Monitor {
         let wanted = lock(status).wanted.clone();
         let is_wanted = wanted.is_some();
         let (vips, intercepts) = &*wanted.unwrap_or_default();
-        let listed = ha_address::validate(vips, intercepts)
+        let listed = ha_segment::validate(vips, intercepts)
             .map_err(|error| format!("cannot configure the virtual IPs: {error}"))
             .and_then(|()| platform::adapters());
         let adapters = match listed {

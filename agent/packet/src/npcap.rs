@@ -1,6 +1,6 @@
 //! The parts of the Npcap device that make no system calls.
 
-use ha_address::segment::frames::Mac;
+use ha_segment::frames::Mac;
 use std::net::Ipv4Addr;
 
 /// Earlier versions can crash Windows when frames are injected.
@@ -30,7 +30,7 @@ pub(crate) fn check_version(text: &str) -> Result<(), String> {
 
 /// The capture filter for ARP and for IPv4 packets to `vips` at `mac`, untagged or in VLAN 0.
 pub(crate) fn filter(mac: Mac, vips: &[Ipv4Addr]) -> String {
-    let mac = ha_address::format_mac(mac);
+    let mac = ha_segment::format_mac(mac);
     let wanted = |tag: usize| {
         let (kind, destination) = (12 + tag, 30 + tag);
         let is_vip = |vip: &Ipv4Addr| format!("ether[{destination}:4] = {:#x}", vip.to_bits());

@@ -9,9 +9,9 @@
 use crate::fence::Phase;
 use crate::plane::Plane;
 use crate::sync::lock;
-use ha_address::{ReleaseReason, Traffic};
 use ha_core::base::time::Instant;
 use ha_os::boot_now;
+use ha_segment::{ReleaseReason, Traffic};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use crate::device::Driver;
 use crate::link::Link;
 use crate::{adapter, platform, probe};
-use ha_address::{AddressInUse, Interference, Vip, VipSettings};
+use ha_segment::{AddressInUse, Interference, Vip, VipSettings};
 use std::net::IpAddr;
 
 /// The state of this machine.

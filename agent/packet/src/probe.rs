@@ -4,10 +4,10 @@ use crate::adapter::{self, Adapter};
 use crate::engine::Frame;
 use crate::link::{Heard, Link, Sink};
 use crate::platform;
-use ha_address::segment::frames::{self, Mac};
-use ha_address::{ARP_WATCH_INTERVAL, AddressInUse, ArpAnswer, Vip, VipSettings};
 use ha_core::control::history::SegmentProbe;
 use ha_os::boot_now;
+use ha_segment::frames::{self, Mac};
+use ha_segment::{ARP_WATCH_INTERVAL, AddressInUse, ArpAnswer, Vip, VipSettings};
 use ha_tcp::Hop;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -83,7 +83,7 @@ pub(crate) fn answers(
     found
 }
 
-/// See [`VirtualIps::watch_arp`](ha_address::VirtualIps::watch_arp).
+/// See [`VirtualIps::watch_arp`](ha_segment::VirtualIps::watch_arp).
 pub(crate) fn watch(
     links: &[Arc<Link>],
     address: IpAddr,

@@ -3,9 +3,9 @@
 //! All other frames of packet mode go to the MAC address that the client's frames came from. A
 //! tickle precedes any frame of its client, so it needs a route and an ARP request.
 
-use ha_address::segment::frames::{AddressClaim, Mac};
 use ha_core::base::network::Network;
 use ha_core::control::tickle::ClientConnection;
+use ha_segment::frames::{AddressClaim, Mac};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};

@@ -7,16 +7,16 @@ use crate::ownership::Ownership;
 use crate::plane::Plane;
 use crate::probe;
 use crate::sync::lock;
-use ha_address::segment::frames;
-use ha_address::segment::gateway::GatewayStatus;
-use ha_address::{
-    AddressInUse, ArpAnswer, Intercept, ReleaseReason, Traffic, Vip, VipError, VipEvent,
-    VipSettings, VirtualIps,
-};
 use ha_core::base::time::Instant;
 use ha_core::control::history::SegmentProbe;
 use ha_core::control::tickle::ClientConnection;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
+use ha_segment::frames;
+use ha_segment::gateway::GatewayStatus;
+use ha_segment::{
+    AddressInUse, ArpAnswer, Intercept, ReleaseReason, Traffic, Vip, VipError, VipEvent,
+    VipSettings, VirtualIps,
+};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};

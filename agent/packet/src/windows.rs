@@ -11,7 +11,7 @@ pub(crate) use routes::routes;
 
 use crate::adapter::Adapter;
 use crate::device::Driver;
-use ha_address::Interference;
+use ha_segment::Interference;
 use windows_registry::LOCAL_MACHINE;
 
 const NPCAP_KEY: &str = r"SYSTEM\CurrentControlSet\Services\npcap\Parameters";

@@ -294,7 +294,7 @@ pub fn table() -> Vec<EntryPoint> {
             "one frame's length; a conflict is reported once a second".to_owned(),
             "further conflicts are not reported",
             (
-                "agent/address/src/segment/conflict.rs",
+                "agent/segment/src/conflict.rs",
                 "conflicts_are_reported_once_a_second_and_yielded_to_for_10_s",
             ),
         ),

@@ -20,8 +20,9 @@ const ALLOWED: &str = "
     agent/journal: ha-core ha-os
     agent/node: ha-core ha-record openraft openraft-rt tokio
     agent/proxy: ha-core ha-packet ha-tcp libc socket2 tokio
-    agent/address: ha-core libc netlink-sys socket2 tokio
-    agent/packet: ha-address ha-core ha-os ha-tcp libc socket2 tokio
+    agent/segment: ha-core
+    agent/address: ha-core ha-segment libc netlink-sys socket2 tokio
+    agent/packet: ha-core ha-os ha-segment ha-tcp libc socket2 tokio
     agent/check: ha-core ha-os hyper rustls socket2 tokio
     agent/notify: ha-core rustls tokio ureq
     agent/trust: ha-core ha-os rustls tokio

@@ -24,6 +24,7 @@ const PLATFORM_SELECTORS: &[&str] = &[
     "agent/os/src/users.rs",
     "agent/packet/src/lib.rs",
     "agent/proxy/src/lib.rs",
+    "agent/segment/src/lib.rs",
     "agent/src/install.rs",
     "agent/src/main.rs",
     "agent/src/platform.rs",

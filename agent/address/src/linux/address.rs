@@ -23,9 +23,9 @@ use super::netlink::{Netlink, links};
 use super::packet::PacketSocket;
 use super::shared::Shared;
 use super::watchdog::WatchdogHandle;
-use crate::segment::announce::AnnounceSchedule;
 use crate::types::{ActiveFence, DoneCallback, VipError, VipEvent};
 use announce::announce;
+use ha_segment::announce::AnnounceSchedule;
 use plan::{PlacedVip, VipPlan};
 
 /// Refreshes are one to two ticks apart, so that several fit into an address's lifetime of 1 s.

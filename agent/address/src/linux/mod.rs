@@ -10,7 +10,6 @@
 //! - `nftables`: generates, installs and repairs the fence and interception tables.
 //! - `monitor`, `conflict`: detect link changes and address conflicts.
 //! - `tickle`: sends tickle ACKs after a takeover.
-//! - [`inventory`]: lists the interfaces for packet mode.
 //! - `clientip`, `dead_host_responder`: implement `source = "clientip"` and `answer_for_dead`.
 //! - `direct`: steers and accepts the packets of direct frontends.
 //! - [`preflight`]: checks the machine and its firewall without changing anything.
@@ -50,7 +49,6 @@ mod dead_host_responder;
 mod direct;
 mod fence;
 mod instance_lock;
-pub mod inventory;
 mod kernel;
 mod monitor;
 mod netlink;
@@ -67,12 +65,3 @@ pub use clock::boot_now;
 pub use dead_host_responder::DeadHostResponder;
 pub use kernel::Kernel;
 pub use vip_manager::start;
-
-use crate::VipError;
-
-impl VipError {
-    /// Returns a function that wraps an I/O error with the name of the operation.
-    fn kernel(what: &'static str) -> impl FnOnce(std::io::Error) -> VipError {
-        move |source| VipError::Kernel { what, source }
-    }
-}

@@ -2,7 +2,7 @@
 
 pub(crate) mod tcp;
 
-pub(crate) use crate::segment::frames;
+pub(crate) use ha_segment::frames;
 
 use std::io;
 use std::net::Ipv4Addr;

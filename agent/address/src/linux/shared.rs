@@ -10,8 +10,8 @@ use tokio::sync::mpsc::Sender;
 use super::address::plan::VipPlan;
 use super::clock::boot_now;
 use super::fence::parking::Parking;
-use crate::segment::conflict::ConflictTracker;
 use crate::types::{ActiveFence, VipEvent, VipSettings};
+use ha_segment::conflict::ConflictTracker;
 
 /// Minimum interval between reports of the same failure.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(5);

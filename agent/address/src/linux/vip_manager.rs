@@ -10,7 +10,6 @@ use super::clock::boot_now;
 use super::conflict::segment;
 use super::kernel::Kernel;
 use super::preflight;
-use crate::segment::gateway::GatewayStatus;
 use crate::types::{
     ActiveFence, AddressInUse, ConflictPolicy, DoneCallback, Intercept, Vip, VipError, VipEvent,
     VipSettings, format_mac,
@@ -21,6 +20,7 @@ use ha_core::control::history::SegmentProbe;
 use ha_core::control::tickle::ClientConnection;
 use ha_core::control::vip_probe::ClientPath;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
+use ha_segment::gateway::GatewayStatus;
 use std::net::IpAddr;
 use std::sync::mpsc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

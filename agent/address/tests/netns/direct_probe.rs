@@ -175,7 +175,7 @@ fn a_server_that_answers_for_the_vip_fails_and_misleads_nobody() {
         assert!(cached.contains(&owner), "{cached}");
     }
     // An announcement misleads clients, and remains a conflict.
-    let frame = ha_address::segment::frames::announcements(ip(V4), parse_mac(&server)).remove(0);
+    let frame = ha_segment::frames::announcements(ip(V4), parse_mac(&server)).remove(0);
     site.net.within("b", move || send(&frame));
     assert_eq!(site.conflicts(), 1);
 }

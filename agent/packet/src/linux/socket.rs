@@ -7,7 +7,7 @@ use super::host::Host;
 use crate::adapter::Adapter;
 use crate::device::{self, Batch, CAPTURE_BUFFER, READ_TIMEOUT, Sent};
 use crate::engine::{ETHERNET, Frame};
-use ha_address::segment::frames::{self, Mac};
+use ha_segment::frames::{self, Mac};
 use libc::{c_int, iovec, mmsghdr, sockaddr_ll};
 use socket2::{Domain, Socket, Type};
 use std::io;

@@ -5,19 +5,19 @@ use crate::engine::{self, Mode};
 use crate::link::Link;
 use crate::platform;
 use crate::tickle::{Route, Step, next_hop};
-use ha_address::Vip;
-use ha_address::segment::frames::{self, Mac};
-use ha_address::segment::tickle::{PACKETS, packets};
 use ha_core::base::network::Network;
 use ha_core::base::time::Instant;
 use ha_core::control::tickle::ClientConnection;
+use ha_segment::Vip;
+use ha_segment::frames::{self, Mac};
+use ha_segment::tickle::{PACKETS, packets};
 use ha_tcp::{Hop, Wire as _};
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 
 impl Plane {
-    /// See [`VirtualIps::tickle`](ha_address::VirtualIps::tickle).
+    /// See [`VirtualIps::tickle`](ha_segment::VirtualIps::tickle).
     pub(crate) fn tickle(
         &self,
         vips: &[Vip],

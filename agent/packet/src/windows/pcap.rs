@@ -8,7 +8,7 @@ use crate::adapter::Adapter;
 use crate::device::{self, Batch, CAPTURE_BUFFER, READ_TIMEOUT, Sent};
 use crate::engine::Frame;
 use crate::npcap;
-use ha_address::segment::frames::Mac;
+use ha_segment::frames::Mac;
 use std::ffi::{CString, c_int, c_void};
 use std::net::Ipv4Addr;
 

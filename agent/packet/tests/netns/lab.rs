@@ -2,9 +2,9 @@
 //!
 //! The nodes are `a` (10.77.0.1) and `b` (10.77.0.2), and the client is `c` (10.77.0.3).
 
-use ha_address::{Intercept, ReleaseReason, Traffic, Vip, VipEvent, VipSettings, VirtualIps};
 use ha_core::base::time::Instant;
 use ha_packet::{Clients, PacketVips};
+use ha_segment::{Intercept, ReleaseReason, Traffic, Vip, VipEvent, VipSettings, VirtualIps};
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Shutdown, TcpStream, UdpSocket};
 use std::os::fd::AsRawFd as _;

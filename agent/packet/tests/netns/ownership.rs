@@ -1,9 +1,9 @@
 //! The lease, conflicts, probes and changes of the adapter.
 
 use crate::lab::{Lab, VIP, echo_stream, ip, round_trip, vip, wait_for};
-use ha_address::{AddressInUse, ConflictPolicy, ReleaseReason, VipEvent, VirtualIps as _};
 use ha_core::control::history::SegmentProbe;
 use ha_core::routing::clientip::ClientIpConfig;
+use ha_segment::{AddressInUse, ConflictPolicy, ReleaseReason, VipEvent, VirtualIps as _};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::time::Duration;
 
@@ -77,7 +77,7 @@ fn probes_find_another_user_of_the_address_and_beacons_arrive() {
     lab.within("a", watch).unwrap();
     assert_eq!(answers[0], MAC_B);
     let wanted = ["10.77.0.1", "10.77.0.2", "10.77.0.9"].map(vip);
-    let settings = ha_address::VipSettings::new(ip("10.77.0.1"));
+    let settings = ha_segment::VipSettings::new(ip("10.77.0.1"));
     let expected = [
         (wanted[0].address, AddressInUse::Own),
         (wanted[1].address, AddressInUse::Other { mac: MAC_B }),

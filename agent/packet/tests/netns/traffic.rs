@@ -41,7 +41,7 @@ fn a_client_on_the_owner_is_served_and_follows_the_vip() {
     lab.sh("a", "ip neigh flush all");
     use_every_service(&lab, "a");
     echo_stream(&lab.connect("b", VIP, 7).unwrap(), 1);
-    a.release(ha_address::ReleaseReason::Handover);
+    a.release(ha_segment::ReleaseReason::Handover);
     let _b = lab.owner("b");
     lab.sh("switch", "ip link set to-b type bridge_slave hairpin on");
     use_every_service(&lab, "a");
@@ -101,7 +101,7 @@ fn the_kernel_filters_out_other_traffic_and_bad_checksums_are_counted() {
     wire.set_read_timeout(Some(crate::lab::PATIENCE)).unwrap();
     for vlan in [10, 0] {
         let (mac, from) = ([2, 0, 0, 0, 0, 3], [10, 77, 1, vlan].into());
-        let request = ha_address::segment::frames::arp_request(mac, from, VIP.parse().unwrap());
+        let request = ha_segment::frames::arp_request(mac, from, VIP.parse().unwrap());
         let tagged = [&request[..12], &[0x81, 0, 0x60, vlan], &request[12..]].concat();
         wire.send_to(&tagged, &eth0).unwrap();
     }

@@ -7,12 +7,12 @@
 //! Every address of the subnet is local, except those of frontends, which are routed to `near`.
 
 use crate::lab::*;
-use ha_address::{Intercept, Traffic, Vip, VipSettings, VirtualIps};
 use ha_core::base::time::Instant;
 use ha_core::model::Protocol;
 use ha_core::routing::view::Routes;
 use ha_packet::{Clients, PacketVips};
 use ha_proxy::{ListenMode, ProxySettings, WatchedGate};
+use ha_segment::{Intercept, Traffic, Vip, VipSettings, VirtualIps};
 use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, UdpSocket};
 use std::os::fd::AsRawFd;

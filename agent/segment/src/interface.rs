@@ -1,0 +1,139 @@
+//! The traits that each `vip` mode implements.
+
+use crate::types::{AddressInUse, ArpAnswer, Intercept, Vip};
+use ha_core::base::time::Instant;
+use ha_core::control::direct::{DirectFault, DirectProbe, DirectProbeResult};
+use ha_core::control::history::SegmentProbe;
+use ha_core::control::tickle::ClientConnection;
+use ha_core::control::vip_probe::ClientPath;
+use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
+use ha_core::routing::direct::{DirectConnection, DirectPlan, SeenClient, StickyChange};
+use ha_core::state::direct::Link;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// The virtual IPs of one node. Methods do not block unless documented.
+pub trait VirtualIps: Send + Sync + 'static {
+    /// Sets the managed addresses and their intercepted ports. Called on every change.
+    fn configure(&self, vips: Vec<Vip>, intercepts: Vec<Intercept>);
+    /// Owns the VIPs until `until`. The first call after a release acquires them; later calls renew
+    /// the lease. Set `probe_first` when no other node of the cluster can own them: the network is
+    /// then checked for an address conflict before the VIPs are acquired.
+    fn hold(&self, until: Instant, probe_first: bool);
+    /// Checks which of these not yet managed addresses are in use on this or another machine.
+    /// Blocks for about 300 ms per 32 addresses.
+    fn find_conflicts(&self, vips: &[Vip]) -> Vec<(IpAddr, AddressInUse)>;
+    /// Releases the VIPs immediately. `done` is called once this node no longer answers for them.
+    fn release(&self, why: ReleaseReason, done: Box<dyn FnOnce() + Send>);
+    /// Sends gratuitous ARP and unsolicited neighbour advertisements again.
+    fn announce(&self);
+    /// Probes the segment for the virtual IPs, and `neighbours` for signs of life. Blocks for up
+    /// to 1.5 s.
+    fn probe_segment(&self, neighbours: &[IpAddr]) -> SegmentProbe;
+    /// Sends an ARP probe for the managed `address` every [`crate::ARP_WATCH_INTERVAL`], and blocks until
+    /// `report` returns false. After each interval, `report` gets the replies and announcements
+    /// that other machines have sent for the address, in order of arrival.
+    ///
+    /// # Errors
+    /// This node cannot send or receive frames on the address's segment.
+    fn watch_arp(
+        &self,
+        _address: IpAddr,
+        _report: &mut dyn FnMut(&[ArpAnswer]) -> bool,
+    ) -> std::io::Result<()> {
+        let text = "the agent has no access to the network adapter in this `vip` mode";
+        Err(std::io::Error::new(std::io::ErrorKind::Unsupported, text))
+    }
+    /// Tickles each connection while this node owns the VIPs, and returns how many packets it has
+    /// queued. May block briefly.
+    ///
+    /// # Errors
+    /// None could be sent.
+    fn tickle(&self, _connections: &[ClientConnection]) -> std::io::Result<usize> {
+        let text = "the agent cannot send raw packets in this `vip` mode";
+        Err(std::io::Error::new(std::io::ErrorKind::Unsupported, text))
+    }
+    /// Deletes the tables that survive `nft flush ruleset`, before the agent exits. An older release
+    /// does not know them, and they would drop its traffic. May block briefly.
+    fn retire_guards(&self) {}
+    /// One recent client of the local TCP ports for each network. May block briefly.
+    ///
+    /// # Errors
+    /// The kernel did not answer.
+    fn local_port_clients(&self) -> std::io::Result<Vec<ClientPath>> {
+        Ok(Vec::new())
+    }
+    /// Sends up to 128 bytes that other agents receive as [`crate::VipEvent::Beacon`]. May block briefly.
+    fn broadcast(&self, payload: &[u8]);
+    /// Describes the mechanisms that enforce the lease.
+    fn fence(&self) -> String;
+    /// Returns the reason why this node is not eligible to own the VIPs, if any.
+    fn obstacle(&self) -> Option<String>;
+    /// Sets the servers that see client addresses, and the nodes that connect to them.
+    fn configure_clientip(&self, wanted: ClientIpConfig);
+    /// Returns what prevents `source = "clientip"` on this machine, if anything.
+    fn clientip_problem(&self) -> Option<ClientIpProblem>;
+    /// Returns the kernel side of direct mode.
+    ///
+    /// # Errors
+    /// Why this node can never forward or accept packets. The result never changes.
+    fn direct(&self) -> Result<Arc<dyn DirectKernel>, String> {
+        Err("its `vip` mode does not manage addresses in the Linux kernel".to_owned())
+    }
+}
+
+/// The kernel's part in direct mode. The rules outlive the agent, so that the local servers keep
+/// their connections. Every method except `links` and `problem` blocks, and each error is a
+/// sentence for the administrator.
+pub trait DirectKernel: Send + Sync + 'static {
+    /// A counter that rises while an install makes progress.
+    fn progress(&self) -> u64 {
+        0
+    }
+
+    /// Replaces the rules atomically, and returns once packets follow them. `sticky` is applied to
+    /// the sticky sessions of the earlier calls; the first call replaces those of an earlier run.
+    /// After an error, both are kept and tried again every second and at the next call.
+    ///
+    /// Connections on ports that the node no longer accepts are reset first.
+    fn install(&self, plan: Arc<DirectPlan>, sticky: Vec<StickyChange>) -> Result<(), String>;
+    /// This node's link for each virtual IP of the last plan.
+    fn links(&self) -> Vec<Link>;
+    /// Why the last plan is not in effect, while it cannot be restored.
+    fn problem(&self) -> Option<String>;
+    /// Why the new or changed frontends of the last plan are not in effect, while the others are.
+    fn omission(&self) -> Option<String> {
+        None
+    }
+    /// The clients that the kernel has recorded and not yet forgotten.
+    fn seen_clients(&self) -> Result<Vec<SeenClient>, String>;
+    /// The local connections on the direct ports of the last plan, including those in their
+    /// handshake and excluding those that only wait for their timers.
+    fn connections(&self) -> Result<Vec<DirectConnection>, String>;
+    /// Resets connections at both ends. Returns how many still existed.
+    fn reset(&self, connections: &[DirectConnection]) -> Result<usize, String>;
+    /// By backend, why clients fail on this node's server although the rules are in effect.
+    fn faults(&self) -> Result<BTreeMap<String, DirectFault>, String>;
+    /// Probes a server. Returns within about a second.
+    fn probe(&self, probe: &DirectProbe) -> DirectProbeResult;
+}
+
+/// Why the addresses are released.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReleaseReason {
+    /// Another node takes over immediately. SYNs that still arrive here are forwarded to it.
+    Handover,
+    /// The lease has ended.
+    Ended,
+}
+
+/// The data plane behind the VIPs, which is opened and closed with them.
+pub trait Traffic: Send + Sync + 'static {
+    /// Allows traffic until `until`. It then stops without a further call.
+    fn open(&self, until: Instant);
+    /// Stops all traffic and resets open sessions.
+    fn close(&self);
+    /// Returns the number of open sessions.
+    fn sessions(&self) -> u64;
+}

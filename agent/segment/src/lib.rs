@@ -1,0 +1,19 @@
+//! The virtual IPs (VIPs) on their Ethernet segment: what kernel mode and packet mode share.
+//!
+//! Each mode implements [`VirtualIps`] for the agent. This crate opens no socket.
+
+pub mod announce;
+pub mod conflict;
+pub mod frames;
+pub mod gateway;
+mod interface;
+pub mod tickle;
+pub mod types;
+mod validate;
+
+pub use interface::{DirectKernel, ReleaseReason, Traffic, VirtualIps};
+pub use types::*;
+pub use validate::validate;
+
+/// Selects the commands that messages suggest.
+const WINDOWS: bool = cfg!(windows);
