@@ -14,6 +14,7 @@ mod member;
 #[cfg(target_os = "linux")]
 mod network;
 mod packet;
+pub mod survivor;
 pub mod windows;
 
 pub(crate) use change::introduced;
@@ -186,6 +187,7 @@ type Check = (&'static str, fn(&PreflightContext) -> CheckOutcome);
 pub async fn run_all(context: &PreflightContext<'_>) -> Vec<Finding> {
     let mut findings = check_machine(context);
     findings.extend(packet::check(context));
+    findings.extend(survivor::check(context));
     findings.extend(check_direct(context, Members::new()));
     findings.push(finding("hooks", hooks::files(context)));
     findings.extend(check_member(context).await);

@@ -199,7 +199,7 @@ async fn run_node(
         consensus: node.consensus.clone(),
         driver: node.driver.clone(),
         on_claim: config.on_claim,
-        trust: trust.clone(),
+        vips: vips.clone(),
     };
     let spawn = |name, task: Boxed<()>| env.tasks.spawn(name, task);
     let (consensus, driver) = (node.consensus.clone(), node.driver.clone());
@@ -235,8 +235,12 @@ async fn run_node(
         peers: PeerKnowledge::default(),
     };
     let api = Api::new(cx, &config.data_dir, journal.clone());
-    api.node_checks
-        .attach(config_check::Checker::new(&config, promise));
+    api.node_checks.attach(config_check::Checker::new(
+        &config,
+        node.consensus.clone(),
+        vips.clone(),
+        promise,
+    ));
     let writers = Writers::start(
         feeds,
         &config.name,

@@ -66,6 +66,9 @@ fn summary(c: &Controller) -> String {
     let raft = c.raft();
     match (c.holding(), raft.role, raft.leader) {
         (Some(held), ..) => format!("owns the virtual IP in epoch {}", held.epoch),
+        _ if c.serving_without_quorum().is_some() => {
+            "serving without quorum: see `ha-cli status`".to_owned()
+        }
         (None, RaftRole::Leader, _) => {
             "leader, but does not own the virtual IP: see `ha-cli explain vip`".to_owned()
         }

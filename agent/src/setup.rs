@@ -16,6 +16,7 @@ mod node;
 mod options;
 mod plan;
 mod platform;
+mod quorum_loss;
 mod resolve;
 mod survey;
 mod system;

@@ -1,8 +1,11 @@
 //! Connects `ha-node` to `ha-address` or `ha-packet`, and opens and closes the data plane with the
 //! virtual IP.
 
+mod beacons;
+
 use crate::forwarding::{self, KernelForwarding};
 use crate::{BoxError, platform};
+use beacons::Beacons;
 use ha_address::{
     BindAddresses, Intercept, ReleaseReason as VipReleaseReason, Traffic, Vip, VipError, VipEvent,
     VipSettings, VirtualIps,
@@ -10,16 +13,18 @@ use ha_address::{
 use ha_config::{AgentConfig, VipMode};
 use ha_core::base::time::Instant;
 use ha_core::control::history::{Beacon, SegmentProbe};
+use ha_core::control::survivor::{SegmentAnswer, SegmentQuery, VipBeacon};
 use ha_core::model::{LocalPorts, PortRange, Protocol, Role, VirtualIp};
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use ha_node::environment::{Addresses, Boxed, Forwarding, InterceptedPorts, ReleaseReason};
 use ha_packet::{Clients, PacketVips};
 use ha_proxy::{ListenMode, WatchedGate};
-use ha_transport::history::seal_beacon;
+use ha_transport::beacons::SegmentBeacon;
 use ha_trust::store::TrustStore;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -39,7 +44,8 @@ const RESET_POLL: Duration = Duration::from_millis(1);
 /// Manages the virtual IPs on this node.
 #[derive(Clone)]
 pub struct VipManager {
-    trust: Arc<TrustStore>,
+    beacons: Arc<Beacons>,
+    expects_survivors: Arc<AtomicBool>,
     addresses: Arc<dyn VirtualIps>,
     gate: Arc<WatchedGate>,
     proxy_port: u16,
@@ -89,7 +95,6 @@ impl VipManager {
             overrun: (promise - lease) * OVERRUN_FRACTION.0 / OVERRUN_FRACTION.1,
             fence: config.fence,
             on_conflict: config.on_claim,
-            gateways: config.gateways.clone(),
             ..settings(config)
         };
         let mode = config.vip_mode();
@@ -110,7 +115,8 @@ impl VipManager {
         };
         let manager = VipManager {
             forwarding: forwarding::for_node(config, &*addresses, control),
-            trust,
+            beacons: Arc::new(Beacons::start(trust, &addresses)?),
+            expects_survivors: Arc::default(),
             addresses,
             gate,
             proxy_port: config.proxy_port,
@@ -198,6 +204,20 @@ impl VipManager {
         self.addresses.clone()
     }
 
+    pub(crate) fn beacons(&self) -> &Beacons {
+        &self.beacons
+    }
+
+    /// Whether another member may claim the virtual IPs without a quorum.
+    pub(crate) fn expects_survivors(&self) -> bool {
+        self.expects_survivors.load(Relaxed)
+    }
+
+    /// Whether this node sends and receives frames on the segment of the virtual IPs.
+    pub fn is_on_segment(&self) -> bool {
+        self.mode == VipMode::Kernel || self.packet.as_ref().is_some_and(|vips| vips.is_open())
+    }
+
     /// Whether this is a server with `vip = "none"`.
     pub const fn never_owns(&self) -> bool {
         self.never_owns
@@ -211,6 +231,9 @@ impl VipManager {
             return Some(format!(
                 "virtual IP {name} has `local_ports`, which only a Linux node with `vip = \"kernel\"` can serve: change `vip` in agent.toml, or use a frontend for these ports"
             ));
+        }
+        if self.mode == VipMode::Bind && self.expects_survivors() {
+            return Some("a node with `vip = \"bind\"` cannot probe the network, which `on_quorum_loss = \"serve\"` needs: change `vip` in agent.toml".to_owned());
         }
         self.addresses.obstacle()
     }
@@ -331,9 +354,28 @@ impl Addresses for VipManager {
     }
 
     fn broadcast(&self, beacon: Beacon) {
-        if let Some(payload) = seal_beacon(&self.trust.live().keyring.seal, beacon) {
-            let addresses = self.addresses.clone();
-            tokio::task::spawn_blocking(move || addresses.broadcast(&payload));
+        self.beacons.send(SegmentBeacon::History(beacon));
+    }
+
+    fn send_beacon(&self, beacon: VipBeacon) {
+        self.beacons.send(SegmentBeacon::Vip(beacon));
+    }
+
+    fn query_segment(&self, query: SegmentQuery) -> Boxed<SegmentAnswer> {
+        let (addresses, member_macs) = (self.addresses(), self.beacons.member_macs());
+        let asking = tokio::task::spawn_blocking(move || {
+            let answer = addresses.query_segment(&query, &member_macs);
+            answer
+                .inspect_err(|error| tracing::debug!(%error, "segment query failed"))
+                .unwrap_or_default()
+        });
+        Box::pin(async { asking.await.unwrap_or_default() })
+    }
+
+    fn expect_survivors(&self, are_possible: bool) {
+        self.expects_survivors.store(are_possible, Relaxed);
+        if let Some(mut conflicts) = self.addresses.conflicts() {
+            conflicts.expects_survivors = are_possible;
         }
     }
 
@@ -380,11 +422,12 @@ impl Traffic for ProxyTraffic {
     }
 }
 
-/// Returns the VIP settings with this node's address, interface and proxy port, and defaults otherwise.
+/// Returns the VIP settings with this node's address, interface, proxy port and gateways.
 pub(crate) fn settings(config: &AgentConfig) -> VipSettings {
     VipSettings {
         interface: config.interface.clone(),
         proxy_port: config.proxy_port,
+        gateways: config.gateways.clone(),
         ..VipSettings::new(config.address)
     }
 }

@@ -52,6 +52,19 @@ tests:
           - { labels: '{alertname="HaAgentQuorumLost", severity="critical"}', value: 1 }
       - { expr: *firing, eval_time: 6m, exp_samples: [] }
 
+  - name: a survivor is no outage
+    interval: 1m
+    input_series:
+      - { series: 'up{job="ha-agent", instance="a"}', values: 1x9 }
+      - { series: 'ha_agent_quorum_lost{job="ha-agent", instance="a"}', values: 1x3 0x5 }
+      - { series: 'ha_agent_serving_without_quorum{job="ha-agent", instance="a"}', values: 1x3 0x5 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="HaAgentServingWithoutQuorum", severity="critical"}', value: 1 }
+      - { expr: *firing, eval_time: 6m, exp_samples: [] }
+
   - name: an isolated node is no outage
     interval: 1m
     input_series:

@@ -14,11 +14,19 @@ groups:
           description: The service may be down. Check the nodes, and the target list of Prometheus.
 
       - alert: HaAgentQuorumLost
-        expr: min by (job) (ha_agent_quorum_lost) == 1
+        expr: min by (job) (ha_agent_quorum_lost) == 1 unless on (job) ha_agent_serving_without_quorum == 1
         for: 30s
         labels: { severity: critical }
         annotations:
           summary: No node has quorum, so the virtual IPs are down.
+          description: Run `ha-cli status` on a running node. It names the nodes to start.
+
+      - alert: HaAgentServingWithoutQuorum
+        expr: max by (job) (ha_agent_serving_without_quorum) == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: A node is serving without quorum, and refuses changes.
           description: Run `ha-cli status` on a running node. It names the nodes to start.
 
       - alert: HaAgentNodeIsolated
@@ -32,7 +40,8 @@ groups:
       - alert: HaAgentOutage
         expr: >-
           max by (job, kind) (
-            ha_agent_condition{severity="critical"} and on (job, instance) ha_agent_quorum_lost == 0
+            ha_agent_condition{severity="critical", kind!="quorum-lost"}
+            and on (job, instance) (ha_agent_quorum_lost == 0 or ha_agent_serving_without_quorum == 1)
           ) > 0
         for: 30s
         labels: { severity: critical }

@@ -28,7 +28,7 @@ pub fn plugin_line(status: &StatusReply) -> String {
         findings => findings.join("; "),
     };
     let mut line = said(verdict.service, &text);
-    if verdict.service != Service::CutOff {
+    if !status.is_stale() {
         line.push_str(" |");
         for (name, value, max) in performance_data(status) {
             let max = max.map_or_else(String::new, |max| max.to_string());
@@ -63,7 +63,8 @@ fn summary(status: &StatusReply) -> String {
 /// Returns the label, value and maximum of each performance data item.
 fn performance_data(status: &StatusReply) -> [(&'static str, u64, Option<u64>); 6] {
     let count = |n: usize| n as u64;
-    let is_reachable = |state: &str| ["leader", "follower", "learner"].contains(&state);
+    let is_reachable =
+        |state: &str| ["leader", "follower", "learner", "reachable"].contains(&state);
     let nodes = status
         .nodes
         .iter()

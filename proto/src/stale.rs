@@ -6,22 +6,37 @@ use crate::control::StatusReply;
 pub const STALE: &str = " (stale)";
 
 impl StatusReply {
-    /// Returns the status as it should be displayed. Without quorum it names no leader and no VIP
-    /// owner, and every remembered status ends with [`STALE`].
+    /// Whether the states of the servers and frontends are only the last known ones.
+    pub fn is_stale(&self) -> bool {
+        !self.cut_off.is_empty() && (self.survivor.is_empty() || self.survivor != self.answered_by)
+    }
+
+    /// Whether `holder` is current.
+    pub fn knows_owner(&self) -> bool {
+        self.cut_off.is_empty() || !self.survivor.is_empty()
+    }
+
+    /// Returns the status as it should be displayed. Without quorum it names no leader, and no VIP
+    /// owner but a survivor. Every remembered status ends with [`STALE`].
     #[must_use]
     pub fn observed(mut self) -> StatusReply {
         if self.cut_off.is_empty() {
             return self;
         }
         self.leader.clear();
-        self.holder.clear();
-        self.holder_reason.clear();
-        (self.holder_since_ms, self.lease_left_ms) = (0, 0);
-        for vip in &mut self.virtual_ips {
-            vip.holder.clear();
+        if !self.knows_owner() {
+            self.holder.clear();
+            self.holder_reason.clear();
+            (self.holder_since_ms, self.lease_left_ms) = (0, 0);
+            for vip in &mut self.virtual_ips {
+                vip.holder.clear();
+            }
         }
         for node in self.nodes.iter_mut().filter(|n| n.state == "leader") {
             "last known leader".clone_into(&mut node.state);
+        }
+        if !self.is_stale() {
+            return self;
         }
         let servers = self.servers.iter_mut().map(|s| &mut s.status);
         let frontends = self.frontends.iter_mut().map(|f| &mut f.status);

@@ -27,9 +27,16 @@ impl Verdict {
     /// Evaluates a status. Quorum loss comes first, because the rest of the status may then be
     /// stale.
     pub fn of(status: &StatusReply) -> Verdict {
-        if !status.cut_off.is_empty() {
+        if !status.knows_owner() {
             return Verdict {
                 service: Service::CutOff,
+                findings: vec![status.cut_off.clone()],
+            };
+        }
+        if status.is_stale() {
+            // Only the survivor knows the state of the servers.
+            return Verdict {
+                service: Service::Degraded,
                 findings: vec![status.cut_off.clone()],
             };
         }
@@ -98,7 +105,7 @@ fn add_new(found: &mut Vec<String>, warnings: &[String]) {
 fn degraded(status: &StatusReply) -> Vec<String> {
     let nodes = status.nodes.iter();
     let unreachable = nodes
-        .filter(|n| !["leader", "follower", "learner"].contains(&n.state.as_str()))
+        .filter(|n| !["leader", "follower", "learner", "reachable"].contains(&n.state.as_str()))
         .filter(|n| !has_condition(status, "node-down", &n.name))
         .map(|n| format!("node {} is {}", n.name, n.state));
     let servers = status.servers.iter();

@@ -171,7 +171,7 @@ pub struct Switch(Process);
 
 impl Switch {
     pub fn start(dir: &Path) -> Switch {
-        let script = "ip link add lan up type bridge && echo ready && exec sleep infinity";
+        let script = "ip link add lan up type bridge && ip address add 10.79.0.254/24 dev lan && echo ready && exec sleep infinity";
         let mut command = Command::new("unshare");
         command.args(["--net", "sh", "-c", script]);
         let process = Process::start("a switch", command, &dir.join("switch.log"));
@@ -182,7 +182,7 @@ impl Switch {
         Switch(process)
     }
 
-    /// Plugs the machine in, with the address 10.79.0.`number`.
+    /// Plugs the machine in, with the address 10.79.0.`number`. The switch is its gateway.
     pub fn connect(&self, machine: &Booted, number: u8) {
         let ip = |pid: u32, words: String| {
             let line = format!("nsenter --target {pid} --net ip {words}");
@@ -196,6 +196,7 @@ impl Switch {
             switch,
             format!("link set cable name port-{number} master lan up"),
         );
+        ip(inside, "route replace default via 10.79.0.254".to_owned());
     }
 }
 

@@ -36,6 +36,7 @@ pub mod process;
 pub mod scenario;
 pub mod servers;
 pub mod site;
+pub mod survivor;
 pub mod sys;
 pub mod system;
 pub mod wait;

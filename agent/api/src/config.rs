@@ -10,17 +10,19 @@ use crate::error::{RequestError, rejection_error};
 use crate::node_checks::{Change, NodeChecks, line_of};
 use crate::work_queue::{QueuePermit, WorkQueue};
 use ha_config::{
-    ClusterFile, NodeNames, PROBLEMS_MAX, Problem, cluster_warnings, node_address_problems,
-    parse_cluster, virtual_ip_problem,
+    ClusterFile, NodeNames, PROBLEMS_MAX, Problem, cluster_warnings, leaving_serve_problems,
+    node_address_problems, parse_cluster, virtual_ip_problem,
 };
+use ha_core::base::id::NodeId;
 use ha_core::base::time::format_duration;
+use ha_core::control::controller::NodeReport;
 use ha_core::model::diff::{changes, reword};
 use ha_core::model::{ClusterConfig, Timing, node_address};
 use ha_core::state::command::{Command, Outcome, Rejection};
 use ha_core::state::{ConfigVersion, Facts};
 use ha_node::fin_timeouts;
 use ha_proto::control as pb;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -179,7 +181,7 @@ impl ConfigService {
             let (known, wanted, reports) = (facts.clone(), h.clone(), snapshot.reports);
             let check = move || {
                 let file = ("cluster.toml", &*wanted.text);
-                direct::config::problems(file, &known, &wanted.config, &reports)
+                member_problems(file, &known, &wanted.config, &reports)
             };
             let (problems, place) = self.queue.run(place, check).await?;
             if !problems.is_empty() {
@@ -293,7 +295,7 @@ fn validate(
     let mut problems = timing.problems(file, text, &parsed);
     let active = facts.active_version;
     problems.extend(record_version::problem(file, text, &parsed.config, active));
-    let members = direct::config::problems((file, text), facts, &parsed.config, &now.reports);
+    let members = member_problems((file, text), facts, &parsed.config, &now.reports);
     problems.extend(members);
     if !problems.is_empty() {
         return Err(problems);
@@ -342,6 +344,20 @@ impl ClusterTiming {
         });
         timing.into_iter().chain(promise).collect()
     }
+}
+
+/// The settings that the members cannot run at present.
+fn member_problems(
+    (file, text): (&str, &str),
+    facts: &Facts,
+    config: &ClusterConfig,
+    reports: &BTreeMap<NodeId, NodeReport>,
+) -> Vec<Problem> {
+    let mut problems = direct::config::problems((file, text), facts, config, reports);
+    if facts.survivors_possible() {
+        problems.extend(leaving_serve_problems(file, text, config));
+    }
+    problems
 }
 
 fn refused(facts: &Facts, problems: Vec<Problem>) -> pb::ApplyReply {

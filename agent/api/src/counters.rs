@@ -104,7 +104,8 @@ impl CounterService {
 
     /// Samples this node's counters.
     pub async fn sample(&self) -> ProxyCounters {
-        let seen = if self.cx.consensus.raft_status().leader == Some(self.cx.member.id) {
+        let leads = self.cx.consensus.raft_status().leader == Some(self.cx.member.id);
+        let seen = if leads || self.cx.is_survivor() {
             // The driver returns only pointers, so this does not delay the lease.
             let asked = self.cx.driver.ask(|c| (c.check_counts(), c.outages()));
             asked.await

@@ -409,6 +409,12 @@ impl Drills {
         let me = &cx.member.name;
         let problem = if status.endurance.as_ref().is_none_or(|e| e.deaths == 0) {
             format!("the fault tolerance is 0, so losing {me} would cause an outage")
+        } else if status
+            .endurance
+            .as_ref()
+            .is_some_and(|e| e.deaths == e.without_quorum)
+        {
+            format!("losing {me} would cost the quorum, which a drill needs")
         } else if status.successor.is_none() {
             format!("no node is ready to take the VIP over from {me}")
         } else {

@@ -6,6 +6,7 @@ use crate::admin::leadership::{LeavesCluster, hand_over};
 use crate::context::Context;
 use crate::error::{ErrorKind, RequestError, membership_error, propose_error, rejection_error};
 use crate::lock;
+use crate::node_checks::survivors::SegmentHosts;
 use crate::status::warnings::two_node_warning;
 use crate::trust::sign;
 use crate::validate::role;
@@ -141,6 +142,14 @@ impl Membership {
             )));
         }
         let ticket = self.join_ticket(&member, &r.token, &r.request)?;
+        let facts = self.cx.consensus.facts();
+        let hosts = SegmentHosts::of(&facts.config, facts.members.values());
+        if let Some(hosts) = hosts.filter(|_| r.probe_first) {
+            return Ok(pb::JoinReply {
+                segment: Some(hosts.encode()),
+                ..pb::JoinReply::default()
+            });
+        }
         let _change = self.begin_change(format!("adding {}", member.name), None)?;
         // Sign first, so that a node is never admitted without getting a certificate.
         let certificate = sign(&self.cx, &r.request, &Subject::Node(member.id))?;
@@ -173,6 +182,7 @@ impl Membership {
             generation: facts.trust.generation,
             seal: self.cx.trust.live().keyring.seal.0.to_vec(),
             cluster_generation: meet::cluster_lineage(&self.cx).generation,
+            segment: None,
             notes: two_node_warning(&facts, &self.cx.member.name)
                 .into_iter()
                 .chain(ha_config::NodeNames::of_cluster(&facts).case_warnings())

@@ -1,13 +1,16 @@
 //! Asks every reachable node whether it can carry out a configuration, before that is proposed.
 //!
 //! A node names only what the change introduces, so an existing fault never blocks a repair. A node
-//! that cannot answer, or is in maintenance, only causes a warning.
+//! that cannot answer, or is in maintenance, only causes a warning, unless the change introduces
+//! `on_quorum_loss = "serve"`.
+
+pub mod survivors;
 
 use crate::context::Context;
 use crate::error::RequestError;
 use crate::member_client::{MemberClient, channel_pool, is_unimplemented};
 use crate::work_queue::WorkQueue;
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join, join_all};
 use ha_config::{PROBLEMS_MAX, Problem, parse_cluster};
 use ha_core::base::id::NodeId;
 use ha_core::base::text::printable;
@@ -31,6 +34,10 @@ pub trait ConfigChecker: Send + Sync {
         active: Arc<ClusterConfig>,
         new: Arc<ClusterConfig>,
     ) -> Boxed<Vec<pb::ConfigFinding>>;
+    /// Sends beacons, and returns the members whose beacons arrive. `None`: this node cannot own a VIP.
+    fn exchange_beacons(&self) -> Boxed<Option<Vec<NodeId>>> {
+        Box::pin(std::future::ready(None))
+    }
 }
 
 /// Both ends of the check.
@@ -78,8 +85,14 @@ impl NodeChecks {
             parsed.map_err(|problems| RequestError::invalid_argument(problems.to_string()))?;
         let facts = self.cx.consensus.facts();
         let new = facts.expand_labels(&Arc::new(parsed.config));
-        let findings = checker.check(facts.config.clone(), new).await;
-        Ok(pb::CheckConfigReply { findings })
+        let exchange =
+            survivors::is_switched_on(&facts.config, &new).then(|| checker.exchange_beacons());
+        let check = checker.check(facts.config.clone(), new);
+        let (findings, heard) = join(check, OptionFuture::from(exchange)).await;
+        let beacons = heard.flatten().map(|nodes| pb::BeaconTest {
+            heard: nodes.iter().map(NodeId::to_string).collect(),
+        });
+        Ok(pb::CheckConfigReply { findings, beacons })
     }
 
     /// Returns the warnings, or the reasons to refuse the change.
@@ -93,6 +106,7 @@ impl NodeChecks {
         if !needs_node_check(&facts.config, &new) {
             return Ok(Vec::new());
         }
+        let adds_survivors = survivors::is_switched_on(&facts.config, &new);
         let mut servers: Vec<&Member> = facts.members.values().collect();
         servers.retain(|member| member.role == Role::Server);
         servers.sort_by_key(|member| &member.name);
@@ -102,10 +116,14 @@ impl NodeChecks {
                 false => self.ask(member, change).await,
             }
         });
+        let mut answers = join_all(answers).await;
+        if adds_survivors {
+            survivors::require_beacons(&servers, &mut answers);
+        }
         let (mut warnings, mut problems) = (Vec::new(), Vec::new());
-        for (member, answer) in servers.iter().zip(join_all(answers).await) {
+        for (member, answer) in servers.iter().zip(answers) {
             let node = &member.name;
-            let findings = answer.unwrap_or_else(|why| {
+            let findings = answer.map(|reply| reply.findings).unwrap_or_else(|why| {
                 warnings.push(format!(
                     "{node} was not checked, because {why}: run `ha-agent preflight --cluster FILE` there"
                 ));
@@ -114,7 +132,9 @@ impl NodeChecks {
             let is_in_service = facts.admin_of(member.id) < AdminState::Maintenance;
             for finding in findings.iter().take(PROBLEMS_MAX) {
                 let [found, remedy] = [&finding.found, &finding.remedy].map(|text| one_line(text));
-                match finding.failed && is_in_service {
+                match finding.failed
+                    && (is_in_service || adds_survivors && finding.key == survivors::KEY)
+                {
                     false => warnings.push(format!("{node}: {found}: {remedy}")),
                     true => problems.push(Problem {
                         file: change.file.to_owned(),
@@ -142,7 +162,7 @@ impl NodeChecks {
         &self,
         member: &Member,
         change: &Change<'_>,
-    ) -> Result<Vec<pb::ConfigFinding>, String> {
+    ) -> Result<pb::CheckConfigReply, String> {
         let request = pb::CheckConfigRequest {
             text: change.text.to_owned(),
             dry_run: change.is_dry_run,
@@ -156,7 +176,7 @@ impl NodeChecks {
         if member.id == self.cx.member.id {
             let reply = tokio::time::timeout(within, self.check_config_on_node(request)).await;
             let reply = reply.map_err(|_| failed(&format!("no response within {within:?}")))?;
-            return Ok(reply.map_err(|error| failed(&error.text))?.findings);
+            return reply.map_err(|error| failed(&error.text));
         }
         let addresses = self.cx.consensus.raft_status().addresses;
         let address = addresses.get(&member.id).ok_or("its address is unknown")?;
@@ -167,7 +187,7 @@ impl NodeChecks {
             .call_within("CheckConfigOnNode", request, within)
             .await;
         match reply {
-            Ok(pb::CheckConfigReply { findings }) => Ok(findings),
+            Ok(reply) => Ok(reply),
             Err(status) if is_unimplemented(&status) => Err("it runs an older release".to_owned()),
             Err(status) => Err(failed(status.message())),
         }
@@ -210,7 +230,7 @@ fn needs_node_check(old: &ClusterConfig, new: &ClusterConfig) -> bool {
             Vec::from_iter(nodes),
         )
     };
-    demands(old) != demands(new)
+    demands(old) != demands(new) || survivors::is_switched_on(old, new)
 }
 
 /// A node's text may quote a program's output.

@@ -65,14 +65,11 @@ impl Outages {
         snapshot: &ControllerStatus,
     ) -> Vec<Condition> {
         let cx = &self.cx;
-        if snapshot.out_of_touch {
-            let loss = cx.describe_quorum_loss(now, &snapshot.contact);
-            return vec![Condition::quorum_lost(&cx.member.name, &loss.message)];
-        }
-        if snapshot.raft.role != RaftRole::Leader {
+        if snapshot.raft.role != RaftRole::Leader && !snapshot.out_of_touch {
             return Vec::new();
         }
-        let probe = cx.driver.ask(Controller::vip_verdict).await;
+        let read = |c: &Controller| (c.vip_verdict(), c.members_awaited_to_stop());
+        let (probe, awaited_to_stop) = cx.driver.ask(read).await.unwrap_or_default();
         let unconfirmed = cx
             .consensus
             .history()
@@ -85,12 +82,18 @@ impl Outages {
             overlay: &snapshot.overlay,
             routes: &snapshot.routes,
             owns: snapshot.lease_until.is_some_and(|until| until > now),
+            survivor: snapshot.contact.survivor,
             unconfirmed: unconfirmed.as_deref(),
-            probe: &probe.unwrap_or_default(),
+            probe: &probe,
+            awaited_to_stop: &awaited_to_stop,
             unreachable: &snapshot.unreachable,
             reports: &snapshot.reports,
             tolerance: snapshot.endurance.as_ref(),
         };
+        if snapshot.out_of_touch {
+            let loss = cx.describe_quorum_loss(now, &snapshot.contact);
+            return observation.without_quorum(&cx.member.name, &loss.message);
+        }
         observation.conditions()
     }
 

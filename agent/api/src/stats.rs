@@ -159,7 +159,8 @@ impl StatsSources<'_> {
     pub(crate) fn frontend(&self, f: &Frontend, id: u32) -> pb::Stats {
         let counted = self.counters.frontends.get(&f.name);
         let counted = counted.copied().unwrap_or_default();
-        let holds = self.snapshot.lease_until.is_some();
+        let holds =
+            self.snapshot.lease_until.is_some() || self.snapshot.contact.serves_since.is_some();
         let counts = (self.counters, &self.direct);
         let shown = frontend_status(f, (self.facts, &self.snapshot.routes), counts, holds);
         let mode = mode_of(f);

@@ -18,7 +18,7 @@ use crate::outages::Outages;
 use crate::status::certificates::CertificateMonitor;
 use crate::status::warnings::{cluster_advisories, condition_warnings, heavy_client_warnings};
 use ha_core::base::id::NodeId;
-use ha_core::base::time::Timestamp;
+use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::units::millis;
 use ha_core::base::version::{RecordVersion, VersionRange};
 use ha_core::control::controller::{FaultTolerance, RaftRole};
@@ -31,7 +31,7 @@ use ha_core::state::events::{EventKind, EventTarget};
 use ha_core::state::overlay::Overlay;
 use ha_core::state::placement::{self, Placement};
 use ha_core::state::server_status::{self, EffectiveState, StateCause};
-use ha_core::state::{Facts, ServerOverrides, Weight};
+use ha_core::state::{Facts, HolderRecord, ServerOverrides, Weight};
 use ha_proto::control as pb;
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -94,23 +94,20 @@ impl StatusService {
         conditions.extend(advisories.into_iter().map(Condition::advisory));
         conditions.sort_by_key(|c| Reverse(c.severity));
         let warnings = condition_warnings(&conditions);
-        // Only a leader with quorum knows whether the rest is current.
+        // Only a leader with quorum knows whether the rest is current. A survivor checks servers.
         let is_current = leads && !snapshot.out_of_touch;
-        conditions.retain(|c| is_current || c.kind == ConditionKind::QuorumLost);
+        conditions.retain(|c| {
+            use ConditionKind::{BackendDown, QuorumLost, ServerDown};
+            is_current || matches!(c.kind, QuorumLost | BackendDown | ServerDown)
+        });
         let advisories = conditions.extract_if(.., |c| c.kind == ConditionKind::Advisory);
         let advisories = advisories.map(|c| c.text).collect();
         let name = |id: Option<NodeId>| id.map_or_else(String::new, |id| facts.node_name(id));
         let lease_left = snapshot
             .lease_until
             .map_or(Duration::ZERO, |u| u.saturating_since(now));
-        // The Raft log may name a failed VIP owner; the leader knows whether it has the lease.
-        let holder = facts.holder.as_ref().filter(|h| {
-            if leads {
-                h.node == self.cx.member.id && !lease_left.is_zero()
-            } else {
-                Some(h.node) == snapshot.raft.leader
-            }
-        });
+        let holder = vip_owner(facts, &snapshot, (now, wall));
+        let holder = holder.as_ref();
         let old = old.map(|old| (Timestamp(old.since_ms), old.why));
         let cut_off = self.stale_reason(facts, &snapshot).or(old);
         let virtual_ip = |v: &VirtualIp| pb::VirtualIpStatus {
@@ -148,7 +145,9 @@ impl StatusService {
             epoch: holder.map_or(0, |h| h.epoch.0),
             holder_since_ms: holder.map_or(0, |h| h.since.0),
             holder_reason: holder.map_or_else(String::new, |h| h.reason.clone()),
+            survivor: name(snapshot.contact.survivor),
             config_version: facts.config_version,
+            config_applied_ms: facts.history.back().map_or(0, |version| version.at.0),
             nodes: by_name(facts)
                 .into_iter()
                 .map(|m| node_status(facts, &snapshot, m))
@@ -171,7 +170,7 @@ impl StatusService {
             flows: counters.flows,
             flows_max: counters.flows_max,
             datagrams_dropped: counters.dropped,
-            bindings: applied.stick.len() as u64,
+            bindings: self.cx.consensus.sticky_sessions().len() as u64,
             bindings_uncommitted: counters.bindings_uncommitted,
             fence: self.cx.env.addresses.fence(),
             lease_left_ms: lease_left.as_millis() as u64,
@@ -205,6 +204,31 @@ impl StatusService {
         };
         Some((cut_off.since, why))
     }
+}
+
+/// The Raft log may name a failed VIP owner, and never names a survivor.
+fn vip_owner(
+    facts: &Facts,
+    snapshot: &ControllerStatus,
+    (now, wall): (Instant, Timestamp),
+) -> Option<HolderRecord> {
+    if let Some(node) = snapshot.contact.survivor {
+        let to_wall = |since| Timestamp(wall.0.saturating_sub(millis(now.saturating_since(since))));
+        return Some(HolderRecord {
+            node,
+            epoch: facts.holder.as_ref().map(|h| h.epoch).unwrap_or_default(),
+            since: snapshot
+                .contact
+                .serves_since
+                .map(to_wall)
+                .unwrap_or_default(),
+            reason: "serving without quorum".to_owned(),
+        });
+    }
+    facts.holder.clone().filter(|h| match snapshot.raft.role {
+        RaftRole::Leader => h.node == snapshot.me && snapshot.lease_until > Some(now),
+        _ => Some(h.node) == snapshot.raft.leader,
+    })
 }
 
 /// The most recent completed drains, oldest first.
@@ -477,6 +501,7 @@ fn fault_tolerance(
     let one_disk = tolerance.alone && cx.consensus.is_unreplicated();
     Some(pb::Endurance {
         deaths: u32::try_from(tolerance.deaths).unwrap_or(u32::MAX),
+        without_quorum: u32::try_from(tolerance.without_quorum).unwrap_or(u32::MAX),
         critical: critical_names(facts, tolerance),
         one_disk,
         one_disk_entries: cx.consensus.unreplicated_writes(),
@@ -515,7 +540,11 @@ fn describe_tolerance(facts: &Facts, tolerance: &FaultTolerance, one_disk: bool)
     } else {
         ""
     };
-    format!("{who}{disk}")
+    let survivor = match tolerance.without_quorum {
+        0 => "",
+        _ => "; a survivor serves if quorum is lost",
+    };
+    format!("{who}{survivor}{disk}")
 }
 
 /// Describes the progress of an upgrade; empty if no agent supports a newer version.

@@ -16,10 +16,12 @@ mod notify;
 mod persistence;
 mod pin;
 mod server;
+mod survivors;
 mod trigger;
 mod virtual_ip;
 
 pub use direct::{direct_line, direct_owner_problem};
+pub use survivors::leaving_serve_problems;
 
 use crate::bounded_list::BoundedList;
 use crate::document::{Leaf, leaves};
@@ -180,6 +182,7 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
     c.check_active_passive(&raw.backend, &config);
     c.check_client_source(&raw.backend, &config);
     let direct_notes = c.check_direct((&raw.frontend, &raw.backend), &config);
+    c.check_survivors(&config);
     c.check_storable(&config);
     c.finish(Some(ClusterFile {
         config,

@@ -24,7 +24,9 @@ pub use agent_file::{
     ActionConfig, AgentConfig, BackupConfig, FileConfig, LogConfig, RuntimeSocket, VipMode,
     WebConfig,
 };
-pub use cluster_file::{ClusterFile, direct_line, direct_owner_problem, parse_cluster};
+pub use cluster_file::{
+    ClusterFile, direct_line, direct_owner_problem, leaving_serve_problems, parse_cluster,
+};
 pub use defaults::default_values;
 pub use problems::{PROBLEMS_MAX, Problem, Problems};
 pub use redact::redact;

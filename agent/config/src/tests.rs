@@ -15,6 +15,7 @@ mod names;
 mod profiles;
 mod remedies;
 mod saved_files;
+mod survivors;
 mod triggers;
 
 const GOOD: &str = r#"[cluster]

@@ -17,6 +17,7 @@ pub mod notify;
 pub mod outage;
 pub mod quorum_advice;
 pub mod recorder;
+pub mod survivor;
 pub mod tickle;
 pub mod vip_check;
 pub mod vip_probe;

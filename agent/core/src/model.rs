@@ -76,6 +76,7 @@ pub struct ClusterConfig {
     /// A voter that is unreachable for this long loses its vote until it returns. Zero: never.
     /// `None`: a default that depends on the membership.
     pub voter_timeout: Option<Duration>,
+    pub on_quorum_loss: OnQuorumLoss,
     pub hooks: Vec<Hook>,
     pub whens: Vec<Trigger>,
     pub meshes: Vec<Mesh>,
@@ -149,6 +150,25 @@ pub struct VirtualIp {
     /// The prefix length of its subnet, as configured.
     pub prefix: u8,
     pub floating: Floating,
+}
+
+/// What a node does when the cluster has no quorum.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub enum OnQuorumLoss {
+    #[default]
+    Stop,
+    /// One node claims the virtual IPs if no machine on their segment answers for them.
+    Serve,
+}
+
+impl OnQuorumLoss {
+    /// The value in the configuration file and the API.
+    pub const fn word(self) -> &'static str {
+        match self {
+            OnQuorumLoss::Stop => "stop",
+            OnQuorumLoss::Serve => "serve",
+        }
+    }
 }
 
 /// Whether the virtual IP returns to a preferred node.

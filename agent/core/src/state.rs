@@ -36,6 +36,7 @@ pub mod server_status;
 mod servers;
 pub mod stick;
 pub mod stored_text;
+mod survivors;
 pub mod trust;
 
 pub use admin::{AdminSequence, Shortage};
@@ -48,6 +49,7 @@ pub use records::{
 pub use recovery::{FormerMember, NewGeneration, Recovery};
 pub use server_index::ServerIndex;
 pub use servers::PINS_MAX;
+pub use survivors::SurvivorPhase;
 
 use crate::base::id::{Epoch, NodeId, ServerId};
 use crate::base::network::Network;
@@ -151,6 +153,8 @@ pub struct Facts {
     #[serde(skip)]
     pub expired_changes: Arc<Vec<Arc<EventRecord>>>,
     #[serde(skip)]
+    pub survivors: SurvivorPhase,
+    #[serde(skip)]
     pub server_index: ServerIndex,
 }
 
@@ -189,6 +193,7 @@ impl ClusterState {
                 Ok(Outcome::Done)
             }
             Command::Bind(bindings) => Ok(self.bind(bindings)),
+            Command::MergeBindings(bindings) => Ok(self.merge_bindings(bindings)),
             Command::Unbind { client } => self.unbind(*client, by),
             other => stamped
                 .check_texts()
@@ -249,7 +254,9 @@ impl ClusterState {
             Command::SetWeight { servers, weight } => next.set_weight(servers, *weight, at, by),
             Command::Pin { clients, server } => next.pin(*clients, *server, at, by),
             Command::Unpin { clients, backend } => next.unpin(*clients, backend, at, by),
-            Command::Bind(_) | Command::Unbind { .. } => Ok(Outcome::Done),
+            Command::Bind(_) | Command::MergeBindings(_) | Command::Unbind { .. } => {
+                Ok(Outcome::Done)
+            }
             Command::AddMember(member) => next.add_member(member, at, by),
             Command::Admit {
                 member,
@@ -292,6 +299,10 @@ impl ClusterState {
                 next.event(at, EventKind::Typed(event.map(|text| plain(text))), by);
                 Ok(Outcome::Done)
             }
+            Command::EndSurvivorPhase {
+                config_version,
+                from,
+            } => Ok(next.end_survivor_phase(*config_version, *from)),
             Command::Plan(order) => next.plan(order, at, by),
             Command::Unplan(target) => next.unplan(target, at, by),
             Command::PlanDue { number } => next.advance_plan(*number, at),

@@ -16,7 +16,7 @@ use ha_core::state::stick::{StickEntry, StickKey};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, oneshot, watch};
 
 /// Maximum bindings per log entry. This keeps an entry well below the log store's record limit.
 const BATCH_MAX: usize = 1000;
@@ -109,8 +109,13 @@ impl LogBinder {
     /// Proposes pending bindings, one log entry at a time, until the process exits.
     ///
     /// A batch that fails because this node lost leadership is dropped: its sessions ended with the
-    /// lease.
-    pub async fn run<R: Runtime>(self: Arc<Self>, consensus: Consensus<R>, clock: Arc<dyn Clock>) {
+    /// lease. While this node is the `survivor`, a batch is stored locally and counts as committed.
+    pub async fn run<R: Runtime>(
+        self: Arc<Self>,
+        consensus: Consensus<R>,
+        clock: Arc<dyn Clock>,
+        mut survivor: watch::Receiver<bool>,
+    ) {
         loop {
             self.wake.notified().await;
             loop {
@@ -119,7 +124,15 @@ impl LogBinder {
                     break;
                 }
                 let stamped = Command::Bind(batch.clone()).stamp(clock.wall(), "");
-                let committed = matches!(consensus.propose(stamped).await, Ok(Ok(_)));
+                let committed = tokio::select! {
+                    biased;
+                    // This also ends the wait for a proposal from before the loss of quorum.
+                    true = async { survivor.wait_for(|serves| *serves).await.is_ok() } => {
+                        consensus.bind_locally(&batch);
+                        true
+                    }
+                    result = consensus.propose(stamped) => matches!(result, Ok(Ok(_))),
+                };
                 self.complete_batch(&batch, committed);
                 if !committed {
                     clock.sleep(RETRY_DELAY).await;

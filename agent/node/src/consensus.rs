@@ -10,6 +10,7 @@
 //! means for the virtual IP.
 
 mod ack_tracker;
+mod backlog;
 pub mod convert;
 pub mod history;
 mod inbound;
@@ -91,6 +92,7 @@ pub struct Consensus<R: Runtime> {
     heartbeat: Duration,
     peer_addresses: PeerAddresses,
     history: Arc<HistoryGuard<R>>,
+    pub(crate) backlog: Arc<backlog::Backlog>,
 }
 
 impl<R: Runtime> Clone for Consensus<R> {
@@ -114,6 +116,7 @@ impl<R: Runtime> Clone for Consensus<R> {
             heartbeat: self.heartbeat,
             peer_addresses: self.peer_addresses.clone(),
             history: self.history.clone(),
+            backlog: self.backlog.clone(),
         }
     }
 }
@@ -179,6 +182,7 @@ impl<R: Runtime> Consensus<R> {
             env,
             me: settings.me,
             report: Arc::default(),
+            backlog: Arc::default(),
             versions,
             acknowledged,
             replica_wait: Arc::new(ReplicaWait::new(settings.promise)),

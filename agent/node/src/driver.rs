@@ -27,6 +27,7 @@ use futures_util::future::{Either, poll_fn};
 use ha_core::base::id::Epoch;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::{Action, Controller, ControllerSettings, Event, RaftRole};
+use ha_core::control::history::Confirmation;
 use ha_core::control::recorder::Recorder;
 use ha_core::routing::clientip::{self, ClientIpConfig};
 use ha_core::routing::view::Routes;
@@ -190,12 +191,18 @@ impl<R: Runtime> Driver<R> {
         );
         let now = self.env.clock.now();
         self.recorder.on_event(now, &event);
+        let history = self.consensus.history();
+        self.controller.permit_claim(history.may_claim());
         self.controller
-            .permit_claim(self.consensus.history().may_claim());
+            .confirm_log(history.confirmation() == Confirmation::Confirmed);
+        let was_survivor = self.controller.serving_without_quorum().is_some();
         let actions = self.controller.step(now, self.env.clock.wall(), event);
         self.recorder.on_actions(now, &actions, &self.controller);
         for seen in self.recorder.take() {
             self.handle.observe(seen.at, seen.kind);
+        }
+        if self.controller.serving_without_quorum().is_some() != was_survivor {
+            self.on_survivor_change(!was_survivor);
         }
         self.log_change(before);
         let owns_vip = self.controller.holding().is_some();
@@ -218,6 +225,19 @@ impl<R: Runtime> Driver<R> {
         }
         if refresh {
             self.publish();
+        }
+    }
+
+    fn on_survivor_change(&mut self, is_survivor: bool) {
+        self.handle.set_survivor(is_survivor);
+        if is_survivor {
+            // The first client must not go to the server of a failed node.
+            self.publish();
+            tracing::warn!(
+                "acquired the virtual IP without quorum, because no node answers for it"
+            );
+        } else {
+            tracing::info!("stopped serving without quorum");
         }
     }
 
@@ -247,6 +267,11 @@ impl<R: Runtime> Driver<R> {
         if self.configured != Some(facts.config_version) {
             self.configured = Some(facts.config_version);
             executor::configure_addresses(&*self.env.addresses, &facts);
+        }
+        if facts.survivors_possible() != self.controller.facts().survivors_possible() {
+            self.env
+                .addresses
+                .expect_survivors(facts.survivors_possible());
         }
         self.show_clients(&facts);
         self.forwarder.on_facts(&facts);

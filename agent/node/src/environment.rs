@@ -13,6 +13,7 @@ use ha_core::control::controller::Stalls;
 use ha_core::control::direct::{DirectFault, DirectProbe, DirectProbeResult};
 use ha_core::control::history::{Beacon, HistoryReply, HistoryRequest, SegmentProbe};
 use ha_core::control::hooks::NodeDetails;
+use ha_core::control::survivor::{SegmentAnswer, SegmentQuery, VipBeacon};
 use ha_core::control::vip_probe::VipObservation;
 use ha_core::model::check::{CheckResult, Probe};
 use ha_core::model::{PortRange, VirtualIp};
@@ -50,6 +51,8 @@ pub enum Call {
     Lease,
     /// Ends a lease grant early. Answered from memory.
     Release,
+    /// Passes the leader what a survivor could not commit.
+    Merge,
 }
 
 /// Why a call failed.
@@ -139,6 +142,10 @@ pub trait Peers: Send + Sync + 'static {
         request: HistoryRequest,
         within: Duration,
     ) -> Boxed<Result<Option<HistoryReply>, CallError>>;
+    /// Sends a beacon once, with a short timeout. The default is for nodes that are on no segment.
+    fn send_beacon(&self, _: CallTarget, _: VipBeacon) -> Boxed<()> {
+        Box::pin(std::future::ready(()))
+    }
 }
 
 /// Runs health checks against servers.
@@ -188,6 +195,14 @@ pub trait Addresses: Send + Sync + 'static {
     }
     /// Sends a beacon to the other members on the segment.
     fn broadcast(&self, _: Beacon) {}
+    /// Probes the segment of the virtual IPs. Two queries may overlap.
+    fn query_segment(&self, _: SegmentQuery) -> Boxed<SegmentAnswer> {
+        Box::pin(std::future::ready(SegmentAnswer::default()))
+    }
+    /// Tells the other members on the segment who answers for the virtual IPs.
+    fn send_beacon(&self, _: VipBeacon) {}
+    /// Sets whether a member may serve without quorum, so that its claim is no address conflict.
+    fn expect_survivors(&self, _: bool) {}
     /// Describes the fence that enforces the lease independently of the agent.
     fn fence(&self) -> String;
     /// Sets which servers see client addresses, and which nodes connect to them. Called on each

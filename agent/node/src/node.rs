@@ -159,6 +159,7 @@ impl<R: Runtime> Node<R> {
             return Err(StartError::OtherCluster(found));
         }
         consensus.listen_at(settings.listen);
+        consensus.backlog.publish_to(view.clone());
         let previous_address = consensus.history().previous_address();
         let node = Node {
             consensus,
@@ -203,8 +204,12 @@ impl<R: Runtime> Node<R> {
             node.start_forwarder(kernel, binder.clone());
         }
         // The binder shares a lock with every data plane worker.
-        let binding = node.essential(Box::pin(binder.run(binding, clock)));
+        let binding = node.essential(Box::pin(binder.run(binding, clock, node.driver.survivor())));
         node.env.tasks.spawn_background("binder", binding);
+        let backlog = node.consensus.clone().run_backlog(node.driver.clone());
+        node.env
+            .tasks
+            .spawn_background("backlog", Box::pin(backlog));
         node.spawn("report", reporter.run(found, servers));
         Ok(node)
     }

@@ -46,7 +46,15 @@ impl Publisher {
     pub(crate) fn set_bindings(&self, stick: StickTable) {
         self.replace(|view| View {
             routes: view.routes.clone(),
-            stick,
+            stick: stick.with_local(view.stick.local()),
+        });
+    }
+
+    /// Sets the sticky sessions of a survivor that are not in the Raft log yet.
+    pub(crate) fn set_local_bindings(&self, local: Option<Arc<StickTable>>) {
+        self.replace(|view| View {
+            routes: view.routes.clone(),
+            stick: view.stick.clone().with_local(local),
         });
     }
 

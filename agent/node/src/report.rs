@@ -17,6 +17,7 @@ use crate::local_checks::{LocalChecks, LocalHealth};
 use crate::voter_ping::PingTracker;
 use ha_core::base::version::VersionRange;
 use ha_core::control::controller::{Controller, Event, NodeReport};
+use ha_core::control::survivor::SegmentFault;
 use ha_core::control::vip_check::{self, CheckObstacle, NEVER_OWNS_VIP, ObstacleKind};
 use ha_core::model::Role;
 use ha_core::model::check::{CheckKind, HealthReason};
@@ -64,6 +65,7 @@ pub(crate) struct SelfCheckResult {
     /// Why the checks of the virtual IPs make this node ineligible, for the configuration version
     /// in `servers`.
     vip_check: Option<CheckObstacle>,
+    segment_fault: Option<SegmentFault>,
 }
 
 impl<R: Runtime> Reporter<R> {
@@ -76,6 +78,7 @@ impl<R: Runtime> Reporter<R> {
             fault,
             servers: servers.health(),
             vip_check: self.vip_check(servers),
+            segment_fault: None,
         };
         self.publish(&found);
         found
@@ -130,6 +133,7 @@ impl<R: Runtime> Reporter<R> {
             }
             if round.is_multiple_of(SELF_CHECK_EVERY) {
                 found.fault = self.self_check.data_plane().await;
+                found.segment_fault = self.segment_fault().await;
             }
             self.begin_due(&mut servers);
             (found.servers, found.vip_check) = (servers.health(), self.vip_check(&servers));
@@ -150,6 +154,14 @@ impl<R: Runtime> Reporter<R> {
                 }
             }
         }
+    }
+
+    async fn segment_fault(&self) -> Option<SegmentFault> {
+        if !self.consensus.facts().survivors_possible() {
+            return None;
+        }
+        let now = self.env.clock.now();
+        self.driver.ask(move |c| c.segment_fault(now)).await?
     }
 
     async fn is_needed_without_log(&self) -> bool {
@@ -202,6 +214,7 @@ impl<R: Runtime> Reporter<R> {
             why_not: why_not.map(|(_, text)| text).unwrap_or_default(),
             disk: disk.unwrap_or_default(),
             cannot_write,
+            segment_fault: found.segment_fault,
             fence: self.env.addresses.fence(),
             down,
             failing: found.servers.failing.clone(),

@@ -3,7 +3,7 @@
 //! Each `platform` module has these items:
 //!
 //! - `driver` and `offload_problem` describe the capture driver and an adapter's settings.
-//! - `adapters` and `known_hosts` read the system's tables, and `Watcher` reports their changes.
+//! - `adapters` and `neighbours` read the system's tables, and `Watcher` reports their changes.
 //! - `open` returns a `Capture` and a `Transmitter` for all ARP frames and the packets to the VIPs.
 
 use std::time::Duration;

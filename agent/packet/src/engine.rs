@@ -8,6 +8,8 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
+use crate::backlog::Backlog;
+use ha_segment::beacons::{BEACON_AGE_MAX, BeaconLimit};
 use ha_segment::frames::{self, AddressClaim, Mac};
 use ha_tcp::Hop;
 use ipv4::{Header, ICMP, TCP, UDP, checksum, number};
@@ -28,10 +30,9 @@ const FIN: u8 = 0x01;
 const SYN: u8 = 0x02;
 const ACK: u8 = 0x10;
 const ICMP_HEADER: usize = 8;
-/// The limits per second. A flood gets few replies, and beacons cannot crowd out other events.
+/// The limits per second. A flood gets few replies.
 const ERRORS_PER_SECOND: u32 = 100;
 const PINGS_PER_SECOND: u32 = 1000;
-const BEACONS_PER_SECOND: u32 = 50;
 /// The size of the pieces into which a large-send frame is split.
 const PIECE: usize = 32 * 1024;
 
@@ -101,7 +102,12 @@ pub(crate) enum Action<'a> {
     },
     /// Another machine uses a VIP that this node owns.
     Conflict(AddressClaim),
-    Beacon(&'a [u8]),
+    Beacon {
+        payload: &'a [u8],
+        source: Mac,
+        /// When it arrived.
+        at: Duration,
+    },
 }
 
 /// Why a frame for a VIP was dropped.
@@ -109,7 +115,7 @@ pub(crate) enum Action<'a> {
 pub(crate) enum Dropped {
     Malformed,
     BadChecksum,
-    /// It arrived before the node acquired the VIPs.
+    /// It arrived before the node acquired the VIPs, or it is an old beacon.
     Stale,
     RateLimited,
 }
@@ -122,7 +128,8 @@ pub(crate) struct Engine {
     reassembly: Reassembly,
     errors: RateLimit,
     pings: RateLimit,
-    beacons: RateLimit,
+    beacons: BeaconLimit,
+    backlog: Backlog,
 }
 
 /// The circumstances of one packet.
@@ -151,8 +158,18 @@ impl Engine {
         };
         if let Some(payload) = frames::read_beacon(&bytes).filter(|_| kind == ARP) {
             if !self.setup.own_macs.contains(&from) {
-                self.beacons.admit(now, BEACONS_PER_SECOND)?;
-                act(Action::Beacon(payload));
+                let delay = self.backlog.delay(frame.age, now);
+                if delay >= BEACON_AGE_MAX {
+                    return Err(Dropped::Stale);
+                }
+                if !self.beacons.admit(from, now) {
+                    return Err(Dropped::RateLimited);
+                }
+                act(Action::Beacon {
+                    payload,
+                    source: from,
+                    at: now.saturating_sub(delay),
+                });
             }
             return Ok(());
         }

@@ -18,6 +18,7 @@
 //! The lease thread only writes the fence and wakes these threads.
 
 mod adapter;
+mod backlog;
 mod clients;
 mod counters;
 mod device;
@@ -53,4 +54,5 @@ pub use device::Driver;
 pub use engine::testing;
 pub use ha_tcp::{self as tcp, Connection, Handle, Hop, SendQueue};
 pub use preflight::{AdapterFacts, Facts, preflight};
+pub use probe::find_host;
 pub use vips::PacketVips;

@@ -1,6 +1,7 @@
 //! An open adapter: its reader thread and its queue of outgoing frames.
 
 use crate::adapter::Adapter;
+use crate::backlog::Backlog;
 use crate::counters::Totals;
 use crate::device::Batch;
 use crate::engine::{self, ARP, Frame, IPV4};
@@ -8,7 +9,8 @@ use crate::fence::Fence;
 use crate::platform::{self, Capture, Transmitter};
 use crate::sync::lock;
 use ha_core::base::time::Instant;
-use ha_segment::frames::{self, AddressClaim, Mac};
+use ha_segment::frames::{self, Mac};
+use ha_segment::{Nic, echo};
 use ha_tcp::Hop;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -28,13 +30,12 @@ pub(crate) trait Sink: Send + 'static {
     fn link_failed(&self);
 }
 
-/// An ARP frame that was received during a probe.
+/// The start of an ARP frame or an echo reply that was read during a probe.
 pub(crate) struct Heard {
     pub(crate) adapter: u16,
-    pub(crate) source: Mac,
-    pub(crate) claim: Option<AddressClaim>,
-    /// Whether the target address is the sender's.
-    pub(crate) is_announcement: bool,
+    pub(crate) frame: Vec<u8>,
+    /// When it arrived, as time since boot.
+    pub(crate) at: Duration,
 }
 
 pub(crate) struct Link {
@@ -102,12 +103,13 @@ impl Link {
     fn read(&self, mut capture: Capture, sink: &impl Sink) {
         // A reader that panics must not leave an owner that answers nobody.
         let read = std::panic::AssertUnwindSafe(|| {
+            let mut backlog = Backlog::default();
             while !self.is_closed() {
                 let mut has_frames = false;
                 capture.receive(&mut |frame| {
                     if !self.is_closed() {
                         has_frames = true;
-                        self.tell_listeners(frame.bytes);
+                        self.tell_listeners(frame, &mut backlog);
                         sink.frame(self.own, frame);
                     }
                 })?;
@@ -124,22 +126,33 @@ impl Link {
         }
     }
 
-    fn tell_listeners(&self, frame: &[u8]) {
-        let frame = engine::without_priority_tag(frame);
-        if let Some((_, source, ARP)) = engine::ethernet(&frame) {
+    fn tell_listeners(&self, Frame { bytes, age, .. }: Frame<'_>, backlog: &mut Backlog) {
+        const LENGTH_MAX: usize = 128;
+        let frame = engine::without_priority_tag(&bytes[..bytes.len().min(LENGTH_MAX)]);
+        if matches!(engine::ethernet(&frame), Some((_, _, ARP)))
+            || echo::read_reply(&frame).is_some()
+        {
+            let now = ha_os::boot_now().since_boot();
+            let at = now.saturating_sub(backlog.delay(age, now));
             lock(&self.listeners).retain(|listener| {
                 let heard = Heard {
                     adapter: self.own.adapter,
-                    source,
-                    claim: frames::read_arp(&frame),
-                    is_announcement: frame.get(28..32) == frame.get(38..42),
+                    frame: frame.to_vec(),
+                    at,
                 };
                 !matches!(listener.try_send(heard), Err(TrySendError::Disconnected(_)))
             });
         }
     }
 
-    /// Reports ARP frames to `listener` until its receiver is dropped.
+    pub(crate) fn nic(&self) -> Nic {
+        Nic {
+            index: self.own.adapter.into(),
+            mac: self.own.mac,
+        }
+    }
+
+    /// Reports ARP frames and echo replies to `listener` until its receiver is dropped.
     pub(crate) fn listen(&self, listener: SyncSender<Heard>) {
         /// Only an ARP frame removes ended listeners, and a dead segment has none.
         const LISTENERS_MAX: usize = 64;
@@ -215,16 +228,15 @@ impl Link {
         drop(lock(&self.sender));
     }
 
-    /// Sends ARP probes or beacons. Their sender address is 0.0.0.0, so they need no lease.
-    pub(crate) fn send_anonymous(&self, frames: impl IntoIterator<Item = Vec<u8>>) {
+    /// Sends an ARP request or a beacon. Its sender is not a VIP, so it needs no lease.
+    pub(crate) fn send_unfenced(&self, frame: &[u8]) -> Result<(), String> {
+        debug_assert!(
+            frames::read_arp(frame)
+                .is_none_or(|from| self.vips.iter().all(|vip| *vip != from.address))
+        );
         let mut batch = Batch::default();
-        for frame in frames {
-            debug_assert!(frames::read_arp(&frame).is_none());
-            batch.push(&[&frame]);
-        }
+        batch.push(&[frame]);
         let result = lock(&self.sender).transmitter.send(&batch, &|| true);
-        if let Some(error) = result.error {
-            tracing::debug!(interface = self.name, error, "cannot send a probe");
-        }
+        result.error.map_or(Ok(()), Err)
     }
 }

@@ -6,7 +6,7 @@ mod host;
 mod routes;
 mod socket;
 
-pub(crate) use adapters::{Watcher, adapters, known_hosts};
+pub(crate) use adapters::{Watcher, adapters, neighbours};
 pub(crate) use routes::routes;
 pub(crate) use socket::{Capture, Transmitter, open};
 

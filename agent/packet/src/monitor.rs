@@ -6,9 +6,10 @@ use crate::engine::{Service, Setup};
 use crate::link::Link;
 use crate::plane::Plane;
 use crate::platform::{self, Watcher};
-use crate::probe::{self, Target, VIP_PROBE};
+use crate::probe::{self, Target};
 use crate::sync::lock;
 use ha_os::boot_now;
+use ha_segment::probe::VIP_PROBE;
 use ha_segment::{Intercept, Vip, VipEvent, format_mac};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -28,6 +29,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 #[derive(Default)]
 pub(crate) struct Status {
     pub(crate) wanted: Option<Arc<(Vec<Vip>, Vec<Intercept>)>>,
+    /// All adapters of the machine.
+    pub(crate) adapters: Arc<[Adapter]>,
     /// Every VIP has an adapter.
     pub(crate) is_configured: bool,
     /// These adapters are also open.
@@ -88,9 +91,10 @@ impl Monitor {
             .map_err(|error| format!("cannot configure the virtual IPs: {error}"))
             .and_then(|()| platform::adapters());
         let adapters = match listed {
-            Ok(adapters) => adapters,
+            Ok(adapters) => Arc::<[Adapter]>::from(adapters),
             Err(obstacle) => return publish(status, Some(obstacle)),
         };
+        lock(status).adapters = adapters.clone();
         let plan = adapter::plan(&self.plane.settings, vips, &adapters);
         let setup = self.setup(&plan, intercepts, &adapters);
         self.plane.configure(setup);
@@ -222,7 +226,14 @@ impl Monitor {
     }
 
     fn probe_first_use(&self, vips: &[Vip], adapters: &[Adapter]) -> Option<String> {
-        let found = probe::answers(&self.targets(), adapters, VIP_PROBE);
+        let found = match probe::answers(&self.targets(), adapters, VIP_PROBE) {
+            Ok(found) => found,
+            Err(error) => {
+                return Some(format!(
+                    "cannot check whether the virtual IPs are free: {error}"
+                ));
+            }
+        };
         vips.iter().find_map(|Vip { name, address, .. }| {
             let mac = format_mac(*found.get(address)?);
             Some(format!("{address} is used by another machine ({mac}): remove it from that machine, or give virtual_ip {name} another address"))
@@ -236,8 +247,8 @@ impl Monitor {
             let mut targets = self.targets();
             targets.retain(|(_, vip)| *vip == address);
             // A reply from a different MAC address comes from the member that owns the VIP.
-            let persists =
-                probe::answers(&targets, adapters, VIP_PROBE).get(&address) == Some(&mac);
+            let persists = probe::answers(&targets, adapters, VIP_PROBE)
+                .map_or(true, |found| found.get(&address) == Some(&mac));
             let now = boot_now().since_boot();
             lock(&self.plane.conflicts).record_probe(address, persists, now);
         }

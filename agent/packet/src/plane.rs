@@ -233,9 +233,17 @@ impl Plane {
                     self.announce();
                 }
             }
-            Action::Beacon(payload) => {
+            Action::Beacon {
+                payload,
+                source,
+                at,
+            } => {
                 let payload = payload.to_vec();
-                self.emit(VipEvent::Beacon { payload });
+                self.emit(VipEvent::Beacon {
+                    payload,
+                    source,
+                    at,
+                });
             }
         }
     }

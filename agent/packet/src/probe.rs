@@ -1,59 +1,92 @@
-//! ARP probes for address conflicts, gateways and signs of life. They block the calling thread.
+//! Runs the probes of `ha-segment` on the adapters. They block the calling thread.
 
 use crate::adapter::{self, Adapter};
+use crate::egress::Egress;
 use crate::engine::Frame;
 use crate::link::{Heard, Link, Sink};
 use crate::platform;
 use ha_core::control::history::SegmentProbe;
+use ha_core::control::survivor::SegmentQuery;
 use ha_os::boot_now;
-use ha_segment::frames::{self, Mac};
-use ha_segment::{ARP_WATCH_INTERVAL, AddressInUse, ArpAnswer, Vip, VipSettings};
+use ha_segment::frames::Mac;
+use ha_segment::probe::{self, CONFIG_PROBE, NEIGHBOURS_MAX};
+use ha_segment::query::{Attachment, LiveHost, Querier, QueryError, Tables};
+use ha_segment::{AddressInUse, ArpAnswer, FrameIo, Nic, Vip, VipSettings};
 use ha_tcp::Hop;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::mpsc::{self, Receiver};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-/// How long to wait for a conflicting host before an address is added to the configuration.
-const CONFIG_PROBE: Duration = Duration::from_millis(300);
-/// How long to wait for a host that uses a configured VIP.
-pub(crate) const VIP_PROBE: Duration = Duration::from_millis(250);
-/// Longer than the interval at which a waiting client repeats its ARP request.
-const LISTEN: Duration = Duration::from_millis(1200);
-/// The number of probes for each address, because frames can be lost.
-const PROBES: u32 = 3;
 const HEARD_MAX: usize = 1024;
 
 /// An address to probe, and the adapter on which to do it.
 pub(crate) type Target = (Arc<Link>, IpAddr);
 
-/// The ARP frames that other machines send to some adapters.
-struct Hearing {
+/// Access to some open adapters, beside their reader threads.
+struct Tap<'a> {
+    links: BTreeMap<u32, &'a Arc<Link>>,
+    adapters: &'a [Adapter],
+    /// Has the lease. Without it, no frame from a VIP is sent.
+    egress: Option<&'a Egress>,
     heard: Receiver<Heard>,
-    own_macs: Vec<Mac>,
+    opened: Duration,
 }
 
-impl Hearing {
-    fn start<'a>(links: impl Iterator<Item = &'a Arc<Link>>, adapters: &[Adapter]) -> Hearing {
+impl<'a> Tap<'a> {
+    fn open(links: impl IntoIterator<Item = &'a Arc<Link>>, adapters: &'a [Adapter]) -> Tap<'a> {
         let (listener, heard) = mpsc::sync_channel(HEARD_MAX);
-        let links: BTreeMap<_, _> = links.map(|link| (link.own.adapter, link)).collect();
+        let links: BTreeMap<_, _> = links
+            .into_iter()
+            .map(|link| (link.nic().index, link))
+            .collect();
         for link in links.values() {
             link.listen(listener.clone());
         }
-        let own_macs = adapters.iter().filter_map(|a| a.mac).collect();
-        Hearing { heard, own_macs }
+        Tap {
+            links,
+            adapters,
+            egress: None,
+            heard,
+            opened: boot_now().since_boot(),
+        }
+    }
+}
+
+impl FrameIo for Tap<'_> {
+    fn now(&self) -> Duration {
+        boot_now().since_boot()
     }
 
-    /// `end` is a time since boot.
-    fn next(&self, end: Duration) -> Option<Heard> {
-        loop {
-            let left = end.checked_sub(boot_now().since_boot())?;
-            let heard = self.heard.recv_timeout(left).ok()?;
-            if !self.own_macs.contains(&heard.source) {
-                return Some(heard);
+    fn is_own(&self, mac: Mac) -> bool {
+        self.adapters.iter().any(|adapter| adapter.mac == Some(mac))
+    }
+
+    fn send(&self, nic: Nic, frame: &[u8]) -> io::Result<()> {
+        self.links[&nic.index]
+            .send_unfenced(frame)
+            .map_err(io::Error::other)
+    }
+
+    fn send_from_vip(&self, nic: Nic, frame: &[u8]) -> io::Result<()> {
+        if let Some(Egress { fence, totals, .. }) = self.egress {
+            self.links[&nic.index].queue(&[frame], totals);
+            self.links[&nic.index].flush(fence, totals);
+        }
+        Ok(())
+    }
+
+    fn receive(&self, timeout: Duration) -> io::Result<Option<(u32, Vec<u8>)>> {
+        let is_working = |link: &&Arc<Link>| !link.is_closed() && link.failure().is_none();
+        match self.heard.recv_timeout(timeout) {
+            Ok(Heard { adapter, frame, at }) => {
+                Ok((at >= self.opened).then_some((adapter.into(), frame)))
             }
+            Err(RecvTimeoutError::Timeout) if self.links.values().all(is_working) => Ok(None),
+            // A link that was replaced hears nothing, which must not pass for a silent segment.
+            Err(_) => Err(io::Error::other("the interface was reset")),
         }
     }
 }
@@ -63,24 +96,14 @@ pub(crate) fn answers(
     targets: &[Target],
     adapters: &[Adapter],
     wait: Duration,
-) -> BTreeMap<IpAddr, Mac> {
-    let hearing = Hearing::start(targets.iter().map(|(link, _)| link), adapters);
-    let (start, mut found) = (boot_now().since_boot(), BTreeMap::new());
-    for round in 1..=PROBES {
-        for (link, address) in targets.iter().filter(|(_, a)| !found.contains_key(a)) {
-            link.send_anonymous([frames::probe(*address, link.own.mac)]);
-        }
-        while found.len() < targets.len()
-            && let Some(Heard { adapter, claim, .. }) = hearing.next(start + wait * round / PROBES)
-        {
-            let claim = claim.filter(|claim| {
-                let is_target = |(l, a): &Target| l.own.adapter == adapter && *a == claim.address;
-                targets.iter().any(is_target) && !hearing.own_macs.contains(&claim.mac)
-            });
-            found.extend(claim.map(|claim| (claim.address, claim.mac)));
-        }
-    }
-    found
+) -> io::Result<BTreeMap<IpAddr, Mac>> {
+    let has_carrier = |(link, _): &&Target| adapters.iter().any(|a| link.is_for(a) && a.carrier);
+    let targets = targets.iter().filter(has_carrier);
+    let tap = Tap::open(targets.clone().map(|(link, _)| link), adapters);
+    let targets: Vec<_> = targets
+        .map(|(link, address)| (link.nic(), *address))
+        .collect();
+    probe::answers(&tap, &targets, wait)
 }
 
 /// See [`VirtualIps::watch_arp`](ha_segment::VirtualIps::watch_arp).
@@ -94,23 +117,7 @@ pub(crate) fn watch(
         .find(|l| l.vips.iter().any(|vip| *vip == address));
     let link = link.ok_or_else(|| io::Error::other("the address's interface is not open"))?;
     let adapters = platform::adapters().map_err(io::Error::other)?;
-    let hearing = Hearing::start([link].into_iter(), &adapters);
-    let answer = |heard: Heard| {
-        Some(ArpAnswer {
-            mac: heard.claim.filter(|claim| claim.address == address)?.mac,
-            is_announcement: heard.is_announcement,
-        })
-    };
-    // A link that was replaced hears nothing, which must not pass for a silent segment.
-    while !link.is_closed() && link.failure().is_none() {
-        link.send_anonymous([frames::probe(address, link.own.mac)]);
-        let end = boot_now().since_boot() + ARP_WATCH_INTERVAL;
-        let heard = std::iter::from_fn(|| hearing.next(end));
-        if !report(&heard.filter_map(answer).collect::<Vec<_>>()) {
-            return Ok(());
-        }
-    }
-    Err(io::Error::other("the interface was reset"))
+    probe::watch(&Tap::open([link], &adapters), (link.nic(), address), report)
 }
 
 /// The sink of an adapter that is open only for a probe.
@@ -157,7 +164,7 @@ pub(crate) fn remote_users(
         };
         targets.push((link, vip.address));
     }
-    Ok(answers(&targets, &adapters, wait))
+    answers(&targets, &adapters, wait).map_err(|error| error.to_string())
 }
 
 /// Returns the addresses that this or another machine uses, and the reason if the search was
@@ -179,33 +186,97 @@ pub(crate) fn conflicts(
     (found, remote.err())
 }
 
-/// Finds out whether the segment is live and the VIPs are free on it.
-///
-/// A switch port that does not forward yet has carrier and swallows every probe. An unanswered
-/// probe therefore counts only after an ARP frame from another host has arrived.
-pub(crate) fn survey(links: &[Arc<Link>], neighbours: &[IpAddr]) -> Result<SegmentProbe, String> {
-    let links: Vec<_> = links.iter().filter(|link| !link.vips.is_empty()).collect();
-    if links.is_empty() {
-        return Ok(SegmentProbe::Free);
+/// See [`probe::survey`].
+pub(crate) fn survey(
+    settings: &VipSettings,
+    links: &[Arc<Link>],
+    neighbours: &[IpAddr],
+) -> io::Result<SegmentProbe> {
+    let links = links.iter().filter(|link| !link.vips.is_empty());
+    let vips: Vec<_> = links
+        .clone()
+        .map(|link| (link.nic(), link.vips[0].into()))
+        .collect();
+    let adapters = platform::adapters().map_err(io::Error::other)?;
+    let mut hosts = BTreeSet::from_iter(neighbours.iter().copied().filter(IpAddr::is_ipv4));
+    for link in links.clone() {
+        let known = tables(settings, link, &adapters);
+        hosts.extend(known.gateways);
+        hosts.extend(
+            known
+                .neighbours
+                .iter()
+                .map(|(host, _)| host)
+                .take(NEIGHBOURS_MAX),
+        );
     }
-    let adapters = platform::adapters()?;
-    let hearing = Hearing::start(links.iter().copied(), &adapters);
-    let hosts = neighbours.iter().copied().chain(platform::known_hosts());
-    let hosts: BTreeSet<IpAddr> = hosts.filter(IpAddr::is_ipv4).collect();
-    for link in &links {
-        let all = hosts.iter().copied().chain([link.vips[0].into()]);
-        link.send_anonymous(all.map(|host| frames::probe(host, link.own.mac)));
+    let open = || Tap::open(links.clone(), &adapters);
+    probe::survey(open(), || Ok(open()), &vips, &hosts)
+}
+
+/// Leaves out IPv6, which the adapters do not capture.
+fn tables(settings: &VipSettings, link: &Link, adapters: &[Adapter]) -> Tables {
+    let mut routes = platform::routes(&link.name).unwrap_or_default();
+    routes.sort_by_key(|route| (route.to.prefix, route.metric));
+    let of_routes = routes.iter().map(|route| route.gateway.into());
+    let gateways = settings.gateways.iter().copied().chain(of_routes);
+    let own = adapters
+        .iter()
+        .filter(|a| link.is_for(a))
+        .flat_map(|a| &a.addresses);
+    Tables {
+        addresses: own
+            .filter(|(address, _)| address.is_ipv4())
+            .copied()
+            .collect(),
+        gateways: gateways
+            .filter(|g| g.is_ipv4() && !g.is_unspecified())
+            .collect(),
+        neighbours: platform::neighbours(),
     }
-    let heard = hearing.next(boot_now().since_boot() + LISTEN);
-    let live = heard.and_then(|heard| links.iter().find(|l| l.own.adapter == heard.adapter));
-    let Some(&live) = live else {
-        return Ok(SegmentProbe::Silent);
+}
+
+/// Calls `ask` with the link that has all of `vips`.
+pub(crate) fn attach<T>(
+    settings: &VipSettings,
+    vips: &[Vip],
+    (links, adapters): (&[Arc<Link>], &[Adapter]),
+    egress: Option<&Egress>,
+    ask: impl FnOnce(&Attachment<'_>) -> Result<T, QueryError>,
+) -> Result<T, QueryError> {
+    let has_all = |link: &&Arc<Link>| {
+        vips.iter()
+            .all(|vip| link.vips.iter().any(|v| *v == vip.address))
     };
-    // One node owns all VIPs, so one address on one live segment reveals it.
-    let target = (live.clone(), live.vips[0].into());
-    Ok(if answers(&[target], &adapters, VIP_PROBE).is_empty() {
-        SegmentProbe::Free
-    } else {
-        SegmentProbe::Claimed
+    let link = links
+        .iter()
+        .find(has_all)
+        .ok_or(QueryError::NotOnOneInterface)?;
+    ask(&Attachment {
+        io: &Tap {
+            egress,
+            ..Tap::open([link], adapters)
+        },
+        nic: link.nic(),
+        vips,
+        read_tables: &|| Ok(tables(settings, link, adapters)),
+    })
+}
+
+/// Finds a host that answers on the segment of `vips`. Blocks for a few times `query.within`.
+pub fn find_host(
+    settings: &VipSettings,
+    vips: &[Vip],
+    query: &SegmentQuery,
+) -> Result<Option<LiveHost>, QueryError> {
+    let adapters = platform::adapters().map_err(io::Error::other)?;
+    let [(adapter, placed)] = &adapter::plan(settings, vips, &adapters).adapters[..] else {
+        return Err(QueryError::NotOnOneInterface);
+    };
+    let (link, capture) = Link::open(0, adapter, placed).map_err(io::Error::other)?;
+    link.start(capture, Ignore);
+    let open = Temporary(vec![link]);
+    attach(settings, vips, (&open.0, &adapters), None, |at| {
+        Querier::find_host(at, query)
     })
 }

@@ -9,17 +9,20 @@ use crate::probe;
 use crate::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::history::SegmentProbe;
+use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
 use ha_core::control::tickle::ClientConnection;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
-use ha_segment::frames;
+use ha_segment::conflict::ConflictTracker;
+use ha_segment::frames::{self, Mac};
 use ha_segment::gateway::GatewayStatus;
+use ha_segment::query::{Querier, QueryError, Slots};
 use ha_segment::{
     AddressInUse, ArpAnswer, Intercept, ReleaseReason, Traffic, Vip, VipError, VipEvent,
     VipSettings, VirtualIps,
 };
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::mpsc::Sender;
 
 /// The VIPs of a node in packet mode. Dropping it silences the node and ends its threads.
@@ -29,6 +32,7 @@ pub struct PacketVips {
     status: Arc<Mutex<Status>>,
     gateway: Arc<GatewayStatus>,
     needs_clientip: AtomicBool,
+    querier: Slots<Querier>,
 }
 
 impl PacketVips {
@@ -63,6 +67,7 @@ impl PacketVips {
             })),
             gateway: gateway.map_err(failed)?,
             needs_clientip: AtomicBool::new(false),
+            querier: Slots::default(),
             plane: plane.clone(),
         });
         let (ownership, status) = (vips.ownership.clone(), vips.status.clone());
@@ -77,6 +82,11 @@ impl PacketVips {
     /// The queues that were passed to [`PacketVips::start`].
     pub fn clients(&self) -> Clients {
         self.plane.clients.clone()
+    }
+
+    /// Whether the adapters of the VIPs are open.
+    pub fn is_open(&self) -> bool {
+        lock(&self.status).is_open
     }
 
     /// The totals of frames.
@@ -139,10 +149,12 @@ impl VirtualIps for PacketVips {
         if !lock(&self.status).is_open {
             return SegmentProbe::Silent;
         }
-        probe::survey(&self.plane.egress.links(), neighbours).unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot probe the network for the virtual IP");
-            SegmentProbe::Silent
-        })
+        probe::survey(&self.plane.settings, &self.plane.egress.links(), neighbours).unwrap_or_else(
+            |error| {
+                tracing::warn!(%error, "cannot probe the network for the virtual IP");
+                SegmentProbe::Silent
+            },
+        )
     }
 
     fn watch_arp(
@@ -161,8 +173,34 @@ impl VirtualIps for PacketVips {
     fn broadcast(&self, payload: &[u8]) {
         let links = self.plane.egress.links();
         for link in links.iter().filter(|link| !link.vips.is_empty()) {
-            link.send_anonymous([frames::beacon(link.own.mac, payload)]);
+            if let Err(error) = link.send_unfenced(&frames::beacon(link.own.mac, payload)) {
+                tracing::debug!(interface = link.name, error, "cannot send a beacon");
+            }
         }
+    }
+
+    fn query_segment(
+        &self,
+        query: &SegmentQuery,
+        member_macs: &[Mac],
+    ) -> Result<SegmentAnswer, QueryError> {
+        let mut querier = self.querier.take()?;
+        let wanted = lock(&self.status).wanted.clone().unwrap_or_default();
+        let adapters = lock(&self.status).adapters.clone();
+        let Plane {
+            settings, egress, ..
+        } = &*self.plane;
+        probe::attach(
+            settings,
+            &wanted.0,
+            (&egress.links(), &adapters),
+            Some(egress),
+            |at| querier.query(at, query, member_macs),
+        )
+    }
+
+    fn conflicts(&self) -> Option<MutexGuard<'_, ConflictTracker>> {
+        Some(lock(&self.plane.conflicts))
     }
 
     fn fence(&self) -> String {

@@ -5,7 +5,7 @@ mod library;
 mod pcap;
 mod routes;
 
-pub(crate) use adapters::{Watcher, adapters, known_hosts};
+pub(crate) use adapters::{Watcher, adapters, neighbours};
 pub(crate) use pcap::{Capture, Transmitter, open};
 pub(crate) use routes::routes;
 

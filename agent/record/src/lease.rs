@@ -12,6 +12,7 @@ use ha_core::control::hooks::{HookReport, NodeDetails};
 use ha_core::control::incidents::ActionReport;
 use ha_core::control::lease::{Lease, LeaseRefusal};
 use ha_core::control::mesh::{BrokenPath, CrossCheckReport, DigestReport, MeshReport};
+use ha_core::control::survivor::SegmentFault;
 use ha_core::control::vip_check::VipCheckState;
 use ha_core::control::vip_probe::{ClientPath, ProbeFailure, ProbeFault, VipObservation};
 use ha_core::model::check::HealthReason;
@@ -77,6 +78,7 @@ structs! {
         [3] obstacle: ObstacleKind = ObstacleKind::of_older_text(&why_not),
         [3] disk: String = String::new(),
         [3] cannot_write: bool = false,
+        [3] segment_fault: Option<SegmentFault> = None,
     }
     NodeDetails { belongings: NodeLabels, hooks: BTreeMap<String, HookReport>, runs: ActionReport, among: CrossCheckReport }
     CrossCheckReport { meshes: BTreeMap<String, MeshReport>, copies: BTreeMap<String, DigestReport> }
@@ -92,6 +94,7 @@ structs! {
 
 enums! {
     ObstacleKind { 0 => Other, 1 => NeverOwnsVip, 2 => Check(state: VipCheckState), 3 => Disk }
+    SegmentFault { 0 => NoHost, 1 => NoBeacon, 2 => ForeignAnswer, 3 => Contested }
     VipCheckState { 0 => Failing, 1 => Impaired, 2 => Pending, 3 => Barred }
     ProbeFault { 0 => Refused, 1 => NoAnswer, 2 => NoRoute, 3 => Silent, 4 => LargePackets, 5 => Foreign, 6 => NoReturnRoute, [3] 7 => NeverOpen }
     LeaseRefusal { 0 => LaterTerm(term: u64), 1 => Promised(to: NodeId), 2 => Released, 3 => JustStarted, 4 => UnknownTerm(known: u64) }

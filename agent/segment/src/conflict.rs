@@ -15,6 +15,9 @@ const YIELD_TIME: Duration = Duration::from_secs(10);
 /// Recent conflicts per address. Does no I/O.
 #[derive(Debug, Default)]
 pub struct ConflictTracker {
+    /// Another member may claim a VIP. Only the agent can tell members from other machines, so the
+    /// node then yields only through [`ConflictTracker::apply_policy`].
+    pub expects_survivors: bool,
     reported: BTreeMap<IpAddr, Duration>,
     yielded: BTreeMap<IpAddr, YieldedAddress>,
 }
@@ -29,10 +32,9 @@ pub struct YieldedAddress {
 impl ConflictTracker {
     /// Records a conflict on an owned VIP. Returns whether to report it.
     pub fn record(&mut self, claim: AddressClaim, on_claim: ConflictPolicy, now: Duration) -> bool {
-        let AddressClaim { address, mac } = claim;
-        if on_claim == ConflictPolicy::Yield {
-            self.yielded
-                .insert(address, YieldedAddress { mac, last: now });
+        let address = claim.address;
+        if !self.expects_survivors {
+            self.apply_policy(claim, on_claim, now);
         }
         self.reported.retain(|_, at| now < *at + REPORT_INTERVAL);
         let is_new = !self.reported.contains_key(&address);
@@ -40,6 +42,15 @@ impl ConflictTracker {
             self.reported.insert(address, now);
         }
         is_new
+    }
+
+    /// Yields the address to a machine that is not a member, if the policy says so.
+    pub fn apply_policy(&mut self, claim: AddressClaim, on_claim: ConflictPolicy, now: Duration) {
+        let AddressClaim { address, mac } = claim;
+        if on_claim == ConflictPolicy::Yield {
+            self.yielded
+                .insert(address, YieldedAddress { mac, last: now });
+        }
     }
 
     /// Returns the yielded addresses that are due for another probe.

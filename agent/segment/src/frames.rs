@@ -97,6 +97,24 @@ pub fn read_beacon(frame: &[u8]) -> Option<&[u8]> {
     rest.get(..usize::from(*length))
 }
 
+/// The Ethernet source address.
+pub fn source(frame: &[u8]) -> Option<Mac> {
+    frame.get(6..)?.first_chunk().copied()
+}
+
+/// Parses the sender of an ARP packet, or a neighbour advertisement.
+pub fn read_claim(frame: &[u8]) -> Option<AddressClaim> {
+    read_arp(frame).or_else(|| read_advertisement(frame))
+}
+
+/// Whether the frame answers an ARP request or a neighbour solicitation of the host with `mac`.
+pub fn is_reply_to(frame: &[u8], mac: Mac) -> bool {
+    match read_arp(frame) {
+        Some(_) => frame[20..22] == [0, 2] && frame[32..38] == mac,
+        None => is_private_answer(frame, mac),
+    }
+}
+
 /// Parses an ARP request.
 pub fn read_arp_request(frame: &[u8]) -> Option<NeighbourQuery> {
     let arp: &[u8; 28] = frame.get(14..)?.first_chunk()?;

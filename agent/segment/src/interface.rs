@@ -1,9 +1,13 @@
 //! The traits that each `vip` mode implements.
 
+use crate::conflict::ConflictTracker;
+use crate::frames::Mac;
+use crate::query::QueryError;
 use crate::types::{AddressInUse, ArpAnswer, Intercept, Vip};
 use ha_core::base::time::Instant;
 use ha_core::control::direct::{DirectFault, DirectProbe, DirectProbeResult};
 use ha_core::control::history::SegmentProbe;
+use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
 use ha_core::control::tickle::ClientConnection;
 use ha_core::control::vip_probe::ClientPath;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
@@ -11,7 +15,7 @@ use ha_core::routing::direct::{DirectConnection, DirectPlan, SeenClient, StickyC
 use ha_core::state::direct::Link;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 
 /// The virtual IPs of one node. Methods do not block unless documented.
 pub trait VirtualIps: Send + Sync + 'static {
@@ -31,6 +35,19 @@ pub trait VirtualIps: Send + Sync + 'static {
     /// Probes the segment for the virtual IPs, and `neighbours` for signs of life. Blocks for up
     /// to 1.5 s.
     fn probe_segment(&self, neighbours: &[IpAddr]) -> SegmentProbe;
+    /// Queries the segment of the VIPs. Blocks for about `query.within` at most. `member_macs` belong
+    /// to other members.
+    fn query_segment(
+        &self,
+        _query: &SegmentQuery,
+        _member_macs: &[Mac],
+    ) -> Result<SegmentAnswer, QueryError> {
+        Err(std::io::Error::from(std::io::ErrorKind::Unsupported).into())
+    }
+    /// The IP address conflicts, in the modes that detect them.
+    fn conflicts(&self) -> Option<MutexGuard<'_, ConflictTracker>> {
+        None
+    }
     /// Sends an ARP probe for the managed `address` every [`crate::ARP_WATCH_INTERVAL`], and blocks until
     /// `report` returns false. After each interval, `report` gets the replies and announcements
     /// that other machines have sent for the address, in order of arrival.

@@ -1,17 +1,24 @@
 //! The virtual IPs (VIPs) on their Ethernet segment: what kernel mode and packet mode share.
 //!
-//! Each mode implements [`VirtualIps`] for the agent. This crate opens no socket.
+//! Each mode implements [`VirtualIps`] for the agent, and [`FrameIo`] for the probes. This crate
+//! opens no socket.
 
 pub mod announce;
+pub mod beacons;
 pub mod conflict;
+pub mod echo;
 pub mod frames;
 pub mod gateway;
 mod interface;
+mod io;
+pub mod probe;
+pub mod query;
 pub mod tickle;
 pub mod types;
 mod validate;
 
 pub use interface::{DirectKernel, ReleaseReason, Traffic, VirtualIps};
+pub use io::{FrameIo, Nic};
 pub use types::*;
 pub use validate::validate;
 

@@ -194,7 +194,13 @@ pub struct LocalTraffic {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VipEvent {
     /// A broadcast from the segment. The receiver must authenticate it.
-    Beacon { payload: Vec<u8> },
+    Beacon {
+        payload: Vec<u8>,
+        /// The sender's MAC address.
+        source: [u8; 6],
+        /// When it arrived, as time since boot.
+        at: Duration,
+    },
     /// An interface with a VIP gained or lost its carrier.
     Carrier {
         interface: String,

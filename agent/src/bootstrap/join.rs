@@ -3,6 +3,7 @@
 use super::{JOIN_TIMEOUT, member, new_id};
 use crate::BoxError;
 use crate::identity::Identity;
+use ha_api::node_checks::survivors::SegmentHosts;
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
 use ha_core::base::text::printable;
@@ -24,6 +25,9 @@ use tonic::Code;
 
 const JOIN_RETRY: Duration = Duration::from_millis(250);
 
+/// Decides whether this machine may join a cluster with `on_quorum_loss = "serve"`.
+pub type SegmentCheck = fn(&AgentConfig, &SegmentHosts) -> Result<(), String>;
+
 /// Joins through the member at `address`. Nothing is sent until it presents the token's CA.
 ///
 /// # Errors
@@ -33,9 +37,10 @@ pub async fn join(
     address: &str,
     token: &Token,
     id: Option<NodeId>,
+    check: Option<SegmentCheck>,
 ) -> Result<JoinOutcome, BoxError> {
     super::claim(config)?;
-    join_as(config, address, token, id, JoinMode::New).await
+    join_as(config, address, token, id, JoinMode::New(check)).await
 }
 
 pub struct JoinOutcome {
@@ -46,10 +51,10 @@ pub struct JoinOutcome {
     pub notes: Vec<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum JoinMode {
     /// A node that the cluster does not know.
-    New,
+    New(Option<SegmentCheck>),
     /// Replaces the member with the same name.
     Member,
 }
@@ -65,7 +70,7 @@ pub(super) async fn join_as(
     let (key, signing_request) = request()?;
     let me = id.unwrap_or_else(new_id);
     let member = member(config, me);
-    let request = pb::JoinRequest {
+    let mut request = pb::JoinRequest {
         id: me.to_string(),
         name: member.name,
         listen: member.listen.to_string(),
@@ -77,11 +82,23 @@ pub(super) async fn join_as(
         checks: member.checks.into_iter().collect(),
         speaks_min: member.speaks.min.0,
         speaks_max: member.speaks.max.0,
-        rejoin: mode == JoinMode::Member,
+        rejoin: matches!(mode, JoinMode::Member),
+        probe_first: matches!(mode, JoinMode::New(Some(_))),
     };
     let deadline = boot_now() + JOIN_TIMEOUT;
     let reply = loop {
         match send_join(address, token, &request).await {
+            Ok(pb::JoinReply {
+                segment: Some(hosts),
+                ..
+            }) if request.probe_first => {
+                let hosts = SegmentHosts::decode(&hosts)
+                    .ok_or_else(|| format!("{address} sent a malformed reply"))?;
+                if let JoinMode::New(Some(check)) = mode {
+                    check(config, &hosts)?;
+                }
+                request.probe_first = false;
+            }
             Ok(reply) => break reply,
             Err(JoinError::Final(why)) => return Err(why.into()),
             Err(JoinError::Retry(why)) if boot_now() >= deadline => return Err(why.into()),

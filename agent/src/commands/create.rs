@@ -111,11 +111,12 @@ pub(super) async fn join(
         skip_preflight,
     )
     .await?;
+    let check = (!skip_preflight).then_some(preflight::survivor::before_join as _);
     let JoinOutcome {
         identity,
         cluster,
         notes,
-    } = bootstrap::join(&agent, address, &token, id).await?;
+    } = bootstrap::join(&agent, address, &token, id, check).await?;
     let message = format!(
         "{} ({}) joined cluster {cluster}\n{}next: ha-agent run --config {}",
         agent.name,

@@ -1,5 +1,6 @@
 //! On Linux the kernel owns the virtual IP, through `ha-address`.
 
+pub(crate) use ha_address::platform::preflight::find_host;
 pub use ha_address::platform::watchdog::run as run_warden;
 pub(crate) use ha_address::platform::{
     cleanup as remove_addresses, remove_clientip_rules, remove_direct_rules, start as start_vips,

@@ -1,6 +1,8 @@
 //! Windows has no kernel mode, so everything that would manage an address there is an error.
 
-use ha_address::{ActiveFence, Traffic, VipError, VipEvent, VipSettings, VirtualIps};
+use ha_address::{ActiveFence, Traffic, Vip, VipError, VipEvent, VipSettings, VirtualIps};
+use ha_core::control::survivor::SegmentQuery;
+use ha_segment::query::{LiveHost, QueryError};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::windows::io::AsRawSocket as _;
@@ -56,6 +58,14 @@ pub(crate) fn start_vips(
     _: mpsc::Sender<VipEvent>,
 ) -> Result<(Arc<dyn VirtualIps>, ActiveFence), VipError> {
     Err(unsupported())
+}
+
+pub(crate) fn find_host(
+    _: &VipSettings,
+    _: &[Vip],
+    _: &SegmentQuery,
+) -> Result<Option<LiveHost>, QueryError> {
+    Err(io::Error::other(unsupported()).into())
 }
 
 pub(crate) fn remove_addresses(_: &VipSettings, _: &[IpAddr]) -> Result<Vec<IpAddr>, VipError> {

@@ -70,7 +70,10 @@ pub(crate) fn introduced(
 }
 
 /// A check that has already failed only warns, so that it blocks no repair.
-fn only_new(mut found: Vec<Finding>, earlier: impl FnOnce() -> Vec<Finding>) -> Vec<Finding> {
+pub(super) fn only_new(
+    mut found: Vec<Finding>,
+    earlier: impl FnOnce() -> Vec<Finding>,
+) -> Vec<Finding> {
     found.retain(|finding| finding.verdict >= Verdict::Warning);
     if found.is_empty() {
         return found;

@@ -1,8 +1,12 @@
 //! Runs the preflight checks for a configuration that the leader is about to propose.
 
 use crate::preflight::{self, PreflightContext, PreflightStage, Verdict};
+use crate::vip::VipManager;
+use ha_api::Consensus;
 use ha_api::node_checks::ConfigChecker;
+use ha_api::node_checks::survivors::{self, SegmentHosts};
 use ha_config::AgentConfig;
+use ha_core::base::id::NodeId;
 use ha_core::model::ClusterConfig;
 use ha_node::environment::Boxed;
 use ha_proto::control::ConfigFinding;
@@ -13,13 +17,25 @@ use tokio::sync::Mutex;
 pub(super) struct Checker {
     /// The lock keeps checks from overlapping, because each may delay the lease renewals a little.
     config: Arc<Mutex<AgentConfig>>,
+    consensus: Consensus,
+    vips: VipManager,
     promise: Duration,
 }
 
 impl Checker {
-    pub(super) fn new(config: &AgentConfig, promise: Duration) -> Arc<Checker> {
+    pub(super) fn new(
+        config: &AgentConfig,
+        consensus: Consensus,
+        vips: VipManager,
+        promise: Duration,
+    ) -> Arc<Checker> {
         let config = Arc::new(Mutex::new(config.clone()));
-        Arc::new(Checker { config, promise })
+        Arc::new(Checker {
+            config,
+            consensus,
+            vips,
+            promise,
+        })
     }
 }
 
@@ -30,6 +46,7 @@ impl ConfigChecker for Checker {
         new: Arc<ClusterConfig>,
     ) -> Boxed<Vec<ConfigFinding>> {
         let (config, promise) = (self.config.clone(), Some(self.promise));
+        let facts = self.consensus.facts();
         Box::pin(async move {
             let config = config.lock_owned().await;
             let check = move || {
@@ -41,7 +58,11 @@ impl ConfigChecker for Checker {
                     authority: None,
                     stage: PreflightStage::Applying,
                 };
-                preflight::introduced(&context(&active), &context(&new))
+                let mut found = preflight::introduced(&context(&active), &context(&new));
+                let hosts = |cluster| SegmentHosts::of(cluster, facts.members.values());
+                let segment = preflight::survivor::introduced(&config, hosts(&active), hosts(&new));
+                found.extend(segment.into_iter().map(|finding| (survivors::KEY, finding)));
+                found
             };
             let found = match tokio::task::spawn_blocking(check).await {
                 Ok(found) => found,
@@ -60,6 +81,16 @@ impl ConfigChecker for Checker {
                 remedy: finding.remedy,
             });
             findings.collect()
+        })
+    }
+
+    fn exchange_beacons(&self) -> Boxed<Option<Vec<NodeId>>> {
+        let (vips, me) = (self.vips.clone(), self.consensus.me());
+        Box::pin(async move {
+            match vips.is_on_segment() {
+                true => Some(vips.beacons().exchange(me).await),
+                false => None,
+            }
         })
     }
 }

@@ -104,6 +104,7 @@ impl ManagedFiles {
                 let turn = facts.hooks.get(&hook.name);
                 let turn = turn.filter(|t| t.ended.is_none() && t.node == me);
                 if let Some(turn) = turn.map(|t| t.turn)
+                    && !this.cx.is_survivor()
                     && done.get(&hook.name).is_none_or(|(last, _)| *last < turn)
                 {
                     let failed = this.take_turn(&facts, hook).await.err().unwrap_or_default();

@@ -142,7 +142,10 @@ impl Runner {
                 continue;
             }
             tenure = now;
-            if let Some(vip) = owned.iter().find(|v| !self.gained.contains(&Gained::of(v))) {
+            // The gate of a survivor is open too, but it runs no actions.
+            if let Some(vip) = owned.iter().find(|v| !self.gained.contains(&Gained::of(v)))
+                && self.cx.driver.ask(|c| c.holding().is_some()).await == Some(true)
+            {
                 self.gain(vip, tenure).await;
                 continue;
             }

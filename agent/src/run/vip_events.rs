@@ -1,5 +1,6 @@
 //! Logs the events of the VIP manager, and reports IP address conflicts to the cluster.
 
+use crate::vip::VipManager;
 use ha_address::{ConflictPolicy, VipEvent, format_mac};
 use ha_api::Consensus;
 use ha_api::status::warnings::CONFLICT_EVENT;
@@ -9,9 +10,9 @@ use ha_core::control::recorder::ObservationKind;
 use ha_core::state::command::{Command, StampedCommand};
 use ha_node::driver::DriverHandle;
 use ha_node::environment::Environment;
-use ha_transport::history::open_beacon;
-use ha_trust::store::TrustStore;
-use std::collections::BTreeMap;
+use ha_segment::frames::AddressClaim;
+use ha_transport::beacons::SegmentBeacon;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,8 @@ use tokio::sync::{Notify, mpsc};
 
 /// At most one conflict event per address is recorded in this time.
 const CLAIM_EVENT_EVERY: Duration = Duration::from_secs(60);
+/// A member that claims a VIP sends a beacon within this time, even if one is lost.
+const BEACON_WITHIN: Duration = Duration::from_millis(1200);
 /// Minimum time between two warnings about late lease renewals.
 const LATE_WARNING_EVERY: Duration = Duration::from_secs(10);
 
@@ -28,7 +31,7 @@ pub struct VipEventHandler {
     pub(super) consensus: Consensus,
     pub(super) driver: DriverHandle,
     pub(super) on_claim: ConflictPolicy,
-    pub(super) trust: Arc<TrustStore>,
+    pub(super) vips: VipManager,
     /// Starts the tickle ACKs.
     pub(super) announced: Arc<Notify>,
 }
@@ -38,7 +41,30 @@ impl VipEventHandler {
     pub async fn run(self, mut events: mpsc::Receiver<VipEvent>) {
         let mut claimed = BTreeMap::new();
         let mut next_late_warning = Duration::ZERO;
-        while let Some(event) = events.recv().await {
+        // The claims that wait for their sender's beacon. Each VIP adds at most one a second.
+        let mut undecided = VecDeque::<(Instant, AddressClaim)>::new();
+        loop {
+            let now = self.env.clock.now();
+            let wait = undecided
+                .front()
+                .map(|(at, _)| (*at + BEACON_WITHIN).saturating_since(now));
+            let event = match wait {
+                Some(wait) => tokio::time::timeout(wait, events.recv()).await,
+                None => Ok(events.recv().await),
+            };
+            let event = match event {
+                Ok(Some(event)) => event,
+                Ok(None) => return,
+                Err(_) => {
+                    if let Some((at, claim)) = undecided.pop_front() {
+                        let beacon = self.vips.beacons().last_from(claim.mac);
+                        if beacon.is_none_or(|beacon| beacon + BEACON_WITHIN < at) {
+                            self.on_conflict(claim, &mut claimed);
+                        }
+                    }
+                    continue;
+                }
+            };
             match event {
                 VipEvent::Carrier { interface, up } => {
                     tracing::info!(interface, up, "link state changed");
@@ -52,19 +78,18 @@ impl VipEventHandler {
                     self.driver
                         .observe(Instant::from(at), ObservationKind::Announced);
                 }
-                VipEvent::Beacon { payload } => {
-                    if let Some(beacon) = open_beacon(&self.trust.live().keyring.seal, &payload) {
-                        self.consensus.history().on_beacon(beacon);
-                    }
-                }
+                VipEvent::Beacon {
+                    payload,
+                    source,
+                    at,
+                } => self.on_beacon(&payload, source, at.into()),
                 VipEvent::AddressConflict { address, mac } => {
                     self.consensus.history().on_foreign_claim();
                     self.driver.send(Event::Tick);
-                    let text = self.claim(address, mac);
-                    tracing::warn!("{text}");
-                    let now = self.env.clock.now().since_boot();
-                    if is_due(&mut claimed, address, now) {
-                        self.note(text);
+                    let claim = AddressClaim { address, mac };
+                    match self.vips.expects_survivors() {
+                        true => undecided.push_back((self.env.clock.now(), claim)),
+                        false => self.on_conflict(claim, &mut claimed),
                     }
                 }
                 VipEvent::AddressGone { address, interface } => {
@@ -83,6 +108,35 @@ impl VipEventHandler {
                 }
                 VipEvent::Failed { what } => tracing::warn!(what, "kernel request failed"),
             }
+        }
+    }
+
+    fn on_beacon(&self, payload: &[u8], source: [u8; 6], at: Instant) {
+        match self
+            .vips
+            .beacons()
+            .receive(self.consensus.me(), payload, source, at)
+        {
+            Some(SegmentBeacon::History(beacon)) => self.consensus.history().on_beacon(beacon),
+            Some(SegmentBeacon::Vip(beacon)) => self.driver.send(Event::Beacon {
+                beacon,
+                on_segment: Some(at),
+            }),
+            Some(SegmentBeacon::Test { .. }) | None => {}
+        }
+    }
+
+    /// Handles a claim that the members do not settle by beacon.
+    fn on_conflict(&self, claim: AddressClaim, recorded: &mut BTreeMap<IpAddr, Duration>) {
+        let now = self.env.clock.now().since_boot();
+        if let Some(mut conflicts) = self.vips.addresses().conflicts() {
+            conflicts.apply_policy(claim, self.on_claim, now);
+        }
+        self.driver.send(Event::Tick);
+        let text = self.claim(claim.address, claim.mac);
+        tracing::warn!("{text}");
+        if is_due(recorded, claim.address, now) {
+            self.note(text);
         }
     }
 

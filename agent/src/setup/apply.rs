@@ -215,7 +215,9 @@ impl Work<'_> {
                 bootstrap::create(config, parse_cluster(source, text)?, text.clone(), None).await?;
             }
             Membership::Join { address, token } => {
-                for text in bootstrap::join(config, address, token, None).await?.notes {
+                let check = (!self.skip_preflight).then_some(preflight::survivor::before_join as _);
+                let joined = bootstrap::join(config, address, token, None, check).await?;
+                for text in joined.notes {
                     note(&format!("note: {text}"));
                 }
             }

@@ -21,6 +21,10 @@ pub struct Options {
     /// Create a cluster with this virtual IP and prefix length, such as 10.0.0.100/24.
     #[arg(long, value_name = "IP/LENGTH", conflicts_with_all = ["join", "cluster"])]
     pub(super) virtual_ip: Option<String>,
+    /// Whether the last running server keeps serving when the new cluster has lost quorum
+    /// [default: stop].
+    #[arg(long, value_name = "POLICY", value_parser = ["stop", "serve"], conflicts_with_all = ["join", "cluster"])]
+    pub(super) on_quorum_loss: Option<String>,
     /// Create a cluster from your own cluster.toml instead of a profile.
     #[arg(long, value_name = "FILE", conflicts_with = "join")]
     pub(super) cluster: Option<PathBuf>,

@@ -43,6 +43,7 @@ pub(super) fn request(
         replace_display_names(&mut settings, &template.settings());
     }
     let membership = membership(options, profile, cluster_values)?;
+    let membership = super::quorum_loss::choose(membership, options, terminal)?;
     let existing = existing.and_then(|text| AgentConfig::parse("agent.toml", text).ok());
     let (old_name, old_listen) = existing.map(|c| (c.name, c.listen)).unzip();
     let name = match options.name.clone().or(old_name) {

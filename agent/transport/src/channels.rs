@@ -6,6 +6,7 @@ use super::pool::ChannelPool;
 use super::streams::{StreamKind, StreamPool};
 use ha_core::base::id::NodeId;
 use ha_core::control::history::{HistoryReply, HistoryRequest};
+use ha_core::control::survivor::VipBeacon;
 use ha_node::environment::{Boxed, Call, CallError, CallTarget, MESSAGE_MAX, Peers};
 use ha_proto::consensus::consensus_client::ConsensusClient;
 use ha_proto::consensus::{Envelope, SnapshotPiece};
@@ -28,6 +29,8 @@ pub const STREAM_REQUEST_MAX: usize = 1 << 10;
 /// The size of a snapshot chunk, in bytes.
 const CHUNK_SIZE: usize = 1 << 20;
 
+/// A beacon that takes longer is out of date.
+const BEACON_TIMEOUT: Duration = Duration::from_millis(250);
 /// The timeout of a TCP connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 /// The timeout of a TCP connect plus its TLS handshake.
@@ -219,6 +222,7 @@ impl PeerChannels {
             Call::Vote => client.vote(envelope).await,
             Call::PreVote => client.pre_vote(envelope).await,
             Call::TransferLeader => client.transfer_leader(envelope).await,
+            Call::Merge => client.merge(envelope).await,
             Call::Release => client.release(envelope).await,
             Call::InstallSnapshot => {
                 let pieces = tokio_stream::iter(pieces(envelope));
@@ -321,6 +325,19 @@ impl Peers for SharedPeers {
     ) -> Boxed<Result<Option<HistoryReply>, CallError>> {
         let peers = self.0.clone();
         Box::pin(async move { peers.history(&to, &request, within).await })
+    }
+
+    fn send_beacon(&self, to: CallTarget, beacon: VipBeacon) -> Boxed<()> {
+        let peers = self.0.clone();
+        Box::pin(async move {
+            let envelope = Envelope {
+                from: peers.me.0.as_bytes().to_vec(),
+                body: beacon.to_bytes(),
+            };
+            let sending = async { peers.client(&to)?.beacon(envelope).await };
+            // The next round sends another.
+            tokio::time::timeout(BEACON_TIMEOUT, sending).await.ok();
+        })
     }
 }
 

@@ -1,13 +1,10 @@
-//! Wire formats of history requests (protobuf) and of beacons (sealed with the cluster's key).
+//! The wire format of history requests.
 
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
-use ha_core::control::history::{Beacon, Fingerprint, History, HistoryReply, HistoryRequest};
+use ha_core::control::history::{Fingerprint, History, HistoryReply, HistoryRequest};
 use ha_proto::consensus as pb;
-use ha_trust::seal::SealKey;
 
-/// Authenticated with each beacon. A changed layout needs a new label.
-const BEACON_LABEL: &[u8] = b"beacon 1";
 /// More voters than any cluster has.
 const VOTERS_MAX: usize = 256;
 
@@ -91,50 +88,4 @@ fn decode(node: NodeId, summary: &pb::LogSummary) -> Option<History> {
             .applied_term
             .map(|term| Fingerprint { term, proposed_at }),
     })
-}
-
-/// `None`: the system's random number generator failed.
-pub fn seal_beacon(seal: &SealKey, beacon: Beacon) -> Option<Vec<u8>> {
-    let fields: [&[u8]; 3] = [
-        &beacon.lineage.to_be_bytes(),
-        &beacon.membership_index.to_be_bytes(),
-        beacon.node.0.as_bytes(),
-    ];
-    seal.encrypt(BEACON_LABEL, &fields.concat()).ok()
-}
-
-/// `None`: no member of this cluster made `sealed`.
-pub fn open_beacon(seal: &SealKey, sealed: &[u8]) -> Option<Beacon> {
-    let plain = seal.decrypt(BEACON_LABEL, sealed).ok()?;
-    let (lineage, rest) = plain.split_first_chunk()?;
-    let (membership_index, node) = rest.split_first_chunk()?;
-    Some(Beacon {
-        node: NodeId::from_slice(node)?,
-        lineage: u64::from_be_bytes(*lineage),
-        membership_index: u64::from_be_bytes(*membership_index),
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_an_unchanged_beacon_of_the_same_cluster_opens() {
-        let beacon = Beacon {
-            node: NodeId::from_random(1),
-            lineage: 2,
-            membership_index: 3,
-        };
-        let seal = SealKey([1; 32]);
-        let sealed = seal_beacon(&seal, beacon).unwrap();
-        assert_eq!(open_beacon(&seal, &sealed), Some(beacon));
-        assert_eq!(open_beacon(&SealKey([2; 32]), &sealed), None);
-        for at in 0..sealed.len() {
-            let mut changed = sealed.clone();
-            changed[at] ^= 1;
-            assert_eq!(open_beacon(&seal, &changed), None);
-            assert_eq!(open_beacon(&seal, &sealed[..at]), None);
-        }
-    }
 }

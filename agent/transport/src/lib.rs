@@ -1,5 +1,6 @@
 //! Connections between nodes and from API clients: TLS listeners, their limits, and gRPC channels.
 
+pub mod beacons;
 pub mod channels;
 pub mod history;
 #[cfg(feature = "testing")]

@@ -32,7 +32,7 @@ pub struct Snapshot {
 impl Snapshot {
     /// Whether the agent has no quorum, so that it only remembers most of the data.
     pub fn is_stale(&self) -> bool {
-        !self.status.cut_off.is_empty()
+        self.status.is_stale()
     }
 }
 
@@ -60,7 +60,7 @@ pub async fn fetch(client: &Client, now_ms: u64) -> Result<Snapshot, Status> {
     let last_owner = status.holder.clone();
     let status = status.observed();
     let (stats, stats_error) = match stats {
-        _ if !status.cut_off.is_empty() => {
+        _ if status.is_stale() => {
             let why = "this node has no quorum. Grey rows show the last known state.";
             (stats_from_status(&status), why.to_owned())
         }

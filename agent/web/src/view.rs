@@ -140,6 +140,8 @@ fn stale_note(snapshot: &crate::snapshot::Snapshot) -> Markup {
     html! {
         @if snapshot.is_stale() {
             p.note.bad { "This page shows the last known state. " (snapshot.status.cut_off) }
+        } @else if !snapshot.status.cut_off.is_empty() {
+            p.note { (snapshot.status.cut_off) }
         }
     }
 }

@@ -42,7 +42,8 @@ pub(super) fn render(status: &StatusReply, now_ms: u64, painter: Painter) -> Str
 /// One line for each current condition, except the loss of quorum, which has the banner.
 fn conditions(status: &StatusReply, painter: Painter) -> String {
     let mut text = String::new();
-    for condition in status.conditions.iter().filter(|c| c.kind != "quorum-lost") {
+    let has_banner = |kind: &str| kind == "quorum-lost" && !status.cut_off.is_empty();
+    for condition in status.conditions.iter().filter(|c| !has_banner(&c.kind)) {
         let (label, tint) = match condition.severity.as_str() {
             "crit" => ("CRITICAL", Tint::Bad),
             "notice" => ("notice", Tint::Quiet),
@@ -68,6 +69,9 @@ fn no_quorum_banner(status: &StatusReply, now_ms: u64, painter: Painter) -> Stri
     if status.cut_off.is_empty() {
         return String::new();
     }
+    if !status.survivor.is_empty() {
+        return painter.paint(&format!("WARNING: {}", status.cut_off), Tint::Warn) + "\n\n";
+    }
     // The agent's message starts with the duration, which the banner already gives.
     let after_duration = status
         .cut_off
@@ -85,9 +89,10 @@ fn no_quorum_banner(status: &StatusReply, now_ms: u64, painter: Painter) -> Stri
 /// The summary: leader, VIP owner, session counts and fault tolerance.
 fn heading(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
     let has_quorum = status.cut_off.is_empty();
-    let name_or = |name: &str, absent: &str| match name {
+    let knows_owner = status.knows_owner();
+    let name_or = |name: &str, is_known: bool, absent: &str| match name {
         "" => painter.paint(absent, Tint::Bad),
-        name if !has_quorum => painter.paint(&format!("unknown (last known: {name})"), Tint::Bad),
+        name if !is_known => painter.paint(&format!("unknown (last known: {name})"), Tint::Bad),
         name => painter.paint(name, Tint::Strong),
     };
     let mut text = format!(
@@ -100,17 +105,17 @@ fn heading(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
     );
     text.push_str(&format!(
         "leader     {}",
-        name_or(&status.leader, "none (election in progress)")
+        name_or(&status.leader, has_quorum, "none (election in progress)")
     ));
     if status.lease_left_ms != 0 {
         text.push_str(&format!("   lease {} ms left", status.lease_left_ms));
     }
     text.push_str(&format!(
         "\nVIP owner  {}   epoch {}",
-        name_or(&status.holder, "none"),
+        name_or(&status.holder, knows_owner, "none"),
         status.epoch
     ));
-    if has_quorum && !status.holder.is_empty() && status.holder_since_ms != 0 {
+    if knows_owner && !status.holder.is_empty() && status.holder_since_ms != 0 {
         let held = now_ms.saturating_sub(status.holder_since_ms);
         text.push_str(&format!("   for {}", span(held)));
     }
@@ -118,7 +123,7 @@ fn heading(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
         text.push_str(&format!("   ({})", status.holder_reason));
     }
     for vip in &status.virtual_ips {
-        let holder = if !has_quorum {
+        let holder = if !knows_owner {
             "an unknown node, or down"
         } else if vip.holder.is_empty() {
             "none"
@@ -193,7 +198,7 @@ pub(super) fn nodes(status: &StatusReply, detail: Detail, now_ms: u64) -> Table 
             "learner" | "unknown" | "reachable" | "last known leader" => Tint::Warn,
             _ => Tint::Bad,
         };
-        let is_owner = status.cut_off.is_empty() && node.name == status.holder;
+        let is_owner = status.knows_owner() && node.name == status.holder;
         table.row([
             node.name.as_str().into(),
             if is_owner { "*" } else { "" }.into(),

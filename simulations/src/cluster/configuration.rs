@@ -58,6 +58,7 @@ pub fn of(universe: &Universe, weight: u64) -> (ClusterConfig, String) {
         bindings_max: BINDINGS_MAX,
         certificate_lifetime: CERTIFICATE_LIFETIME,
         voter_timeout: Some(universe.voter_timeout()),
+        on_quorum_loss: Default::default(),
         notifies: Vec::new(),
         journal: Journal::default(),
     };

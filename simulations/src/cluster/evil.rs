@@ -299,7 +299,7 @@ fn nonsense(me: NodeId, target: &Running, known: u64, last: u64) -> Option<(Call
             last: previous,
             transfer: true,
         })?,
-        Call::Lease | Call::Release => said(&Lease {
+        Call::Lease | Call::Release | Call::Merge => said(&Lease {
             term: vote.term,
             sent: instant(),
         })?,

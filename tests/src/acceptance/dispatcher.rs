@@ -20,24 +20,25 @@ use crate::client::many;
 use crate::system::System as _;
 use site::{DEVICES, PARAGON, PHOENIX, Site, build};
 
+const PAGE: &str = include_str!("../../../docs/dispatcher-suite.md");
 /// Three failed checks, plus a margin.
 const NOTICED: Duration = Duration::from_secs(8);
 
 /// The guide, with the hooks of the Management Servers' profile, and the text of that profile.
-fn guide(site: &Site, changes: &Changes) -> (Guide, String) {
+fn guide(site: &Site, page: &str, changes: &Changes) -> (Guide, String) {
     let vip = site.cluster.plan.vip();
     let management = profile_text("paragon-management", &[format!("virtual_ip={vip}/24")]);
     let hooks = management
         .find("\n[[mesh]]")
         .map_or("", |at| &management[at..]);
-    let page = include_str!("../../../docs/dispatcher-suite.md");
+
     (Guide::of(page, hooks, changes), management)
 }
 
 pub(super) fn run(looks: &mut Looks) {
     let mut site = build(looks.suffers("something between decrypts"));
     let vip = site.cluster.plan.vip();
-    let (mut guide, management) = guide(&site, &looks.changes);
+    let (mut guide, management) = guide(&site, PAGE, &looks.changes);
     let on = |port: u16| SocketAddr::new(vip, port);
 
     let needs_company = looks.suffers("a server that does not work alone");

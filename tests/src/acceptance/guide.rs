@@ -26,12 +26,13 @@ fn with_manual_steps(block: &[(u8, &str)]) -> Vec<(u8, String)> {
     let servers: Vec<String> = servers.map(|(node, _)| format!("node-{node}")).collect();
     let steps = |command: &str| {
         let flag = |name: &str| command.split(' ').skip_while(|word| *word != name).nth(1);
+        let policy = flag("--on-quorum-loss").unwrap_or("stop");
         let mut steps = vec![format!("{command} --dry-run")];
         match (flag("--join"), flag("--profile"), flag("--virtual-ip")) {
             _ if !command.starts_with(SETUP) => return vec![command.to_owned()],
             (Some(member), ..) => steps.push(format!("ha-agent join {member} --token TOKEN --config agent.toml")),
             (None, Some(profile), Some(address)) => steps.extend([
-                format!("ha-cli profile new {profile} --set virtual_ip={address} --set nodes={} > cluster.toml", servers.join(",")),
+                format!("ha-cli profile new {profile} --set virtual_ip={address} --set nodes={} | sed '/^.cluster.$/a on_quorum_loss = {policy:?}' > cluster.toml", servers.join(",")),
                 "ha-agent init --config agent.toml --cluster cluster.toml".to_owned(),
             ]),
             _ => panic!("{command} neither creates nor joins a cluster"),
@@ -55,9 +56,9 @@ pub(super) struct Guide {
 }
 
 impl Guide {
-    pub(super) fn of(page: &'static str, adds: &str, changes: &Changes) -> Guide {
+    pub(super) fn of(page: &str, adds: &str, changes: &Changes) -> Guide {
         let blocks = page.split("```console\n").skip(1);
-        let commands = |block: &'static str| {
+        let commands = |block: &str| {
             let lines = block.split("```").next().unwrap_or_default().lines();
             let typed = lines.filter_map(|line| line.split_once("$ "));
             let typed = typed.map(|(node, command)| (Cluster::number(node), command));

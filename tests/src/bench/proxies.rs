@@ -167,6 +167,7 @@ impl Proxy {
         let config = Config {
             promise: None,
             voter_timeout: None,
+            on_quorum_loss: None,
             further: String::new(),
             timing: Timing::Lan,
             virtual_ips: vec![format!("{OURS}/8")],

@@ -217,6 +217,8 @@ pub struct Config {
     pub promise: Option<&'static str>,
     /// How long an unreachable voter keeps its vote, such as `10s`.
     pub voter_timeout: Option<&'static str>,
+    /// `stop` or `serve`.
+    pub on_quorum_loss: Option<&'static str>,
     /// Addresses with their prefix length; named `print`, `print-2`, ...
     pub virtual_ips: Vec<String>,
     pub frontends: Vec<Frontend>,
@@ -270,6 +272,7 @@ impl Config {
             timing: Timing::Lan,
             promise: None,
             voter_timeout: None,
+            on_quorum_loss: None,
             virtual_ips: vec![format!("{VIP4}/24")],
             frontends: frontends.into_iter().map(frontend).collect(),
             backends: vec![Backend::on_nodes("terminal-servers", settings, nodes)],
@@ -286,6 +289,7 @@ impl Config {
             timing: Timing::Lan,
             promise: None,
             voter_timeout: None,
+            on_quorum_loss: None,
             virtual_ips: vec![format!("{VIP4}/24")],
             frontends: vec![Frontend {
                 name: "front".into(),
@@ -325,6 +329,9 @@ impl Config {
         let mut text = format!("[cluster]\nname = \"test\"\ntiming = \"{timing}\"\n");
         if let Some(promise) = self.promise {
             let _ = writeln!(text, "promise = \"{promise}\"");
+        }
+        if let Some(policy) = self.on_quorum_loss {
+            let _ = writeln!(text, "on_quorum_loss = \"{policy}\"");
         }
         if let Some(timeout) = self.voter_timeout {
             let _ = writeln!(text, "voter_timeout = \"{timeout}\"");

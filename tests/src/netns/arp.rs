@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use socket2::{Domain, Socket, Type};
 
-use super::Topology;
+use super::{Machine, Topology};
 use crate::sys;
 
 /// No machine has these addresses, so a reply updates no machine's neighbour cache.
@@ -43,6 +43,21 @@ impl Topology {
         let macs = macs.flatten().expect("a request from the switch");
         let nodes = self.nodes.iter().filter(|node| macs.contains(&node.mac()));
         nodes.map(|node| node.number).collect()
+    }
+
+    /// Sends a gratuitous ARP that maps `address` to `machine`. It comes from the switch, so it
+    /// crosses every partition.
+    pub fn announce_as(&self, machine: &Machine, address: IpAddr) {
+        let IpAddr::V4(address) = address else {
+            panic!("ARP needs an IPv4 address")
+        };
+        let sent = sys::in_netns(&self.switch, || {
+            let socket = Socket::new(Domain::PACKET, Type::RAW, None)?;
+            let mut frame = request(sys::bind_to_link(&socket, c"br0", ARP)?, address);
+            frame[22..32].copy_from_slice(&[&machine.mac()[..], &address.octets()].concat());
+            socket.send(&frame)
+        });
+        sent.flatten().expect("an announcement from the switch");
     }
 
     /// Asks all machines every 10 ms, so that the observer would see a second owner.

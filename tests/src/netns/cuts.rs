@@ -40,6 +40,22 @@ impl Topology {
         );
     }
 
+    /// Drops the frames that match an nftables expression, such as `tcp dport 7400`.
+    pub fn drop_frames(&self, matching: &str) {
+        nft(
+            &self.switch,
+            &format!("add rule bridge cuts forward {matching} drop\n"),
+        );
+    }
+
+    /// Sets port isolation, with which the nodes reach the clients but not each other.
+    pub fn isolate_nodes(&self, is_on: bool) {
+        let state = if is_on { "on" } else { "off" };
+        let set = |node: &Machine| format!("link set dev {} isolated {state}\n", node.port());
+        let script: String = self.nodes.iter().map(set).collect();
+        must(&["bridge", "-n", &self.switch, "-batch", "-"], &script);
+    }
+
     pub fn heal(&self) {
         nft(&self.switch, "flush chain bridge cuts forward\n");
     }

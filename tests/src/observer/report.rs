@@ -86,6 +86,22 @@ impl Report {
             .collect()
     }
 
+    /// For how long two machines answered in one phase, from the first sign of the second machine.
+    pub fn overlap(&self, address: IpAddr, phase: usize) -> Duration {
+        let mut spans = BTreeMap::new();
+        for reign in self.of(address).iter().filter(|reign| reign.phase == phase) {
+            spans
+                .entry(reign.mac)
+                .or_insert((reign.first, reign.last))
+                .1 = reign.last;
+        }
+        let pairs = spans
+            .iter()
+            .flat_map(|(mac, a)| spans.range(..*mac).map(move |(_, b)| (a, b)));
+        let overlaps = pairs.map(|(a, b)| a.1.min(b.1).saturating_sub(a.0.max(b.0)));
+        overlaps.max().unwrap_or_default()
+    }
+
     /// Panics on a split brain, or if the observer lost packets.
     #[track_caller]
     pub fn assert_single_holder(&self) {

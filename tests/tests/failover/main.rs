@@ -24,5 +24,6 @@ mod reports;
 mod snapshots;
 mod stall;
 mod stock_kernel;
+mod survivor;
 mod tickle;
 mod vip_probe;

@@ -23,6 +23,7 @@ mod removal;
 mod rolling;
 mod secrets;
 mod stale;
+mod survivor;
 mod tokens;
 mod triggers;
 mod two_servers;

@@ -5,6 +5,7 @@ mod installer;
 mod mixed_cluster;
 mod programs;
 mod site;
+mod survivor;
 
 use std::time::Duration;
 

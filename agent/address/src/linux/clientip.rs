@@ -282,7 +282,7 @@ impl ClientIpThread {
             crate::linux::netlink::neighbours::resolve(&mut self.route, node.index, node.address)
                 .map_err(VipError::kernel("resolve a node's MAC address"))?;
         }
-        let found = crate::linux::netlink::neighbours::list(&mut self.route)
+        let found = crate::linux::netlink::neighbours::list(&mut self.route, None)
             .map_err(VipError::kernel("list neighbours"))?;
         self.macs
             .retain(|a, _| local.iter().any(|n| n.address == *a));

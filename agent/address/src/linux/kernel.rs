@@ -18,7 +18,6 @@ use super::address::plan::{VipPlan, place};
 use super::cleanup::remove_leftovers;
 use super::clientip::{self, ClientIpControl};
 use super::clock::boot_now;
-use super::conflict::duplicate;
 use super::direct::Direct;
 use super::fence::detect::choose_fence;
 use super::fence::parking;
@@ -31,7 +30,7 @@ use super::nftables::ruleset::INTERCEPT;
 use super::nftables::{DesiredConfig, Request};
 use super::packet::{PacketFilter, PacketSocket};
 use super::shared::Shared;
-use super::{address, fence, monitor, nftables};
+use super::{address, fence, monitor, nftables, probe};
 use crate::types::{
     ActiveFence, AddressInUse, DoneCallback, Intercept, Vip, VipError, VipEvent, VipSettings,
 };
@@ -156,6 +155,10 @@ impl Kernel {
         &self.shared.settings
     }
 
+    pub(crate) fn shared(&self) -> &Arc<Shared> {
+        &self.shared
+    }
+
     pub(crate) fn plan(&self) -> Arc<VipPlan> {
         self.shared.plan()
     }
@@ -273,11 +276,11 @@ impl Kernel {
         let mut route = Netlink::open(libc::NETLINK_ROUTE as isize, TIMEOUT)
             .map_err(VipError::kernel("open rtnetlink"))?;
         let links = links::list(&mut route).map_err(VipError::kernel("list interfaces"))?;
-        let link = links
-            .iter()
-            .find(|l| l.index == placed.index)
-            .ok_or_else(missing)?;
-        duplicate::find_conflict(link, &links, address, wait)
+        if !links.iter().any(|l| l.index == placed.index) {
+            return Err(missing());
+        }
+        probe::answers(&[placed], &links, wait)
+            .map(|mut found| found.remove(&address))
             .map_err(VipError::kernel("probe for an address conflict"))
     }
 

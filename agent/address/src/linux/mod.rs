@@ -8,7 +8,7 @@
 //! - `fence`: renews the lease in the kernel, and forwards SYNs during a handover.
 //! - `address`: assigns VIPs to interfaces, then adds, announces and removes them.
 //! - `nftables`: generates, installs and repairs the fence and interception tables.
-//! - `monitor`, `conflict`: detect link changes and address conflicts.
+//! - `monitor`, `probe`: detect link changes and address conflicts, and query the segment.
 //! - `tickle`: sends tickle ACKs after a takeover.
 //! - `clientip`, `dead_host_responder`: implement `source = "clientip"` and `answer_for_dead`.
 //! - `direct`: steers and accepts the packets of direct frontends.
@@ -44,7 +44,6 @@ mod address;
 mod cleanup;
 mod clientip;
 mod clock;
-mod conflict;
 mod dead_host_responder;
 mod direct;
 mod fence;
@@ -55,6 +54,7 @@ mod netlink;
 mod nftables;
 mod packet;
 pub mod preflight;
+mod probe;
 mod shared;
 mod tickle;
 mod vip_manager;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ha_segment::beacons::{BEACON_AGE_MAX, BeaconLimit};
 use netlink_sys::{Socket, SocketAddr};
 use socket2::SockRef;
 
@@ -17,7 +18,7 @@ use super::netlink::addresses::{self, RTM_DELADDR};
 use super::netlink::links::{self, Link, RTM_DELLINK};
 use super::netlink::message::messages;
 use super::packet::frames::{
-    AddressClaim, is_private_answer, read_advertisement, read_arp, read_beacon,
+    AddressClaim, Mac, is_private_answer, read_advertisement, read_arp, read_beacon, source,
 };
 use super::packet::{EQUAL, PacketSocket, op, wait_readable};
 use super::shared::Shared;
@@ -30,8 +31,6 @@ const RTMGRP_IPV6_IFADDR: u32 = 0x100;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Frames read in a row before the other sockets get their turn.
 const BURST: usize = 64;
-/// Beacons passed on per second. A flood must not crowd out other events.
-const BEACONS_PER_SECOND: u32 = 50;
 
 /// The sockets that the thread polls.
 pub(crate) struct MonitorSockets {
@@ -86,7 +85,7 @@ pub(crate) fn run(shared: &Arc<Shared>, sockets: MonitorSockets) {
     let mut monitor = MonitorThread {
         shared: shared.clone(),
         links: Vec::new(),
-        beacons: (0, 0),
+        beacons: BeaconLimit::default(),
         buffer: vec![0; 64 * 1024],
         sockets,
     };
@@ -106,8 +105,7 @@ pub(crate) fn run(shared: &Arc<Shared>, sockets: MonitorSockets) {
 }
 
 struct MonitorThread {
-    /// A second since boot, and the beacons passed on in it.
-    beacons: (u64, u32),
+    beacons: BeaconLimit,
     shared: Arc<Shared>,
     links: Vec<Link>,
     buffer: Vec<u8>,
@@ -186,6 +184,9 @@ impl MonitorThread {
             self.shared.tables.change(|o| o.check = true);
         }
         set_carrier(&self.shared, &interfaces, &links);
+        self.shared
+            .links
+            .change(|shared| *shared = links[..].into());
         self.links = links;
     }
 
@@ -196,8 +197,8 @@ impl MonitorThread {
                 break;
             };
             self.handle_claim(index, frame, read_arp(frame));
-            if let Some(payload) = read_beacon(frame) {
-                self.forward_beacon(payload);
+            if let Some((source, payload)) = source(frame).zip(read_beacon(frame)) {
+                self.forward_beacon(index, source, payload);
             }
         }
         for _ in 0..BURST {
@@ -211,15 +212,20 @@ impl MonitorThread {
         }
     }
 
-    fn forward_beacon(&mut self, payload: &[u8]) {
-        let second = boot_now().as_secs();
-        if self.beacons.0 != second {
-            self.beacons = (second, 0);
+    fn forward_beacon(&mut self, index: u32, source: Mac, payload: &[u8]) {
+        let placed = &self.shared.plan().placed;
+        let is_on_segment = placed.is_empty() || placed.iter().any(|vip| vip.index == index);
+        if !is_on_segment || self.links.iter().any(|link| link.mac == Some(source)) {
+            return;
         }
-        if self.beacons.1 < BEACONS_PER_SECOND {
-            self.beacons.1 += 1;
-            let payload = payload.to_vec();
-            self.shared.emit(VipEvent::Beacon { payload });
+        let (now, age) = (boot_now(), self.sockets.arp.age_of_last());
+        if age < BEACON_AGE_MAX && self.beacons.admit(source, now) {
+            let (payload, at) = (payload.to_vec(), now.saturating_sub(age));
+            self.shared.emit(VipEvent::Beacon {
+                payload,
+                source,
+                at,
+            });
         }
     }
 

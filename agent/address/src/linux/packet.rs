@@ -23,6 +23,8 @@ pub(crate) enum PacketFilter {
     /// ARP requests and replies, for IPv4.
     Arp,
     Advertisements,
+    /// ARP, neighbour advertisements and echo replies, including those that the fence drops.
+    Answers,
     /// All frames, including those that the fence drops.
     Everything,
     /// TCP SYNs for this machine on one interface, including those that the fence drops. The kernel
@@ -36,7 +38,9 @@ impl PacketFilter {
             PacketFilter::Nothing => 0,
             PacketFilter::Arp => libc::ETH_P_ARP as u16,
             PacketFilter::Advertisements => libc::ETH_P_IPV6 as u16,
-            PacketFilter::Everything | PacketFilter::Syns(_) => libc::ETH_P_ALL as u16,
+            PacketFilter::Answers | PacketFilter::Everything | PacketFilter::Syns(_) => {
+                libc::ETH_P_ALL as u16
+            }
         }
     }
 
@@ -70,6 +74,10 @@ impl PacketSocket {
         }
         match wanted {
             PacketFilter::Advertisements => only_advertisements(&socket)?,
+            PacketFilter::Answers => {
+                only_answers(&socket)?;
+                ignore_outgoing(&socket).ok();
+            }
             PacketFilter::Syns(_) => {
                 only_syns(&socket)?;
                 set_socket_recv_buffer_size_force(&socket, SYN_BUFFER)?;
@@ -97,14 +105,7 @@ impl PacketSocket {
     pub(crate) fn for_probe(port: u16) -> io::Result<Self> {
         let socket = Self::open(PacketFilter::Nothing, None)?;
         only_probe_answers(&socket.socket, port)?;
-        // Otherwise the kernel would copy every outgoing frame for the filter.
-        let (fd, on) = (socket.socket.as_raw_fd(), 1_i32.to_ne_bytes());
-        // SAFETY: the socket is open, and `on` is an int of the stated length.
-        if unsafe { libc::setsockopt(fd, libc::SOL_PACKET, IGNORE_OUTGOING, on.as_ptr().cast(), 4) }
-            != 0
-        {
-            return Err(io::Error::last_os_error());
-        }
+        ignore_outgoing(&socket.socket)?;
         socket.bind(0, libc::ETH_P_ALL as u16)?;
         Ok(socket)
     }
@@ -115,6 +116,20 @@ impl PacketSocket {
 
     pub(crate) fn fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
+    }
+
+    /// The time since the last received frame arrived. The first call turns the timestamps on.
+    pub(crate) fn age_of_last(&self) -> Duration {
+        /// `SIOCGSTAMP_OLD`, which writes seconds and microseconds.
+        const GET_STAMP: u16 = 0x8906;
+        let mut stamp: [libc::c_long; 2] = [0; 2];
+        // SAFETY: the socket is open, and this request writes two longs.
+        if unsafe { libc::ioctl(self.socket.as_raw_fd(), GET_STAMP.into(), &raw mut stamp) } != 0 {
+            return Duration::ZERO;
+        }
+        let stamp = Duration::from_secs(stamp[0] as u64) + Duration::from_micros(stamp[1] as u64);
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        now.saturating_sub(stamp)
     }
 
     /// Sends a whole frame without blocking.
@@ -200,6 +215,45 @@ fn link_address(index: u32, protocol: u16) -> libc::sockaddr_ll {
 const SYN_BUFFER: usize = 1 << 20;
 /// The filter drops longer SYN frames.
 pub(crate) const LONGEST_SYN: usize = 256;
+
+/// Keeps the kernel from copying every outgoing frame for the socket's filter.
+fn ignore_outgoing(socket: &Socket) -> io::Result<()> {
+    let (fd, on) = (socket.as_raw_fd(), 1_i32.to_ne_bytes());
+    // SAFETY: the socket is open, and `on` is an int of the stated length.
+    match unsafe { libc::setsockopt(fd, libc::SOL_PACKET, IGNORE_OUTGOING, on.as_ptr().cast(), 4) }
+    {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    }
+}
+
+/// Accepts ARP, ICMP type 0, and ICMPv6 types 129 and 136. A frame of a VLAN is accepted only on
+/// the VLAN's interface, where it has no tag.
+fn only_answers(socket: &Socket) -> io::Result<()> {
+    let word = libc::BPF_LD | libc::BPF_W | libc::BPF_ABS;
+    let about = |what: libc::c_int| op(word, 0, 0, (libc::SKF_AD_OFF + what).cast_unsigned());
+    socket.attach_filter(&[
+        about(libc::SKF_AD_VLAN_TAG_PRESENT),
+        op(EQUAL, 2, 0, 0),
+        about(libc::SKF_AD_VLAN_TAG),
+        op(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, 14, 0, 0xfff),
+        op(libc::BPF_LD | libc::BPF_H | libc::BPF_ABS, 0, 0, 12),
+        op(EQUAL, 11, 0, libc::ETH_P_ARP as u32),
+        op(EQUAL, 0, 4, libc::ETH_P_IP as u32),
+        op(LOAD_BYTE, 0, 0, 14 + 9),
+        op(EQUAL, 0, 9, 1),
+        op(LOAD_BYTE, 0, 0, 14 + 20),
+        op(EQUAL, 6, 7, 0),
+        op(EQUAL, 0, 6, libc::ETH_P_IPV6 as u32),
+        op(LOAD_BYTE, 0, 0, 14 + 6),
+        op(EQUAL, 0, 4, 58),
+        op(LOAD_BYTE, 0, 0, 14 + 40),
+        op(EQUAL, 1, 0, 129),
+        op(EQUAL, 0, 1, 136),
+        op(libc::BPF_RET | libc::BPF_K, 0, 0, 256),
+        op(libc::BPF_RET | libc::BPF_K, 0, 0, 0),
+    ])
+}
 
 /// Accepts only ICMPv6 type 136, so that the reader does not receive all IPv6 traffic.
 fn only_advertisements(socket: &Socket) -> io::Result<()> {

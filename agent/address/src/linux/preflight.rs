@@ -10,12 +10,13 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
+use ha_core::control::survivor::SegmentQuery;
 use ha_core::model::PortRange;
 use ha_core::routing::clientip::ClientIpProblem;
+use ha_segment::query::{LiveHost, QueryError};
 
 use super::address::host::HostAddresses;
 use super::address::plan::{PlacedVip, VipPlan, place, without_ipv6};
-use super::conflict::duplicate;
 use super::netlink::addresses::KernelAddress;
 use super::netlink::{Netlink, addresses, links};
 use super::nftables::bridge;
@@ -23,6 +24,7 @@ use super::nftables::nft::Nft;
 use super::nftables::ruleset::{
     Features, Targets, fence_rules, fence_sets, intercept, reinjection,
 };
+use super::probe;
 use crate::types::{AddressInUse, Interface, Interference, Vip, VipError, VipSettings};
 use firewall::ForeignRules;
 
@@ -208,11 +210,24 @@ pub fn remote_conflicts(
     let unmanaged: Vec<&PlacedVip> = network.plan.placed.iter().filter(|p| !managed(p)).collect();
     let mut found = Vec::new();
     for some in unmanaged.chunks(MAX_PROBES) {
-        for outcome in probe_all(some, &network.links, wait) {
-            found.extend(outcome.map_err(VipError::kernel("probe for an address conflict"))?);
-        }
+        let answers = probe::answers(some, &network.links, wait)
+            .map_err(VipError::kernel("probe for an address conflict"))?;
+        found.extend(some.iter().filter_map(|p| {
+            let mac = *answers.get(&p.address)?;
+            Some((p.address, AddressInUse::Other { mac }))
+        }));
     }
     Ok(found)
+}
+
+/// Finds a host that answers on the segment of `vips`. Blocks for a few times `query.within`.
+pub fn find_host(
+    settings: &VipSettings,
+    vips: &[Vip],
+    query: &SegmentQuery,
+) -> Result<Option<LiveHost>, QueryError> {
+    let network = snapshot(settings, vips).map_err(io::Error::other)?;
+    probe::find_host(settings, &network.plan, vips, query)
 }
 
 /// Finds a NAT rule for one of these direct ports.
@@ -268,27 +283,4 @@ pub(crate) fn has_strict_rp_filter(interface: &str) -> bool {
         text.trim().parse::<u8>().unwrap_or(0)
     };
     of("all").max(of(interface)) == 1
-}
-
-type InUseResult = io::Result<Option<(IpAddr, AddressInUse)>>;
-
-fn probe_all(placed: &[&PlacedVip], links: &[links::Link], wait: Duration) -> Vec<InUseResult> {
-    let probe_one = |p: &PlacedVip| -> InUseResult {
-        let Some(link) = links.iter().find(|l| l.index == p.index) else {
-            return Ok(None);
-        };
-        let other = duplicate::find_conflict(link, links, p.address, wait)?;
-        Ok(other.map(|mac| (p.address, AddressInUse::Other { mac })))
-    };
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = placed
-            .iter()
-            .map(|p| scope.spawn(|| probe_one(p)))
-            .collect();
-        let ended = threads.into_iter().map(|a| {
-            a.join()
-                .unwrap_or_else(|_| Err(io::Error::other("the probe thread panicked")))
-        });
-        ended.collect()
-    })
 }

@@ -87,6 +87,8 @@ pub(crate) struct Shared {
     pub(crate) parking: Parking,
     pub(crate) conflicts: Mutex<ConflictTracker>,
     pub(crate) plan: Mutex<Arc<VipPlan>>,
+    /// The interfaces, as of their last change.
+    pub(crate) links: Mailbox<Arc<[super::netlink::links::Link]>>,
     pub(crate) carrier: AtomicBool,
     pub(crate) stopping: AtomicBool,
     events: Sender<VipEvent>,
@@ -110,6 +112,7 @@ impl Shared {
             parking,
             conflicts: Mutex::default(),
             plan: Mutex::default(),
+            links: Mailbox::default(),
             carrier: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             events,

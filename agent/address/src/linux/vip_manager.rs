@@ -7,9 +7,9 @@
 //! ```
 
 use super::clock::boot_now;
-use super::conflict::segment;
 use super::kernel::Kernel;
 use super::preflight;
+use super::probe::Prober;
 use crate::types::{
     ActiveFence, AddressInUse, ConflictPolicy, DoneCallback, Intercept, Vip, VipError, VipEvent,
     VipSettings, format_mac,
@@ -17,20 +17,21 @@ use crate::types::{
 use crate::{ReleaseReason, Traffic, VirtualIps};
 use ha_core::base::time::Instant;
 use ha_core::control::history::SegmentProbe;
+use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
 use ha_core::control::tickle::ClientConnection;
 use ha_core::control::vip_probe::ClientPath;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
+use ha_segment::conflict::ConflictTracker;
+use ha_segment::frames::Mac;
 use ha_segment::gateway::GatewayStatus;
+use ha_segment::probe::{CONFIG_PROBE, VIP_PROBE};
+use ha_segment::query::QueryError;
 use std::net::IpAddr;
 use std::sync::mpsc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
-/// How long to wait for a conflicting host before the cluster first acquires the VIPs.
-const FIRST_USE_PROBE: Duration = Duration::from_millis(250);
-/// How long to wait for a conflicting host before an address is added to the configuration.
-const CONFIG_PROBE: Duration = Duration::from_millis(300);
 /// Interval between checks of whether an obstacle has cleared.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 /// How long sessions may continue before a handover: one round trip and a short response.
@@ -67,12 +68,15 @@ struct VipManager {
     state: Arc<Mutex<State>>,
     requests: mpsc::SyncSender<WorkerRequest>,
     gateway: Arc<GatewayStatus>,
+    prober: Prober,
 }
 
 #[derive(Default)]
 struct State {
     /// The kernel has accepted the configuration.
     configured: bool,
+    /// The VIPs of that configuration.
+    vips: Arc<[Vip]>,
     probe: ProbeState,
     /// Why this node cannot own the VIPs. Empty if it can.
     obstacle: String,
@@ -119,6 +123,7 @@ impl VipManager {
             preflight::remote_conflicts(&settings, gateways, wait).is_ok_and(|a| !a.is_empty())
         })?;
         Ok(VipManager {
+            prober: Prober::new(kernel.shared().clone())?,
             traffic,
             gateway,
             kernel,
@@ -166,7 +171,7 @@ impl Worker {
                 }
                 Ok(WorkerRequest::Probe) => {}
                 Err(mpsc::RecvTimeoutError::Timeout) => {
-                    self.kernel.recheck_conflicts(FIRST_USE_PROBE);
+                    self.kernel.recheck_conflicts(VIP_PROBE);
                     if !is_blocked {
                         continue;
                     }
@@ -190,6 +195,7 @@ impl Worker {
         };
         let mut state = lock(&self.state);
         state.configured = configured.is_ok();
+        state.vips = self.vips[..].into();
         if must_probe && configured.is_ok() && free.is_ok() {
             state.probe = ProbeState::Free;
         }
@@ -202,7 +208,7 @@ impl Worker {
 
     fn probe_for_conflicts(&self) -> Result<(), String> {
         for vip in &self.vips {
-            match self.kernel.probe_duplicate(vip.address, FIRST_USE_PROBE) {
+            match self.kernel.probe_duplicate(vip.address, VIP_PROBE) {
                 Ok(None) => {}
                 Ok(Some(mac)) => {
                     return Err(format!(
@@ -372,7 +378,7 @@ impl VirtualIps for VipManager {
         if !lock(&self.state).configured {
             return SegmentProbe::Silent;
         }
-        segment::survey(&self.kernel.plan(), neighbours).unwrap_or_else(|error| {
+        self.prober.survey(neighbours).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot probe the network for the virtual IP");
             SegmentProbe::Silent
         })
@@ -383,7 +389,7 @@ impl VirtualIps for VipManager {
         address: IpAddr,
         report: &mut dyn FnMut(&[crate::ArpAnswer]) -> bool,
     ) -> std::io::Result<()> {
-        super::conflict::watch::watch(&self.kernel.plan(), address, report)
+        self.prober.watch(address, report)
     }
 
     fn tickle(&self, connections: &[ClientConnection]) -> std::io::Result<usize> {
@@ -399,9 +405,20 @@ impl VirtualIps for VipManager {
     }
 
     fn broadcast(&self, payload: &[u8]) {
-        if let Err(error) = segment::broadcast(&self.kernel.plan(), payload) {
-            tracing::debug!(%error, "cannot send a beacon");
-        }
+        self.prober.broadcast(payload);
+    }
+
+    fn query_segment(
+        &self,
+        query: &SegmentQuery,
+        member_macs: &[Mac],
+    ) -> Result<SegmentAnswer, QueryError> {
+        let vips = lock(&self.state).vips.clone();
+        self.prober.query(&vips, query, member_macs)
+    }
+
+    fn conflicts(&self) -> Option<MutexGuard<'_, ConflictTracker>> {
+        Some(self.kernel.shared().conflicts())
     }
 
     fn configure_clientip(&self, wanted: ClientIpConfig) {

@@ -185,7 +185,8 @@ pub(crate) async fn endpoints(
         let text = format!("unknown frontend {}: {there}", r.frontend);
         RequestError::not_found(text)
     })?;
-    let endpoints = endpoints::of(&facts, frontend).into_iter();
+    let overlay = cx.survivor_overlay().await;
+    let endpoints = endpoints::of(&facts, &overlay, frontend).into_iter();
     let endpoint = |e: endpoints::Endpoint| pb::Endpoint {
         address: e.address.to_string(),
         port: e.port.map_or(0, u32::from),

@@ -131,7 +131,8 @@ pub(crate) async fn tables(
     let mut used: BTreeMap<&str, u64> = configured.map(|p| (p.table.as_str(), 0)).collect();
     let keys = optional(&r.client, client_address)?.map(|client| facts.stick_keys(client));
     let mut bindings = Vec::new();
-    for (key, entry) in applied.stick.iter().filter(|(_, e)| e.is_alive(now)) {
+    let stick = cx.consensus.sticky_sessions();
+    for (key, entry) in stick.iter().filter(|(_, e)| e.is_alive(now)) {
         *used.entry(&key.table).or_default() += 1;
         let meant = *key.table == *r.table && keys.as_ref().is_none_or(|k| k.contains(key));
         if meant && bindings.len() < BINDINGS_MAX {
@@ -165,7 +166,7 @@ pub(super) async fn whereis(
     let client = client_address(&r.client)?;
     let applied = cx.consensus.read();
     let now = cx.env.clock.wall();
-    let routes = Routes::from_facts(&applied.facts, &Overlay::default());
+    let routes = Routes::from_facts(&applied.facts, &cx.survivor_overlay().await);
     let keys: Vec<IpAddr> = routes
         .backends
         .iter()
@@ -173,7 +174,8 @@ pub(super) async fn whereis(
         .map(|p| mask(client, p.mask_v4, p.mask_v6))
         .collect();
     let matches = |(k, e): &(&StickKey, &StickEntry)| keys.contains(&k.client) && e.is_alive(now);
-    let found = applied.stick.iter().filter(matches).map(|(k, e)| {
+    let stick = cx.consensus.sticky_sessions();
+    let found = stick.iter().filter(matches).map(|(k, e)| {
         let names = applied.facts.server_name(e.server);
         let name = names.map_or_else(|| e.server.to_string(), |(b, s)| format!("{b}/{s}"));
         let view = routes.server(e.server);

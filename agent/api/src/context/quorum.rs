@@ -8,7 +8,9 @@ use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::units::millis;
 use ha_core::control::controller::{Controller, FaultTolerance, NodeReport, RaftRole, RaftStatus};
 use ha_core::control::lease::VoterSets;
+use ha_core::control::outage::serving_without_quorum;
 use ha_core::control::quorum_advice::{Survey, advise};
+use ha_core::control::survivor::SegmentFault;
 use ha_core::routing::view::Routes;
 use ha_core::state::overlay::Overlay;
 use ha_node::consensus::ProposeError;
@@ -32,6 +34,8 @@ pub struct QuorumLoss {
     pub message: String,
     /// Whether it has lasted longer than an election takes.
     pub is_lasting: bool,
+    /// The node that serves without quorum, if it is this one or answers this one.
+    pub reachable_survivor: Option<NodeId>,
 }
 
 /// What this node knows about its contact with the voters.
@@ -41,11 +45,21 @@ pub(crate) struct VoterContact {
     voters: VoterSets,
     /// The members that answer this node. Empty while it has quorum.
     pub(crate) survey: Survey,
+    /// The node that serves without quorum, which may be this one.
+    pub(crate) survivor: Option<NodeId>,
+    /// Since when this node is the survivor.
+    pub(crate) serves_since: Option<Instant>,
+    segment_fault: Option<SegmentFault>,
 }
 
 impl VoterContact {
-    fn of(c: &Controller) -> VoterContact {
+    fn of(now: Instant, c: &Controller) -> VoterContact {
+        let serves_since = c.serving_without_quorum();
+        let heard = || c.heard_survivor(now).filter(|_| c.holding().is_none());
         VoterContact {
+            serves_since,
+            survivor: serves_since.map(|_| c.me()).or_else(heard),
+            segment_fault: c.segment_fault(now),
             last: c.last_quorum_contact(),
             voters: c.raft().voters.clone(),
             survey: Survey::default(),
@@ -77,7 +91,7 @@ impl Context {
     /// Returns `None` while this node is a leader with quorum, or hears one.
     pub async fn quorum_loss(&self) -> Option<QuorumLoss> {
         let now = self.env.clock.now();
-        let lost = move |c: &Controller| c.has_lost_quorum(now).then(|| VoterContact::of(c));
+        let lost = move |c: &Controller| c.has_lost_quorum(now).then(|| VoterContact::of(now, c));
         let mut contact = self.driver.ask(lost).await.flatten()?;
         contact.survey = self.survey().await;
         Some(self.describe_quorum_loss(now, &contact))
@@ -92,10 +106,41 @@ impl Context {
         };
         let advice = advise(self.member.id, &contact.voters, &contact.survey, name);
         let wall = self.env.clock.wall();
+        let loss = format!("no quorum for {} s: {advice}", lasts.as_secs().max(1));
         QuorumLoss {
             since: Timestamp(wall.0.saturating_sub(millis(lasts))),
-            message: format!("no quorum for {} s: {advice}", lasts.as_secs().max(1)),
-            is_lasting: lasts > self.consensus.promise_length() * LASTING,
+            message: match (contact.survivor, contact.segment_fault) {
+                (Some(node), _) => {
+                    format!("{}; {loss}", serving_without_quorum(&facts, node, wall))
+                }
+                (None, Some(fault)) => format!(
+                    "{loss}. {} cannot serve without quorum: {fault}",
+                    self.member.name
+                ),
+                (None, None) => loss,
+            },
+            reachable_survivor: contact
+                .survivor
+                .filter(|node| contact.survey.running.contains_key(node)),
+            is_lasting: contact.survivor.is_some()
+                || lasts > self.consensus.promise_length() * LASTING,
+        }
+    }
+
+    /// Whether this node is serving without quorum.
+    pub fn is_survivor(&self) -> bool {
+        *self.driver.survivor().borrow()
+    }
+
+    /// The check results of a survivor, which it cannot replicate. Empty on any other node.
+    pub(crate) async fn survivor_overlay(&self) -> Overlay {
+        match self.is_survivor() {
+            true => self
+                .driver
+                .ask(Controller::overlay)
+                .await
+                .unwrap_or_default(),
+            false => Overlay::default(),
         }
     }
 
@@ -130,6 +175,9 @@ impl Context {
         if is_current == Some(true) {
             return Ok(None);
         }
+        if self.is_survivor() {
+            return Ok(Some(self.stale_since().await));
+        }
         match self.consensus.confirm(CONFIRMED_WITHIN).await {
             Ok(()) => Ok(None),
             Err(ProposeError::NotLeader(_)) => Err(self.no_leader().await),
@@ -139,12 +187,13 @@ impl Context {
 
     async fn stale_since(&self) -> pb::MayBeOld {
         let now = self.env.clock.now();
-        let contact = self.driver.ask(VoterContact::of).await;
-        let contact = VoterContact {
-            last: contact.map_or(now, |contact| contact.last),
-            voters: self.consensus.raft_status().voters,
-            survey: self.survey().await,
+        let Some(mut contact) = self.driver.ask(move |c| VoterContact::of(now, c)).await else {
+            return pb::MayBeOld {
+                why: "the agent is stopping".to_owned(),
+                since_ms: self.env.clock.wall().0,
+            };
         };
+        contact.survey = self.survey().await;
         self.describe_quorum_loss(now, &contact).into()
     }
 
@@ -285,7 +334,7 @@ impl ControllerStatus {
             endurance: c.fault_tolerance(now),
             has_lost_its_log: BTreeSet::new(),
             fenced: BTreeSet::new(),
-            contact: VoterContact::of(c),
+            contact: VoterContact::of(now, c),
             out_of_touch: c.has_lost_quorum(now),
             raft: c.raft().clone(),
             lease_until: c.holding().map(|h| h.until),

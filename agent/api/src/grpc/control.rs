@@ -159,6 +159,29 @@ impl ControlService {
         Box::pin(async move { Ok(self.find_leader(Some(origin)).await?) })
     }
 
+    /// Like [`ControlService::leader`], but without quorum it finds the survivor.
+    pub(super) fn owner<'a>(
+        &'a self,
+        origin: &'a Origin,
+    ) -> BoxFuture<'a, Result<Option<MemberClient<'a>>, Status>> {
+        Box::pin(async move {
+            let cx = &self.api.cx;
+            let loss = match cx.consensus.facts().survivors_possible() {
+                true => cx.quorum_loss().await,
+                false => None,
+            };
+            let survivor = loss.and_then(|loss| loss.reachable_survivor);
+            match survivor.map(|node| (node, cx.consensus.address_of(node))) {
+                Some((node, _)) if node == cx.member.id => Ok(None),
+                Some((node, Some(at))) if !origin.forwarded => {
+                    let client = MemberClient::new(&self.channels, node, &at)?;
+                    Ok(Some(client.with_reply_max(LEADER_REPLY_MAX)))
+                }
+                _ => self.leader(origin).await,
+            }
+        })
+    }
+
     /// Fails without quorum or without a leader. Nothing has been changed in that case.
     async fn find_leader(
         &self,
@@ -187,6 +210,7 @@ impl ControlService {
         };
         // This node may be able to reach a leader that it does not hear from.
         if let (Some(leader), Some(origin), false) = (remote, origin, forwarded)
+            && loss.reachable_survivor.is_none()
             && let Some(Ok(_)) = leader_status(&leader, origin).await
         {
             return Ok(Some(leader));
@@ -243,13 +267,13 @@ impl ControlService {
         }
     }
 
-    /// Falls back to this node's data if there is no leader or it does not reply.
+    /// Falls back to this node's data if neither a leader nor a survivor replies.
     async fn current_status(
         &self,
         origin: &Origin,
         r: pb::StatusRequest,
     ) -> RpcResult<pb::StatusReply> {
-        if let Ok(Some(leader)) = self.leader(origin).await {
+        if let Ok(Some(leader)) = self.owner(origin).await {
             match leader_status(&leader, origin).await {
                 Some(Ok(reply)) => return Ok(reply),
                 // The caller or this node was removed, so the local data is obsolete.

@@ -8,6 +8,7 @@
 //! | | `change`, `audited` | a change, or a read that is logged: `by` is set to the caller |
 //! | | `unattributed` | a change that a node requests; the message has no `by` |
 //! | place | `leader` | runs on the leader; a follower forwards the request |
+//! | | `owner` | like `leader`, but a node that serves without quorum answers too |
 //! | | `local` | runs on the node that receives it |
 //! | | `custom` | the handler, a method of `ControlService`, decides |
 //! | handler | `topic.method` | `async fn(&self, Request)` on that field of `Api` |
@@ -47,6 +48,12 @@ macro_rules! attributed {
 }
 
 macro_rules! dispatch {
+    (owner $name:ident $service:ident $origin:ident $r:ident $($handler:tt)+) => {
+        match $service.owner(&$origin).await? {
+            Some(owner) => forward(&owner, stringify!($name), &$origin, $r).await,
+            None => dispatch!(local $name $service $origin $r $($handler)+),
+        }
+    };
     (leader $name:ident $service:ident $origin:ident $r:ident $($handler:tt)+) => {
         match $service.leader(&$origin).await? {
             Some(leader) => forward(&leader, stringify!($name), &$origin, $r).await,
@@ -77,7 +84,9 @@ macro_rules! methods {
             ("Consensus/Lease", MEMBER),
             ("Consensus/Heartbeats", MEMBER),
             ("Consensus/Release", MEMBER),
+            ("Consensus/Merge", MEMBER),
             ("Consensus/History", MEMBER),
+            ("Consensus/Beacon", MEMBER),
             // The handler checks the certificate itself, because it also answers removed nodes.
             ("Consensus/Meet", ANYONE),
             $((concat!("Control/", stringify!($name)), $permission),)*
@@ -106,7 +115,7 @@ methods! {
     ExplainVip explain_vip(ExplainVipRequest) -> ExplainVipReply: VIEWER read custom best_explanation;
     Failovers failovers(FailoversRequest) -> FailoversReply: VIEWER read local failovers.failovers;
     Endpoints endpoints(EndpointsRequest) -> EndpointsReply: VIEWER read local admin::sessions::endpoints;
-    Stats stats(StatsRequest) -> StatsReply: VIEWER read leader stats.stats;
+    Stats stats(StatsRequest) -> StatsReply: VIEWER read owner stats.stats;
     ClearCounters clear_counters(ClearCountersRequest) -> ClearCountersReply: OPERATOR change leader counters.clear_counters;
     Numbers numbers(NumbersRequest) -> NumbersReply: MEMBER unattributed custom receive_counters;
 
@@ -124,14 +133,14 @@ methods! {
     DrillOnNode drill_on_node(DrillOnNodeRequest) -> DrillOnNodeReply: MEMBER read local drills.drill_on_node;
 
     // Sessions and the connection history
-    Sessions sessions(SessionsRequest) -> SessionsReply: VIEWER read leader sessions.list;
+    Sessions sessions(SessionsRequest) -> SessionsReply: VIEWER read owner sessions.list;
     EndSessions end_sessions(EndSessionsRequest) -> EndSessionsReply: OPERATOR change leader sessions.end;
     DirectSessionsOfNode direct_sessions_of_node(DirectSessionsRequest) -> SessionsReply: MEMBER read local direct::local::sessions;
     EndDirectSessionsOfNode end_direct_sessions_of_node(DirectSessionsRequest) -> EndSessionsReply: MEMBER unattributed local direct::local::end_sessions;
     ShareConnections share_connections(ShareConnectionsRequest) -> ShareConnectionsReply: MEMBER unattributed local tickles.share_connections;
     ClosedPorts closed_ports(ClosedPortsRequest) -> ClosedPortsReply: MEMBER read local closed_ports.answer;
-    Whereis whereis(WhereisRequest) -> WhereisReply: VIEWER read leader sessions.whereis;
-    Tables tables(TablesRequest) -> TablesReply: VIEWER read leader admin::sticky::tables;
+    Whereis whereis(WhereisRequest) -> WhereisReply: VIEWER read owner sessions.whereis;
+    Tables tables(TablesRequest) -> TablesReply: VIEWER read owner admin::sticky::tables;
     Unbind unbind(UnbindRequest) -> UnbindReply: OPERATOR change leader admin::sticky::unbind;
     Pin pin(PinRequest) -> PinReply: OPERATOR change leader admin::sticky::pin;
     Unpin unpin(PinRequest) -> PinReply: OPERATOR change leader admin::sticky::unpin;
@@ -144,7 +153,7 @@ methods! {
     Diff diff(ApplyRequest) -> ApplyReply: VIEWER read custom dry_run;
     CheckConfigOnNode check_config_on_node(CheckConfigRequest) -> CheckConfigReply: MEMBER read local node_checks.check_config_on_node;
     Rollback rollback(RollbackRequest) -> ApplyReply: ADMIN change leader config.rollback;
-    ConfigHistory config_history(ConfigHistoryRequest) -> ConfigHistoryReply: VIEWER read leader config.config_history;
+    ConfigHistory config_history(ConfigHistoryRequest) -> ConfigHistoryReply: VIEWER read owner config.config_history;
     SetSecret set_secret(SetSecretRequest) -> TrustReply: ADMIN change leader trust::secrets::set_secret;
     Secrets secrets(SecretsRequest) -> SecretsReply: ADMIN read leader trust::secrets::secrets;
     RemoveSecret remove_secret(RemoveSecretRequest) -> TrustReply: ADMIN change leader trust::secrets::remove_secret;

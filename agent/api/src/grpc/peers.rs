@@ -9,6 +9,8 @@ use crate::permissions::Caller;
 use futures_util::StreamExt as _;
 use futures_util::future::Shared;
 use ha_core::base::id::NodeId;
+use ha_core::control::controller::Event;
+use ha_core::control::survivor::VipBeacon;
 use ha_node::environment::{Boxed, Call, MESSAGE_MAX};
 use ha_node::incoming::handle_request;
 use ha_proto::consensus::consensus_server::{Consensus as Service, ConsensusServer};
@@ -49,7 +51,7 @@ impl PeerService {
         let caller = principal(&request)?.caller;
         let Envelope { from, body } = request.into_inner();
         let from = speaks_for(&caller, &from)?;
-        let body = if body.len() <= IN_PLACE_MAX {
+        let body = if body.len() <= IN_PLACE_MAX && call != Call::Merge {
             handle_request(&self.cx.consensus, &self.cx.driver, from, call, &body).await
         } else {
             let (consensus, driver) = (self.cx.consensus.clone(), self.cx.driver.clone());
@@ -120,8 +122,22 @@ impl Service for PeerService {
     async fn heartbeats(&self, r: Request<Streaming<Numbered>>) -> RpcResult<ReplyStream> {
         self.answers(Call::AppendEntries, r)
     }
+    async fn merge(&self, r: Request<Envelope>) -> RpcResult<Envelope> {
+        self.answer(Call::Merge, r).await
+    }
+
     async fn release(&self, r: Request<Envelope>) -> RpcResult<Envelope> {
         self.answer(Call::Release, r).await
+    }
+    async fn beacon(&self, r: Request<Envelope>) -> RpcResult<Envelope> {
+        let beacon = VipBeacon::from_bytes(&r.get_ref().body)
+            .ok_or_else(|| Status::invalid_argument("malformed beacon"))?;
+        speaks_for(&principal(&r)?.caller, beacon.node.0.as_bytes())?;
+        self.cx.driver.send(Event::Beacon {
+            beacon,
+            on_segment: None,
+        });
+        Ok(Response::new(Envelope::default()))
     }
     async fn meet(&self, r: Request<MeetRequest>) -> RpcResult<MeetReply> {
         let shows = principal(&r)?.shows;

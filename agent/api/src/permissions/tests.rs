@@ -59,7 +59,9 @@ const CELLS: &str = "
     Consensus/Lease           -----m---
     Consensus/Heartbeats      -----m---
     Consensus/Release         -----m---
+    Consensus/Merge           -----m---
     Consensus/History         -----m---
+    Consensus/Beacon          -----m---
     Consensus/Meet            svoalmVOA
     Control/Numbers           -----m---
     Control/ClosedPorts       -----m---

@@ -30,16 +30,21 @@ pub(crate) async fn explain_vip(
     let left = snapshot.lease_until.map(|u| u.saturating_since(now));
     let me = &cx.member.name;
     let leads = snapshot.raft.role == RaftRole::Leader;
+    let survivor = snapshot.contact.survivor.map(|node| facts.node_name(node));
     if !leads || snapshot.out_of_touch {
         // The explanation itself says that the data may be stale.
         lines.extend(last_known_state(cx, &facts, &snapshot));
         return Ok(pb::ExplainVipReply {
             may_be_old: None,
             lines,
-            holder: String::new(),
+            holder: survivor.unwrap_or_default(),
         });
     }
     let unconfirmed = cx.consensus.history().confirmation().describe(me);
+    let owner = match &survivor {
+        Some(name) => format!("{name} is serving without quorum"),
+        None => "no VIP owner".to_owned(),
+    };
     match (&facts.holder, left) {
         (Some(h), Some(left)) if h.node == cx.member.id => {
             lines.push(format!(
@@ -54,9 +59,9 @@ pub(crate) async fn explain_vip(
             ));
             lines.push(format!("enforced by: {}", cx.env.addresses.fence()));
         }
-        _ if unconfirmed.is_some() => lines.push("no VIP owner".to_owned()),
+        _ if unconfirmed.is_some() => lines.push(owner),
         _ => lines.push(format!(
-            "no VIP owner: {me} is the leader, but {}",
+            "{owner}: {me} is the leader, but {}",
             why_not_held(&facts, &snapshot, cx.member.id)
         )),
     }
@@ -76,7 +81,7 @@ pub(crate) async fn explain_vip(
         let why = why_candidate(&facts, &snapshot, m);
         lines.push(format!("{}: {why}", m.name));
     }
-    let holder = left.map_or_else(String::new, |_| me.clone());
+    let holder = left.map(|_| me.clone()).or(survivor).unwrap_or_default();
     Ok(pb::ExplainVipReply {
         may_be_old,
         lines,
@@ -92,11 +97,19 @@ fn last_known_state(cx: &Context, facts: &Facts, snapshot: &ControllerStatus) ->
     } else {
         format!("the leader does not respond to {}", cx.member.name)
     };
+    if snapshot.contact.survivor.is_some() {
+        let next = "the survivor keeps the VIP until a leader with quorum takes over (on_quorum_loss = \"serve\")";
+        return vec![why, next.to_owned()];
+    }
+    let unless = match facts.survivors_possible() {
+        true => "another node has quorum or serves without it",
+        false => "that node still has quorum",
+    };
     let held = facts.holder.as_ref().map_or_else(
         || "last known VIP owner: none".to_owned(),
         |h| {
             format!(
-                "last known VIP owner: {}; the VIP is down unless that node still has quorum",
+                "last known VIP owner: {}; the VIP is down unless {unless}",
                 facts.node_name(h.node)
             )
         },
@@ -114,6 +127,10 @@ fn why_not_held(facts: &Facts, snapshot: &ControllerStatus, me: NodeId) -> Strin
     }
     match snapshot.reports.get(&me) {
         Some(r) if !r.eligible => r.why_not.clone(),
+        Some(NodeReport {
+            segment_fault: Some(fault),
+            ..
+        }) => fault.to_string(),
         Some(r) if lacks_direct_table(facts, r) => {
             "its kernel does not have the current forwarding table yet".to_owned()
         }
@@ -132,7 +149,7 @@ fn why_candidate(facts: &Facts, snapshot: &ControllerStatus, m: &Member) -> Stri
     if snapshot.fenced.contains(&m.id) || snapshot.has_lost_its_log.contains(&m.id) {
         return "cannot take over: its data is stale; run `ha-agent rejoin` on it".to_owned();
     }
-    if snapshot.raft.learners.contains(&m.id) {
+    if snapshot.raft.learners.contains(&m.id) && !facts.survivors_possible() {
         return "cannot take over: not a voter yet".to_owned();
     }
     if snapshot.unreachable.contains(&m.id) {

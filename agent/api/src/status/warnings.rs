@@ -158,7 +158,7 @@ pub(crate) fn two_node_warning(facts: &Facts, leader: &str) -> Option<String> {
         true => members().map(|m| m.name.clone()).collect(),
         false => vec![leader.to_owned()],
     };
-    (members().len() == 2).then(|| no_redundancy(names, 2))
+    (members().len() == 2 && !facts.survivors_possible()).then(|| no_redundancy(names, 2))
 }
 
 /// Warns of each frontend where one client has more than half of the sessions, which usually means

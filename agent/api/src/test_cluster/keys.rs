@@ -52,6 +52,7 @@ pub async fn join(machine: &Machine, mut client: Client, token: &str) -> Result<
         speaks_min: member.speaks.min.0,
         speaks_max: member.speaks.max.0,
         rejoin: false,
+        probe_first: false,
     };
     let reply = client.join(request).await?.into_inner();
     let keyring = Keyring {

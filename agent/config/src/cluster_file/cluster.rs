@@ -7,7 +7,7 @@ use crate::values::{Aliased, NAME_REMEDY, is_name};
 use ha_core::base::text::validation_error;
 use ha_core::model::{
     BINDINGS_LIMIT, BINDINGS_MAX, CERTIFICATE_LIFETIME, CLUSTER_NAME, ClusterConfig,
-    FAILBACK_AFTER, Failback, Timing, VOTER_TIMEOUT_MIN,
+    FAILBACK_AFTER, Failback, OnQuorumLoss, Timing, VOTER_TIMEOUT_MIN,
 };
 use serde::Deserialize;
 use std::time::Duration;
@@ -31,6 +31,7 @@ pub struct RawClusterTable {
     pub bindings_max: Option<Spanned<u32>>,
     pub certificate_lifetime: Option<Spanned<LongDuration>>,
     pub voter_timeout: Option<Spanned<ConfigDuration>>,
+    pub on_quorum_loss: Option<Spanned<String>>,
     pub history: Option<Spanned<RawHistory>>,
     pub journal: Option<Spanned<RawHistory>>,
 }
@@ -153,8 +154,15 @@ impl Checker<'_> {
         );
         let names = [("history", &raw.history), ("journal", &raw.journal)];
         let history = self.aliased("cluster", names);
+        let on_quorum_loss = self.choice(
+            "cluster.on_quorum_loss",
+            raw.on_quorum_loss.as_ref(),
+            &[OnQuorumLoss::Stop, OnQuorumLoss::Serve].map(|o| (o.word(), o)),
+            OnQuorumLoss::default(),
+        );
         let config = ClusterConfig {
             name,
+            on_quorum_loss,
             failback,
             bindings_max,
             certificate_lifetime,

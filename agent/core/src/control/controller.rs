@@ -8,7 +8,8 @@
 //!      +--- another leader -----+--- handover: drop, release, transfer -------+
 //! ```
 //!
-//! Leadership alone never permits a node to own the VIP. Only a lease granted by a quorum does.
+//! Leadership alone never permits a node to own the VIP. Only a lease granted by a quorum does, or
+//! the rules for a [survivor](super::survivor).
 
 mod action;
 mod age;
@@ -29,6 +30,8 @@ mod planned;
 mod possible_owners;
 mod server_timers;
 mod settings;
+mod survival;
+mod survivor_phase;
 mod suspicion;
 #[cfg(test)]
 mod tests;
@@ -63,6 +66,8 @@ pub use settings::{ACTIVATE_AFTER, ControllerSettings, LOG_STALL_MAX, STEADY_FOR
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use survival::Survival;
+use survivor_phase::PhaseWatch;
 use suspicion::Suspicion;
 use upgrade::Upgrade;
 use vip_watch::VipWatch;
@@ -120,6 +125,8 @@ pub struct Controller {
     joint_since: Option<Instant>,
     preferred_since: Option<Instant>,
     vip_watch: VipWatch,
+    survival: Survival,
+    survivor_phase: PhaseWatch,
     /// Since when this node has been unable to write.
     disk_failed_at: Option<Instant>,
 }
@@ -180,6 +187,8 @@ impl Controller {
             joint_since: None,
             preferred_since: None,
             vip_watch: VipWatch::default(),
+            survival: Survival::default(),
+            survivor_phase: PhaseWatch::default(),
             disk_failed_at: None,
         }
     }
@@ -187,6 +196,7 @@ impl Controller {
     /// Handles one event and returns the actions to perform.
     pub fn step(&mut self, now: Instant, wall: Timestamp, event: Event) -> Vec<Action> {
         let mut actions = Vec::new();
+        self.survival.on_step(now);
         let is_routine_renewal = self.is_routine_renewal(&event);
         match event {
             Event::Tick => {}
@@ -226,7 +236,12 @@ impl Controller {
                     h.on_release_answered(from, release);
                 }
             }
+            Event::Beacon { beacon, on_segment } => {
+                self.on_beacon(now, beacon, on_segment, &mut actions)
+            }
+            Event::SegmentAnswered { round, answer } => self.survival.on_answer(now, round, answer),
             Event::Dropped { number } => {
+                self.confirm_yield(now, number, &mut actions);
                 if let Some(h) = &mut self.handover {
                     h.on_dropped(number);
                 }
@@ -292,8 +307,17 @@ impl Controller {
         let servers = self.facts.server_ids.len();
         self.health_batch.merge(now, servers, &mut actions);
         self.reconcile(now, wall, &mut actions);
+        self.reconcile_survival(now, &mut actions);
+        if self.survival.is_serving() {
+            self.checks.start_due(now, &self.facts, &mut actions);
+            self.reconcile_timers(now, wall, &mut actions);
+        }
         self.on_reachability(now, silent_before, &mut actions);
         self.health_batch.discard_superseded(&actions);
+        if self.survival.is_serving() {
+            // A survivor's verdicts stay local, and so fire no trigger.
+            actions.retain(|action| !matches!(action, Action::Propose(_)));
+        }
         actions
     }
 
@@ -321,7 +345,12 @@ impl Controller {
 
     /// The latest time for the next [`Event::Tick`].
     pub fn next_deadline(&self, now: Instant) -> Instant {
-        let mut at = now + Duration::from_millis(250);
+        let mut at = self
+            .survival
+            .next_deadline(now + Duration::from_millis(250));
+        if self.survival.is_serving() {
+            at = self.checks.next_due(at);
+        }
         if self.leads() && self.polls_peers(now) {
             at = at.min(self.next_lease);
         }
@@ -365,13 +394,13 @@ impl Controller {
 
     /// The local knowledge that the view adds to the replicated state.
     pub fn overlay(&self) -> Overlay {
-        let health = if self.leads() {
+        let health = if self.runs_checks() {
             self.checks.up_by_server()
         } else {
             BTreeMap::new()
         };
         // A former leader must not keep showing the state of its own term.
-        let (grown, held_back, lost) = if self.leads() {
+        let (grown, held_back, lost) = if self.runs_checks() {
             (
                 self.timers.grown().clone(),
                 self.timers.held_back().clone(),
@@ -451,6 +480,23 @@ impl Controller {
         self.raft.role == RaftRole::Leader
     }
 
+    /// Whether this node's own check results decide where clients go.
+    fn runs_checks(&self) -> bool {
+        self.leads() || self.survival.is_serving()
+    }
+
+    const fn answers_for_vip(&self) -> bool {
+        self.holding.is_some() || self.survival.is_serving()
+    }
+
+    /// Starts from the replicated health.
+    fn restart_checks(&mut self, now: Instant) {
+        let fresh = Checks::taking_over(&self.facts, &self.learned, now);
+        self.checks.restart(fresh);
+        self.server_reports.clear();
+        self.timers = ServerTimers::default();
+    }
+
     fn on_raft(&mut self, now: Instant, status: RaftStatus, actions: &mut Vec<Action>) {
         let was_leader = self.leads();
         let new_term = status.term != self.raft.term;
@@ -480,12 +526,11 @@ impl Controller {
                 self.log_moved,
                 self.next_lease,
             ) = (now, now, now, now);
-            let fresh = Checks::taking_over(&self.facts, &self.learned, now);
-            self.checks.restart(fresh);
-            self.server_reports.clear();
+            if !self.survival.is_serving() {
+                self.restart_checks(now);
+            }
             self.drains.reset();
             self.direct.reset();
-            self.timers = ServerTimers::default();
             self.preferred_since = None;
             self.joint_since = None;
             self.reset_voters();
@@ -505,13 +550,14 @@ impl Controller {
         self.facts = facts;
         self.direct.invalidate();
         self.timers.invalidate();
-        if self.leads() && self.holding.is_none() {
+        self.follow_survivor_phase(now);
+        if self.leads() && !self.answers_for_vip() {
             // An earlier leader's results may still be arriving, and this node has not run any
             // check yet.
             let fresh = Checks::taking_over(&self.facts, &self.learned, now);
             self.checks.restart(fresh);
             self.server_reports.clear();
-        } else if self.leads() {
+        } else if self.runs_checks() {
             self.checks.follow(&self.facts, &self.learned, now);
             self.follow_maintenance(now, actions);
         }
@@ -522,12 +568,15 @@ impl Controller {
     }
 
     fn reconcile(&mut self, now: Instant, wall: Timestamp, actions: &mut Vec<Action>) {
+        // A candidate finds out beforehand which servers answer.
+        let is_candidate = self.survival.is_candidate();
+        let others = is_candidate.then(|| self.other_members().collect());
         self.suspicion.watch(
             now,
             &self.settings,
             &self.facts,
             self.raft.leader,
-            &self.silent,
+            others.as_ref().unwrap_or(&self.silent),
             actions,
         );
         if !self.leads() {
@@ -559,19 +608,23 @@ impl Controller {
             self.reconcile_direct(now, actions);
             self.reconcile_drains(now, wall, actions);
             self.planned.reconcile(now, wall, &self.facts, actions);
-            let checks = &self.checks;
-            let up = || checks.up_by_server();
-            let known = (&*self.facts, &self.learned);
-            self.timers.reconcile((now, wall), known, up, actions);
+            self.reconcile_timers(now, wall, actions);
             self.reconcile_versions(now, actions);
         } else {
             self.upgrade.reset();
         }
+        self.advance_survivor_phase(now, actions);
         if self.handover.is_none() {
             self.consider_handover(now, actions);
             self.settle_membership(now, actions);
             self.reconcile_voters(now, actions);
         }
+    }
+
+    fn reconcile_timers(&mut self, now: Instant, wall: Timestamp, actions: &mut Vec<Action>) {
+        let up = || self.checks.up_by_server();
+        let known = (&*self.facts, &self.learned);
+        self.timers.reconcile((now, wall), known, up, actions);
     }
 
     fn reconcile_versions(&mut self, now: Instant, actions: &mut Vec<Action>) {
@@ -655,7 +708,8 @@ impl Controller {
     }
 
     /// Nodes that have not acknowledged a `Lease` for one failover timeout. Learners are included
-    /// because they run servers. The previous leader counts as unreachable until it answers.
+    /// because they run servers. The previous leader counts as unreachable until it answers. A
+    /// survivor gets no reports, so it treats all other nodes as unreachable.
     fn unreachable_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         let listens = self.leads() && !self.hold.is_released();
         let newest = self
@@ -667,18 +721,20 @@ impl Controller {
             .raft
             .learners
             .iter()
-            .filter(|n| members.contains_key(n));
+            .filter(|n| members.contains_key(n) && **n != self.settings.me);
         self.other_voters()
             .chain(learners.copied())
             .filter(move |n| {
-                listens
-                    && match self.hold.heard(*n) {
-                        Some(at) => newest.saturating_since(at) >= self.settings.promise,
-                        None => {
-                            Some(*n) == self.previous_leader
-                                || newest.saturating_since(self.led_since) >= self.settings.promise
+                self.survival.is_serving()
+                    || listens
+                        && match self.hold.heard(*n) {
+                            Some(at) => newest.saturating_since(at) >= self.settings.promise,
+                            None => {
+                                Some(*n) == self.previous_leader
+                                    || newest.saturating_since(self.led_since)
+                                        >= self.settings.promise
+                            }
                         }
-                    }
             })
     }
 }

@@ -61,6 +61,8 @@ pub enum StaleReason {
         /// The generation of this node's log.
         own: u64,
     },
+    /// A beacon shows that the cluster was recovered without this node.
+    NewerGeneration { generation: u64, own: u64 },
     Removed {
         /// The peer that reported the removal.
         says: String,
@@ -106,6 +108,11 @@ impl fmt::Display for StaleReason {
                 f,
                 "this cluster was recovered as generation {generation} by {by} at {at}, so this node's data (generation {own}) is obsolete and the node must not serve. Nothing was changed. To bring the node back under its name, run `ha-cli token create` on {by}, then \
                  `ha-agent rejoin ADDRESS --token TOKEN` here"
+            ),
+            StaleReason::NewerGeneration { generation, own } => write!(
+                f,
+                "another node recovered this cluster as generation {generation}, so this node's data (generation {own}) is obsolete and the node must not serve. \
+                 To bring the node back, run `ha-cli token create` on the recovered node, then `ha-agent rejoin ADDRESS --token TOKEN` here"
             ),
             StaleReason::Removed { says } => write!(
                 f,

@@ -10,11 +10,13 @@
 mod direct;
 pub mod log;
 mod nodes;
+mod survivors;
 mod tracker;
 
 pub use crate::state::events::condition::ConditionKind;
 pub use direct::direct_problem;
 pub use nodes::node_conditions;
+pub use survivors::serving_without_quorum;
 pub use tracker::{Change, Tracker};
 
 use crate::base::id::NodeId;
@@ -75,7 +77,7 @@ impl Condition {
     }
 }
 
-/// What a leader with quorum knows.
+/// What a leader with quorum, or a survivor, knows.
 pub struct Observation<'a> {
     pub me: NodeId,
     pub wall: Timestamp,
@@ -84,6 +86,10 @@ pub struct Observation<'a> {
     pub routes: &'a Routes,
     /// This node has the lease and owns the VIPs.
     pub owns: bool,
+    /// The node that serves without quorum, which may be this one.
+    pub survivor: Option<NodeId>,
+    /// The members that delay a change of `on_quorum_loss` to `"stop"`.
+    pub awaited_to_stop: &'a [NodeId],
     /// Why this node's data is not known to be current, if it is not.
     pub unconfirmed: Option<&'a str>,
     pub probe: &'a VipVerdict,
@@ -95,11 +101,14 @@ pub struct Observation<'a> {
 impl Observation<'_> {
     /// The current conditions, most severe first.
     pub fn conditions(&self) -> Vec<Condition> {
-        let mut found = Vec::from_iter(self.vip_down().or_else(|| self.vip_unreachable()));
+        let vip = self.survivor_beside_leader().or_else(|| self.vip_down());
+        let mut found = Vec::from_iter(vip.or_else(|| self.vip_unreachable()));
         found.extend(self.routes.backends.iter().filter_map(|b| self.backend(b)));
         found.extend(self.unreachable.iter().map(|node| self.node_down(*node)));
         found.extend(self.nodes_ineligible());
         found.extend(self.redundancy());
+        found.extend(self.segment_faults());
+        found.extend(self.stop_pending());
         found.extend(self.hooks());
         found.extend(self.direct_servers());
         found.extend(self.servers());
@@ -155,8 +164,12 @@ impl Observation<'_> {
                     .filter(|n| self.facts.is_server(**n));
                 let missing = missing.map(|n| format!("{} is unreachable: start it", name(*n)));
                 let causes: Vec<String> = obstacles.chain(missing).collect();
-                let cause = match self.unconfirmed {
-                    Some(unconfirmed) => unconfirmed.to_owned(),
+                let own_cause = self
+                    .unconfirmed
+                    .map(str::to_owned)
+                    .or_else(|| self.segment_fault(self.me));
+                let cause = match own_cause {
+                    Some(cause) => cause,
                     None if causes.is_empty()
                         && !any_eligible
                         && self.heard().any(|(_, r)| r.never_owns_vip()) =>
@@ -288,7 +301,7 @@ impl Observation<'_> {
             .copied()
             .chain(self.obstacles().map(|(n, _)| n));
         let any_in_maintenance = self.facts.members.keys().any(|n| self.in_maintenance(*n));
-        let is_planned = members > 2
+        let is_planned = (members > 2 || self.facts.survivors_possible())
             && out.all(|node| self.in_maintenance(node))
             && (any_in_maintenance || self.has_maintenance_just_ended());
         let names = tolerance.critical.iter().map(|n| self.facts.node_name(*n));

@@ -37,6 +37,7 @@ pub struct Recorder {
     /// The term, while this node is the leader.
     leads: Option<u64>,
     holds: Option<Epoch>,
+    is_survivor: bool,
     /// On the leader, when each node last answered a `Lease`.
     answered: BTreeMap<NodeId, Instant>,
     /// The latest count of open sessions on this node.
@@ -63,6 +64,7 @@ impl Recorder {
             heard: None,
             leads: None,
             holds: None,
+            is_survivor: false,
             answered: BTreeMap::new(),
             sessions: 0,
             failing: BTreeMap::new(),
@@ -115,6 +117,11 @@ impl Recorder {
         }
         if actions.contains(&Action::Campaign) {
             self.note(now, ObservationKind::Campaigned);
+        }
+        // The time that a survivor served is no downtime of the next failover.
+        let is_survivor = controller.serving_without_quorum().is_some();
+        if std::mem::replace(&mut self.is_survivor, is_survivor) && !is_survivor {
+            self.note(now, ObservationKind::AddressSilent);
         }
         let holds = controller.holding().map(|h| h.epoch);
         if holds != self.holds {

@@ -181,6 +181,7 @@ macro_rules! differences {
 differences!(of_cluster, ClusterConfig {
     name("cluster name") as shown, failback as shown, bindings_max as shown,
     certificate_lifetime as shown, voter_timeout as voter_timeout, journal as journal,
+    on_quorum_loss as shown,
 } but virtual_ips, frontends, backends, groups, hooks, whens, meshes, sames, notifies);
 differences!(of_notify, NotifyChannel {
     to as shown, wants("events") as shown, at_most as shown, hours as shown,

@@ -75,6 +75,7 @@ pub fn config(backends: Vec<Backend>) -> ClusterConfig {
         name: "test".into(),
         bindings_max: 100,
         voter_timeout: None,
+        on_quorum_loss: Default::default(),
         backends,
         ..ClusterConfig::default()
     }

@@ -3,6 +3,7 @@
 
 use crate::model::{AdminState, Frontend};
 use crate::state::Facts;
+use crate::state::overlay::Overlay;
 use crate::state::placement::{self, Placement};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -20,7 +21,7 @@ pub struct Endpoint {
 }
 
 /// The distinct endpoints of a frontend, in the order in which to try them.
-pub fn of(facts: &Facts, frontend: &Frontend) -> Vec<Endpoint> {
+pub fn of(facts: &Facts, overlay: &Overlay, frontend: &Frontend) -> Vec<Endpoint> {
     let virtual_ips = facts.config.virtual_ips.iter();
     let own = virtual_ips.filter(|v| frontend.virtual_ips.contains(&v.name));
     let own = own.map(|v| Endpoint {
@@ -32,7 +33,7 @@ pub fn of(facts: &Facts, frontend: &Frontend) -> Vec<Endpoint> {
     let behind = facts.config.backends_behind(frontend);
     let servers = placement::all(facts).filter(|p| behind.contains(&p.backend.name.as_str()));
     let mut servers: Vec<Endpoint> = servers
-        .filter_map(|p| of_server(facts, frontend, &p))
+        .filter_map(|p| of_server(facts, overlay, frontend, &p))
         .collect();
     // The sort is stable, so equal servers keep their configured order.
     servers.sort_by_key(|e| !e.serves);
@@ -42,9 +43,15 @@ pub fn of(facts: &Facts, frontend: &Frontend) -> Vec<Endpoint> {
     all
 }
 
-fn of_server(facts: &Facts, frontend: &Frontend, place: &Placement<'_>) -> Option<Endpoint> {
+fn of_server(
+    facts: &Facts,
+    overlay: &Overlay,
+    frontend: &Frontend,
+    place: &Placement<'_>,
+) -> Option<Endpoint> {
     let forced = facts.adjusted.get(&place.id);
     let forced = forced.and_then(|a| a.forced.as_ref()).map(|f| f.up);
+    let checked = overlay.health.get(&place.id).copied();
     let is_up = || facts.health.get(&place.id).is_none_or(|h| h.up);
     let asked_for = |port: u16| {
         let mut listeners = frontend.listeners.iter();
@@ -55,7 +62,7 @@ fn of_server(facts: &Facts, frontend: &Frontend, place: &Placement<'_>) -> Optio
         address: place.address()?,
         port: place.server.port.filter(|port| !asked_for(*port)),
         name: place.name(),
-        serves: forced.unwrap_or_else(is_up) && admin == AdminState::Ready,
+        serves: forced.or(checked).unwrap_or_else(is_up) && admin == AdminState::Ready,
     })
 }
 
@@ -83,7 +90,7 @@ mod tests {
         apply(&mut state, configure(config));
         let names = |state: &ClusterState| -> Vec<String> {
             let facts = &state.facts;
-            let all = of(facts, &facts.config.frontends[0]);
+            let all = of(facts, &Overlay::default(), &facts.config.frontends[0]);
             all.into_iter().map(|e| e.name).collect()
         };
         assert_eq!(names(&state), ["v", "b/s1", "b/s2", "b/s3"]);

@@ -160,6 +160,9 @@ pub enum Command {
     /// New or refreshed bindings.
     #[serde(skip)]
     Bind(Vec<(StickKey, StickEntry)>),
+    /// The bindings of a node that served without quorum. For each client, the newer use wins.
+    #[serde(skip)]
+    MergeBindings(Vec<(StickKey, StickEntry)>),
     /// Removes a client's bindings from every table, so that its next connection is balanced.
     Unbind { client: IpAddr },
     /// Pins clients to one server of a backend.
@@ -233,6 +236,11 @@ pub enum Command {
     },
     /// Records a typed event. Build it with [`Facts::record`].
     Record(TypedEvent),
+    /// Every member has completed this phase of leaving `on_quorum_loss = "serve"`.
+    EndSurvivorPhase {
+        config_version: u64,
+        from: super::SurvivorPhase,
+    },
     /// Schedules maintenance.
     Plan(MaintenancePlan),
     /// Cancels the target's next planned maintenance, or ends it if it has begun.
@@ -270,6 +278,7 @@ impl StampedCommand {
             | Command::Incident(_)
             | Command::Tell { .. }
             | Command::Bind(_)
+            | Command::MergeBindings(_)
             | Command::Restore { .. }
             | Command::Recover { .. } => Ok(()),
             other => crate::base::text::validate_strings(other).map_err(refused),

@@ -84,6 +84,7 @@ impl Facts {
             history.pop_front();
         }
         self.config = with_labels;
+        self.follow_on_quorum_loss();
         self.prune_agent_states();
         self.prune_dns();
         self.prune_hooks(at);

@@ -10,8 +10,10 @@
 //! the two halves of this rule.
 
 mod leaves;
+mod local;
 
 pub(crate) use leaves::StickPart;
+pub use local::LocalBindings;
 
 use super::Facts;
 use crate::base::id::ServerId;
@@ -75,6 +77,11 @@ impl StickEntry {
         now.saturating_since(self.used_at) >= self.unrecorded()
     }
 
+    /// Whether this entry wins a merge with `other`.
+    fn supersedes(&self, other: Option<&StickEntry>) -> bool {
+        other.is_none_or(|other| self.used_at > other.used_at)
+    }
+
     /// Whether this is a refresh of an existing entry.
     pub fn is_refresh(&self) -> bool {
         self.used_at > self.bound_at
@@ -86,17 +93,51 @@ impl StickEntry {
 pub struct StickTable {
     leaves: Leaves,
     len: usize,
+    /// The entries of a survivor that are not in the Raft log yet. The state machine has none.
+    local: Option<Arc<StickTable>>,
 }
 
 impl StickTable {
     /// The unexpired entry for `key`.
     pub fn get(&self, key: &StickKey, now: Timestamp) -> Option<&StickEntry> {
-        self.leaves.get(key).filter(|e| e.is_alive(now))
+        let newest = self.newest(key, self.leaves.get(key));
+        newest.filter(|e| e.is_alive(now))
+    }
+
+    fn newest<'a>(
+        &'a self,
+        key: &StickKey,
+        replicated: Option<&'a StickEntry>,
+    ) -> Option<&'a StickEntry> {
+        let local = self.local.as_ref().and_then(|local| local.leaves.get(key));
+        local
+            .filter(|local| local.supersedes(replicated))
+            .or(replicated)
+    }
+
+    /// The table with [`LocalBindings`] on top. For each client, the newer use wins.
+    #[must_use]
+    pub fn with_local(self, local: Option<Arc<StickTable>>) -> StickTable {
+        StickTable { local, ..self }
+    }
+
+    /// The argument of [`StickTable::with_local`].
+    pub fn local(&self) -> Option<Arc<StickTable>> {
+        self.local.clone()
+    }
+
+    fn only_local(&self) -> impl Iterator<Item = (&StickKey, &StickEntry)> {
+        let local = self.local.iter().flat_map(|local| local.leaves.iter());
+        local.filter(|(key, _)| self.leaves.get(key).is_none())
     }
 
     /// All entries, including expired ones, in the same order on all nodes.
     pub fn iter(&self) -> impl Iterator<Item = (&StickKey, &StickEntry)> {
-        self.leaves.iter()
+        let newest = |(key, entry)| Some((key, self.newest(key, Some(entry))?));
+        self.leaves
+            .iter()
+            .filter_map(newest)
+            .chain(self.only_local())
     }
 
     /// The parts that exist, with their numbers, in ascending order. A client address is always in
@@ -106,12 +147,12 @@ impl StickTable {
     }
 
     /// The number of entries, including expired ones.
-    pub const fn len(&self) -> usize {
-        self.len
+    pub fn len(&self) -> usize {
+        self.len + self.only_local().count()
     }
 
-    pub const fn is_empty(&self) -> bool {
-        self.len == 0
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
     }
 }
 
@@ -132,7 +173,11 @@ impl FromIterator<(StickKey, StickEntry)> for StickIndex {
         // Bulk sorting is three times faster than inserting one by one.
         let by_end: BTreeSet<_> = ends(&leaves).collect();
         let len = by_end.len();
-        let table = StickTable { leaves, len };
+        let table = StickTable {
+            leaves,
+            len,
+            local: None,
+        };
         StickIndex { table, by_end }
     }
 }
@@ -169,6 +214,17 @@ impl StickIndex {
         if entry.is_refresh() && known.is_some_and(is_newer) {
             return;
         }
+        self.insert(key, entry, max);
+    }
+
+    /// Inserts an entry from another table, unless this one has a use that is at least as new.
+    fn merge(&mut self, key: &StickKey, entry: StickEntry, max: u32) {
+        if entry.supersedes(self.table.leaves.get(key)) {
+            self.insert(key.clone(), entry, max);
+        }
+    }
+
+    fn insert(&mut self, key: StickKey, entry: StickEntry, max: u32) {
         let in_order = (entry.ends_at(), key.clone());
         match self.table.leaves.insert(key, entry) {
             Some(old) => drop(self.by_end.remove(&(old.ends_at(), in_order.1.clone()))),
@@ -245,6 +301,18 @@ impl ClusterState {
             self.stick.put(key.clone(), *entry, max);
         }
         self.stick.purge_expired(self.clock, PURGE_BUDGET);
+        Outcome::Done
+    }
+
+    /// A survivor's configuration may be outdated, so its entries can name removed servers.
+    pub(super) fn merge_bindings(&mut self, bindings: &[(StickKey, StickEntry)]) -> Outcome {
+        let servers: BTreeSet<ServerId> = self.facts.server_ids.values().copied().collect();
+        for (key, entry) in bindings {
+            if servers.contains(&entry.server) && entry.is_alive(self.clock) {
+                self.stick
+                    .merge(key, *entry, self.facts.config.bindings_max);
+            }
+        }
         Outcome::Done
     }
 

@@ -80,6 +80,7 @@ impl<R: Runtime> Consensus<R> {
                     .versions
                     .encode_for(from, &LeaseAnswer { result, report })?)
             }
+            Call::Merge => self.receive_backlog(body).map(|()| Vec::new()),
             Call::Release => {
                 let release: Lease = self.versions.decode_from(from, body)?;
                 let outcome = lock(&self.promise).on_release(from, release);

@@ -12,6 +12,7 @@ use ha_core::base::id::{NodeId, ServerId};
 use ha_core::control::controller::{Action, DropReason, Event};
 use ha_core::control::direct::{DirectProbe, DirectProbeError};
 use ha_core::control::lease::Lease;
+use ha_core::control::survivor::VipBeacon;
 use ha_core::model::PortRange;
 use ha_core::model::VirtualIp;
 use ha_core::model::node_address;
@@ -46,6 +47,17 @@ impl<R: Runtime> ActionExecutor<'_, R> {
             Action::Hold { until, .. } => self.env.addresses.hold(until, self.look_first),
             Action::Drop { why, number } => self.drop_addresses(why, number),
             Action::Announce => self.env.addresses.announce(),
+            Action::SendBeacon { beacon, to_peers } => self.send_beacon(beacon, to_peers),
+            Action::QuerySegment { round, query } => {
+                let (answer, handle) =
+                    (self.env.addresses.query_segment(query), self.handle.clone());
+                let task = async move {
+                    let answer = answer.await;
+                    handle.send(Event::SegmentAnswered { round, answer });
+                };
+                self.env.tasks.spawn("segment", Box::pin(task));
+            }
+            Action::Fence(reason) => self.consensus.history().fence(reason),
             Action::Campaign => {
                 let consensus = self.consensus.clone();
                 self.env.tasks.spawn(
@@ -107,6 +119,17 @@ impl<R: Runtime> ActionExecutor<'_, R> {
             }
         }
         false
+    }
+
+    fn send_beacon(&self, beacon: VipBeacon, to_peers: bool) {
+        self.env.addresses.send_beacon(beacon);
+        if to_peers {
+            for member in self.consensus.history().members() {
+                self.env
+                    .tasks
+                    .spawn("beacon", self.env.peers.send_beacon(member, beacon));
+            }
+        }
     }
 
     fn probe_direct(&self, server: ServerId, probe: DirectProbe) {
@@ -209,10 +232,10 @@ impl<R: Runtime> ActionExecutor<'_, R> {
         } else {
             ReleaseReason::Ended
         };
-        self.env.addresses.release(
-            release,
-            Box::new(move || handle.send(Event::Dropped { number })),
-        );
+        let consensus = self.consensus.clone();
+        let report = move || handle.send(Event::Dropped { number });
+        let done = move || consensus.after_bindings_are_sent(report);
+        self.env.addresses.release(release, Box::new(done));
     }
 
     fn propose(&self, command: Command) {

@@ -8,7 +8,7 @@
 //!
 //! | lost input | recovered by |
 //! |---|---|
-//! | a lease reply, a grant, a report, session counts | the next one |
+//! | a lease reply, a grant, a report, session counts, a beacon, a segment answer | the next one |
 //! | a reply to a `Release` | the handover deadline |
 //! | a check result | the controller's schedule, which times out and checks again |
 //! | a failed or successful connect | nothing: it is one sample of many |
@@ -19,7 +19,7 @@ use ha_core::control::controller::{Controller, Event, RaftStatus};
 use ha_core::control::recorder::{Observation, ObservationKind};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 
 /// Maximum queued inputs. Further ones are lost.
 const QUEUE_MAX: usize = 4096;
@@ -64,6 +64,7 @@ struct LatestInputs {
     changed: Notify,
     pending: Mutex<PendingInputs>,
     iterations: IterationStats,
+    survivor: watch::Sender<bool>,
     /// Taken by the task that records failovers.
     sightings: Mutex<Option<mpsc::Receiver<Observation>>>,
 }
@@ -150,6 +151,15 @@ impl DriverHandle {
     pub fn observations(&self) -> Option<mpsc::Receiver<Observation>> {
         let sightings = self.latest.sightings.lock();
         sightings.unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    /// Whether this node serves without quorum. The value changes before the proxy's gate does.
+    pub fn survivor(&self) -> watch::Receiver<bool> {
+        self.latest.survivor.subscribe()
+    }
+
+    pub(super) fn set_survivor(&self, is_survivor: bool) {
+        self.latest.survivor.send_replace(is_survivor);
     }
 
     /// The driver's slowest iterations so far.

@@ -74,7 +74,7 @@ pub fn frames(mut input: &[u8]) {
             age: Duration::ZERO,
         };
         let _ = engine.receive(OWN, frame, mode, now, &mut |action| {
-            assert!(mode != Mode::Standby || matches!(action, Action::Beacon(_)));
+            assert!(mode != Mode::Standby || matches!(action, Action::Beacon { .. }));
             check(action, &mut fragmenter, now);
         });
     }
@@ -100,7 +100,7 @@ fn check(action: Action<'_>, fragmenter: &mut Fragmenter, now: Duration) {
         Action::Udp { local, .. } => assert_eq!(local, SocketAddrV4::new(VIP, 137)),
         Action::TooBig { client, mtu, .. } => fragmenter.lower_mtu(client, mtu, now),
         Action::Conflict(claim) => assert_ne!(claim.mac, OWN.mac),
-        Action::Beacon(_) => {}
+        Action::Beacon { .. } => {}
     }
 }
 

@@ -29,7 +29,7 @@ fn outcome(engine: &mut Engine, frame: Frame<'_>, mode: Mode, now: Duration) -> 
             Action::Udp { payload, .. } => format!("udp {}", payload.len()),
             Action::TooBig { client, mtu, .. } => format!("mtu {client} {mtu}"),
             Action::Conflict(_) => "conflict".to_owned(),
-            Action::Beacon(_) => "beacon".to_owned(),
+            Action::Beacon { .. } => "beacon".to_owned(),
         });
     });
     names.extend(result.err().map(|why| format!("{why:?}")));

@@ -2,6 +2,7 @@
 
 use super::host;
 use crate::adapter::Adapter;
+use ha_segment::frames::Mac;
 use socket2::{Domain, Socket, Type};
 use std::ffi::CStr;
 use std::io::{self, Read as _};
@@ -113,13 +114,16 @@ unsafe fn ip(address: *const libc::sockaddr) -> Option<IpAddr> {
 }
 
 /// Hosts in the ARP cache.
-pub(crate) fn known_hosts() -> Vec<IpAddr> {
+pub(crate) fn neighbours() -> Vec<(IpAddr, Mac)> {
     let table = std::fs::read_to_string("/proc/thread-self/net/arp").unwrap_or_default();
-    table
-        .lines()
-        .filter_map(|l| l.split(' ').next()?.parse().ok())
-        .take(16)
-        .collect()
+    let neighbour = |line: &str| {
+        let mut columns = line.split_whitespace();
+        let address = columns.next()?.parse().ok()?;
+        let number = u64::from_str_radix(&columns.nth(2)?.replace(':', ""), 16).ok()?;
+        let [_, _, mac @ ..] = number.to_be_bytes();
+        (number != 0).then_some((address, mac))
+    };
+    table.lines().filter_map(neighbour).collect()
 }
 
 /// Calls a function when a link or an IPv4 address changes, until it is dropped.

@@ -37,7 +37,15 @@ pub(crate) fn open(
             slots: Box::new_uninit_slice(BATCH * SLOT),
         };
         let host = Host::open(&adapter.name)?;
-        Ok((capture, Transmitter { socket, mac, host }))
+        Ok((
+            capture,
+            Transmitter {
+                socket,
+                mac,
+                host,
+                vips: vips.to_vec(),
+            },
+        ))
     };
     open().map_err(|error| match error.kind() {
         io::ErrorKind::PermissionDenied => format!("cannot open interface {} for packet mode: run the agent as root, or grant it CAP_NET_RAW and CAP_NET_ADMIN", adapter.name),
@@ -181,6 +189,7 @@ pub(crate) struct Transmitter {
     socket: Arc<Socket>,
     mac: Mac,
     host: Host,
+    vips: Vec<Ipv4Addr>,
 }
 
 impl Transmitter {
@@ -192,6 +201,7 @@ impl Transmitter {
             let is_local = frame.starts_with(&self.mac);
             // This machine needs the announcements too, as it may still know the previous owner.
             let claim = frames::read_arp(frame).filter(|_| is_local || frame[0] == 0xff);
+            let claim = claim.filter(|claim| self.vips.iter().any(|vip| *vip == claim.address));
             if is_local || claim.is_some() {
                 if !is_allowed() {
                     return result;

@@ -18,9 +18,6 @@ use windows_sys::Win32::Networking::WinSock::{
     AF_INET, AF_INET6, AF_UNSPEC, SOCKADDR_IN, SOCKADDR_IN6, SOCKET_ADDRESS,
 };
 
-/// The neighbours that a segment probe addresses.
-const KNOWN_HOSTS_MAX: usize = 32;
-
 pub(crate) fn adapters() -> Result<Vec<Adapter>, String> {
     let flags = GAA_FLAG_SKIP_ANYCAST | GAA_FLAG_SKIP_MULTICAST | GAA_FLAG_SKIP_DNS_SERVER;
     let (mut size, mut code) = (16 * 1024, ERROR_BUFFER_OVERFLOW);
@@ -106,7 +103,7 @@ pub(super) fn ipv4(address: SOCKADDR_IN) -> Ipv4Addr {
 }
 
 /// Hosts in the ARP cache, which includes the gateways in use.
-pub(crate) fn known_hosts() -> Vec<IpAddr> {
+pub(crate) fn neighbours() -> Vec<(IpAddr, [u8; 6])> {
     let mut table = null_mut();
     // SAFETY: on success, the table has `NumEntries` IPv4 rows, and it is freed after its last use.
     unsafe {
@@ -119,8 +116,15 @@ pub(crate) fn known_hosts() -> Vec<IpAddr> {
         let is_host = |row: &&MIB_IPNET_ROW2| {
             row.PhysicalAddress[0] & 1 == 0 && row.PhysicalAddress[..6] != [0; 6]
         };
-        let hosts = rows.iter().filter(is_host).take(KNOWN_HOSTS_MAX);
-        let hosts = hosts.map(|row| ipv4(row.Address.Ipv4).into()).collect();
+        let hosts = rows.iter().filter(is_host);
+        let hosts = hosts
+            .filter_map(|row| {
+                Some((
+                    ipv4(row.Address.Ipv4).into(),
+                    *row.PhysicalAddress.first_chunk()?,
+                ))
+            })
+            .collect();
         FreeMibTable(table.cast());
         hosts
     }

@@ -94,7 +94,7 @@ fn probes_find_another_user_of_the_address_and_beacons_arrive() {
     a.wait_for_obstacle(Some("is used by another machine (02:00:00:00:00:02)"));
     a.hold(LONG, true);
     b.vips.broadcast(b"hello");
-    a.wait_for_event(|e| matches!(e, VipEvent::Beacon { payload } if payload == b"hello"));
+    a.wait_for_event(|e| matches!(e, VipEvent::Beacon { payload, .. } if payload == b"hello"));
     assert_eq!(a.vips.counters().sent, 0);
     b.release(ReleaseReason::Ended);
     a.wait_for_obstacle(None);

@@ -23,7 +23,7 @@ use ha_core::state::notify::NotifyStep;
 use ha_core::state::request::{Request, RequestId};
 use ha_core::state::stick::{StickEntry, StickKey};
 use ha_core::state::trust::{JoinTicket, TrustCommand};
-use ha_core::state::{Facts, MaintenancePlan, Weight};
+use ha_core::state::{Facts, MaintenancePlan, SurvivorPhase, Weight};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -104,6 +104,8 @@ enums! {
         [2] 28 => ForgetMember(node: NodeId),
         [2] 93 => Direct(table: Arc<DirectTable>),
         [3] 94 => Record(event: TypedEvent),
+        [3] 120 => MergeBindings(bindings: Vec<(StickKey, StickEntry)>),
+        [3] 95 => EndSurvivorPhase { config_version: u64, from: SurvivorPhase },
     }
     HookCommand {
         0 => Begin { turn: u64, node: NodeId },

@@ -12,7 +12,7 @@ use ha_core::model::{
     NotifyChannel, OnDown, OnUp, Persistence, Pin, PortRange, Protocol, Rate, SeenBy, SendProxy,
     Server, ServerName, SessionLog, Source, Trigger, VirtualIp,
 };
-use ha_core::model::{Floating, LocalPorts, OnAllDown};
+use ha_core::model::{Floating, LocalPorts, OnAllDown, OnQuorumLoss};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -33,6 +33,7 @@ structs! {
         whens: Vec<Trigger>,
         meshes: Vec<Mesh>,
         sames: Vec<ConsistencyCheck>,
+        [3] on_quorum_loss: OnQuorumLoss,
     }
     Mesh { name: String, label: String, ports: Vec<u16>, within: Duration }
     ConsistencyCheck { name: String, copy: DigestSource, label: String, every: Duration }
@@ -165,6 +166,7 @@ enums! {
     OnDown { 0 => Purge, 1 => Keep }
     SeenBy { 0 => Both, 1 => Node, 2 => Holder }
     InitState { 0 => Up, 1 => FullyUp, 2 => Down, 3 => FullyDown }
+    OnQuorumLoss { 0 => Stop, 1 => Serve }
     Failback { 0 => Never, 1 => Auto { prefer: String, hold_down: Duration }, 2 => Manual }
 }
 

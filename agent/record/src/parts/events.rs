@@ -123,6 +123,8 @@ enums! {
         15 => Connectivity,
         16 => Consistency,
         17 => Advisory,
+        18 => SegmentFault,
+        19 => StopPending,
     }
     EventTarget { 0 => Node(name: String), 1 => Servers(names: Vec<String>) }
     TrustChange {

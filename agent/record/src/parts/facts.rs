@@ -23,8 +23,8 @@ use ha_core::state::trust::TrustState;
 use ha_core::state::{
     AdminRecord, AdminSequence, ClusterState, ConfigVersion, DnsRecord, Erasure, Erasures, Facts,
     FormerMember, HealthRecord, HolderRecord, MaintenanceLock, MaintenancePlan, OverrideRecord,
-    PinRecord, PlanStep, PlannedMaintenance, Recovery, ServerIndex, ServerOverrides, Weight,
-    WeightRecord,
+    PinRecord, PlanStep, PlannedMaintenance, Recovery, ServerIndex, ServerOverrides, SurvivorPhase,
+    Weight, WeightRecord,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -73,6 +73,7 @@ structs! {
         erasures: Arc<Erasures>,
         [2] direct: Arc<DirectTable>,
         [3] expired_changes: Arc<Vec<Arc<EventRecord>>>,
+        [3] survivors: SurvivorPhase,
         server_index: ServerIndex,
     }
     NodeLabels { labels: BTreeSet<String>, facts: BTreeMap<String, String> }
@@ -150,6 +151,7 @@ structs! {
 }
 
 enums! {
+    SurvivorPhase { 0 => Off, 1 => On, 2 => Leaving, 3 => Flushing }
     PlanStep { 0 => Planned, 1 => Drains(since: Timestamp), 2 => Out(since: Timestamp) }
     Weight { 0 => Percent(percent: u16), 1 => Absolute(weight: u16) }
 }

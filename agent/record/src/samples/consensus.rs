@@ -19,6 +19,7 @@ use ha_core::control::controller::ObstacleKind;
 use ha_core::control::controller::{NodeReport, Stalls};
 use ha_core::control::hooks::NodeDetails;
 use ha_core::control::lease::{Lease, LeaseRefusal};
+use ha_core::control::survivor::SegmentFault;
 use ha_core::control::vip_check::VipCheckState;
 use ha_core::control::vip_probe::{ClientPath, ProbeFailure, ProbeFault, VipObservation};
 use ha_core::state::trust::Credentials;
@@ -257,6 +258,7 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
         },
         disk: if is_typed { "its disk is full" } else { "" }.to_owned(),
         cannot_write: is_typed,
+        segment_fault: is_typed.then_some(SegmentFault::NoBeacon),
         eligible: true,
         why_not: "its proxy".to_owned(),
         fence: "agent, nftables".to_owned(),

@@ -13,6 +13,7 @@ use ha_core::base::id::{Epoch, NodeId, ServerId};
 use ha_core::base::network::Network;
 use ha_core::base::time::Timestamp;
 use ha_core::base::version::{RecordVersion, VersionRange};
+use ha_core::model::OnQuorumLoss;
 use ha_core::model::check::{AgentCheckState, CheckKind, HealthReason};
 use ha_core::model::*;
 use ha_core::state::command::{
@@ -239,6 +240,10 @@ pub(super) fn config(at: RecordVersion) -> ClusterConfig {
         bindings_max: 100_000,
         certificate_lifetime: CERTIFICATE_LIFETIME,
         voter_timeout: Some(MINUTE),
+        on_quorum_loss: match at >= RecordVersion(3) {
+            true => OnQuorumLoss::Serve,
+            false => OnQuorumLoss::Stop,
+        },
         hooks: vec![Hook {
             name: "spoc".to_owned(),
             of: "management".to_owned(),

@@ -75,11 +75,18 @@ impl Consensus for Echo {
         }
         Ok(Echo::answers(HEARTBEATS, r))
     }
+    async fn merge(&self, r: Request<Envelope>) -> Result<Response<Envelope>, Status> {
+        self.release(r).await
+    }
+
     async fn release(&self, r: Request<Envelope>) -> Result<Response<Envelope>, Status> {
         Echo::answer(5, r)
     }
     async fn history(&self, _: Request<HistoryRequest>) -> Result<Response<HistoryReply>, Status> {
         Err(Status::unimplemented("the echo server has no log"))
+    }
+    async fn beacon(&self, _: Request<Envelope>) -> Result<Response<Envelope>, Status> {
+        Err(Status::unimplemented("not used in these tests"))
     }
     async fn meet(&self, _: Request<MeetRequest>) -> Result<Response<MeetReply>, Status> {
         Err(Status::unimplemented("not used in these tests"))

@@ -50,6 +50,18 @@ fn samples(status: &pb::StatusReply, mut one: impl FnMut(&str, &str, &[(&str, &s
         is(!s.cut_off.is_empty()),
     );
     one(
+        "serving_without_quorum",
+        "1 if the responding node, or a node that it hears, is serving without quorum.",
+        &[],
+        is(!s.survivor.is_empty()),
+    );
+    one(
+        "config_applied_timestamp_seconds",
+        "Unix time at which the last known configuration was applied.",
+        &[],
+        (s.config_applied_ms / 1000) as f64,
+    );
+    one(
         "health_state",
         "Result of `ha-cli status --check` on this node: 0 OK, 1 warning, 2 critical.",
         &[],
@@ -121,7 +133,7 @@ fn samples(status: &pb::StatusReply, mut one: impl FnMut(&str, &str, &[(&str, &s
             let labels = [("vip", vip.name.as_str()), ("node", &n.name)];
             one(
                 "vip_owner",
-                "1 if the node owns the virtual IP. Always 0 while this node has no quorum.",
+                "1 if the node owns the virtual IP. Without quorum, 1 only for a survivor.",
                 &labels,
                 is(vip.holder == n.name),
             );

@@ -121,7 +121,11 @@ async fn by_status_code(
         _ if status.cut_off.is_empty() => (true, format!("{node} is healthy")),
         _ => (false, status.cut_off.clone()),
     };
-    let code = if yes && status.cut_off.is_empty() {
+    let is_current = match request {
+        Target::Holder => status.knows_owner(),
+        _ => status.cut_off.is_empty(),
+    };
+    let code = if yes && is_current {
         StatusCode::OK
     } else {
         StatusCode::SERVICE_UNAVAILABLE

@@ -12,7 +12,7 @@ pub(super) fn hooks(snapshot: &Snapshot) -> Markup {
             @for node in &hook.nodes { tr {
                 th scope="row" { (hook.name) }
                 td { (node.node) }
-                td.wide { (file_state(hook, node, snapshot.is_stale())) }
+                td.wide { (file_state(hook, node, !snapshot.status.cut_off.is_empty())) }
                 td { (hook.file) }
                 td { (hook.named.join(", ")) }
             } }

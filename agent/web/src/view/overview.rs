@@ -103,6 +103,9 @@ fn verdict(snapshot: &Snapshot) -> Markup {
     let verdict = Verdict::of(&snapshot.status);
     let (class, heading) = match verdict.service {
         Service::Well => ("well", "Cluster healthy"),
+        Service::Degraded if !snapshot.status.survivor.is_empty() => {
+            ("unsure", "Serving without quorum: changes are refused")
+        }
         Service::Degraded => (
             "unsure",
             "Degraded: clients are served, but the cluster needs attention",
@@ -141,12 +144,12 @@ fn facts(snapshot: &Snapshot) -> Markup {
             div {
                 dt { "VIP owner" }
                 dd {
-                    @if snapshot.is_stale() {
+                    @if !s.knows_owner() {
                         strong.bad { "unknown" }
                         @if !snapshot.last_owner.is_empty() { span.line.quiet { "last known: " (snapshot.last_owner) } }
                     } @else if s.holder.is_empty() { strong.bad { "none" } } @else {
                         a href={ "/nodes/" (encoded(&s.holder)) } { strong { (s.holder) } }
-                        " for " (age(s.holder_since_ms, snapshot.now_ms))
+                        @if s.holder_since_ms > 0 { " for " (age(s.holder_since_ms, snapshot.now_ms)) }
                     }
                     @for v in &s.virtual_ips { span.line { (v.name) " " span.mono { (v.address) } } }
                     @if !s.holder_reason.is_empty() { span.line.quiet { (s.holder_reason) } }
@@ -324,7 +327,7 @@ fn moves(snapshot: &Snapshot) -> Markup {
                 @for (n, (event, end)) in snapshot.moves.iter().zip(ends).enumerate() {
                     li {
                         @let duration = ha_core::base::units::span(end.saturating_sub(event.at_ms));
-                        span.when { @if n == 0 && snapshot.is_stale() { "?" } @else if n == 0 { (age(event.at_ms, snapshot.now_ms)) } @else { (duration) } }
+                        span.when { @if n == 0 && !snapshot.status.cut_off.is_empty() { "?" } @else if n == 0 { (age(event.at_ms, snapshot.now_ms)) } @else { (duration) } }
                         span { (event.text) }
                         time.quiet { (ha_core::base::units::utc(event.at_ms)) }
                         // The event and its failover report have the same timestamp.

@@ -75,7 +75,11 @@ pub(super) fn health_problem(status: &StatusReply) -> Option<String> {
     {
         return Some("the fault tolerance is 0, so losing one node can cause an outage".to_owned());
     }
-    None
+    let loses_quorum = status
+        .endures
+        .as_ref()
+        .is_some_and(|t| t.deaths == t.without_quorum);
+    loses_quorum.then(|| "losing one node can cost the quorum, which a drill needs".to_owned())
 }
 
 /// A server that accepted clients `before` the drill and does not `now`.

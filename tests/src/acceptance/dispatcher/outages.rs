@@ -25,7 +25,9 @@ const NODES: [u8; 3] = [1, 2, 3];
 /// Runs the faults whose names contain `filter`. Without a filter, planned maintenance comes first.
 pub fn run(filter: &str) {
     let mut site = build(false);
-    let (mut guide, _) = super::guide(&site, &Changes(None));
+    // The table has the outages of the default, in which a node without quorum stops.
+    let page = super::PAGE.replace(" --on-quorum-loss serve", "");
+    let (mut guide, _) = super::guide(&site, &page, &Changes(None));
     let installed = guide.install(&mut site.cluster, &NODES);
     installed.expect("the guide's installation");
 

@@ -100,8 +100,8 @@ fn address(looks: &mut Looks, site: &Site) {
     let vip = site.to.ip();
     let words = format!("{vip}/32");
     let somebody = |what: &str| {
-        let witness = site.cluster.machine(3);
-        let done = witness.run(&["ip", "address", what, &words, "dev", "lo"], SOON);
+        let spare = site.cluster.machine(3);
+        let done = spare.run(&["ip", "address", what, &words, "dev", "lo"], SOON);
         done.ok().expect("an address of its own");
     };
     let has_it_too = looks.suffers("another machine has the address too");

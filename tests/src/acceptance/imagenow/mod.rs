@@ -1,4 +1,4 @@
-//! An active-active Perceptive ImageNow site with two servers and a witness.
+//! An active-active Perceptive ImageNow site with two nodes. A third machine has a spare server.
 
 mod farm;
 
@@ -57,7 +57,7 @@ fn commit(client: &Machine, to: SocketAddr) -> Result<(), String> {
 fn build(looks: &Looks) -> (Site, Guide) {
     let says = [1, 2].map(|n| (n, format!("labels = [\"imagenow\"]\n{WEB}")));
     let mut cluster = machines(3, says.into());
-    cluster.plan.witnesses = vec![3];
+
     let start =
         |number: u8, port, how| Patient::start(cluster.machine(number), "imagenow", port, how);
     let servers = [start(1, 6000, WELL), start(2, 6000, ALSO_WELL)];
@@ -69,7 +69,7 @@ fn build(looks: &Looks) -> (Site, Guide) {
     let agents = (1..=2).map(agent).collect();
     let page = include_str!("../../../../docs/imagenow.md");
     let mut guide = Guide::of(page, &[MESH, farm::FARM].concat(), &looks.changes);
-    let installed = guide.install(&mut cluster, &[1, 2, 3]);
+    let installed = guide.install(&mut cluster, &[1, 2]);
     installed.unwrap_or_else(|why| panic!("it cannot be installed as its page says: {why}"));
     let site = Site {
         to: cluster.address_on(6000),
@@ -179,7 +179,7 @@ pub(super) fn run(looks: &mut Looks) {
         "addresses in order",
         "nobody holds the address any more, and an agent tries its list",
         || {
-            for number in 1..=3 {
+            for number in 1..=2 {
                 site.cluster.stop_agent(number);
             }
             let list: serde_json::Value =

@@ -85,21 +85,45 @@ pub(crate) fn route_to(netlink: &mut Netlink, destination: IpAddr) -> Option<Out
         RTM_GETROUTE,
         &route,
         |out| with_bytes(destination, |bytes| out.put(RTA_DST, bytes)),
-        |m| {
-            let mut outbound = OutboundRoute::default();
-            for (kind, value) in attributes(m.payload.get(12..)?) {
-                match kind {
-                    RTA_PREFSRC => outbound.source = ip(value),
-                    RTA_GATEWAY => outbound.gateway = ip(value),
-                    RTA_OIF => outbound.index = value.first_chunk().map(|b| u32::from_ne_bytes(*b)),
-                    _ => {}
-                }
-            }
-            Some(outbound)
-        },
+        |m| read_route(m.payload),
     );
     // The kernel reports an unreachable destination as an error.
     found.ok().flatten()
+}
+
+fn read_route(payload: &[u8]) -> Option<OutboundRoute> {
+    let mut outbound = OutboundRoute::default();
+    for (kind, value) in attributes(payload.get(12..)?) {
+        match kind {
+            RTA_PREFSRC => outbound.source = ip(value),
+            RTA_GATEWAY => outbound.gateway = ip(value),
+            RTA_OIF => outbound.index = value.first_chunk().map(|b| u32::from_ne_bytes(*b)),
+            _ => {}
+        }
+    }
+    Some(outbound)
+}
+
+/// The first few gateways of any routes through the interface `index`, default gateways first.
+pub(crate) fn gateways(netlink: &mut Netlink, index: u32) -> Vec<IpAddr> {
+    const GATEWAYS_MAX: usize = 16;
+    let mut all = default_gateways(netlink, index);
+    let others = netlink.dump(
+        RTM_GETROUTE,
+        &[0; 12],
+        |_| {},
+        |m| {
+            read_route(m.payload)
+                .filter(|r| r.index == Some(index))?
+                .gateway
+        },
+    );
+    for gateway in others.unwrap_or_default() {
+        if all.len() < GATEWAYS_MAX && !all.contains(&gateway) {
+            all.push(gateway);
+        }
+    }
+    all
 }
 
 /// The gateways of the default routes through the interface `index`.

@@ -34,15 +34,17 @@ pub(crate) fn resolve(netlink: &mut Netlink, index: u32, address: IpAddr) -> io:
     })
 }
 
-/// Lists the resolved neighbours.
-pub(crate) fn list(netlink: &mut Netlink) -> io::Result<Vec<(IpAddr, Mac)>> {
+/// Lists the resolved neighbours of one interface, or of all.
+pub(crate) fn list(netlink: &mut Netlink, index: Option<u32>) -> io::Result<Vec<(IpAddr, Mac)>> {
     netlink.dump(
         GETNEIGH,
         &[0; HEAD],
         |_| {},
         |m| {
             let head: &[u8; HEAD] = m.payload.first_chunk()?;
-            if u16::from_ne_bytes([head[8], head[9]]) & KNOWN == 0 {
+            if u16::from_ne_bytes([head[8], head[9]]) & KNOWN == 0
+                || index.is_some_and(|index| head[4..8] != index.to_ne_bytes())
+            {
                 return None;
             }
             let (mut address, mut mac) = (None, None);

@@ -5,6 +5,8 @@ use crate::base::id::{Epoch, NodeId, ServerId};
 use crate::base::time::Instant;
 use crate::control::direct::DirectProbe;
 use crate::control::lease::Lease;
+use crate::control::lineage::StaleReason;
+use crate::control::survivor::{Round, SegmentQuery, VipBeacon};
 use crate::model::check::Probe;
 use crate::state::command::Command;
 use std::collections::BTreeSet;
@@ -49,6 +51,18 @@ pub enum Action {
     },
     /// Send gratuitous ARP again.
     Announce,
+    /// Broadcast a beacon on the VIPs' segment, and with `to_peers` also send it to each member.
+    SendBeacon {
+        beacon: VipBeacon,
+        to_peers: bool,
+    },
+    /// Probe the VIPs' segment. [`super::Event::SegmentAnswered`] follows.
+    QuerySegment {
+        round: Round,
+        query: SegmentQuery,
+    },
+    /// Stop this node for good.
+    Fence(StaleReason),
     Probe {
         server: ServerId,
         probe: Probe,

@@ -550,7 +550,7 @@ impl Controller {
         actions: &mut Vec<Action>,
     ) {
         let heard = self.server_reports.get(&node);
-        if !self.leads() || heard.is_some_and(|said| said.is_of(report)) {
+        if !self.runs_checks() || heard.is_some_and(|said| said.is_of(report)) {
             return;
         }
         let changes = self.checks.on_report(now, node, report, &self.facts);
@@ -616,7 +616,7 @@ impl Controller {
             let silent = p.node_id().is_some_and(|n| self.silent.contains(&n));
             silent && p.is_checked() && !self.facts.in_maintenance(server)
         });
-        if counts && self.holding.is_some() && !result.passed() {
+        if counts && self.answers_for_vip() && !result.passed() {
             let change = self
                 .checks
                 .on_suspect_failed(now, server, result, &self.facts);

@@ -2,11 +2,13 @@
 
 use super::{HandoverReason, ObstacleKind};
 use crate::base::id::{NodeId, ServerId};
-use crate::base::time::Timestamp;
+use crate::base::time::{Instant, Timestamp};
 use crate::base::version::VersionRange;
 use crate::control::direct::{DirectProbeResult, DirectReport};
 use crate::control::hooks::NodeDetails;
 use crate::control::lease::{Lease, LeaseRefusal, VoterSets};
+use crate::control::survivor::SegmentFault;
+use crate::control::survivor::{Round, SegmentAnswer, VipBeacon};
 use crate::control::vip_probe::VipObservation;
 use crate::model::check::{CheckResult, HealthReason};
 use crate::state::Facts;
@@ -107,6 +109,8 @@ pub struct NodeReport {
     pub disk: String,
     /// Its disk is full, failed or stalled, so that it may be unable to vote or to store an entry.
     pub cannot_write: bool,
+    /// Why it cannot rely on the segment of the VIPs, while survivors are possible.
+    pub segment_fault: Option<SegmentFault>,
 }
 
 /// The part of a report that concerns servers.
@@ -224,6 +228,17 @@ pub enum Event {
         by: NodeId,
         term: u64,
     },
+    /// An authenticated beacon has arrived.
+    Beacon {
+        beacon: VipBeacon,
+        /// When its frame was read, or `None` if it came over the peer port.
+        on_segment: Option<Instant>,
+    },
+    /// A query of the VIPs' segment has finished.
+    SegmentAnswered {
+        round: Round,
+        answer: SegmentAnswer,
+    },
     /// A probe has finished.
     Checked {
         server: ServerId,
@@ -263,6 +278,8 @@ impl Event {
             Event::Dropped { .. } => "dropped",
             Event::Promised { .. } => "promised",
             Event::Released { .. } => "released",
+            Event::Beacon { .. } => "beacon",
+            Event::SegmentAnswered { .. } => "segment answered",
             Event::Checked { .. } => "checked",
             Event::DirectProbed { .. } => "direct probe",
             Event::ConnectFailed(_) => "connect failed",

@@ -13,6 +13,7 @@ use super::{Action, Controller, DropReason};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::control::lease::{Lease, LeaseGrants, VoterSets};
+use crate::control::survivor::SegmentFault;
 use crate::control::vip_check::{ObstacleKind, VipCheckState};
 use crate::model::{AdminState, Failback, Role};
 use crate::state::events::typed::{HandoverCause, TypedEvent};
@@ -272,6 +273,7 @@ impl Controller {
         };
         if !self.leads()
             || self.handover.is_some()
+            || self.survival.is_serving()
             || to == self.settings.me
             || !(self.raft.votes_throughout(to) || self.can_receive_vote(now, to))
             || (reason != HandoverReason::Shutdown
@@ -378,6 +380,8 @@ impl Controller {
         } else if !self.own.eligible && (settled || self.holding.is_none_or(|h| h.last_resort)) {
             // A leader that has never been able to serve only prolongs the outage by waiting.
             HandoverReason::NotEligible(self.own.why_not.clone())
+        } else if self.survival.is_cut_off(now) {
+            HandoverReason::NotEligible(SegmentFault::NoHost.to_string())
         } else if let Some(order) = self
             .facts
             .node_admin

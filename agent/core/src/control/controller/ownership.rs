@@ -44,6 +44,7 @@ impl Controller {
     /// Delays the next `Lease` once every reachable node has answered the latest one.
     pub(super) fn on_lease_answered(&mut self, from: NodeId, lease: Lease) {
         self.hold.on_acknowledged(from, lease);
+        self.note_grant_on_segment(from, lease.sent);
         let answered = |n: &NodeId| self.hold.heard(*n) >= Some(lease.sent);
         let asked = self
             .other_voters()
@@ -72,6 +73,9 @@ impl Controller {
         if !self.may_own_vip() || !self.checks_permit_vip(now) {
             return self.release_vip(DropReason::NotEligible, actions);
         }
+        let Some(until) = self.limit_to_segment(now, until) else {
+            return self.release_vip(DropReason::LeaseRanOut, actions);
+        };
         let epoch = Epoch(self.raft.term);
         match &mut self.holding {
             Some(h) if h.epoch == epoch => {

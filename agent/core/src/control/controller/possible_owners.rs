@@ -8,6 +8,7 @@ use super::{Controller, FaultTolerance, NodeReport};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::control::vip_check::{ObstacleKind, VipCheckState};
+use crate::model::OnQuorumLoss;
 use std::collections::BTreeSet;
 
 impl NodeReport {
@@ -58,7 +59,24 @@ impl Controller {
             _ => {}
         }
         tolerance.deaths = tolerance.deaths.min(owners.len().saturating_sub(1));
+        if self.facts.config.on_quorum_loss == OnQuorumLoss::Serve {
+            self.count_survivors(&mut tolerance, &owners);
+        }
         tolerance
+    }
+
+    /// Raises the tolerance, because any of the `owners` with a working segment can serve alone.
+    fn count_survivors(&self, tolerance: &mut FaultTolerance, owners: &[NodeId]) {
+        let reports = owners.iter().filter_map(|node| self.report_of(*node));
+        let survivors = reports.filter(|r| r.segment_fault.is_none()).count();
+        if survivors > tolerance.deaths + 1 {
+            tolerance.without_quorum = survivors - 1 - tolerance.deaths;
+            tolerance.deaths = survivors - 1;
+            tolerance.critical.clear();
+        } else if let (1, [owner]) = (survivors, owners) {
+            tolerance.critical = BTreeSet::from([*owner]);
+            tolerance.sole_owner = Some(*owner);
+        }
     }
 
     /// Adds a learner that can own the VIP if no voter can. The VIP is down until then, so the

@@ -89,6 +89,8 @@ pub struct FaultTolerance {
     pub alone: bool,
     /// The only running node that can own the VIP, if more voters would not help.
     pub sole_owner: Option<NodeId>,
+    /// How many of the `deaths` cost the quorum, so that a survivor serves.
+    pub without_quorum: usize,
 }
 
 impl Controller {
@@ -124,7 +126,7 @@ impl Controller {
                 deaths,
                 critical: if deaths == 0 { live } else { BTreeSet::new() },
                 alone: set.len() == 1,
-                sole_owner: None,
+                ..FaultTolerance::default()
             };
             // A joint membership needs a quorum in both halves.
             found = Some(match found {
@@ -133,7 +135,7 @@ impl Controller {
                     deaths: deaths.min(other.deaths),
                     critical: &endurance.critical | &other.critical,
                     alone: endurance.alone && other.alone,
-                    sole_owner: None,
+                    ..FaultTolerance::default()
                 },
             });
         }

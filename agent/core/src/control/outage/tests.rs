@@ -2,6 +2,7 @@
 
 mod alerts;
 mod direct;
+mod survivors;
 
 use super::*;
 use crate::control::controller::HandoverReason;
@@ -22,6 +23,7 @@ struct Site {
     state: ClusterState,
     owns: bool,
     has_quorum: bool,
+    survivor: Option<NodeId>,
     probe: VipVerdict,
     unreachable: BTreeSet<NodeId>,
     reports: BTreeMap<NodeId, NodeReport>,
@@ -57,6 +59,7 @@ impl Site {
             state: three_members(),
             owns: true,
             has_quorum: true,
+            survivor: None,
             probe: VipVerdict::Reachable,
             unreachable: BTreeSet::new(),
             reports: (1..=3).map(|i| (node(i), eligible.clone())).collect(),
@@ -100,16 +103,12 @@ impl Site {
     }
 
     fn conditions(&self) -> Vec<Condition> {
-        if !self.has_quorum {
-            return vec![Condition::quorum_lost("node-1", "no quorum: start node-2")];
-        }
         let (facts, overlay) = (&self.state.facts, Overlay::default());
         let live = &facts.members.keys().copied().collect() - &self.unreachable;
         let tolerance = FaultTolerance {
             deaths: live.len().saturating_sub(2),
             critical: live,
-            alone: false,
-            sole_owner: None,
+            ..FaultTolerance::default()
         };
         let observation = Observation {
             me: node(1),
@@ -118,12 +117,17 @@ impl Site {
             overlay: &overlay,
             routes: &Routes::from_facts(facts, &overlay),
             owns: self.owns,
+            survivor: self.survivor,
+            awaited_to_stop: &Vec::from_iter(self.unreachable.iter().copied()),
             unconfirmed: None,
             probe: &self.probe,
             unreachable: &self.unreachable,
             reports: &self.reports,
             tolerance: Some(&tolerance),
         };
+        if !self.has_quorum {
+            return observation.without_quorum("node-1", "no quorum: start node-2");
+        }
         let none = BTreeSet::new();
         [
             observation.conditions(),

@@ -66,8 +66,9 @@ pub struct Tracker {
     leads_since: Option<Instant>,
     /// When the loss of quorum that this node announced began.
     quorum_lost_at: Option<Timestamp>,
-    /// This run of the agent has announced that loss. A duplicate is better than silence.
-    is_announced: bool,
+    /// The severity at which this run of the agent has announced that loss. A duplicate is better
+    /// than silence.
+    announced: Option<Severity>,
     /// The announced conditions, as of the event with this number.
     open: (u64, BTreeMap<Key, Severity>),
 }
@@ -81,7 +82,7 @@ impl Tracker {
             seen: BTreeMap::new(),
             leads_since: None,
             quorum_lost_at: None,
-            is_announced: false,
+            announced: None,
             open: Default::default(),
         }
     }
@@ -171,6 +172,7 @@ impl Tracker {
             QuorumLost | VipDown => FAILOVER.max(self.failover_timeout * 3),
             NodeDown | NodeIneligible | RedundancyLost | DirectFailed | ServerDown => RESTART,
             BackendDown | HookFailed | NodeStale | DiskFault | BackupFailed => CONFIRMED,
+            SegmentFault | StopPending => RESTART,
             ChannelFailed => RECEIVER_RESTART,
             // The probe has failed several times by then. A new owner inherits those failures, so
             // it first lets the standbys probe again.
@@ -190,13 +192,26 @@ impl Tracker {
 
     fn quorum_change(&mut self, now: Instant, facts: &Facts) -> Option<Change> {
         let key = (ConditionKind::QuorumLost, self.me.clone());
+        // The severity changes when a survivor begins or ceases to serve the clients.
+        let is_news = |seen: &Seen| {
+            self.announced.is_none_or(|announced| {
+                announced != seen.condition.severity
+                    && now.saturating_since(seen.steady_since) >= CONFIRMED
+            })
+        };
         match (self.seen.get(&key), self.quorum_lost_at) {
-            (Some(seen), earlier) if !self.is_announced && self.has_lasted(seen, now) => {
-                (self.quorum_lost_at, self.is_announced) = (earlier.or(Some(seen.first)), true);
-                Some(Change::QuorumLost(beginning(&seen.condition)))
+            (Some(seen), earlier) if is_news(seen) && self.has_lasted(seen, now) => {
+                self.quorum_lost_at = earlier.or(Some(seen.first));
+                self.announced = Some(seen.condition.severity);
+                // Every update and the end must reach the channels that got the first alert.
+                let alert = Condition {
+                    severity: Severity::Critical,
+                    ..seen.condition.clone()
+                };
+                Some(Change::QuorumLost(beginning(&alert)))
             }
             (None, Some(at)) if now.saturating_since(self.started) >= self.settles_in() => {
-                (self.quorum_lost_at, self.is_announced) = (None, false);
+                (self.quorum_lost_at, self.announced) = (None, None);
                 let text = format!("{}, which it lost at {at}", end_text(facts, &key));
                 Some(Change::QuorumRestored(end(&key, Severity::Critical, &text)))
             }
@@ -263,6 +278,7 @@ impl Tracker {
             ConditionKind::NodeIneligible
             | ConditionKind::NodeStale
             | ConditionKind::DiskFault
+            | ConditionKind::SegmentFault
             | ConditionKind::BackupFailed => !is_seen(ConditionKind::NodeDown, subject),
             ConditionKind::Connectivity | ConditionKind::Consistency => false,
             ConditionKind::DirectFailed => {
@@ -328,7 +344,7 @@ fn end_text(facts: &Facts, (kind, subject): &Key) -> String {
     use ConditionKind::*;
     let config = &facts.config;
     match kind {
-        NodeDown | NodeIneligible | NodeStale | DiskFault | BackupFailed
+        NodeDown | NodeIneligible | NodeStale | DiskFault | BackupFailed | SegmentFault
             if facts.member_named(subject).is_none() =>
         {
             format!("{subject} is no longer a member")
@@ -361,6 +377,11 @@ fn end_text(facts: &Facts, (kind, subject): &Key) -> String {
             format!("server {subject} is in maintenance")
         }
         ServerDown => format!("server {subject} no longer counts as DOWN"),
+        SegmentFault => format!("{subject} no longer reports a fault of its network segment"),
+        StopPending => format!(
+            "`on_quorum_loss = {:?}` is in effect",
+            config.on_quorum_loss.word()
+        ),
         NodeStale => format!("{subject} has current data again"),
         DiskFault => format!("the disk of {subject} no longer has a problem"),
         BackupFailed => format!("the backups of {subject} no longer fail"),

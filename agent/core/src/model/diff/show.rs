@@ -26,6 +26,7 @@ macro_rules! show {
 show! {
     String: |s| format!("{s:?}");
     bool: |b| b.to_string();
+    OnQuorumLoss: |policy| policy.word().to_owned();
     u8: |n| n.to_string();
     u16: |n| n.to_string();
     u32: |n| n.to_string();

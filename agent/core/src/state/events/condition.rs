@@ -31,6 +31,10 @@ pub enum ConditionKind {
     BackupFailed,
     /// A notification channel cannot deliver.
     ChannelFailed,
+    /// With `on_quorum_loss = "serve"`, a node cannot rely on the network segment of the VIPs.
+    SegmentFault,
+    /// Some member may not know yet that `on_quorum_loss` was changed to `"stop"`.
+    StopPending,
     /// A path of a connectivity check fails.
     Connectivity,
     /// The copies of a consistency check differ.
@@ -42,7 +46,7 @@ pub enum ConditionKind {
 
 impl ConditionKind {
     /// The kinds whose beginning and end the [`Tracker`](crate::control::outage::Tracker) announces.
-    pub const TRACKED: [ConditionKind; 14] = [
+    pub const TRACKED: [ConditionKind; 16] = [
         Self::QuorumLost,
         Self::VipDown,
         Self::VipUnreachable,
@@ -57,6 +61,8 @@ impl ConditionKind {
         Self::DiskFault,
         Self::BackupFailed,
         Self::ChannelFailed,
+        Self::SegmentFault,
+        Self::StopPending,
     ];
 
     pub const fn is_cross_check(self) -> bool {
@@ -86,6 +92,8 @@ impl ConditionKind {
             Self::DiskFault => ("disk-fault", "disk-recovered"),
             Self::BackupFailed => ("backup-failed", "backup-recovered"),
             Self::ChannelFailed => ("notify-failed", "notify-recovered"),
+            Self::SegmentFault => ("segment-fault", "segment-recovered"),
+            Self::StopPending => ("stop-pending", "stop-settled"),
             Self::Connectivity => ("mesh", "mesh"),
             Self::Consistency => ("same", "same"),
             Self::Advisory => ("advisory", "advisory"),

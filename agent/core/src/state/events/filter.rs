@@ -83,6 +83,17 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
     ("backup-recovered", "backups work again"),
     ("notify-failed", "a notification channel cannot deliver"),
     ("notify-recovered", "that channel delivers again"),
+    ("survivor", "a node has served without quorum"),
+    (
+        "segment-fault",
+        "a node cannot rely on the network segment of the virtual IPs",
+    ),
+    ("segment-recovered", "that problem has ended"),
+    (
+        "stop-pending",
+        "a change of on_quorum_loss to stop waits for a member",
+    ),
+    ("stop-settled", "that change no longer waits"),
 ];
 
 /// The first record version whose agents match anything with this event name.

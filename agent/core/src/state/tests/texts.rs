@@ -51,7 +51,7 @@ fn rule(command: &Command) -> Rule {
         | Command::DrainEnded { .. }
         | Command::OverrideEnded { .. }
         | Command::SetWeight { .. }
-        | Command::Bind(_)
+        | Command::Bind(_) | Command::MergeBindings(_)
         | Command::Unbind { .. }
         | Command::Pin { .. }
         | Command::Unpin { .. }
@@ -59,6 +59,7 @@ fn rule(command: &Command) -> Rule {
         | Command::ForgetMember(_)
         | Command::Unplan(_)
         | Command::PlanDue { .. }
+        | Command::EndSurvivorPhase { .. }
         // The name must be configured, or the command is rejected.
         | Command::Notify(_)
         | Command::Activate(_)

@@ -4,6 +4,7 @@ use super::failovers::{course, plan};
 use super::hooks::belongings;
 use super::state::state;
 use super::*;
+use ha_core::state::SurvivorPhase;
 
 pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, StampedCommand)> {
     let order = |state| AdminChange {
@@ -266,6 +267,9 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
     ];
     let typed = events::typed(at).into_iter().next();
     commands.extend(typed.map(|event| ("record", Command::Record(event))));
+    if at >= RecordVersion(3) {
+        commands.push(("merge-bindings", Command::MergeBindings(vec![binding(1)])));
+    }
     commands.extend(incidents::orders());
     commands.extend(
         trust_orders()
@@ -276,6 +280,20 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
         let former = NodeId::from_random(2);
         commands.push(("forget-member", Command::ForgetMember(former)));
         commands.push(("direct", Command::Direct(direct::table(at))));
+    }
+    if at >= RecordVersion(3) {
+        for (name, from) in [
+            ("end-leaving", SurvivorPhase::Leaving),
+            ("end-flushing", SurvivorPhase::Flushing),
+        ] {
+            commands.push((
+                name,
+                Command::EndSurvivorPhase {
+                    config_version: 7,
+                    from,
+                },
+            ));
+        }
     }
     let stamped = |n: usize, command| StampedCommand {
         at: NOW,

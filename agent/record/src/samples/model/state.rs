@@ -3,6 +3,7 @@
 use super::failovers::{planned, recovery, stories};
 use super::hooks::{belongings, hook_turn};
 use super::*;
+use ha_core::state::SurvivorPhase;
 
 /// The result of applying every sample command to a new cluster. All releases must agree on it.
 pub(in crate::samples) fn replayed(at: RecordVersion) -> ClusterState {
@@ -106,6 +107,10 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
         stories: Arc::new(stories()),
         planned: Arc::new(planned()),
         plans_made: 3,
+        survivors: match at >= RecordVersion(3) {
+            true => SurvivorPhase::On,
+            false => SurvivorPhase::Off,
+        },
         erasures: Arc::new(erasures()),
         direct: direct::table(at),
         server_index: Default::default(),

@@ -107,3 +107,20 @@ fn fault_tolerance_counts_the_possible_owners() {
         assert_eq!(tolerance(&[1, 2, 3, 4]), (1, set(&[]), None));
     }
 }
+
+#[test]
+fn survivors_raise_the_fault_tolerance() {
+    let tolerance = |unable: &[u8], live: &[u8], segment_fault| {
+        let (mut node, _) = lead(NEVER_OWNS_VIP, unable, live, 1000);
+        let config = &mut Arc::make_mut(&mut node.c.facts).config;
+        Arc::make_mut(config).on_quorum_loss = crate::model::OnQuorumLoss::Serve;
+        Arc::make_mut(node.c.reports.get_mut(&n(2)).unwrap()).segment_fault = segment_fault;
+        let found = node.c.fault_tolerance(at(node.now)).unwrap();
+        (found.deaths, found.without_quorum, found.critical)
+    };
+    assert_eq!(tolerance(&[], &[1, 2, 3], None), (2, 1, set(&[])));
+    assert_eq!(tolerance(&[], &[1, 2], None), (1, 1, set(&[])));
+    assert_eq!(tolerance(&[2], &[1, 2], None), (0, 0, set(&[1])));
+    let no_gateway = Some(crate::control::survivor::SegmentFault::NoHost);
+    assert_eq!(tolerance(&[], &[1, 2], no_gateway), (0, 0, set(&[1, 2])));
+}

@@ -1,0 +1,103 @@
+//! Serving without quorum (`on_quorum_loss = "serve"`).
+//!
+//! Lease grants cannot exclude a node that has no quorum, so the VIP's network segment does. Every
+//! owner, with or without quorum, needs a permit from its [`Arbiter`]. See "Serving without quorum"
+//! in `docs/design.md`.
+
+mod arbiter;
+mod beacon;
+mod faults;
+
+pub(crate) use arbiter::{Arbiter, Reaction};
+pub use beacon::{BeaconKind, SegmentRole, VipBeacon};
+pub use faults::SegmentFault;
+
+use crate::base::time::Instant;
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// What a query finds out, besides whether the segment is live.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QueryTopic {
+    /// Nothing else. The query ends at the first answer.
+    Hosts,
+    /// Whether another machine answers for a VIP.
+    Vip,
+    /// Whether the gateway sends the VIP's packets to this node, which answers for the VIP.
+    ReturnPath,
+}
+
+/// A query of the VIPs' segment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SegmentQuery {
+    /// All addresses of the other members.
+    pub members: Vec<IpAddr>,
+    /// Further hosts that may be on the segment.
+    pub servers: Vec<IpAddr>,
+    /// Whether a member's answer shows that the segment is live.
+    pub members_count: bool,
+    pub topic: QueryTopic,
+    pub within: Duration,
+}
+
+/// The result of a [`SegmentQuery`]. The default stands for silence or an error.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SegmentAnswer {
+    /// A host answered this node after the query began.
+    pub is_live: bool,
+    /// Another machine answered for a VIP, or announced one.
+    pub vip_answered: bool,
+    /// The gateway's replies to the VIP arrived only after this node had claimed the VIP again.
+    pub is_contested: bool,
+}
+
+/// Identifies the round to which an answer belongs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Round {
+    pub sent: Instant,
+    /// The role in the round's beacon, if it had one.
+    pub announced: Option<SegmentRole>,
+    pub members_count: bool,
+    /// `None` if the round needs no query.
+    pub topic: Option<QueryTopic>,
+}
+
+/// The durations of the protocol, which all derive from the failover timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SegmentTiming {
+    /// The interval between rounds. The lower limit keeps a node under the 15 ARP frames a second
+    /// that switches commonly allow. The upper limit ends a split brain within 2 s.
+    pub round: Duration,
+    /// A node becomes a candidate when it has heard no owner for this long.
+    pub silence: Duration,
+    /// How long a node may answer after it sent a probe that a host answered.
+    pub lease: Duration,
+    /// How long a leader probes if it knows of no recent owner. It outlasts a survivor's lease.
+    pub leader_wait: Duration,
+    /// How long a candidate probes. It outlasts a takeover without a probe and the lease after it.
+    pub survivor_wait: Duration,
+}
+
+impl SegmentTiming {
+    pub fn of(failover_timeout: Duration) -> Self {
+        let round = failover_timeout.clamp(Duration::from_millis(250), Duration::from_millis(500));
+        let unit = failover_timeout.max(round);
+        SegmentTiming {
+            round,
+            silence: unit * 2,
+            lease: unit * 4,
+            leader_wait: unit * 5,
+            survivor_wait: unit * 8,
+        }
+    }
+
+    /// The longest time between two good rounds of one wait. It tolerates a lost round.
+    fn gap_max(self) -> Duration {
+        self.silence + self.round / 2
+    }
+}
+
+/// Whether `at` was less than `time` ago.
+fn is_within(now: Instant, at: Option<Instant>, time: Duration) -> bool {
+    at.is_some_and(|at| now < at + time)
+}

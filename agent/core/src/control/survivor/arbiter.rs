@@ -1,0 +1,366 @@
+//! Decides from beacons and probes whether this node may answer for the VIPs.
+//!
+//! ```text
+//!   Standby --no owner heard--> Candidate --survivor's wait--> Survivor --elected--+
+//!      |                                                                           v
+//!      +--leader with a lease--> Ready --recent owner, release or leader's wait--> Owner
+//! ```
+
+use super::SegmentRole::{Candidate, Owner, Ready, Standby, Survivor};
+use super::faults::FaultTracker;
+use super::{
+    BeaconKind, QueryTopic, Round, SegmentAnswer, SegmentFault, SegmentRole, SegmentTiming,
+    VipBeacon, is_within,
+};
+use crate::base::id::NodeId;
+use crate::base::time::Instant;
+use std::time::Duration;
+
+/// How often a node in a healthy cluster checks that it could become a survivor.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+/// A survivor yields after this many contested rounds in a row. A lost packet causes one.
+const CONTESTED_ROUNDS: u32 = 4;
+/// It bears this many more for each worse member, so that two survivors do not both yield.
+const CONTESTED_ROUNDS_PER_RANK: u32 = 3;
+/// How long it then stays a standby. The time doubles with each repetition.
+const BACKOFF_MIN: Duration = Duration::from_secs(60);
+const BACKOFF_MAX: Duration = Duration::from_secs(960);
+
+/// What a beacon requires of this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reaction {
+    Nothing,
+    /// Stop answering, in favour of the sender.
+    Yield,
+    /// Correct the neighbours, which may have the sender's MAC address.
+    Announce,
+    /// Tell the sender, which does not hear this owner on the segment.
+    Reply,
+}
+
+#[derive(Debug)]
+pub(crate) struct Arbiter {
+    pub(crate) timing: SegmentTiming,
+    role: SegmentRole,
+    role_since: Instant,
+    next_round: Instant,
+    next_idle_round: Instant,
+    last_step: Instant,
+    /// Frames that are read before this time may have waited in a buffer during a pause.
+    buffered_until: Instant,
+    /// When this node sent the newest message that any host on the segment answered.
+    live_at: Option<Instant>,
+    /// The same for hosts that are not members.
+    host_at: Option<Instant>,
+    /// The same for lease grants.
+    granted_at: Option<Instant>,
+    /// The first and the last of the announced rounds in which the VIPs were free.
+    quiet: Option<(Instant, Instant)>,
+    /// Earlier rounds do not count towards a wait.
+    wait_from: Instant,
+    /// The log position that the present wait announces.
+    log: u64,
+    /// No other node can be a survivor before this time, so a leader need not probe.
+    exclusive_until: Instant,
+    /// The end of this node's segment lease as a survivor.
+    survives_until: Instant,
+    /// When this leader last asked for a permit in vain.
+    refused_at: Option<Instant>,
+    /// When a node, this one included, was last known to answer for the VIPs.
+    owner_at: Option<Instant>,
+    survivor: Option<(NodeId, Instant)>,
+    contested_rounds: u32,
+    /// The start and the length of the last backoff.
+    backoff: Option<(Instant, Duration)>,
+    faults: FaultTracker,
+}
+
+impl Arbiter {
+    /// `owns`: the node has the VIPs already, from before survivors were possible.
+    pub(crate) fn new(now: Instant, timing: SegmentTiming, owns: bool) -> Self {
+        Arbiter {
+            timing,
+            role: Standby,
+            role_since: now,
+            next_round: now,
+            next_idle_round: now,
+            last_step: now,
+            // The agent receives frames before its controller runs.
+            buffered_until: now + timing.round,
+            live_at: owns.then_some(now),
+            host_at: None,
+            granted_at: None,
+            quiet: None,
+            wait_from: now,
+            log: 0,
+            exclusive_until: if owns { now + timing.lease } else { now },
+            survives_until: now,
+            refused_at: None,
+            owner_at: None,
+            survivor: None,
+            contested_rounds: 0,
+            backoff: None,
+            faults: FaultTracker::default(),
+        }
+    }
+
+    pub(crate) const fn role(&self) -> SegmentRole {
+        self.role
+    }
+
+    /// Notices a pause of this process. Call it before each event.
+    pub(crate) fn on_step(&mut self, now: Instant) {
+        if now > self.last_step + self.timing.silence {
+            self.buffered_until = now + self.timing.round;
+        }
+        self.last_step = now;
+    }
+
+    /// The role of a node that does not answer for the VIPs.
+    pub(crate) fn waiting_role(&self, now: Instant, may_survive: bool) -> SegmentRole {
+        let hears_owner = is_within(now, self.owner_at, self.timing.silence);
+        // A lease that flaps must not restart the leader's wait.
+        if is_within(now, self.refused_at, self.timing.silence) {
+            Ready
+        } else if may_survive && !hears_owner && !self.backs_off(now) {
+            Candidate
+        } else {
+            Standby
+        }
+    }
+
+    /// A new role starts a round at once.
+    pub(crate) fn set_role(&mut self, now: Instant, role: SegmentRole, log: u64) {
+        if matches!(role, Owner | Survivor) {
+            self.owner_at = Some(now);
+            self.faults.on_owner_heard(now, true, self.timing);
+        }
+        // A rival that outranked the shorter log has not been waiting for this node.
+        if std::mem::replace(&mut self.log, log) != log && role == Candidate {
+            self.restart_wait(now);
+        }
+        if role != self.role {
+            (self.role, self.role_since, self.next_round) = (role, now, now);
+            self.contested_rounds = 0;
+            self.restart_wait(now);
+        }
+    }
+
+    pub(crate) fn next_round(&self) -> Instant {
+        match self.role {
+            Standby => self.next_idle_round,
+            _ => self.next_round,
+        }
+    }
+
+    /// Begins a round if one is due. `misses_members`: an owner cannot reach every member, or
+    /// another node has no quorum.
+    pub(crate) fn begin_round(&mut self, now: Instant, misses_members: bool) -> Option<Round> {
+        if now < self.next_round() {
+            return None;
+        }
+        self.next_round = now + self.timing.round;
+        // A new owner's first query must not depend on a gateway.
+        let is_settled = self.role == Standby || (self.role == Owner && now > self.role_since);
+        let is_idle_round = is_settled && now >= self.next_idle_round;
+        if is_idle_round {
+            self.next_idle_round = now + IDLE_INTERVAL;
+        }
+        let is_fresh = |at| is_within(now, at, self.timing.gap_max());
+        // A node that cannot claim must not make the others wait.
+        let announces = match self.role {
+            Standby => misses_members,
+            Candidate => is_fresh(self.host_at),
+            Ready => is_fresh(self.live_at),
+            Survivor | Owner => true,
+        };
+        let has_grants = is_within(now, self.granted_at, self.timing.silence / 2);
+        let topic = match self.role {
+            Candidate | Ready if announces => Some(QueryTopic::Vip),
+            Survivor => Some(QueryTopic::ReturnPath),
+            Owner if misses_members => Some(QueryTopic::ReturnPath),
+            Owner if has_grants && !is_idle_round => None,
+            _ => Some(QueryTopic::Hosts),
+        };
+        Some(Round {
+            sent: now,
+            announced: announces.then_some(self.role),
+            members_count: matches!(self.role, Ready | Owner) && !is_idle_round,
+            topic,
+        })
+    }
+
+    /// A member on the segment has granted the lease that was sent at `sent`.
+    pub(crate) fn on_grant(&mut self, sent: Instant) {
+        self.granted_at = self.granted_at.max(Some(sent));
+        self.live_at = self.live_at.max(Some(sent));
+    }
+
+    pub(crate) fn on_answer(&mut self, now: Instant, round: Round, answer: SegmentAnswer) {
+        self.faults.on_answer(now, round, answer, self.timing);
+        if answer.vip_answered {
+            self.restart_wait(now);
+        }
+        if !answer.is_live {
+            return;
+        }
+        let sent = round.sent;
+        self.live_at = self.live_at.max(Some(sent));
+        if !round.members_count {
+            self.host_at = self.host_at.max(Some(sent));
+        }
+        if sent < self.role_since {
+            return;
+        }
+        match round.announced {
+            None => self.next_round = now,
+            Some(Survivor) if now < self.survives_until => {
+                self.survives_until = self.survives_until.max(sent + self.timing.lease);
+                self.contested_rounds = match answer.is_contested {
+                    true => self.contested_rounds + 1,
+                    false => 0,
+                };
+            }
+            Some(Candidate | Ready) if sent >= self.wait_from && !answer.vip_answered => {
+                let before = self
+                    .quiet
+                    .filter(|(_, last)| sent <= *last + self.timing.gap_max());
+                self.quiet =
+                    Some(before.map_or((sent, sent), |(first, last)| (first, last.max(sent))));
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// `own` describes this node. `on_segment` is when the frame was read, unless the beacon came
+    /// over the peer port.
+    pub(crate) fn on_beacon(
+        &mut self,
+        now: Instant,
+        own: &VipBeacon,
+        other: &VipBeacon,
+        on_segment: Option<Instant>,
+    ) -> Reaction {
+        let role = match other.kind {
+            BeaconKind::Role(role) => role,
+            BeaconKind::ReleasedTo(node) => return self.on_release(now, other, node == own.node),
+            BeaconKind::Removed(_) => return Reaction::Nothing,
+        };
+        if matches!(role, Owner | Survivor) {
+            (self.owner_at, self.backoff) = (Some(now), None);
+            self.survivor = (role == Survivor).then_some((other.node, now));
+            self.faults
+                .on_owner_heard(now, on_segment.is_some(), self.timing);
+        }
+        match (self.role, role) {
+            (Survivor, Survivor | Ready | Owner) if other.outranks(own) => return Reaction::Yield,
+            (Owner, Survivor) if !own.outranks(other) => {
+                self.exclusive_until = now;
+                return Reaction::Yield;
+            }
+            (Owner | Survivor, Survivor) | (Survivor, Owner) if on_segment.is_some() => {
+                return Reaction::Announce;
+            }
+            (Owner, Candidate | Survivor) => return Reaction::Reply,
+            (Owner | Survivor, _) => {}
+            (_, Survivor) => {
+                self.exclusive_until = now;
+                self.restart_wait(now);
+            }
+            (_, Owner) => {
+                let has_quorum = other.is_confirmed && other.generation == own.generation;
+                if let Some(at) = on_segment.filter(|at| has_quorum && *at >= self.buffered_until) {
+                    self.exclude_survivors_from(at);
+                }
+                self.restart_wait(now);
+            }
+            (Candidate, Ready) => self.restart_wait(now),
+            (Candidate, Candidate) if other.outranks(own) => self.restart_wait(now),
+            _ => {}
+        }
+        Reaction::Nothing
+    }
+
+    fn on_release(&mut self, now: Instant, release: &VipBeacon, is_to_me: bool) -> Reaction {
+        self.survivor.take_if(|(node, _)| *node == release.node);
+        match self.role {
+            Owner | Survivor => return Reaction::Announce,
+            Ready if is_to_me && (self.role_since..=now).contains(&release.stamp) => {
+                self.exclude_survivors_from(release.stamp);
+            }
+            _ => {}
+        }
+        Reaction::Nothing
+    }
+
+    /// Until when a leader with a quorum of grants may answer. A refusal makes the node `Ready`.
+    pub(crate) fn permit_leader(&mut self, now: Instant) -> Option<Instant> {
+        let is_exclusive = now < self.exclusive_until.max(self.survives_until)
+            || (self.role == Ready && self.has_waited(now, self.timing.leader_wait));
+        let until = self.live_at.map(|at| at + self.timing.lease);
+        let until = until.filter(|until| is_exclusive && now < *until);
+        self.refused_at = until.is_none().then_some(now);
+        self.exclusive_until = self.exclusive_until.max(until?);
+        self.backoff = None;
+        until
+    }
+
+    /// The only server of a cluster has no survivor to exclude. It keeps the VIPs when one joins.
+    pub(crate) fn permit_only_server(&mut self, now: Instant) -> Instant {
+        self.live_at = Some(now);
+        self.exclude_survivors_from(now);
+        self.exclusive_until
+    }
+
+    /// Until when this node may answer without a quorum. `rank` counts the members with higher IDs.
+    pub(crate) fn permit_survivor(&mut self, now: Instant, rank: u32) -> Option<Instant> {
+        if self.role == Candidate && self.has_waited(now, self.timing.survivor_wait) {
+            self.survives_until = self.quiet?.1 + self.timing.lease;
+        }
+        if self.contested_rounds >= CONTESTED_ROUNDS + rank * CONTESTED_ROUNDS_PER_RANK {
+            let length = self.backoff.map_or(BACKOFF_MIN, |(_, last)| last * 2);
+            self.backoff = Some((now, length.min(BACKOFF_MAX)));
+            return None;
+        }
+        (now < self.survives_until).then_some(self.survives_until)
+    }
+
+    pub(crate) const fn end_survival(&mut self) {
+        (self.survives_until, self.contested_rounds) = (Instant::ZERO, 0);
+    }
+
+    /// Whether this leader cannot serve because nothing answers it on the segment.
+    pub(crate) fn is_cut_off(&self, now: Instant) -> bool {
+        let since = self.live_at.max(Some(self.role_since));
+        self.role == Ready && !is_within(now, since, self.timing.gap_max())
+    }
+
+    pub(crate) fn heard_survivor(&self, now: Instant) -> Option<NodeId> {
+        let (node, at) = self.survivor?;
+        (now < at + self.timing.lease && !matches!(self.role, Owner | Survivor)).then_some(node)
+    }
+
+    pub(crate) fn fault(&self, now: Instant) -> Option<SegmentFault> {
+        let contested = self.backs_off(now).then_some(SegmentFault::Contested);
+        contested.or_else(|| self.faults.fault(now, self.timing))
+    }
+
+    /// Every candidate that is on the segment has restarted its wait at `at` or later.
+    fn exclude_survivors_from(&mut self, at: Instant) {
+        self.exclusive_until = self.exclusive_until.max(at + self.timing.lease);
+    }
+
+    const fn restart_wait(&mut self, now: Instant) {
+        (self.quiet, self.wait_from) = (None, now);
+    }
+
+    fn has_waited(&self, now: Instant, wait: Duration) -> bool {
+        self.quiet
+            .is_some_and(|(first, last)| last >= first + wait && now < last + self.timing.round * 2)
+    }
+
+    fn backs_off(&self, now: Instant) -> bool {
+        self.backoff
+            .is_some_and(|(since, length)| now < since + length)
+    }
+}

@@ -1,0 +1,275 @@
+//! What a survivor cannot commit, and its way into the Raft log once there is a leader.
+//!
+//! ```text
+//!   binder --> survivor's backlog --Call::Merge--> leader's backlog --propose--> Raft log
+//!                    `--> View                          `--> View
+//! ```
+//!
+//! The leader routes by the sticky sessions as soon as it has received them. The survivor waits
+//! for that before it reports its release of the VIP, so that clients keep their servers.
+
+use super::Consensus;
+use super::types::Runtime;
+use crate::driver::DriverHandle;
+use crate::environment::{Call, CallTarget};
+use crate::publisher::Publisher;
+use ha_core::base::id::NodeId;
+use ha_core::base::units::{millis, span};
+use ha_core::base::version::CURRENT;
+use ha_core::control::controller::RaftStatus;
+use ha_core::state::command::{Command, StampedCommand};
+use ha_core::state::events::EventKind;
+use ha_core::state::stick::{LocalBindings, StickEntry, StickKey, StickTable};
+use std::collections::VecDeque;
+use std::io;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The kind of the event that records a period of serving without quorum.
+const EVENT_KIND: &str = "survivor";
+/// Beyond this, the oldest unrecorded period is dropped.
+const EPISODES_MAX: usize = 16;
+/// Sticky sessions per message and per log entry.
+const BATCH_MAX: usize = 1000;
+/// The longest time by which the sticky sessions delay a handover.
+const HANDOVER_WAIT: Duration = Duration::from_millis(300);
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The delay after a failure doubles from the first value to the second.
+const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(2));
+/// A leader that stays in office for this long has committed what it acknowledged.
+const COMMITTED_AFTER: Duration = Duration::from_secs(5);
+
+/// The uncommitted data of one node. The lease thread reads only `progress`.
+#[derive(Default)]
+pub(crate) struct Backlog {
+    data: Mutex<Data>,
+    progress: watch::Sender<Progress>,
+    view: OnceLock<Publisher>,
+}
+
+#[derive(Default)]
+struct Data {
+    bindings: LocalBindings,
+    /// The texts of the events to record, oldest first.
+    episodes: VecDeque<String>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    #[default]
+    Empty,
+    Acknowledged,
+    UnsentEpisodes,
+    UnsentBindings,
+}
+
+impl Backlog {
+    pub(crate) fn publish_to(&self, view: Publisher) {
+        self.view.get_or_init(|| view);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Data> {
+        self.data.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Data)) {
+        let mut data = self.lock();
+        change(&mut data);
+        let table = data.bindings.table();
+        self.progress.send_replace(match &table {
+            _ if data.bindings.unsent().next().is_some() => Progress::UnsentBindings,
+            _ if !data.episodes.is_empty() => Progress::UnsentEpisodes,
+            Some(_) => Progress::Acknowledged,
+            None => Progress::Empty,
+        });
+        if let Some(view) = self.view.get() {
+            view.set_local_bindings(table);
+        }
+    }
+
+    fn add_episode(&self, text: String) {
+        self.update(|data| {
+            data.episodes.push_back(text);
+            if data.episodes.len() > EPISODES_MAX {
+                data.episodes.pop_front();
+            }
+        });
+    }
+
+    fn next_command(&self) -> Option<Command> {
+        let data = self.lock();
+        let batch: Vec<_> = data.bindings.unsent().take(BATCH_MAX).collect();
+        if !batch.is_empty() {
+            return Some(Command::MergeBindings(batch));
+        }
+        let (kind, text) = (EVENT_KIND.to_owned(), data.episodes.front()?.clone());
+        Some(Command::Note { kind, text })
+    }
+
+    async fn wait_for(&self, is_reached: impl Fn(Progress) -> bool) {
+        let mut progress = self.progress.subscribe();
+        progress.wait_for(|p| is_reached(*p)).await.ok();
+    }
+}
+
+impl<R: Runtime> Consensus<R> {
+    /// The sticky sessions by which this node routes, including those of a survivor.
+    pub fn sticky_sessions(&self) -> StickTable {
+        let local = self.backlog.lock().bindings.table();
+        self.read().stick.with_local(local)
+    }
+
+    /// Stores and publishes the bindings of a survivor.
+    pub(crate) fn bind_locally(&self, batch: &[(StickKey, StickEntry)]) {
+        let (applied, now) = (self.read(), self.env.clock.wall());
+        let max = applied.facts.config.bindings_max;
+        self.backlog
+            .update(|data| data.bindings.bind(batch, &applied.stick, max, now));
+    }
+
+    /// Handles [`Call::Merge`].
+    pub(super) fn receive_backlog(&self, body: &[u8]) -> io::Result<()> {
+        let stamped: StampedCommand = ha_record::decode(CURRENT, body)?;
+        match stamped.command {
+            Command::MergeBindings(batch) if batch.len() <= BATCH_MAX => {
+                let (max, now) = (self.facts().config.bindings_max, self.env.clock.wall());
+                self.backlog
+                    .update(|data| data.bindings.merge(&batch, max, now));
+            }
+            Command::Note { kind, text } if kind == EVENT_KIND => self.backlog.add_episode(text),
+            _ => {
+                let why = "the request has neither sticky sessions nor the event of a survivor";
+                return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+            }
+        }
+        Ok(())
+    }
+
+    /// Calls `done` once the leader has this node's sticky sessions, or after [`HANDOVER_WAIT`].
+    pub(crate) fn after_bindings_are_sent(&self, done: impl FnOnce() + Send + 'static) {
+        let are_sent = |progress| progress < Progress::UnsentBindings;
+        if are_sent(*self.backlog.progress.borrow()) {
+            return done();
+        }
+        let (backlog, clock) = (self.backlog.clone(), self.env.clock.clone());
+        let waiting = async move {
+            tokio::select! {
+                biased;
+                () = backlog.wait_for(are_sent) => {}
+                () = clock.sleep(HANDOVER_WAIT) => {}
+            }
+            done();
+        };
+        self.env.tasks.spawn("handover-bindings", Box::pin(waiting));
+    }
+
+    /// Notes each period as a survivor and delivers the backlog, until the node stops.
+    pub(crate) async fn run_backlog(self, driver: DriverHandle) {
+        tokio::select! {
+            biased;
+            () = self.note_episodes(driver.survivor()) => {}
+            () = self.follow_leaders(&driver) => {}
+        }
+    }
+
+    async fn note_episodes(&self, mut survivor: watch::Receiver<bool>) {
+        let clock = &self.env.clock;
+        while survivor.wait_for(|serves| *serves).await.is_ok() {
+            let (from, began, facts) = (clock.wall(), clock.now(), self.facts());
+            survivor.wait_for(|serves| !serves).await.ok();
+            self.backlog.add_episode(format!(
+                "{} served without quorum for {} from {from}, with configuration version {}",
+                facts.node_name(self.me),
+                span(millis(clock.now().saturating_since(began))),
+                facts.config_version
+            ));
+        }
+    }
+
+    async fn follow_leaders(&self, driver: &DriverHandle) {
+        let office = |status: &RaftStatus| (status.leader, status.term);
+        let (mut status, mut survivor) = (self.status.clone(), driver.survivor());
+        loop {
+            self.backlog.wait_for(|p| p != Progress::Empty).await;
+            let (known, serves) = (office(&status.borrow()), *survivor.borrow());
+            // A survivor may still be the leader of an old term, in which it can commit nothing.
+            let leader = known.0.filter(|leader| !serves || *leader != self.me);
+            let delivery = async {
+                match leader {
+                    Some(leader) => self.deliver(leader, driver).await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                runs = async { status.wait_for(|s| office(s) != known).await.is_ok() } => {
+                    if !runs {
+                        return;
+                    }
+                    self.backlog.update(|data| data.bindings.resend());
+                }
+                _ = async { survivor.wait_for(|now| *now != serves).await.is_ok() } => {}
+                () = delivery => {}
+            }
+        }
+    }
+
+    /// Sends all that is unsent, and then waits for more or for the leader's commit.
+    async fn deliver(&self, leader: NodeId, driver: &DriverHandle) {
+        let (clock, mut delay) = (&self.env.clock, RETRY_DELAYS.0);
+        while let Some(command) = self.backlog.next_command() {
+            if self.submit(leader, &command).await.is_none() {
+                clock.sleep(delay).await;
+                delay = (delay * 2).min(RETRY_DELAYS.1);
+                continue;
+            }
+            self.backlog.update(|data| match &command {
+                Command::MergeBindings(batch) if leader == self.me => data.bindings.forget(batch),
+                Command::MergeBindings(batch) => data.bindings.acknowledge(batch),
+                _ => drop(data.episodes.pop_front()),
+            });
+        }
+        tokio::select! {
+            biased;
+            () = self.backlog.wait_for(|p| p != Progress::Acknowledged) => return,
+            () = clock.sleep(COMMITTED_AFTER) => {}
+        }
+        let now = clock.now();
+        let has_quorum = driver.ask(move |c| !c.has_lost_quorum(now)).await == Some(true);
+        self.backlog.update(|data| match has_quorum {
+            true => data.bindings.forget_acknowledged(),
+            false => data.bindings.resend(),
+        });
+    }
+
+    /// Commits the command, or passes it to the leader. `None`: try again.
+    async fn submit(&self, leader: NodeId, command: &Command) -> Option<()> {
+        if self.is_recorded(command) {
+            return Some(());
+        }
+        let stamped = command.clone().stamp(self.env.clock.wall(), "");
+        if leader == self.me {
+            return self.propose(stamped).await.ok().map(drop);
+        }
+        let to = CallTarget {
+            node: leader,
+            at: self.address_of(leader)?,
+        };
+        let body = ha_record::encode(self.versions.writes(), &stamped).ok()?;
+        let reply = self.env.peers.call(to, Call::Merge, body, CALL_TIMEOUT);
+        reply.await.ok().map(drop)
+    }
+
+    /// Whether an earlier attempt, whose reply was lost, has recorded the event.
+    fn is_recorded(&self, command: &Command) -> bool {
+        let Command::Note { kind, text } = command else {
+            return false;
+        };
+        let note = EventKind::Note {
+            kind: kind.clone(),
+            text: text.clone(),
+        };
+        self.facts().events.kept().any(|event| event.what == note)
+    }
+}

@@ -1,0 +1,199 @@
+//! Finds the other machines that use an address. Every function blocks.
+
+use crate::frames::{self, Mac, probe, read_advertisement, read_arp, read_arp_request};
+use crate::io::{FrameIo, Nic, next};
+use crate::types::{ARP_WATCH_INTERVAL, ArpAnswer};
+use ha_core::control::history::SegmentProbe;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// How long to wait for a conflicting host before an address is added to the configuration.
+pub const CONFIG_PROBE: Duration = Duration::from_millis(300);
+/// How long to wait for a host that uses a configured VIP.
+pub const VIP_PROBE: Duration = Duration::from_millis(250);
+/// The entries of the neighbour cache that a probe addresses.
+pub const NEIGHBOURS_MAX: usize = 16;
+/// Longer than the interval at which a waiting client repeats its ARP request.
+const LISTEN: Duration = Duration::from_millis(1200);
+/// The number of probes for each address, because frames can be lost.
+const PROBES: u32 = 3;
+
+/// An address to probe, and the interface on which to do it.
+pub type Target = (Nic, IpAddr);
+
+/// Returns the other machines that answer for the targets within `wait`.
+pub fn answers(
+    io: &dyn FrameIo,
+    targets: &[Target],
+    wait: Duration,
+) -> io::Result<BTreeMap<IpAddr, Mac>> {
+    let mut found = BTreeMap::new();
+    for _ in 0..PROBES {
+        for (nic, address) in targets.iter().filter(|(_, a)| !found.contains_key(a)) {
+            io.send(*nic, &probe(*address, nic.mac))?;
+        }
+        let end = io.now() + wait / PROBES;
+        while found.len() < targets.len()
+            && let Some((index, frame)) = next(io, end)?
+        {
+            let claim = frames::read_claim(&frame).filter(|claim| {
+                let is_target = |(nic, a): &Target| nic.index == index && *a == claim.address;
+                targets.iter().any(is_target) && !io.is_own(claim.mac)
+            });
+            if let Some(claim) = claim {
+                found.entry(claim.address).or_insert(claim.mac);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// See [`crate::VirtualIps::watch_arp`].
+pub fn watch(
+    io: &dyn FrameIo,
+    (nic, address): Target,
+    report: &mut dyn FnMut(&[ArpAnswer]) -> bool,
+) -> io::Result<()> {
+    const ANSWERS_MAX: usize = 4096;
+    loop {
+        io.send(nic, &probe(address, nic.mac))?;
+        let (end, mut answers) = (io.now() + ARP_WATCH_INTERVAL, Vec::new());
+        while answers.len() < ANSWERS_MAX
+            && let Some((index, frame)) = next(io, end)?
+        {
+            let answer = read_answer(&frame, address);
+            answers.extend(answer.filter(|a| index == nic.index && !io.is_own(a.mac)));
+        }
+        if !report(&answers) {
+            return Ok(());
+        }
+    }
+}
+
+/// Finds out within 1.5 s whether the segment is live and the VIPs are free on it. `vips` has one
+/// VIP of each interface. `hosts` are probed to provoke traffic, which `listener` receives.
+///
+/// A switch port that does not forward yet has carrier and swallows every probe. An unanswered
+/// probe therefore counts only after a frame from another host has arrived.
+pub fn survey<Io: FrameIo>(
+    listener: Io,
+    open_prober: impl FnOnce() -> io::Result<Io>,
+    vips: &[Target],
+    hosts: &BTreeSet<IpAddr>,
+) -> io::Result<SegmentProbe> {
+    if vips.is_empty() {
+        return Ok(SegmentProbe::Free);
+    }
+    for (nic, vip) in vips {
+        for host in hosts.iter().chain([vip]) {
+            // A link that is down refuses the frame, and then stays silent.
+            listener.send(*nic, &probe(*host, nic.mac)).ok();
+        }
+    }
+    let end = listener.now() + LISTEN;
+    while let Some((index, frame)) = next(&listener, end)? {
+        let live = vips.iter().find(|(nic, _)| nic.index == index);
+        if let Some(live) = live.filter(|_| is_from_a_host(&frame)) {
+            drop(listener);
+            // One node owns all VIPs, so one address on one live segment reveals it.
+            let is_free = answers(&open_prober()?, &[*live], VIP_PROBE)?.is_empty();
+            return Ok(if is_free {
+                SegmentProbe::Free
+            } else {
+                SegmentProbe::Claimed
+            });
+        }
+    }
+    Ok(SegmentProbe::Silent)
+}
+
+fn read_answer(frame: &[u8], address: IpAddr) -> Option<ArpAnswer> {
+    let (claim, is_announcement) = match address {
+        IpAddr::V4(v4) => {
+            // The request of a host that resolves a neighbour has another target than its sender.
+            let is_gratuitous = frame.get(38..42) == Some(&v4.octets());
+            if !is_gratuitous && read_arp_request(frame).is_some() {
+                return None;
+            }
+            (read_arp(frame)?, is_gratuitous)
+        }
+        // The answer to a probe goes to all nodes, like an unsolicited advertisement.
+        IpAddr::V6(_) => (read_advertisement(frame)?, true),
+    };
+    (claim.address == address).then_some(ArpAnswer {
+        mac: claim.mac,
+        is_announcement,
+    })
+}
+
+/// A switch sends STP, LLDP and multicast management on a blocked port too, so these do not count.
+fn is_from_a_host(frame: &[u8]) -> bool {
+    // Router advertisement, neighbour solicitation and neighbour advertisement.
+    const DISCOVERY_TYPES: std::ops::RangeInclusive<u8> = 134..=136;
+    let unicast = frame.first().is_some_and(|byte| byte & 1 == 0);
+    match frame.get(12..14) {
+        Some([0x08, 0x06]) => true,
+        Some([0x08, 0x00]) => unicast || frame.starts_with(&[0xff; 6]),
+        Some([0x86, 0xdd]) => {
+            let discovery = frame.get(20) == Some(&58)
+                && frame.get(22..38) != Some(&[0; 16])
+                && frame
+                    .get(54)
+                    .is_some_and(|kind| DISCOVERY_TYPES.contains(kind));
+            unicast || discovery
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::frames::{announcements, arp_reply, arp_request};
+    use std::net::Ipv4Addr;
+
+    #[test]
+    fn replies_and_announcements_are_told_apart() {
+        let (vip, mac) = (Ipv4Addr::new(10, 0, 0, 100), [2, 0, 0, 0, 0, 1]);
+        let announces = |frame: &[u8]| read_answer(frame, vip.into()).map(|a| a.is_announcement);
+        let asked = probe(vip.into(), [2, 0, 0, 0, 0, 2]);
+        let reply = arp_reply(read_arp_request(&asked).unwrap(), mac);
+        assert_eq!(announces(&reply), Some(false));
+        for frame in announcements(vip.into(), mac) {
+            assert_eq!(announces(&frame), Some(true));
+        }
+        let other = Ipv4Addr::new(10, 0, 0, 1);
+        assert_eq!(announces(&asked), None);
+        assert_eq!(announces(&arp_request(mac, vip, other)), None);
+        assert_eq!(announces(&announcements(other.into(), mac)[0]), None);
+    }
+
+    #[test]
+    fn frames_that_a_blocked_switch_port_sends_are_no_evidence() {
+        let mac = [2, 0, 0, 0, 0, 1];
+        let frame = |to: [u8; 6], kind: [u8; 2]| [&to[..], &mac, &kind, &[0; 46]].concat();
+        let v6: IpAddr = "fd00::1".parse().unwrap();
+        for (case, frame, counts) in [
+            ("ARP", frames::probe([10, 0, 0, 1].into(), mac), true),
+            ("IPv4 unicast", frame([2, 0, 0, 0, 0, 2], [8, 0]), true),
+            (
+                "neighbour advertisement",
+                frames::announcements(v6, mac).remove(0),
+                true,
+            ),
+            ("duplicate address detection", frames::probe(v6, mac), false),
+            ("STP", frame([1, 0x80, 0xc2, 0, 0, 0], [0, 38]), false),
+            (
+                "LLDP",
+                frame([1, 0x80, 0xc2, 0, 0, 0x0e], [0x88, 0xcc]),
+                false,
+            ),
+            ("IGMP", frame([1, 0, 0x5e, 0, 0, 1], [8, 0]), false),
+            ("truncated", vec![2; 5], false),
+        ] {
+            assert_eq!(is_from_a_host(&frame), counts, "{case}");
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! What the system's tables say about the segment, and which hosts are worth asking. Does no I/O.
+
+use crate::frames::{self, AddressClaim, Mac};
+use crate::io::Nic;
+use crate::probe::NEIGHBOURS_MAX;
+use crate::types::Vip;
+use ha_core::base::network::Network;
+use ha_core::control::survivor::SegmentQuery;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// The servers that a search addresses.
+const SERVERS_MAX: usize = 8;
+
+/// The system's tables for one interface.
+#[derive(Clone, Debug, Default)]
+pub struct Tables {
+    /// With their prefix lengths.
+    pub addresses: Vec<(IpAddr, u8)>,
+    /// Those of agent.toml, then those of the routes, beginning with the default route.
+    pub gateways: Vec<IpAddr>,
+    pub neighbours: Vec<(IpAddr, Mac)>,
+}
+
+/// The segment as one query sees it.
+pub(super) struct Segment<'a> {
+    pub(super) nic: Nic,
+    pub(super) vips: &'a [Vip],
+    pub(super) tables: &'a Tables,
+    pub(super) query: &'a SegmentQuery,
+    pub(super) member_macs: &'a [Mac],
+}
+
+impl Segment<'_> {
+    pub(super) fn is_vip(&self, address: IpAddr) -> bool {
+        self.vips.iter().any(|vip| vip.address == address)
+    }
+
+    /// Whether an answer from this host shows that the segment is live.
+    pub(super) fn counts(&self, address: IpAddr, mac: Option<Mac>) -> bool {
+        let (members, neighbours) = (&self.query.members, &self.tables.neighbours);
+        let is_members = |mac: Mac| {
+            self.member_macs.contains(&mac)
+                || neighbours
+                    .iter()
+                    .any(|(a, m)| *m == mac && members.contains(a))
+        };
+        let is_own = self.tables.addresses.iter().any(|(own, _)| *own == address);
+        let is_member = || members.contains(&address) || mac.is_some_and(is_members);
+        !is_own && !self.is_vip(address) && (self.query.members_count || !is_member())
+    }
+
+    /// This node's address in the host's subnet.
+    fn source_for(&self, host: IpAddr) -> Option<IpAddr> {
+        let mut own = self
+            .tables
+            .addresses
+            .iter()
+            .filter(|(own, _)| !self.is_vip(*own));
+        Some(
+            own.find(|(own, prefix)| Network::of(*own, *prefix).contains(host))?
+                .0,
+        )
+    }
+
+    fn is_on_link(&self, host: IpAddr) -> bool {
+        let has = |vip: &Vip| {
+            vip.prefix
+                .is_some_and(|p| Network::of(vip.address, p).contains(host))
+        };
+        self.source_for(host).is_some() || self.vips.iter().any(has)
+    }
+
+    /// The hosts to ask, beginning with those that are most likely to answer.
+    pub(super) fn candidates(&self) -> Vec<IpAddr> {
+        let is_useful = |host: &&IpAddr| self.is_on_link(**host) && self.counts(**host, None);
+        let gateways = self
+            .tables
+            .gateways
+            .iter()
+            .filter(|host| self.counts(**host, None));
+        let neighbours = self.tables.neighbours.iter();
+        let neighbours = neighbours
+            .filter(|(host, mac)| self.is_on_link(*host) && self.counts(*host, Some(*mac)));
+        let mut seen = BTreeSet::new();
+        gateways
+            .chain(self.query.members.iter().filter(is_useful))
+            .chain(
+                self.query
+                    .servers
+                    .iter()
+                    .filter(is_useful)
+                    .take(SERVERS_MAX),
+            )
+            .chain(neighbours.map(|(host, _)| host).take(NEIGHBOURS_MAX))
+            .copied()
+            .filter(|host| seen.insert(*host))
+            .collect()
+    }
+
+    /// Builds a request for `host`, which is unicast if its `mac` is given. A probe from 0.0.0.0 is
+    /// the last resort, because a host that is starting takes it for an address conflict.
+    pub(super) fn request(&self, host: IpAddr, mac: Option<Mac>) -> Option<Vec<u8>> {
+        let link_local = || self.source_for([0xfe80, 0, 0, 0, 0, 0, 0, 0].into());
+        let from = match host {
+            IpAddr::V4(_) => self.source_for(host).unwrap_or([0; 4].into()),
+            IpAddr::V6(_) => self.source_for(host).or_else(link_local)?,
+        };
+        let mut frame = frames::gateway_request(from, self.nic.mac, host)?;
+        // A solicitation goes to a multicast group that few other hosts have joined.
+        if let Some(mac) = mac.filter(|_| host.is_ipv4()) {
+            frame[..6].copy_from_slice(&mac);
+        }
+        Some(frame)
+    }
+
+    /// The first gateway that can reply to a VIP, and that VIP at this node's MAC address.
+    pub(super) fn return_path(&self) -> Option<(IpAddr, AddressClaim)> {
+        let mut gateways = self
+            .tables
+            .gateways
+            .iter()
+            .filter(|host| self.counts(**host, None));
+        gateways.find_map(|gateway| {
+            let family = self
+                .vips
+                .iter()
+                .filter(|vip| vip.address.is_ipv4() == gateway.is_ipv4());
+            let is_far =
+                |vip: &&Vip| !Network::of(vip.address, vip.prefix.unwrap_or(0)).contains(*gateway);
+            let address = family.min_by_key(is_far)?.address;
+            Some((
+                *gateway,
+                AddressClaim {
+                    address,
+                    mac: self.nic.mac,
+                },
+            ))
+        })
+    }
+}

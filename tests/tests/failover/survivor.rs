@@ -1,0 +1,270 @@
+//! `on_quorum_loss = "serve"`: the last node serves, and a fault gives no second VIP owner.
+//! `HA_FULL=1` runs every order and every variant.
+
+use std::time::{Duration, Instant};
+
+use ha_tests::cluster::{Cluster, Config, Plan};
+use ha_tests::netns::Family;
+use ha_tests::peer::{Adverts, Peer};
+use ha_tests::survivor::faults::{self, Fault};
+use ha_tests::survivor::{BOUND, STEADY, client, is_full, orders, plan};
+use ha_tests::system::System as _;
+use ha_tests::{assert_timing, require_root, wait};
+
+/// Without `HA_FULL`, only the first.
+fn variants<T>(all: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    all.into_iter().take(if is_full() { usize::MAX } else { 1 })
+}
+
+fn ipv6(nodes: u8) -> Plan {
+    plan(nodes, "kernel").in_family(Family::Six)
+}
+
+fn run_orders(plans: impl IntoIterator<Item = Plan>, sample: &str) {
+    for plan in variants(plans) {
+        let orders = match is_full() {
+            true => orders::all(plan.nodes),
+            false => vec![sample.to_owned()],
+        };
+        orders::run(&mut Cluster::start(plan), &orders);
+    }
+}
+
+#[test]
+fn either_of_two_nodes_serves() {
+    require_root!();
+    run_orders([ipv6(2), plan(2, "kernel"), plan(2, "packet")], "-a +a");
+}
+
+#[test]
+fn any_of_three_nodes_serves_in_kernel_mode() {
+    require_root!();
+    run_orders([plan(3, "kernel")], "-ab +ab");
+}
+
+#[test]
+fn any_of_three_nodes_serves_in_packet_mode() {
+    require_root!();
+    run_orders([plan(3, "packet")], "-bc +bc");
+}
+
+fn run_faults(plans: impl IntoIterator<Item = Plan>, sample: &[Fault]) {
+    for plan in variants(plans) {
+        let faults = if is_full() { &Fault::ALL } else { sample };
+        faults::assert_one_owner(&mut Cluster::start(plan), faults);
+    }
+}
+
+#[test]
+fn no_fault_gives_two_owners_in_kernel_mode() {
+    require_root!();
+    run_faults(
+        [plan(2, "kernel"), plan(3, "kernel"), ipv6(2)],
+        &[Fault::DeadSwitchPort],
+    );
+}
+
+#[test]
+fn no_fault_gives_two_owners_in_packet_mode() {
+    require_root!();
+    run_faults(
+        [plan(3, "packet"), plan(2, "packet")],
+        &[Fault::BlockedPort],
+    );
+}
+
+#[test]
+#[ignore = "a comparison for docs/performance.md"]
+fn keepalived_has_two_owners_in_the_same_faults() {
+    require_root!("keepalived", "haproxy");
+    let mut peer = Peer::start(2, Adverts::Default);
+    for fault in Fault::ALL {
+        let owner = peer.wait_for_holder(BOUND);
+        let (report, _) = fault.run(&mut peer, owner, "owner");
+        let overlap = report.overlap(peer.address().ip(), 0);
+        assert_eq!(overlap.is_zero(), fault == Fault::PulledCable, "{fault:?}");
+    }
+}
+
+#[track_caller]
+fn wait_for_owners(cluster: &Cluster, count: usize) {
+    wait::until(&format!("{count} nodes to answer"), BOUND, || {
+        let owners = cluster
+            .topology()
+            .who_answers(cluster.plan.vip(), Duration::from_millis(200));
+        (owners.len() == count)
+            .then_some(())
+            .ok_or(format!("{owners:?}"))
+    });
+}
+
+#[test]
+fn one_owner_remains_when_a_split_segment_heals() {
+    require_root!();
+    const CONFLICT: &str = "IP address conflict";
+    for (nodes, mode, policy) in variants([
+        (2, "kernel", "yield"),
+        (3, "packet", "yield"),
+        (2, "packet", "defend"),
+        (3, "kernel", "defend"),
+    ]) {
+        let lines =
+            format!("gateway = [\"10.77.0.201\", \"10.77.0.202\"]\non_conflict = \"{policy}\"\n");
+        let cluster = Cluster::start(Plan {
+            clients: 2,
+            agent_says: (1..=nodes).map(|node| (node, lines.clone())).collect(),
+            ..plan(nodes, mode)
+        });
+        let (topology, vip) = (cluster.topology(), cluster.plan.vip());
+        let owner = cluster.wait_for_holder(BOUND);
+        let others = topology.nodes().iter().filter(|node| node.number != owner);
+        let others: Vec<_> = others.chain([topology.client(1)]).collect();
+        topology.cut(&[topology.node(owner), topology.client(2)], &others);
+        wait_for_owners(&cluster, 2);
+        let clients = [1, 2].map(|machine| client(&cluster, machine));
+
+        let (observer, _asking) = (cluster.observe(), topology.keep_asking(vip));
+        let healed = Instant::now();
+        // The claims of both owners arrive before the next beacon.
+        for node in topology.who_answers(vip, BOUND) {
+            topology.announce_as(topology.node(node), vip);
+        }
+        topology.heal();
+        std::thread::sleep(Duration::from_millis(2500));
+        wait_for_owners(&cluster, 1);
+        let overlap = observer.finish().overlap(vip, 0);
+        let downtimes = clients.map(|client| {
+            client.wait_for_service(STEADY, BOUND);
+            client.finish().gap_between(healed, Instant::now()).stall
+        });
+        println!(
+            "healed split, {nodes} nodes, {mode}, {policy}: two owners for {overlap:.1?}; downtimes {downtimes:.1?}"
+        );
+        assert_timing!(Downtime, overlap < Duration::from_secs(2), "{overlap:?}");
+        for log in (1..=nodes).map(|node| cluster.agent_log(node)) {
+            assert!(!log.contains(CONFLICT), "{log}");
+        }
+
+        // A machine without beacons is still a conflict.
+        cluster.wait_for_all_serving();
+        let owner = cluster.wait_for_holder(BOUND);
+        topology.announce_as(topology.client(2), vip);
+        wait::until("the conflict to be logged", BOUND, || {
+            let log = cluster.agent_log(owner);
+            log.contains(CONFLICT).then_some(()).ok_or(log)
+        });
+        if policy == "yield" {
+            cluster.wait_for_other_holder(owner, BOUND);
+        }
+    }
+}
+
+#[test]
+fn a_node_that_cannot_hear_the_owner_backs_off() {
+    require_root!();
+    for plan in variants([
+        plan(2, "packet"),
+        plan(2, "kernel"),
+        ipv6(2),
+        plan(3, "kernel"),
+    ]) {
+        let cluster = Cluster::start(plan);
+        let (topology, vip) = (cluster.topology(), cluster.plan.vip());
+        let client = client(&cluster, 1);
+        topology.isolate_nodes(true);
+        let end = Instant::now() + Duration::from_secs(if is_full() { 90 } else { 12 });
+        let mut owners = Vec::new();
+        while Instant::now() < end {
+            let start = Instant::now();
+            let count = topology.who_answers(vip, Duration::from_millis(100)).len();
+            std::thread::sleep(Duration::from_millis(50));
+            owners.push((count.min(2), start.elapsed()));
+        }
+        let periods = owners.chunk_by(|a, b| a.0 == b.0);
+        let periods: Vec<(_, Duration)> = periods
+            .map(|p| (p[0].0, p.iter().map(|sample| sample.1).sum()))
+            .collect();
+        println!(
+            "isolated ports, {} nodes, {}, {vip}: owners {periods:.1?}; {:.1?}",
+            cluster.plan.nodes,
+            cluster.plan.vip,
+            client.history().gap()
+        );
+        let mut after_claim = periods.iter().skip_while(|(count, _)| *count < 2);
+        let has_yielded = after_claim.any(|(count, length)| *count == 1 && length.as_secs() >= 1);
+        assert_timing!(Downtime, has_yielded, "{periods:?}");
+        topology.isolate_nodes(false);
+        cluster.wait_for_all_serving();
+        client.wait_for_service(STEADY, BOUND);
+    }
+}
+
+#[track_caller]
+fn assert_refused<T: std::fmt::Debug>(result: Result<T, String>, cause: &str) {
+    let refusal = result.expect_err(cause);
+    println!("{refusal}");
+    assert!(refusal.contains(cause), "expected {cause:?}");
+}
+
+#[test]
+fn the_setting_is_refused_where_the_network_cannot_support_it() {
+    require_root!();
+    const NO_HOST: &str = "no host outside the cluster answers";
+    for mode in variants(["kernel", "packet"]) {
+        let serve = plan(2, mode).config;
+        let stop = Config {
+            on_quorum_loss: None,
+            ..serve.clone()
+        };
+        let mut cluster = Cluster::start(Plan {
+            nodes: 3,
+            config: stop.clone(),
+            ..plan(2, mode)
+        });
+        cluster.topology().drop_frames("arp daddr ip 0.0.0.0");
+        assert_refused(cluster.apply(&serve), "receives no beacons from node-2");
+        cluster.topology().heal();
+        cluster.topology().client(1).unplug();
+        assert_refused(cluster.apply(&serve), NO_HOST);
+        cluster.topology().client(1).plug();
+        cluster.kill_process(2);
+        assert_refused(cluster.apply(&serve), "its network was not checked");
+        cluster.restore(2);
+        cluster.apply(&serve).unwrap();
+
+        // The third machine would have the second VIP on another interface.
+        let mut two = serve.clone();
+        two.virtual_ips.push("10.80.0.100/24".to_owned());
+        let (agent, file) = (cluster.write_agent(3), cluster.write_config(&two));
+        cluster.machine(3).sh(&format!("ip link add eth1 up type veth; ip address add 10.80.0.3/24 dev eth1; sed -i /^interface/d {agent}"));
+        let init = [
+            &cluster.plan.agent_program(),
+            "init",
+            "--config",
+            &agent,
+            "--cluster",
+            &file,
+        ];
+        assert_refused(
+            cluster.machine(3).run(&init, BOUND).ok(),
+            "not all on one Ethernet interface",
+        );
+
+        let token = cluster.token(1, &[]).unwrap();
+        cluster.plan.vip = "bind";
+        assert_refused(
+            cluster.join_with(3, 1, &["--token", &token]),
+            "cannot probe",
+        );
+        cluster.plan.vip = mode;
+        cluster.topology().client(1).unplug();
+        assert_refused(cluster.join_with(3, 1, &["--token", &token]), NO_HOST);
+
+        // Neither the missing gateway nor the member that has not started blocks a repair.
+        cluster
+            .join_with(3, 1, &["--token", &token, "--skip-preflight"])
+            .unwrap();
+        cluster.apply(&two).unwrap();
+        cluster.apply(&stop).unwrap();
+    }
+}
