@@ -117,8 +117,7 @@ async fn write_cluster(
     let settings = ConsensusSettings {
         me,
         role: config.role,
-        timing: identity.timing(),
-        promise: identity.promise(),
+        stored: identity.timers(),
         bootstrapping: true,
         speaks: CURRENT,
         snapshot_every: SNAPSHOT_EVERY,

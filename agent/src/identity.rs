@@ -1,8 +1,8 @@
-//! The node's permanent identity, which `init` or `join` writes and every start reads.
+//! The node's identity and timers, which `init` or `join` writes and every start reads.
 
 use ha_core::base::id::NodeId;
 use ha_core::control::lineage::ClusterLineage;
-use ha_core::model::Timing;
+use ha_core::model::{StoredTimers, Timers, Timing};
 use ha_core::state::Facts;
 use ha_os::fs::{check_trusted_directory, try_lock};
 use ha_trust::keyring::write_private;
@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use thiserror::Error;
 
@@ -27,12 +28,28 @@ pub struct Identity {
     pub timing: String,
     /// The failover timeout: how long a voter's lease grant lasts.
     pub promise_ms: u64,
+    /// Absent until the timing changes, because earlier releases reject unknown keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timing_change: Option<TimingStep>,
     /// The cluster's generation when this file was written. Each recovery or restore increments it.
     #[serde(default = "first_generation")]
     pub generation: u64,
     /// Why this node must no longer serve. It is set when the node learns that its data is stale.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outdated: Option<String>,
+}
+
+/// The remaining fields of [`StoredTimers`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TimingStep {
+    step: u64,
+    shortest_grant_ms: u64,
+    longest_grant_ms: u64,
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 const fn first_generation() -> u64 {
@@ -83,7 +100,8 @@ impl Identity {
             cluster_id,
             store,
             timing: timing.word().to_owned(),
-            promise_ms: u64::try_from(promise.as_millis()).unwrap_or(u64::MAX),
+            promise_ms: millis(promise),
+            timing_change: None,
             generation: first_generation(),
             outdated: None,
         }
@@ -174,6 +192,40 @@ impl Identity {
                 path: path.clone(),
                 error,
             })
+    }
+
+    /// Changes the file of a running agent, whose tasks must not undo each other's changes.
+    pub fn update(
+        data_dir: &Path,
+        change: impl FnOnce(&mut Identity),
+    ) -> Result<(), IdentityError> {
+        static WRITER: Mutex<()> = Mutex::new(());
+        let _writer = WRITER.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut identity = Identity::load(data_dir)?;
+        change(&mut identity);
+        identity.save(data_dir)
+    }
+
+    pub fn timers(&self) -> StoredTimers {
+        let initial = StoredTimers::initial(self.timing(), self.promise());
+        self.timing_change.map_or(initial, |change| StoredTimers {
+            timers: Timers {
+                step: change.step,
+                shortest_grant: Duration::from_millis(change.shortest_grant_ms),
+                ..initial.timers
+            },
+            longest_grant: Duration::from_millis(change.longest_grant_ms),
+        })
+    }
+
+    pub fn set_timers(&mut self, stored: StoredTimers) {
+        self.timing = stored.timers.timing.word().to_owned();
+        self.promise_ms = millis(stored.timers.grant);
+        self.timing_change = Some(TimingStep {
+            step: stored.timers.step,
+            shortest_grant_ms: millis(stored.timers.shortest_grant),
+            longest_grant_ms: millis(stored.longest_grant),
+        });
     }
 
     pub fn timing(&self) -> Timing {

@@ -51,6 +51,7 @@ use ha_node::environment::{Addresses, Boxed, Environment};
 use ha_node::log_store::LogStore;
 use ha_node::node::{NodeParts, NodeSettings, StartError};
 use ha_node::recovery::StoredState;
+use ha_node::timers::TimerStore;
 use ha_node::voter_ping::PING_INTERVAL;
 use ha_os::{boot_now, wall_now};
 use ha_proxy::{Clock, ListenMode, Proxy, ProxyEvent, ProxySettings, WatchedGate};
@@ -106,12 +107,12 @@ async fn run_on(
     identity: Identity,
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
-    let ControllerSettings { promise, lease, .. } = settings(&config, &identity).controller;
+    let promise = identity.promise();
     let trust = Arc::new(TrustStore::open(&config.data_dir)?);
     let (vip_config, opens, keys) = (config.clone(), WatchedGate::new(), trust.clone());
     // The fence's threads inherit their priority from the thread that starts them.
     let control = threads.others.clone();
-    let start_vips = move || VipManager::start(&vip_config, opens, keys, promise, lease, control);
+    let start_vips = move || VipManager::start(&vip_config, opens, keys, promise, control);
     let started = threads.lease.spawn_blocking(start_vips).await??;
     let vips = started.0.clone();
     let result = run_node(threads, config, identity, trust, started, stop).await;
@@ -239,7 +240,6 @@ async fn run_node(
         &config,
         node.consensus.clone(),
         vips.clone(),
-        promise,
     ));
     let writers = Writers::start(
         feeds,
@@ -326,7 +326,7 @@ async fn run_node(
             tracing::error!("{why}");
             node.stop();
             vips.release_for_exit(STOP_WITHIN).await;
-            let refusal = belonging::record_refusal(&config, &identity, &why);
+            let refusal = belonging::record_refusal(&config, &why);
             let durable = Identity::load(&config.data_dir).is_ok_and(|i| i.outdated.is_some());
             if durable && matches!(why, StaleReason::Diverged { .. }) {
                 node.consensus.surrender_vote().await;
@@ -368,8 +368,7 @@ fn settings(config: &AgentConfig, identity: &Identity) -> NodeSettings {
         consensus: ConsensusSettings {
             me,
             role,
-            timing: identity.timing(),
-            promise,
+            stored: identity.timers(),
             bootstrapping: false,
             speaks: CURRENT,
             snapshot_every: SNAPSHOT_EVERY,
@@ -378,11 +377,25 @@ fn settings(config: &AgentConfig, identity: &Identity) -> NodeSettings {
             probe_vip: config.probe_vip,
             ..ControllerSettings::of(me, role, promise)
         },
+        timer_store: timer_store(config),
         cluster: Some(identity.cluster_id),
         listen: config.listen,
         agent_version: env!("CARGO_PKG_VERSION").to_owned(),
         ping_interval: PING_INTERVAL,
     }
+}
+
+fn timer_store(config: &AgentConfig) -> TimerStore {
+    let data_dir = config.data_dir.clone();
+    Arc::new(move |timers| {
+        let data_dir = data_dir.clone();
+        let write = move || Identity::update(&data_dir, |identity| identity.set_timers(timers));
+        Box::pin(async {
+            tokio::task::spawn_blocking(write)
+                .await?
+                .map_err(std::io::Error::other)
+        })
+    })
 }
 
 fn not_started(error: StartError, config: &AgentConfig, identity: &Identity) -> BoxError {

@@ -23,7 +23,7 @@ mod system;
 mod terminal;
 mod undo;
 
-pub use options::Options;
+pub use options::{Options, parse_timing};
 
 use crate::BoxError;
 use node::{Membership, Node, Request};

@@ -12,6 +12,7 @@ use ha_address::{
 };
 use ha_config::{AgentConfig, VipMode};
 use ha_core::base::time::Instant;
+use ha_core::control::controller::ControllerSettings;
 use ha_core::control::history::{Beacon, SegmentProbe};
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery, VipBeacon};
 use ha_core::model::{LocalPorts, PortRange, Protocol, Role, VirtualIp};
@@ -58,6 +59,7 @@ pub struct VipManager {
     with_local_ports: Arc<Mutex<Option<String>>>,
     /// This node is a server with `vip = "none"`.
     never_owns: bool,
+    fence_minimum: Duration,
     forwarding: Result<Arc<KernelForwarding>, String>,
     /// The agent is stopping and has released the virtual IPs. The driver may still renew its lease.
     is_stopped: Arc<Mutex<bool>>,
@@ -85,20 +87,21 @@ impl VipManager {
         gate: Arc<WatchedGate>,
         trust: Arc<TrustStore>,
         promise: Duration,
-        lease: Duration,
         control: Handle,
     ) -> Result<(VipManager, VipEvents), BoxError> {
         let traffic = Arc::new(ProxyTraffic(gate.clone()));
+        // The failover timeout may fall to this minimum while the agent runs.
+        let margin = LIFETIME_PROMISE_MIN - ControllerSettings::lease_of(LIFETIME_PROMISE_MIN);
         let settings = VipSettings {
             // This path names the running program even after an upgrade has replaced the file.
             warden: Some("/proc/self/exe".into()),
-            overrun: (promise - lease) * OVERRUN_FRACTION.0 / OVERRUN_FRACTION.1,
+            overrun: margin * OVERRUN_FRACTION.0 / OVERRUN_FRACTION.1,
             fence: config.fence,
             on_conflict: config.on_claim,
             ..settings(config)
         };
         let mode = config.vip_mode();
-        let mut packet = None;
+        let (mut packet, mut fence_minimum) = (None, Duration::ZERO);
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let (addresses, events): (Arc<dyn VirtualIps>, _) = match mode {
             VipMode::Packet => {
@@ -107,7 +110,8 @@ impl VipManager {
                 (vips, Some(receiver))
             }
             VipMode::Kernel => {
-                let vips = start_kernel_mode(settings, traffic, events, promise)?;
+                let (vips, minimum) = start_kernel_mode(settings, traffic, events, promise)?;
+                fence_minimum = minimum;
                 (vips, Some(receiver))
             }
             // These nodes never answer ARP for an address, so they need no privileges.
@@ -125,6 +129,7 @@ impl VipManager {
             packet,
             with_local_ports: Arc::default(),
             never_owns: mode == VipMode::None && config.role == Role::Server,
+            fence_minimum,
             is_stopped: Arc::default(),
         };
         Ok((manager, events))
@@ -248,24 +253,29 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Also returns the shortest failover timeout that the fence can enforce.
 fn start_kernel_mode(
     settings: VipSettings,
     traffic: Arc<dyn Traffic>,
     events: mpsc::Sender<VipEvent>,
     promise: Duration,
-) -> Result<Arc<dyn VirtualIps>, BoxError> {
+) -> Result<(Arc<dyn VirtualIps>, Duration), BoxError> {
     let (addresses, fence) = platform::start_vips(settings, traffic, events).map_err(|e| match e {
         VipError::InUse(_) => e.to_string(),
         e => format!("{e}: managing the virtual IP needs root, or CAP_NET_ADMIN and CAP_NET_RAW; otherwise set vip = \"bind\""),
     })?;
-    if !fence.nftables() && promise < LIFETIME_PROMISE_MIN {
+    let minimum = match fence.nftables() {
+        true => Duration::ZERO,
+        false => LIFETIME_PROMISE_MIN,
+    };
+    if promise < minimum {
         return Err(format!(
             "the only fence available is the address lifetime, which needs a failover timeout of at least {LIFETIME_PROMISE_MIN:?}, but the cluster's is {promise:?}. Install nftables {} or later and set `fence = \"auto\"` in agent.toml; `ha-agent preflight` shows what is missing",
             ha_address::NFT_MIN
         )
         .into());
     }
-    Ok(addresses)
+    Ok((addresses, minimum))
 }
 
 /// Combines the virtual IPs with the interfaces that `agent.toml` assigns to them.
@@ -377,6 +387,10 @@ impl Addresses for VipManager {
         if let Some(mut conflicts) = self.addresses.conflicts() {
             conflicts.expects_survivors = are_possible;
         }
+    }
+
+    fn fence_minimum(&self) -> Duration {
+        self.fence_minimum
     }
 
     fn fence(&self) -> String {

@@ -218,6 +218,7 @@ impl Total {
                 .chain(MUST_HAPPEN)
                 .collect(),
             Some(theme) if theme.copies_machines() => vec!["claims", "recoveries"],
+            Some(Theme::Timing) => crate::cluster::timing::MUST_HAPPEN.to_vec(),
             Some(Theme::Direct) => {
                 let planned = self.planned.iter().copied();
                 planned.chain(direct::MUST_HAPPEN).collect()

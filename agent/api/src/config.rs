@@ -2,6 +2,7 @@
 
 pub(crate) mod notes;
 mod record_version;
+pub(crate) mod timing;
 
 use crate::config::notes::{LiveState, apply_notes};
 use crate::context::Context;
@@ -10,22 +11,22 @@ use crate::error::{RequestError, rejection_error};
 use crate::node_checks::{Change, NodeChecks, line_of};
 use crate::work_queue::{QueuePermit, WorkQueue};
 use ha_config::{
-    ClusterFile, NodeNames, PROBLEMS_MAX, Problem, cluster_warnings, leaving_serve_problems,
+    NodeNames, PROBLEMS_MAX, Problem, cluster_warnings, leaving_serve_problems,
     node_address_problems, parse_cluster, virtual_ip_problem,
 };
 use ha_core::base::id::NodeId;
-use ha_core::base::time::format_duration;
 use ha_core::control::controller::NodeReport;
 use ha_core::model::diff::{changes, reword};
-use ha_core::model::{ClusterConfig, Timing, node_address};
+use ha_core::model::{ClusterConfig, TimingSettings, node_address};
 use ha_core::state::command::{Command, Outcome, Rejection};
+use ha_core::state::timing::Retiming;
 use ha_core::state::{ConfigVersion, Facts};
 use ha_node::fin_timeouts;
 use ha_proto::control as pb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use timing::{ActiveText, ClusterTiming};
 
 fn wire_problem(p: Problem) -> pb::ConfigProblem {
     pb::ConfigProblem {
@@ -43,12 +44,14 @@ pub(crate) struct ConfigService {
     /// Parses one configuration at a time.
     queue: WorkQueue,
     nodes: Arc<NodeChecks>,
+    active_text: ActiveText,
 }
 
 impl ConfigService {
     pub(crate) fn new(cx: Arc<Context>, nodes: Arc<NodeChecks>) -> Self {
         ConfigService {
             nodes,
+            active_text: ActiveText::default(),
             queue: WorkQueue::default(),
             cx,
         }
@@ -66,11 +69,12 @@ impl ConfigService {
             return Ok(self.configured(&before?));
         }
         let facts = self.cx.consensus.facts();
-        let timing = ClusterTiming {
-            timing: facts.timing,
-            promise: self.cx.consensus.promise_length(),
-        };
         let snapshot = self.cx.controller_status(self.cx.env.clock.now()).await?;
+        let timing = ClusterTiming {
+            settings: self.timing(&facts),
+            is_kept: r.keep_timing,
+            reachable: timing::reachable(&snapshot),
+        };
         let place = self.queue.reserve(r.dry_run)?;
         let (known, text) = (facts.clone(), r.text);
         let now = LiveState {
@@ -114,10 +118,18 @@ impl ConfigService {
         }
         let (config, text) = fin_timeouts::proposal(&facts, valid.config, text);
         let expect = (r.expect_version > 0).then_some(r.expect_version);
-        let command = Command::Configure {
-            config,
-            text,
-            expect,
+        let command = match valid.retiming {
+            Some(change) => Command::Retime {
+                config,
+                text,
+                expect: expect.unwrap_or(facts.config_version),
+                change,
+            },
+            None => Command::Configure {
+                config,
+                text,
+                expect,
+            },
         };
         let outcome = self.cx.propose_once(&r.by, r.asked.as_ref(), command);
         Ok(pb::ApplyReply {
@@ -215,6 +227,10 @@ impl ConfigService {
         })
     }
 
+    fn timing(&self, facts: &Facts) -> TimingSettings {
+        facts.timing_settings(self.cx.consensus.promise_length())
+    }
+
     /// Builds the reply to an applied change.
     fn configured(&self, outcome: &Outcome) -> pb::ApplyReply {
         let Outcome::Configured(version) = outcome else {
@@ -244,7 +260,11 @@ impl ConfigService {
         let versions = if r.version > 0 {
             let found = facts.history.iter().find(|h| h.version == r.version);
             let found = found.ok_or_else(|| version_not_found(r.version, may_be_old.as_ref()))?;
-            vec![one(found, found.text.clone())]
+            let text = match found.version == facts.config_version {
+                true => self.active_text.of(found, self.timing(&facts)).await,
+                false => found.text.clone(),
+            };
+            vec![one(found, text)]
         } else {
             let history = facts.history.iter().rev();
             history.map(|h| one(h, String::new())).collect()
@@ -269,14 +289,9 @@ fn version_not_found(version: u64, may_be_old: Option<&pb::MayBeOld>) -> Request
     }
 }
 
-/// The timing settings, which are fixed when the cluster is created.
-struct ClusterTiming {
-    timing: Timing,
-    promise: Duration,
-}
-
 /// A valid configuration and its effects.
 struct ValidatedConfig {
+    retiming: Option<Retiming>,
     config: ClusterConfig,
     changes: Vec<String>,
     notes: Vec<String>,
@@ -292,7 +307,10 @@ fn validate(
     now: &LiveState,
 ) -> Result<ValidatedConfig, Vec<Problem>> {
     let parsed = parse_cluster(file, text).map_err(|problems| problems.0)?;
-    let mut problems = timing.problems(file, text, &parsed);
+    let (retiming, mut problems) = match timing.change((file, text), facts, &parsed) {
+        Ok(change) => (change, Vec::new()),
+        Err(problem) => (None, vec![problem]),
+    };
     let active = facts.active_version;
     problems.extend(record_version::problem(file, text, &parsed.config, active));
     let members = member_problems((file, text), facts, &parsed.config, &now.reports);
@@ -308,56 +326,18 @@ fn validate(
             notes::required_action_warnings(&facts.config, &parsed.config),
         ]
         .concat(),
-        changes: reworded(changes(&fin_timeouts::current(facts), &parsed.config)),
-        notes: apply_notes(facts, &parsed, now),
+        changes: [
+            timing::changes(retiming),
+            reworded(changes(&fin_timeouts::current(facts), &parsed.config)),
+        ]
+        .concat(),
+        notes: apply_notes(facts, &parsed, now)
+            .into_iter()
+            .chain(retiming.and_then(timing::note))
+            .collect(),
+        retiming,
         config: parsed.config,
     })
-}
-
-impl ClusterTiming {
-    fn problems(&self, file: &str, text: &str, parsed: &ClusterFile) -> Vec<Problem> {
-        let problem = |key: &str, found: String, remedy: &str| Problem {
-            file: file.to_owned(),
-            line: line_of(text, key),
-            key: format!("cluster.{key}"),
-            found,
-            remedy: remedy.to_owned(),
-        };
-        let timing = parsed.timing.filter(|t| *t != self.timing).map(|other| {
-            let (other, this) = (other.word(), self.timing.word());
-            let found = format!("{other:?}, but this cluster was created with {this:?}");
-            let remedy = "keep the current value: timing cannot change while the cluster runs; docs/configuration-changes.md describes how to change it offline";
-            problem("timing", found, remedy)
-        });
-        let promise = parsed.promise.filter(|p| *p != self.promise).map(|other| {
-            let (other, this) = (format_duration(other), format_duration(self.promise));
-            let found = format!("{other}, but this cluster was created with {this}");
-            let remedy =
-                "keep the current value or remove the key: it is fixed when the cluster is created";
-            // `promise` is the older name of the key.
-            let key = if line_of(text, "promise") > 0 {
-                "promise"
-            } else {
-                "failover_timeout"
-            };
-            problem(key, found, remedy)
-        });
-        timing.into_iter().chain(promise).collect()
-    }
-}
-
-/// The settings that the members cannot run at present.
-fn member_problems(
-    (file, text): (&str, &str),
-    facts: &Facts,
-    config: &ClusterConfig,
-    reports: &BTreeMap<NodeId, NodeReport>,
-) -> Vec<Problem> {
-    let mut problems = direct::config::problems((file, text), facts, config, reports);
-    if facts.survivors_possible() {
-        problems.extend(leaving_serve_problems(file, text, config));
-    }
-    problems
 }
 
 fn refused(facts: &Facts, problems: Vec<Problem>) -> pb::ApplyReply {
@@ -370,7 +350,8 @@ fn refused(facts: &Facts, problems: Vec<Problem>) -> pb::ApplyReply {
 
 /// Lists the changes of a version, or `None` if it or its predecessor is no longer retained.
 pub(crate) fn version_changes(facts: &Facts, version: u64) -> Option<Vec<String>> {
-    compared(facts, version).map(|(old, new)| changes(&old, &new))
+    let (old, new) = compared(facts, version)?;
+    Some([timing::version_changes(facts, version), changes(&old, &new)].concat())
 }
 
 /// The configurations before and after a version, if both are retained.
@@ -390,4 +371,18 @@ pub(crate) fn compared(
 
 fn reworded(changes: Vec<String>) -> Vec<String> {
     changes.iter().map(|line| reword(line)).collect()
+}
+
+/// The settings that the members cannot run at present.
+fn member_problems(
+    (file, text): (&str, &str),
+    facts: &Facts,
+    config: &ClusterConfig,
+    reports: &BTreeMap<NodeId, NodeReport>,
+) -> Vec<Problem> {
+    let mut problems = direct::config::problems((file, text), facts, config, reports);
+    if facts.survivors_possible() {
+        problems.extend(leaving_serve_problems(file, text, config));
+    }
+    problems
 }

@@ -167,7 +167,8 @@ fn describe(
     if let EventKind::ConfigApplied { version } = what {
         let changes =
             compared(facts, *version).map_or_else(Vec::new, |(old, new)| changes(&old, &new));
-        for (n, change) in changes.into_iter().enumerate() {
+        let timing = crate::config::timing::version_changes(facts, *version);
+        for (n, change) in timing.into_iter().chain(changes).enumerate() {
             let change = match wording {
                 Wording::Audit => change,
                 Wording::Display => diff::reword(&change),

@@ -171,11 +171,12 @@ impl Membership {
         let facts = self.cx.consensus.facts();
         let others = facts.members.values().filter(|m| m.id != member.id);
         let members = others.map(|m| m.listen.to_string()).collect();
+        let grant = facts.timing_change.map(|change| change.timers.grant);
         Ok(pb::JoinReply {
             cluster: facts.config.name.clone(),
             cluster_id: facts.cluster_id.to_string(),
             timing: facts.timing.word().to_owned(),
-            promise_ms: millis(self.cx.consensus.promise_length()),
+            promise_ms: millis(grant.unwrap_or_else(|| self.cx.consensus.promise_length())),
             members,
             certificate,
             authorities: facts.trust.certificates(),

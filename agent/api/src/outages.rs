@@ -145,6 +145,7 @@ impl Outages {
         };
         // A new leader may not have applied its predecessor's notes yet.
         let leads = leads && standing.is_caught_up;
+        lock(&self.tracker).set_failover_timeout(cx.consensus.promise_length());
         let changes =
             lock(&self.tracker).step((now, cx.env.clock.wall()), &facts, leads, conditions);
         Some((changes, standing))

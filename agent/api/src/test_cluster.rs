@@ -25,7 +25,7 @@ use ha_core::base::id::NodeId;
 use ha_core::base::version::CURRENT;
 use ha_core::control::controller::ControllerSettings;
 use ha_core::model::check::CheckKind;
-use ha_core::model::{Member, Role};
+use ha_core::model::{Member, Role, StoredTimers};
 use ha_core::state::command::Command;
 use ha_core::state::trust::Access;
 use ha_node::consensus::{ConsensusSettings, SNAPSHOT_EVERY};
@@ -96,12 +96,12 @@ impl TestCluster {
         let authority = keys::create_authority(&machine, cluster_id, &self.file.config);
         let settings = ConsensusSettings {
             bootstrapping: true,
-            ..self.settings(&machine.member).consensus
+            ..self.settings(&machine).consensus
         };
         let commands = [
             Command::Found {
                 cluster_id,
-                timing: settings.timing,
+                timing: settings.stored.timers.timing,
                 version: CURRENT.max,
             },
             Command::Trust(authority),
@@ -150,7 +150,7 @@ impl TestCluster {
     /// Starts the agent of a member with the data that it had.
     pub async fn start_agent(&mut self, number: u8) {
         let machine = self.machines[&number].clone();
-        let (env, settings) = (machine.environment(), self.settings(&machine.member));
+        let (env, settings) = (machine.environment(), self.settings(&machine));
         let parts = NodeParts::new(|| PausedClock.now());
         let node = ha_node::Node::start(parts, env.clone(), settings, machine.clone());
         let node = node.await.unwrap();
@@ -175,21 +175,30 @@ impl TestCluster {
         self.agents.insert(number, Agent { node, clients, api });
     }
 
-    fn settings(&self, member: &Member) -> NodeSettings {
+    fn settings(&self, machine: &Arc<Machine>) -> NodeSettings {
+        let (member, disk) = (&machine.member, machine.clone());
         let (me, role) = (member.id, member.role);
         let timing = self.file.timing.unwrap_or_default();
         let promise = self.file.promise.unwrap_or(timing.promise());
+        let stored = machine
+            .timers
+            .lock()
+            .unwrap()
+            .unwrap_or(StoredTimers::initial(timing, promise));
         NodeSettings {
             consensus: ConsensusSettings {
                 me,
                 role,
-                timing,
-                promise,
+                stored,
                 bootstrapping: false,
                 speaks: CURRENT,
                 snapshot_every: SNAPSHOT_EVERY,
             },
-            controller: ControllerSettings::of(me, role, promise),
+            controller: ControllerSettings::of(me, role, stored.timers.grant),
+            timer_store: Arc::new(move |timers| {
+                *disk.timers.lock().unwrap() = Some(timers);
+                Box::pin(async { Ok(()) })
+            }),
             cluster: Some(NodeId::from_random(CLUSTER_ID)),
             listen: member.listen,
             agent_version: member.version.clone(),
@@ -216,6 +225,10 @@ impl TestCluster {
     /// Drops all traffic between a node and the others, until [`TestCluster::heal`].
     pub fn isolate(&self, number: u8) {
         self.network.isolate(self.machines[&number].member.id);
+    }
+
+    pub fn set_fence_minimum(&self, number: u8, minimum: Duration) {
+        *self.machines[&number].fence_minimum.lock().unwrap() = minimum;
     }
 
     pub fn heal(&self) {

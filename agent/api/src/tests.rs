@@ -1,5 +1,7 @@
 //! Tests of the API across nodes and over time, on a [`TestCluster`].
 
+mod timing;
+
 use crate::node_checks::ConfigChecker;
 use crate::test_cluster::TestCluster;
 use ha_core::model::{ClusterConfig, Role};

@@ -57,11 +57,11 @@ const NETWORKS_MAX: usize = 4096;
 /// A valid `cluster.toml`, with the defaults filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterFile {
-    /// The settings that can change at any time.
+    /// Everything except the timing.
     pub config: ClusterConfig,
-    /// Fixed when the cluster is created; `None` if the file does not set it.
+    /// `None` if the file does not set it.
     pub timing: Option<Timing>,
-    /// `failover_timeout`, which is also fixed when the cluster is created.
+    /// `failover_timeout`, or `None` if the file does not set it.
     pub promise: Option<Duration>,
     /// Sentences about the keys that direct mode ignores or interprets differently.
     pub direct_notes: Vec<String>,

@@ -15,6 +15,7 @@ mod document;
 mod mistakes;
 mod problems;
 mod redact;
+mod timing_text;
 pub mod units;
 mod validate;
 mod values;
@@ -30,6 +31,7 @@ pub use cluster_file::{
 pub use defaults::default_values;
 pub use problems::{PROBLEMS_MAX, Problem, Problems};
 pub use redact::redact;
+pub use timing_text::with_timing;
 pub use values::is_name;
 pub use warnings::{NodeNames, agent_warnings, cluster_warnings};
 

@@ -47,7 +47,7 @@ pub use notify::{
 pub use ports::{PortRange, Protocol};
 pub use rate::{Frequency, Rate};
 pub use server::{InitState, Server, ServerName};
-pub use timing::Timing;
+pub use timing::{StoredTimers, Timers, TimersReport, Timing, TimingSettings};
 pub use trigger::{EVERY_SERVER, Trigger, TriggerCondition};
 
 use crate::base::id::NodeId;

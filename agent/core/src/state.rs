@@ -37,6 +37,7 @@ mod servers;
 pub mod stick;
 pub mod stored_text;
 mod survivors;
+pub mod timing;
 pub mod trust;
 
 pub use admin::{AdminSequence, Shortage};
@@ -70,6 +71,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use stick::StickIndex;
+use timing::TimingChange;
 use trust::TrustState;
 
 /// Configuration versions retained for rollback, including the current one.
@@ -92,8 +94,11 @@ pub struct ClusterState {
 pub struct Facts {
     /// Unique to this cluster. Nil until the cluster is created.
     pub cluster_id: NodeId,
-    /// The timers that all nodes use.
+    /// The configured timing.
     pub timing: Timing,
+    /// The latest change of the timing in this generation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timing_change: Option<TimingChange>,
     /// The record version in use, which every member supports. 0 until the cluster is created, and
     /// never lowered.
     pub active_version: RecordVersion,
@@ -220,6 +225,13 @@ impl ClusterState {
                 text,
                 expect,
             } => next.configure(config, text, *expect, at, by),
+            Command::Retime {
+                config,
+                text,
+                expect,
+                change,
+            } => next.retime((config, text), *expect, *change, at, by),
+            Command::EndTimingPhase { step, done } => Ok(next.end_timing_phase(*step, done)),
             Command::Rollback { version, expect } => next.rollback(*version, *expect, at, by),
             Command::SetAdmin {
                 target,

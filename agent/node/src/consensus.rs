@@ -36,9 +36,10 @@ use ha_core::base::id::NodeId;
 use ha_core::base::time::Instant;
 use ha_core::base::version::{RecordVersion, VersionRange};
 use ha_core::control::controller::{NodeReport, RaftRole, RaftStatus};
-use ha_core::control::lease::{Lease, LeaseRefusal, Promise};
-use ha_core::model::{Role, Timing};
+use ha_core::control::lease::{Lease, Promise};
+use ha_core::model::{Role, StoredTimers, Timers};
 use ha_core::state::command::{Command, CommandResult, StampedCommand};
+use ha_record::lease::LeaseAnswer;
 use ha_record::{ENTRY_MAX, RecordError};
 use history::HistoryGuard;
 use log::Log;
@@ -88,7 +89,6 @@ pub struct Consensus<R: Runtime> {
     status: watch::Receiver<RaftStatus>,
     /// Set when openraft has stopped, including by a panic.
     stopped: Arc<AtomicBool>,
-    promise_length: Duration,
     heartbeat: Duration,
     peer_addresses: PeerAddresses,
     history: Arc<HistoryGuard<R>>,
@@ -112,7 +112,6 @@ impl<R: Runtime> Clone for Consensus<R> {
             paused_term: self.paused_term.clone(),
             status: self.status.clone(),
             stopped: self.stopped.clone(),
-            promise_length: self.promise_length,
             heartbeat: self.heartbeat,
             peer_addresses: self.peer_addresses.clone(),
             history: self.history.clone(),
@@ -136,11 +135,16 @@ impl<R: Runtime> Consensus<R> {
         versions.check(&*env.store)?;
         let log = Log::<R>::new(env.store.clone(), versions.clone());
         let machine = StateMachine::open(env.store.clone(), versions.clone(), listener)?;
-        let promise = if settings.bootstrapping {
-            Promise::fresh(settings.promise)
+        let StoredTimers {
+            timers,
+            longest_grant,
+        } = settings.stored;
+        let mut promise = if settings.bootstrapping {
+            Promise::fresh(timers.grant)
         } else {
-            Promise::starting(env.clock.now(), settings.promise, log.durable_term()?)
+            Promise::starting(env.clock.now(), longest_grant, log.durable_term()?)
         };
+        promise.set_length(timers.grant);
         let promise = Arc::new(Mutex::new(promise));
         let reads = machine.clone();
         let peer_addresses = PeerAddresses::new(move || reads.facts());
@@ -185,14 +189,13 @@ impl<R: Runtime> Consensus<R> {
             backlog: Arc::default(),
             versions,
             acknowledged,
-            replica_wait: Arc::new(ReplicaWait::new(settings.promise)),
+            replica_wait: Arc::default(),
             warnings,
             terms,
             paused_term,
             status,
             stopped,
-            promise_length: settings.promise,
-            heartbeat: settings.timing.heartbeat(),
+            heartbeat: timers.timing.heartbeat(),
             peer_addresses,
             history,
         })
@@ -244,7 +247,12 @@ impl<R: Runtime> Consensus<R> {
         match self.raft.client_write(Proposal { version, stamped }).await {
             Ok(response) => {
                 self.replica_wait
-                    .wait::<R>(&*self.env.clock, self.raft.metrics(), response.log_id.index)
+                    .wait::<R>(
+                        &*self.env.clock,
+                        self.raft.metrics(),
+                        response.log_id.index,
+                        self.promise_length(),
+                    )
                     .await;
                 Ok(response.data.0)
             }
@@ -328,8 +336,14 @@ impl<R: Runtime> Consensus<R> {
     }
 
     /// How long a lease grant lasts.
-    pub const fn promise_length(&self) -> Duration {
-        self.promise_length
+    pub fn promise_length(&self) -> Duration {
+        lock(&self.promise).length()
+    }
+
+    /// Whether this node grants with `timers`, and no earlier grant outlasts a new one.
+    pub(crate) fn grants_only_with(&self, timers: Timers) -> bool {
+        let promise = lock(&self.promise);
+        promise.length() == timers.grant && !promise.has_longer_grant(self.now())
     }
 
     /// The current replicated state.
@@ -388,8 +402,13 @@ impl<R: Runtime> Consensus<R> {
         }
     }
 
-    /// Sets the report that this node sends to the leader with each lease reply.
+    /// Sets the report that this node sends to the leader with each lease reply. The length of
+    /// the grants changes under the same lock, because the leader reads it from the report.
     pub fn set_report(&self, report: &Arc<NodeReport>) {
+        let mut promise = lock(&self.promise);
+        if let Some(timers) = report.timers {
+            promise.set_length(timers.stored.grant);
+        }
         let mut known = self.report.write().unwrap_or_else(PoisonError::into_inner);
         if *known != *report {
             known.clone_from(report);
@@ -415,16 +434,25 @@ impl<R: Runtime> Consensus<R> {
     }
 
     /// Decides on a `Lease` from `from`, taking the current Raft term into account.
-    fn grant_to(&self, now: Instant, from: NodeId, lease: Lease) -> Result<(), LeaseRefusal> {
+    fn grant_to(&self, now: Instant, from: NodeId, lease: Lease) -> LeaseAnswer {
         let term = self.term();
         let mut promise = lock(&self.promise);
         promise.note_term(term);
-        promise.on_lease(now, from, lease)
+        let report = self.report.read().unwrap_or_else(PoisonError::into_inner);
+        LeaseAnswer {
+            result: promise.on_lease(now, from, lease),
+            report: report.clone(),
+        }
     }
 
-    /// Decides on this node's own `Lease`.
-    pub fn grant_to_self(&self, now: Instant, lease: Lease) -> Result<(), LeaseRefusal> {
-        self.grant_to(now, self.me, lease)
+    /// Decides on this node's own `Lease`. The report has only the timers.
+    pub fn grant_to_self(&self, now: Instant, lease: Lease) -> LeaseAnswer {
+        let LeaseAnswer { result, report } = self.grant_to(now, self.me, lease);
+        let report = Arc::new(NodeReport {
+            timers: report.timers,
+            ..NodeReport::default()
+        });
+        LeaseAnswer { result, report }
     }
 
     /// Ends the lease grant that this node gave to itself.
@@ -444,7 +472,8 @@ impl<R: Runtime> Consensus<R> {
 
 fn config(settings: ConsensusSettings) -> Result<Config, String> {
     let ms = |d: Duration| d.as_millis() as u64;
-    let (min, max) = settings.timing.election();
+    let timing = settings.stored.timers.timing;
+    let (min, max) = timing.election();
     // A witness campaigns last, because it may lead only in order to hand over.
     let min = if settings.role == Role::Witness {
         max - (max - min) / 5
@@ -452,7 +481,7 @@ fn config(settings: ConsensusSettings) -> Result<Config, String> {
         min
     };
     Config {
-        heartbeat_interval: ms(settings.timing.heartbeat()),
+        heartbeat_interval: ms(timing.heartbeat()),
         election_timeout_min: ms(min),
         election_timeout_max: ms(max),
         enable_pre_vote: Some(true),
@@ -474,9 +503,7 @@ pub struct ConsensusSettings {
     pub me: NodeId,
     /// A witness campaigns later than the other nodes.
     pub role: Role,
-    pub timing: Timing,
-    /// How long a lease grant lasts. Must be the same on all nodes.
-    pub promise: Duration,
+    pub stored: StoredTimers,
     /// The node is creating the cluster, so it cannot have granted a lease before.
     pub bootstrapping: bool,
     /// The record versions that this build reads and writes.

@@ -205,6 +205,10 @@ pub trait Addresses: Send + Sync + 'static {
     fn expect_survivors(&self, _: bool) {}
     /// Describes the fence that enforces the lease independently of the agent.
     fn fence(&self) -> String;
+    /// The shortest failover timeout that the fence can enforce.
+    fn fence_minimum(&self) -> Duration {
+        Duration::ZERO
+    }
     /// Sets which servers see client addresses, and which nodes connect to them. Called on each
     /// change.
     fn show_clients(&self, _: &ClientIpConfig) {}

@@ -18,6 +18,7 @@ use crate::forwarder::{Forwarder, ForwarderLink};
 use crate::history_watch;
 use crate::publisher::Publisher;
 use crate::report::{Lifecycle, Reporter};
+use crate::timers::{TimerKeeper, TimerStore};
 use crate::voter_ping::PingTracker;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Instant;
@@ -53,6 +54,7 @@ pub struct NodeSettings {
     pub listen: SocketAddr,
     pub consensus: ConsensusSettings,
     pub controller: ControllerSettings,
+    pub timer_store: TimerStore,
     /// The cluster that the log on disk must belong to. `None` accepts any.
     pub cluster: Option<NodeId>,
     /// The agent version to report.
@@ -238,6 +240,7 @@ impl<R: Runtime> Node<R> {
 
     fn reporter(&self, settings: &NodeSettings, pings: PingTracker) -> Reporter<R> {
         Reporter {
+            timers: TimerKeeper::new(settings.consensus.stored, settings.timer_store.clone()),
             role: settings.consensus.role,
             agent_version: settings.agent_version.clone(),
             speaks: settings.consensus.speaks,

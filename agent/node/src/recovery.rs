@@ -132,6 +132,7 @@ mod tests {
         for version in 1..=11 {
             let (text, config) = ("y".repeat(600 << 10), Arc::new(ClusterConfig::default()));
             let kept = ConfigVersion {
+                retiming: None,
                 version,
                 at: Timestamp(1),
                 by: "an operator".to_owned(),

@@ -14,7 +14,9 @@ use crate::driver::DriverHandle;
 use crate::environment::{Environment, SelfCheck};
 use crate::forwarder::ForwarderLink;
 use crate::local_checks::{LocalChecks, LocalHealth};
+use crate::timers::TimerKeeper;
 use crate::voter_ping::PingTracker;
+use ha_core::base::time::format_duration;
 use ha_core::base::version::VersionRange;
 use ha_core::control::controller::{Controller, Event, NodeReport};
 use ha_core::control::survivor::SegmentFault;
@@ -44,6 +46,7 @@ pub(crate) enum Lifecycle {
 
 /// Publishes the node's report while the node runs.
 pub(crate) struct Reporter<R: Runtime> {
+    pub(crate) timers: Arc<TimerKeeper>,
     pub(crate) role: Role,
     pub(crate) agent_version: String,
     pub(crate) speaks: VersionRange,
@@ -137,6 +140,7 @@ impl<R: Runtime> Reporter<R> {
             }
             self.begin_due(&mut servers);
             (found.servers, found.vip_check) = (servers.health(), self.vip_check(&servers));
+            self.timers.poll(&self.consensus, &self.env);
             // The controller must have a report of the failure before it is asked about it.
             let failure = self.consensus.failure();
             self.publish(&found);
@@ -187,11 +191,17 @@ impl<R: Runtime> Reporter<R> {
         let failure = || "it cannot write its Raft log: see the agent's log".to_owned();
         let disk = disk.problem.or_else(|| has_failed.then(failure));
         let (direct, cannot_forward) = self.forwarder.report(&self.consensus.facts());
+        let timers = self.timers.report(&self.env);
+        let slow_fence = (timers.stored.shortest_grant < timers.fence_minimum).then(|| {
+            let minimum = format_duration(timers.fence_minimum);
+            format!("its fence needs a failover_timeout of at least {minimum}")
+        });
         let fault = found.fault.as_ref();
         let other = fault
             .map(|f| format!("its proxy has failed: {f}"))
             .or_else(|| self.own_address())
             .or_else(|| self.self_check.obstacle())
+            .or(slow_fence)
             .or(cannot_forward);
         let why_not = witness
             .or_else(|| vip_check::why_not(found.vip_check.clone(), other))
@@ -215,6 +225,7 @@ impl<R: Runtime> Reporter<R> {
             disk: disk.unwrap_or_default(),
             cannot_write,
             segment_fault: found.segment_fault,
+            timers: Some(timers),
             fence: self.env.addresses.fence(),
             down,
             failing: found.servers.failing.clone(),

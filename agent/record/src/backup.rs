@@ -6,6 +6,7 @@ use crate::form::Codec;
 use crate::{RecordError, decode, encode};
 use ha_core::base::time::Timestamp;
 use ha_core::base::version::{CURRENT, RecordVersion};
+use ha_core::model::TimingSettings;
 use ha_core::state::Facts;
 use ha_core::state::stick::StickIndex;
 use std::time::Duration;
@@ -59,8 +60,9 @@ impl Backup {
         Ok(backup)
     }
 
-    /// The failover timeout.
-    pub const fn promise(&self) -> Duration {
-        Duration::from_millis(self.promise_ms)
+    /// The cluster's timing, or the target of a change in progress.
+    pub fn timing(&self) -> TimingSettings {
+        self.facts
+            .timing_settings(Duration::from_millis(self.promise_ms))
     }
 }

@@ -33,6 +33,7 @@ fn longest(bindings: u32) -> impl Iterator<Item = (StickKey, StickEntry)> {
 /// A state with a full configuration history, each version as large as a log entry may be.
 fn largest(bindings: u32) -> ClusterState {
     let version = ConfigVersion {
+        retiming: None,
         version: 1,
         at: Timestamp(1),
         by: String::new(),
@@ -67,6 +68,7 @@ fn an_oversized_record_is_not_encoded() {
     let entry = |bytes: usize| {
         let mut facts = Facts::default();
         let version = ConfigVersion {
+            retiming: None,
             version: 1,
             at: Timestamp(1),
             by: String::new(),

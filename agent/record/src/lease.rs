@@ -15,6 +15,7 @@ use ha_core::control::mesh::{BrokenPath, CrossCheckReport, DigestReport, MeshRep
 use ha_core::control::survivor::SegmentFault;
 use ha_core::control::vip_check::VipCheckState;
 use ha_core::control::vip_probe::{ClientPath, ProbeFailure, ProbeFault, VipObservation};
+use ha_core::model::TimersReport;
 use ha_core::model::check::HealthReason;
 use ha_core::state::labels::NodeLabels;
 use ha_core::state::trust::{Credentials, Digest};
@@ -78,6 +79,7 @@ structs! {
         [3] obstacle: ObstacleKind = ObstacleKind::of_older_text(&why_not),
         [3] disk: String = String::new(),
         [3] cannot_write: bool = false,
+        [3] timers: Option<TimersReport> = None,
         [3] segment_fault: Option<SegmentFault> = None,
     }
     NodeDetails { belongings: NodeLabels, hooks: BTreeMap<String, HookReport>, runs: ActionReport, among: CrossCheckReport }

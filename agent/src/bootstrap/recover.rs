@@ -9,6 +9,7 @@ use crate::identity::Identity;
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
 use ha_core::model::Role;
+use ha_core::model::TimingSettings;
 use ha_core::state::NewGeneration;
 use ha_node::recovery::{self, StoredState};
 use ha_os::wall_now;
@@ -36,6 +37,14 @@ pub struct StoppedNode {
 }
 
 impl StoppedNode {
+    /// The cluster's timing, or the target of a change in progress.
+    pub fn timing(&self) -> TimingSettings {
+        self.disk
+            .state
+            .facts
+            .timing_settings(self.identity.promise())
+    }
+
     /// # Errors
     /// There is no node, its agent is running, or its Raft log is unreadable.
     pub fn open(config: &AgentConfig) -> Result<StoppedNode, BoxError> {
@@ -151,8 +160,8 @@ impl StoppedNode {
                 me,
                 self.identity.cluster_id,
                 new_id(),
-                self.identity.timing(),
-                self.identity.promise(),
+                self.timing().timing,
+                self.timing().failover_timeout,
             )
         };
         let signing = facts

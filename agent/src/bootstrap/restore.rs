@@ -43,12 +43,8 @@ pub async fn restore(
         )
         .into());
     }
-    let (before, timing) = (backup.facts.timing, timing.unwrap_or(backup.facts.timing));
-    // Keep a failover timeout that was raised above the default.
-    let promise = match backup.promise() {
-        usual if usual == before.promise() => timing.promise(),
-        longer => longer.max(timing.promise()),
-    };
+    let settings = backup.timing().with(timing, None);
+    let (timing, promise) = (settings.timing, settings.failover_timeout);
     let identity = Identity {
         generation: backup.facts.generation() + 1,
         ..Identity::new(me, backup.facts.cluster_id, new_id(), timing, promise)

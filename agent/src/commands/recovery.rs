@@ -49,7 +49,8 @@ pub async fn restore(args: RestoreArgs, output: Output) -> Result<(), BoxError> 
     let describe = |e: String| format!("{}: {e}", file.display());
     let passphrase = passphrase::ask(passphrase_file.as_deref(), false)?;
     let backup = migrate::open_backup(&passphrase, &encrypted).map_err(describe)?;
-    let context = replacement_checks(&agent, &backup.facts.config, backup.promise());
+    let promise = backup.timing().with(timing, None).failover_timeout;
+    let context = replacement_checks(&agent, &backup.facts.config, promise);
     require_preflight(&context, skip_preflight).await?;
     let cluster = backup.facts.config.name.clone();
     let operators: Vec<String> = backup.facts.trust.users.keys().cloned().collect();
@@ -143,7 +144,7 @@ pub async fn recover(args: RecoverArgs, output: Output) -> Result<(), BoxError> 
         eprintln!("{} at {} is unreachable: {why}", peer.name, peer.listen);
     }
     confirm(&others, switched_off)?;
-    let promise = stopped.identity.promise();
+    let promise = stopped.timing().failover_timeout;
     let context = replacement_checks(&agent, &disk.state.facts.config, promise);
     require_preflight(&context, skip_preflight).await?;
     let cluster = disk.state.facts.config.name.clone();

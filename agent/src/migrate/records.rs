@@ -312,6 +312,7 @@ impl Decode for ConfigVersion {
         let _changes = Vec::<String>::decode(input)?;
         let (text, config) = Decode::decode(input)?;
         Ok(ConfigVersion {
+            retiming: None,
             version,
             at,
             by,

@@ -203,6 +203,7 @@ impl Change {
         let version = facts.config_version;
         let history = Arc::make_mut(&mut facts.history);
         history.push_back(ConfigVersion {
+            retiming: None,
             version,
             at: self.at,
             by: self.by.clone(),

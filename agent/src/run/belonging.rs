@@ -43,20 +43,17 @@ pub async fn check(
     let met = lineage::agents(heard);
     match stale_reason(&known, &met).or_else(|| refused_recovery(facts, &met)) {
         None => Ok(()),
-        Some(why) => Err(record_refusal(config, identity, &why)),
+        Some(why) => Err(record_refusal(config, &why)),
     }
 }
 
 /// Returns the error for a stale node. A permanent reason is also saved, so that the next start
 /// refuses even if no member is reachable.
-pub fn record_refusal(config: &AgentConfig, identity: &Identity, why: &StaleReason) -> BoxError {
+pub fn record_refusal(config: &AgentConfig, why: &StaleReason) -> BoxError {
     let words = why.to_string();
     if why.is_permanent() {
-        let noted = Identity {
-            outdated: Some(words.clone()),
-            ..identity.clone()
-        };
-        if let Err(error) = noted.save(&config.data_dir) {
+        let mark = |identity: &mut Identity| identity.outdated = Some(words.clone());
+        if let Err(error) = Identity::update(&config.data_dir, mark) {
             tracing::error!(%error, "stale marker not saved in the node's identity");
         }
     }

@@ -3,6 +3,7 @@
 use crate::preflight::{self, PreflightContext, PreflightStage, Verdict};
 use crate::vip::VipManager;
 use ha_api::Consensus;
+
 use ha_api::node_checks::ConfigChecker;
 use ha_api::node_checks::survivors::{self, SegmentHosts};
 use ha_config::AgentConfig;
@@ -11,7 +12,6 @@ use ha_core::model::ClusterConfig;
 use ha_node::environment::Boxed;
 use ha_proto::control::ConfigFinding;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::Mutex;
 
 pub(super) struct Checker {
@@ -19,7 +19,6 @@ pub(super) struct Checker {
     config: Arc<Mutex<AgentConfig>>,
     consensus: Consensus,
     vips: VipManager,
-    promise: Duration,
 }
 
 impl Checker {
@@ -27,14 +26,12 @@ impl Checker {
         config: &AgentConfig,
         consensus: Consensus,
         vips: VipManager,
-        promise: Duration,
     ) -> Arc<Checker> {
         let config = Arc::new(Mutex::new(config.clone()));
         Arc::new(Checker {
             config,
             consensus,
             vips,
-            promise,
         })
     }
 }
@@ -45,7 +42,7 @@ impl ConfigChecker for Checker {
         active: Arc<ClusterConfig>,
         new: Arc<ClusterConfig>,
     ) -> Boxed<Vec<ConfigFinding>> {
-        let (config, promise) = (self.config.clone(), Some(self.promise));
+        let (config, promise) = (self.config.clone(), Some(self.consensus.promise_length()));
         let facts = self.consensus.facts();
         Box::pin(async move {
             let config = config.lock_owned().await;

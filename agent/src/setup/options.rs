@@ -1,5 +1,6 @@
 //! The command line of `ha-agent setup`. The doc comments become the help and the man page.
 
+use ha_core::model::Timing;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
@@ -28,6 +29,10 @@ pub struct Options {
     /// Create a cluster from your own cluster.toml instead of a profile.
     #[arg(long, value_name = "FILE", conflicts_with = "join")]
     pub(super) cluster: Option<PathBuf>,
+    /// The new cluster's timing: lan, fast, or wan for several sites and for virtual machines that
+    /// pause [default: lan, or the value in the --cluster file].
+    #[arg(long, value_parser = parse_timing, conflicts_with = "join")]
+    pub(super) timing: Option<Timing>,
     /// Join the cluster of the member that has this `listen` address.
     #[arg(long, value_name = "HOST:PORT")]
     pub(super) join: Option<String>,
@@ -79,4 +84,9 @@ pub(super) fn listen_address(text: &str) -> Result<SocketAddr, String> {
     parsed.ok().filter(usable).ok_or_else(|| {
         "use an IP address of this machine, such as 10.0.0.1 or 10.0.0.1:7400".to_owned()
     })
+}
+
+/// Parses the value of a `--timing` option.
+pub fn parse_timing(word: &str) -> Result<Timing, String> {
+    Timing::from_word(word).ok_or_else(|| "use lan, fast or wan".to_owned())
 }

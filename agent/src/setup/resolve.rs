@@ -8,7 +8,7 @@ use crate::BoxError;
 use ha_config::agent_file::is_name;
 use ha_config::{AgentConfig, NodeNames, cluster_warnings, parse_cluster};
 use ha_core::base::network::Network;
-use ha_core::model::{Role, VirtualIp};
+use ha_core::model::{Role, TimingSettings, VirtualIp};
 use ha_profile::{NodeTemplate, Platform, Profile, Setting, SettingKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 
@@ -205,6 +205,15 @@ fn membership(
         }
         (None, None) => return Err("specify a configuration with --profile or --cluster".into()),
     };
+    let Some(timing) = options.timing else {
+        return Ok(Membership::Create { source, text });
+    };
+    let written = parse_cluster(&source, &text)?;
+    let settings = TimingSettings::from(timing).with(None, written.promise);
+    let source = format!("{source}, timing={}", timing.word());
+    let text = ha_config::with_timing(&text, settings);
+    // The file's `failover_timeout` may be too short for this timing.
+    parse_cluster(&source, &text)?;
     Ok(Membership::Create { source, text })
 }
 

@@ -285,7 +285,23 @@ impl Cluster {
         file: String,
         expect_version: u64,
     ) -> Result<Applied, Failure> {
-        let body = apply_request(text, file, expect_version, true);
+        self.dry_run(apply_request(text, file, expect_version, true))
+            .await
+    }
+
+    /// Like [`Self::diff`], for a rollback, which keeps the timing.
+    pub async fn diff_rollback(
+        &mut self,
+        text: String,
+        file: String,
+        expect_version: u64,
+    ) -> Result<Applied, Failure> {
+        let mut body = apply_request(text, file, expect_version, true);
+        body.keep_timing = true;
+        self.dry_run(body).await
+    }
+
+    async fn dry_run(&mut self, body: ApplyRequest) -> Result<Applied, Failure> {
         let reply = self.call_any(Retry::Idempotent, body, rpc!(diff)).await;
         Ok(Applied {
             applied: false,
@@ -404,6 +420,7 @@ fn apply_request(text: String, file: String, expect_version: u64, dry_run: bool)
         file,
         dry_run,
         expect_version,
+        keep_timing: false,
         by: caller_identity(),
         asked: None,
     }

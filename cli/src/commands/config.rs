@@ -101,7 +101,7 @@ pub(super) async fn rollback(
     };
     let planned = ctx
         .cluster
-        .diff(kept.text, format!("version {wanted}"), current)
+        .diff_rollback(kept.text, format!("version {wanted}"), current)
         .await?;
     if planned.reply.changes.is_empty() {
         return report(ctx, &planned);

@@ -15,6 +15,7 @@ use super::segment::VipControl;
 use super::sessions::Open;
 use super::slots::Slots;
 use super::tamper;
+use super::timing;
 use super::trace;
 use super::universe::Universe;
 use super::upgrade::{self, ACTIVATE_AFTER};
@@ -175,17 +176,18 @@ async fn run(universe: Arc<Universe>, me: usize, founding: bool) -> std::io::Res
 }
 
 fn settings(
-    universe: &Universe,
+    universe: &Arc<Universe>,
     me: usize,
     role: Role,
     speaks: VersionRange,
     founding: bool,
 ) -> NodeSettings {
+    let stored = timing::read(universe, me);
     let mut controller = ControllerSettings {
         voters_max: universe.voters_max(),
         activate_after: ACTIVATE_AFTER,
         steady_for: STEADY_FOR,
-        ..ControllerSettings::of(universe.id_of(me), role, universe.promise)
+        ..ControllerSettings::of(universe.id_of(me), role, stored.timers.grant)
     };
     if universe.planted == Planted::LeaseTooLong {
         controller.lease = Duration::from_millis(450);
@@ -194,13 +196,13 @@ fn settings(
         consensus: ConsensusSettings {
             me: universe.id_of(me),
             role,
-            timing: Timing::Lan,
-            promise: universe.promise,
+            stored,
             bootstrapping: founding || universe.planted == Planted::NoWaitAfterRestart,
             speaks,
             snapshot_every: SNAPSHOT_EVERY,
         },
         controller,
+        timer_store: timing::store(universe, me),
         cluster: None,
         listen: universe.listen_of(me),
         agent_version: version_of(speaks),

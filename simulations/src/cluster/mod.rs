@@ -52,6 +52,7 @@ pub mod slots;
 mod stalls;
 pub mod state;
 pub mod tamper;
+pub mod timing;
 pub mod trace;
 mod tracked;
 pub mod traffic;
@@ -77,6 +78,9 @@ pub const SIZES: [(usize, bool); 5] = [(3, false), (3, true), (1, false), (5, fa
 /// The same for the theme `direct`, in which large clusters would take most of the time.
 const DIRECT_SIZES: [(usize, bool); 5] =
     [(3, false), (3, true), (1, false), (4, false), (3, false)];
+/// The same for the theme `timing`.
+const TIMING_SIZES: [(usize, bool); 5] =
+    [(3, false), (3, true), (1, false), (2, false), (4, false)];
 /// The default failover timeout, in milliseconds.
 pub const PROMISE: u64 = 300;
 /// The timeout of `fence = "lifetime"`. Unlike the default, its lease outlasts an election.
@@ -127,6 +131,7 @@ impl Run {
     pub fn themed(seed: u64, length: u64, theme: Theme) -> Run {
         let sizes = match theme {
             Theme::Direct => DIRECT_SIZES,
+            Theme::Timing => TIMING_SIZES,
             _ => SIZES,
         };
         let (nodes, witness) = sizes[(seed % sizes.len() as u64) as usize];
@@ -271,6 +276,13 @@ async fn live(universe: &Arc<Universe>, faults: &[Fault], length: u64) {
             biased;
             () = watch_for_errors(universe.clone()) => {}
             () = direct::run(universe, faults, length) => {}
+        };
+    }
+    if universe.theme == Theme::Timing {
+        return tokio::select! {
+            biased;
+            () = watch_for_errors(universe.clone()) => {}
+            () = timing::run(universe) => {}
         };
     }
     let served = traffic::start(universe);

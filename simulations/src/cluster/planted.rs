@@ -156,6 +156,18 @@ pub enum Planted {
     ReplayedTables,
     /// Sticky sessions do not reach the kernel.
     StickyNotMirrored,
+    /// A phase of a timing change ends without waiting for the other members.
+    PhaseEndsEarly,
+    /// A node reports new timers before they are on its disk.
+    TimersNotDurable,
+    /// A starting voter waits only for the new, shorter failover timeout.
+    WaitsForNewGrant,
+    /// A shorter grant replaces a longer one that has not expired.
+    GrantCutShort,
+    /// The leader assumes that each grant has the configured length.
+    GrantLengthAssumed,
+    /// The leader uses the longer lease before all members give longer grants.
+    LeaseGrowsFirst,
 }
 
 impl Planted {

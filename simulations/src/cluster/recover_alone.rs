@@ -16,7 +16,7 @@ use super::universe::Universe;
 use super::world::NodeWorld;
 use ha_core::base::id::NodeId;
 use ha_core::control::lineage::{ClusterLineage, PeerInfo, stale_reason};
-use ha_core::model::{Role, Timing};
+use ha_core::model::{Role, StoredTimers, Timing};
 use ha_node::bootstrap::create_cluster;
 use ha_node::consensus::{Consensus, ConsensusSettings, SNAPSHOT_EVERY};
 use ha_node::recovery::{self, StoredState};
@@ -104,8 +104,7 @@ async fn write(
         let settings = ConsensusSettings {
             me: id,
             role: Role::Server,
-            timing: Timing::Lan,
-            promise: whole.promise,
+            stored: StoredTimers::initial(Timing::Lan, whole.promise),
             bootstrapping: true,
             speaks,
             snapshot_every: SNAPSHOT_EVERY,

@@ -7,6 +7,7 @@ use super::machine::{Node, Service};
 use super::network::Network;
 use super::scheduler::world_now;
 use super::segment::Segment;
+use super::timing::TimerFiles;
 use super::trace;
 use ha_node::environment::Call;
 
@@ -14,6 +15,7 @@ pub struct State {
     pub network: Network,
     pub segment: Segment,
     pub direct: Model,
+    pub timers: TimerFiles,
     /// Indexed from 1. Index 0 stands for the world and is unused.
     pub nodes: Vec<Node>,
     pub invariants: Invariants,

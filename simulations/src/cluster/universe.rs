@@ -80,6 +80,7 @@ impl Universe {
             },
             direct: Model::new(Variant::of(run.seed), run.nodes + 2),
             nodes: (0..=run.nodes + 1).map(node).collect(),
+            timers: Default::default(),
             invariants: Invariants::default(),
             counts: Counts::default(),
             violation: None,
@@ -124,7 +125,9 @@ impl Universe {
 
     /// Background packet loss per thousand.
     pub fn usual_loss(&self) -> u64 {
-        if matches!(self.theme, Theme::Quiet | Theme::Draining) || self.theme.copies_machines() {
+        if matches!(self.theme, Theme::Quiet | Theme::Draining | Theme::Timing)
+            || self.theme.copies_machines()
+        {
             0
         } else {
             LOSS
@@ -255,6 +258,7 @@ impl Universe {
             return;
         }
         let applied = consensus.read();
+        super::timing::on_applied(self, &applied.facts);
         if self.theme == Theme::Direct {
             Model::on_applied(self, applied.applied_index, &applied.facts, &applied.stick);
         }

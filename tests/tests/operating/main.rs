@@ -24,6 +24,7 @@ mod rolling;
 mod secrets;
 mod stale;
 mod survivor;
+mod timing;
 mod tokens;
 mod triggers;
 mod two_servers;

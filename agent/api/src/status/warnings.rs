@@ -57,6 +57,7 @@ pub(crate) fn cluster_advisories(
     found.extend(unplaced);
     found.extend(dns_warnings(facts));
     found.extend(recovery_warning(facts));
+    found.extend(crate::config::timing::progress(facts, snapshot));
     found.extend(counter_warnings(counters));
     found
 }

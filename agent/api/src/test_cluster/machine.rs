@@ -64,6 +64,8 @@ fn vip_owner() -> Option<NodeId> {
 
 pub struct Machine {
     pub member: Member,
+    pub timers: Mutex<Option<ha_core::model::StoredTimers>>,
+    pub fence_minimum: Mutex<Duration>,
     dir: tempfile::TempDir,
     log: Arc<MemoryStore>,
     trust: OnceLock<Arc<TrustStore>>,
@@ -76,6 +78,8 @@ impl Machine {
     pub fn new(member: Member) -> Arc<Machine> {
         Arc::new(Machine {
             member,
+            timers: Mutex::default(),
+            fence_minimum: Mutex::default(),
             dir: tempfile::tempdir().unwrap(),
             log: Arc::default(),
             trust: OnceLock::new(),
@@ -159,6 +163,10 @@ impl Addresses for Machine {
     }
 
     fn announce(&self) {}
+
+    fn fence_minimum(&self) -> Duration {
+        *self.fence_minimum.lock().unwrap()
+    }
 
     fn fence(&self) -> String {
         "test".to_owned()

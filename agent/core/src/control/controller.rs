@@ -35,6 +35,7 @@ mod survivor_phase;
 mod suspicion;
 #[cfg(test)]
 mod tests;
+mod timing;
 mod upgrade;
 mod vip_watch;
 mod voters;
@@ -107,6 +108,8 @@ pub struct Controller {
     /// Each node's latest report on its local servers.
     server_reports: BTreeMap<NodeId, ServersReport>,
     upgrade: Upgrade,
+    /// The step of a timing change whose end this node last proposed, and when.
+    phase_end_proposed: Option<(u64, Instant)>,
     suspicion: Suspicion,
     campaign: Campaign,
     /// The suspect servers in the last view.
@@ -175,6 +178,7 @@ impl Controller {
             learned: HealthTimes::default(),
             server_reports: BTreeMap::new(),
             upgrade: Upgrade::default(),
+            phase_end_proposed: None,
             suspicion: Suspicion::default(),
             campaign: Campaign::default(),
             suspects: BTreeSet::new(),
@@ -210,7 +214,7 @@ impl Controller {
             } => {
                 self.links.on_reply(from, lease.sent);
                 if result.is_ok() {
-                    self.on_lease_answered(from, lease);
+                    self.on_lease_answered(from, lease, self.lease_under(&report));
                 }
                 if lease.term == self.raft.term && from != self.settings.me && !is_routine_renewal {
                     self.on_server_report(now, from, &report, &mut actions);
@@ -293,6 +297,7 @@ impl Controller {
                     .cannot_write
                     .then(|| self.disk_failed_at.unwrap_or(now));
                 self.own = report;
+                self.adopt_timers(now);
             }
             Event::Sessions(counts) => self.drains.on_sessions(counts),
             Event::MoveLeader { to, reason } => self.start_handover(now, to, reason, &mut actions),
@@ -618,6 +623,7 @@ impl Controller {
             self.consider_handover(now, actions);
             self.settle_membership(now, actions);
             self.reconcile_voters(now, actions);
+            self.reconcile_timing(now, actions);
         }
     }
 

@@ -114,6 +114,20 @@ impl Promise {
         self
     }
 
+    /// Sets the length of later grants. The current grant and the wait after a start keep theirs.
+    pub const fn set_length(&mut self, length: Duration) {
+        self.length = length;
+    }
+
+    pub const fn length(&self) -> Duration {
+        self.length
+    }
+
+    /// Whether an earlier grant, even one of the previous run, may outlast a grant given `now`.
+    pub fn has_longer_grant(&self, now: Instant) -> bool {
+        self.until.max(self.quiet_until) > now + self.length
+    }
+
     /// Grants the lease to `from` until `now + length`, or returns why not.
     pub fn on_lease(
         &mut self,
@@ -147,7 +161,8 @@ impl Promise {
             ..lease
         };
         self.rests_on = Some((from, newest));
-        self.until = now + self.length;
+        // The leader may still rely on a longer grant from before a timing change.
+        self.until = self.until.max(now + self.length);
         Ok(())
     }
 
@@ -251,6 +266,8 @@ pub struct LeaseGrants {
     term: u64,
     /// The send time of each voter's newest acknowledged `Lease`, newest first.
     acknowledged: Vec<(Instant, NodeId)>,
+    /// Until when the leader may rely on each voter's grants, latest first.
+    expiries: Vec<(Instant, NodeId)>,
     released: bool,
     /// A release has ended the grants for all messages sent up to this time.
     void_until: Option<Instant>,
@@ -262,6 +279,7 @@ impl LeaseGrants {
         Self {
             term,
             acknowledged: Vec::new(),
+            expiries: Vec::new(),
             released: false,
             void_until: None,
         }
@@ -280,34 +298,17 @@ impl LeaseGrants {
         self.term
     }
 
-    /// Records a grant by `voter`. It counts from when the `Lease` was sent, never from when the
-    /// reply arrived.
-    pub fn on_acknowledged(&mut self, voter: NodeId, lease: Lease) {
+    /// Records a grant by `voter`. It counts for `length` from when the `Lease` was sent, never
+    /// from when the reply arrived.
+    pub fn on_acknowledged(&mut self, voter: NodeId, lease: Lease, length: Duration) {
         if lease.term != self.term
             || self.released
             || self.void_until.is_some_and(|until| lease.sent <= until)
         {
             return;
         }
-        if let Some(known) = self.acknowledged.iter().position(|(_, v)| *v == voter) {
-            if self.acknowledged[known].0 >= lease.sent {
-                return;
-            }
-            self.acknowledged.remove(known);
-        }
-        let at = self
-            .acknowledged
-            .partition_point(|(sent, _)| *sent > lease.sent);
-        self.acknowledged.insert(at, (lease.sent, voter));
-    }
-
-    /// The end of the lease: the newest `sent` that a majority of every set has acknowledged, plus
-    /// `lease`.
-    pub fn until(&self, voters: &VoterSets, lease: Duration) -> Option<Instant> {
-        if self.released {
-            return None;
-        }
-        self.quorum_sent(voters).map(|sent| sent + lease)
+        raise(&mut self.acknowledged, voter, lease.sent);
+        raise(&mut self.expiries, voter, lease.sent + length);
     }
 
     /// The send time of the last `Lease` that `node` acknowledged.
@@ -330,23 +331,25 @@ impl LeaseGrants {
     pub fn release(&mut self) {
         self.released = true;
         self.acknowledged.clear();
+        self.expiries.clear();
     }
 
     pub const fn is_released(&self) -> bool {
         self.released
     }
 
-    fn quorum_sent(&self, voters: &VoterSets) -> Option<Instant> {
+    /// The end of the lease: the latest time that the grants of a majority of every set cover.
+    pub fn until(&self, voters: &VoterSets) -> Option<Instant> {
         if voters.is_empty() || voters.iter().any(BTreeSet::is_empty) {
             return None;
         }
         // The list is sorted newest first, so this is the entry that completes the majority.
         let newest_of_majority = |set: &BTreeSet<NodeId>| {
-            self.acknowledged
+            self.expiries
                 .iter()
                 .filter(|(_, v)| set.contains(v))
                 .nth(set.len() / 2)
-                .map(|(sent, _)| *sent)
+                .map(|(expiry, _)| *expiry)
         };
         voters
             .iter()
@@ -355,6 +358,18 @@ impl LeaseGrants {
                 newest.map(|n| Some(least.map_or(n, |l| l.min(n))))
             })?
     }
+}
+
+/// Raises the time of `voter` in a list that is sorted latest first.
+fn raise(times: &mut Vec<(Instant, NodeId)>, voter: NodeId, to: Instant) {
+    if let Some(known) = times.iter().position(|(_, v)| *v == voter) {
+        if times[known].0 >= to {
+            return;
+        }
+        times.remove(known);
+    }
+    let at = times.partition_point(|(time, _)| *time > to);
+    times.insert(at, (to, voter));
 }
 
 #[cfg(test)]

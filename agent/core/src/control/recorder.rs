@@ -105,6 +105,7 @@ impl Recorder {
 
     /// Call after the controller has returned `actions`.
     pub fn on_actions(&mut self, now: Instant, actions: &[Action], controller: &Controller) {
+        self.silence = controller.failover_timeout() / 2;
         let raft = controller.raft();
         let leads = (raft.role == RaftRole::Leader).then_some(raft.term);
         if leads != self.leads {

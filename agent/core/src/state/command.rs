@@ -20,6 +20,7 @@ use crate::state::labels::NodeLabels;
 use crate::state::notify::NotifyStep;
 use crate::state::request::Request;
 use crate::state::stick::{StickEntry, StickKey};
+use crate::state::timing::Retiming;
 use crate::state::trust::{JoinTicket, TrustCommand};
 use crate::state::{MaintenancePlan, Weight};
 use serde::Serialize;
@@ -94,7 +95,17 @@ pub enum Command {
         /// The version that the change is based on. `None` skips the check.
         expect: Option<u64>,
     },
-    /// Reapplies an earlier configuration as a new version.
+    /// Like `Configure`, and also begins a change of the timing.
+    Retime {
+        config: ClusterConfig,
+        text: String,
+        /// The version that `change` is based on.
+        expect: u64,
+        change: Retiming,
+    },
+    /// The members in `done` have finished this step of a timing change.
+    EndTimingPhase { step: u64, done: BTreeSet<NodeId> },
+    /// Reapplies an earlier configuration as a new version. The timing stays.
     Rollback {
         /// `None` means the previous version.
         version: Option<u64>,

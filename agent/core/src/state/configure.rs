@@ -6,6 +6,7 @@ use crate::base::time::Timestamp;
 use crate::model::{ClusterConfig, Member};
 use crate::state::command::{CommandResult, Outcome, Rejection};
 use crate::state::events::EventKind;
+use crate::state::timing::Retiming;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -23,7 +24,28 @@ impl Facts {
             return Ok(Outcome::Configured(self.config_version));
         }
         check_kinds(config, self.members.values())?;
-        Ok(self.install_config(Arc::new(config.clone()), text.to_owned(), at, by))
+        self.install_config(Arc::new(config.clone()), text.to_owned(), None, at, by)
+    }
+
+    pub(super) fn retime(
+        &mut self,
+        (config, text): (&ClusterConfig, &str),
+        expect: u64,
+        change: Retiming,
+        at: Timestamp,
+        by: &str,
+    ) -> CommandResult {
+        self.check_version(Some(expect))?;
+        check_kinds(config, self.members.values())?;
+        self.begin_timing_change(change);
+        self.check_survivor_timing()?;
+        self.install_config(
+            Arc::new(config.clone()),
+            text.to_owned(),
+            Some(change),
+            at,
+            by,
+        )
     }
 
     pub(super) fn rollback(
@@ -49,7 +71,7 @@ impl Facts {
         };
         let (config, text) = (wanted.config.clone(), wanted.text.clone());
         check_kinds(&config, self.members.values())?;
-        Ok(self.install_config(config, text, at, by))
+        self.install_config(config, text, None, at, by)
     }
 
     /// Checks that the active version is the expected one.
@@ -65,9 +87,10 @@ impl Facts {
         &mut self,
         config: Arc<ClusterConfig>,
         text: String,
+        retiming: Option<Retiming>,
         at: Timestamp,
         by: &str,
-    ) -> Outcome {
+    ) -> CommandResult {
         self.config_version += 1;
         let with_labels = self.expand_labels(&config);
         self.assign_server_ids(&with_labels);
@@ -77,6 +100,7 @@ impl Facts {
             by: by.to_owned(),
             text,
             config,
+            retiming,
         };
         let history = Arc::make_mut(&mut self.history);
         history.push_back(version);
@@ -94,7 +118,8 @@ impl Facts {
         };
         self.event(at, what, by);
         self.sync_cursors();
-        Outcome::Configured(self.config_version)
+        self.check_survivor_timing()?;
+        Ok(Outcome::Configured(self.config_version))
     }
 
     /// Assigns ids to new servers, and drops all state of removed servers.

@@ -5,6 +5,7 @@ use crate::base::time::Timestamp;
 use crate::model::check::{AgentCheckState, HealthReason};
 use crate::model::{AdminState, ClusterConfig, StickyPolicy};
 use crate::state::command::DrainEnd;
+use crate::state::timing::Retiming;
 use serde::Serialize;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,6 +21,9 @@ pub struct ConfigVersion {
     /// The configuration file as written.
     pub text: String,
     pub config: Arc<ClusterConfig>,
+    /// The timing change that this version began.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retiming: Option<Retiming>,
 }
 
 /// The administrative state of a server or node.

@@ -7,7 +7,7 @@ use super::{Consensus, SharedPromise};
 use crate::environment::Call;
 use ha_core::base::id::NodeId;
 use ha_core::control::lease::{Ballot, Lease, Promise, ReleaseOutcome, VoteDecision};
-use ha_record::lease::{LeaseAnswer, Released};
+use ha_record::lease::Released;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest};
 use std::cmp::Ordering;
@@ -70,15 +70,8 @@ impl<R: Runtime> Consensus<R> {
             }
             Call::Lease => {
                 let lease: Lease = self.versions.decode_from(from, body)?;
-                let result = self.grant_to(self.env.clock.now(), from, lease);
-                let report = self
-                    .report
-                    .read()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .clone();
-                Ok(self
-                    .versions
-                    .encode_for(from, &LeaseAnswer { result, report })?)
+                let answer = self.grant_to(self.env.clock.now(), from, lease);
+                Ok(self.versions.encode_for(from, &answer)?)
             }
             Call::Merge => self.receive_backlog(body).map(|()| Vec::new()),
             Call::Release => {

@@ -21,24 +21,14 @@ use std::time::Duration;
 /// A learner is waited for only if it lags by at most this many entries.
 const LAG_MAX: u64 = 64;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ReplicaWait {
-    within: Duration,
     /// The last index for which the wait timed out, or 0. Waiting resumes once a learner has it.
     missed: AtomicU64,
     unreplicated: AtomicU64,
 }
 
 impl ReplicaWait {
-    /// `within` is the longest wait for one entry.
-    pub(super) const fn new(within: Duration) -> Self {
-        ReplicaWait {
-            within,
-            missed: AtomicU64::new(0),
-            unreplicated: AtomicU64::new(0),
-        }
-    }
-
     /// The number of entries that were acknowledged while on one disk only.
     pub(super) fn unreplicated(&self) -> u64 {
         self.unreplicated.load(Ordering::Relaxed)
@@ -59,11 +49,12 @@ impl ReplicaWait {
         clock: &dyn Clock,
         mut metrics: WatchReceiverOf<Types<R>, RaftMetrics<Types<R>>>,
         index: u64,
+        within: Duration,
     ) {
         if !votes_alone(&metrics.borrow_watched()) {
             return;
         }
-        let mut timeout = clock.sleep(self.within);
+        let mut timeout = clock.sleep(within);
         loop {
             {
                 let m = metrics.borrow_watched();

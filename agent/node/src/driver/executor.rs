@@ -20,7 +20,6 @@ use ha_core::state::Facts;
 use ha_core::state::command::Command;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// A later reply to a `Lease` or `Release` is useless.
@@ -151,12 +150,12 @@ impl<R: Runtime> ActionExecutor<'_, R> {
     fn send_lease(&self, lease: Lease, to: &BTreeSet<NodeId>) {
         let me = self.consensus.me();
         let own = self.consensus.grant_to_self(self.env.clock.now(), lease);
-        let refused = own.is_err();
+        let refused = own.result.is_err();
         self.handle.send(Event::LeaseAnswered {
             from: me,
             lease,
-            result: own,
-            report: Arc::default(),
+            result: own.result,
+            report: own.report,
         });
         if !refused {
             self.send_to_peers(lease, to);

@@ -22,6 +22,7 @@ use ha_core::state::labels::NodeLabels;
 use ha_core::state::notify::NotifyStep;
 use ha_core::state::request::{Request, RequestId};
 use ha_core::state::stick::{StickEntry, StickKey};
+use ha_core::state::timing::Retiming;
 use ha_core::state::trust::{JoinTicket, TrustCommand};
 use ha_core::state::{Facts, MaintenancePlan, SurvivorPhase, Weight};
 use std::collections::BTreeSet;
@@ -104,6 +105,8 @@ enums! {
         [2] 28 => ForgetMember(node: NodeId),
         [2] 93 => Direct(table: Arc<DirectTable>),
         [3] 94 => Record(event: TypedEvent),
+        [3] 100 => Retime { config: ClusterConfig, text: String, expect: u64, change: Retiming },
+        [3] 101 => EndTimingPhase { step: u64, done: BTreeSet<NodeId> },
         [3] 120 => MergeBindings(bindings: Vec<(StickKey, StickEntry)>),
         [3] 95 => EndSurvivorPhase { config_version: u64, from: SurvivorPhase },
     }

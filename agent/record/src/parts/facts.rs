@@ -19,6 +19,7 @@ use ha_core::state::labels::NodeLabels;
 use ha_core::state::notify::{DeliveryCursor, LaneKey};
 use ha_core::state::request::ResponseCache;
 use ha_core::state::stick::StickIndex;
+use ha_core::state::timing::{Retiming, TimingChange};
 use ha_core::state::trust::TrustState;
 use ha_core::state::{
     AdminRecord, AdminSequence, ClusterState, ConfigVersion, DnsRecord, Erasure, Erasures, Facts,
@@ -74,6 +75,7 @@ structs! {
         [2] direct: Arc<DirectTable>,
         [3] expired_changes: Arc<Vec<Arc<EventRecord>>>,
         [3] survivors: SurvivorPhase,
+        [3] timing_change: Option<TimingChange>,
         server_index: ServerIndex,
     }
     NodeLabels { labels: BTreeSet<String>, facts: BTreeMap<String, String> }
@@ -89,6 +91,7 @@ structs! {
         by: String,
         text: String,
         config: Arc<ClusterConfig>,
+        [3] retiming: Option<Retiming>,
     }
     AdminRecord {
         state: AdminState,

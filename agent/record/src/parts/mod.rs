@@ -11,4 +11,5 @@ mod notify;
 mod plain;
 mod responses;
 mod stick;
+mod timing;
 mod trust;

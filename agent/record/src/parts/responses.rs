@@ -112,5 +112,6 @@ enums! {
         61 => NothingPlanned(target: String),
         62 => ToldMeanwhile(notify: String),
         63 => SecretUnknown(secret: String),
+        [3] 80 => TimingWithSurvivors,
     }
 }

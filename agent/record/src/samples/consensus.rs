@@ -258,6 +258,7 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
         },
         disk: if is_typed { "its disk is full" } else { "" }.to_owned(),
         cannot_write: is_typed,
+        timers: model::timing::report(samples.at),
         segment_fault: is_typed.then_some(SegmentFault::NoBeacon),
         eligible: true,
         why_not: "its proxy".to_owned(),

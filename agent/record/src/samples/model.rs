@@ -8,6 +8,7 @@ pub(super) mod hooks;
 pub(super) mod incidents;
 mod notify;
 pub(super) mod state;
+pub(super) mod timing;
 
 use ha_core::base::id::{Epoch, NodeId, ServerId};
 use ha_core::base::network::Network;

@@ -16,7 +16,7 @@ use ha_core::base::time::Instant;
 use ha_core::base::version::CURRENT;
 use ha_core::control::controller::ControllerSettings;
 use ha_core::model::check::CheckKind;
-use ha_core::model::{ClusterConfig, Member, Role, Timing, VirtualIp};
+use ha_core::model::{ClusterConfig, Member, Role, StoredTimers, Timing, VirtualIp};
 use ha_core::routing::dispatch::{PendingBindings, RecentBinding};
 use ha_core::routing::view::View;
 use ha_core::state::command::{Command, StampedCommand};
@@ -186,13 +186,13 @@ fn settings(node: u128, listen: SocketAddr) -> NodeSettings {
         consensus: ConsensusSettings {
             me,
             role,
-            timing: Timing::Lan,
-            promise,
+            stored: StoredTimers::initial(Timing::Lan, promise),
             bootstrapping: node == 1,
             speaks: CURRENT,
             snapshot_every: SNAPSHOT_EVERY,
         },
         controller: ControllerSettings::of(me, role, promise),
+        timer_store: Arc::new(|_| unreachable!("no test here changes the timing")),
         cluster: None,
         listen,
         agent_version: String::new(),

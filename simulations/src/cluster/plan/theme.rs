@@ -58,10 +58,12 @@ pub enum Theme {
     Clones,
     /// Random faults and stale kernel tables while users change a direct frontend.
     Direct,
+    /// A user changes the timing while nodes fail.
+    Timing,
 }
 
 impl Theme {
-    pub const ALL: [(&'static str, Theme); 27] = [
+    pub const ALL: [(&'static str, Theme); 28] = [
         ("anything", Theme::Anything),
         ("restart-all", Theme::RestartAll),
         ("blinks", Theme::Blinks),
@@ -89,6 +91,7 @@ impl Theme {
         ("reverts", Theme::Reverts),
         ("clones", Theme::Clones),
         ("direct", Theme::Direct),
+        ("timing", Theme::Timing),
     ];
 
     /// Whether a run is one scenario with a copied machine instead of a plan of faults.

@@ -8,6 +8,42 @@ const ONE_HOLDER: &[&str] = &["one holder", "epoch grows"];
 /// Each bug with the theme that exposes it and the invariants that must detect it.
 pub const ALL: &[Bug] = &[
     bug(
+        "phase-ends-early",
+        Planted::PhaseEndsEarly,
+        Theme::Timing,
+        &["timing phases"],
+    ),
+    bug(
+        "timers-not-durable",
+        Planted::TimersNotDurable,
+        Theme::Timing,
+        &["timing phases"],
+    ),
+    bug(
+        "waits-for-new-grant",
+        Planted::WaitsForNewGrant,
+        Theme::Timing,
+        ONE_HOLDER,
+    ),
+    bug(
+        "grant-cut-short",
+        Planted::GrantCutShort,
+        Theme::Timing,
+        ONE_HOLDER,
+    ),
+    bug(
+        "grant-length-assumed",
+        Planted::GrantLengthAssumed,
+        Theme::Timing,
+        ONE_HOLDER,
+    ),
+    bug(
+        "lease-grows-first",
+        Planted::LeaseGrowsFirst,
+        Theme::Timing,
+        &["seamless timing change"],
+    ),
+    bug(
         "active-before-install",
         Planted::ActiveBeforeInstall,
         Theme::Direct,

@@ -86,7 +86,7 @@ fn install(site: &Site) {
     within(BOUND, || all_up(&site.cluster, &[])).expect("all servers are up");
 }
 
-/// Selects the slow timing as `docs/configuration-changes.md` describes, because wine answers late
+/// Selects the slow timing with `ha-agent restore --timing`, because wine answers late
 /// at times, and shortens the vendor's intervals.
 fn change_timing(windows: &Windows) {
     const EXPORT: &str = r"C:\cluster.export";

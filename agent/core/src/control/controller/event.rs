@@ -10,6 +10,7 @@ use crate::control::lease::{Lease, LeaseRefusal, VoterSets};
 use crate::control::survivor::SegmentFault;
 use crate::control::survivor::{Round, SegmentAnswer, VipBeacon};
 use crate::control::vip_probe::VipObservation;
+use crate::model::TimersReport;
 use crate::model::check::{CheckResult, HealthReason};
 use crate::state::Facts;
 use crate::state::trust::Credentials;
@@ -109,6 +110,8 @@ pub struct NodeReport {
     pub disk: String,
     /// Its disk is full, failed or stalled, so that it may be unable to vote or to store an entry.
     pub cannot_write: bool,
+    /// `None` before record version 3.
+    pub timers: Option<TimersReport>,
     /// Why it cannot rely on the segment of the VIPs, while survivors are possible.
     pub segment_fault: Option<SegmentFault>,
 }

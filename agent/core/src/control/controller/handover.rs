@@ -292,7 +292,7 @@ impl Controller {
         // fence, the VIP is gone when the grants behind the lease expire.
         let beyond = self.settings.promise.saturating_sub(self.settings.lease);
         // After a failed check, an earlier drop may still be pending.
-        let granted = self.hold.until(&self.raft.voters, self.settings.lease);
+        let granted = self.hold.until(&self.raft.voters);
         let until = self.holding.take().map(|h| h.until);
         let until = until.or(granted.filter(|_| self.has_held));
         let gone = until.map_or(now, |until| until + beyond);

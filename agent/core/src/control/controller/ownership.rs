@@ -7,6 +7,7 @@ use crate::control::lease::Lease;
 use crate::control::vip_check::VipCheckState;
 use crate::model::Role;
 use crate::state::command::Command;
+use std::time::Duration;
 
 impl Controller {
     /// Sets whether a lease suffices to hold the virtual IP. It does not on a fenced node, or on a
@@ -42,8 +43,8 @@ impl Controller {
     }
 
     /// Delays the next `Lease` once every reachable node has answered the latest one.
-    pub(super) fn on_lease_answered(&mut self, from: NodeId, lease: Lease) {
-        self.hold.on_acknowledged(from, lease);
+    pub(super) fn on_lease_answered(&mut self, from: NodeId, lease: Lease, length: Duration) {
+        self.hold.on_acknowledged(from, lease, length);
         self.note_grant_on_segment(from, lease.sent);
         let answered = |n: &NodeId| self.hold.heard(*n) >= Some(lease.sent);
         let asked = self
@@ -60,10 +61,7 @@ impl Controller {
     }
 
     pub(super) fn reconcile_ownership(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        let until = self
-            .hold
-            .until(&self.raft.voters, self.settings.lease)
-            .filter(|u| *u > now);
+        let until = self.hold.until(&self.raft.voters).filter(|u| *u > now);
         if until.is_some() {
             self.quorum_seen = now;
         }
@@ -195,7 +193,7 @@ impl Controller {
     /// and its own grant does not stop it. False during a handover, which ends all grants. A
     /// witness can be current.
     pub fn is_current(&self, now: Instant) -> bool {
-        let until = self.hold.until(&self.raft.voters, self.settings.lease);
+        let until = self.hold.until(&self.raft.voters);
         self.leads()
             && self.hold.term() == self.raft.term
             && self.raft.applied_term == self.raft.term

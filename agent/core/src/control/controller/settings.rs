@@ -1,10 +1,10 @@
 //! The controller's settings and their defaults.
 
 use crate::base::id::NodeId;
-use crate::model::Role;
+use crate::model::{Role, Timers};
 use std::time::Duration;
 
-/// Settings that are fixed while a node runs.
+/// Only the timers of the lease change while a node runs.
 #[derive(Clone, Debug)]
 pub struct ControllerSettings {
     pub me: NodeId,
@@ -39,7 +39,7 @@ impl ControllerSettings {
     /// `lease * (1 + rho) + stop <= promise * (1 - rho)`: four fifths leave 20 % for clock drift
     /// and for stopping.
     pub fn of(me: NodeId, role: Role, promise: Duration) -> Self {
-        let lease = Duration::from_millis(promise.as_millis() as u64 * 4 / 5);
+        let lease = Self::lease_of(promise);
         let fifths = |many| Duration::from_millis(lease.as_millis() as u64 * many / 5);
         ControllerSettings {
             me,
@@ -54,6 +54,19 @@ impl ControllerSettings {
             activate_after: ACTIVATE_AFTER,
             probe_vip: true,
         }
+    }
+
+    /// The longest lease that a grant of this length covers.
+    pub const fn lease_of(grant: Duration) -> Duration {
+        Duration::from_millis(grant.as_millis() as u64 * 4 / 5)
+    }
+
+    pub(super) fn set_timers(&mut self, timers: Timers) {
+        let shortest = Self::of(self.me, self.role, timers.shortest_grant);
+        self.promise = timers.grant;
+        self.lease = shortest.lease;
+        self.lease_every = shortest.lease_every;
+        self.lease_answered_every = shortest.lease_answered_every;
     }
 }
 

@@ -187,19 +187,19 @@ fn lease_counts_from_send_time_and_needs_every_majority() {
     let set = |ids: &[NodeId]| ids.iter().copied().collect::<BTreeSet<_>>();
     let joint = vec![set(&[a, b, c]), set(&[c])];
     let mut h = LeaseGrants::new(3);
-    h.on_acknowledged(a, lease(3, 100));
-    assert_eq!(h.until(&vec![set(&[a, b, c])], P), None);
-    h.on_acknowledged(b, lease(3, 80));
-    h.on_acknowledged(b, lease(3, 60)); // a late reply does not replace the newer one
-    assert_eq!(h.until(&vec![set(&[a, b, c])], P), Some(at(380)));
-    assert_eq!(h.until(&joint, P), None, "joint: both majorities");
-    h.on_acknowledged(c, lease(2, 500));
-    assert_eq!(h.until(&joint, P), None, "another term does not count");
-    h.on_acknowledged(c, lease(3, 90));
-    assert_eq!(h.until(&joint, P), Some(at(390)));
+    h.on_acknowledged(a, lease(3, 100), P);
+    assert_eq!(h.until(&vec![set(&[a, b, c])]), None);
+    h.on_acknowledged(b, lease(3, 80), P);
+    h.on_acknowledged(b, lease(3, 60), P); // a late reply does not replace the newer one
+    assert_eq!(h.until(&vec![set(&[a, b, c])]), Some(at(380)));
+    assert_eq!(h.until(&joint), None, "joint: both majorities");
+    h.on_acknowledged(c, lease(2, 500), P);
+    assert_eq!(h.until(&joint), None, "another term does not count");
+    h.on_acknowledged(c, lease(3, 90), P);
+    assert_eq!(h.until(&joint), Some(at(390)));
     h.release();
-    h.on_acknowledged(a, lease(3, 900));
-    assert_eq!(h.until(&vec![set(&[a])], P), None);
+    h.on_acknowledged(a, lease(3, 900), P);
+    assert_eq!(h.until(&vec![set(&[a])]), None);
 }
 
 #[test]
@@ -208,13 +208,13 @@ fn resumed_lease_ignores_released_grants() {
     let both = vec![[a, b].into()];
     let mut h = LeaseGrants::resumed(3, at(100));
     for voter in [a, b] {
-        h.on_acknowledged(voter, lease(3, 100)); // late: the voter has since received the release
+        h.on_acknowledged(voter, lease(3, 100), P); // late: the voter has since received the release
     }
-    assert_eq!(h.until(&both, P), None);
+    assert_eq!(h.until(&both), None);
     for voter in [a, b] {
-        h.on_acknowledged(voter, lease(3, 101));
+        h.on_acknowledged(voter, lease(3, 101), P);
     }
-    assert_eq!(h.until(&both, P), Some(at(401)));
+    assert_eq!(h.until(&both), Some(at(401)));
 }
 
 #[test]
@@ -232,8 +232,8 @@ fn voter_in_a_later_term_refuses_the_old_leader() {
 #[test]
 fn half_of_an_even_membership_is_no_quorum() {
     let mut h = LeaseGrants::new(1);
-    h.on_acknowledged(n(1), lease(1, 5));
-    assert_eq!(h.until(&vec![[n(1), n(2)].into()], P), None);
-    assert_eq!(h.until(&vec![], P), None);
-    assert_eq!(h.until(&vec![BTreeSet::new()], P), None);
+    h.on_acknowledged(n(1), lease(1, 5), P);
+    assert_eq!(h.until(&vec![[n(1), n(2)].into()]), None);
+    assert_eq!(h.until(&vec![]), None);
+    assert_eq!(h.until(&vec![BTreeSet::new()]), None);
 }

@@ -74,6 +74,10 @@ pub struct Tracker {
 }
 
 impl Tracker {
+    pub const fn set_failover_timeout(&mut self, timeout: Duration) {
+        self.failover_timeout = timeout;
+    }
+
     pub fn new(me: &str, failover_timeout: Duration, now: Instant) -> Tracker {
         Tracker {
             me: me.to_owned(),

@@ -163,6 +163,10 @@ pub enum Rejection {
     ToldMeanwhile(String),
     #[error("secret {0} not found: `ha-cli secret list` lists the secrets")]
     SecretUnknown(String),
+    #[error(
+        "on_quorum_loss = \"serve\" needs the same timing on all nodes: keep \"stop\" until the timing change is complete; `ha-cli status` shows what remains to do"
+    )]
+    TimingWithSurvivors,
     #[error("this cluster already exists")]
     AlreadyFounded,
     /// A former leader tried to record itself as the VIP owner.

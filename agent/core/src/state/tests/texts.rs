@@ -23,6 +23,7 @@ enum Rule {
 fn rule(command: &Command) -> Rule {
     match command {
         Command::Configure { .. }
+        | Command::Retime { .. }
         | Command::SetAdmin { .. }
         | Command::Lock { .. }
         | Command::Unlock { .. }
@@ -48,6 +49,7 @@ fn rule(command: &Command) -> Rule {
         | Command::Recover { .. }
         | Command::Relocate { .. }
         | Command::Rollback { .. }
+        | Command::EndTimingPhase { .. }
         | Command::DrainEnded { .. }
         | Command::OverrideEnded { .. }
         | Command::SetWeight { .. }

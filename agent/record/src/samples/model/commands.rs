@@ -270,6 +270,20 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
     if at >= RecordVersion(3) {
         commands.push(("merge-bindings", Command::MergeBindings(vec![binding(1)])));
     }
+    if let Some(change) = super::timing::retiming(at) {
+        let retime = Command::Retime {
+            config: config(at),
+            text: text("[cluster]\n"),
+            expect: 11,
+            change,
+        };
+        let done = [NodeId::from_random(1)].into();
+        commands.push(("retime", retime));
+        commands.push((
+            "end-timing-phase",
+            Command::EndTimingPhase { step: 3, done },
+        ));
+    }
     commands.extend(incidents::orders());
     commands.extend(
         trust_orders()

@@ -36,6 +36,7 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
     let facts = Facts {
         cluster_id: node(99),
         timing: Timing::Fast,
+        timing_change: super::timing::change(at),
         active_version: at,
         members: Arc::new(
             (1..=3)
@@ -46,6 +47,7 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
         config_version: 12,
         history: Arc::new(
             [ConfigVersion {
+                retiming: super::timing::retiming(at),
                 version: 12,
                 at: NOW,
                 by: "alice".to_owned(),
@@ -263,7 +265,8 @@ fn answers(at: RecordVersion) -> ResponseCache {
     let all = outcomes
         .into_iter()
         .map(Ok)
-        .chain(refusals.into_iter().chain(since_2).map(Err));
+        .chain(refusals.into_iter().chain(since_2).map(Err))
+        .chain((at.0 >= 3).then_some(Err(Rejection::TimingWithSurvivors)));
     let kept = all.enumerate().map(|(n, answer)| CachedResponse {
         id: RequestId([n as u8; 16]),
         at: NOW,

@@ -1,0 +1,240 @@
+//! Checks a change of `timing` or `failover_timeout`, and describes it and its progress.
+
+use super::line_of;
+use crate::context::quorum::ControllerStatus;
+use ha_config::{ClusterFile, Problem};
+use ha_core::base::id::NodeId;
+use ha_core::base::time::format_duration;
+use ha_core::base::version::RecordVersion;
+use ha_core::control::controller::RaftRole;
+use ha_core::model::OnQuorumLoss;
+use ha_core::model::{ClusterConfig, TimersReport, TimingSettings};
+use ha_core::state::timing::{Retiming, TimingPhase, TimingTask};
+use ha_core::state::{ConfigVersion, Facts};
+use std::collections::BTreeMap;
+use tokio::sync::Mutex;
+
+/// The first record version that can store a change.
+const FIRST_VERSION: RecordVersion = RecordVersion(3);
+const HOW_TO_RESTART: &str = "one node at a time and the VIP owner last";
+
+/// The cluster's timing before a change.
+pub(super) struct ClusterTiming {
+    pub(super) settings: TimingSettings,
+    /// The timing in the file does not count, as in a rollback.
+    pub(super) is_kept: bool,
+    pub(super) reachable: BTreeMap<NodeId, TimersReport>,
+}
+
+pub(super) fn reachable(snapshot: &ControllerStatus) -> BTreeMap<NodeId, TimersReport> {
+    let reports = snapshot
+        .reports
+        .iter()
+        .filter(|(id, _)| !snapshot.unreachable.contains(id));
+    reports
+        .filter_map(|(id, report)| Some((*id, report.timers?)))
+        .collect()
+}
+
+impl ClusterTiming {
+    /// The change that a file asks for, if any.
+    pub(super) fn change(
+        &self,
+        (file, text): (&str, &str),
+        facts: &Facts,
+        parsed: &ClusterFile,
+    ) -> Result<Option<Retiming>, Problem> {
+        let problem = |key: &str, found, remedy| Problem {
+            file: file.to_owned(),
+            line: line_of(text, key),
+            key: format!("cluster.{key}"),
+            found,
+            remedy,
+        };
+        let (from, to) = (
+            self.settings,
+            self.settings.with(parsed.timing, parsed.promise),
+        );
+        if self.is_kept || from == to {
+            if serves_without_quorum(&parsed.config) && facts.pending_timing_change().is_some() {
+                let found = "\"serve\", but a timing change is incomplete".to_owned();
+                let remedy = "complete it first: `ha-cli status` shows what remains to do";
+                return Err(problem("on_quorum_loss", found, remedy.to_owned()));
+            }
+            return Ok(None);
+        }
+        let Some((obstacle, remedy)) = self.obstacle(facts, &parsed.config, to) else {
+            return Ok(Some(Retiming { from, to }));
+        };
+        let key = if from.timing != to.timing {
+            "timing"
+        } else if line_of(text, "promise") > 0 {
+            // The older name of the key.
+            "promise"
+        } else {
+            "failover_timeout"
+        };
+        let found = format!(
+            "a change from {} to {}, but {obstacle}",
+            show(from),
+            show(to)
+        );
+        Err(problem(key, found, remedy))
+    }
+
+    /// Why the timing cannot change now, and the remedy.
+    fn obstacle(
+        &self,
+        facts: &Facts,
+        config: &ClusterConfig,
+        to: TimingSettings,
+    ) -> Option<(String, String)> {
+        if to.failover_timeout < to.timing.promise() {
+            let least = format_duration(to.timing.promise());
+            return Some((
+                format!("this timing needs a failover timeout of at least {least}"),
+                "raise `failover_timeout`, or set `timing` too".to_owned(),
+            ));
+        }
+        if facts.active_version < FIRST_VERSION {
+            return Some((
+                format!("the change needs record version {FIRST_VERSION} and the cluster uses version {}", facts.active_version),
+                "upgrade ha-agent on every node and wait a minute; `ha-cli status` names the nodes that still need the upgrade".to_owned(),
+            ));
+        }
+        if facts.survivors_possible() || serves_without_quorum(config) {
+            return Some((
+                "on_quorum_loss = \"serve\" needs the same timing on all nodes at all times".to_owned(),
+                "apply on_quorum_loss = \"stop\" while all nodes run, then change the timing, and set \"serve\" once that change is complete".to_owned(),
+            ));
+        }
+        facts.members.values().find_map(|member| {
+            let node = &member.name;
+            let Some(report) = self.reachable.get(&member.id) else {
+                return Some((
+                    format!("{node} is unreachable or still starting"),
+                    format!("every member must store the change: start {node} or remove it with `ha-cli member remove {node}`, then apply again"),
+                ));
+            };
+            let least = format_duration(report.fence_minimum);
+            (to.failover_timeout < report.fence_minimum).then(|| (
+                format!("the only fence of {node} is the address lifetime, which needs at least {least}"),
+                format!("set failover_timeout = \"{least}\" or more, or restart {node} with nftables and `fence = \"auto\"`"),
+            ))
+        })
+    }
+}
+
+fn serves_without_quorum(config: &ClusterConfig) -> bool {
+    config.on_quorum_loss == OnQuorumLoss::Serve
+}
+
+fn show(settings: TimingSettings) -> String {
+    let timeout = format_duration(settings.failover_timeout);
+    format!("{} (failover timeout {timeout})", settings.timing.word())
+}
+
+/// The lines of a diff. The audit log has them too, so their wording is fixed.
+pub(super) fn changes(change: Option<Retiming>) -> Vec<String> {
+    let Some(Retiming { from, to }) = change else {
+        return Vec::new();
+    };
+    let timings = [from, to].map(|s| s.timing.word().to_owned());
+    let timeouts = [from, to].map(|s| format_duration(s.failover_timeout));
+    let line = |(key, [old, new]): (&str, [String; 2])| {
+        (old != new).then(|| format!("~ {key}: {old} -> {new}"))
+    };
+    [("timing", timings), ("failover_timeout", timeouts)]
+        .into_iter()
+        .filter_map(line)
+        .collect()
+}
+
+/// The lines of the timing change that a retained version began.
+pub(crate) fn version_changes(facts: &Facts, version: u64) -> Vec<String> {
+    let found = facts.history.iter().find(|h| h.version == version);
+    changes(found.and_then(|h| h.retiming))
+}
+
+/// What the user must do after `apply`.
+pub(super) fn note(change: Retiming) -> Option<String> {
+    (change.from.timing != change.to.timing).then(|| {
+        format!("to complete the timing change, restart ha-agent on the nodes that `ha-cli status` then names, {HOW_TO_RESTART}")
+    })
+}
+
+/// What remains to do for a change. Only the leader knows.
+pub(crate) fn progress(facts: &Facts, snapshot: &ControllerStatus) -> Option<String> {
+    let change = facts
+        .timing_change
+        .filter(|_| snapshot.raft.role == RaftRole::Leader)?;
+    let nodes_that = |task| {
+        let report = |id| snapshot.reports.get(id).and_then(|r| r.timers);
+        let members = facts
+            .members
+            .iter()
+            .filter(|(id, _)| change.task(report(*id)) == Some(task));
+        let mut names: Vec<&str> = members.map(|(_, m)| m.name.as_str()).collect();
+        names.sort_unstable();
+        Some(names.join(", ")).filter(|names| !names.is_empty())
+    };
+    let is_pending = change.phase != TimingPhase::Complete;
+    let remains = match (
+        nodes_that(TimingTask::Store),
+        nodes_that(TimingTask::Restart),
+    ) {
+        (Some(nodes), _) if is_pending => format!(
+            "waiting for {nodes} to confirm it. If this lasts, check the agent and its disk there, or remove a lost node with `ha-cli member remove`"
+        ),
+        (_, Some(nodes)) => format!("restart ha-agent on {nodes}, {HOW_TO_RESTART}"),
+        _ if is_pending => "waiting for the Raft log".to_owned(),
+        _ => return None,
+    };
+    Some(format!(
+        "the timing change to {} is incomplete: {remains}",
+        show(change.to)
+    ))
+}
+
+/// The active version's text with the running timing. The two differ after a rollback or a restore,
+/// and if the file omits the keys. A large file parses slowly, so the result is cached.
+#[derive(Default)]
+pub(super) struct ActiveText(Mutex<Option<(u64, String)>>);
+
+impl ActiveText {
+    pub(super) async fn of(&self, active: &ConfigVersion, running: TimingSettings) -> String {
+        let mut cached = self.0.lock().await;
+        if let Some((_, text)) = cached.as_ref().filter(|(v, _)| *v == active.version) {
+            return text.clone();
+        }
+        let text = active.text.clone();
+        match tokio::task::spawn_blocking(move || ha_config::with_timing(&text, running)).await {
+            Ok(text) => cached.insert((active.version, text)).1.clone(),
+            Err(_) => active.text.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ha_core::model::Timing;
+
+    #[test]
+    fn a_change_needs_version_3() {
+        let cluster = ClusterTiming {
+            settings: Timing::Lan.into(),
+            is_kept: false,
+            reachable: BTreeMap::new(),
+        };
+        let obstacle = |version| {
+            let facts = Facts {
+                active_version: RecordVersion(version),
+                ..Facts::default()
+            };
+            cluster.obstacle(&facts, &facts.config, Timing::Wan.into())
+        };
+        assert!(obstacle(2).unwrap().0.contains("needs record version 3"));
+        assert_eq!(obstacle(3), None);
+    }
+}

@@ -1,0 +1,114 @@
+//! Writes the timing into the text of a `cluster.toml`, and keeps its comments and layout.
+
+use crate::units::ConfigDuration;
+use ha_core::base::time::format_duration;
+use ha_core::model::{Timing, TimingSettings};
+use serde::Deserialize;
+use toml::de::DeTable;
+
+#[derive(Deserialize)]
+struct File {
+    #[serde(default)]
+    cluster: Keys,
+}
+
+#[derive(Default, Deserialize)]
+struct Keys {
+    timing: Option<String>,
+    failover_timeout: Option<ConfigDuration>,
+    promise: Option<ConfigDuration>,
+}
+
+/// Returns a text from which `init` would derive `settings`. Only the keys that differ are written,
+/// and an invalid file is returned unchanged.
+pub fn with_timing(text: &str, settings: TimingSettings) -> String {
+    let mut text = text.to_owned();
+    let Ok(File { cluster }) = toml::from_str(&text) else {
+        return text;
+    };
+    let (key, timeout) = match cluster.promise {
+        Some(timeout) => ("promise", Some(timeout)),
+        None => ("failover_timeout", cluster.failover_timeout),
+    };
+    if timeout.map_or(settings.timing.promise(), |t| t.0) != settings.failover_timeout {
+        text = with_cluster_key(&text, key, &format_duration(settings.failover_timeout))
+            .unwrap_or(text);
+    }
+    if cluster
+        .timing
+        .as_deref()
+        .unwrap_or(Timing::default().word())
+        != settings.timing.word()
+    {
+        text = with_cluster_key(&text, "timing", settings.timing.word()).unwrap_or(text);
+    }
+    text
+}
+
+/// Sets a key of `[cluster]` to a string.
+fn with_cluster_key(text: &str, key: &str, value: &str) -> Option<String> {
+    let splice = |from, to, new: &str| Some([text.get(..from)?, new, text.get(to..)?].concat());
+    let (pair, eol) = (
+        format!("{key} = {value:?}"),
+        if text.contains("\r\n") { "\r\n" } else { "\n" },
+    );
+    let root = DeTable::parse(text).ok()?.into_inner();
+    // Each way to write a table needs another insertion. The parser tells which one fits.
+    let mut insertions = vec![(text.len(), format!("{eol}[cluster]{eol}{pair}{eol}"))];
+    if let Some(cluster) = root.get("cluster") {
+        if let Some(old) = cluster.get_ref().get(key) {
+            return splice(old.span().start, old.span().end, &format!("{value:?}"));
+        }
+        let span = cluster.span();
+        insertions.extend([
+            (span.end, format!("{eol}{pair}")),
+            (span.start + 1, format!(" {pair},")),
+            (span.start, format!("cluster.{pair}{eol}")),
+        ]);
+    }
+    let has_key = |text: &String| {
+        let root = DeTable::parse(text).ok()?.into_inner();
+        root.get("cluster")?.get_ref().get(key).map(drop)
+    };
+    let mut texts = insertions
+        .iter()
+        .filter_map(|(at, new)| splice(*at, *at, new));
+    texts.find(|text| has_key(text).is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::parse_cluster;
+    use std::time::Duration;
+
+    const REST: &str = "[[virtual_ip]]\nname = 'a'\naddress = '10.0.0.9/24' # kept";
+
+    #[test]
+    fn the_timing_is_written_into_every_form_of_the_table() {
+        let timeout = Some(Duration::from_millis(2500));
+        let wanted = TimingSettings::from(Timing::Wan).with(None, timeout);
+        for head in [
+            "",
+            "[cluster]\n",
+            "\u{feff}[cluster] # ours\r\nname = 'x'\r\n",
+            "[cluster]\ntiming = 'lan'\npromise = '300ms'\n",
+            "[cluster.history]\nsize = '1M'\n",
+            "[cluster.history]\nsize = '1M'\n[cluster]\nname = 'x'\n",
+            "cluster = {}\n",
+            "cluster = { name = 'x' }\n",
+            "cluster.name = 'x'\n",
+        ] {
+            let before = format!("{head}{REST}");
+            assert_eq!(with_timing(&before, Timing::Lan.into()), before);
+            let after = with_timing(&before, wanted);
+            let [old, new] = [&before, &after].map(|text| parse_cluster("f", text).unwrap());
+            assert_eq!(
+                (new.timing, new.promise),
+                (Some(Timing::Wan), timeout),
+                "{after}"
+            );
+            assert!(old.config == new.config && after.contains(REST), "{after}");
+        }
+    }
+}
