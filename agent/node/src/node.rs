@@ -208,10 +208,7 @@ impl<R: Runtime> Node<R> {
         // The binder shares a lock with every data plane worker.
         let binding = node.essential(Box::pin(binder.run(binding, clock, node.driver.survivor())));
         node.env.tasks.spawn_background("binder", binding);
-        let backlog = node.consensus.clone().run_backlog(node.driver.clone());
-        node.env
-            .tasks
-            .spawn_background("backlog", Box::pin(backlog));
+        node.start_backlog();
         node.spawn("report", reporter.run(found, servers));
         Ok(node)
     }
@@ -236,6 +233,19 @@ impl<R: Runtime> Node<R> {
             }
         }));
         self.env.tasks.spawn_background("forwarder", task);
+    }
+
+    fn start_backlog(&self) {
+        let (driver, clock) = (self.driver.clone(), self.env.clock.clone());
+        let has_quorum = move || -> Boxed<bool> {
+            let (driver, now) = (driver.clone(), clock.now());
+            Box::pin(
+                async move { driver.ask(move |c| !c.has_lost_quorum(now)).await == Some(true) },
+            )
+        };
+        let (consensus, survivor) = (self.consensus.clone(), self.driver.survivor());
+        let task = consensus.run_backlog(survivor, Box::new(has_quorum));
+        self.env.tasks.spawn_background("backlog", Box::pin(task));
     }
 
     fn reporter(&self, settings: &NodeSettings, pings: PingTracker) -> Reporter<R> {

@@ -10,8 +10,7 @@
 
 use super::Consensus;
 use super::types::Runtime;
-use crate::driver::DriverHandle;
-use crate::environment::{Call, CallTarget};
+use crate::environment::{Boxed, Call, CallTarget};
 use crate::publisher::Publisher;
 use ha_core::base::id::NodeId;
 use ha_core::base::units::{millis, span};
@@ -39,6 +38,9 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(2));
 /// A leader that stays in office for this long has committed what it acknowledged.
 const COMMITTED_AFTER: Duration = Duration::from_secs(5);
+
+/// Asks the controller whether this node has quorum.
+pub(crate) type QuorumQuery = Box<dyn Fn() -> Boxed<bool> + Send + Sync>;
 
 /// The uncommitted data of one node. The lease thread reads only `progress`.
 #[derive(Default)]
@@ -165,11 +167,15 @@ impl<R: Runtime> Consensus<R> {
     }
 
     /// Notes each period as a survivor and delivers the backlog, until the node stops.
-    pub(crate) async fn run_backlog(self, driver: DriverHandle) {
+    pub(crate) async fn run_backlog(
+        self,
+        survivor: watch::Receiver<bool>,
+        has_quorum: QuorumQuery,
+    ) {
         tokio::select! {
             biased;
-            () = self.note_episodes(driver.survivor()) => {}
-            () = self.follow_leaders(&driver) => {}
+            () = self.note_episodes(survivor.clone()) => {}
+            () = self.follow_leaders(survivor, &has_quorum) => {}
         }
     }
 
@@ -187,9 +193,9 @@ impl<R: Runtime> Consensus<R> {
         }
     }
 
-    async fn follow_leaders(&self, driver: &DriverHandle) {
+    async fn follow_leaders(&self, mut survivor: watch::Receiver<bool>, has_quorum: &QuorumQuery) {
         let office = |status: &RaftStatus| (status.leader, status.term);
-        let (mut status, mut survivor) = (self.status.clone(), driver.survivor());
+        let mut status = self.status.clone();
         loop {
             self.backlog.wait_for(|p| p != Progress::Empty).await;
             let (known, serves) = (office(&status.borrow()), *survivor.borrow());
@@ -197,7 +203,7 @@ impl<R: Runtime> Consensus<R> {
             let leader = known.0.filter(|leader| !serves || *leader != self.me);
             let delivery = async {
                 match leader {
-                    Some(leader) => self.deliver(leader, driver).await,
+                    Some(leader) => self.deliver(leader, has_quorum).await,
                     None => std::future::pending().await,
                 }
             };
@@ -216,7 +222,7 @@ impl<R: Runtime> Consensus<R> {
     }
 
     /// Sends all that is unsent, and then waits for more or for the leader's commit.
-    async fn deliver(&self, leader: NodeId, driver: &DriverHandle) {
+    async fn deliver(&self, leader: NodeId, has_quorum: &QuorumQuery) {
         let (clock, mut delay) = (&self.env.clock, RETRY_DELAYS.0);
         while let Some(command) = self.backlog.next_command() {
             if self.submit(leader, &command).await.is_none() {
@@ -235,8 +241,7 @@ impl<R: Runtime> Consensus<R> {
             () = self.backlog.wait_for(|p| p != Progress::Acknowledged) => return,
             () = clock.sleep(COMMITTED_AFTER) => {}
         }
-        let now = clock.now();
-        let has_quorum = driver.ask(move |c| !c.has_lost_quorum(now)).await == Some(true);
+        let has_quorum = has_quorum().await;
         self.backlog.update(|data| match has_quorum {
             true => data.bindings.forget_acknowledged(),
             false => data.bindings.resend(),
