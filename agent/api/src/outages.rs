@@ -14,6 +14,7 @@ use ha_core::control::outage::{
 use ha_core::model::Severity;
 use ha_core::state::Facts;
 use ha_core::state::events::typed::TypedEvent;
+use ha_core::state::overlay::Overlay;
 use ha_proto::control as pb;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -204,6 +205,7 @@ pub(crate) async fn watch_conditions(
     outages.load_marker();
     // Unset until the Raft log has been replayed, so that old changes are not logged again.
     let mut logged: Option<Arc<Facts>> = None;
+    let mut logged_overlay = Overlay::default();
     loop {
         cx.env.clock.rest(EVERY).await;
         let Some((changes, standing)) = outages.round(channels()).await else {
@@ -235,6 +237,13 @@ pub(crate) async fn watch_conditions(
                 write_log(severity, &line);
             }
         }
+        let overlay = cx.survivor_overlay().await;
+        if cx.is_survivor() && overlay != logged_overlay {
+            for (severity, line) in log::survivor_changes(&facts, &logged_overlay, &overlay) {
+                write_log(severity, &line);
+            }
+        }
+        logged_overlay = overlay;
         if logged.is_some() || standing.is_caught_up {
             logged = Some(facts);
         }

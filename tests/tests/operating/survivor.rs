@@ -124,6 +124,9 @@ fn lose_quorum_and_regain_it(nodes: u8, lost: &[u8]) {
         assert_reports(&cluster, *node, survivor);
     }
     wait_for_text("is serving without quorum", || alerts(&receivers));
+    wait_for_text("Server terminal-servers/server-1 is DOWN", || {
+        cluster.agent_log(survivor)
+    });
     // Ten devices move and twenty are new, and only the survivor knows.
     let local = devices(&cluster, 40);
     assert!(

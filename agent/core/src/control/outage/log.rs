@@ -39,12 +39,30 @@ pub fn changes(before: &Facts, after: &Facts, leads: bool) -> Vec<LogLine> {
         }
     }
     let agreed = Overlay::default();
-    let (old, new) = (servers_left(before), servers_left(after));
+    lines.extend(server_changes((before, &agreed), (after, &agreed), &failed));
+    lines
+}
+
+/// Describes what changed in a survivor's check results, which never reach the replicated state.
+pub fn survivor_changes(facts: &Facts, before: &Overlay, after: &Overlay) -> Vec<LogLine> {
+    server_changes((facts, before), (facts, after), &BTreeMap::new())
+}
+
+fn server_changes(
+    (before, old_overlay): (&Facts, &Overlay),
+    (after, overlay): (&Facts, &Overlay),
+    failed: &BTreeMap<&str, &HealthReason>,
+) -> Vec<LogLine> {
+    let mut lines = Vec::new();
+    let (old, new) = (
+        servers_left(before, old_overlay),
+        servers_left(after, overlay),
+    );
     for place in placement::all(after) {
-        let Some(was) = server_status::of_id(before, &agreed, place.id) else {
+        let Some(was) = server_status::of_id(before, old_overlay, place.id) else {
             continue;
         };
-        let is = server_status::of(after, &agreed, &place);
+        let is = server_status::of(after, overlay, &place);
         let (active, backup) = new[place.backend.name.as_str()];
         let left = format!("{active} active and {backup} backup servers");
         let failure = failed.get(place.name().as_str()).copied();
@@ -60,11 +78,10 @@ pub fn changes(before: &Facts, after: &Facts, leads: bool) -> Vec<LogLine> {
 }
 
 /// The usable active and backup servers of each backend.
-fn servers_left(facts: &Facts) -> BTreeMap<&str, (usize, usize)> {
+fn servers_left<'a>(facts: &'a Facts, overlay: &Overlay) -> BTreeMap<&'a str, (usize, usize)> {
     let mut left = BTreeMap::<&str, (usize, usize)>::new();
-    let agreed = Overlay::default();
     for place in placement::all(facts) {
-        let state = server_status::of(facts, &agreed, &place);
+        let state = server_status::of(facts, overlay, &place);
         let usable = usize::from(state.up && state.admin == AdminState::Ready && state.weight > 0);
         let (active, backup) = left.entry(&place.backend.name).or_default();
         *(if place.server.backup { backup } else { active }) += usable;
