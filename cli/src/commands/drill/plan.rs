@@ -79,7 +79,7 @@ pub(super) fn health_problem(status: &StatusReply) -> Option<String> {
         .endures
         .as_ref()
         .is_some_and(|t| t.deaths == t.without_quorum);
-    loses_quorum.then(|| "losing one node can cost the quorum, which a drill needs".to_owned())
+    loses_quorum.then(|| "losing one node can cost the quorum, and a drill does not test survivors: add a third node or a witness".to_owned())
 }
 
 /// A server that accepted clients `before` the drill and does not `now`.
