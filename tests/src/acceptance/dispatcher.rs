@@ -31,7 +31,6 @@ fn guide(site: &Site, page: &str, changes: &Changes) -> (Guide, String) {
     let hooks = management
         .find("\n[[mesh]]")
         .map_or("", |at| &management[at..]);
-
     (Guide::of(page, hooks, changes), management)
 }
 

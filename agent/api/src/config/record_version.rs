@@ -130,6 +130,19 @@ mod tests {
     }
 
     #[test]
+    fn serve_is_refused_until_version_3_is_active() {
+        let at = |policy: &str, version| {
+            let text = format!(
+                "[cluster]\non_quorum_loss = '{policy}'\n[[virtual_ip]]\nname = 'v'\naddress = '10.0.0.100/24'"
+            );
+            let config = ha_config::parse_cluster("c", &text).unwrap().config;
+            problem("c", &text, &config, RecordVersion(version)).map(|p| (p.key, p.line))
+        };
+        assert_eq!(at("serve", 2), Some(("on_quorum_loss".to_owned(), 2)));
+        assert_eq!((at("serve", 3), at("stop", 2)), (None, None));
+    }
+
+    #[test]
     fn direct_mode_is_refused_until_version_2_is_active() {
         let at = |forward: &str, version| {
             let text = format!(

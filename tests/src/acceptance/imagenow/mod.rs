@@ -57,7 +57,6 @@ fn commit(client: &Machine, to: SocketAddr) -> Result<(), String> {
 fn build(looks: &Looks) -> (Site, Guide) {
     let says = [1, 2].map(|n| (n, format!("labels = [\"imagenow\"]\n{WEB}")));
     let mut cluster = machines(3, says.into());
-
     let start =
         |number: u8, port, how| Patient::start(cluster.machine(number), "imagenow", port, how);
     let servers = [start(1, 6000, WELL), start(2, 6000, ALSO_WELL)];
