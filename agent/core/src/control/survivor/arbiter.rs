@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// How often a node in a healthy cluster checks that it could become a survivor.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
-/// A survivor yields after this many contested rounds in a row. A lost packet causes one.
+/// A survivor yields after a series of this many contested rounds. Lost packets can cause one.
 const CONTESTED_ROUNDS: u32 = 4;
 /// It bears this many more for each worse member, so that two survivors do not both yield.
 const CONTESTED_ROUNDS_PER_RANK: u32 = 3;
@@ -70,6 +70,7 @@ pub(crate) struct Arbiter {
     owner_at: Option<Instant>,
     survivor: Option<(NodeId, Instant)>,
     contested_rounds: u32,
+    contested_at: Option<Instant>,
     /// The start and the length of the last backoff.
     backoff: Option<(Instant, Duration)>,
     faults: FaultTracker,
@@ -99,6 +100,7 @@ impl Arbiter {
             owner_at: None,
             survivor: None,
             contested_rounds: 0,
+            contested_at: None,
             backoff: None,
             faults: FaultTracker::default(),
         }
@@ -216,10 +218,14 @@ impl Arbiter {
             None => self.next_round = now,
             Some(Survivor) if now < self.survives_until => {
                 self.survives_until = self.survives_until.max(sent + self.timing.lease);
-                self.contested_rounds = match answer.is_contested {
-                    true => self.contested_rounds + 1,
-                    false => 0,
-                };
+                // Two owners whose rounds coincide take the gateway's entry in turns, so only the
+                // third uncontested round ends a series.
+                if answer.is_contested {
+                    self.contested_rounds += 1;
+                    self.contested_at = Some(sent);
+                } else if !is_within(sent, self.contested_at, self.timing.round * 5 / 2) {
+                    self.contested_rounds = 0;
+                }
             }
             Some(Candidate | Ready) if sent >= self.wait_from && !answer.vip_answered => {
                 let before = self
