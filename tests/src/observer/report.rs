@@ -86,20 +86,39 @@ impl Report {
             .collect()
     }
 
-    /// For how long two machines answered in one phase, from the first sign of the second machine.
-    pub fn overlap(&self, address: IpAddr, phase: usize) -> Duration {
-        let mut spans = BTreeMap::new();
-        for reign in self.of(address).iter().filter(|reign| reign.phase == phase) {
-            spans
-                .entry(reign.mac)
-                .or_insert((reign.first, reign.last))
-                .1 = reign.last;
+    /// The reigns that interrupt another machine's answers, whatever the phases. This needs
+    /// `Topology::keep_asking`, with which an owner is never silent for long.
+    fn interruptions(&self, address: IpAddr) -> Vec<&Reign> {
+        /// Twenty requests, and less than a failover timeout.
+        const SILENCE: Duration = Duration::from_millis(200);
+        let (reigns, mut latest, mut found) = (self.of(address), BTreeMap::new(), Vec::new());
+        for (at, reign) in reigns.iter().enumerate() {
+            if let Some(before) = latest.insert(reign.mac, at)
+                && reign.first < reigns[before].last + SILENCE
+            {
+                found.extend(&reigns[before + 1..at]);
+            }
         }
-        let pairs = spans
-            .iter()
-            .flat_map(|(mac, a)| spans.range(..*mac).map(move |(_, b)| (a, b)));
-        let overlaps = pairs.map(|(a, b)| a.1.min(b.1).saturating_sub(a.0.max(b.0)));
-        overlaps.max().unwrap_or_default()
+        found
+    }
+
+    /// For how long two machines answered the requests of `Topology::keep_asking` in one phase.
+    pub fn overlap(&self, address: IpAddr, phase: usize) -> Duration {
+        let mut reigns = self.interruptions(address);
+        reigns.retain(|reign| reign.phase == phase);
+        let ends = reigns.first().zip(reigns.last());
+        ends.map_or(Duration::ZERO, |(a, b)| b.last.saturating_sub(a.first))
+    }
+
+    /// Like [`Report::assert_single_holder`], where the VIP may return to an owner that has stopped
+    /// answering `Topology::keep_asking`. For example, a survivor hands over and is then elected.
+    #[track_caller]
+    pub fn assert_no_overlap(&self, address: IpAddr) {
+        assert_eq!(self.lost, 0, "the observer lost packets: no verdict");
+        assert!(
+            self.interruptions(address).is_empty(),
+            "two machines answered for {address} at once\n{self}"
+        );
     }
 
     /// Panics on a split brain, or if the observer lost packets.
@@ -218,6 +237,16 @@ mod tests {
             .map(|found| (found.old, found.overlap.as_millis()))
             .collect();
         assert_eq!(overlaps, [("node-1".into(), 200), ("node-2".into(), 200)]);
+    }
+
+    #[test]
+    fn one_stray_packet_interrupts_an_owner_and_a_return_after_silence_does_not() {
+        let count = |rows| report(rows).interruptions(vip()).len();
+        assert_eq!(
+            count(&[(2, 0, 0, 695), (1, 1, 700, 700), (2, 1, 705, 900)]),
+            1
+        );
+        assert_eq!(count(&[(2, 0, 0, 10), (1, 0, 20, 90), (2, 0, 390, 900)]), 0);
     }
 
     #[test]

@@ -82,7 +82,7 @@ pub fn assert_one_owner(cluster: &mut Cluster, faults: &[Fault]) {
             };
             let label = format!("{}, {}, {role}", cluster.plan.vip, cluster.plan.vip());
             let (report, downtime) = fault.run(cluster, node, &label);
-            report.assert_single_holder();
+            report.assert_no_overlap(cluster.plan.vip());
             slow.extend((downtime >= LENGTH).then_some((role, fault, downtime)));
         }
     }

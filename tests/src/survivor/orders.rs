@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::{BOUND, STEADY};
 use crate::client::Outcome;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Timing};
 use crate::system::System as _;
 
 const SERVED_WITHIN: Duration = Duration::from_secs(5);
@@ -43,8 +43,8 @@ pub fn all(nodes: u8) -> Vec<String> {
     orders
 }
 
-/// Asserts that no two nodes answer at once, and that the client is served within 5 s of each step
-/// that leaves a node running.
+/// Asserts that no two nodes answer at once, and that the client is served after each step that
+/// leaves a node running: within 5 s, if the timing is `lan`.
 pub fn run(cluster: &mut Cluster, orders: &[impl AsRef<str>]) {
     let name = format!(
         "{} nodes, {}, {}",
@@ -53,6 +53,7 @@ pub fn run(cluster: &mut Cluster, orders: &[impl AsRef<str>]) {
         cluster.plan.vip()
     );
     let _asking = cluster.topology().keep_asking(cluster.plan.vip());
+    let is_lan = matches!(cluster.plan.config.timing, Timing::Lan);
     let mut slow = Vec::new();
     for order in orders.iter().map(AsRef::as_ref) {
         let (observer, client) = (cluster.observe(), super::client(cluster, 1));
@@ -101,13 +102,13 @@ pub fn run(cluster: &mut Cluster, orders: &[impl AsRef<str>]) {
                 .map(|pair| pair[1] - pair[0])
                 .max()
                 .expect("a success");
-            if downtime > SERVED_WITHIN + history.own_pause {
+            if is_lan && downtime > SERVED_WITHIN + history.own_pause {
                 slow.push(format!("{step} of `{order}`: {downtime:?}"));
             }
             downtimes.push(format!("{step} {:.1} s", downtime.as_secs_f64()));
         }
         println!("{name}: `{order}`: {}", downtimes.join(", "));
-        observer.finish().assert_single_holder();
+        observer.finish().assert_no_overlap(cluster.plan.vip());
     }
     crate::assert_timing!(Downtime, slow.is_empty(), "{name}: {slow:#?}");
 }

@@ -124,6 +124,8 @@ fn one_owner_remains_when_a_split_segment_heals() {
         let clients = [1, 2].map(|machine| client(&cluster, machine));
 
         let (observer, _asking) = (cluster.observe(), topology.keep_asking(vip));
+        std::thread::sleep(Duration::from_millis(300));
+        observer.phase("the segment heals");
         let healed = Instant::now();
         // The claims of both owners arrive before the next beacon.
         for node in topology.who_answers(vip, BOUND) {
@@ -132,7 +134,13 @@ fn one_owner_remains_when_a_split_segment_heals() {
         topology.heal();
         std::thread::sleep(Duration::from_millis(2500));
         wait_for_owners(&cluster, 1);
-        let overlap = observer.finish().overlap(vip, 0);
+        let report = observer.finish();
+        let [while_split, overlap] = [0, 1].map(|phase| report.overlap(vip, phase));
+        assert_timing!(
+            Stability,
+            !while_split.is_zero(),
+            "the observer saw one owner: {report}"
+        );
         let downtimes = clients.map(|client| {
             client.wait_for_service(STEADY, BOUND);
             client.finish().gap_between(healed, Instant::now()).stall
@@ -222,7 +230,11 @@ fn the_setting_is_refused_where_the_network_cannot_support_it() {
             ..plan(2, mode)
         });
         cluster.topology().drop_frames("arp daddr ip 0.0.0.0");
-        assert_refused(cluster.apply(&serve), "receives no beacons from node-2");
+        wait::until("node-2 to be checked", BOUND, || {
+            let refusal = cluster.apply(&serve).expect_err("beacons are dropped");
+            let is_checked = refusal.contains("receives no beacons from node-2");
+            is_checked.then_some(()).ok_or(refusal)
+        });
         cluster.topology().heal();
         cluster.topology().client(1).unplug();
         assert_refused(cluster.apply(&serve), NO_HOST);
@@ -230,7 +242,7 @@ fn the_setting_is_refused_where_the_network_cannot_support_it() {
         cluster.kill_process(2);
         assert_refused(cluster.apply(&serve), "its network was not checked");
         cluster.restore(2);
-        cluster.apply(&serve).unwrap();
+        wait::until("node-2 to be checked", BOUND, || cluster.apply(&serve));
 
         // The third machine would have the second VIP on another interface.
         let mut two = serve.clone();

@@ -1,7 +1,7 @@
-//! `on_quorum_loss = "serve"` on Windows servers. `HA_FULL=1` runs every fault and every order, on
+//! `on_quorum_loss = "serve"` on Windows servers. `HA_FULL=1` runs every order and every fault, on
 //! two and on three nodes. `HA_NODES` selects one of these sizes.
 
-use ha_tests::cluster::Cluster;
+use ha_tests::cluster::{Cluster, Timing};
 use ha_tests::survivor::faults::{self, Fault};
 use ha_tests::survivor::{is_full, orders, plan};
 
@@ -13,18 +13,21 @@ fn the_last_windows_server_serves() {
         return;
     }
     if !is_full() {
-        return orders::run(&mut site(2), &["-a +a"]);
+        // Wine keeps the `lan` timing only on an idle machine.
+        return orders::run(&mut site(2, Timing::Wan), &["-a +a"]);
     }
     let only = std::env::var("HA_NODES").map(|nodes| vec![nodes.parse().unwrap()]);
     for nodes in only.unwrap_or(vec![2, 3]) {
-        let mut cluster = site(nodes);
-        faults::assert_one_owner(&mut cluster, &Fault::ALL);
+        let mut cluster = site(nodes, Timing::Lan);
         orders::run(&mut cluster, &orders::all(nodes));
+        faults::assert_one_owner(&mut cluster, &Fault::ALL);
     }
 }
 
-fn site(nodes: u8) -> Cluster {
-    let mut cluster = Cluster::machines_only(plan(nodes, "packet"));
+fn site(nodes: u8, timing: Timing) -> Cluster {
+    let mut plan = plan(nodes, "packet");
+    plan.config.timing = timing;
+    let mut cluster = Cluster::machines_only(plan);
     cluster.boot_windows(&Vec::from_iter(1..=nodes));
     for node in 1..=nodes {
         cluster.start_server(node);
