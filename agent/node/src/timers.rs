@@ -51,12 +51,12 @@ impl TimerKeeper {
     /// Starts the next write, if one is due, and does not wait for it. Only the task that publishes
     /// the reports may call this, so that no report with older timers follows.
     pub(crate) fn poll<R: Runtime>(self: &Arc<Self>, consensus: &Consensus<R>, env: &Environment) {
-        let Some(change) = consensus.facts().timing_change else {
+        let Some(wanted) = consensus.facts().timers_for(consensus.me()) else {
             return;
         };
         let mut state = self.state();
         let expired = consensus.grants_only_with(state.stored.timers);
-        let Some(next) = state.stored.next(change.timers, expired) else {
+        let Some(next) = state.stored.next(wanted, expired) else {
             return;
         };
         if !std::mem::replace(&mut state.is_writing, true) {

@@ -1,6 +1,6 @@
 //! The theme `timing`: a user changes `timing` and `failover_timeout` while nodes fail.
 //!
-//! A run has two changes and no clients, which keeps it cheap. All invariants of the VIP and the
+//! A run has two scenarios and no clients, which keeps it cheap. All invariants of the VIP and the
 //! log apply, and these too:
 //!
 //! - A phase ends only when it is on the disk of every member.
@@ -19,6 +19,7 @@ use super::plan::{Fault, Kind};
 use super::scheduler::{self, below, between, world_ms, world_now};
 use super::universe::Universe;
 use super::{agent, configuration, faults, trace};
+use ha_core::base::time::Instant;
 use ha_core::model::{Timers, Timing, TimingSettings};
 use ha_core::state::command::Command;
 use ha_core::state::timing::Retiming;
@@ -41,6 +42,9 @@ const SETTINGS: [(Timing, u64); 6] = [
     (Timing::Fast, 160),
     (Timing::Fast, 2500),
 ];
+/// A lease of one of these outlasts a change to one of [`SHORT`] and an election.
+const LONG: [(Timing, u64); 2] = [(Timing::Lan, 3000), (Timing::Fast, 2500)];
+const SHORT: [(Timing, u64); 2] = [(Timing::Lan, 300), (Timing::Fast, 160)];
 const WITHIN: u64 = 30_000;
 const FAULTS: [Kind; 12] = [
     Kind::PowerLoss,
@@ -73,16 +77,24 @@ async fn change(universe: &Arc<Universe>) -> Checked {
         // An election or a handover of the previous restarts may still be under way.
         owner(universe).await?;
         world_ms(1000).await;
-        let slow = any_node(universe);
-        universe.with(|s| s.timers.slow = Some(slow));
+        let (leader, _) = owner(universe).await?;
+        let slow = match below(3) {
+            0 => vec![any_node(universe)],
+            _ => (1..=universe.size()).filter(|n| *n != leader).collect(),
+        };
+        universe.with(|s| s.timers.slow = slow);
     }
-    let Retiming { from, mut to } = propose(universe).await?;
+    let choices: &[_] = if scenario == 1 { &LONG } else { &SETTINGS };
+    let Retiming { from, mut to } = propose(universe, choices).await?;
     match scenario {
         0 => expect_no_interruption(universe, to).await?,
         1 => {
+            stored_by_all(universe, to).await?;
+            world_ms(500).await;
+            to = propose(universe, &SHORT).await?.to;
             // The owner's lease may still depend on grants of the previous length.
             stored_by_all(universe, to).await?;
-            world_ms(below(400)).await;
+            world_ms(below(700)).await;
             let kind = [Kind::Cut, Kind::CutAndRestartOthers][below(2) as usize];
             inject(universe, &[fault(kind, None)]).await;
         }
@@ -93,7 +105,7 @@ async fn change(universe: &Arc<Universe>) -> Checked {
         _ => {
             if scenario == 3 {
                 world_ms(below(1000)).await;
-                to = propose(universe).await?.to;
+                to = propose(universe, &SETTINGS).await?.to;
             }
             // Only the first fault may change the membership.
             let mut faults = [FAULTS.len(), FAULTS.len() - 2].map(|kinds| {
@@ -111,12 +123,12 @@ async fn change(universe: &Arc<Universe>) -> Checked {
 }
 
 /// Commits a change to other settings.
-async fn propose(universe: &Arc<Universe>) -> Checked<Retiming> {
+async fn propose(universe: &Arc<Universe>, choices: &[(Timing, u64)]) -> Checked<Retiming> {
     for _ in 0..50 {
         let (node, leader) = owner(universe).await?;
         let facts = leader.consensus.facts();
         let from = facts.timing_settings(universe.promise);
-        let (timing, ms) = SETTINGS[below(SETTINGS.len() as u64) as usize];
+        let (timing, ms) = choices[below(choices.len() as u64) as usize];
         let to = from.with(Some(timing), Some(Duration::from_millis(ms)));
         if from == to {
             continue;
@@ -152,7 +164,7 @@ async fn expect_no_interruption(universe: &Universe, to: TimingSettings) -> Chec
     let before = seen();
     stored_by_all(universe, to).await?;
     world_ms(1000).await;
-    universe.with(|s| s.timers.slow = None);
+    universe.with(|s| s.timers.slow.clear());
     match seen() == before {
         true => Ok(()),
         false => Err("seamless timing change: the VIP was interrupted without a fault".to_owned()),
@@ -211,7 +223,17 @@ fn current_owner(universe: &Universe) -> Option<(usize, Running)> {
 }
 
 async fn owner(universe: &Universe) -> Checked<(usize, Running)> {
-    wait_until("the leader owns the VIP", || current_owner(universe)).await
+    // The kernel's entry may be left from before a restart, so the agent's gate decides.
+    let is_serving = |(node, leader): &(usize, Running)| {
+        leader
+            .vip_control
+            .gate
+            .is_open(Instant(scheduler::clock_of(*node)))
+    };
+    wait_until("the leader owns the VIP", || {
+        current_owner(universe).filter(is_serving)
+    })
+    .await
 }
 
 async fn wait_until<T>(what: &str, found: impl Fn() -> Option<T>) -> Checked<T> {

@@ -110,6 +110,8 @@ pub struct Controller {
     upgrade: Upgrade,
     /// The step of a timing change whose end this node last proposed, and when.
     phase_end_proposed: Option<(u64, Instant)>,
+    /// When the last lease from before a rise of the failover timeout ends.
+    short_lease_until: Instant,
     suspicion: Suspicion,
     campaign: Campaign,
     /// The suspect servers in the last view.
@@ -179,6 +181,7 @@ impl Controller {
             server_reports: BTreeMap::new(),
             upgrade: Upgrade::default(),
             phase_end_proposed: None,
+            short_lease_until: Instant::ZERO,
             suspicion: Suspicion::default(),
             campaign: Campaign::default(),
             suspects: BTreeSet::new(),

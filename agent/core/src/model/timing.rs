@@ -75,9 +75,11 @@ impl TimingSettings {
             usual if usual == self.timing.promise() => timing.promise(),
             raised => raised.max(timing.promise()),
         };
+        // A node stores whole milliseconds, and must read back the value that the log has.
+        let millis = failover_timeout.unwrap_or(implied).as_millis();
         TimingSettings {
             timing,
-            failover_timeout: failover_timeout.unwrap_or(implied),
+            failover_timeout: Duration::from_millis(millis as u64),
         }
     }
 }

@@ -38,7 +38,6 @@ impl Facts {
         self.check_version(Some(expect))?;
         check_kinds(config, self.members.values())?;
         self.begin_timing_change(change);
-        self.check_survivor_timing()?;
         self.install_config(
             Arc::new(config.clone()),
             text.to_owned(),

@@ -5,6 +5,7 @@ mod drains;
 mod notify;
 mod requests;
 mod texts;
+mod timing;
 mod trust;
 mod versions;
 

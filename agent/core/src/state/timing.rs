@@ -75,6 +75,13 @@ impl Facts {
             .filter(|change| change.phase != TimingPhase::Complete)
     }
 
+    /// The timers that `node` must store. A new node replays earlier changes before it becomes a
+    /// member, and their timers are older than those with which it joined.
+    pub fn timers_for(&self, node: NodeId) -> Option<Timers> {
+        let change = self.timing_change?;
+        self.members.contains_key(&node).then_some(change.timers)
+    }
+
     /// A change may replace one in progress, because it only widens the current timers.
     pub(super) fn begin_timing_change(&mut self, Retiming { from, to }: Retiming) {
         let current = self

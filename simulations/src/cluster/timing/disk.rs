@@ -20,8 +20,8 @@ pub struct TimerFiles {
     pub(super) newest: Option<TimingChange>,
     /// The Raft timers of each node's last start.
     pub(super) started_with: BTreeMap<usize, Timing>,
-    /// A node that takes about a second for each write.
-    pub(super) slow: Option<usize>,
+    /// The nodes that take about a second for each write.
+    pub(super) slow: Vec<usize>,
     pub(super) are_read_only: bool,
 }
 
@@ -80,9 +80,9 @@ pub fn store(universe: &Arc<Universe>, node: usize) -> TimerStore {
 }
 
 async fn write(universe: Arc<Universe>, node: usize, stored: StoredTimers) -> io::Result<()> {
-    let is_slow = universe.with(|s| s.timers.slow == Some(node));
+    let is_slow = universe.with(|s| s.timers.slow.contains(&node));
     world_ms(if is_slow {
-        between(500, 1500)
+        between(800, 1800)
     } else {
         between(1, 40)
     })

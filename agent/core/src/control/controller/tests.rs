@@ -4,6 +4,7 @@ mod handover;
 mod possible_owners;
 mod safeguards;
 mod suspicion;
+mod timing;
 mod vip_check;
 mod vip_watch;
 mod voters;

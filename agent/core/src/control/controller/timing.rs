@@ -25,12 +25,23 @@ impl Controller {
 
     /// Uses the timers in this node's report.
     pub(super) fn adopt_timers(&mut self, now: Instant) {
-        if let Some(timers) = self.changed_timers() {
-            self.settings.set_timers(timers);
-            self.next_lease = self
-                .next_lease
-                .min(now + self.settings.lease_answered_every);
+        let Some(timers) = self.changed_timers() else {
+            return;
+        };
+        let before = self.settings.clone();
+        let settings = &mut self.settings;
+        settings.set_timers(timers);
+        if settings.lease > before.lease {
+            self.short_lease_until = now + before.lease;
         }
+        // The VIP may still depend on a short lease, which would end before the next slow renewal.
+        if now < self.short_lease_until {
+            settings.lease_every = settings.lease_every.min(before.lease_every);
+            settings.lease_answered_every = settings
+                .lease_answered_every
+                .min(before.lease_answered_every);
+        }
+        self.next_lease = self.next_lease.min(now + settings.lease_answered_every);
     }
 
     /// How long this node may rely on a grant that came with `report`.
@@ -40,7 +51,7 @@ impl Controller {
             .map_or(self.settings.promise, |t| t.shortest_grant);
         let grant = match report.timers {
             Some(timers) => timers.stored.grant,
-            // The voter has not learned of record version 3, so it has missed the change too.
+            // The voter was reverted to an earlier release, so it may have any timing.
             None if self.facts.timing_change.is_some() => Timing::Fast.promise(),
             None => expected,
         };
@@ -51,6 +62,20 @@ impl Controller {
         } else {
             self.settings.lease
         }
+    }
+
+    /// Whether the fence still has a lease from before the failover timeout fell. The voters must
+    /// not change meanwhile, because a new member never gave a grant that long.
+    pub(super) fn holds_longer_lease(&self, now: Instant) -> bool {
+        let (Some(holding), Some(change)) = (self.holding, self.facts.timing_change) else {
+            return false;
+        };
+        // A caller may have read the clock before the last renewal.
+        let now = self
+            .hold
+            .heard(self.settings.me)
+            .map_or(now, |sent| sent.max(now));
+        holding.until > now + change.timers.shortest_grant
     }
 
     /// Proposes the end of a phase that every member has finished.

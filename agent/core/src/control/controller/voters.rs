@@ -148,13 +148,16 @@ impl Controller {
     /// that it is alive.
     ///
     /// # Errors
-    /// A message that names the missing nodes.
+    /// A message that names the missing nodes, or says how long to wait.
     pub fn may_change_to(
         &self,
         now: Instant,
         target: &BTreeSet<NodeId>,
         behind: LagPolicy,
     ) -> Result<(), String> {
+        if self.holds_longer_lease(now) {
+            return Err("the VIP owner's lease from before the timing change has not expired: try again in 10 seconds".to_owned());
+        }
         for set in self.raft.voters.iter().chain([target]) {
             let missing: Vec<NodeId> = set
                 .iter()
@@ -236,7 +239,7 @@ impl Controller {
                 text: format!("{} {vote}: {}", names.join(", "), asked.why),
             }));
         }
-        if self.raft.applied_term != self.raft.term {
+        if self.raft.applied_term != self.raft.term || self.holds_longer_lease(now) {
             return;
         }
         let is_in_step = |n| self.is_reachable(now, n) && self.is_caught_up(n);
