@@ -21,6 +21,7 @@ mod resolve;
 mod survey;
 mod system;
 mod terminal;
+mod timing;
 mod undo;
 
 pub use options::{Options, parse_timing};

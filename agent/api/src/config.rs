@@ -223,6 +223,7 @@ impl ConfigService {
         let outcome = self.cx.propose_once(&r.by, r.asked.as_ref(), command);
         Ok(pb::ApplyReply {
             warnings,
+            notes: Vec::from_iter(wanted.and_then(|v| timing::rollback_note(&facts, v))),
             ..self.configured(&outcome.await?)
         })
     }
@@ -333,7 +334,7 @@ fn validate(
         .concat(),
         notes: apply_notes(facts, &parsed, now)
             .into_iter()
-            .chain(retiming.and_then(timing::note))
+            .chain(timing.note(&parsed))
             .collect(),
         retiming,
         config: parsed.config,

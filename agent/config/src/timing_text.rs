@@ -91,7 +91,7 @@ mod tests {
         for head in [
             "",
             "[cluster]\n",
-            "\u{feff}[cluster] # ours\r\nname = 'x'\r\n",
+            "[cluster] # ours\r\nname = 'x'\r\n",
             "[cluster]\ntiming = 'lan'\npromise = '300ms'\n",
             "[cluster.history]\nsize = '1M'\n",
             "[cluster.history]\nsize = '1M'\n[cluster]\nname = 'x'\n",

@@ -185,7 +185,7 @@ fn round_trip(address: &str, rounds: &mut [Duration]) -> CheckOutcome {
     } else if round >= ROUND_TRIP_LAN {
         CheckOutcome::warning(
             found,
-            "create the cluster with timing = \"wan\" if its members are at different sites",
+            "set timing = \"wan\" in cluster.toml if the members are at different sites",
         )
     } else {
         CheckOutcome::ok(found)

@@ -8,7 +8,7 @@ use crate::BoxError;
 use ha_config::agent_file::is_name;
 use ha_config::{AgentConfig, NodeNames, cluster_warnings, parse_cluster};
 use ha_core::base::network::Network;
-use ha_core::model::{Role, TimingSettings, VirtualIp};
+use ha_core::model::{Role, VirtualIp};
 use ha_profile::{NodeTemplate, Platform, Profile, Setting, SettingKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 
@@ -43,6 +43,7 @@ pub(super) fn request(
         replace_display_names(&mut settings, &template.settings());
     }
     let membership = membership(options, profile, cluster_values)?;
+    let membership = super::timing::choose(membership, options.timing)?;
     let membership = super::quorum_loss::choose(membership, options, terminal)?;
     let existing = existing.and_then(|text| AgentConfig::parse("agent.toml", text).ok());
     let (old_name, old_listen) = existing.map(|c| (c.name, c.listen)).unzip();
@@ -205,15 +206,6 @@ fn membership(
         }
         (None, None) => return Err("specify a configuration with --profile or --cluster".into()),
     };
-    let Some(timing) = options.timing else {
-        return Ok(Membership::Create { source, text });
-    };
-    let written = parse_cluster(&source, &text)?;
-    let settings = TimingSettings::from(timing).with(None, written.promise);
-    let source = format!("{source}, timing={}", timing.word());
-    let text = ha_config::with_timing(&text, settings);
-    // The file's `failover_timeout` may be too short for this timing.
-    parse_cluster(&source, &text)?;
     Ok(Membership::Create { source, text })
 }
 

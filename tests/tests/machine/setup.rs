@@ -148,7 +148,7 @@ fn setup_opens_the_needed_ports_in_ufw_and_firewalld() {
     first.must("ufw allow from 10.9.0.0/16 to any port 631 proto tcp && ufw --force enable");
     second.must("systemctl start firewalld");
     std::fs::write(first.0.path("/opt/download/cluster.toml"), PORTS).expect("a file");
-    let create = "ha-agent setup --cluster /opt/download/cluster.toml";
+    let create = "ha-agent setup --cluster /opt/download/cluster.toml --timing wan";
     let plan = |flag: &str| first.json(&format!("{create} --dry-run {flag}"))["steps"].to_string();
     first.must("ufw deny 515/tcp");
     assert!(plan("").contains("allow 7400/tcp,"), "{}", plan(""));
@@ -170,6 +170,10 @@ fn setup_opens_the_needed_ports_in_ufw_and_firewalld() {
     assert_eq!([listed(""), listed("--permanent")], ["\n"; 2]);
     first.must("ufw allow 7400/tcp");
     second.must(&format!("{join} --yes"));
+    for node in [first, second] {
+        node.must("grep 'promise_ms.*2000' /var/lib/ha-agent/identity.json");
+    }
+    first.must("ha-cli config show | grep 'timing = .wan.'");
     for scope in ["", "--permanent"] {
         let mut ports: Vec<String> = listed(scope).split_whitespace().map(Into::into).collect();
         ports.sort();

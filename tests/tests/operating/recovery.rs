@@ -294,7 +294,7 @@ fn an_export_without_a_majority_is_restored_with_its_bindings() {
     let said = refused(&cluster, 3, &words);
     assert!(said.contains("already exists"), "{said}");
 
-    // A restore is also the way to change the timing.
+    // A restore can also change the timing.
     let words = [
         "restore",
         &file,

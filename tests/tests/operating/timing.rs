@@ -1,8 +1,9 @@
 //! Changes the timing of a cluster that serves a client.
 
-use ha_tests::cluster::{Cluster, Plan, Timing};
+use ha_tests::cluster::{Cluster, Config, Plan, Timing};
 use ha_tests::require_root;
 use ha_tests::scenario::{SOON, Watched};
+use ha_tests::system::System as _;
 use ha_tests::wait::try_until;
 
 fn wait_for_status(cluster: &Cluster, is_wanted: impl Fn(&str) -> bool) {
@@ -13,6 +14,15 @@ fn wait_for_status(cluster: &Cluster, is_wanted: impl Fn(&str) -> bool) {
         } else {
             Err(status)
         }
+    });
+    found.unwrap();
+}
+
+/// The file stops listing a longer grant once that has expired.
+fn wait_for_longest_grant(cluster: &Cluster, node: u8, millis: u64) {
+    let found = try_until(SOON, || match &cluster.identity(node)["timing_change"] {
+        change if change["longest_grant_ms"] == millis => Ok(()),
+        change => Err(change.to_string()),
     });
     found.unwrap();
 }
@@ -29,17 +39,17 @@ fn timers(cluster: &Cluster, node: u8) -> String {
 #[test]
 fn the_timing_changes_while_a_client_is_served() {
     require_root!();
-    let plan = Plan::default();
+    let plan = Plan::beside_others();
     let mut config = plan.config.clone();
     let mut run = Watched::start(plan);
     let restart_all = |status: &str| status.contains("restart ha-agent on node-1, node-2, node-3,");
-    let owner = run.holder();
     config.timing = Timing::Wan;
     let applied = run.cluster.apply(&config).unwrap();
     assert!(applied.contains("~ timing: lan -> wan"), "{applied}");
     wait_for_status(&run.cluster, restart_all);
 
     // With `lan`, this pause would move the VIP.
+    let owner = run.holder();
     run.cluster.freeze(owner);
     std::thread::sleep(std::time::Duration::from_millis(500));
     run.cluster.thaw(owner);
@@ -59,20 +69,12 @@ fn the_timing_changes_while_a_client_is_served() {
     wait_for_status(&run.cluster, |status| !status.contains("timing change"));
     run.cluster.cli(&["rollback", "--yes"]).unwrap();
     let shown = run.cluster.cli(&["config", "show"]).unwrap();
-    assert!(shown.contains("timing = \"wan\""), "{shown}");
+    assert!(shown.contains(r#"timing = \"wan\""#), "{shown}");
 
     config.timing = Timing::Lan;
     run.cluster.apply(&config).unwrap();
     wait_for_status(&run.cluster, restart_all);
-    // The file stops listing the longer grant once that has expired.
-    try_until(
-        SOON,
-        || match &run.cluster.identity(owner)["timing_change"] {
-            change if change["longest_grant_ms"] == 300 => Ok(()),
-            change => Err(change.to_string()),
-        },
-    )
-    .unwrap();
+    wait_for_longest_grant(&run.cluster, owner, 300);
     run.served_again();
     let Watched {
         mut cluster,
@@ -98,4 +100,70 @@ fn the_timing_changes_while_a_client_is_served() {
     wait_for_status(&cluster, |status| !status.contains("timing change"));
     cluster.rejoin(2, 1);
     assert_eq!([1, 2].map(|node| timers(&cluster, node)), ["lan 300"; 2]);
+}
+
+/// The fence gets no renewal until the longer lease has nearly run out.
+#[test]
+fn a_shorter_timeout_interrupts_no_client() {
+    require_root!();
+    for fence in ["auto", "lifetime"] {
+        let mut plan = Plan::beside_others();
+        (plan.config.promise, plan.fence) = (Some("5s"), fence);
+        let mut config = plan.config.clone();
+        let run = Watched::start(plan);
+        if fence == "lifetime" {
+            config.promise = Some("1s");
+            let refusal = run.cluster.apply(&config).unwrap_err();
+            assert!(refusal.contains("is the address lifetime"), "{refusal}");
+        }
+        config.promise = Some("1600ms");
+        run.cluster.apply(&config).unwrap();
+        wait_for_longest_grant(&run.cluster, run.holder(), 1600);
+        run.finish()
+            .assert_changes_of_hand(0)
+            .assert_nothing_failed();
+    }
+}
+
+#[test]
+fn the_steps_of_the_refusal_change_the_timing_of_survivors_and_a_backup_keeps_it() {
+    require_root!();
+    let mut plan = Plan {
+        nodes: 4,
+        ..Plan::beside_others()
+    };
+    plan.config.on_quorum_loss = Some("serve");
+    let config = plan.config.clone();
+    let mut cluster = Cluster::start(plan);
+    let apply = |policy, promise| {
+        cluster.apply(&Config {
+            on_quorum_loss: Some(policy),
+            promise,
+            ..config.clone()
+        })
+    };
+    let refusal = apply("serve", Some("600ms")).unwrap_err();
+    println!("{refusal}");
+    assert!(refusal.contains("(5) apply"), "{refusal}");
+    apply("stop", None).unwrap();
+    wait_for_status(&cluster, |status| !status.contains("not in effect"));
+    apply("stop", Some("600ms")).unwrap();
+    wait_for_status(&cluster, |status| !status.contains("timing change"));
+    // The active text now lacks the timeout.
+    apply("serve", None).unwrap();
+
+    let path = |name| cluster.topology().dir().join(name).display().to_string();
+    let (file, phrase) = (path("backup"), path("phrase"));
+    std::fs::write(&phrase, "correct horse").unwrap();
+    let words = |command| [command, file.as_str(), "--passphrase-file", &phrase];
+    cluster.cli(&words("backup")).unwrap();
+    for node in 1..=3 {
+        cluster.kill_machine(node);
+    }
+    cluster.ha_agent(4, &words("restore")).ok().unwrap();
+    cluster.start_agent(4);
+    cluster.wait_for_holder(SOON);
+    assert_eq!(timers(&cluster, 4), "lan 600");
+    let shown = cluster.cli(&["config", "show"]).unwrap();
+    assert!(shown.contains(r#"failover_timeout = \"600ms\""#), "{shown}");
 }

@@ -7,8 +7,7 @@ use ha_core::base::id::NodeId;
 use ha_core::base::time::format_duration;
 use ha_core::base::version::RecordVersion;
 use ha_core::control::controller::RaftRole;
-use ha_core::model::OnQuorumLoss;
-use ha_core::model::{ClusterConfig, TimersReport, TimingSettings};
+use ha_core::model::{ClusterConfig, OnQuorumLoss, TimersReport, TimingSettings};
 use ha_core::state::timing::{Retiming, TimingPhase, TimingTask};
 use ha_core::state::{ConfigVersion, Facts};
 use std::collections::BTreeMap;
@@ -16,6 +15,8 @@ use tokio::sync::Mutex;
 
 /// The first record version that can store a change.
 const FIRST_VERSION: RecordVersion = RecordVersion(3);
+const KEPT: &str =
+    "a rollback keeps `timing` and `failover_timeout`: change them with `ha-cli apply`";
 const HOW_TO_RESTART: &str = "one node at a time and the VIP owner last";
 
 /// The cluster's timing before a change.
@@ -58,7 +59,7 @@ impl ClusterTiming {
         if self.is_kept || from == to {
             if serves_without_quorum(&parsed.config) && facts.pending_timing_change().is_some() {
                 let found = "\"serve\", but a timing change is incomplete".to_owned();
-                let remedy = "complete it first: `ha-cli status` shows what remains to do";
+                let remedy = "start or restart the agents that `ha-cli status` names, until it reports no timing change, then apply again";
                 return Err(problem("on_quorum_loss", found, remedy.to_owned()));
             }
             return Ok(None);
@@ -82,6 +83,17 @@ impl ClusterTiming {
         Err(problem(key, found, remedy))
     }
 
+    /// What remains for the user to do to get the file's timing.
+    pub(super) fn note(&self, parsed: &ClusterFile) -> Option<String> {
+        let to = self.settings.with(parsed.timing, parsed.promise);
+        if self.is_kept {
+            return (to != self.settings).then(|| KEPT.to_owned());
+        }
+        (to.timing != self.settings.timing).then(|| {
+            format!("to complete the timing change, restart ha-agent on the nodes that `ha-cli status` then names, {HOW_TO_RESTART}")
+        })
+    }
+
     /// Why the timing cannot change now, and the remedy.
     fn obstacle(
         &self,
@@ -102,11 +114,10 @@ impl ClusterTiming {
                 "upgrade ha-agent on every node and wait a minute; `ha-cli status` names the nodes that still need the upgrade".to_owned(),
             ));
         }
-        if facts.survivors_possible() || serves_without_quorum(config) {
-            return Some((
-                "on_quorum_loss = \"serve\" needs the same timing on all nodes at all times".to_owned(),
-                "apply on_quorum_loss = \"stop\" while all nodes run, then change the timing, and set \"serve\" once that change is complete".to_owned(),
-            ));
+        if let Some(steps) = steps_without_survivors(facts, config) {
+            let obstacle =
+                "on_quorum_loss = \"serve\" needs the same timing on all nodes at all times";
+            return Some((obstacle.to_owned(), steps));
         }
         facts.members.values().find_map(|member| {
             let node = &member.name;
@@ -123,6 +134,21 @@ impl ClusterTiming {
             ))
         })
     }
+}
+
+/// The steps that remain to reach `config` and its timing, if one `apply` cannot do that.
+fn steps_without_survivors(facts: &Facts, config: &ClusterConfig) -> Option<String> {
+    let (is_possible, is_wanted) = (facts.survivors_possible(), serves_without_quorum(config));
+    let steps = [
+        serves_without_quorum(&facts.config).then_some("apply on_quorum_loss = \"stop\" with the current timing"),
+        is_possible.then_some("wait until `ha-cli status` no longer reports that \"stop\" is not in effect, which takes a few seconds if all nodes run"),
+        Some("apply the new timing with \"stop\""),
+        Some("restart the agents that `ha-cli status` names, until it reports no timing change"),
+        is_wanted.then_some("apply \"serve\""),
+    ];
+    let numbered = steps.iter().flatten().zip(1..);
+    let steps: Vec<String> = numbered.map(|(step, n)| format!("({n}) {step}")).collect();
+    (is_possible || is_wanted).then(|| steps.join("; "))
 }
 
 fn serves_without_quorum(config: &ClusterConfig) -> bool {
@@ -156,11 +182,10 @@ pub(crate) fn version_changes(facts: &Facts, version: u64) -> Vec<String> {
     changes(found.and_then(|h| h.retiming))
 }
 
-/// What the user must do after `apply`.
-pub(super) fn note(change: Retiming) -> Option<String> {
-    (change.from.timing != change.to.timing).then(|| {
-        format!("to complete the timing change, restart ha-agent on the nodes that `ha-cli status` then names, {HOW_TO_RESTART}")
-    })
+/// Tells a user who returns to `version` that a later timing change stays.
+pub(super) fn rollback_note(facts: &Facts, version: u64) -> Option<String> {
+    let mut later = facts.history.iter().filter(|h| h.version > version);
+    later.any(|h| h.retiming.is_some()).then(|| KEPT.to_owned())
 }
 
 /// What remains to do for a change. Only the leader knows.
@@ -219,6 +244,36 @@ impl ActiveText {
 mod tests {
     use super::*;
     use ha_core::model::Timing;
+
+    #[test]
+    fn the_refusal_lists_only_the_steps_that_remain() {
+        use OnQuorumLoss::{Serve, Stop};
+        use ha_core::state::SurvivorPhase::{Flushing, Off, On};
+        let config = |on_quorum_loss| ClusterConfig {
+            on_quorum_loss,
+            ..ClusterConfig::default()
+        };
+        for (active, survivors, wanted, first, last) in [
+            (
+                Serve,
+                On,
+                Serve,
+                "(1) apply on_quorum",
+                "(5) apply \"serve\"",
+            ),
+            (Serve, On, Stop, "(1) apply on_quorum", "no timing change"),
+            (Stop, Flushing, Stop, "(1) wait", "no timing change"),
+            (Stop, Off, Serve, "(1) apply the new", "(3) apply \"serve\""),
+        ] {
+            let facts = Facts {
+                config: config(active).into(),
+                survivors,
+                ..Facts::default()
+            };
+            let steps = steps_without_survivors(&facts, &config(wanted)).unwrap();
+            assert!(steps.starts_with(first) && steps.ends_with(last), "{steps}");
+        }
+    }
 
     #[test]
     fn a_change_needs_version_3() {

@@ -50,11 +50,12 @@ async fn a_failover_timeout_needs_no_restart_and_survives_a_rollback() {
     };
     let preview = cluster.admin(2).apply(preview).await.unwrap().into_inner();
     assert_eq!((preview.changes, preview.problems), (vec![], vec![]));
-    cluster
+    assert!(preview.notes[0].contains("a rollback keeps"));
+    let reply = cluster
         .admin(2)
         .rollback(pb::RollbackRequest::default())
-        .await
-        .unwrap();
+        .await;
+    assert_eq!(reply.unwrap().into_inner().notes, preview.notes);
     let shown = cluster
         .admin(2)
         .config_history(pb::ConfigHistoryRequest { version: 3 })

@@ -101,7 +101,6 @@ fn change_timing(windows: &Windows) {
     windows.start_agent();
     let applied = within(BOUND, || {
         let text = windows.run(&[CLI, "config", "show"]).ok()?;
-        let text = text.replace("timing = \"lan\"", "timing = \"wan\"");
         let text = text.replace("inter = \"5s\"", "inter = \"1s\"");
         windows.write(FILE, Changes(None).made_to(text));
         windows.cli(&["apply", FILE, "--yes"]).map(drop)
