@@ -127,7 +127,7 @@ pub fn hear(
 
 pub fn subject_met(client: &Machine, to: SocketAddr) -> Result<String, String> {
     let script = format!(
-        "openssl s_client -connect {to} </dev/null 2>/dev/null | openssl x509 -noout -subject"
+        "timeout 8 openssl s_client -connect {to} </dev/null 2>/dev/null | openssl x509 -noout -subject"
     );
     let printed = client
         .run(&["sh", "-c", &script], Duration::from_secs(10))
