@@ -1,5 +1,7 @@
 //! The VIP owner fails in various ways. Another node takes over in time, without a split brain.
 
+use std::io::Write as _;
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use ha_tests::cluster::{Config, Plan, Timing};
@@ -154,11 +156,27 @@ fn fenced_by(family: Family, fence: &'static str, promise: Option<&'static str>)
         ..plan
     });
     let old = run.holder();
+    let _session = unacknowledged_session(&run);
     let at = run.cluster.freeze(old);
     run.taken_over(old, at);
+    // The kernel doubles its interval, so the next retransmission is due within this time.
+    std::thread::sleep(at.elapsed() + Duration::from_millis(500));
     run.cluster.thaw(old);
     run.cluster.wait_for_all_serving();
     run.finish().assert_changes_of_hand(1);
+}
+
+/// Opens a session whose echo the VIP owner's kernel keeps retransmitting.
+fn unacknowledged_session(run: &Watched) -> TcpStream {
+    let client = run.cluster.topology().client(1);
+    let mut stream = client.connect(run.on(5014), SOON).expect("a session");
+    client.sh("nft 'add table inet loss; add chain inet loss input { type filter hook input priority 0; }; add rule inet loss input tcp sport 5014 tcp flags & psh == psh counter drop'");
+    stream.write_all(b"ping\n").expect("sent");
+    wait::until("the echo to be lost", SOON, || {
+        let rules = client.sh("nft list table inet loss");
+        (!rules.contains("packets 0 ")).then_some(()).ok_or(rules)
+    });
+    stream
 }
 
 fn kills(plan: Plan, promised: Duration, times: usize) {

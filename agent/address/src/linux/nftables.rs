@@ -18,6 +18,7 @@ pub(crate) mod nft;
 pub(crate) mod rule;
 pub(crate) mod ruleset;
 pub(crate) mod sets;
+mod source_filter;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -130,6 +131,8 @@ pub(crate) fn run(shared: &Arc<Shared>, netfilter: Netlink, route: Netlink, feat
 #[derive(Default)]
 struct InstalledTables {
     fence: String,
+    /// The log says that the source filter cannot be written.
+    warned_unfiltered: bool,
     /// The targets of the interception table. `None` until the table is needed.
     intercept: Option<Targets>,
     /// The reinjection tables are in place and work on this kernel.
@@ -183,6 +186,8 @@ impl TablesThread {
         if self.shared.fence.nftables() {
             self.write_fence(&plan, lost)?;
             self.fill(&plan, sets::of_fence(&plan, self.features))?;
+        } else {
+            self.write_source_filter(&plan, lost)?;
         }
         self.write_intercept(lost)?;
         let direct = self.shared.tables.read(|o| o.direct_ports.clone());
@@ -341,6 +346,26 @@ impl TablesThread {
         self.shared.direct.change(|check| *check = true);
         self.record_objects();
         Ok(())
+    }
+
+    /// A node without nftables may still own VIPs that it does not intercept.
+    fn write_source_filter(&mut self, plan: &VipPlan, lost: bool) -> Result<(), VipError> {
+        if lost || self.written.fence.is_empty() {
+            self.written.fence.clear();
+            let text = source_filter::rules();
+            match self.nft.run(&text) {
+                Err(error) if self.wanted.intercepts.is_empty() => {
+                    if !std::mem::replace(&mut self.written.warned_unfiltered, true) {
+                        tracing::warn!(%error, "cannot filter outgoing packets, so open connections may send from a virtual IP that has moved");
+                    }
+                    return Ok(());
+                }
+                result => result?,
+            }
+            self.written.fence = text;
+            self.record_objects();
+        }
+        self.fill(plan, source_filter::contents(plan))
     }
 
     fn write_intercept(&mut self, lost: bool) -> Result<(), VipError> {

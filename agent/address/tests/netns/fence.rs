@@ -1,7 +1,7 @@
 //! The kernel stops answering when the lease ends, without help from the agent.
 
 use std::io::{Read as _, Write as _};
-use std::net::{Shutdown, TcpStream};
+use std::net::{Shutdown, TcpStream, UdpSocket};
 
 use ha_address::platform::{Kernel, boot_now};
 use ha_address::{ActiveFence, FenceMode, VipEvent, VipSettings};
@@ -185,6 +185,44 @@ fn an_open_connection_falls_silent_in_both_directions() {
         reading.join().expect("reader");
         drop(client);
         writing.join().expect("writer");
+    }
+}
+
+/// A program that was paused just before a write or a close makes that call when it resumes.
+#[test]
+fn sockets_cannot_send_after_the_lifetime_fence_has_removed_their_address() {
+    for (address, is_intercepted) in [(V4, true), (V6, true), (V6, false)] {
+        let Some(net) = Net::parallel() else { return };
+        let holder = Holder::start(&net, "a", FenceMode::Lifetime, ms(5000));
+        let listener = net.within("a", move || match is_intercepted {
+            true => transparent_listener(address == V4, 15000),
+            false => std::net::TcpListener::bind(("::", 5022)).expect("bound"),
+        });
+        let intercept = is_intercepted.then(|| tcp_intercept(address, &[5022..=5022]));
+        let configure = || holder.configure(&[address], Vec::from_iter(intercept.clone()));
+        configure();
+        // The filter must return after a firewall reload.
+        net.sh("a", "nft flush ruleset");
+        configure();
+        holder.renew(true);
+        Prober::start(&net, "c", Ask::Icmp, address).wait_answer();
+        let _client = crate::service::connect(&net, "c", address, 5022).expect("connected");
+        let (mut server, peer) = listener.accept().expect("accepted");
+        let udp = net.within("a", move || UdpSocket::bind((address, 0)).expect("bound"));
+        holder.renew(false);
+        // A renewal may be under way.
+        sleep(100);
+        holder.release();
+        assert!(!net.has_address("a", address));
+
+        let sniffer = Prober::start(&net, "c", Ask::Sniff, address);
+        sleep(100);
+        let _ = (server.write(b"late"), udp.send_to(b"late", peer));
+        drop(server);
+        sleep(300);
+        assert!(sniffer.last().is_zero(), "{address}, {is_intercepted}");
+        holder.renew(true);
+        sniffer.wait_answer();
     }
 }
 

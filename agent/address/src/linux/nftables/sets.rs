@@ -61,25 +61,26 @@ pub(crate) fn local_set(protocol: &str, ipv4: bool) -> String {
     format!("local_{protocol}{}", if ipv4 { 4 } else { 6 })
 }
 
+/// A set of a fence table with the plan's addresses of one IP version.
+pub(crate) fn of_vips(
+    plan: &VipPlan,
+    family: u8,
+    name: &str,
+    ipv4: bool,
+) -> (SetName, BTreeSet<Element>) {
+    let set = SetName {
+        family,
+        table: FENCE,
+        set: name.to_owned(),
+    };
+    let addresses = plan.addresses().into_iter().filter(|a| a.is_ipv4() == ipv4);
+    (set, addresses.map(of_address).collect())
+}
+
 /// The sets of the fence tables for a plan.
 pub(crate) fn of_fence(plan: &VipPlan, features: Features) -> SetContents {
     let mut contents = SetContents::new();
-    let mut fill = |family, name: &str, ipv4: bool| {
-        let elements = plan
-            .addresses()
-            .into_iter()
-            .filter(|a| a.is_ipv4() == ipv4)
-            .map(of_address)
-            .collect();
-        contents.insert(
-            SetName {
-                family,
-                table: FENCE,
-                set: name.to_owned(),
-            },
-            elements,
-        );
-    };
+    let mut fill = |family, name, ipv4| contents.extend([of_vips(plan, family, name, ipv4)]);
     fill(NFPROTO_ARP, "vip4", true);
     for family in [NFPROTO_NETDEV, NFPROTO_INET] {
         fill(family, "vip4", true);
