@@ -13,5 +13,5 @@ use windows as system;
 pub use system::{HAS_KERNEL_MODE, listen, run_warden};
 pub(crate) use system::{
     connect_noting_icmp, dead_host_responder, delay_handshake, find_host, remove_addresses,
-    remove_clientip_rules, remove_direct_rules, start_vips,
+    remove_clientip_rules, remove_direct_rules, start_vips, tcp_listeners,
 };

@@ -257,7 +257,8 @@ async fn run_node(
     );
     data_plane::ask_agents(&proxy, &api.closed_ports);
     let closed_ports = api.closed_ports.clone();
-    spawn("listeners", Box::pin(closed_ports.watch_listeners()));
+    let watch = closed_ports.watch_listeners(crate::platform::tcp_listeners);
+    spawn("listeners", Box::pin(watch));
     let checks = api.cross_checks.clone();
     spawn(
         "consistency",

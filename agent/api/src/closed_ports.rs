@@ -17,7 +17,7 @@ use ha_transport::pool::ChannelPool;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
 
@@ -28,6 +28,9 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// The table of queried server addresses is cleared at this size.
 const ADDRESSES_MAX: usize = 1024;
 
+/// Lists the TCP listeners of this machine. It may block.
+pub type ListListeners = fn() -> io::Result<Vec<SocketAddr>>;
+
 type Query = Batch<Arc<[u32]>>;
 
 /// Both ends of the query.
@@ -36,6 +39,7 @@ pub struct ClosedPorts {
     threads: Handle,
     channels: ChannelPool,
     queries: Mutex<BTreeMap<(NodeId, IpAddr), Query>>,
+    list: OnceLock<ListListeners>,
     scans: Batch<()>,
     history: Arc<Mutex<ListenerHistory>>,
 }
@@ -46,6 +50,7 @@ impl ClosedPorts {
             threads: Handle::current(),
             channels: channel_pool(&cx),
             queries: Mutex::default(),
+            list: OnceLock::new(),
             scans: Batch::default(),
             history: Arc::default(),
             cx,
@@ -53,7 +58,8 @@ impl ClosedPorts {
     }
 
     /// Notes this machine's listeners until the process exits.
-    pub async fn watch_listeners(self: Arc<Self>) {
+    pub async fn watch_listeners(self: Arc<Self>, list: ListListeners) {
+        self.list.get_or_init(|| list);
         loop {
             self.scan().await;
             self.cx.env.clock.sleep(SCAN_EVERY).await;
@@ -121,8 +127,9 @@ impl ClosedPorts {
     /// Brings the history up to date. `None`: the listeners cannot be read.
     async fn scan(&self) -> Option<()> {
         let (history, clock) = (self.history.clone(), self.cx.env.clock.clone());
+        let list = *self.list.get()?;
         let scan = async move {
-            let found = tokio::task::spawn_blocking(ha_os::machine::tcp_listeners).await;
+            let found = tokio::task::spawn_blocking(list).await;
             let log = |error: &io::Error| tracing::debug!(%error, "cannot list the TCP listeners");
             let listeners = found.ok()?.inspect_err(log).ok()?;
             lock(&history).record(clock.now(), listeners);

@@ -17,6 +17,11 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 /// Whether this system supports `vip = "kernel"`.
 pub const HAS_KERNEL_MODE: bool = true;
 
+/// The addresses of all TCP listeners. `/proc` is much slower, but needs no kernel module.
+pub(crate) fn tcp_listeners() -> io::Result<Vec<SocketAddr>> {
+    ha_address::platform::tcp_listeners().or_else(|_| ha_os::machine::tcp_listeners())
+}
+
 /// Listens on a port that no other process can take over.
 ///
 /// # Errors

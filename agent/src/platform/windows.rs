@@ -1,5 +1,7 @@
 //! Windows has no kernel mode, so everything that would manage an address there is an error.
 
+pub(crate) use ha_os::machine::tcp_listeners;
+
 use ha_address::{ActiveFence, Traffic, Vip, VipError, VipEvent, VipSettings, VirtualIps};
 use ha_core::control::survivor::SegmentQuery;
 use ha_segment::query::{LiveHost, QueryError};

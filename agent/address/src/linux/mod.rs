@@ -9,6 +9,7 @@
 //! - `address`: assigns VIPs to interfaces, then adds, announces and removes them.
 //! - `nftables`: generates, installs and repairs the fence and interception tables.
 //! - `monitor`, `probe`: detect link changes and address conflicts, and query the segment.
+//! - `listeners`: lists the TCP listeners.
 //! - `tickle`: sends tickle ACKs after a takeover.
 //! - `clientip`, `dead_host_responder`: implement `source = "clientip"` and `answer_for_dead`.
 //! - `direct`: steers and accepts the packets of direct frontends.
@@ -49,6 +50,7 @@ mod direct;
 mod fence;
 mod instance_lock;
 mod kernel;
+mod listeners;
 mod monitor;
 mod netlink;
 mod nftables;
@@ -64,4 +66,5 @@ pub use cleanup::{cleanup, remove_clientip_rules, remove_direct_rules};
 pub use clock::boot_now;
 pub use dead_host_responder::DeadHostResponder;
 pub use kernel::Kernel;
+pub use listeners::tcp_listeners;
 pub use vip_manager::start;
