@@ -182,6 +182,7 @@ async fn run_steps<C: Connector>(
                     held.trace
                         .connects(worker, entry, stats, dispatch.is_balanced());
                 }
+                let query = worker.shared.listener_query.get();
                 let mut result = tokio::select! {
                     biased;
                     // This comes first, because a purge does not see a session that is connecting.
@@ -189,7 +190,7 @@ async fn run_steps<C: Connector>(
                     outcome = client.connect(address, source, within) => {
                         note_outcome::<C>(worker, entry, held, &attempt, outcome)?
                     }
-                    () = attempt.found_closed(worker), if ask_agent != AskAgent::Never => {
+                    () = attempt.found_closed(query), if ask_agent != AskAgent::Never => {
                         note_failed(worker, held, server);
                         StepResult::NotListening
                     }
@@ -199,7 +200,7 @@ async fn run_steps<C: Connector>(
                 }
                 if result == StepResult::ConnectFailed && ask_agent == AskAgent::IfSlowOrRefused {
                     let refused = Instant::now();
-                    if attempt.is_closed(worker).await {
+                    if attempt.is_closed(query).await {
                         result = StepResult::NotListening;
                     }
                     waited = refused.elapsed();

@@ -2,7 +2,6 @@
 //!
 //! A firewall may keep a closed port silent, so the connect alone would last its whole timeout.
 
-use crate::worker::Worker;
 use ha_core::base::id::ServerId;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -31,20 +30,20 @@ pub(super) struct Attempt {
 
 impl Attempt {
     /// Completes when the attempt is slow and the application is not listening.
-    pub(super) async fn found_closed(&self, worker: &Worker) {
+    pub(super) async fn found_closed(&self, query: Option<&ListenerQuery>) {
         sleep(SLOW_AFTER.min(self.within / 2)).await;
-        while !self.ask(worker).await {
+        while !self.ask(query).await {
             sleep(REPEAT_AFTER).await;
         }
     }
 
     /// Whether the attempt was refused because the application is not listening.
-    pub(super) async fn is_closed(&self, worker: &Worker) -> bool {
-        timeout(ANSWER_WITHIN.min(self.within), self.ask(worker)).await == Ok(true)
+    pub(super) async fn is_closed(&self, query: Option<&ListenerQuery>) -> bool {
+        timeout(ANSWER_WITHIN.min(self.within), self.ask(query)).await == Ok(true)
     }
 
-    async fn ask(&self, worker: &Worker) -> bool {
-        match worker.shared.listener_query.get() {
+    async fn ask(&self, query: Option<&ListenerQuery>) -> bool {
+        match query {
             Some(query) => query(self.server, self.address).await,
             None => false,
         }
