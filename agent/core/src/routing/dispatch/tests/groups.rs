@@ -84,15 +84,22 @@ fn crowd(view: &mut View, turns: &mut RoundRobinStates, second: u8) -> BTreeMap<
             turns: std::mem::take(turns),
             ..Script::in_view(view.clone())
         };
-        let server = match script.step(H::Arrived) {
+        let mut step = script.step(H::Arrived);
+        // An existing binding moves after the connect.
+        if let Step::Wait(QueueRequest {
+            queue: Queue::Server(server),
+            ..
+        }) = step
+        {
+            script.step(H::GotSlot(server));
+            step = script.step(H::Connected);
+        }
+        let server = match step {
             Step::Bind { proposal, .. } => {
                 view.bind(client, proposal.server.0);
                 proposal.server.0
             }
-            Step::Wait(QueueRequest {
-                queue: Queue::Server(server),
-                ..
-            }) => server.0,
+            Step::Forward(forward) => forward.server.0,
             other => panic!("{other:?}"),
         };
         *turns = script.turns;
@@ -197,16 +204,18 @@ fn failed_connects_move_to_another_member() {
     view.set_up(&[2], false);
     let mut script = Script::in_view(view);
     assert_eq!(
-        script.play(&[H::Arrived, bound(1), SLOT, H::ConnectFailed, H::Settled]),
+        script.play(&[H::Arrived, bound(1), SLOT, H::ConnectFailed]),
+        ["bind 1", "wait 1", "connect 1 10.0.0.1:5022", "wait 3"]
+    );
+    assert_eq!(
+        script.play(&[SLOT, H::Connected, H::Settled, bound(3)]),
         [
-            "bind 1",
-            "wait 1",
-            "connect 1 10.0.0.1:5022",
+            "connect 3 10.0.0.3:5022",
             "settle",
-            "bind again 3"
+            "bind again 3",
+            "commit"
         ]
     );
-    assert_eq!(script.play(&[bound(3), SLOT])[1], "connect 3 10.0.0.3:5022");
 }
 
 #[test]
@@ -292,13 +301,9 @@ fn fresh_choice_stays_valid_in_the_same_view() {
     backend.servers[1].reclaimed = true;
     backend.servers[1].maxconn = 1;
     let mut script = Script::in_view(super::view(backend, None));
-    script.play(&[H::Arrived, bound(1), SLOT, H::ConnectFailed]);
+    script.play(&[H::Arrived, bound(1), SLOT]);
     script.sessions = 1;
-    let step = script.step(H::Settled);
-    let Step::Bind { proposal, .. } = step else {
-        panic!("{step:?}")
-    };
-    let line = wants_what_it_chose(&mut script, bound(proposal.server.0));
+    let line = wants_what_it_chose(&mut script, H::ConnectFailed);
     assert_eq!(line, "wait 2");
 }
 
@@ -329,7 +334,10 @@ fn server_that_goes_down_during_the_pause_spills_over() {
     let paused = script.play(&[H::Arrived, SLOT, H::ConnectFailed]);
     assert_eq!(paused[2], "pause 1s");
     script.view.set_up(&[1], false);
-    assert_eq!(script.play(&[H::Paused]), ["bind 3"]);
+    assert_eq!(
+        script.play(&[H::Paused, SLOT, H::Connected]),
+        ["wait 3", "connect 3 10.0.0.3:5022", "bind 3"]
+    );
 }
 
 /// All its ports reach the same server, as within one backend.
