@@ -48,6 +48,23 @@ impl Topology {
         );
     }
 
+    /// With its link-local addresses, the switch is a host that answers through every cut.
+    pub fn remove_switch_addresses(&self) {
+        must(
+            &[
+                "ip",
+                "-6",
+                "-n",
+                &self.switch,
+                "address",
+                "flush",
+                "scope",
+                "link",
+            ],
+            "",
+        );
+    }
+
     /// Sets port isolation, with which the nodes reach the clients but not each other.
     pub fn isolate_nodes(&self, is_on: bool) {
         let state = if is_on { "on" } else { "off" };

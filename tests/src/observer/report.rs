@@ -89,7 +89,7 @@ impl Report {
     /// The reigns that interrupt another machine's answers, whatever the phases. This needs
     /// `Topology::keep_asking`, with which an owner is never silent for long.
     fn interruptions(&self, address: IpAddr) -> Vec<&Reign> {
-        /// Twenty requests, and less than a failover timeout.
+        /// Several requests, and less than a failover timeout.
         const SILENCE: Duration = Duration::from_millis(200);
         let (reigns, mut latest, mut found) = (self.of(address), BTreeMap::new(), Vec::new());
         for (at, reign) in reigns.iter().enumerate() {

@@ -44,6 +44,7 @@ impl Fault {
             Fault::Frozen => drop(system.stop_process(node)),
             Fault::PulledCable => drop(topology.node(node).unplug()),
             Fault::DeadSwitchPort => {
+                topology.remove_switch_addresses();
                 topology.drop_frames(&format!("iifname {port}"));
                 topology.drop_frames(&format!("oifname {port}"));
             }

@@ -180,13 +180,17 @@ fn a_node_that_cannot_hear_the_owner_backs_off() {
         let (topology, vip) = (cluster.topology(), cluster.plan.vip());
         let client = client(&cluster, 1);
         topology.isolate_nodes(true);
-        let end = Instant::now() + Duration::from_secs(if is_full() { 90 } else { 12 });
+        let end = Instant::now() + Duration::from_secs(if is_full() { 90 } else { 30 });
         let mut owners = Vec::new();
         while Instant::now() < end {
             let start = Instant::now();
             let count = topology.who_answers(vip, Duration::from_millis(100)).len();
             std::thread::sleep(Duration::from_millis(50));
             owners.push((count.min(2), start.elapsed()));
+            let last_conflict = owners.iter().rposition(|sample| sample.0 == 2);
+            if !is_full() && last_conflict.is_some_and(|at| owners.len() > at + 25) {
+                break;
+            }
         }
         let periods = owners.chunk_by(|a, b| a.0 == b.0);
         let periods: Vec<(_, Duration)> = periods
