@@ -219,6 +219,7 @@ impl Total {
                 .collect(),
             Some(theme) if theme.copies_machines() => vec!["claims", "recoveries"],
             Some(Theme::Timing) => crate::cluster::timing::MUST_HAPPEN.to_vec(),
+            Some(Theme::Survivors) => crate::cluster::survivors::MUST_HAPPEN.to_vec(),
             Some(Theme::Direct) => {
                 let planned = self.planned.iter().copied();
                 planned.chain(direct::MUST_HAPPEN).collect()

@@ -149,7 +149,8 @@ async fn run(universe: Arc<Universe>, me: usize, founding: bool) -> std::io::Res
         vip_control.release(ReleaseReason::Ended, Box::new(|| {}));
         universe.with(|s| {
             s.nodes[me].fenced = true;
-            if !universe.theme.copies_machines() {
+            // These scenarios know which node must be fenced.
+            if !universe.theme.copies_machines() && universe.survivors.is_none() {
                 s.check(Err(format!(
                     "fencing: node-{me} is not a copy but fenced itself: {reason}"
                 )));

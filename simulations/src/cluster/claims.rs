@@ -43,10 +43,13 @@ impl Universe {
         ));
         self.with(|s| {
             s.counts.add("claims");
-            if self.theme.copies_machines() {
+            let is_witness = s.nodes[me].role == Role::Witness;
+            if self.survivors.is_some() && running.is_survivor() && !is_witness {
+                return s.counts.add("claims without quorum");
+            }
+            if s.has_forked {
                 return;
             }
-            let is_witness = s.nodes[me].role == Role::Witness;
             let Invariants {
                 epochs,
                 knowledge,
@@ -74,6 +77,7 @@ impl Universe {
 
     /// Sends gratuitous ARP to the clients.
     pub fn announce(self: &Arc<Self>, me: usize) {
+        self.with(|s| s.segment.update_gateway(me));
         for client in 0..CLIENTS {
             let universe = self.clone();
             scheduler::spawn_on(WORLD, async move {

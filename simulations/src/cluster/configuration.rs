@@ -6,6 +6,7 @@ use super::planted::Planted;
 use super::tracked;
 use super::universe::{Universe, VIP};
 use ha_core::base::network::Network;
+use ha_core::model::OnQuorumLoss;
 use ha_core::model::check::{CheckClose, CheckKind};
 use ha_core::model::{
     BINDINGS_MAX, Backend, CERTIFICATE_LIFETIME, Check, ClientLimit, ClusterConfig, Failback,
@@ -65,6 +66,11 @@ pub fn of(universe: &Universe, weight: u64) -> (ClusterConfig, String) {
     if universe.theme == Theme::Direct {
         let variant = universe.with(|s| s.direct.variant());
         variant.configure(universe, &mut config);
+    }
+    if let Some(setup) = universe.survivors {
+        config.on_quorum_loss = OnQuorumLoss::Serve;
+        // The wider subnet includes the nodes' addresses.
+        config.virtual_ips[0].prefix = if setup.shares_network { 16 } else { 24 };
     }
     (config, file(universe, weight))
 }

@@ -41,6 +41,10 @@ pub struct Running {
 }
 
 impl Running {
+    pub fn is_survivor(&self) -> bool {
+        *self.driver.survivor().borrow()
+    }
+
     pub fn members(&self) -> Members<'_, NodeRuntime> {
         Members {
             consensus: &self.consensus,

@@ -68,7 +68,7 @@ pub async fn until_dispensable(universe: &Universe, node: usize) {
 }
 
 /// Tries for a while to remove the member `old`, and returns whether that succeeded.
-async fn take_out(universe: &Arc<Universe>, node: usize, old: NodeId) -> bool {
+pub async fn take_out(universe: &Arc<Universe>, node: usize, old: NodeId) -> bool {
     let began = world_now();
     while !is_removed(universe, old) {
         if world_now() > began + REMOVED_WITHIN * 1_000_000 {

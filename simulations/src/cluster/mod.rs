@@ -51,6 +51,7 @@ pub mod sessions;
 pub mod slots;
 mod stalls;
 pub mod state;
+pub mod survivors;
 pub mod tamper;
 pub mod timing;
 pub mod trace;
@@ -131,6 +132,7 @@ impl Run {
     pub fn themed(seed: u64, length: u64, theme: Theme) -> Run {
         let sizes = match theme {
             Theme::Direct => DIRECT_SIZES,
+            Theme::Survivors => survivors::SIZES,
             Theme::Timing => TIMING_SIZES,
             _ => SIZES,
         };
@@ -167,9 +169,10 @@ impl Run {
 
 /// Simulates a run on a new thread, so that runs share no thread-local state.
 pub fn run(mut run: Run) -> Outcome {
-    if run.theme.copies_machines() {
+    if run.theme.copies_machines() || run.theme == Theme::Survivors {
         // One node has no member to diverge from, and two nodes always have a sole voter.
         run.nodes = run.nodes.max(2);
+        run.witness &= run.nodes > 2 || run.theme != Theme::Survivors;
     }
     panics::install_hook();
     let name = format!("seed {}", run.seed);
@@ -264,27 +267,23 @@ fn on_this_thread(run: &Run) -> Outcome {
 
 async fn live(universe: &Arc<Universe>, faults: &[Fault], length: u64) {
     trace::note("the cluster is complete");
-    if universe.theme.copies_machines() {
-        return tokio::select! {
-            biased;
-            () = watch_for_errors(universe.clone()) => {}
-            () = vm_copies::run(universe) => {}
-        };
+    let scenario = async {
+        match (universe.theme, universe.survivors) {
+            (_, Some(setup)) => survivors::run(universe, setup).await,
+            (Theme::Reverts | Theme::Clones, _) => vm_copies::run(universe).await,
+            (Theme::Direct, _) => direct::run(universe, faults, length).await,
+            (Theme::Timing, _) => timing::run(universe).await,
+            _ => serve_under_faults(universe, faults).await,
+        }
+    };
+    tokio::select! {
+        biased;
+        () = watch_for_errors(universe.clone()) => {}
+        () = scenario => {}
     }
-    if universe.theme == Theme::Direct {
-        return tokio::select! {
-            biased;
-            () = watch_for_errors(universe.clone()) => {}
-            () = direct::run(universe, faults, length) => {}
-        };
-    }
-    if universe.theme == Theme::Timing {
-        return tokio::select! {
-            biased;
-            () = watch_for_errors(universe.clone()) => {}
-            () = timing::run(universe) => {}
-        };
-    }
+}
+
+async fn serve_under_faults(universe: &Arc<Universe>, faults: &[Fault]) {
     let served = traffic::start(universe);
     // In these themes, a user's commands would be a second reason for the VIP to move.
     if !matches!(universe.theme, Theme::Quiet | Theme::Stalls) {
@@ -298,16 +297,8 @@ async fn live(universe: &Arc<Universe>, faults: &[Fault], length: u64) {
         upgrade::upgrade_outdated(universe);
         upgrade::propose_newer_commands(universe);
     }
-    let watching = watch_for_errors(universe.clone());
-    let acting = async {
-        faults::carry_out(universe, faults).await;
-        recovery_check::recover(universe, &served).await;
-    };
-    tokio::select! {
-        biased;
-        () = watching => {}
-        () = acting => {}
-    }
+    faults::carry_out(universe, faults).await;
+    recovery_check::recover(universe, &served).await;
 }
 
 /// Returns at the first violation.

@@ -168,6 +168,32 @@ pub enum Planted {
     GrantLengthAssumed,
     /// The leader uses the longer lease before all members give longer grants.
     LeaseGrowsFirst,
+    /// An owner renews its fence although no host answers it.
+    RenewsOnSilence,
+    /// A leader takes a survivor's beacon for that of an owner with quorum.
+    LeaderSkipsProbe,
+    /// A leader probes although the VIP has just had an owner.
+    LeaderAlwaysProbes,
+    /// Candidates send no beacons.
+    ClaimsUnannounced,
+    /// A survivor ignores a leader that is ready to serve.
+    SurvivorKeepsVip,
+    /// Only beacons keep a candidate from claiming.
+    ForeignAnswerIgnored,
+    /// A survivor hands over without comparing the member's log.
+    YieldsToAnyMember,
+    /// An owner ignores another owner's beacons.
+    RivalIgnored,
+    /// A survivor does not notice that the gateway's replies go elsewhere.
+    ContestIgnored,
+    /// The change to `"stop"` does not wait for an absent member.
+    StopsAtOnce,
+    /// A survivor ignores the news of its removal.
+    RemovalIgnored,
+    /// A survivor ignores a recovered cluster.
+    GenerationIgnored,
+    /// `"serve"` is accepted although the servers are on different segments.
+    ServesOnTwoSegments,
 }
 
 impl Planted {

@@ -70,6 +70,17 @@ pub async fn goes_on(universe: &Arc<Universe>, lasts: u64) {
     }
 }
 
+/// Recovers a stopped node from its own disk, whether or not its log is the newest.
+pub async fn recover(universe: &Arc<Universe>, node: usize) -> Result<(), String> {
+    let (was, disk) = (
+        universe.id_of(node),
+        universe.with(|s| s.nodes[node].disk.clone()),
+    );
+    let stored = StoredState::read(&disk).map_err(|e| e.to_string())?;
+    universe.replace(node);
+    write(universe, node, was, &stored).await
+}
+
 /// The server node with the newest log, and its stored state.
 fn newest(universe: &Universe) -> Option<(usize, StoredState)> {
     let servers = (1..=universe.size()).filter_map(|n| {

@@ -7,10 +7,12 @@ use super::direct::KernelControl;
 use super::plan::Theme;
 use super::planted::Planted;
 use super::scheduler::{self, world_now};
+use super::survivors::wire;
 use super::trace;
 use super::universe::Universe;
 use ha_core::base::time::Instant;
 use ha_core::control::history::{Beacon, SegmentProbe};
+use ha_core::control::survivor::{SegmentAnswer, SegmentQuery, VipBeacon};
 use ha_core::model::{Role, VirtualIp};
 use ha_core::routing::gate::Gate;
 use ha_node::environment::{Addresses, Boxed, Forwarding, InterceptedPorts, ReleaseReason};
@@ -23,6 +25,19 @@ use std::time::Duration;
 /// Longer than any run, in nanoseconds.
 const NEVER: u64 = 1 << 50;
 
+/// What a machine's switch port reaches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Port {
+    #[default]
+    Connected,
+    /// Nothing, although the port keeps its carrier.
+    Dead,
+    /// The hosts of another segment, or of the other half of a split one.
+    OtherSegment,
+    /// The gateway but no member, as with port isolation.
+    GatewayOnly,
+}
+
 #[derive(Debug, Default)]
 pub struct Segment {
     /// Until when each node's kernel answers, in world time.
@@ -31,18 +46,34 @@ pub struct Segment {
     pub woken: BTreeMap<usize, u64>,
     /// The node in each client's ARP cache.
     pub neighbour: Vec<Option<usize>>,
-    /// A machine that is not on this segment, and whether it hears other hosts where it is.
-    pub isolated: Option<(usize, bool)>,
-    /// A copied machine has had no chance yet to notice the VIP owner.
+    /// The machines whose ports are not simply connected.
+    pub ports: BTreeMap<usize, Port>,
+    /// The node in the gateway's ARP cache.
+    pub gateway: Option<usize>,
+    /// Only members answer probes.
+    pub has_no_hosts: bool,
+    /// A machine outside the cluster answers for the VIP.
+    pub has_foreign_owner: bool,
+    /// A machine has had no chance yet to notice the VIP owner.
     pub overlap_allowed: bool,
 }
 
 impl Segment {
-    fn connects(&self, one: usize, other: usize) -> bool {
+    pub fn port(&self, node: usize) -> Port {
+        self.ports.get(&node).copied().unwrap_or_default()
+    }
+
+    pub fn connects(&self, one: usize, other: usize) -> bool {
+        let port = self.port(one);
         one != other
-            && self
-                .isolated
-                .is_none_or(|(node, _)| node != one && node != other)
+            && port == self.port(other)
+            && matches!(port, Port::Connected | Port::OtherSegment)
+    }
+
+    /// Sends the gateway an ARP frame from the VIP. Returns whether that changed its cache.
+    pub fn update_gateway(&mut self, me: usize) -> bool {
+        matches!(self.port(me), Port::Connected | Port::GatewayOnly)
+            && self.gateway.replace(me) != Some(me)
     }
 
     pub fn sees_another_holder(&self, me: usize) -> bool {
@@ -176,7 +207,7 @@ impl Addresses for VipControl {
                 return SegmentProbe::Silent;
             };
             universe.with(|s| {
-                if s.segment.isolated == Some((me, false)) && planted != Planted::ClaimsOnSilence {
+                if s.segment.port(me) == Port::Dead && planted != Planted::ClaimsOnSilence {
                     SegmentProbe::Silent
                 } else if s.segment.sees_another_holder(me) {
                     SegmentProbe::Claimed
@@ -203,6 +234,19 @@ impl Addresses for VipControl {
                     running.consensus.history().on_beacon(beacon)
                 });
             }
+        }
+    }
+
+    fn query_segment(&self, query: SegmentQuery) -> Boxed<SegmentAnswer> {
+        match self.universe.upgrade() {
+            Some(universe) => Box::pin(wire::query(universe, self.me, query)),
+            None => Box::pin(std::future::pending()),
+        }
+    }
+
+    fn send_beacon(&self, beacon: VipBeacon) {
+        if let Some(universe) = self.universe.upgrade() {
+            wire::broadcast(&universe, self.me, beacon);
         }
     }
 

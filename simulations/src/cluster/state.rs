@@ -15,6 +15,8 @@ pub struct State {
     pub network: Network,
     pub segment: Segment,
     pub direct: Model,
+    /// A copy or a recovery has begun a second log, so the invariants of one log do not apply.
+    pub has_forked: bool,
     pub timers: TimerFiles,
     /// Indexed from 1. Index 0 stands for the world and is unused.
     pub nodes: Vec<Node>,

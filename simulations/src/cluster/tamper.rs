@@ -246,6 +246,9 @@ pub fn inbox(universe: Arc<Universe>, me: usize) -> impl FnMut(Event) -> Option<
         if universe.theme == Theme::Timing {
             super::timing::on_event(&universe, me, &mut event);
         }
+        if universe.theme == Theme::Survivors {
+            super::survivors::on_event(&universe, me, &mut event);
+        }
         changed(planted, (me, universe.id_of(me)), event)
     }
 }

@@ -2,6 +2,7 @@
 
 pub use super::machine::{Node, Running, Service};
 use super::state::State;
+use super::survivors;
 
 use super::Run;
 use super::counts::Counts;
@@ -40,6 +41,8 @@ pub struct Universe {
     size: usize,
     pub planted: Planted,
     pub theme: Theme,
+    /// Set in the theme `survivors`.
+    pub survivors: Option<survivors::Setup>,
     /// The failover timeout.
     pub promise: Duration,
     /// The `maxconn` of each server, or 0 for unlimited.
@@ -81,6 +84,7 @@ impl Universe {
             direct: Model::new(Variant::of(run.seed), run.nodes + 2),
             nodes: (0..=run.nodes + 1).map(node).collect(),
             timers: Default::default(),
+            has_forked: run.theme.copies_machines(),
             invariants: Invariants::default(),
             counts: Counts::default(),
             violation: None,
@@ -95,6 +99,7 @@ impl Universe {
             size: run.nodes,
             planted,
             theme,
+            survivors: (theme == Theme::Survivors).then(|| survivors::Setup::of(run)),
             promise: Duration::from_millis(run.promise),
             slots_each: match run.theme {
                 Theme::Crowded => 2 + (mix(run.seed ^ 0x736c_6f74) % 3) as u32,
@@ -125,8 +130,10 @@ impl Universe {
 
     /// Background packet loss per thousand.
     pub fn usual_loss(&self) -> u64 {
-        if matches!(self.theme, Theme::Quiet | Theme::Draining | Theme::Timing)
-            || self.theme.copies_machines()
+        if matches!(
+            self.theme,
+            Theme::Quiet | Theme::Draining | Theme::Timing | Theme::Survivors
+        ) || self.theme.copies_machines()
         {
             0
         } else {
@@ -173,6 +180,7 @@ impl Universe {
             | Theme::LastOfThree
             | Theme::Targets
             | Theme::OneWay => VOTER_TIMEOUT,
+            _ if self.survivors.is_some_and(|setup| setup.changes_voters) => VOTER_TIMEOUT,
             _ => Duration::ZERO,
         }
     }
@@ -254,7 +262,7 @@ impl Universe {
 
     /// Checks the invariants after `me` has applied an entry.
     pub fn on_applied(&self, me: usize, consensus: &Consensus<NodeRuntime>) {
-        if self.theme.copies_machines() {
+        if self.with(|s| s.has_forked) {
             return;
         }
         let applied = consensus.read();

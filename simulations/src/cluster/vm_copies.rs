@@ -16,6 +16,7 @@ use super::operator::within_patience;
 use super::plan::Theme;
 use super::planted::Planted;
 use super::scheduler::{self, WORLD, below, between, world_ms, world_now};
+use super::segment::Port;
 use super::universe::Universe;
 use super::{agent, trace};
 use ha_core::control::controller::{Event, HandoverReason};
@@ -67,7 +68,7 @@ pub async fn run(universe: &Arc<Universe>) {
 }
 
 /// VIP owners on one segment receive each other's gratuitous ARP.
-async fn announce(universe: Arc<Universe>) {
+pub async fn announce(universe: Arc<Universe>) {
     loop {
         world_ms(ANNOUNCE_INTERVAL).await;
         for holder in universe.with(|s| s.segment.holders()) {
@@ -262,7 +263,11 @@ impl Scenario<'_> {
         trace::note(&format!("the copy on machine {node} starts: {start:?}"));
         if start != Start::Connected {
             self.universe.with(|s| {
-                s.segment.isolated = Some((node, start == Start::OtherSegment));
+                let port = match start {
+                    Start::OtherSegment => Port::OtherSegment,
+                    _ => Port::Dead,
+                };
+                s.segment.ports.insert(node, port);
                 s.network
                     .cut
                     .extend((1..=self.spare).flat_map(|other| [(node, other), (other, node)]));
@@ -288,7 +293,7 @@ impl Scenario<'_> {
             "the copy is connected; peer port blocked: {by_arp}"
         ));
         universe.with(|s| {
-            s.segment.isolated = None;
+            s.segment.ports.clear();
             s.network.cut.retain(|_| by_arp);
         });
         world_ms(RESOLVED_WITHIN + 1).await;

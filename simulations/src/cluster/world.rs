@@ -6,11 +6,13 @@ use super::network::{self, Sender};
 use super::planted::Planted;
 use super::scheduler;
 use super::segment::VipControl;
+use super::survivors::wire;
 use super::tamper;
 use super::universe::{EPOCH_MS, Universe};
 use ha_core::base::id::NodeId;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::history::{HistoryReply, HistoryRequest};
+use ha_core::control::survivor::VipBeacon;
 use ha_core::model::check::{CheckResult, Probe};
 use ha_node::environment::{
     Boxed, Call, CallError, CallTarget, Clock, Environment, Peers, Prober, Tasks,
@@ -100,6 +102,13 @@ impl Peers for NodeWorld {
             request,
             within,
         ))
+    }
+
+    fn send_beacon(&self, to: CallTarget, beacon: VipBeacon) -> Boxed<()> {
+        if let Some(target) = self.universe.node_at(&to.at) {
+            wire::send_to_peer(&self.universe, self.me, target, beacon);
+        }
+        Box::pin(std::future::ready(()))
     }
 
     fn call(

@@ -60,10 +60,12 @@ pub enum Theme {
     Direct,
     /// A user changes the timing while nodes fail.
     Timing,
+    /// Nodes and the VIP's segment fail with `on_quorum_loss = "serve"`.
+    Survivors,
 }
 
 impl Theme {
-    pub const ALL: [(&'static str, Theme); 28] = [
+    pub const ALL: [(&'static str, Theme); 29] = [
         ("anything", Theme::Anything),
         ("restart-all", Theme::RestartAll),
         ("blinks", Theme::Blinks),
@@ -92,6 +94,7 @@ impl Theme {
         ("clones", Theme::Clones),
         ("direct", Theme::Direct),
         ("timing", Theme::Timing),
+        ("survivors", Theme::Survivors),
     ];
 
     /// Whether a run is one scenario with a copied machine instead of a plan of faults.

@@ -8,6 +8,84 @@ const ONE_HOLDER: &[&str] = &["one holder", "epoch grows"];
 /// Each bug with the theme that exposes it and the invariants that must detect it.
 pub const ALL: &[Bug] = &[
     bug(
+        "renews-on-silence",
+        Planted::RenewsOnSilence,
+        Theme::Survivors,
+        &["one holder"],
+    ),
+    bug(
+        "leader-skips-probe",
+        Planted::LeaderSkipsProbe,
+        Theme::Survivors,
+        &["one holder"],
+    ),
+    bug(
+        "leader-always-probes",
+        Planted::LeaderAlwaysProbes,
+        Theme::Survivors,
+        &["ordinary failover"],
+    ),
+    bug(
+        "claims-unannounced",
+        Planted::ClaimsUnannounced,
+        Theme::Survivors,
+        &["one holder", "best candidate"],
+    ),
+    bug(
+        "survivor-keeps-vip",
+        Planted::SurvivorKeepsVip,
+        Theme::Survivors,
+        &["handover"],
+    ),
+    bug(
+        "foreign-answer-ignored",
+        Planted::ForeignAnswerIgnored,
+        Theme::Survivors,
+        &["one holder"],
+    ),
+    bug(
+        "yields-to-any-member",
+        Planted::YieldsToAnyMember,
+        Theme::Survivors,
+        &["handover"],
+    ),
+    bug(
+        "rival-ignored",
+        Planted::RivalIgnored,
+        Theme::Survivors,
+        &["one holder"],
+    ),
+    bug(
+        "contest-ignored",
+        Planted::ContestIgnored,
+        Theme::Survivors,
+        &["one holder"],
+    ),
+    bug(
+        "stops-at-once",
+        Planted::StopsAtOnce,
+        Theme::Survivors,
+        &["one holder"],
+    ),
+    bug(
+        "removal-ignored",
+        Planted::RemovalIgnored,
+        Theme::Survivors,
+        &["fencing", "one holder"],
+    ),
+    bug(
+        "generation-ignored",
+        Planted::GenerationIgnored,
+        Theme::Survivors,
+        &["fencing", "one holder"],
+    ),
+    bug(
+        "serves-on-two-segments",
+        Planted::ServesOnTwoSegments,
+        Theme::Survivors,
+        &["one holder"],
+    ),
+    bug(
         "phase-ends-early",
         Planted::PhaseEndsEarly,
         Theme::Timing,

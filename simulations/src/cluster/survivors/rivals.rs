@@ -1,0 +1,106 @@
+//! Scenarios in which several machines could answer for the VIP.
+
+use super::Checked;
+use super::site::{Fault, Site, any_of, ensure};
+use crate::cluster::scheduler::{below, between};
+use crate::cluster::segment::Port;
+use std::cmp::Reverse;
+
+/// The longest gap when a survivor hands over to a leader.
+const HANDOVER_WITHIN: u64 = 500;
+
+/// The best candidate claims, a better one does not displace it, and a leader does.
+pub(super) async fn candidates(site: &mut Site<'_>) -> Checked {
+    if site.nodes().len() > 2 {
+        let (leader, _) = site.leader().await?;
+        site.set(site.any_server_but(leader), Some(Fault::Blocked));
+        site.write().await?;
+    }
+    site.set_all(Some(Fault::Blocked));
+    site.pass(400).await?;
+    let best = best_of(site, site.servers());
+    let first = site.owner().await?;
+    ensure(Some(first) == best, || {
+        format!("best candidate: node-{first} serves instead of {best:?}")
+    })?;
+    site.set(first, Some(Fault::Kill));
+    let second = site.owner().await?;
+    site.set(first, Some(Fault::Blocked));
+    site.throughout(
+        4000,
+        "best candidate: a candidate displaced the survivor",
+        |site| site.holders() == [second],
+    )
+    .await?;
+    site.longest_outage = 0;
+    site.repair_all();
+    site.leader().await?;
+    let gap = site.longest_outage;
+    ensure(gap <= HANDOVER_WITHIN, || {
+        format!("handover: the VIP was silent for {gap} ms")
+    })
+}
+
+/// No survivor claims an address for which a machine outside the cluster answers.
+pub(super) async fn foreign_host(site: &mut Site<'_>) -> Checked {
+    site.must_serve = false;
+    site.set_all(Some(Fault::Blocked));
+    site.pass(between(400, 1500)).await?;
+    site.universe.with(|s| s.segment.has_foreign_owner = true);
+    site.throughout(
+        5000,
+        "one holder: a node answers beside a foreign host",
+        |site| site.holders().is_empty(),
+    )
+    .await?;
+    site.universe.with(|s| s.segment.has_foreign_owner = false);
+    site.must_serve = true;
+    site.owner().await.map(drop)
+}
+
+/// Each half of the segment may get an owner. The right one remains when they meet.
+pub(super) async fn split(site: &mut Site<'_>) -> Checked {
+    site.allow_overlap();
+    let apart = any_of(&site.servers());
+    site.set_all(any_of(&[None, Some(Fault::Blocked)]));
+    site.set(apart, Some(Fault::Switch(Port::OtherSegment)));
+    site.pass(between(2500, 7000)).await?;
+    let before = site.holders();
+    let with_quorum = before.iter().copied().find(|node| !site.is_survivor(*node));
+    let expected = with_quorum.or_else(|| best_of(site, before.clone()));
+    site.set(apart, Some(Fault::Blocked));
+    site.end_overlap().await?;
+    let after = site.holders();
+    ensure(before.len() < 2 || after == expected.as_slice(), || {
+        format!("best candidate: of {before:?}, {after:?} kept the VIP")
+    })
+}
+
+/// A node that reaches only the gateway claims wrongly, and then backs off.
+pub(super) async fn port_isolation(site: &mut Site<'_>) -> Checked {
+    site.allow_overlap();
+    site.set(
+        any_of(&site.servers()),
+        Some(Fault::Switch(Port::GatewayOnly)),
+    );
+    site.pass(9000).await?;
+    site.throughout(
+        4000 + below(300),
+        "one holder: an isolated node does not back off",
+        |site| site.holders().len() < 2,
+    )
+    .await?;
+    site.repair_all();
+    site.end_overlap().await
+}
+
+/// The newest log wins, then the lowest node ID.
+fn best_of(site: &Site<'_>, nodes: Vec<usize>) -> Option<usize> {
+    nodes.into_iter().max_by_key(|node| {
+        let log = site
+            .universe
+            .running(*node)
+            .map(|r| r.consensus.raft_status().committed);
+        (log, Reverse(site.universe.id_of(*node)))
+    })
+}

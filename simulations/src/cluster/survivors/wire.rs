@@ -1,0 +1,72 @@
+//! Carries the probes and the beacons of `on_quorum_loss = "serve"`.
+
+use crate::cluster::scheduler::{self, WORLD, between, world_ms};
+use crate::cluster::segment::Port;
+use crate::cluster::state::State;
+use crate::cluster::trace;
+use crate::cluster::universe::Universe;
+use crate::cluster::world::node_now;
+use ha_core::control::controller::Event;
+use ha_core::control::survivor::{QueryTopic, SegmentAnswer, SegmentQuery, VipBeacon};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Probes once, at the start of the query, so that the answer is as old as it can be.
+pub async fn query(universe: Arc<Universe>, me: usize, query: SegmentQuery) -> SegmentAnswer {
+    world_ms(between(1, 4)).await;
+    let answer = universe.with(|s| {
+        let has_host = s.segment.port(me) != Port::Dead && !s.segment.has_no_hosts;
+        let has_member =
+            (1..=universe.size()).any(|n| s.nodes[n].powered && s.segment.connects(me, n));
+        let has_owner = s.segment.sees_another_holder(me) || s.segment.has_foreign_owner;
+        let asks_gateway =
+            query.topic == QueryTopic::ReturnPath && has_host && s.segment.holders().contains(&me);
+        SegmentAnswer {
+            is_live: (has_host || (has_member && query.members_count)) && arrives(s),
+            vip_answered: query.topic == QueryTopic::Vip && has_owner && arrives(s),
+            is_contested: asks_gateway && s.segment.update_gateway(me),
+        }
+    });
+    if !answer.is_live || query.topic != QueryTopic::Hosts {
+        scheduler::sleep(query.within).await;
+    }
+    answer
+}
+
+pub fn broadcast(universe: &Arc<Universe>, from: usize, beacon: VipBeacon) {
+    trace::note(&format!(
+        "beacon of node-{from}: {:?}, log {}",
+        beacon.kind, beacon.log
+    ));
+    for to in 1..=universe.size() {
+        if universe.with(|s| s.segment.connects(from, to) && arrives(s)) {
+            let delay = Duration::from_micros(between(200, 3000));
+            deliver(universe.clone(), to, beacon, delay, true);
+        }
+    }
+}
+
+pub fn send_to_peer(universe: &Arc<Universe>, from: usize, to: usize, beacon: VipBeacon) {
+    if let Some(delay) = universe.with(|s| s.network.hop(from, to)) {
+        deliver(universe.clone(), to, beacon, delay, false);
+    }
+}
+
+/// A frozen agent reads the beacon when it resumes, and cannot tell its age.
+fn deliver(universe: Arc<Universe>, to: usize, beacon: VipBeacon, delay: Duration, is_frame: bool) {
+    scheduler::spawn_on(WORLD, async move {
+        tokio::time::sleep(delay).await;
+        if let Some(running) = universe.running(to) {
+            scheduler::spawn_on(to, async move {
+                running.driver.send(Event::Beacon {
+                    beacon,
+                    on_segment: is_frame.then(node_now),
+                });
+            });
+        }
+    });
+}
+
+fn arrives(state: &State) -> bool {
+    !scheduler::happens(state.network.loss)
+}
