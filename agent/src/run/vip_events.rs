@@ -118,10 +118,13 @@ impl VipEventHandler {
             .receive(self.consensus.me(), payload, source, at)
         {
             Some(SegmentBeacon::History(beacon)) => self.consensus.history().on_beacon(beacon),
-            Some(SegmentBeacon::Vip(beacon)) => self.driver.send(Event::Beacon {
-                beacon,
-                on_segment: Some(at),
-            }),
+            Some(SegmentBeacon::Vip(beacon)) => {
+                self.consensus.history().on_vip_beacon(&beacon);
+                self.driver.send(Event::Beacon {
+                    beacon,
+                    on_segment: Some(at),
+                });
+            }
             Some(SegmentBeacon::Test { .. }) | None => {}
         }
     }

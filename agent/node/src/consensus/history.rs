@@ -14,6 +14,7 @@ use ha_core::control::history::{
     is_sole_voter,
 };
 use ha_core::control::lineage::StaleReason;
+use ha_core::control::survivor::{BeaconKind, SegmentRole, VipBeacon};
 use ha_core::state::placement;
 use ha_record::entry::{Entry, Payload};
 use ha_record::vote::LogId;
@@ -35,6 +36,9 @@ pub(crate) const COMPARE_TIMEOUT: Duration = Duration::from_millis(700);
 const NEIGHBOURS_MAX: usize = 32;
 /// Minimum time between two beacons, however many claims and beacons arrive.
 const BEACON_GAP: Duration = Duration::from_millis(100);
+
+/// A survivor sends at least two beacons in this time.
+const SURVIVOR_HEARD_WITHIN: Duration = Duration::from_millis(1100);
 
 type Metrics<R> = RaftMetrics<Types<R>>;
 type MetricsReceiver<R> = WatchReceiverOf<Types<R>, Metrics<R>>;
@@ -60,6 +64,8 @@ struct GuardState {
     verified: BTreeMap<NodeId, u64>,
     fenced: Option<StaleReason>,
     next_beacon: Instant,
+    /// The sender of the last beacon of a VIP owner, if that was a survivor.
+    survivor: Option<NodeId>,
     /// The last applied entry that was read. An entry can have megabytes.
     cached: Option<(u64, Fingerprint)>,
 }
@@ -378,6 +384,20 @@ impl<R: Runtime> HistoryGuard<R> {
         } else if own.supersedes(&beacon) {
             self.send_beacon();
         }
+    }
+
+    /// Notes who answers for the VIPs. A fenced node has no controller to do that.
+    pub fn on_vip_beacon(&self, beacon: &VipBeacon) {
+        if let BeaconKind::Role(role @ (SegmentRole::Survivor | SegmentRole::Owner)) = beacon.kind {
+            self.state().survivor = (role == SegmentRole::Survivor).then_some(beacon.node);
+        }
+    }
+
+    /// Listens for a node that answers for the VIPs without a quorum.
+    pub(super) async fn find_survivor(&self) -> Option<NodeId> {
+        self.state().survivor = None;
+        self.env.clock.sleep(SURVIVOR_HEARD_WITHIN).await;
+        self.state().survivor
     }
 
     pub(crate) fn send_beacon(&self) {

@@ -62,10 +62,16 @@ impl<R: Runtime> Consensus<R> {
     /// that the vote is given at most once.
     pub async fn surrender_vote(&self) {
         let (survey, histories) = join(self.history.survey(), self.histories_of_members()).await;
-        let Some(next) = successor(self.me, &histories).filter(|_| survey != SegmentProbe::Claimed)
-        else {
+        let Some(next) = successor(self.me, &histories) else {
             return;
         };
+        if survey == SegmentProbe::Claimed {
+            // Only a survivor answers for the VIP while the cluster needs this vote.
+            let survivor = self.history.find_survivor().await;
+            if histories.iter().all(|h| Some(h.node) != survivor) {
+                return;
+            }
+        }
         let Some(to) = self
             .history
             .members()

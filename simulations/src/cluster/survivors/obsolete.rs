@@ -58,7 +58,7 @@ pub(super) async fn leaving(site: &mut Site<'_>) -> Checked {
     let absent = site.any_server_but(leader);
     site.set(absent, Some(Fault::Blocked));
     site.pass(2000).await?;
-    let (mut config, text) = configuration::of(site.universe, 2);
+    let (mut config, text) = configuration::of(site.universe, 1);
     config.on_quorum_loss = OnQuorumLoss::Stop;
     site.commit(Command::Configure {
         config,

@@ -58,6 +58,9 @@ fn deliver(universe: Arc<Universe>, to: usize, beacon: VipBeacon, delay: Duratio
         tokio::time::sleep(delay).await;
         if let Some(running) = universe.running(to) {
             scheduler::spawn_on(to, async move {
+                if is_frame {
+                    running.consensus.history().on_vip_beacon(&beacon);
+                }
                 running.driver.send(Event::Beacon {
                     beacon,
                     on_segment: is_frame.then(node_now),

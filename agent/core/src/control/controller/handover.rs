@@ -380,7 +380,7 @@ impl Controller {
         } else if !self.own.eligible && (settled || self.holding.is_none_or(|h| h.last_resort)) {
             // A leader that has never been able to serve only prolongs the outage by waiting.
             HandoverReason::NotEligible(self.own.why_not.clone())
-        } else if self.survival.is_cut_off(now) {
+        } else if self.is_worse_connected_than_successor(now) {
             HandoverReason::NotEligible(SegmentFault::NoHost.to_string())
         } else if let Some(order) = self
             .facts
@@ -476,6 +476,7 @@ impl Controller {
         self.successors().min_by_key(|n| {
             let matched = self.raft.matched.get(n).copied().unwrap_or(0);
             (
+                self.survival.awaits_segment() && self.reaches_no_host(*n),
                 self.facts.admin_of(*n),
                 self.vote_transfer_may_stall(*n),
                 self.gave_up_vip(*n),

@@ -18,6 +18,9 @@ const SERVERS_MAX: usize = 32;
 /// The least time between two replies to beacons, however many arrive.
 const REPLY_GAP: Duration = Duration::from_millis(50);
 
+/// How long a leader that is cut off waits before it tries a node that reaches no gateway either.
+const BLIND_HANDOVER_AFTER: Duration = Duration::from_secs(10);
+
 #[derive(Debug, Default)]
 pub(super) struct Survival {
     /// Present on a server while survivors are possible.
@@ -56,8 +59,9 @@ impl Survival {
         self.role() == SegmentRole::Candidate
     }
 
-    pub(super) fn is_cut_off(&self, now: Instant) -> bool {
-        self.arbiter.as_ref().is_some_and(|a| a.is_cut_off(now))
+    /// Whether this leader lacks only the segment's permit.
+    pub(super) fn awaits_segment(&self) -> bool {
+        self.role() == SegmentRole::Ready
     }
 
     pub(super) fn next_deadline(&self, limit: Instant) -> Instant {
@@ -112,15 +116,33 @@ impl Controller {
         self.survival.is_unconfirmed = !is_confirmed;
     }
 
+    pub(super) fn reaches_no_host(&self, node: NodeId) -> bool {
+        self.report_of(node)
+            .is_some_and(|r| r.segment_fault == Some(SegmentFault::NoHost))
+    }
+
+    /// Whether nothing answers this leader on the segment, and its successor is worth a try.
+    pub(super) fn is_worse_connected_than_successor(&self, now: Instant) -> bool {
+        self.survival
+            .arbiter
+            .as_ref()
+            .is_some_and(|a| a.is_cut_off(now))
+            && self.fallback_successor().is_some_and(|to| {
+                !self.reaches_no_host(to) || now > self.led_since + BLIND_HANDOVER_AFTER
+            })
+    }
+
     /// Starts or ends the arbiter after a change of the replicated state.
     pub(super) fn follow_survivor_phase(&mut self, now: Instant) {
         let takes_part = self.facts.survivors_possible()
             && self.settings.role == Role::Server
             && !self.facts.config.virtual_ips.is_empty();
-        if takes_part != self.survival.arbiter.is_some() {
-            let timing = SegmentTiming::of(self.settings.promise);
+        // The stored timers lag behind the log while a node catches up.
+        let settings = self.facts.timing_settings(self.settings.promise);
+        let timing = takes_part.then(|| SegmentTiming::of(settings.failover_timeout));
+        if timing != self.survival.arbiter.as_ref().map(|a| a.timing) {
             self.survival.arbiter =
-                takes_part.then(|| Arbiter::new(now, timing, self.holding.is_some()));
+                timing.map(|timing| Arbiter::new(now, timing, self.holding.is_some()));
         }
     }
 
@@ -156,8 +178,13 @@ impl Controller {
             return None;
         }
         let is_alone = !self.other_members().any(|node| self.facts.is_server(node));
+        let is_last_resort = self.holding.is_none() && !self.own.eligible;
         let permitted = match &mut self.survival.arbiter {
-            Some(arbiter) if is_alone => arbiter.permit_only_server(now),
+            // A survivor is eligible, and so serves better.
+            Some(arbiter) if is_last_resort && arbiter.may_have_survivor(now, self.led_since) => {
+                return None;
+            }
+            Some(arbiter) if is_alone => arbiter.permit_only_server(now)?,
             Some(arbiter) => arbiter.permit_leader(now)?,
             None => until,
         };
@@ -194,11 +221,12 @@ impl Controller {
 
     fn update_segment_role(&mut self, now: Instant) {
         let may_survive = self.may_survive();
+        let stays_leader = self.leads() && self.handover.is_none();
         if let Some(arbiter) = &mut self.survival.arbiter {
             let role = match (self.holding, self.survival.serving) {
                 (Some(_), _) => SegmentRole::Owner,
                 (None, Some(_)) => SegmentRole::Survivor,
-                (None, None) => arbiter.waiting_role(now, may_survive),
+                (None, None) => arbiter.waiting_role(now, stays_leader, may_survive),
             };
             arbiter.set_role(now, role, self.raft.committed);
         }

@@ -348,8 +348,9 @@ impl Controller {
             .filter(|n| self.is_reachable(now, *n) && self.is_caught_up(*n))
             .collect();
         let current_score = ToleranceScore::of(current.len(), live.len())?;
+        // A voter that has just returned may still count as timed out.
         let gone: BTreeSet<NodeId> = current
-            .iter()
+            .difference(&live)
             .copied()
             .filter(|n| self.is_gone(now, *n, timeout))
             .collect();

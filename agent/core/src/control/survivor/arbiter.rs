@@ -6,6 +6,9 @@
 //!      +--leader with a lease--> Ready --recent owner, release or leader's wait--> Owner
 //! ```
 
+#[cfg(test)]
+mod tests;
+
 use super::SegmentRole::{Candidate, Owner, Ready, Standby, Survivor};
 use super::faults::FaultTracker;
 use super::{
@@ -22,6 +25,9 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 const CONTESTED_ROUNDS: u32 = 4;
 /// It bears this many more for each worse member, so that two survivors do not both yield.
 const CONTESTED_ROUNDS_PER_RANK: u32 = 3;
+/// A survivor that has served this long bears this many more, and so outlasts every newcomer.
+const ESTABLISHED_AFTER: Duration = Duration::from_secs(30);
+const CONTESTED_ROUNDS_ESTABLISHED: u32 = 60;
 /// How long it then stays a standby. The time doubles with each repetition.
 const BACKOFF_MIN: Duration = Duration::from_secs(60);
 const BACKOFF_MAX: Duration = Duration::from_secs(960);
@@ -119,10 +125,10 @@ impl Arbiter {
     }
 
     /// The role of a node that does not answer for the VIPs.
-    pub(crate) fn waiting_role(&self, now: Instant, may_survive: bool) -> SegmentRole {
+    pub(crate) fn waiting_role(&self, now: Instant, leads: bool, may_survive: bool) -> SegmentRole {
         let hears_owner = is_within(now, self.owner_at, self.timing.silence);
         // A lease that flaps must not restart the leader's wait.
-        if is_within(now, self.refused_at, self.timing.silence) {
+        if leads && is_within(now, self.refused_at, self.timing.silence) {
             Ready
         } else if may_survive && !hears_owner && !self.backs_off(now) {
             Candidate
@@ -259,7 +265,13 @@ impl Arbiter {
                 .on_owner_heard(now, on_segment.is_some(), self.timing);
         }
         match (self.role, role) {
-            (Survivor, Survivor | Ready | Owner) if other.outranks(own) => return Reaction::Yield,
+            (Survivor, Survivor | Ready | Owner) if other.outranks(own) => {
+                if role == Ready {
+                    // The leader may hand its leadership to this node next.
+                    self.exclusive_until = self.survives_until;
+                }
+                return Reaction::Yield;
+            }
             (Owner, Survivor) if !own.outranks(other) => {
                 self.exclusive_until = now;
                 return Reaction::Yield;
@@ -311,11 +323,20 @@ impl Arbiter {
         until
     }
 
-    /// The only server of a cluster has no survivor to exclude. It keeps the VIPs when one joins.
-    pub(crate) fn permit_only_server(&mut self, now: Instant) -> Instant {
+    /// The only server of a cluster needs no host. It still announces itself first, because a former
+    /// member may be a survivor.
+    pub(crate) fn permit_only_server(&mut self, now: Instant) -> Option<Instant> {
         self.live_at = Some(now);
-        self.exclude_survivors_from(now);
-        self.exclusive_until
+        if self.role == Ready && now >= self.role_since + self.timing.silence {
+            self.exclude_survivors_from(now);
+        }
+        self.permit_leader(now)
+    }
+
+    /// Whether this node hears a survivor, or has not listened long enough `since` to know.
+    pub(crate) fn may_have_survivor(&self, now: Instant, since: Instant) -> bool {
+        self.heard_survivor(now).is_some()
+            || (now >= self.exclusive_until && now < since + self.timing.silence)
     }
 
     /// Until when this node may answer without a quorum. `rank` counts the members with higher IDs.
@@ -323,7 +344,11 @@ impl Arbiter {
         if self.role == Candidate && self.has_waited(now, self.timing.survivor_wait) {
             self.survives_until = self.quiet?.1 + self.timing.lease;
         }
-        if self.contested_rounds >= CONTESTED_ROUNDS + rank * CONTESTED_ROUNDS_PER_RANK {
+        let mut limit = CONTESTED_ROUNDS + rank * CONTESTED_ROUNDS_PER_RANK;
+        if now > self.role_since + ESTABLISHED_AFTER {
+            limit += CONTESTED_ROUNDS_ESTABLISHED;
+        }
+        if self.contested_rounds >= limit {
             let length = self.backoff.map_or(BACKOFF_MIN, |(_, last)| last * 2);
             self.backoff = Some((now, length.min(BACKOFF_MAX)));
             return None;
