@@ -183,9 +183,9 @@ impl Dispatch {
                 within,
                 ask_agent: self.ask_agent(server, ctx.view),
             },
-            Step::GiveUp(CloseReason::ConnectFailed | CloseReason::QueueFull) => {
-                self.undo_diversion().unwrap_or(step)
-            }
+            Step::GiveUp(
+                CloseReason::ConnectFailed | CloseReason::QueueFull | CloseReason::QueueTimeout,
+            ) => self.undo_diversion().unwrap_or(step),
             step => step,
         }
     }
@@ -298,7 +298,15 @@ impl Dispatch {
         (self.moves, self.is_connected) = (false, true);
         let current = self.slot.and_then(|id| ctx.view.routes.server(id));
         let takes_client = current.is_some_and(|(backend, server)| {
-            server.accepts(ClientKind::New) && self.pin(ctx.view, backend).is_none()
+            // `pick` also follows a binding to the same host in another backend.
+            let bound = backend.bound(&ctx.view.stick, self.client, ctx.now);
+            let kind = match bound
+                .and_then(|b| backend.in_place_of(b, |j| backend.servers[j].id == server.id))
+            {
+                Some(_) => ClientKind::Bound,
+                None => ClientKind::New,
+            };
+            server.accepts(kind) && self.pin(ctx.view, backend).is_none()
         });
         match self.sticky_server(ctx.view, ctx.now) {
             None if takes_client => self.bind(i, 0, ctx.now),

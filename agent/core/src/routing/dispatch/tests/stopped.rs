@@ -128,3 +128,13 @@ fn a_move_yields_to_what_happened_during_the_connect() {
         assert_eq!(script.next(H::Connected), step);
     }
 }
+
+#[test]
+fn a_diverted_session_that_gets_no_slot_returns_to_its_server() {
+    let mut script = connecting(sticky(|_| ()));
+    script.play(&[H::NotListening]);
+    assert_eq!(
+        script.play(&[H::QueueTimeout, H::Paused]),
+        ["pause 1s", "wait 1"]
+    );
+}
