@@ -43,6 +43,8 @@ use ruleset::{FENCE, Features, INTERCEPT, INTERCEPT_GUARD, Targets};
 use sets::SetContents;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a node without working nftables tries to install the source filter.
+const FILTER_RETRY: Duration = Duration::from_secs(60);
 /// How long to wait for the other threads, which need about 1 ms.
 const TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -131,8 +133,8 @@ pub(crate) fn run(shared: &Arc<Shared>, netfilter: Netlink, route: Netlink, feat
 #[derive(Default)]
 struct InstalledTables {
     fence: String,
-    /// The log says that the source filter cannot be written.
-    warned_unfiltered: bool,
+    /// When the source filter last could not be written.
+    filter_failed: Option<std::time::Instant>,
     /// The targets of the interception table. `None` until the table is needed.
     intercept: Option<Targets>,
     /// The reinjection tables are in place and work on this kernel.
@@ -352,10 +354,22 @@ impl TablesThread {
     fn write_source_filter(&mut self, plan: &VipPlan, lost: bool) -> Result<(), VipError> {
         if lost || self.written.fence.is_empty() {
             self.written.fence.clear();
+            let failed_recently = self
+                .written
+                .filter_failed
+                .is_some_and(|at| at.elapsed() < FILTER_RETRY);
+            if failed_recently && !lost && self.wanted.intercepts.is_empty() {
+                return Ok(());
+            }
             let text = source_filter::rules();
             match self.nft.run(&text) {
                 Err(error) if self.wanted.intercepts.is_empty() => {
-                    if !std::mem::replace(&mut self.written.warned_unfiltered, true) {
+                    if self
+                        .written
+                        .filter_failed
+                        .replace(std::time::Instant::now())
+                        .is_none()
+                    {
                         tracing::warn!(%error, "cannot filter outgoing packets, so open connections may send from a virtual IP that has moved");
                     }
                     return Ok(());
