@@ -61,8 +61,7 @@ pub struct Driver<R: Runtime> {
     configured: Option<u64>,
     client_ip: Option<ClientIpConfig>,
     membership: MembershipSeen,
-    /// Longer iterations are logged.
-    slow_iteration: Duration,
+    /// No slow iteration is logged before this time.
     quiet_until: Instant,
 }
 
@@ -76,7 +75,6 @@ impl<R: Runtime> Driver<R> {
         view: Publisher,
         forwarder: Arc<ForwarderLink>,
     ) -> Self {
-        let slow_iteration = settings.lease / SLOW_ITERATION_DIVISOR;
         let recorder = Recorder::new(settings.promise);
         let controller = Controller::new(settings, env.clock.now());
         Driver {
@@ -93,7 +91,6 @@ impl<R: Runtime> Driver<R> {
             configured: None,
             client_ip: None,
             membership: None,
-            slow_iteration,
             quiet_until: Instant::ZERO,
         }
     }
@@ -159,7 +156,8 @@ impl<R: Runtime> Driver<R> {
             Iteration::of(what, took, before, self.env.clock.thread_use())
         };
         self.handle.note_iteration(iteration);
-        if took >= self.slow_iteration && began >= self.quiet_until {
+        let lease = ControllerSettings::lease_of(self.controller.failover_timeout());
+        if took >= lease / SLOW_ITERATION_DIVISOR && began >= self.quiet_until {
             self.quiet_until = began + WARNING_INTERVAL;
             tracing::warn!(
                 ?took,
