@@ -143,7 +143,7 @@ impl Membership {
         }
         let ticket = self.join_ticket(&member, &r.token, &r.request)?;
         let facts = self.cx.consensus.facts();
-        let hosts = SegmentHosts::of(&facts.config, facts.members.values());
+        let hosts = SegmentHosts::of(&facts.config, Some(&facts));
         if let Some(hosts) = hosts.filter(|_| r.probe_first) {
             return Ok(pb::JoinReply {
                 segment: Some(hosts.encode()),

@@ -56,7 +56,7 @@ impl ConfigChecker for Checker {
                     stage: PreflightStage::Applying,
                 };
                 let mut found = preflight::introduced(&context(&active), &context(&new));
-                let hosts = |cluster| SegmentHosts::of(cluster, facts.members.values());
+                let hosts = |cluster| SegmentHosts::of(cluster, Some(&facts));
                 let segment = preflight::survivor::introduced(&config, hosts(&active), hosts(&new));
                 found.extend(segment.into_iter().map(|finding| (survivors::KEY, finding)));
                 found

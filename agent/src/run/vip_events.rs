@@ -119,6 +119,10 @@ impl VipEventHandler {
         {
             Some(SegmentBeacon::History(beacon)) => self.consensus.history().on_beacon(beacon),
             Some(SegmentBeacon::Vip(beacon)) => {
+                if beacon.generation != self.consensus.facts().generation() {
+                    // Beacons do not settle the claims of two generations with a quorum each.
+                    self.vips.beacons().forget(source);
+                }
                 self.consensus.history().on_vip_beacon(&beacon);
                 self.driver.send(Event::Beacon {
                     beacon,

@@ -101,6 +101,11 @@ impl Beacons {
         Some(beacon)
     }
 
+    /// Stops treating `source` as a member.
+    pub(crate) fn forget(&self, source: Mac) {
+        lock(&self.heard).remove(&source);
+    }
+
     fn send_test(&self, node: NodeId, wants_reply: bool) {
         *lock(&self.next_reply) = boot_now() + TEST_INTERVAL;
         self.send(SegmentBeacon::Test { node, wants_reply });

@@ -25,7 +25,13 @@ use site::Site;
 use std::sync::Arc;
 
 /// What a sweep must cover.
-pub const MUST_HAPPEN: [&str; 3] = ["claims", "claims without quorum", "recoveries"];
+pub const MUST_HAPPEN: [&str; 5] = [
+    "splits with two owners",
+    "isolated claims",
+    "claims",
+    "claims without quorum",
+    "recoveries",
+];
 /// The node counts that a sweep cycles through, and whether the last node is a witness.
 pub const SIZES: [(usize, bool); 5] = [(3, false), (2, false), (3, true), (4, false), (3, false)];
 

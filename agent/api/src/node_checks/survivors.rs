@@ -1,6 +1,7 @@
 //! What `on_quorum_loss = "serve"` demands of the nodes' network.
 
 use ha_core::model::{ClusterConfig, Member, OnQuorumLoss, VirtualIp, node_address};
+use ha_core::state::Facts;
 use ha_proto::control as pb;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -32,17 +33,17 @@ fn virtual_ip(name: &str, address: IpAddr, prefix: u8) -> VirtualIp {
 }
 
 impl SegmentHosts {
-    /// `None` if the configuration needs no such host.
-    pub fn of<'a>(
-        config: &ClusterConfig,
-        members: impl IntoIterator<Item = &'a Member>,
-    ) -> Option<SegmentHosts> {
+    /// `None` if the configuration needs no such host. A cluster that is leaving `"serve"` still does.
+    pub fn of(config: &ClusterConfig, cluster: Option<&Facts>) -> Option<SegmentHosts> {
+        let members = cluster.into_iter().flat_map(|facts| facts.members.values());
         let (vips, members) = (
             config.virtual_ips.iter(),
-            members.into_iter().flat_map(node_address::of),
+            members.flat_map(node_address::of),
         );
         let servers = config.backends.iter().flat_map(|backend| &backend.servers);
-        (config.on_quorum_loss == OnQuorumLoss::Serve).then(|| SegmentHosts {
+        let probes = config.on_quorum_loss == OnQuorumLoss::Serve
+            || cluster.is_some_and(Facts::survivors_possible);
+        probes.then(|| SegmentHosts {
             virtual_ips: vips
                 .map(|v| virtual_ip(&v.name, v.address, v.prefix))
                 .collect(),

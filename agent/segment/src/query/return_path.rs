@@ -10,6 +10,10 @@ use crate::io::{FrameIo, Nic, next};
 use std::io;
 use std::time::Duration;
 
+/// A burst must go unanswered before the announcement and be answered whole after it. Packet loss
+/// or a gateway's ICMP rate limit hardly ever does that.
+const BURST: usize = 3;
+
 /// Uses the sequence numbers `before` and `before + 1`, and blocks until `end` at most.
 pub(super) fn is_contested(
     io: &dyn FrameIo,
@@ -20,24 +24,28 @@ pub(super) fn is_contested(
 ) -> io::Result<bool> {
     let after = before.wrapping_add(1);
     let steps = [
-        // One lost frame must not look like a second owner.
-        echo::request(vip, gateway, before),
-        echo::request(vip, gateway, before),
-        frames::gateway_request(vip.address, nic.mac, gateway.address),
-        echo::request(vip, gateway, after),
+        (echo::request(vip, gateway, before), 1),
+        (echo::request(vip, gateway, before), BURST),
+        (
+            frames::gateway_request(vip.address, nic.mac, gateway.address),
+            1,
+        ),
+        (echo::request(vip, gateway, after), BURST),
     ];
     let pause = end.saturating_sub(io.now()) / steps.len() as u32;
-    let mut is_contested = false;
-    for frame in steps.iter().flatten() {
-        io.send_from_vip(nic, frame)?;
+    let mut replies = 0;
+    for (frame, times) in &steps {
+        for frame in std::iter::repeat_n(frame, *times).flatten() {
+            io.send_from_vip(nic, frame)?;
+        }
         let step_end = io.now() + pause;
         while let Some((_, frame)) = next(io, step_end)? {
             let sequence = echo::read_reply(&frame).filter(|_| frame.starts_with(&nic.mac));
             if sequence == Some(before) {
                 return Ok(false);
             }
-            is_contested |= sequence == Some(after);
+            replies += usize::from(sequence == Some(after));
         }
     }
-    Ok(is_contested)
+    Ok(replies >= BURST)
 }

@@ -190,6 +190,8 @@ fn the_vip_is_contested_only_if_an_announcement_brings_the_replies_back() {
     for (is_diverted, lost, is_contested) in [
         (false, 0, false),
         (false, 1, false),
+        (false, 2, false),
+        (false, 5, false),
         (true, 9, false),
         (true, 0, true),
     ] {

@@ -66,6 +66,10 @@ pub(super) async fn split(site: &mut Site<'_>) -> Checked {
     site.set(apart, Some(Fault::Switch(Port::OtherSegment)));
     site.pass(between(2500, 7000)).await?;
     let before = site.holders();
+    if before.len() > 1 {
+        site.universe
+            .with(|s| s.counts.add("splits with two owners"));
+    }
     let with_quorum = before.iter().copied().find(|node| !site.is_survivor(*node));
     let expected = with_quorum.or_else(|| best_of(site, before.clone()));
     site.set(apart, Some(Fault::Blocked));
@@ -83,7 +87,14 @@ pub(super) async fn port_isolation(site: &mut Site<'_>) -> Checked {
         any_of(&site.servers()),
         Some(Fault::Switch(Port::GatewayOnly)),
     );
-    site.pass(9000).await?;
+    let mut has_overlapped = false;
+    for _ in 0..90 {
+        site.pass(100).await?;
+        has_overlapped |= site.holders().len() > 1;
+    }
+    if has_overlapped {
+        site.universe.with(|s| s.counts.add("isolated claims"));
+    }
     site.throughout(
         4000 + below(300),
         "one holder: an isolated node does not back off",

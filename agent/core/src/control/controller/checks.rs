@@ -81,6 +81,21 @@ impl Checks {
         changes.collect()
     }
 
+    /// Proposes each verdict that the log lacks, because a survivor could not commit it.
+    pub(super) fn propose_differences(
+        &mut self,
+        now: Instant,
+        facts: &Facts,
+        actions: &mut Vec<Action>,
+    ) {
+        for (id, watched) in &mut self.watched {
+            if facts.health.get(id).is_none_or(|stored| stored.up) != watched.up {
+                watched.proposed_at = Some(Instant::ZERO);
+                propose_health(watched.evaluate(now, *id, facts), actions);
+            }
+        }
+    }
+
     /// Starts the checks that are due. A server in maintenance is not checked.
     pub fn start_due(&mut self, now: Instant, facts: &Facts, actions: &mut Vec<Action>) {
         if self.next_scan.is_some_and(|at| now < at) {

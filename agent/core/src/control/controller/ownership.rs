@@ -71,9 +71,13 @@ impl Controller {
         if !self.may_own_vip() || !self.checks_permit_vip(now) {
             return self.release_vip(DropReason::NotEligible, actions);
         }
+        let was_survivor = self.survival.is_serving();
         let Some(until) = self.limit_to_segment(now, until) else {
             return self.release_vip(DropReason::LeaseRanOut, actions);
         };
+        if was_survivor {
+            self.checks.propose_differences(now, &self.facts, actions);
+        }
         let epoch = Epoch(self.raft.term);
         match &mut self.holding {
             Some(h) if h.epoch == epoch => {

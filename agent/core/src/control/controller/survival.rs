@@ -28,6 +28,8 @@ pub(super) struct Survival {
     serving: Option<Serving>,
     yielded: Option<Yielded>,
     is_unconfirmed: bool,
+    /// The commit index at which this node heard a newer generation. Only a quorum can pass it.
+    superseded_at: Option<u64>,
     next_reply: Instant,
     next_announcement: Instant,
 }
@@ -214,6 +216,7 @@ impl Controller {
 
     fn may_survive(&self) -> bool {
         self.facts.config.on_quorum_loss == OnQuorumLoss::Serve
+            && self.survival.superseded_at != Some(self.raft.committed)
             && self.claim_permitted
             && self.own.eligible
             && self.facts.members.contains_key(&self.settings.me)
@@ -319,6 +322,9 @@ impl Controller {
         if other.node == own.node || other.generation < own.generation {
             return;
         }
+        if other.generation > own.generation {
+            self.survival.superseded_at = Some(self.raft.committed);
+        }
         if let Some(reason) = self.obsolescence(&own, &other) {
             self.claim_permitted = false;
             return actions.push(Action::Fence(reason));
@@ -341,15 +347,14 @@ impl Controller {
         }
     }
 
-    /// Only a survivor stops for a newer generation. A quorum may have removed the node that began
-    /// it, which a beacon does not show.
+    /// Only a survivor or an unconfirmed sole voter stops for a newer generation. A quorum may have
+    /// removed the node that began it, which a beacon does not show.
     fn obsolescence(&self, own: &VipBeacon, other: &VipBeacon) -> Option<StaleReason> {
         if other.generation > own.generation {
             let (generation, own) = (other.generation, own.generation);
-            return self
-                .survival
-                .is_serving()
-                .then_some(StaleReason::NewerGeneration { generation, own });
+            return (self.survival.is_serving()
+                || (self.survival.is_unconfirmed && self.is_only_voter()))
+            .then_some(StaleReason::NewerGeneration { generation, own });
         }
         // A node that has applied its removal stops in order.
         let is_unaware = self.facts.members.contains_key(&own.node);
