@@ -209,7 +209,8 @@ impl Addresses for VipControl {
             universe.with(|s| {
                 if s.segment.port(me) == Port::Dead && planted != Planted::ClaimsOnSilence {
                     SegmentProbe::Silent
-                } else if s.segment.sees_another_holder(me) {
+                } else if s.segment.sees_another_holder(me) && planted != Planted::YieldsToAnyMember
+                {
                     SegmentProbe::Claimed
                 } else {
                     SegmentProbe::Free
