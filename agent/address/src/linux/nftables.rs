@@ -134,7 +134,7 @@ pub(crate) fn run(shared: &Arc<Shared>, netfilter: Netlink, route: Netlink, feat
 struct InstalledTables {
     fence: String,
     /// When the source filter last could not be written.
-    filter_failed: Option<std::time::Instant>,
+    filter_failed: Option<Duration>,
     /// The targets of the interception table. `None` until the table is needed.
     intercept: Option<Targets>,
     /// The reinjection tables are in place and work on this kernel.
@@ -357,19 +357,14 @@ impl TablesThread {
             let failed_recently = self
                 .written
                 .filter_failed
-                .is_some_and(|at| at.elapsed() < FILTER_RETRY);
+                .is_some_and(|at| boot_now() < at + FILTER_RETRY);
             if failed_recently && !lost && self.wanted.intercepts.is_empty() {
                 return Ok(());
             }
             let text = source_filter::rules();
             match self.nft.run(&text) {
                 Err(error) if self.wanted.intercepts.is_empty() => {
-                    if self
-                        .written
-                        .filter_failed
-                        .replace(std::time::Instant::now())
-                        .is_none()
-                    {
+                    if self.written.filter_failed.replace(boot_now()).is_none() {
                         tracing::warn!(%error, "cannot filter outgoing packets, so open connections may send from a virtual IP that has moved");
                     }
                     return Ok(());
