@@ -13,11 +13,16 @@ const READ_WITHIN: Duration = Duration::from_millis(200);
 pub(crate) struct Backlog {
     offset: Duration,
     since: Option<Duration>,
+    last_age: Duration,
 }
 
 impl Backlog {
     /// Returns the waiting time of a frame whose timestamp is `age` old.
     pub(crate) fn delay(&mut self, age: Duration, now: Duration) -> Duration {
+        // Frames get younger within one backlog, so an older frame begins another.
+        if age > std::mem::replace(&mut self.last_age, age) + TOLERANCE {
+            self.since = None;
+        }
         if age < self.offset || self.since.is_some_and(|since| since + READ_WITHIN <= now) {
             self.offset = age;
         }
@@ -30,6 +35,13 @@ impl Backlog {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_late_frame_does_not_hide_the_next_suspension() {
+        let (ms, mut backlog) = (Duration::from_millis, Backlog::default());
+        assert_eq!(backlog.delay(ms(80), ms(100)), ms(30));
+        assert_eq!(backlog.delay(ms(4050), ms(5000)), ms(4000));
+    }
 
     #[test]
     fn a_suspension_delays_frames_and_a_wrong_clock_does_not() {
