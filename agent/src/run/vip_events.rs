@@ -7,6 +7,7 @@ use ha_api::status::warnings::CONFLICT_EVENT;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::Event;
 use ha_core::control::recorder::ObservationKind;
+use ha_core::control::survivor::{BeaconKind, SegmentRole};
 use ha_core::state::command::{Command, StampedCommand};
 use ha_node::driver::DriverHandle;
 use ha_node::environment::Environment;
@@ -119,7 +120,9 @@ impl VipEventHandler {
         {
             Some(SegmentBeacon::History(beacon)) => self.consensus.history().on_beacon(beacon),
             Some(SegmentBeacon::Vip(beacon)) => {
-                if beacon.generation != self.consensus.facts().generation() {
+                let has_quorum =
+                    beacon.kind == BeaconKind::Role(SegmentRole::Owner) && beacon.is_confirmed;
+                if has_quorum && beacon.generation != self.consensus.facts().generation() {
                     // Beacons do not settle the claims of two generations with a quorum each.
                     self.vips.beacons().forget(source);
                 }
