@@ -1,7 +1,7 @@
 //! Serving without quorum (`on_quorum_loss = "serve"`).
 //!
 //! Lease grants cannot exclude a node that has no quorum, so the VIP's network segment does. Every
-//! owner, with or without quorum, needs a permit from its [`Arbiter`]. See "Serving without quorum"
+//! owner, with or without quorum, needs a permit from its `Arbiter`. See "Serving without quorum"
 //! in `docs/design.md`.
 
 mod arbiter;
