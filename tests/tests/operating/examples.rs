@@ -99,8 +99,9 @@ fn every_example_is_taken_by_an_agent_and_its_ports_are_open() {
     cluster.init_with(1, &path);
     for example in &of_clusters {
         std::fs::write(&file, &example.text).expect("the example");
-        // This node has `vip = "bind"`, so it would refuse a direct frontend.
-        if example.text.contains("forward = \"direct\"") {
+        // This node has `vip = "bind"`, so it would refuse a direct frontend and survivors.
+        let unsupported = ["forward = \"direct\"", "on_quorum_loss = \"serve\""];
+        if unsupported.iter().any(|key| example.text.contains(key)) {
             let check = [&agent_program(), "check", "--cluster", &path];
             let checked = cluster.machine(1).run(&check, BOUND).ok();
             checked.unwrap_or_else(|why| panic!("{}: {why}", example.at));
