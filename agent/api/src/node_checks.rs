@@ -111,7 +111,8 @@ impl NodeChecks {
         servers.retain(|member| member.role == Role::Server);
         servers.sort_by_key(|member| &member.name);
         let answers = servers.iter().map(|member| async {
-            match unreachable.contains(&member.id) {
+            // Survivors need every answer, and a node that has just started counts as unreachable.
+            match unreachable.contains(&member.id) && !adds_survivors {
                 true => Err("it is unreachable".to_owned()),
                 false => self.ask(member, change).await,
             }

@@ -234,11 +234,7 @@ fn the_setting_is_refused_where_the_network_cannot_support_it() {
             ..plan(2, mode)
         });
         cluster.topology().drop_frames("arp daddr ip 0.0.0.0");
-        wait::until("node-2 to be checked", BOUND, || {
-            let refusal = cluster.apply(&serve).expect_err("beacons are dropped");
-            let is_checked = refusal.contains("receives no beacons from node-2");
-            is_checked.then_some(()).ok_or(refusal)
-        });
+        assert_refused(cluster.apply(&serve), "receives no beacons from node-2");
         cluster.topology().heal();
         cluster.topology().client(1).unplug();
         assert_refused(cluster.apply(&serve), NO_HOST);
