@@ -1,6 +1,7 @@
 //! The node's identity and timers, which `init` or `join` writes and every start reads.
 
 use ha_core::base::id::NodeId;
+use ha_core::base::units::millis;
 use ha_core::control::lineage::ClusterLineage;
 use ha_core::model::{StoredTimers, Timers, Timing};
 use ha_core::state::Facts;
@@ -46,10 +47,6 @@ pub struct TimingStep {
     step: u64,
     shortest_grant_ms: u64,
     longest_grant_ms: u64,
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 const fn first_generation() -> u64 {

@@ -227,15 +227,23 @@ fn ignore_outgoing(socket: &Socket) -> io::Result<()> {
     }
 }
 
+/// Loads a property of the frame that is not in its bytes.
+fn load_ancillary(what: libc::c_int) -> SockFilter {
+    op(
+        libc::BPF_LD | libc::BPF_W | libc::BPF_ABS,
+        0,
+        0,
+        (libc::SKF_AD_OFF + what).cast_unsigned(),
+    )
+}
+
 /// Accepts ARP, ICMP type 0, and ICMPv6 types 129 and 136. A frame of a VLAN is accepted only on
 /// the VLAN's interface, where it has no tag.
 fn only_answers(socket: &Socket) -> io::Result<()> {
-    let word = libc::BPF_LD | libc::BPF_W | libc::BPF_ABS;
-    let about = |what: libc::c_int| op(word, 0, 0, (libc::SKF_AD_OFF + what).cast_unsigned());
     socket.attach_filter(&[
-        about(libc::SKF_AD_VLAN_TAG_PRESENT),
+        load_ancillary(libc::SKF_AD_VLAN_TAG_PRESENT),
         op(EQUAL, 2, 0, 0),
-        about(libc::SKF_AD_VLAN_TAG),
+        load_ancillary(libc::SKF_AD_VLAN_TAG),
         op(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, 14, 0, 0xfff),
         op(libc::BPF_LD | libc::BPF_H | libc::BPF_ABS, 0, 0, 12),
         op(EQUAL, 11, 0, libc::ETH_P_ARP as u32),
@@ -272,14 +280,6 @@ fn only_advertisements(socket: &Socket) -> io::Result<()> {
 fn only_syns(socket: &Socket) -> io::Result<()> {
     let half = libc::BPF_LD | libc::BPF_H | libc::BPF_ABS;
     let any_bit = libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K;
-    let about = |what: libc::c_int| {
-        op(
-            libc::BPF_LD | libc::BPF_W | libc::BPF_ABS,
-            0,
-            0,
-            (libc::SKF_AD_OFF + what).cast_unsigned(),
-        )
-    };
     socket.attach_filter(&[
         op(libc::BPF_LD | libc::BPF_W | libc::BPF_LEN, 0, 0, 0),
         op(
@@ -288,9 +288,9 @@ fn only_syns(socket: &Socket) -> io::Result<()> {
             0,
             LONGEST_SYN as u32,
         ),
-        about(libc::SKF_AD_PKTTYPE),
+        load_ancillary(libc::SKF_AD_PKTTYPE),
         op(EQUAL, 0, 18, u32::from(libc::PACKET_HOST)),
-        about(libc::SKF_AD_VLAN_TAG_PRESENT),
+        load_ancillary(libc::SKF_AD_VLAN_TAG_PRESENT),
         op(EQUAL, 0, 16, 0),
         op(half, 0, 0, 12),
         op(EQUAL, 0, 7, libc::ETH_P_IP as u32),
