@@ -81,7 +81,7 @@ fn probe(config: &AgentConfig, hosts: &SegmentHosts, denied: Verdict) -> Option<
             let found = format!(
                 "a node with vip = \"bind\" cannot probe the network, which {SETTING} needs"
             );
-            let remedy = "choose another `vip` mode in agent.toml, or first apply only on_quorum_loss = \"stop\" while all nodes run";
+            let remedy = "choose another `vip` mode in agent.toml, or set on_quorum_loss = \"stop\"; a running cluster must apply that first, with all nodes running";
             return Some(finding(NAME, CheckOutcome::failed(found, remedy)));
         }
         VipMode::Packet if ha_packet::preflight(&settings, &[]).driver.is_err() => return None,
@@ -110,7 +110,7 @@ fn probe(config: &AgentConfig, hosts: &SegmentHosts, denied: Verdict) -> Option<
         ),
         Err(error @ QueryError::NotOnOneInterface) => CheckOutcome::failed(
             format!("{error}, which {SETTING} needs"),
-            "correct the virtual IPs or `interface` in agent.toml, or first apply only on_quorum_loss = \"stop\" while all nodes run",
+            "correct the virtual IPs or `interface` in agent.toml, or set on_quorum_loss = \"stop\"; a running cluster must apply that first, with all nodes running",
         ),
         Err(error @ QueryError::Io(_)) => {
             let remedy = "check that the interface is up, and run the command as root or as an administrator";
