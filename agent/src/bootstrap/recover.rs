@@ -50,12 +50,10 @@ impl StoppedNode {
     pub fn open(config: &AgentConfig) -> Result<StoppedNode, BoxError> {
         let identity = Identity::load(&config.data_dir)?;
         version_file::check(&config.data_dir)?;
-        let store = SledStore::open_existing(&config.data_dir, identity.store);
-        if store.is_err() {
-            // A running agent is the usual cause, and has a clearer message.
-            super::rejoin::check_stopped(&config.data_dir)?;
-        }
-        let store = store?;
+        let store = match SledStore::open_existing(&config.data_dir, identity.store) {
+            Err(ha_store::OpenError::InUse(dir)) => return Err(super::rejoin::still_running(&dir)),
+            other => other?,
+        };
         let disk = StoredState::read(&store)?;
         if disk.state.facts.cluster_id != identity.cluster_id {
             return Err(format!(

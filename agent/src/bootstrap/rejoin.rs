@@ -3,7 +3,7 @@
 use super::join::{JoinMode, JoinOutcome, join_as};
 use super::staging;
 use crate::BoxError;
-use crate::identity::{Identity, IdentityError, agent_runs_on};
+use crate::identity::{Identity, IdentityError};
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
 use ha_os::wall_now;
@@ -47,13 +47,14 @@ pub fn check_stopped(data_dir: &Path) -> Result<(), BoxError> {
         Ok(_) | Err(IdentityError::Damaged { .. } | IdentityError::Missing(_)) => {}
         Err(other) => return Err(other.into()),
     }
-    if agent_runs_on(data_dir) == Some(true) {
-        return Err(format!(
-            "{} is in use by another process: stop the agent first (`{}`)",
-            data_dir.display(),
-            ha_os::service::COMMANDS.stop
-        )
-        .into());
+    if ha_store::is_in_use(data_dir) {
+        return Err(still_running(data_dir));
     }
     Ok(())
+}
+
+/// The error of a command that needs a stopped agent.
+pub(super) fn still_running(data_dir: &Path) -> BoxError {
+    let (dir, stop) = (data_dir.display(), ha_os::service::COMMANDS.stop);
+    format!("{dir} is in use by another process: stop the agent first (`{stop}`)").into()
 }

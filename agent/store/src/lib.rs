@@ -18,6 +18,7 @@
 mod disk_failure;
 mod durable_mark;
 mod error;
+mod lock;
 mod monitor;
 mod snapshot;
 mod trial;
@@ -25,6 +26,7 @@ pub mod version_file;
 mod writer;
 
 pub use error::OpenError;
+pub use lock::is_in_use;
 pub use monitor::StoreMonitor;
 
 use durable_mark::{DurableMark, DurablePoint};
@@ -135,7 +137,7 @@ impl SledStore {
         }
         let sled_dir = dir.join("log");
         fs::create_dir_all(&sled_dir).map_err(io_error)?;
-        if trial::is_in_use(&sled_dir) {
+        if is_in_use(dir) {
             return Err(OpenError::InUse(dir.to_owned()));
         }
         read_through(&sled_dir.join("db")).map_err(io_error)?;

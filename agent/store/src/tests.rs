@@ -223,6 +223,19 @@ fn a_store_in_use_is_refused() {
     assert!(matches!(second, OpenError::InUse(_)), "{second}");
 }
 
+#[test]
+fn a_store_opens_while_its_last_user_is_exiting() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(SledStore::open(dir.path()).unwrap());
+    let locked = fs::File::open(dir.path().join("log/db")).unwrap();
+    locked.lock().unwrap();
+    std::thread::spawn(move || {
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        locked.unlock().unwrap();
+    });
+    SledStore::open(dir.path()).unwrap();
+}
+
 /// A node that lost its log has lost its votes, so it must not silently start with an empty one.
 #[test]
 fn a_lost_store_is_not_treated_as_empty() {

@@ -1,7 +1,7 @@
 //! Copies the log, so that sled can recover the copy first. Its recovery overwrites everything after
 //! a damaged record, and the original may be the last copy of the cluster's data.
 
-use std::fs::{self, File, TryLockError};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,19 +9,6 @@ use std::time::Duration;
 const PREFIX: &str = "log-trial-";
 /// An older copy was left by a process that died.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
-
-/// Whether another instance of sled has the log open.
-pub(super) fn is_in_use(sled_dir: &Path) -> bool {
-    let file = File::open(sled_dir.join("db"));
-    file.is_ok_and(|file| match file.try_lock() {
-        // Windows releases the lock of a closed file only after a delay.
-        Ok(()) => {
-            file.unlock().ok();
-            false
-        }
-        Err(error) => matches!(error, TryLockError::WouldBlock),
-    })
-}
 
 /// A copy of the log, which is deleted with this value.
 pub(super) struct TrialCopy(pub(super) PathBuf);
