@@ -42,6 +42,13 @@ impl Windows {
         });
     }
 
+    /// Wine can take longer to end the process than the agent's commands wait for its lock.
+    #[track_caller]
+    pub fn stop_agent(&self) {
+        self.stop_service("ha-agent");
+        self.wait_for_agent_to_end();
+    }
+
     /// Wine implements `TerminateProcess` thread by thread, and the last thread can wait for ever
     /// for a Linux lock. The service then counts as running.
     fn end_half_terminated_processes(&self) {
@@ -64,6 +71,11 @@ impl Windows {
     #[track_caller]
     pub fn kill_agent(&self) {
         self.signal_agent(libc::SIGKILL);
+        self.wait_for_agent_to_end();
+    }
+
+    #[track_caller]
+    pub fn wait_for_agent_to_end(&self) {
         wait::until("the agent to end", BOUND, || match self.has_agent() {
             true => Err("it runs".to_owned()),
             false => Ok(()),

@@ -136,6 +136,16 @@ impl Windows {
         self.must(&["net", "start", SPOC]);
     }
 
+    /// Does what `net stop` does on Windows. Wine's returns while the service is still stopping.
+    #[track_caller]
+    pub fn stop_service(&self, name: &str) {
+        self.must(&["net", "stop", name]);
+        wait::until("the service to stop", BOUND, || {
+            let status = self.run(&["sc", "query", name]).text();
+            status.contains("STOPPED").then_some(()).ok_or(status)
+        });
+    }
+
     /// The words that make a Linux command on this machine run a Windows program.
     pub fn launcher(&self, program: &str) -> Vec<String> {
         let settings = SETTINGS.map(|(name, value)| format!("{name}={value}"));

@@ -34,11 +34,12 @@ fn a_backup_goes_from_linux_to_windows_and_back() {
         has(windows.cli(&["config", "history"])?, "version")?;
         has(windows.cli(&["events"])?, "10.9.0.1")
     });
-    let pinned = windows.cli(&["pin", "10.9.0.2", "back/server-1"]);
-    pinned.expect("a change on Windows");
+    eventually("a change on Windows", || {
+        windows.cli(&["pin", "10.9.0.2", "back/server-1"])
+    });
     let saved = windows.cli(&["backup", second, "--passphrase-file", phrase]);
     saved.expect("a backup on Windows");
-    windows.must(&["net", "stop", "ha-agent"]);
+    windows.stop_agent();
 
     std::fs::remove_dir_all(cluster.machine(1).dir().join("data")).expect("an empty disk");
     let (program, agent) = (agent_program(), cluster.write_agent(1));

@@ -69,30 +69,31 @@ fn the_msi_installs_upgrades_and_uninstalls_and_keeps_the_data() {
     windows.must(&words(AGENT, &line, &[]));
     assert_eq!(windows.pids("ha-agent.exe"), running);
 
-    windows.must(&["net", "stop", "ha-agent"]);
+    windows.stop_agent();
     assert!(windows.run(&[CLI, "status"]).code != Some(0));
     windows.must(&["net", "start", "ha-agent"]);
     eventually("the service to answer", || windows.cli(&["status"]));
 
     let running = windows.pids("ha-agent.exe");
     msiexec("/i", &new).expect("upgraded");
-    eventually("the upgraded service", || service_is(&windows, "RUNNING"));
+    eventually("the upgraded service", || windows.cli(&["status"]));
     assert_ne!(windows.pids("ha-agent.exe"), running);
     eventually("node-2 to be back", is_member);
     msiexec("/i", &old).expect_err("a downgrade is refused");
 
     msiexec("/x", &new).expect("uninstalled");
     assert!(!windows.path(AGENT).exists() && !windows.path(CLI).exists());
-    assert_eq!(windows.pids("ha-agent.exe"), [0; 0]);
-    assert!(
-        service_is(&windows, "STATE").is_err(),
-        "the service is gone"
-    );
+    windows.wait_for_agent_to_end();
+    eventually("the service to be gone", || {
+        service_is(&windows, "STATE")
+            .err()
+            .ok_or_else(|| "it exists".to_owned())
+    });
     assert!(!path().contains("ha-agent"), "{}", path());
     assert_eq!(windows.read(IDENTITY), identity);
 
     msiexec("/i", &old).expect("installed again");
     eventually("the node to run on its data", || windows.cli(&["status"]));
     eventually("node-2 to be back", is_member);
-    assert_eq!(cluster.holder(), Some(1));
+    assert_eq!(cluster.wait_for_holder(ha_tests::wine::BOUND), 1);
 }

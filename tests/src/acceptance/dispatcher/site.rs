@@ -184,7 +184,11 @@ impl Site {
 
     pub(super) fn stop_spooler(&self, number: u8, stopped: bool) {
         if let Some(windows) = self.cluster.windows(number) {
-            windows.must(&["net", if stopped { "stop" } else { "start" }, wine::SPOC]);
+            if stopped {
+                windows.stop_service(wine::SPOC);
+            } else {
+                windows.must(&["net", "start", wine::SPOC]);
+            }
             return;
         }
         let switch = self.spoc(number, "stopped");

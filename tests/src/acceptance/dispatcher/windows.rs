@@ -79,7 +79,7 @@ fn install(site: &Site) {
     set_up(1, &format!("{create} --set guid=guid-1"));
     change_timing(windows(site, 1));
     for node in [2, 3] {
-        let token = site.cluster.token(1, &[]).expect("a token");
+        let token = crate::wait::until("a token", BOUND, || site.cluster.token(1, &[]));
         set_up(node, &join.replace("TOKEN", &token));
     }
     site.cluster.wait_for_all_serving();
@@ -93,7 +93,7 @@ fn change_timing(windows: &Windows) {
     const FILE: &str = r"C:\cluster.toml";
     const PASSPHRASE: &str = r"--passphrase-file=C:\passphrase";
     windows.write(r"C:\passphrase", "correct horse battery");
-    windows.must(&["net", "stop", "ha-agent"]);
+    windows.stop_agent();
     windows.must(&[AGENT, "export", EXPORT, PASSPHRASE]);
     let data = windows.path(r"C:\ProgramData\ha-agent\data");
     std::fs::rename(&data, data.with_extension("before")).expect("the data is moved away");
