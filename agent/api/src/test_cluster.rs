@@ -253,6 +253,10 @@ impl TestCluster {
         self.agents[&number].clients.client(credential, from)
     }
 
+    pub fn consensus(&self, number: u8) -> &Consensus {
+        &self.agents[&number].node.consensus
+    }
+
     /// The client of an administrator on the node's local socket.
     pub fn admin(&self, number: u8) -> Client {
         let root = ClientCredential::Local("root".to_owned(), Access::Admin);

@@ -1,5 +1,6 @@
 //! Tests of the API across nodes and over time, on a [`TestCluster`].
 
+mod survivor;
 mod timing;
 
 use crate::node_checks::ConfigChecker;

@@ -236,15 +236,7 @@ impl<R: Runtime> Node<R> {
     }
 
     fn start_backlog(&self) {
-        let (driver, clock) = (self.driver.clone(), self.env.clock.clone());
-        let has_quorum = move || -> Boxed<bool> {
-            let (driver, now) = (driver.clone(), clock.now());
-            Box::pin(
-                async move { driver.ask(move |c| !c.has_lost_quorum(now)).await == Some(true) },
-            )
-        };
-        let (consensus, survivor) = (self.consensus.clone(), self.driver.survivor());
-        let task = consensus.run_backlog(survivor, Box::new(has_quorum));
+        let task = self.consensus.clone().run_backlog(self.driver.survivor());
         self.env.tasks.spawn_background("backlog", Box::pin(task));
     }
 

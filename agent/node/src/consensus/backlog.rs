@@ -6,11 +6,12 @@
 //! ```
 //!
 //! The leader routes by the sticky sessions as soon as it has received them. The survivor waits
-//! for that before it reports its release of the VIP, so that clients keep their servers.
+//! for that before it reports its release of the VIP, so that clients keep their servers. It
+//! keeps its copy of a sticky session until its own replicated table has it.
 
 use super::Consensus;
 use super::types::Runtime;
-use crate::environment::{Boxed, Call, CallTarget};
+use crate::environment::{Call, CallTarget};
 use crate::publisher::Publisher;
 use ha_core::base::id::NodeId;
 use ha_core::base::units::{millis, span};
@@ -36,11 +37,9 @@ const HANDOVER_WAIT: Duration = Duration::from_millis(300);
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay after a failure doubles from the first value to the second.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(2));
-/// A leader that stays in office for this long has committed what it acknowledged.
-const COMMITTED_AFTER: Duration = Duration::from_secs(5);
-
-/// Asks the controller whether this node has quorum.
-pub(crate) type QuorumQuery = Box<dyn Fn() -> Boxed<bool> + Send + Sync>;
+/// How often and how many times the sender looks for acknowledged entries in its replicated table,
+/// before it sends them again.
+const APPLIED_POLLS: (Duration, u32) = (Duration::from_millis(500), 10);
 
 /// The uncommitted data of one node. The lease thread reads only `progress`.
 #[derive(Default)]
@@ -167,15 +166,11 @@ impl<R: Runtime> Consensus<R> {
     }
 
     /// Notes each period as a survivor and delivers the backlog, until the node stops.
-    pub(crate) async fn run_backlog(
-        self,
-        survivor: watch::Receiver<bool>,
-        has_quorum: QuorumQuery,
-    ) {
+    pub(crate) async fn run_backlog(self, survivor: watch::Receiver<bool>) {
         tokio::select! {
             biased;
             () = self.note_episodes(survivor.clone()) => {}
-            () = self.follow_leaders(survivor, &has_quorum) => {}
+            () = self.follow_leaders(survivor) => {}
         }
     }
 
@@ -193,7 +188,7 @@ impl<R: Runtime> Consensus<R> {
         }
     }
 
-    async fn follow_leaders(&self, mut survivor: watch::Receiver<bool>, has_quorum: &QuorumQuery) {
+    async fn follow_leaders(&self, mut survivor: watch::Receiver<bool>) {
         let office = |status: &RaftStatus| (status.leader, status.term);
         let mut status = self.status.clone();
         loop {
@@ -203,7 +198,7 @@ impl<R: Runtime> Consensus<R> {
             let leader = known.0.filter(|leader| !serves || *leader != self.me);
             let delivery = async {
                 match leader {
-                    Some(leader) => self.deliver(leader, has_quorum).await,
+                    Some(leader) => self.deliver(leader).await,
                     None => std::future::pending().await,
                 }
             };
@@ -222,7 +217,7 @@ impl<R: Runtime> Consensus<R> {
     }
 
     /// Sends all that is unsent, and then waits for more or for the leader's commit.
-    async fn deliver(&self, leader: NodeId, has_quorum: &QuorumQuery) {
+    async fn deliver(&self, leader: NodeId) {
         let (clock, mut delay) = (&self.env.clock, RETRY_DELAYS.0);
         while let Some(command) = self.backlog.next_command() {
             if self.submit(leader, &command).await.is_none() {
@@ -236,16 +231,19 @@ impl<R: Runtime> Consensus<R> {
                 _ => drop(data.episodes.pop_front()),
             });
         }
-        tokio::select! {
-            biased;
-            () = self.backlog.wait_for(|p| p != Progress::Acknowledged) => return,
-            () = clock.sleep(COMMITTED_AFTER) => {}
+        for _ in 0..APPLIED_POLLS.1 {
+            tokio::select! {
+                biased;
+                () = self.backlog.wait_for(|p| p != Progress::Acknowledged) => return,
+                () = clock.sleep(APPLIED_POLLS.0) => {}
+            }
+            let (applied, now) = (self.read(), clock.wall());
+            self.backlog.update(|data| {
+                data.bindings
+                    .forget_applied(&applied.stick, &applied.facts, now)
+            });
         }
-        let has_quorum = has_quorum().await;
-        self.backlog.update(|data| match has_quorum {
-            true => data.bindings.forget_acknowledged(),
-            false => data.bindings.resend(),
-        });
+        self.backlog.update(|data| data.bindings.resend());
     }
 
     /// Commits the command, or passes it to the leader. `None`: try again.

@@ -2,6 +2,8 @@
 
 use super::{PURGE_BUDGET, StickEntry, StickIndex, StickKey, StickTable};
 use crate::base::time::Timestamp;
+use crate::state::Facts;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,9 +64,26 @@ impl LocalBindings {
         remove_unchanged(&mut self.all, batch);
     }
 
-    /// Forgets all that the leader has acknowledged.
-    pub fn forget_acknowledged(&mut self) {
-        self.all = self.unsent.clone();
+    /// Forgets the entries that `replicated` has, and those that a merge would drop or evict.
+    pub fn forget_applied(&mut self, replicated: &StickTable, facts: &Facts, now: Timestamp) {
+        let servers: BTreeSet<_> = facts.server_ids.values().collect();
+        let is_full = replicated.len() >= facts.config.bindings_max as usize;
+        let ends = || replicated.iter().map(|(_, entry)| entry.ends_at());
+        let next_eviction = is_full.then(|| ends().min()).flatten();
+        let is_missing = |key: &StickKey, entry: &StickEntry| {
+            entry.supersedes(replicated.leaves.get(key))
+                && servers.contains(&entry.server)
+                && entry.is_alive(now)
+                && Some(entry.ends_at()) > next_eviction
+        };
+        let applied = self
+            .all
+            .table
+            .iter()
+            .filter(|(key, entry)| !is_missing(key, entry));
+        self.forget(&Vec::from_iter(
+            applied.map(|(key, entry)| (key.clone(), *entry)),
+        ));
     }
 
     /// Voids the acknowledgements, because the leader may have failed before its commit.
@@ -154,6 +173,31 @@ mod tests {
         let again: Vec<_> = local.unsent().collect();
         assert_eq!(again.len(), 2);
         local.forget(&again);
+        assert_eq!(local.table(), None);
+    }
+
+    #[test]
+    fn an_acknowledged_entry_is_kept_until_the_replicated_table_has_it() {
+        let (mut state, now) = (three_members(), Timestamp(9));
+        let mut site = config(vec![backend("b", vec![server(1)])]);
+        site.bindings_max = 1;
+        apply_at(&mut state, now, configure(site));
+        let mut local = LocalBindings::default();
+        let batch = [
+            binding(1, 1, 1, 1),
+            binding(2, 1, 2, 2),
+            binding(3, 1, 3, 3),
+            binding(4, 99, 4, 4),
+        ];
+        local.merge(&batch, 10, now);
+        local.acknowledge(&batch);
+        local.forget_applied(state.stick.table(), &state.facts, now);
+        assert_eq!(servers(&local.table().unwrap(), 9), [1, 1, 1, 0]);
+        // The second entry evicts the first.
+        apply_at(&mut state, now, Command::MergeBindings(batch[..2].to_vec()));
+        local.forget_applied(state.stick.table(), &state.facts, now);
+        assert_eq!(servers(&local.table().unwrap(), 9), [0, 0, 1, 0]);
+        local.forget_applied(state.stick.table(), &state.facts, Timestamp(20_000));
         assert_eq!(local.table(), None);
     }
 

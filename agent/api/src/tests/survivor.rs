@@ -1,0 +1,48 @@
+//! A survivor's sticky sessions on their way into the Raft log.
+
+use super::*;
+use ha_core::base::time::Timestamp;
+use ha_core::base::version::CURRENT;
+use ha_core::state::command::Command;
+use ha_core::state::stick::{StickEntry, StickKey};
+use ha_node::environment::Call;
+
+/// Passes one sticky session to a node, as node 3 would.
+async fn merge(cluster: &TestCluster, to: u8) -> std::io::Result<Vec<u8>> {
+    let (consensus, now) = (cluster.consensus(to), Timestamp(u64::MAX / 4));
+    let facts = consensus.facts();
+    let key = StickKey {
+        table: "table".into(),
+        client: [10, 9, 0, 1].into(),
+    };
+    let entry = StickEntry {
+        server: *facts.server_ids.values().next().unwrap(),
+        host: [10, 0, 0, 1].into(),
+        bound_at: now,
+        used_at: now,
+        expire: Duration::from_secs(3600),
+    };
+    let command = Command::MergeBindings(vec![(key, entry)]).stamp(now, "");
+    let body = ha_record::encode(CURRENT.max, &command).unwrap();
+    consensus
+        .handle(cluster.consensus(3).me(), Call::Merge, &body)
+        .await
+}
+
+#[tokio::test(start_paused = true)]
+async fn sticky_sessions_outlive_a_leader_that_acknowledged_and_could_not_commit() {
+    let mut cluster = TestCluster::start(5, SITE).await;
+    (3..=5).for_each(|node| cluster.isolate(node));
+    merge(&cluster, 2).await.unwrap();
+    sleep(Duration::from_secs(8)).await;
+    assert_eq!(cluster.consensus(1).sticky_sessions().len(), 1);
+    assert_eq!(cluster.consensus(1).read().stick.len(), 0);
+    cluster.kill(1).await;
+    cluster.heal();
+    sleep(Duration::from_secs(30)).await;
+    for node in (2..=5).map(|node| cluster.consensus(node)) {
+        assert_eq!(node.read().stick.len(), 1);
+        // No local copy remains.
+        assert_eq!(node.sticky_sessions(), node.read().stick);
+    }
+}
