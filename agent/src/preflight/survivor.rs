@@ -88,8 +88,7 @@ fn probe(config: &AgentConfig, hosts: &SegmentHosts, denied: Verdict) -> Option<
         VipMode::Packet => ha_packet::find_host(&settings, &vips, &query),
         VipMode::Kernel => platform::find_host(&settings, &vips, &query),
     };
-    let set_gateway =
-        "set `gateway` in agent.toml to a router or another host on that segment that is always on";
+    let set_gateway = "set `gateway` in agent.toml to a router or another host on that segment that is always on; the node then owns the VIP only while that host answers";
     let outcome = match found {
         Ok(Some(host)) if host.is_gateway => CheckOutcome::ok(format!(
             "the gateway {} answers on the segment of {first}",

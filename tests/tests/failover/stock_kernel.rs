@@ -12,7 +12,7 @@ use ha_tests::firewall::Firewall;
 use ha_tests::netns::Family;
 use ha_tests::scenario::SOON;
 use ha_tests::system::System as _;
-use ha_tests::{guard, servers, wait};
+use ha_tests::{guard, servers, survivor, wait};
 use std::time::Duration;
 
 const PORT: u16 = 5022;
@@ -23,13 +23,13 @@ const CONNECT: Duration = Duration::from_secs(5);
 
 /// Generates the test `MODULE::NAME` for each cell.
 macro_rules! cells {
-    ($($module:ident $mode:ident: $($name:ident)+;)+) => {$(
+    ($($module:ident $scenario:ident($mode:ident): $($name:ident)+;)+) => {$(
         mod $module {
             use super::*;
             $(#[test]
             fn $name() {
                 let (firewall, family) = cells!(@$name);
-                fails_over(Mode::$mode, firewall, family);
+                $scenario(Mode::$mode, firewall, family);
             })+
         }
     )+};
@@ -40,11 +40,13 @@ macro_rules! cells {
 }
 
 cells! {
-    proxy Proxy: open ufw firewalld firewalld_ipv6;
-    direct Direct: open ufw firewalld firewalld_ipv6;
-    floating Floating: open ufw firewalld;
-    packet Packet: open ufw firewalld;
-    clientip ClientIp: open;
+    proxy fails_over(Proxy): open ufw firewalld firewalld_ipv6;
+    direct fails_over(Direct): open ufw firewalld firewalld_ipv6;
+    floating fails_over(Floating): open ufw firewalld;
+    packet fails_over(Packet): open ufw firewalld;
+    clientip fails_over(ClientIp): open;
+    proxy_survivor survives(Proxy): ufw firewalld_ipv6;
+    packet_survivor survives(Packet): ufw;
 }
 
 /// Suspends the owner's agent, so that only the fence keeps its machine from answering.
@@ -93,6 +95,58 @@ fn fails_over(mode: Mode, firewall: Option<Firewall>, family: Family) {
     wait_for_service(&cluster, "the second owner to serve", mode, new);
     let report = observer.finish();
     report.assert_changes_of_hand(cluster.plan.vip(), 1);
+    wait_for_clean_status(&cluster);
+}
+
+/// Suspends the owner of two nodes, which is the only voter.
+fn survives(mode: Mode, firewall: Option<Firewall>, family: Family) {
+    if !guard::ready(firewall.map_or(&[], Firewall::programs)) {
+        return;
+    }
+    let mut plan = survivor::plan(2, mode.plan(PORT).vip).in_family(family);
+    plan.config.timing = Timing::Wan;
+    let mut cluster = Cluster::machines_only(Plan {
+        as_service: true,
+        ..plan
+    });
+    let _firewalls = [1, 2].map(|node| {
+        cluster.start_server(node);
+        firewall.map(|f| f.start(cluster.machine(node), &[AGENT_PORT, PORT]))
+    });
+    cluster.init(1);
+    cluster.join(2, 1);
+    cluster.wait_for_all_serving();
+    // A node that receives no beacons has a condition.
+    wait_for_clean_status(&cluster);
+    let vip = cluster.plan.vip();
+    let (observer, _asking) = (cluster.observe(), cluster.topology().keep_asking(vip));
+    let is_served = |cluster: &Cluster| {
+        let session = Session::open(cluster.topology().client(1), cluster.address(), CONNECT);
+        session
+            .and_then(|mut session| session.ping())
+            .map_err(|error| error.to_string())
+    };
+
+    let old = cluster.wait_for_holder(SOON);
+    cluster.freeze(old);
+    let new = cluster.wait_for_other_holder(old, 2 * survivor::BOUND);
+    wait::until("the survivor to serve", SOON, || is_served(&cluster));
+    wait::until("status to name the survivor", SOON, || {
+        let status = cluster.cli_at(new, &["status"], SOON).text();
+        status
+            .contains("serving without quorum")
+            .then_some(())
+            .ok_or(status)
+    });
+    cluster.thaw(old);
+    cluster.wait_for_all_serving();
+    wait_for_clean_status(&cluster);
+    wait::until("the leader to serve", SOON, || is_served(&cluster));
+    observer.finish().assert_no_overlap(vip);
+}
+
+#[track_caller]
+fn wait_for_clean_status(cluster: &Cluster) {
     wait::until("a status without conditions", SOON, || {
         let conditions = cluster.cli_json(&["status"])?["conditions"].to_string();
         (conditions == "[]").then_some(()).ok_or(conditions)
