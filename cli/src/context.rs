@@ -7,7 +7,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ha_trust::identity::{CertificateClaims, Subject, key_id};
-use ha_trust::keyring::write_private;
+use ha_trust::keyring::write_personal;
 use ha_trust::tls::{self, ClientConfig, KeyedCertificate};
 use serde::{Deserialize, Serialize};
 
@@ -105,7 +105,7 @@ impl Context {
             key: STANDARD.encode(&self.key),
         };
         let text = serde_json::to_string_pretty(&disk).map_err(std::io::Error::from)?;
-        write_private(path, text.as_bytes())
+        write_personal(path, text.as_bytes())
             .map_err(|e| Failure::new(Exit::Unexpected, format!("{}: {e}", path.display())))
     }
 

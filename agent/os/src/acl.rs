@@ -2,4 +2,4 @@
 
 mod windows;
 
-pub(crate) use windows::{Descriptor, Grant, Impersonation, private_sddl};
+pub(crate) use windows::{Descriptor, Grant, Impersonation, personal_sddl, private_sddl};

@@ -10,6 +10,8 @@ use linux as platform;
 #[cfg(windows)]
 use windows as platform;
 
+#[cfg(target_os = "linux")]
+pub use linux::create_private as create_personal;
 pub use platform::{
     allow_traversal, check_trusted_directory, check_trusted_file, check_trusted_program,
     create_private, create_private_directory, free_space, is_private, is_same_file, open_regular,
@@ -17,7 +19,7 @@ pub use platform::{
     sync_directory, try_lock,
 };
 #[cfg(windows)]
-pub use windows::{check_service_program, repair_service_directory};
+pub use windows::{check_service_program, create_personal, repair_service_directory};
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -25,14 +27,18 @@ use std::path::Path;
 
 /// The permissions of an [`AtomicFile`].
 ///
-/// `Private` and `LikeTarget` remove a leftover temporary file and never follow a symbolic link in
-/// its place. The others truncate it, so they are only for directories that nobody else can write.
+/// `Private`, `Personal` and `LikeTarget` remove a leftover temporary file and never follow a
+/// symbolic link in its place. The others truncate it, so they are only for directories that nobody
+/// else can write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileMode {
     /// The process's default for new files.
     Default,
     /// Only the owner has access (0600). On Windows, administrators also have access.
     Private,
+    /// Like `Private`, for a file that the user asked for. On Windows, an administrator can also
+    /// read it without elevation, but not change it.
+    Personal,
     /// The owner, group and mode or ACL of the existing target.
     LikeTarget,
     /// Everybody can read (0644). On Windows, the directory decides.

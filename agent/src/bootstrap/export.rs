@@ -26,7 +26,7 @@ pub fn export(stopped: &StoppedNode, file: &Path, passphrase: &str) -> Result<us
     };
     let encrypted = passphrase::encrypt(passphrase, &backup.to_bytes()?)?;
     let describe = |e: io::Error| format!("{}: {e}", file.display());
-    let mut written = ha_os::fs::create_private(file).map_err(describe)?;
+    let mut written = ha_os::fs::create_personal(file).map_err(describe)?;
     let done = written
         .write_all(&encrypted)
         .and_then(|()| written.sync_all());

@@ -131,11 +131,20 @@ impl Keyring {
 
 /// Atomically and durably writes a file that only its owner can read.
 pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
+    write_atomically(path, content, FileMode::Private)
+}
+
+/// Like [`write_private`], with the permissions of [`FileMode::Personal`].
+pub fn write_personal(path: &Path, content: &[u8]) -> io::Result<()> {
+    write_atomically(path, content, FileMode::Personal)
+}
+
+fn write_atomically(path: &Path, content: &[u8], mode: FileMode) -> io::Result<()> {
     let name = path
         .file_name()
         .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "the path has no file name"))?;
     let new = path.with_file_name(format!(".{}.ha-new", name.to_string_lossy()));
-    let mut file = AtomicFile::create(path, &new, FileMode::Private)?;
+    let mut file = AtomicFile::create(path, &new, mode)?;
     file.write_all(content)?;
     file.commit()
 }

@@ -54,6 +54,14 @@ pub(crate) fn private_sddl(flags: &str) -> String {
     }
 }
 
+/// Like [`private_sddl`] for a file, but an elevated user can also read it without elevation.
+pub(crate) fn personal_sddl() -> String {
+    match users::is_elevated() {
+        true => format!("{}(A;;FR;;;{})", private_sddl(""), users::current()),
+        false => private_sddl(""),
+    }
+}
+
 impl Descriptor {
     pub(crate) fn parse(sddl: &str) -> io::Result<Descriptor> {
         let (text, mut descriptor) = (wide(sddl), null_mut());

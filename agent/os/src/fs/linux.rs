@@ -31,11 +31,14 @@ const STICKY: u32 = 0o1000;
 const SERVICE_USER: &str = "ha-agent";
 
 pub(super) fn create_temporary(path: &Path, mode: FileMode, target: &Path) -> io::Result<File> {
-    if matches!(mode, FileMode::Private | FileMode::LikeTarget) {
+    if matches!(
+        mode,
+        FileMode::Private | FileMode::Personal | FileMode::LikeTarget
+    ) {
         super::remove_if_exists(path)?;
     }
     let file = match mode {
-        FileMode::Private => create_private(path),
+        FileMode::Private | FileMode::Personal => create_private(path),
         FileMode::LikeTarget => File::options().write(true).create_new(true).open(path),
         _ => File::create(path),
     }?;
@@ -45,7 +48,7 @@ pub(super) fn create_temporary(path: &Path, mode: FileMode, target: &Path) -> io
 
 fn apply_mode(file: &File, mode: FileMode, target: &Path) -> io::Result<()> {
     file.set_permissions(match mode {
-        FileMode::Default | FileMode::Private => return Ok(()),
+        FileMode::Default | FileMode::Private | FileMode::Personal => return Ok(()),
         FileMode::Readable => Permissions::from_mode(0o644),
         FileMode::Executable => Permissions::from_mode(0o755),
         FileMode::LikeTarget => return copy_ownership(file, target),
@@ -365,6 +368,7 @@ mod tests {
             (FileMode::Executable, 0o755),
             (FileMode::LikeTarget, 0o755),
             (FileMode::Private, 0o600),
+            (FileMode::Personal, 0o600),
             (FileMode::Readable, 0o644),
         ] {
             fs::write(&target, "old").unwrap();

@@ -11,7 +11,7 @@ pub use access::{
 };
 
 use super::FileMode;
-use crate::acl::{Descriptor, private_sddl};
+use crate::acl::{Descriptor, personal_sddl, private_sddl};
 use crate::windows::{check, code, owned, wide};
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
@@ -142,7 +142,19 @@ pub fn open_to_sync(path: &Path) -> io::Result<File> {
 /// # Errors
 /// The file exists or cannot be created.
 pub fn create_private(path: &Path) -> io::Result<File> {
-    let (path, descriptor) = (wide_path(path)?, Descriptor::parse(&private_sddl(""))?);
+    create_new(path, &private_sddl(""))
+}
+
+/// Like [`create_private`], with the permissions of [`FileMode::Personal`].
+///
+/// # Errors
+/// The file exists or cannot be created.
+pub fn create_personal(path: &Path) -> io::Result<File> {
+    create_new(path, &personal_sddl())
+}
+
+fn create_new(path: &Path, sddl: &str) -> io::Result<File> {
+    let (path, descriptor) = (wide_path(path)?, Descriptor::parse(sddl)?);
     let attributes = descriptor.attributes();
     // SAFETY: the path ends with NUL, the descriptor outlives the call, and the result is a new
     // handle or `INVALID_HANDLE_VALUE`.
@@ -162,12 +174,16 @@ pub fn create_private(path: &Path) -> io::Result<File> {
 
 /// Files that are neither private nor like their target inherit the ACL of the directory.
 pub(super) fn create_temporary(path: &Path, mode: FileMode, target: &Path) -> io::Result<File> {
-    if !matches!(mode, FileMode::Private | FileMode::LikeTarget) {
-        return retry(|| File::create(path));
-    }
+    let create = match mode {
+        FileMode::Private | FileMode::LikeTarget => create_private,
+        FileMode::Personal => create_personal,
+        FileMode::Default | FileMode::Readable | FileMode::Executable => {
+            return retry(|| File::create(path));
+        }
+    };
     super::remove_if_exists(path)?;
     // The name of a deleted file stays in use until its last handle is closed.
-    let file = retry(|| create_private(path))?;
+    let file = retry(|| create(path))?;
     if mode == FileMode::LikeTarget {
         let target = File::options().access_mode(READ_CONTROL).open(target)?;
         Descriptor::of(&target)?.copy_to(&file)?;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ha_trust::keyring::write_private;
+use ha_trust::keyring::write_personal;
 use ha_trust::passphrase;
 use serde_json::json;
 
@@ -24,7 +24,7 @@ pub(in crate::commands) async fn run(
     let taken = ctx.cluster.backup().await?;
     let cluster = taken.cluster;
     let locked = passphrase::encrypt(&passphrase, &taken.content).map_err(usage_error)?;
-    write_private(file, &locked)
+    write_personal(file, &locked)
         .map_err(|e| Failure::new(Exit::Unexpected, format!("{}: {e}", file.display())))?;
     new_file.keep();
     if ctx.out.is_json() {

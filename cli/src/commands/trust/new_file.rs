@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::exit::{Exit, Failure};
-use ha_os::fs::create_private;
+use ha_os::fs::create_personal;
 
 /// A newly created file, deleted on drop unless it is kept.
 pub(in crate::commands) struct NewFile<'a>(Option<&'a Path>);
@@ -14,7 +14,7 @@ impl<'a> NewFile<'a> {
     /// # Errors
     /// The file exists, or its directory is not writable.
     pub(in crate::commands) fn create(path: &'a Path) -> Result<Self, Failure> {
-        match create_private(path) {
+        match create_personal(path) {
             Ok(_) => Ok(NewFile(Some(path))),
             Err(e) if e.kind() == std::io::ErrorKind::AlreadyExists => Err(Failure::new(
                 Exit::Usage,

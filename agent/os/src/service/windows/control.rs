@@ -2,8 +2,10 @@
 
 use super::{COMMANDS, STOP_TICKS, TICK, is, os_error};
 use crate::service::{EXIT_NEEDS_ADMIN, NAME, Status};
+use crate::windows::owned;
 use std::ffi::OsString;
 use std::io;
+use std::os::windows::io::{AsRawHandle as _, OwnedHandle};
 use std::path::Path;
 use std::ptr::{null, null_mut};
 use std::time::Duration;
@@ -14,7 +16,7 @@ use windows_service::service::{
 };
 use windows_service::service_manager::{ServiceManager, ServiceManagerAccess};
 use windows_sys::Win32::Foundation::{
-    CloseHandle, ERROR_ACCESS_DENIED, ERROR_INVALID_LEVEL, ERROR_INVALID_PARAMETER,
+    ERROR_ACCESS_DENIED, ERROR_INVALID_LEVEL, ERROR_INVALID_PARAMETER,
     ERROR_SERVICE_ALREADY_RUNNING, ERROR_SERVICE_DOES_NOT_EXIST, ERROR_SERVICE_MARKED_FOR_DELETE,
     ERROR_SERVICE_NOT_ACTIVE, WAIT_OBJECT_0,
 };
@@ -179,7 +181,7 @@ pub fn start() -> io::Result<()> {
     })
 }
 
-/// Stops the service, if it is installed, and waits until it has stopped.
+/// Stops the service, if it is installed, and waits until its process has exited.
 ///
 /// # Errors
 /// The service does not stop, or the SCM refuses.
@@ -188,14 +190,23 @@ pub fn stop() -> io::Result<()> {
         let Some(service) = open(ServiceAccess::STOP | ServiceAccess::QUERY_STATUS)? else {
             return Ok(());
         };
+        // The SCM forgets the process once the service reports that it has stopped, but the
+        // process keeps its program and its files locked until it exits.
+        let find_process = || process_id(&service).and_then(|id| open_process(id).ok());
+        let mut process = find_process();
         // A service accepts no control in these states.
         let pending = [ServiceState::StartPending, ServiceState::StopPending];
         if wait_while(&service, &pending)?.current_state != ServiceState::Stopped {
+            process = find_process();
             unless(service.stop().map(drop), ERROR_SERVICE_NOT_ACTIVE)?;
             wait_while(
                 &service,
                 &[ServiceState::Running, ServiceState::StopPending],
             )?;
+        }
+        if process.is_some_and(|process| !exits_within(&process, WAIT_MAX)) {
+            let text = format!("its process still runs after {WAIT_MAX:?}: end it in Task Manager");
+            return Err(io::Error::new(io::ErrorKind::TimedOut, text));
         }
         Ok(())
     })
@@ -283,17 +294,21 @@ fn process_id(service: &Service) -> Option<u32> {
 
 /// A process that may not be opened still exists.
 fn has_ended(process_id: u32) -> bool {
+    match open_process(process_id) {
+        Ok(process) => exits_within(&process, Duration::ZERO),
+        Err(error) => is(&error, ERROR_INVALID_PARAMETER),
+    }
+}
+
+fn open_process(process_id: u32) -> io::Result<OwnedHandle> {
     // SAFETY: the call takes plain values and returns a new handle or null.
-    let process = unsafe { OpenProcess(PROCESS_SYNCHRONIZE, 0, process_id) };
-    if process.is_null() {
-        return is(&io::Error::last_os_error(), ERROR_INVALID_PARAMETER);
-    }
-    // SAFETY: the handle is open, and is closed only here.
-    unsafe {
-        let ended = WaitForSingleObject(process, 0) == WAIT_OBJECT_0;
-        CloseHandle(process);
-        ended
-    }
+    unsafe { owned(OpenProcess(PROCESS_SYNCHRONIZE, 0, process_id)) }
+}
+
+fn exits_within(process: &OwnedHandle, time: Duration) -> bool {
+    let milliseconds = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+    // SAFETY: the handle is open while `process` is borrowed.
+    unsafe { WaitForSingleObject(process.as_raw_handle(), milliseconds) == WAIT_OBJECT_0 }
 }
 
 /// Returns the first status that is in none of `states`.
