@@ -21,6 +21,7 @@ pub mod client;
 pub mod clock;
 pub mod cluster;
 pub mod datagrams;
+pub mod delivery;
 pub mod disk;
 pub mod drill;
 pub mod firewall;

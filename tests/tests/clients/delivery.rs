@@ -4,17 +4,18 @@ mod differential;
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::os::fd::AsRawFd;
 use std::thread::sleep;
 use std::time::Duration;
 
 use ha_tests::client::Session;
 use ha_tests::cluster::{Cluster, Plan, Timing};
+use ha_tests::delivery::{
+    BOUND, accept, connect, is_acknowledged, listen_like_a_printer, with_timeouts,
+};
 use ha_tests::site::Site;
 use ha_tests::system::System;
-use ha_tests::{require_root, sys, wait};
+use ha_tests::{require_root, wait};
 
-const BOUND: Duration = Duration::from_secs(60);
 /// More than a receiver's buffer holds, and less than the agent's send queue holds on loopback.
 const JOB: usize = 300_000;
 const WHOLE: (usize, Option<ErrorKind>) = (JOB, None);
@@ -92,57 +93,8 @@ impl Proxied {
     }
 }
 
-fn listen_like_a_printer(at: (&str, u16)) -> TcpListener {
-    let server = TcpListener::bind(at).unwrap();
-    server.set_nonblocking(true).unwrap();
-    shrink_receive_buffer(&server);
-    server
-}
-
-fn accept(server: &TcpListener) -> TcpStream {
-    let accept = || server.accept().map_err(|e| e.to_string());
-    with_timeouts(wait::until("a connection at the server", BOUND, accept).0)
-}
-
 fn free_address(ip: &str) -> SocketAddr {
     TcpListener::bind((ip, 0)).unwrap().local_addr().unwrap()
-}
-
-fn connect(to: SocketAddr) -> TcpStream {
-    let connect = || TcpStream::connect(to).map_err(|e| e.to_string());
-    let client = wait::until("the listener to open", BOUND, connect);
-    shrink_receive_buffer(&client);
-    with_timeouts(client)
-}
-
-fn with_timeouts(stream: TcpStream) -> TcpStream {
-    stream.set_read_timeout(Some(BOUND)).unwrap();
-    stream.set_write_timeout(Some(BOUND)).unwrap();
-    stream
-}
-
-/// Gives the socket a small fixed buffer, as a printer has.
-fn shrink_receive_buffer(socket: &impl AsRawFd) {
-    let (fd, size) = (socket.as_raw_fd(), 64 * 1024_i32);
-    // SAFETY: the socket is open, and the option takes an int of four bytes.
-    let rc = unsafe {
-        libc::setsockopt(
-            fd,
-            libc::SOL_SOCKET,
-            libc::SO_RCVBUF,
-            (&raw const size).cast(),
-            4,
-        )
-    };
-    sys::check(rc).unwrap();
-}
-
-fn is_acknowledged(stream: &TcpStream) -> bool {
-    let mut queued: libc::c_int = 0;
-    // SAFETY: the socket is open, and the request writes one int.
-    sys::check(unsafe { libc::ioctl(stream.as_raw_fd(), libc::TIOCOUTQ, &raw mut queued) })
-        .unwrap();
-    queued == 0
 }
 
 fn skip_head(stream: &mut TcpStream) {
