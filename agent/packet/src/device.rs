@@ -2,7 +2,7 @@
 //!
 //! Each `platform` module has these items:
 //!
-//! - `driver` and `offload_problem` describe the capture driver and an adapter's settings.
+//! - `driver` and `settings` describe the capture driver and an adapter's settings.
 //! - `adapters` and `neighbours` read the system's tables, and `Watcher` reports their changes.
 //! - `open` returns a `Capture` and a `Transmitter` for all ARP frames and the packets to the VIPs.
 

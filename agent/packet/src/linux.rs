@@ -12,7 +12,7 @@ pub(crate) use socket::{Capture, Transmitter, open};
 
 use crate::adapter::Adapter;
 use crate::device::Driver;
-use ha_segment::Interference;
+use crate::settings::AdapterSettings;
 
 /// The privileges that are missing show when an adapter is opened.
 pub(crate) fn driver() -> Result<Driver, String> {
@@ -22,6 +22,6 @@ pub(crate) fn driver() -> Result<Driver, String> {
     })
 }
 
-pub(crate) fn offload_problem(_: &Adapter) -> Option<Interference> {
+pub(crate) fn settings(_: &Adapter) -> Option<AdapterSettings> {
     None
 }

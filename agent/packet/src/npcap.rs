@@ -1,10 +1,13 @@
 //! The parts of the Npcap device that make no system calls.
 
 use ha_segment::frames::Mac;
+use std::borrow::Cow;
 use std::net::Ipv4Addr;
 
 /// Earlier versions can crash Windows when frames are injected.
 const VERSION_MIN: (u32, u32) = (1, 87);
+/// The size of a `pcap_pkthdr`: a timestamp of 8 bytes and two lengths.
+const HEADER: usize = 16;
 
 /// Completes the description of a problem with what to install.
 pub(crate) fn advice(problem: &str) -> String {
@@ -15,20 +18,62 @@ pub(crate) fn advice(problem: &str) -> String {
 }
 
 /// Checks a text such as `Npcap version 1.87, based on libpcap version 1.10.6`.
+///
+/// Its form has changed by accident before. A text without a version passes, because every release
+/// that is too old names its version, and an upgrade of Npcap must not disable every node.
 pub(crate) fn check_version(text: &str) -> Result<(), String> {
-    let version = || {
-        let rest = text.strip_prefix("Npcap ")?.split_once("version ")?.1;
-        let mut numbers = rest.split(|c: char| !c.is_ascii_digit()).map(str::parse);
-        Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+    let lower = text.to_ascii_lowercase();
+    if lower.starts_with("winpcap") {
+        return Err(advice(&format!("wpcap.dll is not Npcap but {text:?}")));
+    }
+    let version_of = |name| {
+        let rest = lower.split_once(name)?.1.split("libpcap").next()?;
+        let mut words = rest.split(|c: char| !c.is_ascii_digit() && c != '.');
+        words.find_map(|word| {
+            let mut numbers = word.split('.').map(str::parse);
+            Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+        })
     };
-    match version() {
-        Some(version) if version >= VERSION_MIN => Ok(()),
-        Some((major, minor)) => Err(advice(&format!("Npcap {major}.{minor:02} is too old"))),
-        None => Err(advice(&format!("wpcap.dll is not Npcap but {text:?}"))),
+    match version_of("npcap").or_else(|| version_of("packet.dll")) {
+        Some((major, minor)) if (major, minor) < VERSION_MIN => {
+            Err(advice(&format!("Npcap {major}.{minor:02} is too old")))
+        }
+        _ => Ok(()),
     }
 }
 
+/// Removes the frame's 802.1Q tag if it names a VLAN that `is_own`.
+pub(crate) fn without_own_tag(frame: &[u8], is_own: impl FnOnce(u16) -> bool) -> Cow<'_, [u8]> {
+    if let Some(&[0x81, 0, high, low]) = frame.get(12..16)
+        && let id @ 1.. = u16::from_be_bytes([high, low]) & 0xfff
+        && is_own(id)
+    {
+        return [&frame[..12], &frame[16..]].concat().into();
+    }
+    frame.into()
+}
+
+/// Replaces the content of a send queue. Each frame follows its header without padding.
+pub(crate) fn fill_queue(queue: &mut Vec<u8>, frames: &[&[u8]]) {
+    queue.clear();
+    for frame in frames {
+        let length = (frame.len() as u32).to_ne_bytes();
+        queue.extend_from_slice([[0; 4], [0; 4], length, length].as_flattened());
+        queue.extend_from_slice(frame);
+    }
+}
+
+/// The number of whole frames in the first `bytes` of their send queue.
+pub(crate) fn frames_within(frames: &[&[u8]], bytes: usize) -> usize {
+    let fitting = frames.iter().scan(bytes, |left, frame| {
+        *left = left.checked_sub(HEADER + frame.len())?;
+        Some(())
+    });
+    fitting.count()
+}
+
 /// The capture filter for ARP and for IPv4 packets to `vips` at `mac`, untagged or in VLAN 0.
+/// It sees only the tags that the adapter has left in the frame.
 pub(crate) fn filter(mac: Mac, vips: &[Ipv4Addr]) -> String {
     let mac = ha_segment::format_mac(mac);
     let wanted = |tag: usize| {
@@ -55,6 +100,13 @@ mod tests {
             ("Npcap version 1.87, based on libpcap version 1.10.6", ""),
             ("Npcap OEM version 1.100, based on libpcap", ""),
             ("Npcap version 2.00", ""),
+            ("libpcap version 1.11.0 (packet.dll version 1.90)", ""),
+            (
+                "libpcap version 1.9.0 (packet.dll version 0.992)",
+                "too old",
+            ),
+            ("Npcap, based on libpcap version 1.11.0", ""),
+            ("NPcap (x64) v1.80", "1.80 is too old"),
             (
                 "Npcap version 1.79, based on libpcap version 1.99",
                 "1.79 is too old",
@@ -66,6 +118,23 @@ mod tests {
             assert!(found.contains(problem), "{text}: {found}");
             assert_eq!(found.contains("install Npcap 1.87"), !problem.is_empty());
         }
+    }
+
+    #[test]
+    fn only_the_tag_of_the_own_vlan_is_removed() {
+        let frame = |tag: &[u8]| [&[2; 12], tag, &[8, 6, 0, 12]].concat();
+        let received = |tag| without_own_tag(&frame(tag), |id| id == 12).into_owned();
+        assert_eq!(received(&[0x81, 0, 0x60, 12]), frame(&[]));
+        assert_eq!(received(&[0x81, 0, 1, 12]), frame(&[0x81, 0, 1, 12]));
+        assert_eq!(received(&[]), frame(&[]));
+    }
+
+    #[test]
+    fn a_partly_sent_queue_counts_its_whole_frames() {
+        let (mut queue, frames) = (vec![9], [&[1; 61][..], &[2; 60]]);
+        fill_queue(&mut queue, &frames);
+        let counts = [0, 76, 77, queue.len() - 1, queue.len()].map(|n| frames_within(&frames, n));
+        assert_eq!(counts, [0, 0, 1, 1, 2]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use crate::device::Driver;
 use crate::link::Link;
+use crate::settings::AdapterSettings;
 use crate::{adapter, platform, probe};
 use ha_segment::{AddressInUse, Interference, Vip, VipSettings};
 use std::net::IpAddr;
@@ -33,6 +34,8 @@ pub struct AdapterFacts {
     /// An offload that defeats the verification of checksums. Linux has none, because its kernel
     /// says which frames it has verified.
     pub coalescing: Option<Interference>,
+    /// The settings of the adapter's driver. `None` on Linux.
+    pub settings: Option<AdapterSettings>,
 }
 
 /// Examines the machine and sends ARP probes for `vips`. Blocks for about 300 ms.
@@ -50,8 +53,10 @@ pub fn preflight(settings: &VipSettings, vips: &[Vip]) -> Facts {
         if driver.is_ok() {
             obstacles.extend(Link::open(0, &adapter, &vips).err());
         }
+        let settings = platform::settings(&adapter);
         adapters.push(AdapterFacts {
-            coalescing: platform::offload_problem(&adapter),
+            coalescing: settings.as_ref().and_then(|s| s.coalescing(&adapter.name)),
+            settings,
             mac: adapter.mac.unwrap_or_default(),
             mtu: adapter.mtu,
             carrier: adapter.carrier,

@@ -11,7 +11,7 @@ pub(crate) use routes::routes;
 
 use crate::adapter::Adapter;
 use crate::device::Driver;
-use ha_segment::Interference;
+use crate::settings::AdapterSettings;
 use windows_registry::LOCAL_MACHINE;
 
 const NPCAP_KEY: &str = r"SYSTEM\CurrentControlSet\Services\npcap\Parameters";
@@ -28,18 +28,21 @@ pub(crate) fn driver() -> Result<Driver, String> {
     })
 }
 
-/// An adapter may leave the checksums of coalesced segments invalid, and Npcap does not pass on the
-/// flag that says so.
-pub(crate) fn offload_problem(adapter: &Adapter) -> Option<Interference> {
+#[expect(clippy::unnecessary_wraps, reason = "Linux has no such settings")]
+pub(crate) fn settings(adapter: &Adapter) -> Option<AdapterSettings> {
+    Some(read_settings(&adapter.id).unwrap_or_default())
+}
+
+fn read_settings(guid: &str) -> Option<AdapterSettings> {
     let all = LOCAL_MACHINE.open(ADAPTERS_KEY).ok()?;
     let mut keys = all.keys().ok()?.filter_map(|name| all.open(name).ok());
-    let settings = keys.find(|key| {
+    let key = keys.find(|key| {
         let id = key.get_string("NetCfgInstanceId");
-        id.is_ok_and(|id| id.eq_ignore_ascii_case(&adapter.id))
+        id.is_ok_and(|id| id.eq_ignore_ascii_case(guid))
     })?;
-    let name = &adapter.name;
-    (settings.get_string("*RscIPv4").ok()? != "0").then(|| Interference {
-        found: format!("receive segment coalescing (RSC) is enabled on {name}, so frames can arrive with invalid checksums and uploads can stall"),
-        remedy: format!("run `Disable-NetAdapterRsc -Name '{name}' -IPv4`, which restarts the adapter"),
-    })
+    // Drivers store numbers as strings or as DWORDs.
+    Some(AdapterSettings::read(|keyword| {
+        let number = |_| key.get_u32(keyword).map(|number| number.to_string());
+        key.get_string(keyword).or_else(number).ok()
+    }))
 }

@@ -105,8 +105,15 @@ fn virtual_ip(facts: &Facts, context: &PreflightContext) -> CheckOutcome {
 }
 
 fn offloads(facts: &Facts) -> CheckOutcome {
-    match facts.adapters.iter().find_map(|a| a.coalescing.as_ref()) {
-        Some(problem) => CheckOutcome::warning(&problem.found, &problem.remedy),
+    if let Some(problem) = facts.adapters.iter().find_map(|a| a.coalescing.as_ref()) {
+        return CheckOutcome::warning(&problem.found, &problem.remedy);
+    }
+    let mut adapters = facts.adapters.iter();
+    match adapters.find(|a| a.settings.as_ref().is_some_and(|s| s.rsc.is_none())) {
+        Some(adapter) => CheckOutcome::skipped(&format!(
+            "{} has no RSC setting; if it belongs to a team or a virtual switch, check the physical adapters with `Get-NetAdapterRsc`",
+            adapter.name
+        )),
         None if facts.adapters.is_empty() => CheckOutcome::skipped("no adapter was found"),
         None => CheckOutcome::ok("no offload is known to prevent the verification of checksums"),
     }

@@ -7,8 +7,6 @@ impl Cluster {
     /// Starts wine on these machines. All further operations on their agents use the Windows
     /// programs.
     pub fn boot_windows(&mut self, nodes: &[u8]) {
-        // Npcap does not say whether the adapter has verified a checksum, so all must be complete.
-        self.topology.disable_offloads();
         let boot = |node: u8| {
             let machine = self.machine(node);
             let variables = self.plan.environment(machine);

@@ -16,15 +16,6 @@ impl Windows {
         r"C:\Download\ha-agent.exe"
     }
 
-    /// Puts wine's wpcap.dll, which uses libpcap, where the Npcap installer puts its own.
-    pub fn install_npcap(&self) {
-        let library = self.path(r"C:\windows\system32\wpcap.dll");
-        self.copy(&library, r"C:\windows\system32\Npcap\wpcap.new");
-        // A running agent must not find half a file.
-        let new = self.path(r"C:\windows\system32\Npcap\wpcap.new");
-        std::fs::rename(&new, new.with_extension("dll")).expect("wpcap.dll");
-    }
-
     pub fn has_agent(&self) -> bool {
         !self.pids(PROGRAM).is_empty()
     }

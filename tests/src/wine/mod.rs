@@ -3,12 +3,14 @@
 //! Each machine has its own prefix and wineserver, because the wineserver owns the sockets.
 
 mod agent;
+mod npcap;
 mod programs;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+pub use npcap::Adapter;
 pub use programs::program;
 
 use crate::netns::Machine;
@@ -32,7 +34,11 @@ pub const SPOC_CONF: &str = r"C:\Paragon\SPOC\conf\modules\spoc.conf";
 
 const SETTINGS: [(&str, &str); 2] = [
     ("WINEDEBUG", "-all"),
-    ("WINEDLLOVERRIDES", "mscoree,mshtml,winemenubuilder.exe=d"),
+    // Wine would otherwise load its own wpcap.dll in place of the stand-in.
+    (
+        "WINEDLLOVERRIDES",
+        "mscoree,mshtml,winemenubuilder.exe=d;wpcap=n,b",
+    ),
 ];
 
 /// Starts wine without address space randomisation, which its children inherit. Debian's wine has

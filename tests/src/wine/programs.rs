@@ -78,8 +78,8 @@ fn create(prefix: &Path) {
     }
 }
 
-pub(super) fn compile(source: &str, option: &str, output: &Path) {
-    let compiler = "x86_64-w64-mingw32-gcc -Wall -Wextra -Werror -xc -".split(' ');
-    let words: Vec<&str> = (compiler.chain([option, "-o"]).chain(output.to_str())).collect();
+pub(super) fn compile(source: &str, options: &str, output: &Path) {
+    let line = format!("x86_64-w64-mingw32-gcc -Wall -Wextra -Werror -xc - {options} -o");
+    let words: Vec<&str> = line.split(' ').chain(output.to_str()).collect();
     must(&words, source);
 }

@@ -3,6 +3,7 @@
 mod backup;
 mod installer;
 mod mixed_cluster;
+mod npcap;
 mod programs;
 mod site;
 mod survivor;

@@ -12,7 +12,7 @@ use ha_tests::drill::{self, Drill};
 use ha_tests::process::must;
 use ha_tests::servers::samba;
 use ha_tests::system::System as _;
-use ha_tests::wine::{BOUND, CLI};
+use ha_tests::wine::{Adapter, BOUND, CLI};
 
 use crate::{eventually, has, is_ready};
 
@@ -27,11 +27,20 @@ fn three_windows_servers_own_the_virtual_ip() {
     if !ha_tests::guard::ready(&[&tools[..], &samba].concat()) || !is_ready() {
         return;
     }
-    let (looks, mut cluster) = dispatcher_on_windows(drill::supervised(Plan {
+    let is_full = std::env::var_os("HA_FULL").is_some();
+    for (round, adapter) in Adapter::selected().into_iter().enumerate() {
+        eprintln!("{adapter:?}");
+        check_site(adapter, is_full && round == 0);
+    }
+}
+
+fn check_site(adapter: Adapter, is_full: bool) {
+    let plan = drill::supervised(Plan {
         clients: 2,
         ports: vec![SAMPLE_PORT],
         ..Plan::beside_others()
-    }));
+    });
+    let (looks, mut cluster) = dispatcher_on_windows(plan, adapter);
     let failed: Vec<_> = looks.iter().filter(|look| look.saw.is_err()).collect();
     assert!(failed.is_empty(), "{failed:#?}");
 
@@ -43,7 +52,6 @@ fn three_windows_servers_own_the_virtual_ip() {
     on.into_iter().for_each(|node| cluster.start_server(node));
     off.into_iter().for_each(|node| cluster.restore(node));
 
-    let is_full = std::env::var_os("HA_FULL").is_some();
     // A drill refuses to start after repeated failovers, so it comes before the faults.
     if is_full {
         a_drill_passes(&mut cluster);

@@ -6,7 +6,7 @@ use ha_os::windows::{system_dir, wide};
 use std::ffi::{CStr, c_char, c_int, c_long, c_uint, c_void};
 use std::io;
 use std::sync::Mutex;
-use windows_sys::Win32::Foundation::{FreeLibrary, HMODULE};
+use windows_sys::Win32::Foundation::{FreeLibrary, HANDLE, HMODULE};
 use windows_sys::Win32::System::LibraryLoader::{
     GetModuleHandleW, GetProcAddress, LOAD_LIBRARY_SEARCH_DLL_LOAD_DIR,
     LOAD_LIBRARY_SEARCH_SYSTEM32, LoadLibraryExW,
@@ -33,27 +33,34 @@ pub(super) struct Program {
     pub(super) instructions: *mut c_void,
 }
 
+/// A `pcap_send_queue`.
+#[repr(C)]
+pub(super) struct SendQueue {
+    pub(super) capacity: c_uint,
+    pub(super) length: c_uint,
+    pub(super) buffer: *mut u8,
+}
+
 /// The functions of the library, named without their prefix `pcap_`.
 pub(super) struct Library {
     pub(super) version: String,
     pub(super) create: unsafe extern "C" fn(*const c_char, *mut c_char) -> Pcap,
     pub(super) set_snaplen: Setter,
     pub(super) set_buffer_size: Setter,
-    pub(super) set_timeout: Setter,
+    pub(super) set_immediate_mode: Setter,
+    pub(super) set_tstamp_type: Setter,
     pub(super) activate: unsafe extern "C" fn(Pcap) -> c_int,
     pub(super) compile:
         unsafe extern "C" fn(Pcap, *mut Program, *const c_char, c_int, u32) -> c_int,
     pub(super) setfilter: unsafe extern "C" fn(Pcap, *mut Program) -> c_int,
     pub(super) freecode: unsafe extern "C" fn(*mut Program),
-    pub(super) next_ex:
-        unsafe extern "C" fn(Pcap, *mut *const PacketHeader, *mut *const u8) -> c_int,
+    pub(super) setnonblock: unsafe extern "C" fn(Pcap, c_int, *mut c_char) -> c_int,
+    pub(super) getevent: unsafe extern "C" fn(Pcap) -> HANDLE,
+    pub(super) dispatch: unsafe extern "C" fn(Pcap, c_int, Callback, *mut c_void) -> c_int,
+    pub(super) sendqueue_transmit: unsafe extern "C" fn(Pcap, *mut SendQueue, c_int) -> c_uint,
     pub(super) sendpacket: unsafe extern "C" fn(Pcap, *const u8, c_int) -> c_int,
     pub(super) geterr: unsafe extern "C" fn(Pcap) -> *const c_char,
     pub(super) close: unsafe extern "C" fn(Pcap),
-    /// These three are `None` under wine, which lacks them or exports stubs that abort.
-    pub(super) set_immediate_mode: Option<Setter>,
-    pub(super) set_tstamp_type: Option<Setter>,
-    pub(super) dispatch: Option<unsafe extern "C" fn(Pcap, c_int, Callback, *mut c_void) -> c_int>,
 }
 
 /// Returns the library, or what to install. A failure is not cached.
@@ -94,31 +101,29 @@ fn resolve(module: HMODULE) -> Result<Library, String> {
             })?
         };
     }
-    let is_wine = is_wine();
     // SAFETY: each type is that of the function's declaration in pcap.h.
     unsafe {
         let lib_version: unsafe extern "C" fn() -> *const c_char = required!(c"pcap_lib_version");
         let version = text(lib_version());
-        if !is_wine {
-            npcap::check_version(&version)?;
-        }
+        npcap::check_version(&version)?;
         Ok(Library {
             version,
             create: required!(c"pcap_create"),
             set_snaplen: required!(c"pcap_set_snaplen"),
             set_buffer_size: required!(c"pcap_set_buffer_size"),
-            set_timeout: required!(c"pcap_set_timeout"),
+            set_immediate_mode: required!(c"pcap_set_immediate_mode"),
+            set_tstamp_type: required!(c"pcap_set_tstamp_type"),
             activate: required!(c"pcap_activate"),
             compile: required!(c"pcap_compile"),
             setfilter: required!(c"pcap_setfilter"),
             freecode: required!(c"pcap_freecode"),
-            next_ex: required!(c"pcap_next_ex"),
+            setnonblock: required!(c"pcap_setnonblock"),
+            getevent: required!(c"pcap_getevent"),
+            dispatch: required!(c"pcap_dispatch"),
+            sendqueue_transmit: required!(c"pcap_sendqueue_transmit"),
             sendpacket: required!(c"pcap_sendpacket"),
             geterr: required!(c"pcap_geterr"),
             close: required!(c"pcap_close"),
-            set_immediate_mode: symbol(module, c"pcap_set_immediate_mode").filter(|_| !is_wine),
-            set_tstamp_type: symbol(module, c"pcap_set_tstamp_type").filter(|_| !is_wine),
-            dispatch: symbol(module, c"pcap_dispatch").filter(|_| !is_wine),
         })
     }
 }

@@ -1,20 +1,29 @@
 //! The Npcap handles of one adapter. A handle is not thread-safe, so each direction has its own.
 //!
 //! Npcap also captures the frames that this machine sends, and passes injected frames for this
-//! machine's MAC address to Windows. Clients on the VIP owner rely on both.
+//! machine's MAC address to Windows. Clients on the VIP owner need both, and also need Windows to
+//! accept an ARP reply that names its own MAC address, which is unproven.
 
-use super::library::{self, Library, PacketHeader, Pcap, Program, text};
+use super::library::{self, Library, PacketHeader, Pcap, Program, SendQueue, text};
 use crate::adapter::Adapter;
 use crate::device::{self, Batch, CAPTURE_BUFFER, READ_TIMEOUT, Sent};
 use crate::engine::Frame;
 use crate::npcap;
+use crate::sync::lock;
+use ha_core::base::time::Instant;
 use ha_segment::frames::Mac;
 use std::ffi::{CString, c_int, c_void};
+use std::io;
 use std::net::Ipv4Addr;
+use std::sync::Mutex;
+use std::time::Duration;
+use windows_sys::Win32::Foundation::WAIT_FAILED;
+use windows_sys::Win32::System::Threading::WaitForSingleObject;
 
 /// libpcap's maximum, which holds a frame of large send offload.
 const SNAPSHOT: c_int = 262_144;
-const BATCH: c_int = 64;
+/// The most frames in one call, in either direction.
+const BATCH: usize = 64;
 const ERROR_BUFFER: usize = 256;
 /// `PCAP_TSTAMP_HOST_HIPREC`. The default timestamps drift away from the system time.
 const SYSTEM_TIME: c_int = 2;
@@ -26,15 +35,24 @@ pub(crate) fn open(
     mac: Mac,
     vips: &[Ipv4Addr],
 ) -> Result<(Capture, Transmitter), String> {
+    /// Packet.dll changes its list of adapters without a lock.
+    static OPENING: Mutex<()> = Mutex::new(());
     let library = library::get()?;
+    let _opening = lock(&OPENING);
     let device = format!(r"\Device\NPF_{}", adapter.id);
     let open = |filter: &str, buffer| {
         Handle::open(library, &device, filter, buffer).map_err(|error| {
             format!("cannot open interface {} with Npcap ({error}): run the agent as a service or as an administrator, and check that `sc query npcap` shows RUNNING", adapter.name)
         })
     };
-    let transmitter = Transmitter(open(NOTHING, 1 << 20)?);
-    let capture = Capture(open(&npcap::filter(mac, vips), CAPTURE_BUFFER)?);
+    let transmitter = Transmitter {
+        handle: open(NOTHING, 1 << 20)?,
+        queue: Vec::new(),
+    };
+    let capture = Capture {
+        handle: open(&npcap::filter(mac, vips), CAPTURE_BUFFER)?,
+        vlan: Vlan::read(&adapter.id),
+    };
     Ok((capture, transmitter))
 }
 
@@ -66,17 +84,13 @@ impl Handle {
             let handle = Handle { library, pcap };
             handle.check((library.set_snaplen)(pcap, SNAPSHOT))?;
             handle.check((library.set_buffer_size)(pcap, buffer as c_int))?;
-            // Without immediate mode, frames wait for the timeout.
-            let mut timeout_ms = 1;
-            if let Some(set_immediate_mode) = library.set_immediate_mode {
-                handle.check(set_immediate_mode(pcap, 1))?;
-                timeout_ms = READ_TIMEOUT.as_millis() as c_int;
-            }
-            handle.check((library.set_timeout)(pcap, timeout_ms))?;
-            if let Some(set_tstamp_type) = library.set_tstamp_type {
-                handle.check(set_tstamp_type(pcap, SYSTEM_TIME))?;
-            }
+            // Without immediate mode, the read event waits for 16 kB of frames.
+            handle.check((library.set_immediate_mode)(pcap, 1))?;
+            handle.check((library.set_tstamp_type)(pcap, SYSTEM_TIME))?;
             handle.check((library.activate)(pcap))?;
+            if (library.setnonblock)(pcap, 1, error.as_mut_ptr()) < 0 {
+                return Err(text(error.as_ptr()));
+            }
             let mut program = Program {
                 length: 0,
                 instructions: std::ptr::null_mut(),
@@ -95,9 +109,12 @@ impl Handle {
         if result >= 0 {
             return Ok(result);
         }
+        Err(format!("error {result}: {}", self.last_error()))
+    }
+
+    fn last_error(&self) -> String {
         // SAFETY: the handle is open, and it owns the terminated text.
-        let message = unsafe { text((self.library.geterr)(self.pcap)) };
-        Err(format!("error {result}: {message}"))
+        unsafe { text((self.library.geterr)(self.pcap)) }
     }
 }
 
@@ -108,29 +125,68 @@ impl Drop for Handle {
     }
 }
 
-pub(crate) struct Capture(Handle);
+/// The VLAN that is set in an adapter's driver. The driver removes its tag from received frames,
+/// and Npcap puts it back after the filter has run.
+struct Vlan {
+    adapter: String,
+    id: Option<u16>,
+    read_at: Instant,
+}
+
+impl Vlan {
+    fn read(adapter: &str) -> Vlan {
+        Vlan {
+            adapter: adapter.to_owned(),
+            id: super::read_settings(adapter).and_then(|settings| settings.vlan),
+            read_at: ha_os::boot_now(),
+        }
+    }
+
+    /// A handle can survive a change of the setting, so another ID is a reason to read it again.
+    fn is(&mut self, id: u16) -> bool {
+        const INTERVAL: Duration = Duration::from_secs(5);
+        if self.id != Some(id) && ha_os::boot_now().saturating_since(self.read_at) > INTERVAL {
+            *self = Vlan::read(&self.adapter);
+        }
+        self.id == Some(id)
+    }
+}
+
+pub(crate) struct Capture {
+    handle: Handle,
+    vlan: Vlan,
+}
 
 type Each<'a> = &'a mut dyn FnMut(Frame<'_>);
 
 impl Capture {
     /// Waits for frames, and passes on those that are ready.
-    pub(crate) fn receive(&mut self, mut each: Each<'_>) -> Result<(), String> {
-        let Handle { library, pcap } = self.0;
-        let user = (&raw mut each).cast();
-        // SAFETY: the handle is open, and `user` points to an `Each` during the calls.
-        let result = unsafe {
-            if let Some(dispatch) = library.dispatch {
-                dispatch(pcap, BATCH, deliver, user)
-            } else {
-                let (mut header, mut data) = (std::ptr::null(), std::ptr::null());
-                let result = (library.next_ex)(pcap, &raw mut header, &raw mut data);
-                if result == 1 {
-                    deliver(user, header, data);
-                }
-                result
-            }
+    pub(crate) fn receive(&mut self, each: Each<'_>) -> Result<(), String> {
+        // A read clears the event even if it leaves frames, so only an empty read permits a wait.
+        if self.read(each)? > 0 {
+            return Ok(());
+        }
+        let Handle { library, pcap } = self.handle;
+        let timeout_ms = READ_TIMEOUT.as_millis() as u32;
+        // SAFETY: the handle is open, and it owns the event.
+        if unsafe { WaitForSingleObject((library.getevent)(pcap), timeout_ms) } == WAIT_FAILED {
+            let error = io::Error::last_os_error();
+            return Err(format!("cannot wait for frames: {error}"));
+        }
+        self.read(each).map(drop)
+    }
+
+    /// Returns the number of frames, without waiting.
+    fn read(&mut self, each: Each<'_>) -> Result<c_int, String> {
+        let Handle { library, pcap } = self.handle;
+        let mut untag: Each<'_> = &mut |frame| {
+            let bytes = &npcap::without_own_tag(frame.bytes, |id| self.vlan.is(id));
+            each(Frame { bytes, ..frame });
         };
-        self.0.check(result).map(drop)
+        let user = (&raw mut untag).cast();
+        // SAFETY: the handle is open, and `user` points to an `Each` during the call.
+        let result = unsafe { (library.dispatch)(pcap, BATCH as c_int, deliver, user) };
+        self.handle.check(result)
     }
 }
 
@@ -156,17 +212,43 @@ unsafe extern "C" fn deliver(user: *mut c_void, header: *const PacketHeader, dat
     }
 }
 
-pub(crate) struct Transmitter(Handle);
+pub(crate) struct Transmitter {
+    handle: Handle,
+    queue: Vec<u8>,
+}
 
 impl Transmitter {
-    /// Blocks until the adapter has taken each frame. Calls `is_allowed` before each, and stops if
-    /// it is false.
+    /// Each call into Npcap blocks until the adapter has sent its frames. Calls `is_allowed` before
+    /// each, and stops if it is false.
     pub(crate) fn send(&mut self, batch: &Batch, is_allowed: &dyn Fn() -> bool) -> Sent {
-        let (Handle { library, pcap }, mut result) = (&self.0, Sent::default());
-        for frame in batch.frames().take_while(|_| is_allowed()) {
-            // SAFETY: the handle is open, and the pointer and the length describe `frame`.
-            let sent = unsafe { (library.sendpacket)(*pcap, frame.as_ptr(), frame.len() as c_int) };
-            result.record(self.0.check(sent).map(|_| 1));
+        let (Handle { library, pcap }, mut result) = (&self.handle, Sent::default());
+        for frames in Vec::from_iter(batch.frames()).chunks(BATCH) {
+            npcap::fill_queue(&mut self.queue, frames);
+            if !is_allowed() {
+                break;
+            }
+            // Only a single send reports that the adapter refused the frame.
+            if let [frame] = frames {
+                // SAFETY: the handle is open, and the pointer and the length describe `frame`.
+                let sent =
+                    unsafe { (library.sendpacket)(*pcap, frame.as_ptr(), frame.len() as c_int) };
+                result.record(self.handle.check(sent).map(|_| 1));
+                continue;
+            }
+            let length = self.queue.len() as u32;
+            let mut queue = SendQueue {
+                capacity: length,
+                length,
+                buffer: self.queue.as_mut_ptr(),
+            };
+            // SAFETY: the handle is open, and the queue describes a buffer that outlives the call.
+            let bytes = unsafe { (library.sendqueue_transmit)(*pcap, &raw mut queue, 0) };
+            let sent = npcap::frames_within(frames, bytes as usize);
+            result.sent += sent;
+            if sent < frames.len() {
+                result.failed += frames.len() - sent;
+                result.error = Some(self.handle.last_error());
+            }
         }
         result
     }

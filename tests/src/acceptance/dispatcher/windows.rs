@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, Plan};
 use crate::netns::Machine;
 use crate::process::must;
 use crate::system::System as _;
-use crate::wine::{AGENT, BOUND, CLI, Windows};
+use crate::wine::{AGENT, Adapter, BOUND, CLI, Windows};
 
 const NODES: [u8; 3] = [1, 2, 3];
 /// A device in a network to which no node has a route.
@@ -19,10 +19,13 @@ const REMOTE: Ipv4Addr = Ipv4Addr::new(10, 79, 0, 2);
 
 /// Builds the site on the machines of `plan`, which needs two clients, and runs its checks. The
 /// last check cuts the power of the VIP owner. The simulated servers end with this function.
-pub fn run(plan: Plan) -> (Vec<Look>, Cluster) {
+pub fn run(plan: Plan, adapter: Adapter) -> (Vec<Look>, Cluster) {
     let mut cluster = Cluster::machines_only(plan);
     cluster.boot_windows(&NODES);
     let mut site = Site::on_windows(cluster);
+    for node in NODES {
+        windows(&site, node).set_adapter(adapter);
+    }
     install(&site);
 
     let mut looks = Looks::new("dispatcher on Windows", None);
@@ -76,7 +79,7 @@ fn install(site: &Site) {
             });
         }
     });
-    set_up(1, &format!("{create} --set guid=guid-1"));
+    set_up(1, &format!("{create} --set guid=guid-1 --timing lan"));
     change_timing(windows(site, 1));
     for node in [2, 3] {
         let token = crate::wait::until("a token", BOUND, || site.cluster.token(1, &[]));

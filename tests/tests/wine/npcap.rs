@@ -1,0 +1,115 @@
+//! One Windows server owns the VIP through the Npcap stand-in, with the faults of its adapter.
+
+use std::io::Write as _;
+use std::net::UdpSocket;
+
+use ha_tests::cluster::{AGENT_PORT, Cluster};
+use ha_tests::delivery::differential::{self, PORT, Traffic};
+use ha_tests::delivery::{connect, listen_like_a_printer};
+use ha_tests::sys;
+use ha_tests::system::System as _;
+use ha_tests::wine::{AGENT, Adapter, BOUND, CLI, Windows};
+
+use crate::{eventually, has, is_ready};
+
+fn owner(adapter: Adapter) -> Cluster {
+    let mut cluster = Cluster::machines_only(differential::packet_plan(0));
+    cluster.boot_windows(&[1]);
+    let windows = cluster.windows(1).unwrap();
+    windows.set_adapter(adapter);
+    windows.install_npcap();
+    windows.write(r"C:\cluster.toml", cluster.plan.config.to_toml());
+    let line = format!(
+        r"{} setup --cluster C:\cluster.toml --name node-1 --listen {}:{AGENT_PORT} --yes",
+        windows.unpack(),
+        cluster.machine(1).ip()
+    );
+    windows.must(&Vec::from_iter(line.split(' ')));
+    cluster.wait_for_holder(BOUND);
+    cluster
+}
+
+#[test]
+fn streams_arrive_whole_or_end_in_an_error() {
+    if !ha_tests::guard::ready(&["haproxy"]) || !is_ready() {
+        return;
+    }
+    let is_full = std::env::var_os("HA_FULL").is_some();
+    let traffic = Traffic {
+        seeds: if is_full { 200 } else { 20 },
+        has_slow_receivers: is_full,
+    };
+    for adapter in Adapter::selected() {
+        eprintln!("{adapter:?}");
+        let cluster = owner(adapter);
+        differential::in_packet_mode(&cluster, 0, traffic);
+        let windows = cluster.windows(1).unwrap();
+        overfill_a_read(&cluster);
+        let mut wrong = vec![
+            ("stale", adapter.stale_checksums),
+            ("zeroed", adapter.zeroed_checksums),
+            ("tagged", adapter.vlan.is_some()),
+            ("batch", true),
+            ("stranded", false),
+            ("concurrent-open", false),
+        ];
+        wrong.retain(|(note, expected)| windows.npcap_noted(note) != *expected);
+        assert!(wrong.is_empty(), "expected {wrong:?}");
+        // Retransmissions would hide dropped segments from the peers.
+        let log = windows.read(r"C:\ProgramData\ha-agent\logs\ha-agent.log");
+        assert!(!log.contains("checksum"), "{log}");
+    }
+}
+
+/// Sends bursts to the VIP until more frames wait than one read returns.
+fn overfill_a_read(cluster: &Cluster) {
+    let client = cluster.topology().client(1).namespace();
+    let socket = sys::in_netns(client, || UdpSocket::bind("0.0.0.0:0").unwrap()).unwrap();
+    eventually("a read to leave frames", || {
+        if cluster.windows(1).unwrap().npcap_noted("full-read") {
+            return Ok(());
+        }
+        for _ in 0..50 {
+            socket.send_to(&vec![0; 60_000], cluster.address()).unwrap();
+        }
+        Err("every read emptied the buffer".to_owned())
+    });
+}
+
+fn status(windows: &Windows) -> String {
+    windows.run(&[CLI, "status"]).text()
+}
+
+#[test]
+fn a_removed_adapter_and_bad_checksums_are_reported() {
+    if !is_ready() {
+        return;
+    }
+    let cluster = owner(Adapter::default());
+    let windows = cluster.windows(1).unwrap();
+    windows.set_adapter(Adapter {
+        is_removed: true,
+        ..Adapter::default()
+    });
+    eventually("the status to name the adapter", || {
+        has(status(windows), "cannot open interface eth0")
+    });
+
+    windows.set_adapter(Adapter {
+        coalesces_below_mtu: true,
+        ..Adapter::FAULTY
+    });
+    let preflight = windows.run(&[AGENT, "preflight"]).text();
+    has(preflight, "Disable-NetAdapterRsc -Name 'eth0' -IPv4").unwrap();
+
+    let listen = || listen_like_a_printer(("0.0.0.0", PORT));
+    let _server = sys::in_netns(cluster.machine(1).namespace(), listen).unwrap();
+    let (client, vip) = (cluster.topology().client(1), cluster.address());
+    let clients = sys::in_netns(client.namespace(), || [vip; 50].map(connect)).unwrap();
+    eventually("the status to name the remedy", || {
+        for mut client in &clients {
+            client.write_all(&[b'x'; 300]).unwrap();
+        }
+        has(status(windows), "Disable-NetAdapterRsc")
+    });
+}
