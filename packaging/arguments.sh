@@ -24,6 +24,15 @@ require_programs() {
     done
 }
 
+# Sets $version to that of the workspace, unless --version was given.
+choose_version() {
+    version=${version:-$(sed -n 's/^version = "\(.*\)"$/\1/p' "$root/Cargo.toml")}
+    if ! [[ $version =~ ^[0-9]+\.[0-9]+\.[0-9]+([-+][0-9A-Za-z.+-]+)?$ ]]; then
+        echo "$0: invalid version $version: use MAJOR.MINOR.PATCH, with an optional suffix" >&2
+        exit 2
+    fi
+}
+
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir -p "$output"

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use ha_tests::cluster::Cluster;
 use ha_tests::cluster::script;
+use ha_tests::netns::Machine;
 use ha_tests::process;
 use ha_tests::system::System as _;
 use ha_tests::wine::{AGENT, BOUND, CLI, Windows, program};
@@ -14,20 +15,75 @@ const CONFIG: &str = r"C:\ProgramData\ha-agent\agent.toml";
 const IDENTITY: &str = r"C:\ProgramData\ha-agent\data\identity.json";
 const ENVIRONMENT: &str = r"HKLM\System\CurrentControlSet\Control\Session Manager\Environment";
 
-/// Builds the packages of a version into `C:\`, and returns the path of the MSI.
-fn package(windows: &Windows, version: &str) -> String {
+const PACKAGE: &str = concat!("ha-agent-", env!("CARGO_PKG_VERSION"), "-x64");
+
+/// Builds the MSI, the zip and the packages of `tests/upgrade-msis` into a directory.
+fn build_packages(dir: &Path) {
     let agent = program("ha-agent");
-    let mut command = script("packaging/windows/package");
-    command
-        .args(["--version", version, "--binaries"])
-        .arg(agent.parent().unwrap_or(Path::new(".")))
-        .arg(windows.path(r"C:\"))
+    let mut package = script("packaging/windows/package");
+    package.arg("--binaries").args(agent.parent());
+    for mut command in [package, script("tests/upgrade-msis")] {
         // A temporary package needs no compression.
-        .env("ZIPOPT", "-0");
-    process::run(command, b"", BOUND * 2)
-        .ok()
-        .expect("packages");
-    format!(r"C:\ha-agent-{version}-x64.msi")
+        command.arg(dir).env("ZIPOPT", "-0");
+        let built = process::run(command, b"", BOUND * 3);
+        built.ok().expect("packages");
+    }
+}
+
+/// The columns after `key` in its row of a table, or none if the table lacks the key.
+fn row(msi: &Path, table: &str, key: &str) -> Vec<String> {
+    let text = process::must(&["msiinfo", "export", &msi.to_string_lossy(), table], "");
+    let start = format!("{key}\t");
+    let rows = text.lines().filter_map(|line| line.strip_prefix(&start));
+    rows.flat_map(|row| row.split('\t'))
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Checks the entries whose effect wine cannot show.
+fn check_tables(msi: &Path) {
+    assert_eq!(row(msi, "Property", "REBOOT"), ["ReallySuppress"]);
+    assert_eq!(row(msi, "Property", "REINSTALLMODE"), ["amus"]);
+    let action = |name| row(msi, "InstallExecuteSequence", name);
+    assert_eq!(action("InstallInitialize"), ["", "1500"]);
+    assert_eq!(action("RemoveExistingProducts"), ["", "1501"]);
+    assert_eq!(
+        action("DeleteServices"),
+        ["NOT UPGRADINGPRODUCTCODE", "2000"]
+    );
+    let numbers = env!("CARGO_PKG_VERSION").split(['-', '+']).next();
+    let version = format!("{}.0", numbers.expect("a version"));
+    for file in ["AgentExe", "CliExe"] {
+        assert_eq!(row(msi, "File", file)[3..5], [&version, "1033"]);
+        assert_eq!(row(msi, "MsiFileHash", file), [""; 0]);
+    }
+    for file in ["Licence", "Notices", "Sbom"] {
+        assert_eq!(row(msi, "MsiFileHash", file).len(), 5, "{file}");
+    }
+}
+
+/// The resources of an installed program, as a resource script.
+fn resources(windows: &Windows, program: &str) -> String {
+    let path = windows.path(program);
+    process::must(
+        &[
+            "x86_64-w64-mingw32-windres",
+            "-Orc",
+            &path.to_string_lossy(),
+        ],
+        "",
+    )
+}
+
+/// Runs what the hosted Windows runner runs, on a new machine.
+fn run_hosted_script(machine: &Machine, packages: &Path) {
+    let windows = Windows::boot(machine);
+    let mut wine = windows.launcher("");
+    wine.pop();
+    let mut command = machine.command(script("tests/msi").get_program());
+    command.arg(packages).args(wine);
+    let done = process::run(command, b"", BOUND * 5);
+    assert_eq!(done.code, Some(0), "{}{}", done.text(), done.stderr);
 }
 
 fn service_is(windows: &Windows, state: &str) -> Result<(), String> {
@@ -39,9 +95,12 @@ fn the_msi_installs_upgrades_and_uninstalls_and_keeps_the_data() {
     if !is_ready() {
         return;
     }
-    let cluster = Cluster::start(plan(2));
+    let cluster = Cluster::start(plan(3));
     let windows = Windows::boot(cluster.machine(2));
-    let [old, new] = ["0.3.0", "0.3.1"].map(|version| package(&windows, version));
+    let packages = windows.path(r"C:\packages");
+    build_packages(&packages);
+    let [old, new] = ["old", PACKAGE].map(|name| format!(r"C:\packages\{name}.msi"));
+    check_tables(&windows.path(&new));
     let msiexec = |verb: &str, file: &str| windows.run(&["msiexec", verb, file, "/qn"]).ok();
     let path = || windows.must(&["reg", "query", ENVIRONMENT, "/v", "Path"]);
     let is_member = || {
@@ -53,7 +112,8 @@ fn the_msi_installs_upgrades_and_uninstalls_and_keeps_the_data() {
     msiexec("/i", &old).expect("installed");
     service_is(&windows, "STOPPED").expect("a node that is not set up does not run");
     assert!(path().contains(r"C:\Program Files\ha-agent"), "{}", path());
-    let zip = windows.path(r"C:\ha-agent-0.3.0-x64.zip");
+    assert!(!resources(&windows, AGENT).contains("VERSIONINFO"));
+    let zip = packages.join(format!("{PACKAGE}.zip"));
     let listed = process::must(&["unzip", "-Z1", &zip.to_string_lossy()], "");
     assert!(listed.contains("ha-agent/ha-cli.exe"), "{listed}");
 
@@ -79,6 +139,18 @@ fn the_msi_installs_upgrades_and_uninstalls_and_keeps_the_data() {
     eventually("the upgraded service", || windows.cli(&["status"]));
     assert_ne!(windows.pids("ha-agent.exe"), running);
     eventually("node-2 to be back", is_member);
+    for (program, name) in [(AGENT, "ha-agent.exe"), (CLI, "ha-cli.exe")] {
+        let found = resources(&windows, program);
+        for part in [
+            "VERSIONINFO",
+            name,
+            "RT_MANIFEST",
+            "asInvoker",
+            "supportedOS",
+        ] {
+            assert!(found.contains(part), "no {part} in {found}");
+        }
+    }
     msiexec("/i", &old).expect_err("a downgrade is refused");
 
     msiexec("/x", &new).expect("uninstalled");
@@ -96,4 +168,7 @@ fn the_msi_installs_upgrades_and_uninstalls_and_keeps_the_data() {
     eventually("the node to run on its data", || windows.cli(&["status"]));
     eventually("node-2 to be back", is_member);
     assert_eq!(cluster.wait_for_holder(ha_tests::wine::BOUND), 1);
+
+    // A separate test would have to build the packages again.
+    run_hosted_script(cluster.machine(3), &packages);
 }
