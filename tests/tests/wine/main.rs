@@ -5,6 +5,8 @@ mod installer;
 mod mixed_cluster;
 mod npcap;
 mod programs;
+mod selftest;
+mod release;
 mod site;
 mod survivor;
 

@@ -1,0 +1,31 @@
+name: CI
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+permissions:
+  contents: read
+jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    # The tests need Debian's packages, and create network namespaces as root.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --shm-size=2g
+      volumes:
+        - /lib/modules:/lib/modules:ro
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The upgrade tests build earlier releases.
+          fetch-depth: 0
+          persist-credentials: false
+      - run: git config --system --add safe.directory "$PWD"
+      - run: apt-get update && apt-get install -y kmod && modprobe br_netfilter
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: .ci/run

@@ -1,0 +1,33 @@
+name: Release
+on:
+  push:
+    tags: ["v*"]
+permissions:
+  contents: read
+jobs:
+  check-tag:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+      - run: .ci/publish "$GITHUB_REF_NAME"
+  ci:
+    needs: check-tag
+    uses: ./.github/workflows/ci.yml
+  windows:
+    needs: check-tag
+    uses: ./.github/workflows/windows.yml
+  publish:
+    needs: [ci, windows]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v5
+        with:
+          name: packages
+          path: packages
+      - run: .ci/publish "$GITHUB_REF_NAME" packages
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
