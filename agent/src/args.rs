@@ -8,7 +8,7 @@ use ha_os::paths::agent_config;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-const EXIT_CODES: &str = "Exit codes:\n  0  success\n  1  failure\n  2  usage error\n  8  an administrator must act: a configuration file is invalid, or this node must rejoin";
+const EXIT_CODES: &str = "Exit codes:\n  0  success\n  1  failure\n  2  usage error\n  3  selftest did not run all its checks\n  8  an administrator must act: a configuration file is invalid, or this node must rejoin";
 
 const INIT_EXAMPLES: &str = "Examples:
   ha-agent init --cluster /etc/ha-agent/cluster.toml
@@ -29,6 +29,9 @@ const REJOIN_EXAMPLES: &str = "Examples:
   systemctl stop ha-agent                      # on this node
   ha-agent rejoin 10.0.0.1:7400 --token TOKEN
   systemctl start ha-agent";
+const SELFTEST_EXAMPLES: &str = "Examples:
+  ha-agent selftest --address 10.0.0.99 --peer 10.0.0.2
+  ha-agent selftest --connect 10.0.0.99                  # then, on 10.0.0.2";
 const PREFLIGHT_EXAMPLES: &str = "Examples:
   ha-agent preflight --cluster /etc/ha-agent/cluster.toml  # before init
   ha-agent preflight --member 10.0.0.1:7400                # before join";
@@ -184,6 +187,12 @@ pub enum AgentCommand {
         #[arg(long)]
         json: bool,
     },
+    /// Test packet mode on this machine with a spare address, and write a report.
+    ///
+    /// Needs no cluster or configuration, and changes no settings. It keeps all processors busy for
+    /// 1 s, and transfers up to 16 MiB each way on this machine and 64 MiB with the peer.
+    #[command(after_help = SELFTEST_EXAMPLES)]
+    Selftest(ha_agent::selftest::Options),
     /// Run the agent until it receives SIGTERM, SIGINT or SIGHUP, or Ctrl+C on Windows.
     Run {
         /// Run as the Windows service. Only the Service Control Manager passes this.
@@ -227,6 +236,9 @@ pub enum AgentCommand {
     Completions {
         /// The shell.
         shell: clap_complete::Shell,
+        /// Write the script to this file.
+        #[arg(long, value_name = "FILE")]
+        output_file: Option<PathBuf>,
     },
     /// Write the man pages, one per command.
     #[command(hide = true)]

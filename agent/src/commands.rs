@@ -9,6 +9,7 @@ use super::args::{AgentCommand, Args, Output};
 use clap::CommandFactory as _;
 use ha_agent::BoxError;
 use ha_agent::preflight::{self, PreflightContext, PreflightStage};
+use ha_agent::selftest::{self, Outcome};
 use ha_config::{
     AgentConfig, ClusterFile, NodeNames, Problems, agent_warnings, cluster_warnings, parse_cluster,
 };
@@ -54,6 +55,7 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
             let report = ha_agent::setup::run(options, output == Output::Json).await?;
             print_result(output, &report.text, &report.json);
         }
+        AgentCommand::Selftest(options) => run_selftest(&options, output).await?,
         AgentCommand::Restore(args) => recovery::restore(args, output).await?,
         AgentCommand::Export(args) => recovery::export(&args, output)?,
         AgentCommand::Recover(args) => recovery::recover(args, output).await?,
@@ -185,11 +187,15 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
             }
             print_steps(output, &done);
         }
-        AgentCommand::Completions { shell } => {
+        AgentCommand::Completions { shell, output_file } => {
             // In memory first: clap_complete would panic on a closed pipe.
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Args::command(), "ha-agent", &mut script);
-            std::io::Write::write_all(&mut std::io::stdout(), &script)?;
+            match output_file {
+                Some(path) => std::fs::write(&path, script)
+                    .map_err(|e| format!("cannot write {}: {e}", path.display()))?,
+                None => std::io::Write::write_all(&mut std::io::stdout(), &script)?,
+            }
         }
         AgentCommand::Manual { directory } => {
             std::fs::create_dir_all(&directory)?;
@@ -228,6 +234,23 @@ pub fn stop_on_signal(stop: &CancellationToken) -> std::io::Result<()> {
 #[derive(Debug, thiserror::Error)]
 #[error("see above")]
 pub struct AlreadyReported;
+
+/// `selftest` has printed a result in which some checks did not run.
+#[derive(Debug, thiserror::Error)]
+#[error("see above")]
+pub struct Incomplete;
+
+async fn run_selftest(options: &selftest::Options, output: Output) -> Result<(), BoxError> {
+    let stop = CancellationToken::new();
+    stop_on_signal(&stop)?;
+    let summary = selftest::run(options, &stop).await?;
+    print_result(output, &summary.text, &summary.json);
+    match summary.outcome {
+        Outcome::Passed => Ok(()),
+        Outcome::Incomplete => Err(Incomplete.into()),
+        Outcome::Failed => Err(AlreadyReported.into()),
+    }
+}
 
 /// The nodes that the configured servers refer to.
 fn nodes_of(config: &ClusterConfig) -> Vec<String> {

@@ -6,6 +6,7 @@
 //! | [`bootstrap`], [`identity`] | create, join, recover and restore; the data directory's identity |
 //! | [`migrate`] | reads data directories and backups of release 0.1 |
 //! | [`preflight`] | checks that the machine can run the agent |
+//! | [`selftest`] | tests packet mode with a spare address |
 //! | [`environment`], [`vip`], [`forwarding`], `alarm` | implement the traits of `ha-node` |
 //! | [`logging`], [`service_manager`] | the agent's log; systemd and the Windows service |
 //! | [`setup`] | configures, joins and starts a node in one command |
@@ -24,6 +25,7 @@ pub mod migrate;
 pub mod platform;
 pub mod preflight;
 pub mod run;
+pub mod selftest;
 pub mod service_manager;
 pub mod setup;
 pub mod vip;

@@ -4,7 +4,7 @@ mod args;
 mod commands;
 
 use args::{AgentCommand, Args, Output};
-use commands::{AlreadyReported, PreflightFailure, stop_on_signal};
+use commands::{AlreadyReported, Incomplete, PreflightFailure, stop_on_signal};
 use ha_agent::run::belonging::InterventionRequired;
 use ha_agent::run::fenced::Fenced;
 use ha_agent::{BoxError, logging, service_manager};
@@ -62,7 +62,7 @@ fn finish(result: Result<(), BoxError>, output: Output) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
-            if e.is::<AlreadyReported>() {
+            if e.is::<AlreadyReported>() || e.is::<Incomplete>() {
                 // The command has printed its own result.
             } else if output == Output::Json {
                 let findings = e.downcast_ref::<PreflightFailure>().map(|n| &n.findings);
@@ -87,6 +87,8 @@ fn finish(result: Result<(), BoxError>, output: Output) -> ExitCode {
 fn exit_code(error: &BoxError) -> u8 {
     if error.is::<ha_config::Problems>() || error.is::<InterventionRequired>() {
         ha_os::service::EXIT_NEEDS_ADMIN
+    } else if error.is::<Incomplete>() {
+        3
     } else {
         1
     }

@@ -3,6 +3,8 @@
 //! A failed check stops the commands that create a node. At startup it is only logged, because a
 //! degraded node is better than none.
 
+#[cfg(windows)]
+mod actions;
 mod change;
 #[cfg(target_os = "linux")]
 mod direct;
@@ -19,6 +21,7 @@ pub mod windows;
 
 pub(crate) use change::introduced;
 pub use hooks::answer_try_write;
+pub(crate) use packet::{offloads, open_to_all};
 
 #[cfg(target_os = "linux")]
 pub(crate) use direct::check as check_direct;
@@ -92,19 +95,19 @@ impl fmt::Display for Finding {
 }
 
 /// The verdict, finding and remedy of a [`Finding`].
-struct CheckOutcome(Verdict, String, String);
+pub(crate) struct CheckOutcome(Verdict, String, String);
 
 impl CheckOutcome {
-    fn skipped(why: &str) -> CheckOutcome {
+    pub(crate) fn skipped(why: &str) -> CheckOutcome {
         CheckOutcome(Verdict::Skipped, why.to_owned(), String::new())
     }
-    fn ok(found: impl Into<String>) -> CheckOutcome {
+    pub(crate) fn ok(found: impl Into<String>) -> CheckOutcome {
         CheckOutcome(Verdict::Ok, found.into(), String::new())
     }
-    fn warning(found: impl Into<String>, remedy: impl Into<String>) -> CheckOutcome {
+    pub(crate) fn warning(found: impl Into<String>, remedy: impl Into<String>) -> CheckOutcome {
         CheckOutcome(Verdict::Warning, found.into(), remedy.into())
     }
-    fn failed(found: impl Into<String>, remedy: impl Into<String>) -> CheckOutcome {
+    pub(crate) fn failed(found: impl Into<String>, remedy: impl Into<String>) -> CheckOutcome {
         CheckOutcome(Verdict::Failed, found.into(), remedy.into())
     }
 }
@@ -208,7 +211,10 @@ fn run_each(checks: &[Check], context: &PreflightContext) -> Vec<Finding> {
     checks.iter().map(run).collect()
 }
 
-fn finding(check: &'static str, CheckOutcome(verdict, found, remedy): CheckOutcome) -> Finding {
+pub(crate) fn finding(
+    check: &'static str,
+    CheckOutcome(verdict, found, remedy): CheckOutcome,
+) -> Finding {
     Finding {
         check,
         verdict,

@@ -28,6 +28,7 @@ mod fence;
 mod link;
 #[cfg(target_os = "linux")]
 mod linux;
+pub mod measure;
 mod monitor;
 #[cfg(any(windows, test))]
 mod npcap;

@@ -3,10 +3,12 @@
 mod adapters;
 mod filter;
 mod host;
+mod inventory;
 mod routes;
 mod socket;
 
 pub(crate) use adapters::{Watcher, adapters, neighbours};
+pub(crate) use inventory::inventory;
 pub(crate) use routes::routes;
 pub(crate) use socket::{Capture, Transmitter, open};
 

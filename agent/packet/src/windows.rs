@@ -1,11 +1,13 @@
 //! Packet mode on Windows: Npcap, and the adapter list from the IP Helper API.
 
 mod adapters;
+mod inventory;
 mod library;
 mod pcap;
 mod routes;
 
 pub(crate) use adapters::{Watcher, adapters, neighbours};
+pub(crate) use inventory::inventory;
 pub(crate) use pcap::{Capture, Transmitter, open};
 pub(crate) use routes::routes;
 

@@ -41,6 +41,15 @@ pub(super) fn refuse_if(
     vec![finding("virtual IP", CheckOutcome::failed(found, remedy))]
 }
 
+/// The warning about a capture driver that is not restricted to administrators.
+pub(crate) fn open_to_all(driver: &ha_packet::Driver) -> Option<CheckOutcome> {
+    let name = &driver.description;
+    let found = format!("{name} lets every user of this machine capture and send packets");
+    let remedy =
+        "reinstall it with the option \"Restrict Npcap driver's access to Administrators only\"";
+    (driver.admin_only == Some(false)).then(|| CheckOutcome::warning(found, remedy))
+}
+
 /// A node that cannot own the virtual IP is still a useful member, so an obstacle only warns. A
 /// change must not cause one, because it could do so on every node.
 fn virtual_ip(facts: &Facts, context: &PreflightContext) -> CheckOutcome {
@@ -87,14 +96,8 @@ fn virtual_ip(facts: &Facts, context: &PreflightContext) -> CheckOutcome {
             "set `interface` in agent.toml, or add --cluster so that the virtual IP's subnet selects the adapter",
         );
     }
-    if driver.admin_only == Some(false) {
-        return CheckOutcome::warning(
-            format!(
-                "{} lets every user of this machine capture and send packets",
-                driver.description
-            ),
-            "reinstall it with the option \"Restrict Npcap driver's access to Administrators only\"",
-        );
+    if let Some(warning) = open_to_all(driver) {
+        return warning;
     }
     let names: Vec<&str> = facts.adapters.iter().map(|a| a.name.as_str()).collect();
     CheckOutcome::ok(format!(
@@ -104,7 +107,7 @@ fn virtual_ip(facts: &Facts, context: &PreflightContext) -> CheckOutcome {
     ))
 }
 
-fn offloads(facts: &Facts) -> CheckOutcome {
+pub(crate) fn offloads(facts: &Facts) -> CheckOutcome {
     if let Some(problem) = facts.adapters.iter().find_map(|a| a.coalescing.as_ref()) {
         return CheckOutcome::warning(&problem.found, &problem.remedy);
     }

@@ -12,6 +12,7 @@ mod network;
 mod package;
 mod preflight;
 mod scripts;
+mod selftest;
 mod service;
 mod setup;
 mod slow_disk;
