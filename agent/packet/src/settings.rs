@@ -18,8 +18,7 @@ pub struct AdapterSettings {
 
 impl AdapterSettings {
     /// Interprets the registry values that `value` returns for each keyword.
-    #[cfg(any(windows, test))]
-    pub(crate) fn read(value: impl Fn(&str) -> Option<String>) -> AdapterSettings {
+    pub fn read(value: impl Fn(&str) -> Option<String>) -> AdapterSettings {
         let number = |keyword| value(keyword)?.trim().parse::<u16>().ok();
         let version = value("DriverVersion").map(|version| format!(" {version}"));
         AdapterSettings {

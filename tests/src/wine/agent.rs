@@ -25,11 +25,13 @@ impl Windows {
         wait::until("the service to start", BOUND, || {
             self.end_half_terminated_processes();
             let started = self.run(&["net", "start", "ha-agent"]).text();
-            if self.has_agent() {
+            // The process of a failed start can still exist for a moment.
+            let state = self.run(&["sc", "query", "ha-agent"]).text();
+            if self.has_agent() && state.contains("RUNNING") {
                 return Ok(());
             }
             std::thread::sleep(Duration::from_millis(300));
-            Err(started)
+            Err(started + &state)
         });
     }
 

@@ -76,6 +76,26 @@ fn overfill_a_read(cluster: &Cluster) {
     });
 }
 
+/// A new owner asks its default gateway from the VIP, which shows that it can read its routes.
+fn the_owner_finds_its_gateway(cluster: &Cluster) {
+    const GATEWAY: &str = "10.77.0.249";
+    let (client, vip) = (cluster.topology().client(1), cluster.address().ip());
+    let nft = |line: &str| client.run(&["nft", line], BOUND).ok().unwrap();
+    nft(&format!(
+        "add table arp t; add chain arp t c {{ type filter hook input priority 0; }}; \
+         add set arp t asked {{ type ipv4_addr; flags dynamic; }}; \
+         add rule arp t c arp saddr ip {vip} add @asked {{ arp daddr ip }}"
+    ));
+    let route = ["ip", "route", "replace", "default", "via", GATEWAY];
+    cluster.machine(1).run(&route, BOUND).ok().unwrap();
+    let windows = cluster.windows(1).unwrap();
+    windows.stop_agent();
+    windows.start_agent();
+    eventually("an ARP request for the gateway", || {
+        has(nft("list set arp t asked"), GATEWAY)
+    });
+}
+
 fn status(windows: &Windows) -> String {
     windows.run(&[CLI, "status"]).text()
 }
@@ -87,6 +107,7 @@ fn a_removed_adapter_and_bad_checksums_are_reported() {
     }
     let cluster = owner(Adapter::default());
     let windows = cluster.windows(1).unwrap();
+    the_owner_finds_its_gateway(&cluster);
     windows.set_adapter(Adapter {
         is_removed: true,
         ..Adapter::default()
