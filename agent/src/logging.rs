@@ -35,7 +35,8 @@ const FILE_MAX: u64 = 10 << 20;
 
 /// The filter if `HA_LOG` is not set. Libraries warn once per bad connection, which would let any
 /// client flood the log; the listener counts and reports those failures itself.
-const DEFAULT_FILTER: &str = "info,openraft=error,sled=warn,h2=error,hyper=error,rustls=error";
+const DEFAULT_FILTER: &str =
+    "info,openraft=error,sled=warn,h2=error,hyper=error,rustls=error,rustls_platform_verifier=off";
 
 /// The sending side of the queue. Cheap to clone.
 #[derive(Clone)]

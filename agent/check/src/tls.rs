@@ -1,6 +1,7 @@
 //! The `tls` check, and the handshake of the other checks that use TLS.
 
 pub(crate) mod hello;
+mod refresh;
 mod trust;
 mod verifier;
 

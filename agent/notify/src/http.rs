@@ -2,8 +2,9 @@
 
 use crate::outcome::{DeliveryError, FailureKind};
 use crate::timeouts::within;
-use crate::tls;
+use crate::tls::{self, Trust};
 use std::io::Read as _;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 use ureq::http::header::{DATE, RETRY_AFTER};
 use ureq::http::{HeaderMap, Request, StatusCode, Uri};
@@ -97,16 +98,30 @@ pub(crate) async fn post(
     *request.headers_mut() = headers;
     let (is_https, route) = (url.is_https(), proxy.map(str::to_owned));
     let (sender, response) = tokio::sync::oneshot::channel();
-    // The client blocks. Unlike tokio's blocking pool, a detached thread does not delay shutdown.
+    let untrusted = Arc::new(OnceLock::new());
+    let first_error = untrusted.clone();
     let exchange = move || {
-        let agent = agent(is_https, route.as_deref(), timeout);
-        let _ = sender.send(agent.and_then(|agent| run(&agent, request, on_success, timeout)));
+        let agent = |trust: &Trust| agent(is_https, trust, route.as_deref(), timeout);
+        let response = agent(&Trust::Store)?.run(request.clone()).or_else(|error| {
+            let next = Trust::after(&error);
+            let error = describe(error, timeout);
+            let Some(trust) = next else { return Err(error) };
+            let error = first_error.get_or_init(|| error);
+            agent(&trust)?.run(request).map_err(|second| match second {
+                ureq::Error::Timeout(_) => error.clone(),
+                other => describe(other, timeout),
+            })
+        });
+        response.map(|response| read(response, on_success))
     };
+    // The client blocks. Unlike tokio's blocking pool, a detached thread does not delay shutdown.
     let thread = std::thread::Builder::new().name("ha-notify".to_owned());
-    let started = thread.spawn(exchange);
+    let started = thread.spawn(move || drop(sender.send(exchange())));
     started.map_err(|e| DeliveryError::temporary(format!("cannot start a thread: {e}")))?;
     let stopped = |_| DeliveryError::temporary("the HTTP client stopped unexpectedly");
     let response = within(timeout, response).await;
+    // Without internet access, Windows can search for the issuer until the time is up.
+    let response = response.map_err(|late| untrusted.get().cloned().unwrap_or(late));
     let response = response.and_then(|received| received.map_err(stopped)?);
     response.map_err(|error| match proxy {
         Some(proxy) => error.context(format_args!("through proxy {proxy}")),
@@ -114,15 +129,26 @@ pub(crate) async fn post(
     })
 }
 
-fn agent(is_https: bool, proxy: Option<&str>, timeout: Duration) -> Result<Agent, DeliveryError> {
+fn agent(
+    is_https: bool,
+    trust: &Trust,
+    proxy: Option<&str>,
+    timeout: Duration,
+) -> Result<Agent, DeliveryError> {
     let proxy = proxy.map(Proxy::new).transpose();
     let proxy =
         proxy.map_err(|_| DeliveryError::permanent("invalid proxy: use http://HOST:PORT"))?;
-    let roots = if is_https { tls::roots()? } else { Vec::new() };
-    let roots = roots.iter().map(|c| Certificate::from_der(c).to_owned());
+    let roots = match trust {
+        Trust::Store => {
+            let roots = if is_https { tls::roots()? } else { Vec::new() };
+            let roots = roots.iter().map(|c| Certificate::from_der(c).to_owned());
+            RootCerts::new_with_certs(&roots.collect::<Vec<_>>())
+        }
+        Trust::Platform(_) => RootCerts::PlatformVerifier,
+    };
     let tls = TlsConfig::builder()
         .unversioned_rustls_crypto_provider(tls::provider())
-        .root_certs(RootCerts::new_with_certs(&roots.collect::<Vec<_>>()))
+        .root_certs(roots)
         .build();
     let config = Agent::config_builder()
         // `None` also overrides `HTTPS_PROXY`, so that every node takes the same route.
@@ -135,13 +161,8 @@ fn agent(is_https: bool, proxy: Option<&str>, timeout: Duration) -> Result<Agent
     Ok(config.build().new_agent())
 }
 
-fn run(
-    agent: &Agent,
-    request: Request<String>,
-    on_success: Body,
-    timeout: Duration,
-) -> Result<Response, DeliveryError> {
-    let response = agent.run(request).map_err(|error| match error {
+fn describe(error: ureq::Error, timeout: Duration) -> DeliveryError {
+    match error {
         ureq::Error::Timeout(_) => DeliveryError::no_response(timeout),
         ureq::Error::Rustls(error) => tls::handshake_error(&error),
         ureq::Error::Io(error) => match error.get_ref().and_then(|e| e.downcast_ref()) {
@@ -149,7 +170,10 @@ fn run(
             None => DeliveryError::temporary(error.to_string()),
         },
         other => DeliveryError::temporary(other.to_string()),
-    })?;
+    }
+}
+
+fn read(response: ureq::http::Response<ureq::Body>, on_success: Body) -> Response {
     let (head, body) = response.into_parts();
     let mut bytes = Vec::new();
     if !head.status.is_success() || on_success == Body::Read {
@@ -157,11 +181,11 @@ fn run(
         let mut body = body.into_reader().take(RESPONSE_MAX as u64);
         let _ = body.read_to_end(&mut bytes);
     }
-    Ok(Response {
+    Response {
         status: head.status,
         retry_after: retry_after(&head.headers),
         body: String::from_utf8_lossy(&bytes).into_owned(),
-    })
+    }
 }
 
 /// Reads seconds or a date. A date counts from the response's `Date`, because clocks may differ.

@@ -8,6 +8,7 @@
 
 mod content;
 mod session;
+mod starttls;
 
 use crate::message::Message;
 use crate::outcome::{Delivered, DeliveryError, FailureKind, Refusal, edit_texts};

@@ -53,7 +53,7 @@ async fn transfer(
     let stream = within(timeouts.request, TcpStream::connect((host, port))).await?;
     let mut stream = stream.map_err(failed)?;
     if over == Transport::Tls {
-        let mut stream = within(timeouts.request, tls::connect(stream, host)).await??;
+        let mut stream = tls::connect(stream, host, timeouts.request).await?;
         write_and_close(&mut stream, &all, timeouts).await?;
         return check_reset(stream.get_ref().0).map_err(failed);
     }

@@ -1,27 +1,120 @@
 //! TLS client connections that are verified against the system CA trust store.
+//!
+//! Windows downloads a public root certificate only when it verifies a chain itself. A client
+//! therefore connects again with [`Trust::Platform`] if the issuer is unknown. It does not begin
+//! with that, because Windows also waits for revocation lists, which many servers cannot reach.
+
+mod platform;
 
 use crate::outcome::DeliveryError;
+use crate::timeouts::within;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{CertificateError, ClientConfig, RootCertStore};
+use std::error::Error;
+use std::io;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use tokio::sync::oneshot;
 use tokio_rustls::client::TlsStream;
+use tokio_rustls::{Connect, TlsConnector};
 
-pub(crate) async fn connect(
+/// What verifies a server's certificate.
+pub(crate) enum Trust {
+    /// rustls, with the certificates that are in the trust store.
+    Store,
+    /// The operating system, which blocks while it downloads certificates.
+    Platform(Arc<dyn ServerCertVerifier>),
+}
+
+impl Trust {
+    /// Returns what to try after [`Trust::Store`] has failed with `error`, if anything.
+    pub(crate) fn after(error: &(dyn Error + 'static)) -> Option<Trust> {
+        let is_unknown = *cause(error)? == CertificateError::UnknownIssuer.into();
+        is_unknown.then(platform::verifier)?.map(Trust::Platform)
+    }
+}
+
+fn handshake(
     stream: TcpStream,
     host: &str,
-) -> Result<TlsStream<TcpStream>, DeliveryError> {
+    trust: &Trust,
+) -> Result<Connect<TcpStream>, DeliveryError> {
     let name = ServerName::try_from(host.to_owned()).map_err(|_| {
         DeliveryError::permanent(format!("{host} is not a valid host name for TLS"))
     })?;
-    let connector = TlsConnector::from(Arc::new(config()?));
-    let connected = connector.connect(name, stream).await;
-    connected.map_err(|e| match e.get_ref().and_then(|e| e.downcast_ref()) {
+    Ok(TlsConnector::from(Arc::new(config(trust)?)).connect(name, stream))
+}
+
+/// Runs a handshake that may block. Its thread ends soon after this future is dropped.
+pub(crate) async fn handshake_on_thread(
+    stream: TcpStream,
+    host: &str,
+    trust: &Trust,
+) -> Result<TlsStream<TcpStream>, DeliveryError> {
+    let handshake = handshake(stream, host, trust)?;
+    let runtime = tokio::runtime::Handle::current();
+    let (mut sender, result) = oneshot::channel();
+    let work = move || {
+        let mut handshake = pin!(handshake);
+        let unless_dropped = std::future::poll_fn(|cx| match sender.poll_closed(cx) {
+            Poll::Ready(()) => Poll::Ready(None),
+            Poll::Pending => handshake.as_mut().poll(cx).map(Some),
+        });
+        if let Some(done) = runtime.block_on(unless_dropped) {
+            let _ = sender.send(done);
+        }
+    };
+    let thread = std::thread::Builder::new().name("ha-notify".to_owned());
+    let started = thread.spawn(work);
+    started.map_err(|e| DeliveryError::temporary(format!("cannot start a thread: {e}")))?;
+    let stopped = |_| DeliveryError::temporary("the TLS handshake stopped unexpectedly");
+    result.await.map_err(stopped)?.map_err(failed)
+}
+
+/// Finds the TLS error among the causes of `error`.
+fn cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
+    // `source` skips the error that an I/O error wraps.
+    if let Some(error) = error.downcast_ref::<io::Error>() {
+        return cause(error.get_ref()?);
+    }
+    match error.downcast_ref() {
+        Some(ureq::Error::Rustls(error)) => Some(error),
+        Some(ureq::Error::Io(error)) => cause(error),
+        _ => error.downcast_ref().or_else(|| cause(error.source()?)),
+    }
+}
+
+/// Starts TLS on `stream`, or on a second connection to the same peer.
+pub(crate) async fn connect(
+    stream: TcpStream,
+    host: &str,
+    timeout: Duration,
+) -> Result<TlsStream<TcpStream>, DeliveryError> {
+    let peer = stream.peer_addr().map_err(failed)?;
+    let error = match within(timeout, handshake(stream, host, &Trust::Store)?).await? {
+        Ok(stream) => return Ok(stream),
+        Err(error) => error,
+    };
+    let Some(trust) = Trust::after(&error) else {
+        return Err(failed(error));
+    };
+    let again = async {
+        let stream = TcpStream::connect(peer).await.map_err(failed)?;
+        handshake_on_thread(stream, host, &trust).await
+    };
+    within(timeout, again).await.map_err(|_| failed(error))?
+}
+
+fn failed(error: io::Error) -> DeliveryError {
+    match cause(&error) {
         Some(error) => handshake_error(error),
-        None => DeliveryError::temporary(format!("TLS handshake failed: {e}")),
-    })
+        None => DeliveryError::temporary(format!("TLS handshake failed: {error}")),
+    }
 }
 
 /// The error is temporary, so that queued alerts arrive once the certificate has been corrected.
@@ -46,11 +139,19 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-fn config() -> Result<ClientConfig, DeliveryError> {
-    let mut store = RootCertStore::empty();
-    store.add_parsable_certificates(roots()?);
+fn config(trust: &Trust) -> Result<ClientConfig, DeliveryError> {
     let builder = ClientConfig::builder_with_provider(provider());
     let builder = builder.with_safe_default_protocol_versions();
     let builder = builder.map_err(|e| DeliveryError::temporary(e.to_string()))?;
-    Ok(builder.with_root_certificates(store).with_no_client_auth())
+    let builder = match trust {
+        Trust::Store => {
+            let mut store = RootCertStore::empty();
+            store.add_parsable_certificates(roots()?);
+            builder.with_root_certificates(store)
+        }
+        Trust::Platform(verifier) => builder
+            .dangerous()
+            .with_custom_certificate_verifier(verifier.clone()),
+    };
+    Ok(builder.with_no_client_auth())
 }

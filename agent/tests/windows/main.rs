@@ -7,6 +7,7 @@
 mod lab;
 
 mod balance;
+mod certificates;
 mod checks;
 mod clocks;
 mod faults;

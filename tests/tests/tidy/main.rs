@@ -12,6 +12,7 @@ const PLATFORM_SELECTORS: &[&str] = &[
     "agent/config/src/agent_file/platform.rs",
     "agent/address/src/lib.rs",
     "agent/check/src/lib.rs",
+    "agent/notify/src/tls/platform.rs",
     "agent/os/src/clock.rs",
     "agent/os/src/fault.rs",
     "agent/os/src/fs.rs",

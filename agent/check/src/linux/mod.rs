@@ -5,4 +5,13 @@ mod programs;
 mod services;
 
 pub(crate) use programs::{command, decode, run_built_in, service_command};
+use rustls::pki_types::{CertificateDer, ServerName};
 pub(crate) use services::Services;
+
+/// Linux has all its root certificates on disk.
+pub(crate) const fn fetch_root(
+    _: &CertificateDer<'_>,
+    _: &[CertificateDer<'_>],
+    _: &ServerName<'_>,
+) {
+}

@@ -1,5 +1,6 @@
 //! Loads the certificates that checks trust: the system CA trust store, or a `ca_file`.
 
+use super::refresh::Refresher;
 use ha_os::text::{self, ReadError};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
@@ -19,9 +20,11 @@ const STORES_MAX: usize = 256;
 pub(crate) struct TrustStore {
     pub(super) roots: RootCertStore,
     pub(super) certificates: Vec<CertificateDer<'static>>,
+    /// Only the system store has one.
+    pub(super) refresher: Option<Arc<Refresher>>,
 }
 
-/// A file's size and modification time; `None` for the system store, which is read once.
+/// A file's size and modification time; `None` for the system store.
 type Version = Option<(u64, Option<SystemTime>)>;
 type Loaded = BTreeMap<Option<String>, (Version, Arc<TrustStore>)>;
 
@@ -44,7 +47,10 @@ fn load(loaded: &mut Loaded, file: Option<&str>) -> Result<Arc<TrustStore>, Stri
     let unreadable = |e: ReadError| format!("cannot read `ca_file` {name}: {e}");
     let version = file.map(version).transpose().map_err(unreadable)?;
     let key = file.map(str::to_owned);
-    if let Some((_, store)) = loaded.get(&key).filter(|(known, _)| *known == version) {
+    let known = loaded.get(&key);
+    let refresher = known.and_then(|(_, store)| store.refresher.clone());
+    let is_stale = refresher.as_deref().is_some_and(Refresher::take_stale);
+    if let Some((_, store)) = known.filter(|(known, _)| *known == version && !is_stale) {
         return Ok(store.clone());
     }
     let certificates = match file {
@@ -65,6 +71,7 @@ fn load(loaded: &mut Loaded, file: Option<&str>) -> Result<Arc<TrustStore>, Stri
     let store = Arc::new(TrustStore {
         roots,
         certificates,
+        refresher: file.is_none().then(|| refresher.unwrap_or_default()),
     });
     loaded.insert(key, (version, store.clone()));
     Ok(store)

@@ -25,7 +25,7 @@ impl ServerCertVerifier for Verifier {
         &self,
         shown: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
+        requested: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
@@ -44,6 +44,11 @@ impl ServerCertVerifier for Verifier {
             let (roots, all) = (&trusted.roots, self.algorithms.all);
             let chain =
                 verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, all);
+            if let Some(refresher) = &trusted.refresher
+                && chain == Err(CertificateError::UnknownIssuer.into())
+            {
+                refresher.request(fields.issuer().as_raw(), shown, intermediates, requested);
+            }
             chain.map_err(|e| match is_self_signed {
                 true => CertificateError::UnknownIssuer.into(),
                 false => e,

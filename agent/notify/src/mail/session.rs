@@ -1,9 +1,11 @@
 //! The commands of one SMTP session (RFC 5321), each with a timeout and a classified error.
 
+use super::starttls;
 use crate::limited::LimitedStream;
 use crate::outcome::{DeliveryError, FailureKind, Refusal};
 use crate::timeouts::{Timeouts, within};
-use crate::{tls, with_causes};
+use crate::tls::{self, Trust};
+use crate::with_causes;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use lettre::Address;
@@ -61,7 +63,15 @@ impl Session {
                 tls_failure: Some(classify(&e).text),
                 ..Session::open((host, port), hello, timeouts).await?
             }),
-            Err(e) => Err(classify(&e)),
+            Err(e) => {
+                let trust = Trust::after(&e).ok_or_else(|| classify(&e))?;
+                let again = within(
+                    timeouts.smtp_reply,
+                    starttls::connect((host, port), hello, &trust),
+                );
+                let stream = again.await.map_err(|_| classify(&e))??;
+                Session::greet(stream, hello, timeouts).await
+            }
         }
     }
 
@@ -75,11 +85,19 @@ impl Session {
         let stream = stream.map_err(failed)?;
         let peer = stream.peer_addr().map_err(failed)?;
         let stream: Box<dyn AsyncTokioStream> = if port == IMPLICIT_TLS_PORT {
-            let stream = within(timeouts.request, tls::connect(stream, host)).await??;
+            let stream = tls::connect(stream, host, timeouts.request).await?;
             Box::new(LimitedStream::new(stream, peer))
         } else {
             Box::new(LimitedStream::new(stream, peer))
         };
+        Session::greet(stream, hello, timeouts).await
+    }
+
+    async fn greet(
+        stream: Box<dyn AsyncTokioStream>,
+        hello: &ClientId,
+        timeouts: Timeouts,
+    ) -> Result<Session, DeliveryError> {
         let greeted = AsyncSmtpConnection::connect_with_transport(stream, hello);
         let greeted = within(timeouts.smtp_reply, greeted).await?;
         Ok(Session {
