@@ -14,6 +14,7 @@ use ha_core::control::failover_report::{
     ClockReading, HolderChange, ServerLoss, concerns_takeover, missed_since, moved,
 };
 use ha_core::control::recorder::{OBSERVATION_RETENTION, PROBE_TIMEOUT};
+use ha_core::model::check::{CheckKind, CheckStatus, Probe};
 use ha_core::model::{PortRange, Protocol};
 use ha_core::state::Facts;
 use ha_core::state::command::Command;
@@ -315,7 +316,12 @@ async fn probe_vip(service: Arc<Failovers>) {
         if let Some(at) = at {
             let prober = service.clone();
             let look = async move {
-                if is_answered(at).await {
+                // Windows reports a refused connection only after it has retried for 2 s.
+                let answered = match ha_os::WINDOWS {
+                    true => answers_ping(&prober.cx, at.ip()).await,
+                    false => is_answered(at).await,
+                };
+                if answered {
                     let now = prober.cx.env.clock.now();
                     prober.observations.probe_answered(now);
                 }
@@ -352,6 +358,17 @@ fn is_local(address: IpAddr) -> bool {
         socket.local_addr()
     });
     from.is_ok_and(|from| from.ip() == address)
+}
+
+async fn answers_ping(cx: &Context, address: IpAddr) -> bool {
+    let ping = Probe {
+        kind: CheckKind::Icmp,
+        address,
+        port: 0,
+        within: PROBE_TIMEOUT,
+        header: None,
+    };
+    cx.env.prober.probe(ping).await.status == CheckStatus::L4Ok
 }
 
 async fn is_answered(at: SocketAddr) -> bool {

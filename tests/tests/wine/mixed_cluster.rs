@@ -56,6 +56,7 @@ fn windows_nodes_are_full_members() {
     acknowledged_changes_survive_kills(&mut site);
     npcap_lets_a_running_node_own_the_vip(&site);
     clients_keep_their_server_across_platforms(&mut site);
+    windows_has_measured_a_downtime(&site);
     a_new_management_server_reaches_every_spoc_conf(&mut site);
 }
 
@@ -75,10 +76,12 @@ fn build() -> Site {
         plan.agent_says.insert(node, text);
     }
     let mut cluster = Cluster::form(plan);
-    cluster.topology().disable_offloads();
     [2, 3].into_iter().for_each(|n| cluster.start_server(n));
     let windows = [2, 3].map(|node| {
-        let windows = Windows::boot(cluster.machine(node));
+        // Unlike wine, Windows does not see the refusal of the unused port in time.
+let rule = "add table ip slow; add chain ip slow in { type filter hook input priority 0; }; add rule ip slow in tcp sport 9 drop";
+cluster.machine(node).run(&["nft", rule], BOUND).ok().unwrap();
+let windows = Windows::boot(cluster.machine(node));
         windows.install_spooler_controller(FIRST);
         let token = eventually("a token", || cluster.token(1, &[]));
         // No hook restarts the second service, so one of wine's own stands in for it.
@@ -274,6 +277,14 @@ fn clients_keep_their_server_across_platforms(site: &mut Site) {
     site.windows(2).start_agent();
     site.wait_until_healthy();
     observer.finish().assert_single_holder();
+}
+
+fn windows_has_measured_a_downtime(site: &Site) {
+    eventually("a downtime that a Windows node measured", || {
+        let reports = site.cluster.cli_json(&["failovers"])?.to_string();
+        let is_by = |node| reports.contains(&format!(r#""gap_seen_by":"node-{node}""#));
+        (is_by(2) || is_by(3)).then_some(()).ok_or(reports)
+    });
 }
 
 fn a_new_management_server_reaches_every_spoc_conf(site: &mut Site) {
