@@ -18,6 +18,7 @@ pub mod fenced;
 mod hooks;
 mod host_check;
 mod journal;
+pub(crate) mod local_address;
 mod local_stream;
 pub mod serve;
 mod stalls;
@@ -89,6 +90,11 @@ pub async fn run(config: AgentConfig, stop: CancellationToken) -> Result<(), Box
         return Err(belonging::refusal(&config, why.clone()));
     }
     version_file::check(&config.data_dir)?;
+    tokio::select! {
+        biased;
+        () = local_address::wait_as_service("listen", config.listen) => {}
+        () = stop.cancelled() => return Ok(()),
+    }
     startup_checks::check_machine(&config).await;
     let limit = match ha_os::WINDOWS {
         true => "the free memory",

@@ -34,13 +34,18 @@ pub fn socket_path(config: &AgentConfig) -> std::path::PathBuf {
 
 /// Explains why an address from `agent.toml` cannot be bound, and which process uses it.
 pub async fn cannot_listen(key: &str, at: SocketAddr, error: &std::io::Error) -> String {
+    if error.kind() == std::io::ErrorKind::AddrNotAvailable {
+        return format!(
+            "cannot listen on {key} = {at}: this machine does not have that address; check the network adapter, or change `{key}` in agent.toml"
+        );
+    }
     let owner = tokio::task::spawn_blocking(move || port_owner(at)).await;
     match owner.ok().flatten() {
         Some(who) => format!(
             "cannot listen on {key} = {at}: {who} uses it; stop that process, or change `{key}` in agent.toml"
         ),
         None => format!(
-            "cannot listen on {key} = {at}: {error}; check that this machine has the address and that no other ha-agent is running (`{}` {})",
+            "cannot listen on {key} = {at}: {error}; check that no other ha-agent is running (`{}` {})",
             COMMANDS.listeners, COMMANDS.admin
         ),
     }

@@ -67,6 +67,7 @@ async fn opened(web: &WebConfig) -> Result<(TcpListener, ListenerOptions), BoxEr
         Some((certificate, key)) => Some(secure(TlsFiles::read(certificate, key)?)),
         None => None,
     };
+    super::local_address::wait_as_service("web.listen", web.listen).await;
     let listener = match crate::platform::listen(web.listen).await {
         Ok(listener) => listener,
         Err(e) => return Err(cannot_listen("web.listen", web.listen, &e).await.into()),

@@ -88,6 +88,40 @@ fn the_service_manager_hears_that_it_is_ready_lives_and_stops() {
 }
 
 #[test]
+fn a_service_waits_for_its_address_at_boot() {
+    require_root!();
+    let directory = tempfile::tempdir_in("/tmp").expect("a directory");
+    let path = directory.path().join("n");
+    let ears = Ears::on(&path);
+    let topology = Topology::new(1, 0, Turn::BesideOthers);
+    let node = topology.node(1);
+    let [agent, cluster, data, log] = ["agent.toml", "cluster.toml", "data", "log"]
+        .map(|name| node.dir().join(name).display().to_string());
+    let text =
+        format!("name = 'node-1'\ndata_dir = '{data}'\nlisten = '10.77.9.1:7400'\nvip = 'bind'");
+    std::fs::write(&agent, text).expect("agent.toml");
+    std::fs::write(&cluster, Config::print(&[1]).to_toml()).expect("cluster.toml");
+    let run = |line: &str| node.run(&["sh", "-c", line], SOON * 3).ok();
+    let program = agent_program();
+    run(&format!(
+        "{program} init --config {agent} --cluster {cluster} --skip-preflight"
+    ))
+    .unwrap();
+    let start = format!("{program} run --config {agent}");
+    let in_console = run(&start).unwrap_err();
+    assert!(in_console.contains("cannot listen"), "{in_console}");
+
+    let service = format!("NOTIFY_SOCKET={} exec {start} 2>{log}", path.display());
+    let _service = node.spawn("service", "sh", &["-c", &service]);
+    wait::until("the agent to wait", SOON, || {
+        let text = std::fs::read_to_string(&log).unwrap_or_default();
+        text.contains("waiting up to").then_some(()).ok_or(text)
+    });
+    run("ip address add 10.77.9.1/32 dev lo").unwrap();
+    ears.until("READY=1");
+}
+
+#[test]
 fn a_user_of_its_own_with_three_capabilities_is_enough() {
     require_root!("setpriv");
     let (plan, topology) = (
