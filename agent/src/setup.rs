@@ -18,6 +18,7 @@ mod plan;
 mod platform;
 mod quorum_loss;
 mod resolve;
+mod rsc;
 mod survey;
 mod system;
 mod terminal;
@@ -55,8 +56,18 @@ pub async fn run(options: Options, json: bool) -> Result<Report, BoxError> {
     let mut machine = survey::machine(&node.config, &layout, existing)?;
     if !options.skip_firewall {
         machine.firewall = survey::firewall(&request, &node.config)?;
+        machine.needs_firewall_rule = survey::needs_firewall_rule(&node.config, &layout);
     }
-    let plan = plan::plan(&request, &node, &layout, &machine)?;
+    let mut declined = Vec::new();
+    if options.disable_rsc || !machine.is_running() {
+        let adapters = survey::rsc_adapters(&request, &node.config)?.into_iter();
+        let ask = |question: &str| terminal.agrees(question);
+        (machine.rsc_adapters, declined) =
+            adapters.partition(|a| rsc::is_wanted(&a.name, &options, ask));
+    }
+    let mut plan = plan::plan(&request, &node, &layout, &machine)?;
+    plan.notes
+        .extend(declined.iter().map(|a| rsc::note(&a.name)));
     let name = &request.name;
     let report = |result: &str, text: String| Report {
         text,
@@ -86,6 +97,7 @@ pub async fn run(options: Options, json: bool) -> Result<Report, BoxError> {
         node: &node,
         layout: &layout,
         skip_preflight: options.skip_preflight,
+        disables_rsc: !machine.rsc_adapters.is_empty(),
     };
     let status = work.apply(&plan).await?;
     let owner = match status.holder.as_str() {

@@ -2,7 +2,7 @@
 //! they can be tested on any system.
 
 #[cfg(windows)]
-pub(super) mod facts;
+pub(crate) mod facts;
 mod firewall;
 #[cfg(test)]
 mod tests;
@@ -138,6 +138,14 @@ fn firewall(settings: &FirewallSettings, context: &PreflightContext) -> CheckOut
         return CheckOutcome::skipped("`listen` is a loopback address");
     }
     let port = context.config.listen.port();
+    if settings.service_disabled {
+        return CheckOutcome::warning(
+            "the Windows Firewall service (MpsSvc) is disabled, so its rules cannot be checked or changed",
+            format!(
+                "if other nodes cannot reach TCP port {port}, enable the service and allow the port"
+            ),
+        );
+    }
     let profiles = settings.profiles.iter();
     let access: Vec<_> = profiles.map(|p| (p, settings.access(p, port))).collect();
     let open = access.iter().filter(|(_, access)| *access == Access::Open);

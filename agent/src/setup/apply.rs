@@ -9,6 +9,7 @@ use super::system;
 use super::terminal::note;
 use super::undo::{self, Undo, about};
 use crate::preflight::{self, PreflightContext, PreflightStage, Verdict};
+use crate::run::local_address;
 use crate::{BoxError, bootstrap, install};
 use ha_address::FirewallManager;
 use ha_config::parse_cluster;
@@ -23,6 +24,8 @@ use std::time::Duration;
 const INTERRUPTED: &str = "setup was interrupted";
 /// Lets the runtime deliver a signal that arrived during a blocking step.
 const SIGNAL_DELAY: Duration = Duration::from_millis(10);
+/// A restarting adapter may still have its address when the command returns.
+const ADAPTER_RESTART: Duration = Duration::from_secs(3);
 const RELOAD: [&str; 2] = ["systemctl", "daemon-reload"];
 /// The directories that systemd creates when the service starts.
 const SERVICE_DIRECTORIES: [&str; 2] = ["/run/ha-agent", "/var/log/ha-agent"];
@@ -34,6 +37,7 @@ pub(super) struct Work<'a> {
     pub node: &'a Node,
     pub layout: &'a Layout,
     pub skip_preflight: bool,
+    pub disables_rsc: bool,
 }
 
 /// What has happened so far.
@@ -44,6 +48,7 @@ struct Progress {
     entered: bool,
     /// The agent has run, so the cluster may have made it a voter.
     started: bool,
+    disabled_rsc: bool,
     status: StatusReply,
 }
 
@@ -85,6 +90,15 @@ impl Work<'_> {
             Action::Write { path, text } => write(path, text, undos)?,
             Action::Run { command, undo } => run_each(&[(command.clone(), undo.clone())], undos)?,
             Action::RunEach(commands) => run_each(commands, undos)?,
+            Action::DisableRsc(command) => {
+                system::run(command)?;
+                progress.disabled_rsc = true;
+                tokio::time::sleep(ADAPTER_RESTART).await;
+                if !local_address::wait(self.request.listen).await {
+                    let address = self.request.listen.ip();
+                    return Err(format!("{address} did not return after the adapter's restart: check `Get-NetAdapter`").into());
+                }
+            }
             Action::OpenPorts(firewall) => {
                 // The node has joined and is healthy, which a failure here must not undo.
                 let version = progress.status.config_version;
@@ -164,6 +178,7 @@ impl Work<'_> {
                 Verdict::Warning if finding.check == "files" => {}
                 // A later step grants these permissions.
                 Verdict::Warning if finding.check == "hooks" => {}
+                Verdict::Warning if finding.check == "offloads" && self.disables_rsc => {}
                 Verdict::Warning => note(&finding.to_string()),
                 Verdict::Failed => failed += &format!("\n{finding}"),
                 Verdict::Ok | Verdict::Skipped => {}
@@ -250,7 +265,11 @@ impl Work<'_> {
         }
         problems.extend(progress.undos.iter().rev().filter_map(|u| u.run().err()));
         if problems.is_empty() {
-            return format!("all changes were undone{advice}");
+            let kept = match progress.disabled_rsc {
+                true => ", except that RSC stays disabled",
+                false => "",
+            };
+            return format!("all changes were undone{kept}{advice}");
         }
         format!(
             "some changes could not be undone:\n  {}",

@@ -30,7 +30,7 @@ pub struct Options {
     #[arg(long, value_name = "FILE", conflicts_with = "join")]
     pub(super) cluster: Option<PathBuf>,
     /// The new cluster's timing: lan, fast, or wan for several sites and for virtual machines that
-    /// pause [default: lan, or the value in the --cluster file].
+    /// pause [default: the value in the --cluster file, else lan on Linux and wan on Windows].
     #[arg(long, value_parser = parse_timing, conflicts_with = "join")]
     pub(super) timing: Option<Timing>,
     /// Join the cluster of the member that has this `listen` address.
@@ -69,9 +69,13 @@ pub struct Options {
     /// Do not run the preflight checks.
     #[arg(long)]
     pub(super) skip_preflight: bool,
-    /// Do not open any port in firewalld or ufw.
+    /// Do not open any port in Windows Firewall, firewalld or ufw.
     #[arg(long)]
     pub(super) skip_firewall: bool,
+    /// On Windows, disable receive segment coalescing (RSC) on the adapter of the virtual IP. This
+    /// restarts the adapter, which interrupts its traffic for a few seconds.
+    #[arg(long)]
+    pub(super) disable_rsc: bool,
 }
 
 pub(super) fn listen_address(text: &str) -> Result<SocketAddr, String> {

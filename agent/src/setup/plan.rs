@@ -6,6 +6,7 @@ mod tests;
 use super::firewall::{self, ClosedPorts, Reversible};
 use super::grants::{self, Access};
 use super::node::{self, Layout, Membership, Node, Request};
+use super::{rsc, timing};
 use ha_address::FirewallManager;
 use ha_config::{AgentConfig, parse_cluster};
 use ha_core::model::Role;
@@ -31,10 +32,19 @@ pub(super) struct Machine {
     pub access: BTreeMap<PathBuf, Access>,
     /// Linux: polkit is installed.
     pub has_polkit: bool,
-    /// Windows: the firewall rule for the cluster port exists.
-    pub has_firewall_rule: bool,
+    /// Windows: setup may add the firewall rule for the cluster port, and it is missing.
+    pub needs_firewall_rule: bool,
+    /// Windows: the adapters on which the user wants RSC disabled.
+    pub rsc_adapters: Vec<rsc::Adapter>,
     /// Linux: the firewall that setup may change, and the needed ports that it blocks.
     pub firewall: Option<(FirewallManager, ClosedPorts)>,
+}
+
+impl Machine {
+    /// Whether the node is set up and running.
+    pub(super) fn is_running(&self) -> bool {
+        self.has_node && self.service == Some(Status::Running)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -83,6 +93,9 @@ pub(super) enum Action {
         undo: Vec<String>,
     },
     RunEach(Vec<Reversible>),
+    /// Runs the command and waits for the network. An undo would restart the adapter again, so
+    /// there is none.
+    DisableRsc(Vec<String>),
     /// Opens the ports of the virtual IPs, which a joining node learns from the cluster.
     OpenPorts(FirewallManager),
     /// Creates or joins the cluster.
@@ -101,7 +114,13 @@ pub(super) fn plan(
 ) -> Result<Plan, String> {
     check_existing(node, layout, machine)?;
     let mut plan = Plan::default();
-    if machine.has_node && machine.service == Some(Status::Running) {
+    let disable_rsc = rsc::steps(&layout.platform, &machine.rsc_adapters);
+    let wait = Step::new("wait until the node is healthy", Action::Wait);
+    if machine.is_running() {
+        if !disable_rsc.is_empty() {
+            plan.steps = disable_rsc;
+            plan.steps.push(wait);
+        }
         return Ok(plan);
     }
     check_application(&node.config, machine)?;
@@ -109,7 +128,7 @@ pub(super) fn plan(
     // Preflight has the member connect to this node, so the port must be open by then.
     if let Platform::Windows { system_dir } = &layout.platform {
         let rule = grants::firewall_rule(system_dir, request.listen.port());
-        steps.extend((!machine.has_firewall_rule).then_some(rule));
+        steps.extend(machine.needs_firewall_rule.then_some(rule));
         if request.role == Role::Server && request.vip_mode.as_deref() != Some("none") {
             plan.notes.push("owning the virtual IP on Windows is experimental and needs Npcap: run `ha-cli drill` before clients depend on it".to_owned());
         }
@@ -133,12 +152,14 @@ pub(super) fn plan(
     if layout.platform == Platform::Linux {
         steps.extend(grants::linux(&node.config, machine)?);
     }
+    steps.extend(disable_rsc);
     if !machine.has_node {
         steps.push(enter(request, &node.config)?);
+        plan.notes.extend(timing::note(&request.membership));
     }
     let start = "start the service, and start it at every boot";
     steps.push(Step::new(start, Action::Start));
-    steps.push(Step::new("wait until the node is healthy", Action::Wait));
+    steps.push(wait);
     if let (Some((firewall, _)), Membership::Join { .. }) = (&machine.firewall, &request.membership)
         && node.config.manages_kernel_addresses()
     {

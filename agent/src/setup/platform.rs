@@ -1,6 +1,6 @@
 //! What setup asks the operating system.
 
-pub(super) use imp::{is_administrator, platform, service_name};
+pub(super) use imp::{is_administrator, is_firewall_disabled, platform, service_name};
 
 #[cfg(target_os = "linux")]
 mod imp {
@@ -16,6 +16,11 @@ mod imp {
         users::current() == users::UserId::ROOT
     }
 
+    /// Only Windows Firewall is meant.
+    pub const fn is_firewall_disabled() -> bool {
+        false
+    }
+
     /// The main name of a service's unit, which polkit uses. `None` if there is no such unit.
     pub fn service_name(name: &str) -> Option<String> {
         let show = ["systemctl", "show", "--property=Id,LoadState", "--", name];
@@ -29,6 +34,7 @@ mod imp {
 mod imp {
     use ha_profile::Platform;
 
+    pub(crate) use crate::preflight::windows::facts::is_firewall_disabled;
     pub use ha_check::find_service as service_name;
     pub use ha_os::users::is_elevated as is_administrator;
 

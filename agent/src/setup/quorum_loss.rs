@@ -23,21 +23,13 @@ pub(super) fn choose(
     let parsed = parse_cluster(source, &text);
     let serves = match &options.on_quorum_loss {
         Some(word) => word == "serve",
-        None => !options.yes && parsed.is_ok() && terminal.ask(QUESTION, is_yes) == Some(true),
+        None => !options.yes && parsed.is_ok() && terminal.agrees(QUESTION),
     };
     if !serves {
         return Ok(membership);
     }
     let source = format!("{source}, on_quorum_loss=serve");
     parsed.map(|_| Membership::Create { source, text })
-}
-
-fn is_yes(answer: &str) -> Result<bool, String> {
-    match answer.to_lowercase().as_str() {
-        "y" | "yes" => Ok(true),
-        "" | "n" | "no" => Ok(false),
-        _ => Err("enter y or n".to_owned()),
-    }
 }
 
 #[cfg(test)]

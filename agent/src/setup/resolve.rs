@@ -43,7 +43,12 @@ pub(super) fn request(
         replace_display_names(&mut settings, &template.settings());
     }
     let membership = membership(options, profile, cluster_values)?;
-    let membership = super::timing::choose(membership, options.timing)?;
+    let membership = match (options.timing, &layout.platform) {
+        (None, Platform::Windows { .. }) => {
+            super::timing::windows_default(membership, options.cluster.is_some())?
+        }
+        (timing, _) => super::timing::choose(membership, timing)?,
+    };
     let membership = super::quorum_loss::choose(membership, options, terminal)?;
     let existing = existing.and_then(|text| AgentConfig::parse("agent.toml", text).ok());
     let (old_name, old_listen) = existing.map(|c| (c.name, c.listen)).unzip();

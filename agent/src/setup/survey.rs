@@ -4,11 +4,13 @@ use super::firewall::{self, ClosedPorts};
 use super::grants::{self, Access, DROP_IN, POLKIT_RULE};
 use super::node::{Layout, Membership, Request};
 use super::plan::Machine;
-use super::{platform, system};
+use super::{platform, rsc, system};
 use crate::identity::{Identity, IdentityError};
+use crate::vip;
 use ha_address::FirewallManager;
 use ha_config::cluster_file::FILE_MAX;
-use ha_config::{AgentConfig, parse_cluster};
+use ha_config::{AgentConfig, VipMode, parse_cluster};
+use ha_core::model::ClusterConfig;
 use ha_os::service::COMMANDS;
 use ha_os::text::{self, ReadError};
 use ha_profile::Platform;
@@ -69,12 +71,11 @@ pub(super) fn machine(
         services: services.collect(),
         access: BTreeMap::new(),
         has_polkit: false,
-        has_firewall_rule: false,
+        needs_firewall_rule: false,
+        rsc_adapters: Vec::new(),
         firewall: None,
     };
-    if let Platform::Windows { system_dir } = &layout.platform {
-        let show = grants::netsh(system_dir, "show", config.listen.port());
-        machine.has_firewall_rule = system::run(&show).is_ok();
+    if layout.platform != Platform::Linux {
         return Ok(machine);
     }
     machine.has_polkit = Path::new(POLKIT_RULE).parent().is_some_and(Path::exists);
@@ -91,6 +92,44 @@ pub(super) fn machine(
     Ok(machine)
 }
 
+/// Whether Windows Firewall lacks the rule for the cluster port and can take it.
+pub(super) fn needs_firewall_rule(config: &AgentConfig, layout: &Layout) -> bool {
+    let Platform::Windows { system_dir } = &layout.platform else {
+        return false;
+    };
+    let show = grants::netsh(system_dir, "show", config.listen.port());
+    !platform::is_firewall_disabled() && system::run(&show).is_err()
+}
+
+/// The adapters of packet mode that coalesce received segments. A joining node does not know the
+/// virtual IPs yet, so it takes the adapter of its own address.
+pub(super) fn rsc_adapters(
+    request: &Request,
+    config: &AgentConfig,
+) -> Result<Vec<rsc::Adapter>, String> {
+    if !ha_os::WINDOWS || config.vip_mode() != VipMode::Packet {
+        return Ok(Vec::new());
+    }
+    let virtual_ips = new_cluster(request)?.map(|cluster| cluster.virtual_ips);
+    let vips = vip::vips(&config.interfaces, &virtual_ips.unwrap_or_default());
+    let adapters = ha_packet::preflight(&vip::settings(config), &vips).adapters;
+    let coalescing = adapters.into_iter().filter_map(|adapter| {
+        Some(rsc::Adapter {
+            remedy: adapter.settings?.disable_coalescing(&adapter.name)?,
+            name: adapter.name,
+        })
+    });
+    Ok(coalescing.collect())
+}
+
+fn new_cluster(request: &Request) -> Result<Option<ClusterConfig>, String> {
+    let Membership::Create { source, text } = &request.membership else {
+        return Ok(None);
+    };
+    let parsed = parse_cluster(source, text).map_err(|p| p.to_string())?;
+    Ok(Some(parsed.config))
+}
+
 /// The active firewall, and the ports that it blocks of those that are known before a join.
 pub(super) fn firewall(
     request: &Request,
@@ -99,14 +138,7 @@ pub(super) fn firewall(
     let Some(active) = firewall::active() else {
         return Ok(None);
     };
-    let cluster = match &request.membership {
-        Membership::Create { source, text } => Some(
-            parse_cluster(source, text)
-                .map_err(|p| p.to_string())?
-                .config,
-        ),
-        Membership::Join { .. } => None,
-    };
+    let cluster = new_cluster(request)?;
     Ok(Some((
         active,
         firewall::closed_ports(active, config, cluster.as_ref()),

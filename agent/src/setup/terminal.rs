@@ -42,6 +42,16 @@ impl Terminal {
         }
     }
 
+    /// Asks a question whose default answer is no.
+    pub(super) fn agrees(self, question: &str) -> bool {
+        let is_yes = |answer: &str| match answer.to_lowercase().as_str() {
+            "y" | "yes" => Ok(true),
+            "" | "n" | "no" => Ok(false),
+            _ => Err("enter y or n".to_owned()),
+        };
+        self.ask(question, is_yes) == Some(true)
+    }
+
     pub(super) fn confirm(self) -> Result<(), String> {
         let is_yes = |answer: &str| Ok(["y", "yes"].contains(&answer.to_lowercase().as_str()));
         match self.ask("Continue? [y/N]", is_yes) {

@@ -1,10 +1,12 @@
-//! Writes `--timing` into the configuration of a new cluster.
+//! Writes `--timing`, or the default for Windows, into the configuration of a new cluster.
 
 use super::node::Membership;
 use crate::BoxError;
 use ha_config::{parse_cluster, with_timing};
 use ha_core::base::time::format_duration;
 use ha_core::model::{Timing, TimingSettings};
+
+const WAN_COST: &str = "the timing is wan, which tolerates pauses of a virtual machine of almost 1 s. A failover takes about 2 s, and with on_quorum_loss = \"serve\" the last server serves after about 20 s. With `--timing lan`, these take 0.3 s and 3 s";
 
 pub(super) fn choose(
     membership: Membership,
@@ -25,9 +27,55 @@ pub(super) fn choose(
     })
 }
 
+/// Most Windows servers are virtual machines, whose pauses outlast the lease of `lan`. A file that
+/// sets a timer keeps it. `source` does not change, so that setup recognises a node that an earlier
+/// release set up with the same options.
+pub(super) fn windows_default(
+    membership: Membership,
+    is_own_file: bool,
+) -> Result<Membership, BoxError> {
+    let Membership::Create { source, mut text } = membership else {
+        return Ok(membership);
+    };
+    let parsed = parse_cluster(&source, &text)?;
+    if !is_own_file || (parsed.timing.is_none() && parsed.promise.is_none()) {
+        text = with_timing(&text, Timing::Wan.into());
+    }
+    Ok(Membership::Create { source, text })
+}
+
+/// Says what `wan` costs, if the new cluster has it.
+pub(super) fn note(membership: &Membership) -> Option<String> {
+    let Membership::Create { source, text } = membership else {
+        return None;
+    };
+    let parsed = parse_cluster(source, text).ok()?;
+    (parsed.timing == Some(Timing::Wan) && parsed.promise.is_none()).then(|| WAN_COST.to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn windows_defaults_to_wan_unless_the_users_file_sets_a_timer() {
+        for (keys, is_own_file, expected) in [
+            ("timing = 'lan'", false, Some(Timing::Wan)),
+            ("", true, Some(Timing::Wan)),
+            ("timing = 'lan'", true, Some(Timing::Lan)),
+            ("failover_timeout = '1s'", true, None),
+        ] {
+            let vip = "virtual_ip = [{ name = 'a', address = '10.0.0.9/24' }]";
+            let (source, text) = ("test".to_owned(), format!("{vip}\n[cluster]\n{keys}\n"));
+            let chosen = windows_default(Membership::Create { source, text }, is_own_file).unwrap();
+            assert_eq!(note(&chosen).is_some(), expected == Some(Timing::Wan));
+            let Membership::Create { source, text } = chosen else {
+                panic!("setup must still create a cluster");
+            };
+            assert_eq!(parse_cluster(&source, &text).unwrap().timing, expected);
+            assert_eq!(source, "test");
+        }
+    }
 
     fn with_wan(text: String) -> Result<(Option<Timing>, Option<u64>), BoxError> {
         let source = "test".to_owned();

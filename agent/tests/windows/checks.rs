@@ -40,6 +40,10 @@ fn helper() {
     let role = std::env::args().next_back().unwrap();
     let write = |bytes: &[u8]| std::io::stderr().write_all(bytes).unwrap();
     match role.split_once('=') {
+        Some(("service", "linger")) => {
+            run_as_service(); // Longer than the removal of a file retries.
+            sleep(Duration::from_secs(3));
+        }
         Some(("service", _)) => run_as_service(),
         Some(("bytes", hex)) => write(&from_hex(hex)),
         Some(("exit", code)) => std::process::exit(code.parse().unwrap()),
@@ -115,11 +119,15 @@ struct TestService {
 
 impl TestService {
     fn install(role: &str) -> TestService {
+        let name = format!("HA Test${role}{}", std::process::id());
+        TestService::named(name, &helper_command(&format!("service={role}")))
+    }
+
+    fn named(name: String, words: &[String]) -> TestService {
         // Under wine, connections that open at the same time do not recognise each other's handles.
         static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
         let _turn = ONE_AT_A_TIME.lock();
-        let name = format!("HA Test${role}{}", std::process::id());
-        let words = helper_command(&format!("service={role}"));
+
         let command = wide(format!("\"{}\" {}", words[0], words[1..].join(" ")));
         let (key, display) = (wide(&name), wide(format!("{name} (displayed)")));
         // SAFETY: the strings end with a zero and outlive the calls. The others are optional.
@@ -310,4 +318,24 @@ async fn a_timeout_ends_the_whole_process_tree() {
     let (mut grandchild, _) = timeout(WITHIN, listener.accept()).await.unwrap().unwrap();
     let ended = timeout(WITHIN / 3, grandchild.read(&mut [0])).await;
     assert!(ended.is_ok(), "the grandchild still runs");
+}
+
+#[test]
+fn the_program_of_a_stopped_agent_can_be_deleted() {
+    use ha_os::service;
+    if service::query().unwrap() != service::Status::NotInstalled {
+        return eprintln!("skipped: this machine has an agent");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let (program, mut words) = (
+        dir.path().join("agent.exe"),
+        helper_command("service=linger"),
+    );
+    std::fs::copy(&words[0], &program).unwrap();
+    words[0] = program.display().to_string();
+    let _service = TestService::named(service::NAME.to_owned(), &words);
+    service::start().unwrap();
+    assert!(std::fs::remove_file(&program).is_err());
+    service::stop().unwrap();
+    ha_os::fs::remove_file(&program).unwrap();
 }

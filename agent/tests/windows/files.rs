@@ -237,3 +237,16 @@ fn a_hook_edit_keeps_the_acl_and_the_encoding() {
     }
     assert_ne!(acls.first(), acls.last(), "the two ACLs must differ");
 }
+
+#[test]
+fn a_personal_file_names_its_user_and_stays_private() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("backup");
+    let file = os::create_personal(&path).unwrap();
+    let user = ha_os::users::current().to_string();
+    // The binary form of a SID ends with its subauthorities.
+    let user = Vec::from_iter(user.split('-').skip(3).map(|n| n.parse::<u32>().unwrap()));
+    assert!(security(&path).windows(user.len()).any(|sid| sid == user));
+    assert!(os::is_private(&path));
+    os::check_trusted_file(&file, &path).unwrap();
+}

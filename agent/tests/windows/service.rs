@@ -80,3 +80,33 @@ async fn preflight_reads_this_machine() {
         "{findings:?}"
     );
 }
+
+#[tokio::test]
+async fn the_start_warns_about_an_action_that_would_be_refused() {
+    let (data, scripts) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let script = scripts.path().join("restart.cmd");
+    let action = format!(
+        "[[action]]\nname = 'restart'\ncommand = ['{}']",
+        script.display()
+    );
+    let context = PreflightContext {
+        config: &config(data.path(), &action),
+        cluster: None,
+        promise: None,
+        member: None,
+        authority: None,
+        stage: PreflightStage::Starting,
+    };
+    let check = async || {
+        let mut findings = preflight::run_all(&context).await.into_iter();
+        findings.find(|f| f.check == "actions").unwrap()
+    };
+    assert_eq!(check().await.verdict, Verdict::Warning, "it is missing");
+    std::fs::write(&script, "").unwrap();
+    assert_eq!(check().await.verdict, Verdict::Ok);
+    // Everyone may add files, as Users may in a new folder in `C:\`.
+    crate::files::set_acl(scripts.path(), "(A;;0x2;;;WD)");
+    let finding = check().await;
+    assert_eq!(finding.verdict, Verdict::Warning);
+    assert!(finding.found.contains("action restart") && finding.found.contains("icacls"));
+}

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ha_tests::netns::Topology;
 use ha_tests::turn::Turn;
-use ha_tests::wine::{Windows, program};
+use ha_tests::wine::{Adapter, Windows, program};
 use serde_json::Value;
 
 use crate::is_ready;
@@ -81,5 +81,55 @@ fn preflight_checks_the_prerequisites_of_a_windows_server() {
     assert!(
         !text.contains("systemctl") && !text.contains("nft"),
         "{text}"
+    );
+}
+
+#[test]
+fn setup_suits_a_virtual_machine_without_a_firewall_service() {
+    if !is_ready() {
+        return;
+    }
+    let topology = Topology::new(1, 0, Turn::BesideOthers);
+    let windows = Windows::boot(topology.node(1));
+    let agent = windows.unpack();
+    let setup = |more: &str| {
+        let line = format!(
+            "{agent} setup --profile paragon --virtual-ip 10.77.0.100/24 --name a --labels none --yes --output json {more}"
+        );
+        windows.must(&Vec::from_iter(line.split_whitespace()))
+    };
+    // Wine's `netsh` reports success for everything. This program fails like the real one.
+    let netsh = r"C:\windows\system32\netsh.exe";
+    std::fs::remove_file(windows.path(netsh)).unwrap();
+    windows.copy(&program("ha-cli"), netsh);
+    let reg_add =
+        |line: &str| windows.must(&Vec::from_iter(format!("reg add {line} /f").split(' ')));
+    reg_add(r"HKCU\Software\Wine\DllOverrides /v netsh.exe /d native");
+    windows.install_npcap();
+    windows.set_adapter(Adapter {
+        stale_checksums: true,
+        ..Adapter::default()
+    });
+    let usual = setup("--dry-run");
+    assert!(!usual.contains("disable RSC"), "{usual}");
+    for part in [
+        r#"timing = \"wan\""#,
+        "about 20 s",
+        "Firewall",
+        "--disable-rsc",
+    ] {
+        assert!(usual.contains(part), "no {part} in {usual}");
+    }
+    let chosen = setup("--dry-run --timing lan --skip-firewall");
+    assert!(
+        chosen.contains(r#"timing = \"lan\""#) && !chosen.contains("Firewall"),
+        "{chosen}"
+    );
+
+    reg_add(r"HKLM\SYSTEM\CurrentControlSet\Services\MpsSvc /v Start /t REG_DWORD /d 4");
+    let done = setup("--disable-rsc");
+    assert!(
+        !done.contains("Firewall") && done.contains("disable RSC"),
+        "{done}"
     );
 }

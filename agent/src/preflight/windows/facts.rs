@@ -3,7 +3,9 @@
 use super::firewall::{FirewallProfile, FirewallSettings};
 use super::{NameChecking, WindowsFacts};
 use crate::preflight::machine::{disk, listen, listeners};
-use crate::preflight::{Check, Finding, PreflightContext, PreflightStage, run_each};
+use crate::preflight::{
+    Check, Finding, PreflightContext, PreflightStage, actions, finding, run_each,
+};
 use ha_os::{clock, machine, paths, users};
 use std::ptr::{null, null_mut};
 use windows_registry::{LOCAL_MACHINE, Value};
@@ -25,6 +27,7 @@ pub(in crate::preflight) fn check(context: &PreflightContext) -> Vec<Finding> {
     let portable: [Check; 3] = [("disk", disk), ("listen", listen), ("listeners", listeners)];
     let mut findings = super::judge(&read(context), context);
     findings.extend(run_each(&portable, context));
+    findings.push(finding("actions", actions::programs(context)));
     findings
 }
 
@@ -46,7 +49,7 @@ fn read(context: &PreflightContext) -> WindowsFacts {
         is_server: machine::is_server(),
         is_elevated: users::is_elevated(),
         data_needs_elevation: context.config.data_dir.starts_with(paths::base_dir()),
-        time_service_disabled: number(&format!(r"{SERVICES}\W32Time"), "Start") == Some(DISABLED),
+        time_service_disabled: is_disabled("W32Time"),
         synchronised: match is_starting {
             true => Err(not_checked()),
             false => {
@@ -110,6 +113,7 @@ fn firewall() -> FirewallSettings {
             .collect()
     };
     FirewallSettings {
+        service_disabled: is_firewall_disabled(),
         profiles: vec![
             profile("Domain", "Domain"),
             profile("Private", "Standard"),
@@ -122,6 +126,15 @@ fn firewall() -> FirewallSettings {
             .display()
             .to_string(),
     }
+}
+
+/// Whether the service of Windows Firewall is disabled. `netsh` cannot add a rule then.
+pub(crate) fn is_firewall_disabled() -> bool {
+    is_disabled("MpsSvc")
+}
+
+fn is_disabled(service: &str) -> bool {
+    number(&format!(r"{SERVICES}\{service}"), "Start") == Some(DISABLED)
 }
 
 fn number(key: &str, name: &str) -> Option<u32> {

@@ -17,6 +17,7 @@ pub struct FirewallProfile {
 
 #[derive(Clone, Debug)]
 pub struct FirewallSettings {
+    pub service_disabled: bool,
     pub profiles: Vec<FirewallProfile>,
     pub local_rules: Vec<String>,
     pub policy_rules: Vec<String>,

@@ -24,6 +24,7 @@ fn machine() -> WindowsFacts {
         time_service_disabled: false,
         synchronised: Ok(true),
         firewall: FirewallSettings {
+            service_disabled: false,
             profiles: ["Domain", "Private", "Public"].map(profile).to_vec(),
             local_rules: vec![ALLOW.to_owned()],
             policy_rules: Vec::new(),

@@ -64,7 +64,8 @@ impl Case {
                 .collect(),
             access: BTreeMap::new(),
             has_polkit: true,
-            has_firewall_rule: false,
+            needs_firewall_rule: true,
+            rsc_adapters: Vec::new(),
             firewall: None,
         };
         let layout = Layout {
@@ -267,8 +268,27 @@ fn windows_opens_the_port_before_preflight_and_needs_no_grants() {
             .iter()
             .all(|n| !n.contains("Npcap"))
     );
-    case.machine.has_firewall_rule = true;
+    case.machine.needs_firewall_rule = false;
     assert!(case.commands().is_empty());
+}
+
+#[test]
+fn rsc_is_disabled_before_the_node_starts_or_on_a_running_node() {
+    let mut case = Case::new(create("10.0.0.100/24"));
+    case.layout.platform = Platform::Windows {
+        system_dir: r"C:\Windows\System32".to_owned(),
+    };
+    case.machine.rsc_adapters = vec![rsc::Adapter {
+        name: "LAN".to_owned(),
+        remedy: "Disable-NetAdapterRsc LAN".to_owned(),
+    }];
+    assert!(case.verbs().ends_with("write disable create start wait"));
+    case.finish();
+    assert_eq!(case.verbs(), "disable wait");
+    let Action::DisableRsc(command) = case.plan().unwrap().steps.remove(0).action else {
+        panic!("the step must wait for the adapter");
+    };
+    assert!(command[4].ends_with("'Stop'; Disable-NetAdapterRsc LAN"));
 }
 
 #[test]
