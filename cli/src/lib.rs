@@ -20,6 +20,7 @@ use args::Cli;
 use exit::{Exit, Failure};
 
 use output::{Format, Output};
+use output_file::OutputFile;
 
 mod args;
 mod client;
@@ -30,6 +31,7 @@ mod demo;
 mod exit;
 mod local_time;
 mod output;
+mod output_file;
 mod paint;
 mod table;
 mod tunnel;
@@ -47,12 +49,24 @@ pub async fn run(version: &'static str) -> ExitCode {
         Err(other) => other.exit(),
     };
     let out = Output::new(cli.output);
-    match commands::run(cli, out).await {
+    match run_command(cli, out).await {
         Ok(exit) => exit.into(),
         Err(failure) => {
             out.failure(&failure);
             failure.exit.into()
         }
+    }
+}
+
+async fn run_command(mut cli: Cli, out: Output) -> Result<Exit, Failure> {
+    // `Output` is copied freely, and the file is needed until the process ends.
+    let file = cli.output_file.take().map(OutputFile::open).transpose()?;
+    let file = file.map(|file| &*Box::leak(Box::new(file)));
+    let out = file.map_or(out, |file| Output::to_file(out.format, file));
+    let result = commands::run(cli, out).await;
+    match file {
+        Some(file) => file.finish(result),
+        None => result,
     }
 }
 

@@ -1,12 +1,13 @@
 //! Writes results to standard output, as text or JSON, and progress, prompts and errors to standard
 //! error.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 
 use ha_core::base::text::{is_control, printable};
 use serde::Serialize;
 
 use crate::exit::Failure;
+use crate::output_file::OutputFile;
 use crate::paint::{Painter, sanitise};
 use crate::table::Table;
 
@@ -24,6 +25,8 @@ pub enum Format {
 pub struct Output {
     pub format: Format,
     pub painter: Painter,
+    /// Takes the place of standard output.
+    file: Option<&'static OutputFile>,
 }
 
 impl Output {
@@ -31,7 +34,25 @@ impl Output {
         Output {
             format,
             painter: Painter::for_stdout(),
+            file: None,
         }
+    }
+
+    pub fn to_file(format: Format, file: &'static OutputFile) -> Self {
+        Output {
+            format,
+            painter: Painter::plain(),
+            file: Some(file),
+        }
+    }
+
+    /// Whether results go to a terminal that can move its cursor.
+    pub fn takes_escapes(&self) -> bool {
+        self.file.is_none() && ha_os::desktop::stdout_takes_escapes()
+    }
+
+    pub fn is_terminal(&self) -> bool {
+        self.file.is_none() && io::stdout().is_terminal()
     }
 
     pub fn is_json(&self) -> bool {
@@ -52,6 +73,9 @@ impl Output {
 
     /// Prints text unescaped and flushes it.
     pub fn text(&self, text: &str) -> Result<(), Failure> {
+        if let Some(file) = self.file {
+            return file.write(text);
+        }
         let mut out = io::stdout().lock();
         out.write_all(text.as_bytes())?;
         out.flush()?;

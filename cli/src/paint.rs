@@ -35,7 +35,6 @@ impl Painter {
         }
     }
 
-    #[cfg(test)]
     pub fn plain() -> Self {
         Painter { on: false }
     }

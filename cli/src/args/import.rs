@@ -31,7 +31,7 @@ const IMPORT_HELP: &str = "\
 Prints cluster.toml on standard output and the conversion report on standard error.
 
 Examples:
-  ha-cli import --haproxy haproxy.cfg --keepalived keepalived.conf > cluster.toml
+  ha-cli import --haproxy haproxy.cfg --keepalived keepalived.conf --output-file cluster.toml
 
 Exit codes:
   0  every line was converted or is not needed

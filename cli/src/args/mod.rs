@@ -55,6 +55,10 @@ pub struct Cli {
     /// Output format
     #[arg(long, global = true, value_enum, default_value = "table")]
     pub output: Format,
+    /// Write the result to this file as UTF-8. Use it instead of `>`, which garbles text in Windows
+    /// PowerShell
+    #[arg(long, global = true, value_name = "FILE")]
+    pub output_file: Option<PathBuf>,
     /// Timeout per agent; requests that make a change get three times as long
     #[arg(long, global = true, value_name = "DURATION", value_parser = parse_duration, default_value = "5s")]
     pub timeout: Duration,
@@ -196,7 +200,7 @@ pub enum Command {
     Service(ServiceCommand),
     /// Show the changes in a cluster.toml and apply them
     #[command(after_help = examples![
-        "ha-cli config show > cluster.toml",
+        "ha-cli config show --output-file cluster.toml",
         "ha-cli diff cluster.toml",
         "ha-cli apply cluster.toml",
     ])]

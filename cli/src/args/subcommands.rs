@@ -156,7 +156,7 @@ pub enum ProfileCommand {
     },
     /// Print a cluster.toml generated from a profile
     #[command(after_help = examples![
-        "ha-cli profile new paragon --set virtual_ip=10.0.0.100/24 --set nodes=a,b,c > cluster.toml",
+        "ha-cli profile new paragon --set virtual_ip=10.0.0.100/24 --set nodes=a,b,c --output-file cluster.toml",
     ])]
     New {
         /// Profile name

@@ -85,7 +85,7 @@ fn show(out: &Output, profile: Profile) -> Result<(), Failure> {
         .map(|s| format!("--set {}={}", s.name, s.example))
         .collect();
     out.line(&format!(
-        "\nha-cli profile new {} {} > cluster.toml",
+        "\nha-cli profile new {} {} --output-file cluster.toml",
         profile.name,
         given.join(" ")
     ))

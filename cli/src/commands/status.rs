@@ -117,7 +117,7 @@ fn refresh(out: &Output, status: Result<StatusReply, Failure>) -> Result<(), Fai
         Ok(status) if out.is_json() => out.json_line(&status),
         Ok(status) => {
             let text = sanitise(&render(&status, clock::unix_ms(), out.painter));
-            let home = if ha_os::desktop::stdout_takes_escapes() {
+            let home = if out.takes_escapes() {
                 "\x1b[H\x1b[2J"
             } else {
                 ""

@@ -37,7 +37,7 @@ pub(super) struct Live<'a> {
 
 impl Screen {
     pub(super) fn new(out: Output) -> Self {
-        let live = ha_os::desktop::stdout_takes_escapes() && !out.is_json();
+        let live = out.takes_escapes() && !out.is_json();
         Screen {
             out,
             live,

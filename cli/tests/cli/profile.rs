@@ -41,3 +41,35 @@ fn missing_settings_are_reported_with_an_example() {
     let ran = run("", &["profile", "new", "paperless"]);
     ran.assert_failure(7, &["imagenow"]);
 }
+
+#[test]
+fn the_output_file_gets_the_result_and_survives_a_failure() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("Büro.txt");
+    let show = |name| {
+        run(
+            "",
+            &[
+                "profile",
+                "show",
+                name,
+                "--output-file",
+                path.to_str().unwrap(),
+            ],
+        )
+    };
+    show("paperless").assert_code(7);
+    assert!(!path.exists());
+
+    let old = "old\n".repeat(10_000);
+    std::fs::write(&path, &old).unwrap();
+    show("paperless").assert_code(7);
+    assert_eq!(std::fs::read_to_string(&path).unwrap(), old);
+
+    show("paragon").assert_exactly(0, "");
+    let printed = run("", &["profile", "show", "paragon"]).out;
+    assert_eq!(std::fs::read_to_string(&path).unwrap(), printed);
+
+    dir.close().unwrap();
+    show("paragon").assert_failure(2, &["Büro.txt", "writable directory"]);
+}

@@ -61,7 +61,7 @@ async fn create(ctx: &mut Context, ttl: Duration, role: &str) -> Result<(), Fail
         made.id
     ));
     // A script that captures the token may log standard error.
-    let is_read = io::stdout().is_terminal() && io::stderr().is_terminal();
+    let is_read = ctx.out.is_terminal() && io::stderr().is_terminal();
     let token = if is_read { &made.token } else { "TOKEN" };
     note(&format!(
         "run this on the new server, as an administrator or root:\n  {setup} --token {token}"
