@@ -24,6 +24,7 @@ impl Windows {
     pub fn start_agent(&self) {
         wait::until("the service to start", BOUND, || {
             self.end_half_terminated_processes();
+            self.restart_wine_if_hung();
             let started = self.run(&["net", "start", "ha-agent"]).text();
             // The process of a failed start can still exist for a moment.
             let state = self.run(&["sc", "query", "ha-agent"]).text();

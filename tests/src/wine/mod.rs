@@ -8,6 +8,7 @@ mod programs;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Mutex;
 use std::time::Duration;
 
 pub use npcap::Adapter;
@@ -50,7 +51,7 @@ const FIXED_LAYOUT: [&str; 2] = ["setarch", "--addr-no-randomize"];
 pub struct Windows {
     namespace: String,
     prefix: PathBuf,
-    _processes: [Process; 2],
+    processes: Mutex<Vec<Process>>,
 }
 
 impl Windows {
@@ -66,21 +67,47 @@ impl Windows {
             copy_template(&prefix);
             set_system_variables(&prefix, variables);
         }
-        let start = |name: &str, words: &[&str]| {
-            let mut command = machine.command(FIXED_LAYOUT[0]);
-            configure(command.arg(FIXED_LAYOUT[1]).args(words), &prefix);
-            Process::start(name, command, &machine.dir().join("wine.log"))
+        let windows = Windows {
+            namespace: machine.namespace().to_owned(),
+            prefix,
+            processes: Mutex::default(),
         };
+        windows.start_wine();
+        windows
+    }
+
+    fn command(&self, words: &[&str]) -> Command {
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &self.namespace]);
+        configure(command.args(FIXED_LAYOUT).args(words), &self.prefix);
+        command
+    }
+
+    fn start_wine(&self) {
+        let log = self.prefix.with_extension("log");
+        let start = |name, words| Process::start(name, self.command(words), &log);
         // The background processes inherit a log file here. They would keep a pipe open for ever.
         let mut server = start("wineserver", &["wineserver", "--persistent"]);
         let ended = |process: &mut Process| process.ended().ok_or_else(|| process.tail());
         wait::until("wineserver to start", BOUND, || ended(&mut server));
         let mut boot = start("wineboot", &["wine", "cmd", "/c", "exit"]);
         wait::until("wine to boot", BOUND, || ended(&mut boot));
-        Windows {
-            namespace: machine.namespace().to_owned(),
-            prefix,
-            _processes: [server, boot],
+        self.processes.lock().unwrap().extend([server, boot]);
+    }
+
+    /// Wine's mount manager can stop answering after a process was killed. Every program that reads
+    /// a file's metadata then hangs, until wine is restarted.
+    fn restart_wine_if_hung(&self) {
+        let volume = self.run_for(
+            &[r"C:\windows\system32\cmd.exe", "/c", "vol"],
+            Duration::from_secs(20),
+        );
+        if volume.ok().is_err() {
+            crate::guard::say("wine's mount manager does not answer: restarting wine");
+            for option in ["--kill", "--wait"] {
+                process::run(self.command(&["wineserver", option]), b"", BOUND);
+            }
+            self.start_wine();
         }
     }
 
@@ -114,10 +141,7 @@ impl Windows {
     }
 
     pub fn run_for(&self, words: &[&str], bound: Duration) -> Finished {
-        let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.namespace]);
-        command.args(FIXED_LAYOUT).arg("wine");
-        configure(command.args(words), &self.prefix);
+        let mut command = self.command(&[&["wine"], words].concat());
         command.current_dir(self.path(r"C:\"));
         process::run(command, b"", bound)
     }
