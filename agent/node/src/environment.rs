@@ -309,6 +309,10 @@ pub trait SelfCheck: Send + Sync + 'static {
     fn said(&self) -> NodeDetails {
         NodeDetails::default()
     }
+    /// Why packet mode drops frames, with the remedy.
+    fn adapter_fault(&self) -> Option<String> {
+        None
+    }
     /// Which session records are being lost and why, or an empty string.
     fn unwritten(&self) -> String {
         String::new()

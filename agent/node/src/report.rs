@@ -240,6 +240,7 @@ impl<R: Runtime> Reporter<R> {
             said: self.self_check.said(),
             backup: self.self_check.backup(),
             unwritten: self.self_check.unwritten(),
+            adapter: self.self_check.adapter_fault().unwrap_or_default(),
             erased: self.self_check.erased(),
             vip_probe: self.self_check.vip_probe(),
             direct,

@@ -13,6 +13,8 @@ pub struct Counters<T = u64> {
     pub sent: T,
     /// Received frames with a wrong checksum. Offloads can cause these as well as corruption.
     pub bad_checksums: T,
+    /// Frames for a VIP with the tag of a VLAN that is not the adapter's.
+    pub other_vlan: T,
     /// Received frames with invalid headers or an impossible source address.
     pub malformed: T,
     /// Frames that had been queued before the node acquired the VIPs.
@@ -48,6 +50,7 @@ pub(crate) fn count_drop(totals: &Totals, why: Dropped) {
     let total = match why {
         Dropped::Malformed => &totals.malformed,
         Dropped::BadChecksum => &totals.bad_checksums,
+        Dropped::OtherVlan => &totals.other_vlan,
         Dropped::Stale => &totals.stale,
         Dropped::RateLimited => &totals.rate_limited,
     };
@@ -60,6 +63,7 @@ pub(crate) fn read(totals: &Totals) -> Counters {
         sent: totals.sent.get(),
         bad_checksums: totals.bad_checksums.get(),
         malformed: totals.malformed.get(),
+        other_vlan: totals.other_vlan.get(),
         stale: totals.stale.get(),
         rate_limited: totals.rate_limited.get(),
         overflows: totals.overflows.get(),

@@ -1,10 +1,13 @@
 //! Queues frames on the open adapters and sends them while the lease is valid. All threads use it.
 
 use crate::counters::Totals;
+use crate::engine::ipv4::Header;
 use crate::engine::packets::{Fragmenter, Message};
-use crate::fence::Fence;
+use crate::fence::{Fence, Phase};
 use crate::link::Link;
+use crate::neighbours::Fallback;
 use crate::sync::{Alarm, lock};
+use ha_segment::frames;
 use ha_tcp::{Hop, Wire};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
@@ -52,6 +55,32 @@ impl Egress {
         }
     }
 
+    /// Queues an IPv4 packet for its next hop.
+    pub(crate) fn route(&self, link: &Link, fallback: Fallback, packet: &[u8]) {
+        let Some((Header { from, to, .. }, _)) = Header::read(packet) else {
+            return;
+        };
+        let out = &mut |mac, packet: &[u8]| link.queue_packet(mac, packet, &self.totals);
+        let mut neighbours = lock(&link.neighbours);
+        match fallback {
+            Fallback::Source(mac) if mac == link.own.mac => out(mac, packet),
+            // The resets of a release cannot wait for an ARP reply.
+            Fallback::Source(mac) if self.fence.phase() != Phase::Serving => {
+                out(neighbours.cached(to).unwrap_or(mac), packet);
+            }
+            _ => {
+                let now = ha_os::boot_now().since_boot();
+                if let Some(host) = neighbours.send((to, fallback), packet, now, out) {
+                    link.queue(
+                        &[&frames::arp_request(link.own.mac, from, host)],
+                        &self.totals,
+                    );
+                    self.timer.ring();
+                }
+            }
+        }
+    }
+
     /// Queues a UDP or ICMP message.
     pub(crate) fn queue_message(&self, hop: Hop, message: &Message) {
         let now = ha_os::boot_now().since_boot();
@@ -64,8 +93,9 @@ impl Egress {
 
 impl Wire for Egress {
     fn send(&self, hop: Hop, packet: &[u8]) {
-        let totals = &self.totals;
-        self.with_link(hop.adapter, |l| l.queue_packet(hop.mac, packet, totals));
+        self.with_link(hop.adapter, |link| {
+            self.route(link, Fallback::Source(hop.mac), packet)
+        });
     }
 
     fn flush(&self) {

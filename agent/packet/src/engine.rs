@@ -55,7 +55,7 @@ pub(crate) enum Mode {
     Serving {
         owned_for: Duration,
     },
-    /// A handover has begun. A new client gets no answer, so it tries again at the next owner.
+    /// A handover has begun. A new client gets no answer, and its SYN goes to the next owner.
     Draining,
 }
 
@@ -73,6 +73,9 @@ pub(crate) struct Setup {
     /// The addresses of all adapters of this machine.
     pub(crate) own_macs: Vec<Mac>,
     pub(crate) own_addresses: Vec<IpAddr>,
+    /// Whether a TCP packet above the MTU counts as verified. An adapter coalesces only segments that
+    /// it has verified and may leave the checksums stale, and Npcap does not pass its verdict on.
+    pub(crate) trusts_coalesced: bool,
 }
 
 /// A decision about a frame.
@@ -115,6 +118,7 @@ pub(crate) enum Action<'a> {
 pub(crate) enum Dropped {
     Malformed,
     BadChecksum,
+    OtherVlan,
     /// It arrived before the node acquired the VIPs, or it is an old beacon.
     Stale,
     RateLimited,
@@ -181,6 +185,7 @@ impl Engine {
         }
         match kind {
             ARP => self.arp(own, to, &bytes, act),
+            VLAN if self.is_for_vip(own, &without_tag(&bytes)) => return Err(Dropped::OtherVlan),
             IPV4 if to == own.mac => {
                 let arrival = Arrival {
                     hop: Hop { mac: from, ..own },
@@ -196,7 +201,18 @@ impl Engine {
         Ok(())
     }
 
-    fn service(&self, adapter: u16, address: Ipv4Addr) -> Option<&Service> {
+    /// Whether the frame is an ARP request or a packet for a VIP on this adapter.
+    pub(crate) fn is_for_vip(&self, own: Hop, frame: &[u8]) -> bool {
+        let target = match ethernet(frame) {
+            Some((to, _, IPV4)) if to == own.mac => {
+                Header::read(&frame[ETHERNET..]).map(|(header, _)| header.to)
+            }
+            _ => frames::read_arp_request(frame).map(|request| request.about),
+        };
+        target.is_some_and(|address| self.service(own.adapter, address).is_some())
+    }
+
+    pub(crate) fn service(&self, adapter: u16, address: Ipv4Addr) -> Option<&Service> {
         let service = self.setup.vips.get(&address);
         service.filter(|service| service.adapter == adapter)
     }
@@ -239,8 +255,13 @@ impl Engine {
         let length = usize::from(number(bytes, 2));
         let message = bytes.get(start..length).unwrap_or(&bytes[start..]);
         let is_unfinished = header.has_unfinished_checksum(message);
+        let is_coalesced = self.setup.trusts_coalesced
+            && header.protocol == TCP
+            && !header.is_fragment()
+            && length > usize::from(arrival.hop.mtu);
         // Windows leaves the header's checksum to the adapter as well.
-        let lacks_header_checksum = is_local || is_unfinished && number(bytes, 10) == 0;
+        let lacks_header_checksum =
+            is_local || is_coalesced || is_unfinished && number(bytes, 10) == 0;
         if !lacks_header_checksum && checksum(&[&bytes[..start]]) != [0, 0] {
             return Err(Dropped::BadChecksum);
         }
@@ -248,7 +269,7 @@ impl Engine {
         if !is_host || self.setup.vips.contains_key(&from) {
             return Err(Dropped::Malformed);
         }
-        arrival.is_trusted |= is_local || is_unfinished;
+        arrival.is_trusted |= is_local || is_coalesced || is_unfinished;
         if length == 0 && arrival.is_trusted && header.protocol == TCP && !header.is_fragment() {
             let pieces = split_large_send(header, &bytes[start..]).ok_or(Dropped::Malformed)?;
             let mut pieces = pieces.iter();
@@ -380,18 +401,19 @@ pub(crate) fn ethernet(frame: &[u8]) -> Option<(Mac, Mac, [u8; 2])> {
     Some((*to, *from, *rest.first_chunk()?))
 }
 
-/// Removes an 802.1Q tag with VLAN 0, which carries only a priority. Any other tag stays, so the
-/// frame has a type that is ignored.
+/// Removes an 802.1Q tag with VLAN 0, which carries only a priority. Any other tag stays.
 pub(crate) fn without_priority_tag(frame: &[u8]) -> Cow<'_, [u8]> {
     match frame.get(12..16) {
-        Some(tag) if tag[..2] == VLAN && number(tag, 2) & 0xfff == 0 => {
-            [&frame[..12], &frame[16..]].concat().into()
-        }
+        Some(tag) if tag[..2] == VLAN && number(tag, 2) & 0xfff == 0 => without_tag(frame).into(),
         _ => frame.into(),
     }
 }
 
-fn is_group(mac: Mac) -> bool {
+fn without_tag(frame: &[u8]) -> Vec<u8> {
+    [&frame[..12], frame.get(16..).unwrap_or_default()].concat()
+}
+
+pub(crate) fn is_group(mac: Mac) -> bool {
     mac[0] & 1 == 1
 }
 

@@ -10,7 +10,7 @@ use std::sync::{PoisonError, RwLock};
 pub(crate) enum Phase {
     Released,
     Serving,
-    /// Sessions may finish, and new clients are ignored.
+    /// Sessions may finish, and new clients wait for the next owner.
     Draining,
     /// Only the resets of the remaining connections are sent.
     Closing,

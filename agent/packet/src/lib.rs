@@ -22,6 +22,7 @@ mod backlog;
 mod clients;
 mod counters;
 mod device;
+mod drops;
 mod egress;
 mod engine;
 mod fence;
@@ -30,6 +31,7 @@ mod link;
 mod linux;
 pub mod measure;
 mod monitor;
+mod neighbours;
 #[cfg(any(windows, test))]
 mod npcap;
 mod ownership;
@@ -37,9 +39,9 @@ mod plane;
 mod preflight;
 mod probe;
 mod queue;
+mod routes;
 mod settings;
 mod sync;
-mod tickle;
 mod vips;
 #[cfg(windows)]
 mod windows;

@@ -6,8 +6,9 @@ use crate::counters::Totals;
 use crate::device::Batch;
 use crate::engine::{self, ARP, Frame, IPV4};
 use crate::fence::Fence;
+use crate::neighbours::Neighbours;
 use crate::platform::{self, Capture, Transmitter};
-use crate::sync::lock;
+use crate::sync::{lock, spawn};
 use ha_core::base::time::Instant;
 use ha_segment::frames::{self, Mac};
 use ha_segment::{Nic, echo};
@@ -44,6 +45,7 @@ pub(crate) struct Link {
     pub(crate) name: String,
     pub(crate) vips: Vec<Ipv4Addr>,
     pub(crate) opened: Instant,
+    pub(crate) neighbours: Mutex<Neighbours>,
     id: String,
     queue: Mutex<Batch>,
     /// Locked during a send, so frames leave in order while other threads fill `queue`.
@@ -78,6 +80,7 @@ impl Link {
             vips: vips.to_vec(),
             opened: ha_os::boot_now(),
             id: adapter.id.clone(),
+            neighbours: Mutex::default(),
             queue: Mutex::default(),
             sender: Mutex::new(Sender {
                 transmitter,
@@ -94,8 +97,7 @@ impl Link {
     /// Starts the reader thread, which runs until [`Link::close`] or a failure.
     pub(crate) fn start(self: &Arc<Self>, capture: Capture, sink: impl Sink) {
         let link = self.clone();
-        let thread = std::thread::Builder::new().name("ha-packet".to_owned());
-        if let Err(error) = thread.spawn(move || link.read(capture, &sink)) {
+        if let Err(error) = spawn("ha-packet", move || link.read(capture, &sink)) {
             self.fail(format!("cannot start a thread: {error}"));
         }
     }
@@ -228,7 +230,7 @@ impl Link {
         drop(lock(&self.sender));
     }
 
-    /// Sends an ARP request or a beacon. Its sender is not a VIP, so it needs no lease.
+    /// Sends a frame whose sender is not a VIP, and which therefore needs no lease.
     pub(crate) fn send_unfenced(&self, frame: &[u8]) -> Result<(), String> {
         debug_assert!(
             frames::read_arp(frame)

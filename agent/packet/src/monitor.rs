@@ -2,6 +2,7 @@
 //! what prevents this node from owning the VIPs.
 
 use crate::adapter::{self, Adapter, Plan};
+use crate::drops::DropWatch;
 use crate::engine::{Service, Setup};
 use crate::link::Link;
 use crate::plane::Plane;
@@ -21,8 +22,6 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// An adapter that keeps failing is opened at most this often.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
-/// The minimum interval between warnings about checksums.
-const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
 /// What the callers of [`VirtualIps`](ha_segment::VirtualIps) share with this thread. The lock is
 /// held only to copy data.
@@ -37,6 +36,7 @@ pub(crate) struct Status {
     pub(crate) is_open: bool,
     pub(crate) first_use: FirstUse,
     pub(crate) obstacle: Option<String>,
+    pub(crate) adapter_fault: Option<String>,
     pub(crate) is_stopping: bool,
 }
 
@@ -61,11 +61,12 @@ pub(crate) fn run(plane: Arc<Plane>, status: &Mutex<Status>) {
         plane,
         numbers: Vec::new(),
         carriers: BTreeMap::new(),
-        bad_checksums: (0, Duration::ZERO),
+        bad_checksums: DropWatch::default(),
+        other_vlan: DropWatch::default(),
     };
     while !lock(status).is_stopping {
         monitor.check(status);
-        monitor.warn_of_bad_checksums();
+        monitor.report_drops(status);
         std::thread::park_timeout(INTERVAL);
     }
     monitor.replace_links(Vec::new());
@@ -78,8 +79,8 @@ struct Monitor {
     numbers: Vec<String>,
     /// The carrier of the adapters in use.
     carriers: BTreeMap<String, bool>,
-    /// The total at the last warning, and the earliest time of the next.
-    bad_checksums: (u64, Duration),
+    bad_checksums: DropWatch,
+    other_vlan: DropWatch,
 }
 
 impl Monitor {
@@ -99,6 +100,9 @@ impl Monitor {
         let setup = self.setup(&plan, intercepts, &adapters);
         self.plane.configure(setup);
         let failure = platform::driver().and_then(|_| self.open(&plan)).err();
+        if let Err(error) = self.plane.read_routes(vips) {
+            tracing::debug!(%error, "cannot read the routes");
+        }
         self.report_carriers(&plan, &adapters);
         let is_configured = is_wanted && plan.is_complete;
         let is_open = is_configured && failure.is_none();
@@ -133,6 +137,7 @@ impl Monitor {
         let addresses = adapters.iter().flat_map(|adapter| &adapter.addresses);
         let mut setup = Setup {
             vips: BTreeMap::new(),
+            trusts_coalesced: ha_os::WINDOWS,
             own_macs: adapters.iter().filter_map(|adapter| adapter.mac).collect(),
             own_addresses: addresses.map(|(address, _)| *address).collect(),
         };
@@ -226,7 +231,7 @@ impl Monitor {
     }
 
     fn probe_first_use(&self, vips: &[Vip], adapters: &[Adapter]) -> Option<String> {
-        let found = match probe::answers(&self.targets(), adapters, VIP_PROBE) {
+        let found = match probe::answers(&self.targets(), adapters, &[], VIP_PROBE) {
             Ok(found) => found,
             Err(error) => {
                 return Some(format!(
@@ -247,22 +252,39 @@ impl Monitor {
             let mut targets = self.targets();
             targets.retain(|(_, vip)| *vip == address);
             // A reply from a different MAC address comes from the member that owns the VIP.
-            let persists = probe::answers(&targets, adapters, VIP_PROBE)
+            let persists = probe::answers(&targets, adapters, &[], VIP_PROBE)
                 .map_or(true, |found| found.get(&address) == Some(&mac));
             let now = boot_now().since_boot();
             lock(&self.plane.conflicts).record_probe(address, persists, now);
         }
     }
 
-    fn warn_of_bad_checksums(&mut self) {
-        let total = self.plane.egress.totals.bad_checksums.get();
-        let (now, (reported, earliest)) = (boot_now().since_boot(), self.bad_checksums);
-        if total > reported && now >= earliest {
-            self.bad_checksums = (total, now + WARNING_INTERVAL);
-            tracing::warn!(
-                frames = total - reported,
-                "dropped frames with a wrong checksum; if clients stall, disable receive segment coalescing and receive checksum offload on the adapter"
-            );
+    fn report_drops(&mut self, status: &Mutex<Status>) {
+        let (egress, now) = (&self.plane.egress, boot_now().since_boot());
+        let has_bad_checksums = self
+            .bad_checksums
+            .is_faulty(egress.totals.bad_checksums.get(), now);
+        let has_other_vlan = self
+            .other_vlan
+            .is_faulty(egress.totals.other_vlan.get(), now);
+        let fault = if has_bad_checksums {
+            let adapters = lock(status).adapters.clone();
+            let mut used = adapters
+                .iter()
+                .filter(|a| self.carriers.contains_key(&a.name));
+            let command = used.find_map(|a| platform::settings(a)?.disable_coalescing(&a.name));
+            let remedy = match command {
+                Some(command) => format!("disable RSC (the adapter restarts) with `{command}`"),
+                None if ha_os::WINDOWS => "disable receive segment coalescing (RSC) on the adapter, its team members and the hypervisor's switch".to_owned(),
+                None => "check the cable, the switch port and the adapter's offloads".to_owned(),
+            };
+            Some(format!("wrong checksums can stall jobs: {remedy}"))
+        } else {
+            has_other_vlan.then(|| "frames for the VIP arrive with an unknown VLAN tag and get no answer: set the VLAN on the switch port or in the hypervisor, or set `interface` in agent.toml to that VLAN's adapter".to_owned())
+        };
+        let before = std::mem::replace(&mut lock(status).adapter_fault, fault.clone());
+        if let Some(fault) = fault.filter(|fault| Some(fault) != before.as_ref()) {
+            tracing::warn!(%fault, "packet mode drops frames");
         }
     }
 }

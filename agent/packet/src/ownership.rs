@@ -1,7 +1,7 @@
 //! Acquires and releases the VIPs, and runs the `ha-packet-timer` thread, which finishes releases.
 //!
 //! ```text
-//!   handover: ignore new clients --> drain (2 to 10 ms) --+
+//!   handover: buffer new clients --> drain (2 to 10 ms) --+
 //!   end of the lease -------------------------------------+--> close the proxy, reset connections
 //!                                                              --> shut the fence --> `done`
 //! ```
@@ -52,6 +52,7 @@ impl Ownership {
         release.holds += 1;
         // Calling these would tell another node that it may take the VIPs.
         release.waiting.clear();
+        self.plane.set_handover(None);
         self.traffic.open(until);
         let was_serving = egress.fence.phase() == Phase::Serving;
         if egress.fence.open(until, boot_now()) || !was_serving {
@@ -65,7 +66,10 @@ impl Ownership {
         match (why, egress.fence.phase()) {
             (ReleaseReason::Handover, Phase::Draining) => {}
             (ReleaseReason::Handover, Phase::Serving) => {
-                release.drain_start = boot_now();
+                let now = boot_now();
+                release.drain_start = now;
+                self.plane
+                    .set_handover(egress.fence.period(now).map(|_| now));
                 egress.fence.set_phase(Phase::Draining);
             }
             _ => self.close(),

@@ -1,19 +1,20 @@
 //! Executes the engine's decisions, feeds the TCP stack and sends the announcements.
 
-mod tickles;
+mod handover;
+mod next_hops;
 
 use crate::clients::{Clients, Datagram};
 use crate::counters::count_drop;
 use crate::egress::Egress;
-use crate::engine::{Action, Engine, Frame, Mode, Setup};
+use crate::engine::{Action, Engine, Frame, Mode, Setup, without_priority_tag};
 use crate::link::Sink;
 use crate::sync::{Alarm, lock};
-use crate::tickle::Neighbours;
 use ha_core::base::time::Instant;
 use ha_os::boot_now;
 use ha_segment::announce::AnnounceSchedule;
 use ha_segment::conflict::ConflictTracker;
 use ha_segment::frames::{self, AddressClaim};
+use ha_segment::handover::SynForwarder;
 use ha_segment::{VipEvent, VipSettings};
 use ha_tcp::{Hop, Stack, Wire as _};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -35,6 +36,8 @@ pub(crate) struct Plane {
     must_announce: AtomicBool,
     /// When the timer thread wakes next.
     timer_due: AtomicU64,
+    /// When this node began to hand the VIPs over, or 0.
+    handover: AtomicU64,
     events: Sender<VipEvent>,
 }
 
@@ -44,7 +47,9 @@ struct Feed {
     /// The period of ownership to which the connections belong.
     period: Option<Instant>,
     announcements: Option<AnnounceSchedule>,
-    neighbours: Neighbours,
+    /// The handover to which `syns` belongs.
+    handover: u64,
+    syns: Option<SynForwarder>,
 }
 
 impl Plane {
@@ -61,6 +66,7 @@ impl Plane {
             feed: Mutex::default(),
             must_announce: AtomicBool::new(false),
             timer_due: AtomicU64::new(u64::MAX),
+            handover: AtomicU64::new(0),
             events,
         }
     }
@@ -87,7 +93,9 @@ impl Plane {
                 None => self.stack.forget_all(),
             }
             self.clients.clear();
-            feed.neighbours = Neighbours::default();
+            for link in self.egress.links().iter() {
+                lock(&link.neighbours).clear();
+            }
             feed.period = period;
             feed.announcements = period.map(|_| AnnounceSchedule::claimed(now.since_boot()));
         }
@@ -126,11 +134,11 @@ impl Plane {
     /// Runs the timers, and returns how long the timer thread may sleep.
     pub(crate) fn run_timers(&self) -> Option<Duration> {
         let (mut feed, now) = self.feed();
-        feed.neighbours.expire(now.since_boot());
+        let arp_timeout = self.expire_neighbours(now.since_boot());
         let announcement = self.send_announcements(&mut feed, now);
         let fence = &self.egress.fence;
         let lease_end = feed.period.map(|_| fence.until().saturating_since(now));
-        let timers = [self.poll(), announcement, lease_end];
+        let timers = [self.poll(), announcement, arp_timeout, lease_end];
         let wait = timers.into_iter().flatten().min();
         let due = wait.map_or(u64::MAX, |wait| after(now, wait));
         self.timer_due.store(due, SeqCst);
@@ -256,10 +264,15 @@ fn after(now: Instant, wait: Duration) -> u64 {
 impl Sink for Arc<Plane> {
     fn frame(&self, own: Hop, frame: Frame<'_>) {
         let (mut feed, now) = self.feed();
-        if !feed.neighbours.is_empty() {
-            self.resume_tickles(&mut feed, own, frame.bytes, now);
-        }
         let (mode, now) = (self.egress.fence.mode(now), now.since_boot());
+        let bytes = &*without_priority_tag(frame.bytes);
+        if mode != Mode::Standby {
+            self.learn_neighbour(&feed.engine, own, bytes, now);
+        }
+        if !matches!(mode, Mode::Serving { .. }) {
+            self.forward_syns(&mut feed, own, bytes, now);
+        }
+        let frame = Frame { bytes, ..frame };
         let act = &mut |action: Action<'_>| self.execute(own, action, now);
         self.egress.totals.received.add(1);
         if let Err(why) = feed.engine.receive(own, frame, mode, now, act) {

@@ -9,7 +9,7 @@ use ha_core::control::history::SegmentProbe;
 use ha_core::control::survivor::SegmentQuery;
 use ha_os::boot_now;
 use ha_segment::frames::Mac;
-use ha_segment::probe::{self, CONFIG_PROBE, NEIGHBOURS_MAX};
+use ha_segment::probe::{self, CONFIG_PROBE, NEIGHBOURS_MAX, Source};
 use ha_segment::query::{Attachment, LiveHost, Querier, QueryError, Tables};
 use ha_segment::{AddressInUse, ArpAnswer, FrameIo, Nic, Vip, VipSettings};
 use ha_tcp::Hop;
@@ -95,6 +95,7 @@ impl FrameIo for Tap<'_> {
 pub(crate) fn answers(
     targets: &[Target],
     adapters: &[Adapter],
+    sources: &[Source],
     wait: Duration,
 ) -> io::Result<BTreeMap<IpAddr, Mac>> {
     let has_carrier = |(link, _): &&Target| adapters.iter().any(|a| link.is_for(a) && a.carrier);
@@ -103,7 +104,7 @@ pub(crate) fn answers(
     let targets: Vec<_> = targets
         .map(|(link, address)| (link.nic(), *address))
         .collect();
-    probe::answers(&tap, &targets, wait)
+    probe::answers(&tap, &targets, sources, wait)
 }
 
 /// See [`VirtualIps::watch_arp`](ha_segment::VirtualIps::watch_arp).
@@ -144,6 +145,7 @@ pub(crate) fn remote_users(
     settings: &VipSettings,
     vips: &[Vip],
     open: &[Arc<Link>],
+    sources: &[Source],
     wait: Duration,
 ) -> Result<BTreeMap<IpAddr, Mac>, String> {
     let adapters = platform::adapters()?;
@@ -164,7 +166,37 @@ pub(crate) fn remote_users(
         };
         targets.push((link, vip.address));
     }
-    answers(&targets, &adapters, wait).map_err(|error| error.to_string())
+    answers(&targets, &adapters, sources, wait).map_err(|error| error.to_string())
+}
+
+/// Whether one of `hosts` answers within `wait`.
+pub(crate) fn is_any_up(
+    settings: &VipSettings,
+    hosts: &[Vip],
+    open: &[Arc<Link>],
+    wait: Duration,
+) -> bool {
+    let sources = sources(&platform::adapters().unwrap_or_default(), open.iter());
+    remote_users(settings, hosts, open, &sources, wait).is_ok_and(|found| !found.is_empty())
+}
+
+/// The machine's addresses, without a VIP that somebody has given to the operating system.
+fn sources<'a>(adapters: &[Adapter], links: impl Iterator<Item = &'a Arc<Link>>) -> Vec<Source> {
+    let vips: Vec<IpAddr> = links
+        .flat_map(|link| &link.vips)
+        .map(|vip| (*vip).into())
+        .collect();
+    let all = adapters.iter().flat_map(|adapter| {
+        adapter.addresses.iter().filter_map(|&(address, prefix)| {
+            Some(Source {
+                mac: adapter.mac?,
+                address,
+                prefix,
+            })
+        })
+    });
+    all.filter(|source| !vips.contains(&source.address))
+        .collect()
 }
 
 /// Returns the addresses that this or another machine uses, and the reason if the search was
@@ -180,7 +212,7 @@ pub(crate) fn conflicts(
         Some((vip.address, used))
     };
     let mut found: Vec<_> = vips.iter().filter_map(local).collect();
-    let remote = remote_users(settings, vips, open, CONFIG_PROBE);
+    let remote = remote_users(settings, vips, open, &[], CONFIG_PROBE);
     let other = |(address, mac): (&IpAddr, &Mac)| (*address, AddressInUse::Other { mac: *mac });
     found.extend(remote.iter().flatten().map(other));
     (found, remote.err())
@@ -211,7 +243,13 @@ pub(crate) fn survey(
         );
     }
     let open = || Tap::open(links.clone(), &adapters);
-    probe::survey(open(), || Ok(open()), &vips, &hosts)
+    probe::survey(
+        open(),
+        || Ok(open()),
+        &vips,
+        &hosts,
+        &sources(&adapters, links.clone()),
+    )
 }
 
 /// Leaves out IPv6, which the adapters do not capture.

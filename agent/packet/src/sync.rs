@@ -1,11 +1,21 @@
 //! Small tools for threads.
 
+use ha_os::process::{Priority, set_thread_priority};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::Thread;
 
 /// No critical section in this crate leaves its value half updated.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Starts a thread that runs before the applications' threads, if the agent has that privilege.
+pub(crate) fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> std::io::Result<Thread> {
+    let started = std::thread::Builder::new().name(name.to_owned()).spawn(|| {
+        set_thread_priority(Priority::High).ok();
+        run();
+    });
+    Ok(started?.thread().clone())
 }
 
 /// Wakes a parked thread without taking a lock.
@@ -19,8 +29,7 @@ impl Alarm {
         name: &str,
         run: impl FnOnce() + Send + 'static,
     ) -> std::io::Result<()> {
-        let builder = std::thread::Builder::new().name(name.to_owned());
-        let thread = builder.spawn(run)?.thread().clone();
+        let thread = spawn(name, run)?;
         // This covers a call of `ring` since the thread started.
         self.0.get_or_init(|| thread).unpark();
         Ok(())

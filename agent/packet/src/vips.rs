@@ -56,8 +56,7 @@ impl PacketVips {
         let plane = Arc::new(Plane::new(settings, clients, events));
         let prober = plane.clone();
         let gateway = GatewayStatus::watch(&plane.settings, move |gateways, wait| {
-            probe::remote_users(&prober.settings, gateways, &prober.egress.links(), wait)
-                .is_ok_and(|found| !found.is_empty())
+            probe::is_any_up(&prober.settings, gateways, &prober.egress.links(), wait)
         });
         let vips = Arc::new(PacketVips {
             ownership: Arc::new(Ownership::new(plane.clone(), traffic)),
@@ -87,6 +86,11 @@ impl PacketVips {
     /// Whether the adapters of the VIPs are open.
     pub fn is_open(&self) -> bool {
         lock(&self.status).is_open
+    }
+
+    /// Why frames for the VIPs are being dropped, with the remedy.
+    pub fn adapter_fault(&self) -> Option<String> {
+        lock(&self.status).adapter_fault.clone()
     }
 
     /// The totals of frames.

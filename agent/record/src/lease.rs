@@ -81,6 +81,7 @@ structs! {
         [3] cannot_write: bool = false,
         [3] timers: Option<TimersReport> = None,
         [3] segment_fault: Option<SegmentFault> = None,
+        [3] adapter: String = String::new(),
     }
     NodeDetails { belongings: NodeLabels, hooks: BTreeMap<String, HookReport>, runs: ActionReport, among: CrossCheckReport }
     CrossCheckReport { meshes: BTreeMap<String, MeshReport>, copies: BTreeMap<String, DigestReport> }

@@ -3,6 +3,7 @@
 use crate::frames::{self, Mac, probe, read_advertisement, read_arp, read_arp_request};
 use crate::io::{FrameIo, Nic, next};
 use crate::types::{ARP_WATCH_INTERVAL, ArpAnswer};
+use ha_core::base::network::Network;
 use ha_core::control::history::SegmentProbe;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -23,16 +24,39 @@ const PROBES: u32 = 3;
 /// An address to probe, and the interface on which to do it.
 pub type Target = (Nic, IpAddr);
 
-/// Returns the other machines that answer for the targets within `wait`.
+/// An address of this machine that is not a VIP.
+#[derive(Clone, Copy, Debug)]
+pub struct Source {
+    /// That of its interface.
+    pub mac: Mac,
+    pub address: IpAddr,
+    pub prefix: u8,
+}
+
+/// Asks from an address in the target's subnet. A probe without a sender is the last resort, because
+/// a host that is starting takes it for a conflict and gives up its address.
+fn request((nic, target): Target, sources: &[Source]) -> Vec<u8> {
+    let is_near =
+        |s: &&Source| s.mac == nic.mac && Network::of(s.address, s.prefix).contains(target);
+    let request = sources
+        .iter()
+        .find(is_near)
+        .and_then(|s| frames::gateway_request(s.address, nic.mac, target));
+    request.unwrap_or_else(|| probe(target, nic.mac))
+}
+
+/// Returns the other machines that answer for the targets within `wait`. A search for a conflict
+/// has no `sources`.
 pub fn answers(
     io: &dyn FrameIo,
     targets: &[Target],
+    sources: &[Source],
     wait: Duration,
 ) -> io::Result<BTreeMap<IpAddr, Mac>> {
     let mut found = BTreeMap::new();
     for _ in 0..PROBES {
         for (nic, address) in targets.iter().filter(|(_, a)| !found.contains_key(a)) {
-            io.send(*nic, &probe(*address, nic.mac))?;
+            io.send(*nic, &request((*nic, *address), sources))?;
         }
         let end = io.now() + wait / PROBES;
         while found.len() < targets.len()
@@ -82,14 +106,17 @@ pub fn survey<Io: FrameIo>(
     open_prober: impl FnOnce() -> io::Result<Io>,
     vips: &[Target],
     hosts: &BTreeSet<IpAddr>,
+    sources: &[Source],
 ) -> io::Result<SegmentProbe> {
     if vips.is_empty() {
         return Ok(SegmentProbe::Free);
     }
     for (nic, vip) in vips {
-        for host in hosts.iter().chain([vip]) {
+        let others = hosts.iter().filter(|host| *host != vip);
+        let requests = others.map(|host| request((*nic, *host), sources));
+        for frame in requests.chain([probe(*vip, nic.mac)]) {
             // A link that is down refuses the frame, and then stays silent.
-            listener.send(*nic, &probe(*host, nic.mac)).ok();
+            listener.send(*nic, &frame).ok();
         }
     }
     let end = listener.now() + LISTEN;
@@ -98,7 +125,7 @@ pub fn survey<Io: FrameIo>(
         if let Some(live) = live.filter(|_| is_from_a_host(&frame)) {
             drop(listener);
             // One node owns all VIPs, so one address on one live segment reveals it.
-            let is_free = answers(&open_prober()?, &[*live], VIP_PROBE)?.is_empty();
+            let is_free = answers(&open_prober()?, &[*live], &[], VIP_PROBE)?.is_empty();
             return Ok(if is_free {
                 SegmentProbe::Free
             } else {

@@ -78,6 +78,7 @@ impl DataPlane for ProxyDataPlane {
             ("received", frames.received),
             ("sent", frames.sent),
             ("bad_checksum", frames.bad_checksums),
+            ("other_vlan", frames.other_vlan),
             ("malformed", frames.malformed),
             ("stale", frames.stale),
             ("rate_limited", frames.rate_limited),

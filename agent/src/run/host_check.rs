@@ -100,6 +100,10 @@ impl SelfCheck for HostCheck {
         self.journal.trouble()
     }
 
+    fn adapter_fault(&self) -> Option<String> {
+        self.vips.packet_mode()?.adapter_fault()
+    }
+
     fn erased(&self) -> u64 {
         self.journal.erased()
     }

@@ -5,8 +5,8 @@ mod installer;
 mod mixed_cluster;
 mod npcap;
 mod programs;
-mod selftest;
 mod release;
+mod selftest;
 mod site;
 mod survivor;
 

@@ -279,7 +279,7 @@ impl Kernel {
         if !links.iter().any(|l| l.index == placed.index) {
             return Err(missing());
         }
-        probe::answers(&[placed], &links, wait)
+        probe::answers(&[placed], &links, &[], wait)
             .map(|mut found| found.remove(&address))
             .map_err(VipError::kernel("probe for an address conflict"))
     }

@@ -1,8 +1,6 @@
 //! Packet sockets that send and receive Ethernet frames, and the frame formats that they use.
 
-pub(crate) mod tcp;
-
-pub(crate) use ha_segment::frames;
+pub(crate) use ha_segment::{frames, tcp};
 
 use std::io;
 use std::net::Ipv4Addr;

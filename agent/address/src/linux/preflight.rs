@@ -210,7 +210,7 @@ pub fn remote_conflicts(
     let unmanaged: Vec<&PlacedVip> = network.plan.placed.iter().filter(|p| !managed(p)).collect();
     let mut found = Vec::new();
     for some in unmanaged.chunks(MAX_PROBES) {
-        let answers = probe::answers(some, &network.links, wait)
+        let answers = probe::answers(some, &network.links, &[], wait)
             .map_err(VipError::kernel("probe for an address conflict"))?;
         found.extend(some.iter().filter_map(|p| {
             let mac = *answers.get(&p.address)?;
@@ -218,6 +218,21 @@ pub fn remote_conflicts(
         }));
     }
     Ok(found)
+}
+
+/// Whether one of `hosts` answers within `wait`.
+pub(crate) fn is_any_up(
+    shared: &super::shared::Shared,
+    hosts: &[Vip],
+    wait: Duration,
+) -> io::Result<bool> {
+    let NetworkSnapshot { plan, links, .. } =
+        snapshot(&shared.settings, hosts).map_err(io::Error::other)?;
+    let (placed, sources) = (
+        Vec::from_iter(&plan.placed),
+        probe::sources(shared, &links)?,
+    );
+    Ok(!probe::answers(&placed, &links, &sources, wait)?.is_empty())
 }
 
 /// Finds a host that answers on the segment of `vips`. Blocks for a few times `query.within`.

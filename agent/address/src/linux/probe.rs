@@ -9,7 +9,7 @@ use std::time::Duration;
 use ha_core::control::history::SegmentProbe;
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
 use ha_segment::frames::{self, Mac};
-use ha_segment::probe::{self, NEIGHBOURS_MAX, Target};
+use ha_segment::probe::{self, NEIGHBOURS_MAX, Source, Target};
 use ha_segment::query::{Attachment, LiveHost, Querier, QueryError, Slots, Tables};
 use ha_segment::{FrameIo, Nic};
 
@@ -123,17 +123,39 @@ fn tables(settings: &VipSettings, nic: Nic) -> io::Result<Tables> {
     })
 }
 
+/// The machine's addresses that are not VIPs.
+pub(crate) fn sources(shared: &Shared, links: &[Link]) -> io::Result<Vec<Source>> {
+    let (all, plan) = (addresses::list(&mut rtnetlink()?)?, shared.plan());
+    let own = all
+        .iter()
+        .filter(|a| a.mark != Some(shared.settings.mark) && plan.find(a.address).is_none());
+    let sources = own.filter_map(|a| {
+        Some(Source {
+            mac: links.iter().find(|link| link.index == a.index)?.mac?,
+            address: a.address,
+            prefix: a.prefix,
+        })
+    });
+    Ok(sources.collect())
+}
+
 /// Returns the other machines that answer for `vips` within `wait`.
 pub(crate) fn answers(
     vips: &[&PlacedVip],
     links: &[Link],
+    sources: &[Source],
     wait: Duration,
 ) -> io::Result<BTreeMap<IpAddr, Mac>> {
     let targets: Vec<_> = vips.iter().filter_map(|vip| target(vip, links)).collect();
     if targets.is_empty() {
         return Ok(BTreeMap::new());
     }
-    probe::answers(&Wire::open(PacketFilter::Answers, links)?, &targets, wait)
+    probe::answers(
+        &Wire::open(PacketFilter::Answers, links)?,
+        &targets,
+        sources,
+        wait,
+    )
 }
 
 /// See [`Querier::find_host`].
@@ -193,6 +215,7 @@ impl Prober {
             || Wire::open(PacketFilter::Answers, &links),
             &vips,
             &hosts,
+            &sources(&self.shared, &links)?,
         )
     }
 

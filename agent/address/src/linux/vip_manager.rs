@@ -118,9 +118,9 @@ impl VipManager {
         std::thread::Builder::new()
             .name("ha-configure".to_owned())
             .spawn(move || worker.run(&inbox))?;
-        let settings = kernel.settings().clone();
+        let shared = kernel.shared().clone();
         let gateway = GatewayStatus::watch(kernel.settings(), move |gateways, wait| {
-            preflight::remote_conflicts(&settings, gateways, wait).is_ok_and(|a| !a.is_empty())
+            preflight::is_any_up(&shared, gateways, wait).unwrap_or(false)
         })?;
         Ok(VipManager {
             prober: Prober::new(kernel.shared().clone())?,

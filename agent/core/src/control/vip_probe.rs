@@ -151,7 +151,9 @@ impl ProbeFault {
                 "Check for an IP address conflict, and for a firewall that drops established connections on {nodes}"
             ),
             Self::LargePackets => {
-                format!("Check that the MTU of {nodes} matches the MTU of the switch ports")
+                format!(
+                    "Check that the MTU of {nodes} matches the MTU of the switch ports. On Windows, also disable receive segment coalescing (`Disable-NetAdapterRsc`)"
+                )
             }
             Self::NoReturnRoute => {
                 format!("Check the default gateway and the static routes on {nodes} (`ip route`)")

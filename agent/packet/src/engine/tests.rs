@@ -74,7 +74,9 @@ fn each_kind_of_frame_gets_its_action() {
         ("own announcement", announcement(OWN.mac), ""),
         ("beacon", frames::beacon(ROUTER, b"x"), "beacon"),
         ("own beacon", frames::beacon(OWN.mac, b"x"), ""),
-        ("other VLAN", tagged(request(), [0, 10]), ""),
+        ("other VLAN", tagged(request(), [0, 10]), "OtherVlan"),
+("TCP in another VLAN", tagged(syn(), [0, 10]), "OtherVlan"),
+("another host and VLAN", tagged(frames::arp_request(ROUTER, CLIENT, HOST), [0, 10]), ""),
         ("priority tag", tagged(syn(), [0x60, 0]), "tcp"),
         ("SYN with padding", [syn(), vec![9; 6]].concat(), "tcp"),
         ("closed port", frame(ROUTER, &segment(CLIENT, 80, SYN, &[])), "tcp closed"),
@@ -103,6 +105,28 @@ fn each_kind_of_frame_gets_its_action() {
         assert_eq!(serve(&mut engine(), &bytes), expected, "{case}");
         let standby = outcome(&mut engine(), untrusted(&bytes), Mode::Standby, NOW);
         assert_eq!(standby, if case == "beacon" { "beacon" } else { "" });
+    }
+}
+
+#[test]
+fn only_tcp_above_the_mtu_on_windows_may_have_stale_checksums() {
+    let tcp = |length| frame(ROUTER, &segment(CLIENT, 9100, ACK, &vec![7; length]));
+    for (bytes, is_windows, expected) in [
+        (tcp(1461), true, "tcp"),
+        (tcp(1461), false, "BadChecksum"),
+        (tcp(1460), true, "BadChecksum"),
+        (with(tcp(1461), 23, &[UDP]), true, "BadChecksum"),
+        // A fragment.
+        (with(tcp(1468), 20, &[0x20]), true, "BadChecksum"),
+    ] {
+        let mut engine = engine();
+        engine.setup.trusts_coalesced = is_windows;
+        for (field, value) in [(24, [0, 0]), (24, [1, 2]), (50, [0, 0]), (50, [1, 2])] {
+            assert_eq!(
+                serve(&mut engine, &with(bytes.clone(), field, &value)),
+                expected
+            );
+        }
     }
 }
 

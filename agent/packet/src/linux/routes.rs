@@ -1,6 +1,6 @@
 //! Reads the main IPv4 routing table.
 
-use crate::tickle::Route;
+use crate::routes::Route;
 use ha_core::base::network::Network;
 use std::io;
 use std::net::Ipv4Addr;

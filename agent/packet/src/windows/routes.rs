@@ -1,7 +1,7 @@
 //! Reads the IPv4 routing table from the IP Helper API.
 
 use super::adapters::ipv4;
-use crate::tickle::Route;
+use crate::routes::Route;
 use ha_core::base::network::Network;
 use std::io;
 use std::ptr::null_mut;

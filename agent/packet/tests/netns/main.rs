@@ -9,5 +9,6 @@
 )]
 
 mod lab;
+mod next_hops;
 mod ownership;
 mod traffic;

@@ -223,3 +223,19 @@ fn the_node_declines_what_it_cannot_serve() {
     a.hold(LONG, false);
     assert!(!lab.is_answered());
 }
+
+/// Windows does not pass a thread's priority on to the threads that it starts.
+#[test]
+fn the_packet_threads_raise_their_own_priority() {
+    let Some(lab) = Lab::new() else { return };
+    let _a = lab.owner("a");
+    let nice = format!(
+        "cut -d' ' -f2,19 /proc/{}/task/*/stat; true",
+        std::process::id()
+    );
+    for thread in ["ha-packet", "ha-packet-timer", "ha-adapters"] {
+        wait_for(thread, || {
+            lab.sh("a", &nice).contains(&format!("({thread}) -10"))
+        });
+    }
+}

@@ -125,6 +125,7 @@ enums! {
         17 => Advisory,
         18 => SegmentFault,
         19 => StopPending,
+        20 => AdapterFault,
     }
     EventTarget { 0 => Node(name: String), 1 => Servers(names: Vec<String>) }
     TrustChange {

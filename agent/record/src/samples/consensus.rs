@@ -257,6 +257,7 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
             false => ObstacleKind::Other,
         },
         disk: if is_typed { "its disk is full" } else { "" }.to_owned(),
+        adapter: if is_typed { "wrong checksums" } else { "" }.to_owned(),
         cannot_write: is_typed,
         timers: model::timing::report(samples.at),
         segment_fault: is_typed.then_some(SegmentFault::NoBeacon),

@@ -114,6 +114,8 @@ pub struct NodeReport {
     pub timers: Option<TimersReport>,
     /// Why it cannot rely on the segment of the VIPs, while survivors are possible.
     pub segment_fault: Option<SegmentFault>,
+    /// Why it drops frames in packet mode, or empty.
+    pub adapter: String,
 }
 
 /// The part of a report that concerns servers.
@@ -166,6 +168,7 @@ impl NodeReport {
             &mut self.backup,
             &mut self.unwritten,
             &mut self.disk,
+            &mut self.adapter,
         ] {
             if let Some((end, _)) = text.char_indices().nth(FIELD_MAX) {
                 text.truncate(end);

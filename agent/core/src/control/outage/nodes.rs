@@ -29,6 +29,7 @@ pub fn node_conditions(
         let name = facts.node_name(*node);
         for (kind, text) in [
             (ConditionKind::DiskFault, &report.disk),
+            (ConditionKind::AdapterFault, &report.adapter),
             (ConditionKind::BackupFailed, &report.backup),
             (ConditionKind::Advisory, &report.unwritten),
         ] {

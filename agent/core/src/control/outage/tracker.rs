@@ -175,7 +175,9 @@ impl Tracker {
         let hold = match seen.condition.kind {
             QuorumLost | VipDown => FAILOVER.max(self.failover_timeout * 3),
             NodeDown | NodeIneligible | RedundancyLost | DirectFailed | ServerDown => RESTART,
-            BackendDown | HookFailed | NodeStale | DiskFault | BackupFailed => CONFIRMED,
+            BackendDown | HookFailed | NodeStale | DiskFault | AdapterFault | BackupFailed => {
+                CONFIRMED
+            }
             SegmentFault | StopPending => RESTART,
             ChannelFailed => RECEIVER_RESTART,
             // The probe has failed several times by then. A new owner inherits those failures, so
@@ -239,6 +241,7 @@ impl Tracker {
                     ConditionKind::ServerDown
                     | ConditionKind::NodeStale
                     | ConditionKind::DiskFault
+                    | ConditionKind::AdapterFault
                     | ConditionKind::BackupFailed
                     | ConditionKind::ChannelFailed
                         if facts.active_version < FIRST_VERSION =>
@@ -282,6 +285,7 @@ impl Tracker {
             ConditionKind::NodeIneligible
             | ConditionKind::NodeStale
             | ConditionKind::DiskFault
+            | ConditionKind::AdapterFault
             | ConditionKind::SegmentFault
             | ConditionKind::BackupFailed => !is_seen(ConditionKind::NodeDown, subject),
             ConditionKind::Connectivity | ConditionKind::Consistency => false,
@@ -348,7 +352,8 @@ fn end_text(facts: &Facts, (kind, subject): &Key) -> String {
     use ConditionKind::*;
     let config = &facts.config;
     match kind {
-        NodeDown | NodeIneligible | NodeStale | DiskFault | BackupFailed | SegmentFault
+        NodeDown | NodeIneligible | NodeStale | DiskFault | AdapterFault | BackupFailed
+        | SegmentFault
             if facts.member_named(subject).is_none() =>
         {
             format!("{subject} is no longer a member")
@@ -387,6 +392,7 @@ fn end_text(facts: &Facts, (kind, subject): &Key) -> String {
             config.on_quorum_loss.word()
         ),
         NodeStale => format!("{subject} has current data again"),
+        AdapterFault => format!("{subject} no longer drops frames from its network adapter"),
         DiskFault => format!("the disk of {subject} no longer has a problem"),
         BackupFailed => format!("the backups of {subject} no longer fail"),
         ChannelFailed => format!("notification channel {subject} no longer fails"),

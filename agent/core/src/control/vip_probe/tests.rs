@@ -250,7 +250,7 @@ fn the_message_names_the_cause_and_the_suspect() {
     };
     assert_eq!(
         fault.to_string(),
-        "node-2, node-3 cannot reach the VIP on node-1 at 10.0.0.100:5022: small packets pass but full-size packets do not. Check that the MTU of node-1 matches the MTU of the switch ports"
+        "node-2, node-3 cannot reach the VIP on node-1 at 10.0.0.100:5022: small packets pass but full-size packets do not. Check that the MTU of node-1 matches the MTU of the switch ports. On Windows, also disable receive segment coalescing (`Disable-NetAdapterRsc`)"
     );
     fault.observers.pop();
     assert!(fault.to_string().contains("the MTU of node-1 and node-2"));

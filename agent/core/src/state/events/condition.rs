@@ -35,6 +35,8 @@ pub enum ConditionKind {
     SegmentFault,
     /// Some member may not know yet that `on_quorum_loss` was changed to `"stop"`.
     StopPending,
+    /// A node in packet mode drops frames because of a setting or a fault of its network adapter.
+    AdapterFault,
     /// A path of a connectivity check fails.
     Connectivity,
     /// The copies of a consistency check differ.
@@ -46,7 +48,7 @@ pub enum ConditionKind {
 
 impl ConditionKind {
     /// The kinds whose beginning and end the [`Tracker`](crate::control::outage::Tracker) announces.
-    pub const TRACKED: [ConditionKind; 16] = [
+    pub const TRACKED: [ConditionKind; 17] = [
         Self::QuorumLost,
         Self::VipDown,
         Self::VipUnreachable,
@@ -63,6 +65,7 @@ impl ConditionKind {
         Self::ChannelFailed,
         Self::SegmentFault,
         Self::StopPending,
+        Self::AdapterFault,
     ];
 
     pub const fn is_cross_check(self) -> bool {
@@ -94,6 +97,7 @@ impl ConditionKind {
             Self::ChannelFailed => ("notify-failed", "notify-recovered"),
             Self::SegmentFault => ("segment-fault", "segment-recovered"),
             Self::StopPending => ("stop-pending", "stop-settled"),
+            Self::AdapterFault => ("adapter-fault", "adapter-recovered"),
             Self::Connectivity => ("mesh", "mesh"),
             Self::Consistency => ("same", "same"),
             Self::Advisory => ("advisory", "advisory"),

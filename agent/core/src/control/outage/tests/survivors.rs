@@ -59,6 +59,22 @@ fn a_segment_fault_begins_and_ends() {
 }
 
 #[test]
+fn an_adapter_fault_begins_and_ends() {
+    let mut site = serving_site();
+    for (fault, change) in [
+        ("RSC", "adapter-fault warning"),
+        ("", "adapter-recovered warning"),
+    ] {
+        site.reports.get_mut(&node(2)).unwrap().adapter = fault.to_owned();
+        let changes = site.run(20);
+        assert!(
+            matches!(&changes[..], [only] if only.ends_with(change)),
+            "{changes:?}"
+        );
+    }
+}
+
+#[test]
 fn leaving_serve_names_the_member_that_it_waits_for() {
     let mut site = serving_site();
     site.unreachable.insert(node(3));

@@ -9,21 +9,21 @@ use etherparse::{
     TcpHeaderSlice,
 };
 
-use super::frames::Mac;
+use crate::frames::Mac;
 
 /// Position of the checksum in a TCP header.
 const CHECKSUM: Range<usize> = 16..18;
 
 /// A connection attempt: a TCP SYN without ACK.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Syn {
-    pub(crate) from: IpAddr,
-    pub(crate) to: IpAddr,
-    pub(crate) from_mac: Mac,
+pub struct Syn {
+    pub from: IpAddr,
+    pub to: IpAddr,
+    pub from_mac: Mac,
 }
 
 /// Parses a SYN. Rejects fragments and segments behind IPv6 extension headers.
-pub(crate) fn read_syn(frame: &[u8]) -> Option<Syn> {
+pub fn read_syn(frame: &[u8]) -> Option<Syn> {
     let segment = find_segment(frame)?;
     let tcp = TcpHeaderSlice::from_slice(&frame[segment.tcp]).ok()?;
     // The two ECN flags are allowed.
@@ -38,7 +38,7 @@ pub(crate) fn read_syn(frame: &[u8]) -> Option<Syn> {
 ///
 /// A sender on the same machine offloads the TCP checksum, so the field covers only the pseudo
 /// header. Such a checksum is completed. A wrong checksum is left unchanged.
-pub(crate) fn forwarded(frame: &[u8], mac: Mac) -> Option<Vec<u8>> {
+pub fn forwarded(frame: &[u8], mac: Mac) -> Option<Vec<u8>> {
     let Segment {
         ethernet,
         from,
@@ -110,7 +110,7 @@ fn find_segment(frame: &[u8]) -> Option<Segment> {
 /// Builds the reset with which a closed port answers an IPv4 TCP segment (RFC 9293, section
 /// 3.10.7.1), and returns it with its source address. `frame` needs to contain only the headers.
 /// Resets, later fragments and other packets get no answer.
-pub(crate) fn reset_for(frame: &[u8]) -> Option<(Ipv4Addr, Vec<u8>)> {
+pub fn reset_for(frame: &[u8]) -> Option<(Ipv4Addr, Vec<u8>)> {
     let (ethernet, packet) = Ethernet2Header::from_slice(frame).ok()?;
     let ip = Ipv4HeaderSlice::from_slice(packet).ok()?;
     if ethernet.ether_type != EtherType::IPV4
@@ -152,8 +152,8 @@ pub(crate) fn reset_for(frame: &[u8]) -> Option<(Ipv4Addr, Vec<u8>)> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::frames::reference_checksum as checksum;
     use super::*;
+    use crate::frames::reference_checksum as checksum;
 
     const TCP: u8 = 6;
     const ACK: u8 = 16;

@@ -1,0 +1,266 @@
+//! The routes and the ARP cache of one adapter. Does no I/O.
+//!
+//! The source of a client's frames is only the last resort. A Hyper-V team replaces it, a VRRP
+//! router does not send from its virtual MAC address, and a forwarded SYN has that of the old owner.
+
+use crate::routes::{Route, next_hop};
+use ha_segment::frames::Mac;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+/// How long packets wait for an ARP reply.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(100);
+/// An entry that is used after this time is confirmed again. These three are Linux's defaults.
+const REACHABLE_TIME: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const REQUESTS_MAX: u8 = 3;
+const HOSTS_MAX: usize = 16_384;
+const WAITING_BYTES_MAX: usize = 4 << 20;
+
+/// Where a packet goes if the routes or ARP give no next hop.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Fallback {
+    /// The source of the client's last frame.
+    Source(Mac),
+    /// The host to ask if no route matches. A tickle ACK precedes any frame of its client.
+    Host(Ipv4Addr),
+}
+
+/// Sends an IPv4 packet to a MAC address.
+type Output<'a> = &'a mut dyn FnMut(Mac, &[u8]);
+
+#[derive(Debug, Default)]
+pub(crate) struct Neighbours {
+    pub(crate) routes: Vec<Route>,
+    hosts: BTreeMap<Ipv4Addr, Host>,
+    waiting: BTreeMap<Ipv4Addr, Waiting>,
+    waiting_bytes: usize,
+    next_eviction: Duration,
+}
+
+#[derive(Debug, Default)]
+struct Host {
+    mac: Option<Mac>,
+    next_request: Duration,
+    unanswered: u8,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    until: Duration,
+    packets: Vec<(Fallback, Vec<u8>)>,
+}
+
+impl Neighbours {
+    /// Sends the packet or keeps it until an ARP reply. Returns the host to send a request for.
+    pub(crate) fn send(
+        &mut self,
+        (client, fallback): (Ipv4Addr, Fallback),
+        packet: &[u8],
+        now: Duration,
+        out: Output<'_>,
+    ) -> Option<Ipv4Addr> {
+        let (source, address) = match (fallback, self.next_hop(client)) {
+            (Fallback::Source(mac), address) => (Some(mac), address),
+            (Fallback::Host(host), address) => (None, address.or(Some(host))),
+        };
+        let Some(address) = address.filter(|address| self.has_room(*address, now)) else {
+            out(source?, packet);
+            return None;
+        };
+        let host = self.hosts.entry(address).or_default();
+        // A host that has not answered before does not delay packets that have another way.
+        let begins_wait = host.mac.is_none()
+            && (host.unanswered == 0 || source.is_none())
+            && !self.waiting.contains_key(&address);
+        let asks = begins_wait || now >= host.next_request;
+        if asks {
+            host.mac.take_if(|_| host.unanswered >= REQUESTS_MAX);
+            host.unanswered = host.unanswered.saturating_add(1);
+            host.next_request = now + RETRY_INTERVAL;
+        }
+        if begins_wait {
+            let (until, packets) = (now + REPLY_TIMEOUT, Vec::new());
+            self.waiting.insert(address, Waiting { until, packets });
+        }
+        if let Some(waiting) = self.waiting.get_mut(&address)
+            && self.waiting_bytes < WAITING_BYTES_MAX
+        {
+            self.waiting_bytes += packet.len();
+            waiting.packets.push((fallback, packet.to_vec()));
+        } else if let Some(mac) = host.mac.or(source) {
+            out(mac, packet);
+        }
+        asks.then_some(address)
+    }
+
+    /// The MAC address of the client's next hop, however old the entry is.
+    pub(crate) fn cached(&self, client: Ipv4Addr) -> Option<Mac> {
+        self.hosts.get(&self.next_hop(client)?)?.mac
+    }
+
+    /// A client that has asked for a VIP is on the segment, whatever the routes say.
+    fn next_hop(&self, client: Ipv4Addr) -> Option<Ipv4Addr> {
+        match self.hosts.get(&client) {
+            Some(Host { mac: Some(_), .. }) => Some(client),
+            _ => next_hop(&self.routes, client),
+        }
+    }
+
+    fn has_room(&mut self, address: Ipv4Addr, now: Duration) -> bool {
+        if self.hosts.len() >= HOSTS_MAX && now >= self.next_eviction {
+            self.next_eviction = now + RETRY_INTERVAL;
+            self.hosts.retain(|_, host| now < host.next_request);
+        }
+        self.hosts.len() < HOSTS_MAX || self.hosts.contains_key(&address)
+    }
+
+    /// Takes the sender of an ARP frame. Only a frame that `is_for_vip` adds a host (RFC 826).
+    pub(crate) fn learn(
+        &mut self,
+        (address, mac): (Ipv4Addr, Mac),
+        is_for_vip: bool,
+        now: Duration,
+        out: Output<'_>,
+    ) {
+        if self.hosts.contains_key(&address) || is_for_vip && self.has_room(address, now) {
+            let host = Host {
+                mac: Some(mac),
+                next_request: now + REACHABLE_TIME,
+                unanswered: 0,
+            };
+            self.hosts.insert(address, host);
+        }
+        for (_, packet) in self
+            .waiting
+            .remove(&address)
+            .into_iter()
+            .flat_map(|w| w.packets)
+        {
+            self.waiting_bytes -= packet.len();
+            out(mac, &packet);
+        }
+    }
+
+    /// Ends the waits that got no reply. Returns the time until the next one ends.
+    pub(crate) fn expire(&mut self, now: Duration, out: Output<'_>) -> Option<Duration> {
+        self.waiting.retain(|_, waiting| {
+            for (fallback, packet) in waiting.packets.iter().take_while(|_| waiting.until <= now) {
+                self.waiting_bytes -= packet.len();
+                if let Fallback::Source(mac) = fallback {
+                    out(*mac, packet);
+                }
+            }
+            now < waiting.until
+        });
+        self.waiting
+            .values()
+            .map(|waiting| waiting.until.saturating_sub(now))
+            .min()
+    }
+
+    /// Forgets all but the routes.
+    pub(crate) fn clear(&mut self) {
+        let routes = std::mem::take(&mut self.routes);
+        *self = Neighbours {
+            routes,
+            ..Neighbours::default()
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ha_core::base::network::Network;
+
+    const ROUTER: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
+    const CLIENT: Ipv4Addr = Ipv4Addr::new(10, 7, 0, 9);
+    const SOURCE: Fallback = Fallback::Source([8; 6]);
+
+    /// The second field has the first byte of each MAC address that got a packet.
+    struct Cache(Neighbours, Vec<u8>);
+
+    impl Cache {
+        fn new(gateway: Ipv4Addr) -> Cache {
+            let routes = vec![Route {
+                to: Network::of(ROUTER.into(), 8),
+                gateway,
+                metric: 0,
+            }];
+            Cache(
+                Neighbours {
+                    routes,
+                    ..Neighbours::default()
+                },
+                Vec::new(),
+            )
+        }
+
+        fn send(&mut self, client: Ipv4Addr, fallback: Fallback, ms: u64) -> Option<Ipv4Addr> {
+            self.0.send(
+                (client, fallback),
+                &[0; 1024],
+                Duration::from_millis(ms),
+                &mut |mac, _| self.1.push(mac[0]),
+            )
+        }
+
+        fn learn(&mut self, mac: u8, ms: u64) {
+            self.0.learn(
+                (ROUTER, [mac; 6]),
+                false,
+                Duration::from_millis(ms),
+                &mut |mac, _| self.1.push(mac[0]),
+            );
+        }
+
+        fn expire(&mut self, ms: u64) -> Option<Duration> {
+            self.0
+                .expire(Duration::from_millis(ms), &mut |mac, _| self.1.push(mac[0]))
+        }
+    }
+
+    #[test]
+    fn packets_wait_for_one_reply_and_follow_the_routers_announcements() {
+        let mut cache = Cache::new(ROUTER);
+        assert_eq!(cache.send(CLIENT, SOURCE, 0), Some(ROUTER));
+        assert_eq!(cache.send(CLIENT, Fallback::Host(CLIENT), 0), None);
+        assert_eq!(cache.expire(0), Some(REPLY_TIMEOUT));
+        cache.learn(2, 1);
+        cache.learn(4, 2);
+        assert_eq!(cache.send(CLIENT, SOURCE, 3), None);
+        assert_eq!((cache.expire(200), cache.1), (None, vec![2, 2, 4]));
+    }
+
+    #[test]
+    fn the_source_serves_without_a_route_or_a_reply() {
+        let mut cache = Cache::new(ROUTER);
+        assert_eq!(cache.send([192, 0, 2, 1].into(), SOURCE, 0), None);
+        cache.send(CLIENT, SOURCE, 0);
+        cache.expire(100);
+        assert_eq!(cache.send(CLIENT, SOURCE, 101), None);
+        cache.learn(2, 200);
+        for second in 31..35 {
+            assert_eq!(cache.send(CLIENT, SOURCE, second * 1000), Some(ROUTER));
+        }
+        assert_eq!(cache.1, [8, 8, 8, 2, 2, 2, 8]);
+    }
+
+    #[test]
+    fn a_flood_of_silent_hosts_is_bounded_and_then_forgotten() {
+        let mut cache = Cache::new(Ipv4Addr::UNSPECIFIED);
+        for host in 0..20_000 {
+            cache.send((ROUTER.to_bits() + host).into(), SOURCE, 0);
+        }
+        assert_eq!(
+            (cache.0.hosts.len(), cache.0.waiting_bytes),
+            (HOSTS_MAX, WAITING_BYTES_MAX)
+        );
+        cache.expire(100);
+        assert_eq!((cache.1.len(), cache.0.waiting_bytes), (20_000, 0));
+        assert_eq!(cache.send(CLIENT, SOURCE, 1000), Some(CLIENT));
+        assert_eq!(cache.0.hosts.len(), 1);
+    }
+}

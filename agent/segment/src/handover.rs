@@ -1,0 +1,127 @@
+//! Forwards SYNs from the old VIP owner to the new one in a handover. Does no I/O.
+//!
+//! No node answers for about 30 ms of a handover, and a client retransmits a lost SYN only after 1
+//! s. The old owner therefore buffers the SYNs that still reach it and forwards them to the node
+//! that announces the address:
+//!
+//! ```text
+//!  released          announcement               500 ms                  1 s
+//!  |--- buffering ---|--- buffer flushed, later SYNs forwarded directly -|
+//!  |--- buffering, no announcement -------------| buffer discarded; later SYNs forwarded
+//!                                                 directly after an announcement
+//! ```
+//!
+//! Forwarding stops when this node owns the VIP again or shuts down. Once 512 frames are buffered,
+//! new ones are dropped, so a flood cannot evict the clients that have waited longest. A client
+//! whose SYN is dropped retransmits as usual.
+//!
+//! This cannot cause a split brain, because:
+//! 1. the node sends no replies, only the client's own packet with new MAC addresses, like a
+//!    router;
+//! 2. packets whose source is a VIP are not buffered;
+//! 3. the receiver's fence drops the packet unless the receiver has a lease;
+//! 4. the Ethernet source is this node's own MAC address, so no switch learns a wrong port.
+//!
+//! Frames cannot loop: none is sent back to its sender, and a handover forwards at most 4096 frames
+//! within one second. Nothing is buffered if the lease had already expired.
+
+use crate::frames::Mac;
+use crate::tcp::{Syn, forwarded};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// How long after the release a frame may wait for an announcement.
+const BUFFER_TIME: Duration = Duration::from_millis(500);
+/// How long after the release frames are forwarded.
+const FORWARD_TIME: Duration = Duration::from_secs(1);
+pub const MAX_BUFFERED: usize = 512;
+const MAX_FORWARDED: usize = 4096;
+/// Retry delay when the interface's transmit queue is full.
+const QUEUE_FULL: Duration = Duration::from_millis(1);
+
+/// What became of a frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SendOutcome {
+    Sent,
+    QueueFull,
+    Dropped,
+}
+
+/// The SYNs of one handover. Times count from boot.
+#[derive(Debug, Default)]
+pub struct SynForwarder {
+    released: Duration,
+    /// Each with its interface and its frame.
+    buffered: Vec<(u32, Syn, Vec<u8>)>,
+    owners: BTreeMap<IpAddr, Mac>,
+    pub received: usize,
+    pub forwarded: usize,
+}
+
+impl SynForwarder {
+    pub fn new(released: Duration) -> SynForwarder {
+        SynForwarder {
+            released,
+            ..SynForwarder::default()
+        }
+    }
+
+    pub fn is_over(&self, now: Duration) -> bool {
+        now >= self.released + FORWARD_TIME
+    }
+
+    /// How long the caller may wait before it calls [`SynForwarder::forward`] again.
+    pub fn timeout(&self, now: Duration) -> Duration {
+        if self
+            .buffered
+            .iter()
+            .any(|(_, syn, _)| self.owners.contains_key(&syn.to))
+        {
+            return QUEUE_FULL;
+        }
+        (self.released + FORWARD_TIME).saturating_sub(now)
+    }
+
+    /// Records that another machine has announced a VIP.
+    pub fn claimed(&mut self, vip: IpAddr, mac: Mac, now: Duration) {
+        self.expire(now);
+        // Multicast and all-zero MAC addresses do not identify a host.
+        if mac[0] & 1 == 0 && mac != [0; 6] {
+            self.owners.insert(vip, mac);
+        }
+    }
+
+    /// Buffers a SYN that is for a VIP on this interface, and not from a VIP.
+    pub fn add(&mut self, interface: u32, syn: Syn, frame: &[u8], now: Duration) {
+        self.expire(now);
+        self.received += 1;
+        if self.buffered.len() < MAX_BUFFERED {
+            self.buffered.push((interface, syn, frame.to_vec()));
+        }
+    }
+
+    fn expire(&mut self, now: Duration) {
+        if now >= self.released + BUFFER_TIME {
+            self.buffered
+                .retain(|(_, syn, _)| self.owners.contains_key(&syn.to));
+        }
+    }
+
+    /// Sends the SYNs whose VIP has a new owner.
+    pub fn forward(&mut self, now: Duration, mut send: impl FnMut(u32, &[u8]) -> SendOutcome) {
+        if self.is_over(now) || self.owners.is_empty() {
+            return;
+        }
+        self.buffered.retain(|(interface, syn, frame)| {
+            let Some(mac) = self.owners.get(&syn.to) else {
+                return true;
+            };
+            let may_send = *mac != syn.from_mac && self.forwarded < MAX_FORWARDED;
+            let frame = forwarded(frame, *mac).filter(|_| may_send);
+            let outcome = frame.map_or(SendOutcome::Dropped, |frame| send(*interface, &frame));
+            self.forwarded += usize::from(outcome == SendOutcome::Sent);
+            outcome == SendOutcome::QueueFull
+        });
+    }
+}
