@@ -129,6 +129,8 @@ type Act<'a> = &'a mut dyn FnMut(Action<'_>);
 #[derive(Debug, Default)]
 pub(crate) struct Engine {
     pub(crate) setup: Setup,
+    /// See [`PacketVips::never_defend`](crate::PacketVips::never_defend).
+    pub(crate) never_defends: bool,
     reassembly: Reassembly,
     errors: RateLimit,
     pings: RateLimit,
@@ -230,8 +232,9 @@ impl Engine {
                 act(Action::Conflict(claim));
             }
         } else if let Some(request) = frames::read_arp_request(frame) {
-            let is_own_probe = request.from.is_unspecified() && is_own(request.from_mac);
-            if is_vip(request.about) && !is_own_probe && !is_group(request.from_mac) {
+            let is_ignored_probe =
+                request.from.is_unspecified() && (self.never_defends || is_own(request.from_mac));
+            if is_vip(request.about) && !is_ignored_probe && !is_group(request.from_mac) {
                 act(Action::Arp(frames::arp_reply(request, own.mac)));
             }
         }
@@ -409,7 +412,7 @@ pub(crate) fn without_priority_tag(frame: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
-fn without_tag(frame: &[u8]) -> Vec<u8> {
+pub(crate) fn without_tag(frame: &[u8]) -> Vec<u8> {
     [&frame[..12], frame.get(16..).unwrap_or_default()].concat()
 }
 

@@ -120,11 +120,7 @@ impl Target {
             return Some(to);
         }
         let routes = platform::routes(&self.adapter.name).ok()?;
-        let matching = routes.iter().filter(|route| route.to.contains(to.into()));
-        let best = matching.min_by_key(|route| (Reverse(route.to.prefix), route.metric))?;
-        [best.gateway, to]
-            .into_iter()
-            .find(|hop| !hop.is_unspecified())
+        crate::routes::next_hop(&routes, to).filter(|hop| !hop.is_unspecified())
     }
 
     /// Named facts about the machine and the adapter. `None` is unknown.
@@ -229,14 +225,14 @@ impl Meter {
         link.failure().cloned().map_or(Ok(None), Err)
     }
 
-    /// Finds out within 3 s who uses the spare address. An agent on this machine ignores the probes,
-    /// but announces its VIPs in that time.
+    /// Finds out within 7 s who uses the spare address. An agent on this machine may not answer on
+    /// the wire, but announces its VIPs three times meanwhile.
     ///
     /// # Errors
     /// The adapter has failed.
     pub fn find_user(&self) -> Result<Option<Mac>, String> {
-        let probe = frames::probe(self.target.spare.into(), self.mac());
-        self.ask(&probe, 6, |tally| tally.user)
+        let request = frames::arp_request(self.mac(), self.target.own, self.target.spare);
+        self.ask(&request, 14, |tally| tally.user)
     }
 
     /// Times an ARP exchange with `host`.

@@ -120,6 +120,10 @@ impl Plane {
         }
     }
 
+    pub(crate) fn never_defend(&self) {
+        lock(&self.feed).engine.never_defends = true;
+    }
+
     /// Resets every connection, as far as the lease allows.
     pub(crate) fn reset_connections(&self) {
         let _feed = self.feed();
@@ -147,7 +151,7 @@ impl Plane {
 
     /// Returns the time until the next announcement.
     fn send_announcements(&self, feed: &mut Feed, now: Instant) -> Option<Duration> {
-        let is_requested = self.must_announce.swap(false, SeqCst);
+        let is_requested = self.must_announce.swap(false, SeqCst) && !feed.engine.never_defends;
         let is_serving = matches!(self.egress.fence.mode(now), Mode::Serving { .. });
         let schedule = feed.announcements.as_mut().filter(|_| is_serving)?;
         let (now, is_first) = (now.since_boot(), schedule.is_first());

@@ -93,6 +93,12 @@ impl PacketVips {
         lock(&self.status).adapter_fault.clone()
     }
 
+    /// Ignores duplicate address detection and sends no extra announcements, so that a machine which
+    /// starts with one of the addresses keeps it.
+    pub fn never_defend(&self) {
+        self.plane.never_defend();
+    }
+
     /// The totals of frames.
     pub fn counters(&self) -> Counters {
         counters::read(&self.plane.egress.totals)

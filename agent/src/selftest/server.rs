@@ -67,7 +67,7 @@ impl Accepted {
     }
 }
 
-pub(super) fn vip(target: &Target) -> Vip {
+fn vip(target: &Target) -> Vip {
     Vip {
         name: "selftest".to_owned(),
         address: target.spare.into(),
@@ -100,6 +100,7 @@ impl<'a> Server<'a> {
             remote: clients.listen((target.spare, PEER.port).into())?,
             vips: PacketVips::start(target.settings(), Arc::new(NoProxy), events, clients)?,
         };
+        server.vips.never_defend();
         server.vips.configure(vec![vip(target)], Vec::new());
         server.ready(STALL).await?;
         server.vips.hold(ha_os::boot_now() + lease, false);

@@ -2,7 +2,7 @@
 
 use super::report::{Check, Report};
 use super::server::{self, Server};
-use super::transfer::{LOCAL, PEER};
+use super::transfer::{Fault, LOCAL, PEER};
 use super::{Options, progress, verdicts};
 use crate::preflight::{self, CheckOutcome};
 use ha_core::model::check::{CheckKind, Probe};
@@ -35,7 +35,7 @@ pub(super) async fn run(
     options: &Options,
     report: &mut Report,
 ) -> Option<()> {
-    let facts = ha_packet::preflight(&target.settings(), &[server::vip(target)]);
+    let facts = ha_packet::preflight(&target.settings(), &[]);
     report.set(Check::Offloads, preflight::offloads(&facts));
     report.require(
         Check::Adapter,
@@ -71,10 +71,13 @@ pub(super) async fn run(
         })
         .ok()?;
     let serve = async {
-        test.local(&server).await;
+        let is_served_locally = test.local(&server).await;
         test.peer(&server, peer, via.map(|(_, hop)| hop.mac)).await;
         if options.adapter_restart {
-            let outcome = test.restart(&server).await;
+            let outcome = match is_served_locally {
+                true => test.restart(&server).await,
+                false => CheckOutcome::skipped("not run, because it needs the transfer of `local`"),
+            };
             test.report.set(Check::Restart, outcome);
         }
     };
@@ -138,15 +141,16 @@ impl Test<'_> {
     /// An adapter that receives no ARP finds every address unused, so a failure ends the test.
     async fn segment(&mut self, via: Option<(Ipv4Addr, Neighbour)>) -> Option<()> {
         progress("Measuring ARP and the send rate...");
-        let (host, reply) = match (self.target.gateway(), via) {
-            (Some(host), _) => (host, self.measure(move |meter| meter.resolve(host)).await),
-            (None, Some((host, hop))) => (host, Ok(Some(hop))),
+        let gateway = match self.target.gateway() {
+            Some(host) => Some((host, self.measure(move |meter| meter.resolve(host)).await)),
+            None => None,
+        };
+        let (host, reply) = match (gateway, via) {
+            (None | Some((_, Ok(None))), Some((host, hop))) => (host, Ok(Some(hop))),
+            (Some(gateway), _) => gateway,
             (None, None) => {
-                self.skip(
-                    &[Check::Arp, Check::SendRate],
-                    "not run, because the adapter has no gateway and no peer answered ARP",
-                );
-                return Some(());
+                self.report.set(Check::Arp, verdicts::no_host());
+                return None;
             }
         };
         self.report
@@ -165,13 +169,12 @@ impl Test<'_> {
         }
     }
 
-    async fn local(&mut self, server: &Server<'_>) {
+    /// Returns whether the transfer worked.
+    async fn local(&mut self, server: &Server<'_>) -> bool {
         let spare = self.target.spare;
         progress(&format!("Connecting to {spare} from this machine..."));
-        self.report.set(
-            Check::Local,
-            verdicts::local(&server.serve_this_machine().await),
-        );
+        let transfer = server.serve_this_machine().await;
+        self.report.set(Check::Local, verdicts::local(&transfer));
         let ping = Probe {
             kind: CheckKind::Icmp,
             ..Probe::connect((spare, 0).into(), Duration::from_secs(3))
@@ -185,6 +188,7 @@ impl Test<'_> {
             .measure(|meter| Some([meter.wake_up_delay(0)?, meter.wake_up_delay(processors())?]))
             .await;
         self.report.set(Check::WakeUp, verdicts::wake_up(delays));
+        transfer.is_ok()
     }
 
     async fn peer(&mut self, server: &Server<'_>, peer: Option<Ipv4Addr>, via: Option<Mac>) {
@@ -205,12 +209,16 @@ impl Test<'_> {
             self.target.spare
         ));
         let before = server.vips.tcp_counters().retransmissions;
+        let earlier = server.vips.counters();
         // The connections stay open until the resets have been counted.
         let (transfer, accepted) = server.serve_peer(peer, self.wait).await;
         // The meter's readers can lag behind.
         tokio::time::sleep(Duration::from_millis(500)).await;
         let (inbound, outbound) = self.meter.traffic();
         let retransmissions = server.vips.tcp_counters().retransmissions - before;
+        let mut counters = server.vips.counters();
+        counters.bad_checksums -= earlier.bad_checksums;
+        counters.malformed -= earlier.malformed;
         let (report, remedy) = (&mut *self.report, &self.remedy);
         report.set(
             Check::Peer,
@@ -218,7 +226,7 @@ impl Test<'_> {
         );
         report.set(
             Check::Frames,
-            verdicts::frames(&inbound, server.vips.counters(), retransmissions, remedy),
+            verdicts::frames(&inbound, counters, retransmissions, remedy),
         );
         report.set(Check::SourceMac, verdicts::source_mac(&inbound, via));
         report.set(Check::HostStack, verdicts::host_stack(outbound));
@@ -240,13 +248,16 @@ impl Test<'_> {
             return CheckOutcome::skipped("not run, because no restart of the adapter was noticed");
         }
         progress("Waiting for the adapter to return...");
-        verdicts::restart(match server.ready(RECOVERY_MAX).await {
-            Ok(()) => server
-                .serve_this_machine()
-                .await
-                .map(drop)
-                .map_err(|fault| fault.to_string()),
-            Err(obstacle) => Err(obstacle),
-        })
+        if let Err(obstacle) = server.ready(RECOVERY_MAX).await {
+            return verdicts::restart(Err(obstacle));
+        }
+        // DHCP and spanning tree can take much longer than the carrier.
+        let deadline = ha_os::boot_now() + RECOVERY_MAX;
+        loop {
+            match server.serve_this_machine().await {
+                Err(Fault::NoConnection) if ha_os::boot_now() < deadline => {}
+                result => return verdicts::restart(result.map(drop).map_err(|f| f.to_string())),
+            }
+        }
     }
 }

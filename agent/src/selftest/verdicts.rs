@@ -88,6 +88,13 @@ pub(super) fn arp(host: Ipv4Addr, reply: &Result<Option<Neighbour>, String>) -> 
     }
 }
 
+pub(super) fn no_host() -> CheckOutcome {
+    CheckOutcome::failed(
+        "the adapter has no gateway and no peer answered ARP, so an address conflict could go unnoticed",
+        "pass a running machine in this subnet to --peer",
+    )
+}
+
 pub(super) fn send_rate(single: u64, batched: u64) -> CheckOutcome {
     let found = format!("{single} frames/s one at a time, {batched} frames/s in batches");
     if single == 0 || batched == 0 {
@@ -105,7 +112,7 @@ pub(super) fn send_rate(single: u64, batched: u64) -> CheckOutcome {
 pub(super) fn wake_up(delays: Option<[Duration; 2]>) -> CheckOutcome {
     let Some([idle, busy]) = delays else {
         return CheckOutcome::skipped(
-            "not run, because this machine's datagrams did not reach the address",
+            "not run, because this machine's datagrams did not reach the address; only clients on this machine are affected",
         );
     };
     let found = format!(
@@ -268,7 +275,7 @@ pub(super) fn host_stack(outbound: Outbound) -> CheckOutcome {
                 "this machine sent unexpected answers for the address; TCP resets: {resets}, ICMP errors: {icmp_errors}, extra ARP replies: {}",
                 surplus_arp.max(0)
             ),
-            "disable routing, NAT and proxy ARP on the adapter, and make firewalls drop packets for the virtual IP instead of rejecting them",
+            "if you stopped the peer's command or used another port of the address, repeat the test; otherwise disable routing, NAT and proxy ARP on the adapter, and make firewalls drop packets for the virtual IP instead of rejecting them",
         )
     } else if segments == 0 {
         CheckOutcome::skipped("not run, because no packet to the peer was observed")

@@ -109,6 +109,8 @@ fn a_healthy_machine_passes_and_serves_only_its_peer() {
 fn without_a_peer_the_result_is_incomplete() {
     require_root!();
     let net = topology();
+    let alone = run(net.node(1), &format!("--address {VIP4} --report alone.txt"));
+    has(&alone.text(), &["FAIL  ARP", "skip  local"]);
     net.node(1).sh(&format!(
         "ip route replace default via {}",
         net.node(2).ip()

@@ -131,6 +131,18 @@ fn only_tcp_above_the_mtu_on_windows_may_have_stale_checksums() {
 }
 
 #[test]
+fn a_spare_address_is_left_to_a_machine_that_probes_for_it() {
+    let (mut engine, probe) = (engine(), frames::probe(VIP.into(), ROUTER));
+    assert_eq!(serve(&mut engine, &probe), "arp");
+    engine.never_defends = true;
+    assert_eq!(serve(&mut engine, &probe), "");
+    assert_eq!(
+        serve(&mut engine, &frames::arp_request(ROUTER, CLIENT, VIP)),
+        "arp"
+    );
+}
+
+#[test]
 fn a_vip_is_served_only_on_its_adapter() {
     let other = Hop { adapter: 1, ..OWN };
     for bytes in [syn(), frames::arp_request(ROUTER, CLIENT, VIP)] {

@@ -23,7 +23,7 @@ pub struct Neighbour {
     pub foreign_vlan: Option<u16>,
 }
 
-/// The packets from the peer to the spare address.
+/// The TCP packets from the peer to the spare address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inbound {
     /// Their number.
@@ -86,7 +86,7 @@ impl Tally {
         let (frame, vlan) = untagged(frame);
         match packet(&frame) {
             None => self.arp(&frame, vlan, now),
-            Some((header, _)) if Some(header.from) == self.peer => {
+            Some((header, _)) if Some(header.from) == self.peer && header.protocol == TCP => {
                 let inbound = &mut self.inbound;
                 inbound.frames += 1;
                 inbound.largest = inbound.largest.max(frame.len());
@@ -156,10 +156,7 @@ fn untagged(frame: &[u8]) -> (Cow<'_, [u8]>, Option<u16>) {
         return (frame.into(), None);
     };
     let id = u16::from_be_bytes([high, low]) & 0xfff;
-    (
-        [&frame[..12], &frame[16..]].concat().into(),
-        (id != 0).then_some(id),
-    )
+    (engine::without_tag(frame).into(), (id != 0).then_some(id))
 }
 
 fn packet(frame: &[u8]) -> Option<(Header, &[u8])> {
