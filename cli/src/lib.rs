@@ -60,7 +60,11 @@ pub async fn run(version: &'static str) -> ExitCode {
 
 async fn run_command(mut cli: Cli, out: Output) -> Result<Exit, Failure> {
     // `Output` is copied freely, and the file is needed until the process ends.
-    let file = cli.output_file.take().map(OutputFile::open).transpose()?;
+    let file = cli
+        .output_file
+        .take()
+        .map(|path| OutputFile::open(path, &cli))
+        .transpose()?;
     let file = file.map(|file| &*Box::leak(Box::new(file)));
     let out = file.map_or(out, |file| Output::to_file(out.format, file));
     let result = commands::run(cli, out).await;

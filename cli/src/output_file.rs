@@ -5,7 +5,9 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use crate::args::{Cli, Command, TokenCommand, UserCommand};
 use crate::exit::{Exit, Failure};
+use crate::output::Format;
 
 /// Keeps its old content until the command has a result.
 #[derive(Debug)]
@@ -18,13 +20,36 @@ pub struct OutputFile {
 
 impl OutputFile {
     /// Opens the file, so that a bad path fails before any request is sent.
-    pub fn open(path: PathBuf) -> Result<OutputFile, Failure> {
+    pub fn open(path: PathBuf, cli: &Cli) -> Result<OutputFile, Failure> {
         let is_new = path.symlink_metadata().is_err();
-        let opened = File::options()
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(&path);
+        let opened = match &cli.command {
+            Command::Backup { .. }
+            | Command::SupportBundle { .. }
+            | Command::User(UserCommand::Add { .. })
+                if cli.output != Format::Json =>
+            {
+                let message =
+                    "this command writes its own file, so --output-file would get only a message";
+                return Err(Failure::new(Exit::Usage, message)
+                    .remedy("name the file as the command's --help shows"));
+            }
+            Command::Token(TokenCommand::Create { .. }) | Command::Ui(_) if is_new => {
+                ha_os::fs::create_personal(&path)
+            }
+            Command::Token(TokenCommand::Create { .. }) | Command::Ui(_) => {
+                let message = format!(
+                    "{} exists, and others may be able to read it",
+                    path.display()
+                );
+                return Err(Failure::new(Exit::Usage, message)
+                    .remedy("the output is a secret: name a new file"));
+            }
+            _ => File::options()
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .open(&path),
+        };
         let file = opened.map_err(|e| {
             Failure::new(Exit::Usage, format!("cannot write {}: {e}", path.display()))
                 .remedy("give --output-file a path in a writable directory")

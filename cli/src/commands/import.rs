@@ -51,7 +51,9 @@ pub(super) fn run(ctx: &Context, args: &ImportArgs) -> Result<Exit, Failure> {
         })?;
     } else {
         print_report(&imported, args.node.is_empty());
-        ctx.out.text(cluster.unwrap_or_default())?;
+        if let Some(cluster) = cluster {
+            ctx.out.text(cluster)?;
+        }
     }
     if cluster.is_some() {
         return Ok(Exit::Done);

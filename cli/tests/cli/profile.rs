@@ -73,3 +73,23 @@ fn the_output_file_gets_the_result_and_survives_a_failure() {
     dir.close().unwrap();
     show("paragon").assert_failure(2, &["Büro.txt", "writable directory"]);
 }
+
+#[test]
+fn an_existing_output_file_gets_no_secret_and_no_failed_result() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("haproxy.cfg");
+    let (file, old) = (
+        path.to_str().unwrap(),
+        "listen a\n bind 10.0.0.9:80\n nonsense\n",
+    );
+    std::fs::write(file, old).unwrap();
+    for (command, cause) in [
+        (&["import", "--haproxy", file][..], "cannot be converted"),
+        (&["token", "create"], "name a new file"),
+        (&["support-bundle"], "its own file"),
+    ] {
+        let ran = run("", &[command, &["--output-file", file]].concat());
+        assert!(ran.err.contains(cause), "{}", ran.err);
+        assert_eq!(std::fs::read_to_string(file).unwrap(), old);
+    }
+}
