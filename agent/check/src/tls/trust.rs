@@ -55,7 +55,17 @@ fn load(loaded: &mut Loaded, file: Option<&str>) -> Result<Arc<TrustStore>, Stri
     }
     let certificates = match file {
         Some(file) => read(file).map_err(unreadable)?,
-        None => rustls_native_certs::load_native_certs().certs,
+        None => {
+            let read = rustls_native_certs::load_native_certs();
+            // A store that is being updated must not fail the checks of healthy servers.
+            if let Some((_, store)) = known
+                && read.certs.len() < store.certificates.len()
+                && (read.certs.is_empty() || !read.errors.is_empty())
+            {
+                return Ok(store.clone());
+            }
+            read.certs
+        }
     };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates.iter().cloned());
