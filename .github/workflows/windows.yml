@@ -20,6 +20,8 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup default 1.95
+      # The tests run their own program as an action, so ordinary users must not be able to replace it.
+      - run: echo "CARGO_TARGET_DIR=$USERPROFILE/t" >>"$GITHUB_ENV"
       - run: cargo test --locked --profile=wine -p ha-agent --test=windows -- --test-threads=1
       - name: Run the test that wine cannot run
         if: ${{ !cancelled() }}

@@ -65,6 +65,11 @@ pub async fn run(options: Options, json: bool) -> Result<Report, BoxError> {
         (machine.rsc_adapters, declined) =
             adapters.partition(|a| rsc::is_wanted(&a.name, &options, ask));
     }
+    if options.disable_rsc && machine.rsc_adapters.is_empty() {
+        terminal::note(
+            "--disable-rsc found no adapter with RSC enabled; for a Windows team or virtual switch, check `Get-NetAdapterRsc`",
+        );
+    }
     let mut plan = plan::plan(&request, &node, &layout, &machine)?;
     plan.notes
         .extend(declined.iter().map(|a| rsc::note(&a.name)));

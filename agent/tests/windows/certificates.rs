@@ -271,6 +271,8 @@ async fn a_file_replaces_the_trust_store(in_store: &Authority) {
         send(in_file.server(talk).await.0, keys).await.expect(keys);
         notify(in_store, talk, keys).await.expect_err(keys);
     }
+    // SAFETY: as above.
+    unsafe { std::env::remove_var("SSL_CERT_FILE") };
 }
 
 async fn notifications_trust_what_windows_trusts(trusted: &Authority) {

@@ -22,10 +22,12 @@ impl Windows {
 
     /// Wine has no recovery actions, so a test also uses this after a kill.
     pub fn start_agent(&self) {
-        wait::until("the service to start", BOUND, || {
+        wait::until("the service to start", 2 * BOUND, || {
             self.end_half_terminated_processes();
             self.restart_wine_if_hung();
-            let started = self.run(&["net", "start", "ha-agent"]).text();
+            let started = self
+                .run_for(&["net", "start", "ha-agent"], BOUND / 2)
+                .text();
             // The process of a failed start can still exist for a moment.
             let state = self.run(&["sc", "query", "ha-agent"]).text();
             if self.has_agent() && state.contains("RUNNING") {

@@ -77,11 +77,13 @@ fn build() -> Site {
     }
     let mut cluster = Cluster::form(plan);
     [2, 3].into_iter().for_each(|n| cluster.start_server(n));
+    // Unlike wine, Windows does not see the refusal of the unused port in time. Node 1 gets the
+    // rule too, so that a Windows node must measure the downtime.
+    for node in 1..=3 {
+        cluster.machine(node).sh("nft 'add table ip slow; add chain ip slow in { type filter hook input priority 0; }; add rule ip slow in tcp sport 9 drop'");
+    }
     let windows = [2, 3].map(|node| {
-        // Unlike wine, Windows does not see the refusal of the unused port in time.
-let rule = "add table ip slow; add chain ip slow in { type filter hook input priority 0; }; add rule ip slow in tcp sport 9 drop";
-cluster.machine(node).run(&["nft", rule], BOUND).ok().unwrap();
-let windows = Windows::boot(cluster.machine(node));
+        let windows = Windows::boot(cluster.machine(node));
         windows.install_spooler_controller(FIRST);
         let token = eventually("a token", || cluster.token(1, &[]));
         // No hook restarts the second service, so one of wine's own stands in for it.
