@@ -12,8 +12,13 @@ use ha_tests::wine::{AGENT, Adapter, BOUND, CLI, Windows};
 
 use crate::{eventually, has, is_ready};
 
-fn owner(adapter: Adapter) -> Cluster {
+fn owner(adapter: Adapter, uses_queues: bool) -> Cluster {
     let mut cluster = Cluster::machines_only(differential::packet_plan(0));
+    let variable = ("HA_NPCAP_SEND_QUEUES".to_owned(), "1".to_owned());
+    cluster
+        .plan
+        .agent_env
+        .extend(uses_queues.then_some(variable));
     cluster.boot_windows(&[1]);
     let windows = cluster.windows(1).unwrap();
     windows.set_adapter(adapter);
@@ -39,9 +44,12 @@ fn streams_arrive_whole_or_end_in_an_error() {
         seeds: if is_full { 200 } else { 20 },
         has_slow_receivers: is_full,
     };
-    for adapter in Adapter::selected() {
-        eprintln!("{adapter:?}");
-        let cluster = owner(adapter);
+    let singly = Adapter::selected()
+        .into_iter()
+        .map(|adapter| (adapter, false));
+    for (adapter, uses_queues) in singly.chain([(Adapter::FAULTY, true)]) {
+        eprintln!("{adapter:?}, send queues: {uses_queues}");
+        let cluster = owner(adapter, uses_queues);
         differential::in_packet_mode(&cluster, 0, traffic);
         let windows = cluster.windows(1).unwrap();
         overfill_a_read(&cluster);
@@ -49,7 +57,7 @@ fn streams_arrive_whole_or_end_in_an_error() {
             ("stale", adapter.stale_checksums),
             ("zeroed", adapter.zeroed_checksums),
             ("tagged", adapter.vlan.is_some()),
-            ("batch", true),
+            ("batch", uses_queues),
             ("stranded", false),
             ("concurrent-open", false),
         ];
@@ -105,7 +113,7 @@ fn a_removed_adapter_and_bad_checksums_are_reported() {
     if !is_ready() {
         return;
     }
-    let cluster = owner(Adapter::default());
+    let cluster = owner(Adapter::default(), false);
     let windows = cluster.windows(1).unwrap();
     the_owner_finds_its_gateway(&cluster);
     windows.set_adapter(Adapter {

@@ -212,6 +212,14 @@ unsafe extern "C" fn deliver(user: *mut c_void, header: *const PacketHeader, dat
     }
 }
 
+/// Whether the administrator has allowed send queues. In the source of Npcap 1.87, the sender can
+/// free a queue's state in the kernel before the last completion has signalled it.
+static USES_QUEUES: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
+    std::env::var_os("HA_NPCAP_SEND_QUEUES").is_some_and(|value| value == "1")
+});
+/// Fewer frames go singly, because only a single send reports that the adapter refused a frame.
+const QUEUED_MIN: usize = 8;
+
 pub(crate) struct Transmitter {
     handle: Handle,
     queue: Vec<u8>,
@@ -222,12 +230,14 @@ impl Transmitter {
     /// each, and stops if it is false.
     pub(crate) fn send(&mut self, batch: &Batch, is_allowed: &dyn Fn() -> bool) -> Sent {
         let (Handle { library, pcap }, mut result) = (&self.handle, Sent::default());
-        for frames in Vec::from_iter(batch.frames()).chunks(BATCH) {
-            npcap::fill_queue(&mut self.queue, frames);
+        let is_queued = *USES_QUEUES && batch.count() >= QUEUED_MIN;
+        for frames in Vec::from_iter(batch.frames()).chunks(if is_queued { BATCH } else { 1 }) {
+            if is_queued {
+                npcap::fill_queue(&mut self.queue, frames);
+            }
             if !is_allowed() {
                 break;
             }
-            // Only a single send reports that the adapter refused the frame.
             if let [frame] = frames {
                 // SAFETY: the handle is open, and the pointer and the length describe `frame`.
                 let sent =
