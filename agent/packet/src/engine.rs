@@ -389,7 +389,7 @@ impl Engine {
 
 /// Whether a frame arrived before the VIPs were acquired. After a suspension, the queue holds
 /// requests that another owner has answered, and announcements that would look like a conflict.
-fn is_stale(age: Duration, mode: Mode) -> bool {
+pub(crate) fn is_stale(age: Duration, mode: Mode) -> bool {
     // The resolution of the coarsest timestamps.
     const TOLERANCE: Duration = Duration::from_millis(20);
     // Timestamps use the wall clock. If it is wrong, it must not silence the owner for long.

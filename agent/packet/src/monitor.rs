@@ -99,10 +99,9 @@ impl Monitor {
         let plan = adapter::plan(&self.plane.settings, vips, &adapters);
         let setup = self.setup(&plan, intercepts, &adapters);
         self.plane.configure(setup);
-        let failure = platform::driver().and_then(|_| self.open(&plan)).err();
-        if let Err(error) = self.plane.read_routes(vips) {
-            tracing::debug!(%error, "cannot read the routes");
-        }
+        let failure = platform::driver()
+            .and_then(|_| self.open(&plan, vips))
+            .err();
         self.report_carriers(&plan, &adapters);
         let is_configured = is_wanted && plan.is_complete;
         let is_open = is_configured && failure.is_none();
@@ -156,7 +155,7 @@ impl Monitor {
     }
 
     /// Opens the adapters that are new, have changed or have failed. Returns the first problem.
-    fn open(&mut self, plan: &Plan) -> Result<(), String> {
+    fn open(&mut self, plan: &Plan, configured: &[Vip]) -> Result<(), String> {
         let before = self.plane.egress.links();
         let (mut links, mut problems) = (Vec::new(), Vec::new());
         let mut captures = Vec::new();
@@ -191,6 +190,7 @@ impl Monitor {
             }
         }
         self.replace_links(links);
+        self.plane.read_routes(configured);
         for (link, capture) in captures {
             link.start(capture, self.plane.clone());
             self.plane.announce();

@@ -15,6 +15,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(100);
 const REACHABLE_TIME: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const REQUESTS_MAX: u8 = 3;
+/// Limits the requests for a host whose source changes all the time, as that of a team does.
+const SOURCE_CHANGE_DELAY: Duration = Duration::from_secs(5);
 const HOSTS_MAX: usize = 16_384;
 const WAITING_BYTES_MAX: usize = 4 << 20;
 
@@ -44,6 +46,8 @@ struct Host {
     mac: Option<Mac>,
     next_request: Duration,
     unanswered: u8,
+    /// The last [`Fallback::Source`].
+    source: Option<Mac>,
 }
 
 #[derive(Debug)]
@@ -70,6 +74,10 @@ impl Neighbours {
             return None;
         };
         let host = self.hosts.entry(address).or_default();
+        // A new source can mean that a router has failed over and its announcement was lost.
+        if source.is_some_and(|new| host.source.replace(new).is_some_and(|old| old != new)) {
+            host.next_request = host.next_request.min(now + SOURCE_CHANGE_DELAY);
+        }
         // A host that has not answered before does not delay packets that have another way.
         let begins_wait = host.mac.is_none()
             && (host.unanswered == 0 || source.is_none())
@@ -125,12 +133,8 @@ impl Neighbours {
         out: Output<'_>,
     ) {
         if self.hosts.contains_key(&address) || is_for_vip && self.has_room(address, now) {
-            let host = Host {
-                mac: Some(mac),
-                next_request: now + REACHABLE_TIME,
-                unanswered: 0,
-            };
-            self.hosts.insert(address, host);
+            let host = self.hosts.entry(address).or_default();
+            (host.mac, host.next_request, host.unanswered) = (Some(mac), now + REACHABLE_TIME, 0);
         }
         for (_, packet) in self
             .waiting
@@ -246,6 +250,15 @@ mod tests {
             assert_eq!(cache.send(CLIENT, SOURCE, second * 1000), Some(ROUTER));
         }
         assert_eq!(cache.1, [8, 8, 8, 2, 2, 2, 8]);
+    }
+
+    #[test]
+    fn a_new_source_causes_an_early_request() {
+        let (mut cache, other) = (Cache::new(ROUTER), Fallback::Source([6; 6]));
+        cache.send(CLIENT, SOURCE, 0);
+        cache.learn(2, 0);
+        assert_eq!(cache.send(CLIENT, other, 6000), None);
+        assert_eq!(cache.send(CLIENT, other, 11_000), Some(ROUTER));
     }
 
     #[test]

@@ -6,7 +6,7 @@ mod next_hops;
 use crate::clients::{Clients, Datagram};
 use crate::counters::count_drop;
 use crate::egress::Egress;
-use crate::engine::{Action, Engine, Frame, Mode, Setup, without_priority_tag};
+use crate::engine::{Action, Engine, Frame, Mode, Setup, is_stale, without_priority_tag};
 use crate::link::Sink;
 use crate::sync::{Alarm, lock};
 use ha_core::base::time::Instant;
@@ -127,6 +127,7 @@ impl Plane {
     /// Resets every connection, as far as the lease allows.
     pub(crate) fn reset_connections(&self) {
         let _feed = self.feed();
+        self.expire_neighbours(Duration::MAX);
         self.stack.reset_all();
         self.egress.flush();
         // A worker may be sending some of the resets, and shutting the fence would discard them.
@@ -270,7 +271,7 @@ impl Sink for Arc<Plane> {
         let (mut feed, now) = self.feed();
         let (mode, now) = (self.egress.fence.mode(now), now.since_boot());
         let bytes = &*without_priority_tag(frame.bytes);
-        if mode != Mode::Standby {
+        if mode != Mode::Standby && !is_stale(frame.age, mode) {
             self.learn_neighbour(&feed.engine, own, bytes, now);
         }
         if !matches!(mode, Mode::Serving { .. }) {

@@ -177,7 +177,7 @@ impl VirtualIps for PacketVips {
 
     fn tickle(&self, connections: &[ClientConnection]) -> std::io::Result<usize> {
         let wanted = lock(&self.status).wanted.clone().unwrap_or_default();
-        self.plane.tickle(&wanted.0, connections)
+        Ok(self.plane.tickle(&wanted.0, connections))
     }
 
     fn broadcast(&self, payload: &[u8]) {

@@ -129,6 +129,8 @@ pub(crate) fn sources(shared: &Shared, links: &[Link]) -> io::Result<Vec<Source>
     let own = all
         .iter()
         .filter(|a| a.mark != Some(shared.settings.mark) && plan.find(a.address).is_none());
+    // A VIP without the mark is deprecated, or secondary if another program has added it.
+    let own = own.filter(|a| a.preferred != 0 && !a.is_secondary && !a.is_tentative);
     let sources = own.filter_map(|a| {
         Some(Source {
             mac: links.iter().find(|link| link.index == a.index)?.mac?,

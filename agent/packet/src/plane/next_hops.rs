@@ -14,15 +14,20 @@ use ha_segment::frames::{self, AddressClaim};
 use ha_segment::tickle::{PACKETS, packets};
 use ha_tcp::{Hop, Wire as _};
 use std::collections::BTreeSet;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 impl Plane {
     /// Gives each open adapter the system's routes and the subnets of its VIPs.
-    pub(crate) fn read_routes(&self, vips: &[Vip]) -> io::Result<()> {
+    pub(crate) fn read_routes(&self, vips: &[Vip]) {
         for link in self.egress.links().iter() {
-            let mut routes = platform::routes(&link.name)?;
+            let mut routes = match platform::routes(&link.name) {
+                Ok(routes) => routes,
+                Err(error) => {
+                    tracing::debug!(interface = link.name, %error, "cannot read the routes");
+                    continue;
+                }
+            };
             let placed = vips
                 .iter()
                 .filter(|v| link.vips.iter().any(|p| *p == v.address));
@@ -33,7 +38,6 @@ impl Plane {
             }));
             lock(&link.neighbours).routes = routes;
         }
-        Ok(())
     }
 
     /// Learns the sender of an ARP frame, and queues the packets that waited for it.
@@ -70,12 +74,8 @@ impl Plane {
 
     /// See [`VirtualIps::tickle`](ha_segment::VirtualIps::tickle). The TCP stack answers each
     /// client's reply with a reset.
-    pub(crate) fn tickle(
-        &self,
-        vips: &[Vip],
-        connections: &[ClientConnection],
-    ) -> io::Result<usize> {
-        self.read_routes(vips)?;
+    pub(crate) fn tickle(&self, vips: &[Vip], connections: &[ClientConnection]) -> usize {
+        self.read_routes(vips);
         let mut count = 0;
         for link in self.egress.links().iter() {
             let (feed, now) = self.feed();
@@ -101,7 +101,7 @@ impl Plane {
             }
         }
         self.egress.flush();
-        Ok(count)
+        count
     }
 
     /// Queues a request from each VIP to each default gateway. See [`frames::gateway_request`].

@@ -68,7 +68,11 @@ fn a_connection_attempt_during_a_handover_reaches_the_new_owner() {
         .unwrap_err();
     b.acquire(Duration::from_secs(120));
     let gap = start.elapsed();
-    ha_testkit::assert_timing!(Downtime, gap < Duration::from_millis(300), "{gap:?}");
+    let is_in_time = gap < Duration::from_millis(300);
+    ha_testkit::assert_timing!(Downtime, is_in_time, "{gap:?}");
+    if !is_in_time {
+        return;
+    }
     wait_for("the handshake", || socket.peer_addr().is_ok());
     socket.set_nonblocking(false).unwrap();
     round_trip(&socket.into());

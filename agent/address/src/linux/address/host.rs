@@ -83,6 +83,7 @@ mod tests {
             preferred: u32::MAX,
             mark: None,
             is_secondary,
+            is_tentative: false,
         };
         let ours = |preferred, mark| KernelAddress {
             preferred,

@@ -210,6 +210,7 @@ mod tests {
             preferred: u32::MAX,
             mark: None,
             is_secondary: false,
+            is_tentative: false,
         }
     }
 

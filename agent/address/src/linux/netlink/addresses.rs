@@ -57,6 +57,8 @@ pub(crate) struct KernelAddress {
     pub(crate) mark: Option<u8>,
     /// A secondary address of its subnet (IPv4), or a temporary address (IPv6).
     pub(crate) is_secondary: bool,
+    /// Duplicate address detection is running or has failed.
+    pub(crate) is_tentative: bool,
 }
 
 impl KernelAddress {
@@ -306,6 +308,7 @@ fn read_any(message: Message<'_>) -> Option<KernelAddress> {
         preferred,
         mark,
         is_secondary: flags & IFA_F_SECONDARY != 0,
+        is_tentative: flags & libc::IFA_F_TENTATIVE != 0,
     })
 }
 
