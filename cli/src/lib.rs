@@ -16,11 +16,11 @@ use std::process::ExitCode;
 
 use clap::FromArgMatches;
 
-use args::Cli;
+use args::{Cli, Command, TokenCommand, UserCommand};
 use exit::{Exit, Failure};
 
 use output::{Format, Output};
-use output_file::OutputFile;
+use output_file::{Content, OutputFile};
 
 mod args;
 mod client;
@@ -59,11 +59,22 @@ pub async fn run(version: &'static str) -> ExitCode {
 }
 
 async fn run_command(mut cli: Cli, out: Output) -> Result<Exit, Failure> {
+    let content = match cli.command {
+        Command::Backup { .. }
+        | Command::SupportBundle { .. }
+        | Command::User(UserCommand::Add { .. })
+            if !out.is_json() =>
+        {
+            Content::Confirmation
+        }
+        Command::Token(TokenCommand::Create { .. }) | Command::Ui(_) => Content::Secret,
+        _ => Content::Result,
+    };
     // `Output` is copied freely, and the file is needed until the process ends.
     let file = cli
         .output_file
         .take()
-        .map(|path| OutputFile::open(path, &cli))
+        .map(|path| OutputFile::open(path, content))
         .transpose()?;
     let file = file.map(|file| &*Box::leak(Box::new(file)));
     let out = file.map_or(out, |file| Output::to_file(out.format, file));

@@ -5,9 +5,16 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use crate::args::{Cli, Command, TokenCommand, UserCommand};
 use crate::exit::{Exit, Failure};
-use crate::output::Format;
+
+/// What a command prints.
+#[derive(Clone, Copy, Debug)]
+pub enum Content {
+    Result,
+    Secret,
+    /// A message about another file, which has the result.
+    Confirmation,
+}
 
 /// Keeps its old content until the command has a result.
 #[derive(Debug)]
@@ -20,23 +27,17 @@ pub struct OutputFile {
 
 impl OutputFile {
     /// Opens the file, so that a bad path fails before any request is sent.
-    pub fn open(path: PathBuf, cli: &Cli) -> Result<OutputFile, Failure> {
+    pub fn open(path: PathBuf, content: Content) -> Result<OutputFile, Failure> {
         let is_new = path.symlink_metadata().is_err();
-        let opened = match &cli.command {
-            Command::Backup { .. }
-            | Command::SupportBundle { .. }
-            | Command::User(UserCommand::Add { .. })
-                if cli.output != Format::Json =>
-            {
+        let opened = match content {
+            Content::Confirmation => {
                 let message =
                     "this command writes its own file, so --output-file would get only a message";
                 return Err(Failure::new(Exit::Usage, message)
                     .remedy("name the file as the command's --help shows"));
             }
-            Command::Token(TokenCommand::Create { .. }) | Command::Ui(_) if is_new => {
-                ha_os::fs::create_personal(&path)
-            }
-            Command::Token(TokenCommand::Create { .. }) | Command::Ui(_) => {
+            Content::Secret if is_new => ha_os::fs::create_personal(&path),
+            Content::Secret => {
                 let message = format!(
                     "{} exists, and others may be able to read it",
                     path.display()
@@ -44,7 +45,7 @@ impl OutputFile {
                 return Err(Failure::new(Exit::Usage, message)
                     .remedy("the output is a secret: name a new file"));
             }
-            _ => File::options()
+            Content::Result => File::options()
                 .write(true)
                 .create(true)
                 .truncate(false)

@@ -39,7 +39,7 @@ pub(super) fn engine() -> Engine {
             vips: [(VIP, service)].into(),
             own_macs: vec![OWN.mac],
             own_addresses: vec![HOST.into()],
-            trusts_coalesced: true,
+            trusts_coalesced: false,
         },
         ..Engine::default()
     }
@@ -51,6 +51,7 @@ pub(super) fn engine() -> Engine {
 /// The engine acts without a lease, or it produces an invalid packet.
 pub fn frames(mut input: &[u8]) {
     let (mut engine, mut fragmenter) = (engine(), Fragmenter::default());
+    engine.setup.trusts_coalesced = true;
     let mut now = Duration::ZERO;
     while let Some((&[flags, high, low], rest)) = input.split_first_chunk() {
         let length = usize::from(u16::from_be_bytes([high, low])).min(rest.len());
