@@ -54,7 +54,7 @@ pub(super) struct Tally {
     asked: Option<Ipv4Addr>,
     pub(super) asked_at: Duration,
     pub(super) reply: Option<Neighbour>,
-    /// Who has claimed the spare address first.
+    /// The MAC address in the first ARP frame whose sender is the spare address.
     pub(super) user: Option<Mac>,
     pub(super) longest_wait: Option<Duration>,
     pub(super) inbound: Inbound,
