@@ -61,6 +61,7 @@ impl Membership {
             predecessor,
             hooks: hooks.collect(),
             profile: profile.map_or("", |profile| profile.name).to_owned(),
+            ..pb::JoinPreview::default()
         })
     }
 }
