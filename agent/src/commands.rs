@@ -38,10 +38,11 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
             cluster,
             profile,
             set,
+            failover_only,
             id,
             skip_preflight,
         } => {
-            let source = create::ConfigSource::new(cluster, profile, set)?;
+            let source = create::ConfigSource::new(cluster, profile, set, failover_only)?;
             create::init(&config, &source, id, skip_preflight, output).await?;
         }
         AgentCommand::Join {
@@ -227,6 +228,9 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
         }
         AgentCommand::TryWrite => preflight::answer_try_write()?,
         AgentCommand::Warden { mark } => ha_agent::platform::run_warden(mark, std::io::stdin())?,
+        AgentCommand::AddressWatchdog => {
+            ha_native::watchdog::run(&*ha_native::system()?, std::io::stdin(), std::io::stdout())?;
+        }
         AgentCommand::SuspendParent { pid, milliseconds } => {
             let length = std::time::Duration::from_millis(milliseconds);
             ha_os::fault::suspend_parent(pid, length.min(ha_core::control::drill::SUSPENSION_MAX))?;

@@ -82,9 +82,7 @@ pub(crate) fn unsupported(config: &AgentConfig) -> Option<String> {
             return Some("it runs Windows, and only Linux can forward packets".to_owned());
         }
         VipMode::Kernel => return None,
-        VipMode::Packet => "packet",
-        VipMode::Bind => "bind",
-        VipMode::None => "none",
+        mode => mode.word(),
     };
     Some(format!(
         "it has `vip = \"{mode}\"` in agent.toml, and only `vip = \"kernel\"` can forward packets"

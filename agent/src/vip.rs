@@ -1,5 +1,5 @@
-//! Connects `ha-node` to `ha-address` or `ha-packet`, and opens and closes the data plane with the
-//! virtual IP.
+//! Connects `ha-node` to `ha-address`, `ha-packet` or `ha-native`, and opens and closes the data
+//! plane with the virtual IP.
 
 mod beacons;
 
@@ -17,6 +17,7 @@ use ha_core::control::history::{Beacon, SegmentProbe};
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery, VipBeacon};
 use ha_core::model::{LocalPorts, PortRange, Protocol, Role, VirtualIp};
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
+use ha_native::NativeVips;
 use ha_node::environment::{Addresses, Boxed, Forwarding, InterceptedPorts, ReleaseReason};
 use ha_packet::{Clients, PacketVips};
 use ha_proxy::{ListenMode, WatchedGate};
@@ -55,6 +56,8 @@ pub struct VipManager {
     mode: VipMode,
     /// The same object as `addresses`, in packet mode.
     packet: Option<Arc<PacketVips>>,
+    /// The same object as `addresses`, in native mode.
+    native: Option<Arc<NativeVips>>,
     /// The name of a virtual IP with `local_ports`.
     with_local_ports: Arc<Mutex<Option<String>>>,
     /// This node is a server with `vip = "none"`.
@@ -69,11 +72,11 @@ pub struct VipManager {
 pub fn election_role(config: &AgentConfig) -> Role {
     match config.vip_mode() {
         VipMode::None => Role::Witness,
-        VipMode::Kernel | VipMode::Packet | VipMode::Bind => Role::Server,
+        VipMode::Kernel | VipMode::Packet | VipMode::Native | VipMode::Bind => Role::Server,
     }
 }
 
-/// Events from the network. Only kernel mode and packet mode have them.
+/// Events from the network. `vip = "bind"` and `"none"` have none.
 pub type VipEvents = Option<mpsc::Receiver<VipEvent>>;
 
 impl VipManager {
@@ -101,12 +104,17 @@ impl VipManager {
             ..settings(config)
         };
         let mode = config.vip_mode();
-        let (mut packet, mut fence_minimum) = (None, Duration::ZERO);
+        let (mut packet, mut native, mut fence_minimum) = (None, None, Duration::ZERO);
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let (addresses, events): (Arc<dyn VirtualIps>, _) = match mode {
             VipMode::Packet => {
                 let vips = PacketVips::start(settings, traffic, events, Clients::new())?;
                 packet = Some(vips.clone());
+                (vips, Some(receiver))
+            }
+            VipMode::Native => {
+                let vips = NativeVips::start(ha_native::system()?, settings, traffic, events)?;
+                (native, fence_minimum) = (Some(vips.clone()), ha_native::FAILOVER_TIMEOUT_MIN);
                 (vips, Some(receiver))
             }
             VipMode::Kernel => {
@@ -127,6 +135,7 @@ impl VipManager {
             interfaces: Arc::new(config.interfaces.clone()),
             mode,
             packet,
+            native,
             with_local_ports: Arc::default(),
             never_owns: mode == VipMode::None && config.role == Role::Server,
             fence_minimum,
@@ -138,6 +147,11 @@ impl VipManager {
     /// The virtual IPs of packet mode, if this node uses it.
     pub fn packet_mode(&self) -> Option<Arc<PacketVips>> {
         self.packet.clone()
+    }
+
+    /// The virtual IPs of native mode, if this node uses it.
+    pub fn native_mode(&self) -> Option<&NativeVips> {
+        self.native.as_deref()
     }
 
     /// How clients reach the proxy.
@@ -231,7 +245,7 @@ impl VipManager {
     /// Why this node cannot own the virtual IP at present, if it cannot.
     pub fn obstacle(&self) -> Option<String> {
         if let Some(name) = &*lock(&self.with_local_ports)
-            && self.mode != VipMode::Kernel
+            && !matches!(self.mode, VipMode::Kernel | VipMode::Native)
         {
             return Some(format!(
                 "virtual IP {name} has `local_ports`, which only a Linux node with `vip = \"kernel\"` can serve: change `vip` in agent.toml, or use a frontend for these ports"

@@ -52,6 +52,8 @@ pub enum VipMode {
     /// The agent answers for the address itself, from raw frames. The operating system never has
     /// the address. Needs Npcap on Windows, and `CAP_NET_RAW` on Linux.
     Packet,
+    /// The agent assigns the address to Windows, and local programs serve it. Nothing is proxied.
+    Native,
     /// This node never owns a virtual IP.
     None,
     /// The proxy binds to an address that already exists, such as a loopback address. Needs no
@@ -65,6 +67,7 @@ impl VipMode {
         match self {
             VipMode::Kernel => "kernel",
             VipMode::Packet => "packet",
+            VipMode::Native => "native",
             VipMode::None => "none",
             VipMode::Bind => "bind",
         }

@@ -87,7 +87,7 @@ pub fn check(agent: Option<&Path>, cluster: Option<&Path>) -> Vec<Problem> {
         let why = match agent.vip {
             VipMode::Packet => Some("it uses packet mode"),
             VipMode::Bind => Some("it has vip = \"bind\""),
-            VipMode::Kernel | VipMode::None => None,
+            VipMode::Kernel | VipMode::Native | VipMode::None => None,
         };
         let why = why.filter(|_| agent.role == Role::Server && parsed.config.has_direct_frontend());
         let problem =

@@ -34,7 +34,10 @@ pub fn check(succeeded: i32) -> io::Result<()> {
 }
 
 /// Converts the result of a function that returns its error code.
-pub(crate) fn check_code(code: u32) -> io::Result<()> {
+///
+/// # Errors
+/// The code, unless it is 0.
+pub fn check_code(code: u32) -> io::Result<()> {
     match code {
         0 => Ok(()),
         _ => Err(io::Error::from_raw_os_error(code.cast_signed())),

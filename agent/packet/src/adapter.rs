@@ -8,22 +8,39 @@ use std::net::{IpAddr, Ipv4Addr};
 
 /// A network adapter as the operating system reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Adapter {
+pub struct Adapter {
     /// The name that `interface` in agent.toml refers to.
-    pub(crate) name: String,
+    pub name: String,
     /// The interface index on Linux and the GUID on Windows.
-    pub(crate) id: String,
+    pub id: String,
+    /// The IPv4 interface index. Set only on Windows.
+    pub index: u32,
     /// Set only for Ethernet.
-    pub(crate) mac: Option<Mac>,
-    pub(crate) mtu: u16,
-    pub(crate) carrier: bool,
+    pub mac: Option<Mac>,
+    pub mtu: u16,
+    pub carrier: bool,
     /// Whether the operating system routes the IPv4 packets that arrive here.
-    pub(crate) forwards: bool,
+    pub forwards: bool,
     /// The operating system's addresses, with their prefix lengths.
-    pub(crate) addresses: Vec<(IpAddr, u8)>,
+    pub addresses: Vec<(IpAddr, u8)>,
 }
 
 impl Adapter {
+    /// Returns `host` if it is another IPv4 host in one of this adapter's subnets.
+    pub fn on_link(&self, host: IpAddr) -> Option<Ipv4Addr> {
+        let IpAddr::V4(v4) = host else { return None };
+        let is_near = self
+            .addresses
+            .iter()
+            .any(|(own, prefix)| Network::of(*own, *prefix).contains(host));
+        (is_near && self.prefix_of(host).is_none()).then_some(v4)
+    }
+
+    /// Describes a missing carrier, with the remedy.
+    pub fn carrier_fault(&self) -> Option<String> {
+        (!self.carrier).then(|| format!("the interface of the virtual IP, {}, has no carrier: check the cable, the switch port and the link state", self.name))
+    }
+
     fn prefix_of(&self, address: IpAddr) -> Option<u8> {
         let found = self.addresses.iter().find(|(own, _)| *own == address);
         found.map(|(_, prefix)| *prefix)
@@ -43,7 +60,7 @@ pub(crate) struct Plan {
 
 /// Chooses the named adapter, or else the one with the longest subnet that contains `address`, or
 /// else the one with the node's address.
-pub(crate) fn choose<'a>(
+pub fn choose<'a>(
     settings: &VipSettings,
     address: IpAddr,
     interface: Option<&String>,
@@ -80,7 +97,7 @@ pub(crate) fn choose<'a>(
 }
 
 /// Returns how the operating system itself uses `address`, if it does.
-pub(crate) fn local_use(
+pub fn local_use(
     settings: &VipSettings,
     address: IpAddr,
     adapters: &[Adapter],
@@ -106,7 +123,7 @@ pub(crate) fn plan(settings: &VipSettings, vips: &[Vip], adapters: &[Adapter]) -
     for vip in vips {
         let address = vip.address;
         let IpAddr::V4(v4) = address else {
-            plan.obstacles.push(format!("packet mode serves only IPv4, and virtual_ip {} is {address}: give it an IPv4 address, or let a Linux node in kernel mode own the virtual IPs", vip.name));
+            plan.obstacles.push(ipv4_only("packet", vip));
             continue;
         };
         if let Some(used) = local_use(settings, address, adapters) {
@@ -136,19 +153,31 @@ pub(crate) fn plan(settings: &VipSettings, vips: &[Vip], adapters: &[Adapter]) -
         plan.adapters.extend(default);
     }
     for (adapter, placed) in &plan.adapters {
-        let name = &adapter.name;
-        if !adapter.carrier {
-            plan.obstacles.push(format!("the interface of the virtual IP, {name}, has no carrier: check the cable, the switch port and the link state"));
-        }
+        plan.obstacles.extend(adapter.carrier_fault());
         if adapter.forwards && !placed.is_empty() {
-            plan.obstacles.push(forwarding(name));
+            plan.obstacles.push(forwarding(&adapter.name));
         }
     }
-    if !settings.gateways.is_empty() && settings.gateways.iter().all(IpAddr::is_ipv6) {
-        let text = "packet mode cannot probe IPv6 gateways: add an IPv4 address to `gateway` in agent.toml";
-        plan.obstacles.push(text.to_owned());
-    }
+    plan.obstacles.extend(gateway_fault("packet", settings));
     plan
+}
+
+/// Why `mode` cannot serve an IPv6 address, with the remedy.
+pub fn ipv4_only(mode: &str, vip: &Vip) -> String {
+    format!(
+        "{mode} mode serves only IPv4, and virtual_ip {} is {}: give it an IPv4 address, or let a Linux node in kernel mode own the virtual IPs",
+        vip.name, vip.address
+    )
+}
+
+/// Why `mode` can probe none of the configured gateways, with the remedy.
+pub fn gateway_fault(mode: &str, settings: &VipSettings) -> Option<String> {
+    let are_ipv6 = !settings.gateways.is_empty() && settings.gateways.iter().all(IpAddr::is_ipv6);
+    are_ipv6.then(|| {
+        format!(
+            "{mode} mode cannot probe IPv6 gateways: add an IPv4 address to `gateway` in agent.toml"
+        )
+    })
 }
 
 /// The agent only receives a copy of each frame. A host that forwards also routes the original,

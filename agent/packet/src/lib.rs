@@ -26,6 +26,7 @@ mod drops;
 mod egress;
 mod engine;
 mod fence;
+pub mod host;
 mod link;
 #[cfg(target_os = "linux")]
 mod linux;
@@ -41,7 +42,7 @@ mod probe;
 mod queue;
 mod routes;
 mod settings;
-mod sync;
+pub mod sync;
 mod vips;
 #[cfg(windows)]
 mod windows;

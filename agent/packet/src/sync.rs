@@ -1,16 +1,16 @@
-//! Small tools for threads.
+//! Small tools for the threads of packet mode and native mode.
 
 use ha_os::process::{Priority, set_thread_priority};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::Thread;
 
-/// No critical section in this crate leaves its value half updated.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+/// No critical section of these modes leaves its value half updated.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Starts a thread that runs before the applications' threads, if the agent has that privilege.
-pub(crate) fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> std::io::Result<Thread> {
+pub fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> std::io::Result<Thread> {
     let started = std::thread::Builder::new().name(name.to_owned()).spawn(|| {
         set_thread_priority(Priority::High).ok();
         run();
@@ -20,22 +20,18 @@ pub(crate) fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> std::io:
 
 /// Wakes a parked thread without taking a lock.
 #[derive(Debug, Default)]
-pub(crate) struct Alarm(OnceLock<Thread>);
+pub struct Alarm(OnceLock<Thread>);
 
 impl Alarm {
     /// Starts the thread that this alarm wakes.
-    pub(crate) fn spawn(
-        &self,
-        name: &str,
-        run: impl FnOnce() + Send + 'static,
-    ) -> std::io::Result<()> {
+    pub fn spawn(&self, name: &str, run: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
         let thread = spawn(name, run)?;
         // This covers a call of `ring` since the thread started.
         self.0.get_or_init(|| thread).unpark();
         Ok(())
     }
 
-    pub(crate) fn ring(&self) {
+    pub fn ring(&self) {
         if let Some(thread) = self.0.get() {
             thread.unpark();
         }

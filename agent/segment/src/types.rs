@@ -112,7 +112,7 @@ impl AddressInUse {
             AddressInUse::Secondary { interface, .. } if crate::WINDOWS => (
                 format!("{address} is a static address of this machine, on {interface}"),
                 format!(
-                    "run `Remove-NetIPAddress -IPAddress {address}`; the agent answers for the virtual IP without assigning it"
+                    "run `Remove-NetIPAddress -IPAddress {address}`; the agent manages the virtual IP itself"
                 ),
             ),
             AddressInUse::Secondary { interface, prefix } => (

@@ -76,7 +76,7 @@ fn probe(config: &AgentConfig, hosts: &SegmentHosts, denied: Verdict) -> Option<
         within: WITHIN,
     };
     let found = match config.vip_mode() {
-        VipMode::None => return None,
+        VipMode::None | VipMode::Native => return None,
         VipMode::Bind => {
             let found = format!(
                 "a node with vip = \"bind\" cannot probe the network, which {SETTING} needs"

@@ -23,6 +23,7 @@ const ALLOWED: &str = "
     agent/segment: ha-core
     agent/address: ha-core ha-segment libc netlink-sys socket2 tokio
     agent/packet: ha-core ha-os ha-segment ha-tcp libc socket2 tokio
+    agent/native: ha-core ha-os ha-packet ha-segment tokio
     agent/check: ha-core ha-os hyper rustls socket2 tokio
     agent/notify: ha-core rustls tokio ureq
     agent/trust: ha-core ha-os rustls tokio

@@ -23,6 +23,7 @@ const PLATFORM_SELECTORS: &[&str] = &[
     "agent/os/src/process.rs",
     "agent/os/src/service.rs",
     "agent/os/src/users.rs",
+    "agent/native/src/lib.rs",
     "agent/packet/src/lib.rs",
     "agent/proxy/src/lib.rs",
     "agent/segment/src/lib.rs",

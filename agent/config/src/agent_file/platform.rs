@@ -6,14 +6,21 @@ use std::path::Path;
 
 pub(super) const WINDOWS: bool = cfg!(windows);
 
-const ALL_VIP_MODES: &[(&str, VipMode)] = &[
-    ("kernel", VipMode::Kernel),
-    ("packet", VipMode::Packet),
-    ("bind", VipMode::Bind),
-    ("none", VipMode::None),
-];
-/// The values of `vip`, with the default first. Windows cannot fence an address that it has.
-pub(super) const VIP_MODES: &[(&str, VipMode)] = ALL_VIP_MODES.split_at(WINDOWS as usize).1;
+/// The values of `vip`, with the default first.
+pub(super) const VIP_MODES: &[(&str, VipMode)] = match WINDOWS {
+    true => &[
+        ("packet", VipMode::Packet),
+        ("native", VipMode::Native),
+        ("bind", VipMode::Bind),
+        ("none", VipMode::None),
+    ],
+    false => &[
+        ("kernel", VipMode::Kernel),
+        ("packet", VipMode::Packet),
+        ("bind", VipMode::Bind),
+        ("none", VipMode::None),
+    ],
+};
 
 pub(super) const INTERFACE_REMEDY: &str = match WINDOWS {
     true => {

@@ -60,6 +60,7 @@ unsafe fn adapter(entry: &IP_ADAPTER_ADDRESSES_LH) -> Adapter {
         Adapter {
             name: String::from_utf16_lossy(name),
             id: text(entry.AdapterName.cast()),
+            index: entry.Anonymous1.Anonymous.IfIndex,
             mac: mac.filter(|_| is_ethernet),
             mtu: u16::try_from(mtu).unwrap_or(u16::MAX),
             carrier: entry.OperStatus == IfOperStatusUp,

@@ -1,0 +1,40 @@
+//! Derives the address lifetime from the lease. Does no I/O.
+
+use ha_core::base::time::Instant;
+use std::time::Duration;
+
+/// The shortest failover timeout that covers the fences of this mode.
+pub const FAILOVER_TIMEOUT_MIN: Duration = Duration::from_secs(4);
+/// How late Windows may end a lifetime without an overlap between two owners.
+pub const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(1);
+/// The lifetime ends at least this long before the lease.
+const BEFORE_LEASE_END: Duration = Duration::from_millis(300);
+
+/// The longest lifetime in whole seconds that a lease allows, if it allows any.
+pub(crate) fn seconds(now: Instant, until: Instant) -> Option<u32> {
+    let left = until.saturating_since(now + BEFORE_LEASE_END).as_secs();
+    u32::try_from(left).ok().filter(|left| *left > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::at;
+    use ha_core::control::controller::ControllerSettings;
+
+    #[test]
+    fn a_late_expiry_precedes_the_end_of_the_grant() {
+        let drift_and_call = Duration::from_millis(100);
+        for timeout in (0..=6).map(|more| FAILOVER_TIMEOUT_MIN + Duration::from_secs(more)) {
+            let until = at(0) + ControllerSettings::lease_of(timeout);
+            assert!(seconds(at(0), until) >= Some(2));
+            for now in (0..11_000).map(at) {
+                let Some(seconds) = seconds(now, until) else {
+                    continue;
+                };
+                let gone = now + Duration::from_secs(seconds.into()) + EXPIRY_DELAY_MAX;
+                assert!(gone + drift_and_call <= at(0) + timeout, "{now:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Asks and informs the other machines on the segment. Without a driver, the only means is an ARP
+//! request that Windows sends on the agent's behalf.
+
+use crate::plan::{Placed, Plan};
+use crate::stack::{Binding, IpStack};
+use ha_core::control::history::SegmentProbe;
+use ha_os::boot_now;
+use ha_segment::AddressInUse;
+use ha_segment::frames::Mac;
+use ha_segment::probe::{CONFIG_PROBE, NEIGHBOURS_MAX, VIP_PROBE};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+/// Windows repeats an unanswered request after a second, so this wait survives one lost frame.
+const TWO_REQUESTS: Duration = Duration::from_millis(1200);
+/// Each request occupies a thread for up to 3 s, and cannot be cancelled.
+static REQUESTS: Semaphore = Semaphore::const_new(256);
+
+/// Sends the requests at once. The result yields the answers and errors that arrive within `wait`.
+fn ask(
+    stack: &Arc<dyn IpStack>,
+    targets: impl IntoIterator<Item = Binding>,
+    source: Option<Ipv4Addr>,
+    wait: Duration,
+) -> impl Iterator<Item = io::Result<(Binding, Mac)>> {
+    let (sender, answers) = mpsc::channel();
+    for target in targets {
+        let (stack, reply) = (stack.clone(), sender.clone());
+        let started = REQUESTS
+            .try_acquire()
+            .map_err(io::Error::other)
+            .and_then(|permit| {
+                std::thread::Builder::new()
+                    .name("ha-arp".to_owned())
+                    .spawn(move || {
+                        if let Some(answer) = stack.resolve(target, source).transpose() {
+                            reply.send(answer.map(|mac| (target, mac))).ok();
+                        }
+                        drop(permit);
+                    })
+            });
+        if let Err(error) = started {
+            sender.send(Err(error)).ok();
+        }
+    }
+    let end = boot_now() + wait;
+    std::iter::from_fn(move || answers.recv_timeout(end.saturating_since(boot_now())).ok())
+}
+
+/// Whether one of the hosts answers within `wait`.
+pub(crate) fn is_any_up(
+    stack: &Arc<dyn IpStack>,
+    hosts: impl IntoIterator<Item = Binding>,
+    wait: Duration,
+) -> bool {
+    ask(stack, hosts, None, wait).any(|answer| answer.is_ok())
+}
+
+/// The other machines that answer for the VIPs within `wait`.
+///
+/// # Errors
+/// A request could not be sent.
+pub fn claims(
+    stack: &Arc<dyn IpStack>,
+    vips: &[Placed],
+    wait: Duration,
+) -> io::Result<Vec<(IpAddr, Mac)>> {
+    let mut found = Vec::new();
+    for answer in ask(stack, vips.iter().map(|vip| vip.binding), None, wait) {
+        let (binding, mac) = answer?;
+        if vips.iter().all(|vip| vip.adapter.mac != Some(mac)) {
+            found.push((binding.address.into(), mac));
+        }
+    }
+    Ok(found)
+}
+
+/// The VIPs that this machine or another one already uses. Blocks for up to 300 ms.
+///
+/// # Errors
+/// A request could not be sent.
+pub fn conflicts(stack: &Arc<dyn IpStack>, plan: &Plan) -> io::Result<Vec<(IpAddr, AddressInUse)>> {
+    let others = claims(stack, &plan.placed, CONFIG_PROBE)?.into_iter();
+    let others = others.map(|(address, mac)| (address, AddressInUse::Other { mac }));
+    Ok(plan.in_use.iter().cloned().chain(others).collect())
+}
+
+/// Asks for up to `hosts` gateways and neighbours with the VIP as the source, and does not wait.
+/// A machine that hears an ARP request updates its entry for the sender (RFC 826), although some
+/// do so only if they are its target.
+pub fn announce(stack: &Arc<dyn IpStack>, vip: &Placed, hosts: usize) {
+    let targets = on_adapter(vip, stack.hosts(&vip.adapter)).take(hosts);
+    drop(ask(
+        stack,
+        targets,
+        Some(vip.binding.address),
+        Duration::ZERO,
+    ));
+}
+
+/// See [`ha_segment::VirtualIps::probe_segment`]. One node owns all VIPs, so `vip` reveals it.
+pub(crate) fn survey(stack: &Arc<dyn IpStack>, vip: &Placed, known: &[IpAddr]) -> SegmentProbe {
+    let mut hosts = stack.hosts(&vip.adapter);
+    hosts.truncate(NEIGHBOURS_MAX);
+    hosts.extend(known.iter().filter_map(|host| vip.adapter.on_link(*host)));
+    hosts.sort_unstable();
+    hosts.dedup();
+    // A switch port that does not forward yet swallows every request.
+    let is_live = is_any_up(stack, on_adapter(vip, hosts), VIP_PROBE);
+    match claims(stack, std::slice::from_ref(vip), TWO_REQUESTS) {
+        Ok(claims) if !claims.is_empty() => SegmentProbe::Claimed,
+        Ok(_) if is_live => SegmentProbe::Free,
+        Ok(_) => SegmentProbe::Silent,
+        Err(error) => {
+            tracing::warn!(%error, "cannot probe the network for the virtual IP");
+            SegmentProbe::Silent
+        }
+    }
+}
+
+fn on_adapter(vip: &Placed, hosts: Vec<Ipv4Addr>) -> impl Iterator<Item = Binding> {
+    let others = hosts
+        .into_iter()
+        .filter(|host| *host != vip.binding.address);
+    others.map(|address| Binding {
+        address,
+        ..vip.binding
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{FakeStack, settings, vip};
+
+    #[test]
+    fn a_vip_is_free_only_if_another_machine_answers_for_its_own_address() {
+        let fake = Arc::new(FakeStack::default());
+        let stack: Arc<dyn IpStack> = fake.clone();
+        let plan = crate::preflight(&*stack, &settings(), &[vip()]).unwrap();
+        let (own, other) = (Ipv4Addr::new(10, 0, 0, 1), Ipv4Addr::new(10, 0, 0, 2));
+        let surveyed = || survey(&stack, &plan.placed[0], &[own.into(), other.into()]);
+        fake.state().live = vec![own];
+        assert_eq!(surveyed(), SegmentProbe::Silent);
+        fake.state().live.push(other);
+        assert_eq!(surveyed(), SegmentProbe::Free);
+        fake.state().is_claimed = true;
+        assert_eq!(surveyed(), SegmentProbe::Claimed);
+    }
+}

@@ -1,0 +1,133 @@
+use super::*;
+use crate::testing::{FakeStack, VIP, at, settings, vip};
+
+const LEASE: u64 = 3200;
+
+struct Node {
+    stack: FakeStack,
+    owner: Owner,
+    placed: Vec<Placed>,
+}
+
+impl Node {
+    fn new() -> Node {
+        let stack = FakeStack::default();
+        let placed = crate::preflight(&stack, &settings(), &[vip()])
+            .unwrap()
+            .placed;
+        Node {
+            stack,
+            owner: Owner::default(),
+            placed,
+        }
+    }
+
+    fn step(&mut self, now: u64, until: Option<u64>) -> Outcome {
+        self.stack.state().now = at(now);
+        let lease = until.map(|until| Lease {
+            until: at(until),
+            detection: Detection::Optimistic,
+        });
+        self.owner
+            .step(&self.stack, &|| self.stack.state().now, &self.placed, lease)
+    }
+
+    fn hold(&mut self, now: u64) -> Outcome {
+        self.step(now, Some(now + LEASE))
+    }
+}
+
+#[test]
+fn the_address_survives_two_lost_lease_renewals() {
+    let mut node = Node::new();
+    for now in (0..60_000).step_by(200) {
+        let until = now / 1920 * 1920 + LEASE;
+        node.step(now, Some(until));
+        assert!(node.stack.state().vip.unwrap().expires <= at(until - 300));
+    }
+    assert_eq!(node.stack.state().added, [Detection::Optimistic]);
+}
+
+#[test]
+fn the_agent_removes_the_address_when_the_lease_ends_even_without_a_lifetime() {
+    let mut node = Node::new();
+    node.stack.state().ignores_lifetimes = true;
+    node.hold(0);
+    let last = node.step(LEASE - 1, Some(LEASE));
+    assert_eq!(last.usable, [VIP].into());
+    assert!(last.failure.unwrap().contains("keeps no lifetime"));
+    assert_eq!(node.step(LEASE, Some(LEASE)), Outcome::default());
+    assert!(!node.stack.has_vip());
+}
+
+#[test]
+fn an_address_that_was_added_after_a_pause_is_removed_in_the_same_step() {
+    let mut node = Node::new();
+    node.stack.state().add_takes = Duration::from_secs(5);
+    node.hold(0);
+    assert_eq!(node.stack.state().added.len(), 1);
+    assert!(!node.stack.has_vip());
+}
+
+#[test]
+fn a_duplicate_is_added_again_and_waits_for_detection() {
+    let mut node = Node::new();
+    node.stack.state().is_claimed = true;
+    node.hold(0);
+    assert_eq!(node.hold(200).duplicates, [VIP].into());
+    node.stack.state().is_claimed = false;
+    for now in (400..4200).step_by(200) {
+        let outcome = node.hold(now);
+        assert_eq!((outcome.duplicates.len(), outcome.usable.len()), (1, 0));
+        assert_eq!(node.stack.has_vip(), now >= 1200);
+    }
+    let outcome = node.hold(4200);
+    assert_eq!((outcome.duplicates.len(), outcome.usable.len()), (0, 1));
+    assert_eq!(
+        node.stack.state().added,
+        [Detection::Optimistic, Detection::Ordinary]
+    );
+}
+
+#[test]
+fn a_deleted_address_is_restored() {
+    let mut node = Node::new();
+    assert_eq!(node.hold(0).restored, []);
+    node.stack.remove(VIP).unwrap();
+    assert_eq!(node.hold(200).restored, [VIP]);
+    assert!(node.stack.has_vip());
+}
+
+#[test]
+fn the_address_of_an_earlier_run_is_removed_and_a_static_one_stays() {
+    for is_static in [false, true] {
+        let mut node = Node::new();
+        node.stack.state().ignores_lifetimes = is_static;
+        node.stack.add(VIP, 24, 2, Detection::Optimistic).unwrap();
+        node.step(0, None);
+        assert_eq!(node.stack.has_vip(), is_static);
+        node.hold(100);
+        node.step(200, None);
+        assert_eq!(node.stack.has_vip(), is_static);
+    }
+}
+
+#[test]
+fn a_failed_removal_is_reported_and_repeated() {
+    let mut node = Node::new();
+    node.hold(0);
+    node.stack.state().denies_removal = true;
+    assert!(
+        node.step(100, None)
+            .failure
+            .unwrap()
+            .contains("administrator")
+    );
+    assert_eq!(node.owner.assigned().count(), 1);
+    node.stack.state().denies_removal = false;
+    node.step(200, None);
+    assert_eq!(
+        (node.owner.assigned().count(), node.stack.has_vip()),
+        (0, false)
+    );
+}

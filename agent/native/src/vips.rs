@@ -1,0 +1,186 @@
+//! Implements [`VirtualIps`] for native mode.
+
+mod fence;
+mod monitor;
+mod shared;
+
+use crate::neighbours;
+use crate::owner::Lease;
+use crate::plan::preflight;
+use crate::stack::{Detection, IpStack};
+use crate::watchdog::Watchdog;
+use ha_core::base::time::Instant;
+use ha_core::control::history::SegmentProbe;
+use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
+use ha_os::boot_now;
+use ha_packet::sync::{Alarm, lock};
+use ha_segment::gateway::GatewayStatus;
+use ha_segment::{
+    AddressInUse, Intercept, ReleaseReason, Traffic, Vip, VipEvent, VipSettings, VirtualIps,
+    format_mac,
+};
+use shared::Shared;
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use tokio::sync::mpsc::Sender;
+
+/// The VIPs of a node in native mode. Dropping it removes them and ends its threads.
+pub struct NativeVips {
+    shared: Arc<Shared>,
+    gateway: Arc<GatewayStatus>,
+}
+
+impl NativeVips {
+    /// Starts the threads and the watchdog process.
+    ///
+    /// # Errors
+    /// A thread cannot be started.
+    pub fn start(
+        stack: Arc<dyn IpStack>,
+        settings: VipSettings,
+        traffic: Arc<dyn Traffic>,
+        events: Sender<VipEvent>,
+    ) -> io::Result<Arc<NativeVips>> {
+        let (prober, probed) = (stack.clone(), settings.clone());
+        let gateway = GatewayStatus::watch(&settings, move |gateways, wait| {
+            let placed = preflight(&*prober, &probed, gateways)
+                .unwrap_or_default()
+                .placed;
+            neighbours::is_any_up(&prober, placed.iter().map(|host| host.binding), wait)
+        })?;
+        let shared = Arc::new(Shared {
+            stack,
+            settings,
+            traffic,
+            events,
+            watchdog: Watchdog::start()?,
+            state: Mutex::default(),
+            fence: Alarm::default(),
+            monitor: Alarm::default(),
+        });
+        let (fenced, monitored) = (shared.clone(), shared.clone());
+        let vips = Arc::new(NativeVips { shared, gateway });
+        vips.shared
+            .fence
+            .spawn("ha-native", move || fence::run(&fenced))?;
+        vips.shared
+            .monitor
+            .spawn("ha-adapters", move || monitor::run(&monitored))?;
+        Ok(vips)
+    }
+
+    /// Why this node has the lease but does not answer for a VIP, with the remedy.
+    ///
+    /// A duplicate address is no [obstacle](VirtualIps::obstacle), because the next owner would
+    /// meet the same machine.
+    pub fn outage(&self) -> Option<String> {
+        let state = lock(&self.shared.state);
+        state.lease?;
+        if let Some(duplicate) = state.duplicates.first() {
+            let address = IpAddr::from(duplicate.address);
+            let claim = state.claims.iter().find(|(claimed, _)| *claimed == address);
+            let mac = claim.map_or_else(String::new, |(_, mac)| format!(" ({})", format_mac(*mac)));
+            return Some(format!(
+                "Windows refuses the virtual IP {address}, because another machine{mac} answers for it: remove the address from that machine; the agent keeps trying"
+            ));
+        }
+        let is_complete = state
+            .vips
+            .as_ref()
+            .is_none_or(|vips| vips.len() <= state.usable.len());
+        state.obstacle(boot_now()).filter(|_| !is_complete)
+    }
+}
+
+impl Drop for NativeVips {
+    fn drop(&mut self) {
+        self.release(ReleaseReason::Ended, Box::new(|| {}));
+        lock(&self.shared.state).is_stopping = true;
+        self.shared.fence.ring();
+        self.shared.monitor.ring();
+    }
+}
+
+impl VirtualIps for NativeVips {
+    fn configure(&self, vips: Vec<Vip>, _: Vec<Intercept>) {
+        lock(&self.shared.state).vips = Some(vips.into());
+        self.shared.monitor.ring();
+    }
+
+    fn hold(&self, until: Instant, probe_first: bool) {
+        let mut state = lock(&self.shared.state);
+        // A renewal may arrive before the addresses have been added.
+        let awaits_detection = state.usable.is_empty()
+            && state
+                .lease
+                .is_some_and(|lease| lease.detection == Detection::Ordinary);
+        let detection = match probe_first || awaits_detection {
+            true => Detection::Ordinary,
+            false => Detection::Optimistic,
+        };
+        state.lease = Some(Lease { until, detection });
+        drop(state);
+        self.shared.fence.ring();
+    }
+
+    fn find_conflicts(&self, vips: &[Vip]) -> Vec<(IpAddr, AddressInUse)> {
+        let Shared {
+            stack, settings, ..
+        } = &*self.shared;
+        let found = preflight(&**stack, settings, vips)
+            .and_then(|plan| neighbours::conflicts(stack, &plan));
+        found.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot check whether another machine uses the virtual IPs");
+            Vec::new()
+        })
+    }
+
+    fn release(&self, _: ReleaseReason, done: Box<dyn FnOnce() + Send>) {
+        let mut state = lock(&self.shared.state);
+        state.lease = None;
+        state.releases.push(done);
+        drop(state);
+        self.shared.fence.ring();
+    }
+
+    fn announce(&self) {
+        lock(&self.shared.state).must_announce = true;
+        self.shared.monitor.ring();
+    }
+
+    fn probe_segment(&self, neighbours: &[IpAddr]) -> SegmentProbe {
+        let Some(plan) = lock(&self.shared.state).plan.clone() else {
+            return SegmentProbe::Silent;
+        };
+        match plan.placed.first() {
+            Some(vip) => neighbours::survey(&self.shared.stack, vip, neighbours),
+            None if plan.obstacles.is_empty() => SegmentProbe::Free,
+            None => SegmentProbe::Silent,
+        }
+    }
+
+    /// Windows sends no raw frames without a driver.
+    fn broadcast(&self, _: &[u8]) {}
+
+    fn fence(&self) -> String {
+        "agent, watchdog, address lifetime (vip = \"native\", experimental)".to_owned()
+    }
+
+    fn obstacle(&self) -> Option<String> {
+        let obstacle = lock(&self.shared.state).obstacle(boot_now());
+        obstacle
+            .or_else(|| self.shared.watchdog.fault())
+            .or_else(|| self.gateway.obstacle())
+    }
+
+    fn configure_clientip(&self, _: ClientIpConfig) {}
+
+    fn clientip_problem(&self) -> Option<ClientIpProblem> {
+        Some(ClientIpProblem {
+            why: "its agent has vip = \"native\", which does not support source = \"clientip\""
+                .to_owned(),
+            for_all: true,
+        })
+    }
+}
