@@ -20,6 +20,11 @@ pub trait System {
         Vec::new()
     }
 
+    /// The process that removes the VIP of a node in native mode if the agent does not.
+    fn watchdog(&self, _node: u8) -> Option<u32> {
+        None
+    }
+
     /// Starts an observer for the VIP.
     fn observe(&self) -> Observer {
         let vips = [self.address().ip()];

@@ -9,6 +9,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use crate::client::{GapClient, Pace, Session};
 use crate::guard::say;
+use crate::sys;
 use crate::system::System;
 
 const BOUND: Duration = Duration::from_secs(120);
@@ -29,9 +30,13 @@ pub enum Fault {
     /// The owner's messages arrive, but the replies do not.
     OneWayPartition,
     Unplugged,
+    /// In native mode, this leaves only the address lifetime as a fence.
+    KillWithWatchdog,
+    SuspensionWithWatchdog,
 }
 
 impl Fault {
+    /// The faults that apply to every mode.
     pub const ALL: [Fault; 8] = [
         Fault::Suspension,
         Fault::Kill,
@@ -42,6 +47,16 @@ impl Fault {
         Fault::OneWayPartition,
         Fault::Unplugged,
     ];
+}
+
+/// What the observer and the client saw of one fault.
+#[derive(Clone, Debug)]
+pub struct Effect {
+    pub fault: Fault,
+    /// For each change of owner, the time from the old owner's last frame to the new owner's first.
+    pub silences: Vec<Duration>,
+    /// The longest time between two answers to the client.
+    pub downtime: Duration,
 }
 
 /// A series of faults.
@@ -57,7 +72,8 @@ pub struct Series<'a> {
 
 impl Series<'_> {
     /// Panics if two nodes answer for the VIP, or if the clients are not served after a fault.
-    pub fn run(&self, system: &mut dyn System) {
+    pub fn run(&self, system: &mut dyn System) -> Vec<Effect> {
+        let mut effects = Vec::new();
         let mut random = SmallRng::seed_from_u64(self.seed);
         let (mut counts, mut moves) = (BTreeMap::<Fault, usize>::new(), 0);
         // A cluster with a long timeout may run on slow machines.
@@ -70,23 +86,29 @@ impl Series<'_> {
             let fault = self.faults.get(index).copied().unwrap_or(any);
             let pause = self.failover_timeout.mul_f64(random.random_range(0.3..1.5));
             eprintln!("seed {}, fault {index}: {fault:?}, {pause:?}", self.seed);
-            moves += once(system, fault, pause, pace);
+            let effect = once(system, fault, pause, pace);
+            eprintln!("{effect:.2?}");
+            moves += effect.silences.len();
+            effects.push(effect);
             *counts.entry(fault).or_default() += 1;
         }
         say(&format!(
             "seed {}: {counts:?}, {moves} changes of owner, never two owners",
             self.seed
         ));
+        effects
     }
 }
 
-/// Returns how often the VIP moved.
-fn once(system: &mut dyn System, fault: Fault, pause: Duration, pace: Pace) -> usize {
+fn once(system: &mut dyn System, fault: Fault, pause: Duration, pace: Pace) -> Effect {
     let (old, address) = (system.wait_for_holder(BOUND), system.address());
     let observer = system.observe();
     // In direct mode a node installs the VIP when it starts, so it is also asked during the repair.
     let is_direct = !system.direct_ports().is_empty();
-    let asking = is_direct.then(|| system.topology().keep_asking(address.ip()));
+    // In native mode the address can outlive the agent.
+    let watchdog = system.watchdog(old);
+    let asking =
+        (is_direct || watchdog.is_some()).then(|| system.topology().keep_asking(address.ip()));
     let client = GapClient::start_with(system.topology().client(1), None, address, pace);
     client.wait_for_service(STEADY, BOUND);
     // The old owner has a session to reset, and requests to answer, when it comes back.
@@ -101,6 +123,9 @@ fn once(system: &mut dyn System, fault: Fault, pause: Duration, pace: Pace) -> u
     if fault == Fault::Unplugged {
         system.topology().node(old).plug();
     }
+    if fault == Fault::SuspensionWithWatchdog {
+        signal(watchdog, libc::SIGCONT);
+    }
     system.restore(old);
     ask_during(system, || client.wait_for_service(STEADY, BOUND));
 
@@ -109,10 +134,19 @@ fn once(system: &mut dyn System, fault: Fault, pause: Duration, pace: Pace) -> u
     report.assert_single_holder();
     let moves = report.changes_of_hand(address.ip());
     assert!(moves > 0 || fault == Fault::ShortSuspension, "{report}");
-    moves
+    Effect {
+        fault,
+        silences: report.silences(address.ip()),
+        downtime: client.history().gap().stall,
+    }
 }
 
-fn inject(system: &mut dyn System, fault: Fault, node: u8) {
+fn signal(watchdog: Option<u32>, signal: i32) {
+    sys::signal(watchdog.expect("a watchdog"), signal).expect("the watchdog gets the signal");
+}
+
+/// Starts a fault on a node.
+pub fn inject(system: &mut dyn System, fault: Fault, node: u8) {
     let topology = system.topology();
     match fault {
         Fault::PowerLoss => _ = system.kill_machine(node),
@@ -125,6 +159,16 @@ fn inject(system: &mut dyn System, fault: Fault, node: u8) {
             topology.cut_one_way(&others.collect::<Vec<_>>(), &[topology.node(node)]);
         }
         Fault::Unplugged => _ = topology.node(node).unplug(),
+        Fault::KillWithWatchdog => {
+            // Neither process may notice the end of the other.
+            system.stop_process(node);
+            signal(system.watchdog(node), libc::SIGKILL);
+            system.kill_process(node);
+        }
+        Fault::SuspensionWithWatchdog => {
+            signal(system.watchdog(node), libc::SIGSTOP);
+            system.stop_process(node);
+        }
     }
 }
 

@@ -368,6 +368,10 @@ impl System for Cluster {
         self.plan.config.direct_ports()
     }
 
+    fn watchdog(&self, node: u8) -> Option<u32> {
+        self.windows(node)?.watchdog()
+    }
+
     fn holders(&self) -> Vec<u8> {
         match self.plan.vip() {
             IpAddr::V4(vip) if !self.windows.is_empty() => {

@@ -1,6 +1,6 @@
 //! The ways in which a cluster serves a port.
 
-use super::{Config, Plan};
+use super::{Config, Plan, Timing};
 
 const NODES: [u8; 3] = [1, 2, 3];
 
@@ -43,6 +43,13 @@ impl Mode {
             config,
             ..Plan::beside_others()
         }
+    }
+
+    /// A local port on three Windows nodes, with the shortest timing that native mode allows.
+    pub fn native_plan(port: u16) -> Plan {
+        let mut plan = Mode::Floating.plan(port);
+        (plan.config.timing, plan.config.promise) = (Timing::Wan, Some("4s"));
+        plan
     }
 
     /// The servers that get clients while `owner` has the VIP and all are up.

@@ -1,9 +1,34 @@
 //! The nodes of a cluster that run Windows. `ha-agent setup` installs their agents as services.
 
-use super::Cluster;
-use crate::wine::Windows;
+use super::{AGENT_PORT, Cluster, Plan};
+use crate::wait;
+use crate::wine::{BOUND, Windows};
 
 impl Cluster {
+    /// Like [`Cluster::start`], with Windows nodes in native mode.
+    pub fn start_native(plan: Plan) -> Cluster {
+        let mut cluster = Cluster::machines_only(plan);
+        cluster.boot_windows(&Vec::from_iter(cluster.plan.members()));
+        for node in cluster.plan.members() {
+            cluster.start_server(node);
+            let windows = &cluster.windows[&node];
+            windows.install_ip_helper();
+            let first = format!("{}:{AGENT_PORT}", cluster.machine(1).ip());
+            let source = if node == 1 {
+                windows.write(r"C:\cluster.toml", cluster.plan.config.to_toml());
+                format!(r"--cluster C:\cluster.toml --listen {first}")
+            } else {
+                let token = wait::until("a token", BOUND, || cluster.token(1, &[]));
+                format!("--join {first} --token {token}")
+            };
+            let agent = windows.unpack();
+            let line = format!("{agent} setup {source} --name node-{node} --vip-mode native --yes");
+            windows.must(&Vec::from_iter(line.split(' ')));
+        }
+        cluster.wait_for_all_serving();
+        cluster
+    }
+
     /// Starts wine on these machines. All further operations on their agents use the Windows
     /// programs.
     pub fn boot_windows(&mut self, nodes: &[u8]) {

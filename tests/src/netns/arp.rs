@@ -53,8 +53,8 @@ impl Topology {
         };
         let sent = sys::in_netns(&self.switch, || {
             let socket = Socket::new(Domain::PACKET, Type::RAW, None)?;
-            let mut frame = request(sys::bind_to_link(&socket, c"br0", ARP)?, address);
-            frame[22..32].copy_from_slice(&[&machine.mac()[..], &address.octets()].concat());
+            let mut frame = arp_request(sys::bind_to_link(&socket, c"br0", ARP)?, address, address);
+            frame[22..28].copy_from_slice(&machine.mac());
             socket.send(&frame)
         });
         sent.flatten().expect("an announcement from the switch");
@@ -90,7 +90,7 @@ fn ask(address: IpAddr, within: Duration) -> io::Result<BTreeSet<[u8; 6]>> {
     let ethertype = if address.is_ipv4() { ARP } else { IPV6 };
     let own = sys::bind_to_link(&socket, c"br0", ethertype)?;
     socket.send(&match address {
-        IpAddr::V4(address) => request(own, address),
+        IpAddr::V4(address) => arp_request(own, SENDER.into(), address),
         IpAddr::V6(address) => solicitation(own, address),
     })?;
 
@@ -127,9 +127,9 @@ fn answer(frame: &[u8; 78], address: IpAddr) -> Option<&[u8]> {
     }
 }
 
-fn request(own: [u8; 6], address: Ipv4Addr) -> Vec<u8> {
+pub(crate) fn arp_request(own: [u8; 6], sender: Ipv4Addr, address: Ipv4Addr) -> Vec<u8> {
     let ethernet = [&[0xff; 6][..], &own, &ARP.to_be_bytes()].concat();
-    let sender = [&own[..], &SENDER].concat();
+    let sender = [&own[..], &sender.octets()].concat();
     let target = [&[0; 6][..], &address.octets()].concat();
     [&ethernet[..], &FORMAT, &REQUEST, &sender, &target].concat()
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 pub use arp::Asking;
+pub(crate) use arp::arp_request;
 pub use behind::CONTAINER_BRIDGE;
 pub use family::Family;
 pub use machine::{Machine, Role};

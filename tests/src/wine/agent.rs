@@ -16,8 +16,20 @@ impl Windows {
         r"C:\Download\ha-agent.exe"
     }
 
+    fn agents(&self) -> Vec<u32> {
+        let mut pids = self.pids(PROGRAM);
+        pids.retain(|pid| is_watchdog(*pid) == Some(false));
+        pids
+    }
+
+    /// The Linux process ID of native mode's watchdog.
+    pub fn watchdog(&self) -> Option<u32> {
+        let mut pids = self.pids(PROGRAM).into_iter();
+        pids.find(|pid| is_watchdog(*pid) == Some(true))
+    }
+
     pub fn has_agent(&self) -> bool {
-        !self.pids(PROGRAM).is_empty()
+        !self.agents().is_empty()
     }
 
     /// Wine has no recovery actions, so a test also uses this after a kill.
@@ -59,7 +71,7 @@ impl Windows {
 
     #[track_caller]
     pub fn signal_agent(&self, signal: i32) {
-        let pids = self.pids(PROGRAM);
+        let pids = self.agents();
         assert_eq!(pids.len(), 1, "one agent runs");
         sys::signal(pids[0], signal).expect("the agent gets the signal");
     }
@@ -89,4 +101,10 @@ impl Windows {
             Err("system.reg lacks the service".to_owned())
         });
     }
+}
+
+/// `None` if the process has ended.
+fn is_watchdog(pid: u32) -> Option<bool> {
+    let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
+    (!line.is_empty()).then(|| line.contains("address-watchdog"))
 }

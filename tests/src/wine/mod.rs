@@ -3,14 +3,16 @@
 //! Each machine has its own prefix and wineserver, because the wineserver owns the sockets.
 
 mod agent;
+mod ip_helper;
 mod npcap;
 mod programs;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
+pub use ip_helper::{AddressEvent, DadState, IpHelper, StackSettings};
 pub use npcap::Adapter;
 pub use programs::program;
 
@@ -35,10 +37,10 @@ pub const SPOC_CONF: &str = r"C:\Paragon\SPOC\conf\modules\spoc.conf";
 
 const SETTINGS: [(&str, &str); 2] = [
     ("WINEDEBUG", "-all"),
-    // Wine would otherwise load its own wpcap.dll in place of the stand-in.
+    // Wine would otherwise load its own libraries in place of the stand-ins.
     (
         "WINEDLLOVERRIDES",
-        "mscoree,mshtml,winemenubuilder.exe=d;wpcap=n,b",
+        "mscoree,mshtml,winemenubuilder.exe=d;wpcap,iphlpapi=n,b",
     ),
 ];
 
@@ -52,6 +54,7 @@ pub struct Windows {
     namespace: String,
     prefix: PathBuf,
     processes: Mutex<Vec<Process>>,
+    ip_helper: OnceLock<IpHelper>,
 }
 
 impl Windows {
@@ -71,7 +74,9 @@ impl Windows {
             namespace: machine.namespace().to_owned(),
             prefix,
             processes: Mutex::default(),
+            ip_helper: OnceLock::new(),
         };
+        windows.start_ip_helper_if_installed();
         windows.start_wine();
         windows
     }
@@ -123,6 +128,13 @@ impl Windows {
         let path = self.path(windows);
         std::fs::create_dir_all(path.parent().expect("a directory")).expect("its directories");
         std::fs::write(path, content).expect("a file");
+    }
+
+    /// A running agent must not find half a file, and the template shares its files.
+    fn replace(&self, file: &str, content: &[u8]) {
+        let new = format!("{file}.new");
+        self.write(&new, content);
+        std::fs::rename(self.path(&new), self.path(file)).expect("the file is replaced");
     }
 
     pub fn read(&self, windows: &str) -> String {

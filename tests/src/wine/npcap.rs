@@ -82,11 +82,4 @@ impl Windows {
     pub fn npcap_noted(&self, note: &str) -> bool {
         self.path(r"C:\adapter").join(note).exists()
     }
-
-    /// A running agent must not find half a file.
-    fn replace(&self, file: &str, content: &[u8]) {
-        let new = format!("{file}.new");
-        self.write(&new, content);
-        std::fs::rename(self.path(&new), self.path(file)).expect("the file is replaced");
-    }
 }
