@@ -1,4 +1,4 @@
-//! Adds a service with the frontends and backends of a profile.
+//! Adds a service with the frontends and backends of a profile, or in its failover-only form.
 
 use crate::draft::{Draft, name_field, names};
 use crate::form::{EditForm, Field, Filled, Input, Place, Result, one_of, words};
@@ -61,13 +61,15 @@ pub fn form(draft: &Draft, profile: &str) -> Result<EditForm> {
     fields.extend([
         Field::new("virtual_ip", "Virtual IP", Input::Choice(addresses))
             .value(first)
-            .keys(&["frontend.virtual_ip", "frontend.listeners"])
+            .keys(&["frontend.virtual_ip", "frontend.listeners", "virtual_ip.local_ports"])
             .required(true),
         Field::new("servers", "Servers", Input::Text)
             .value(servers)
             .help("Node names, IP addresses or full DNS names. label:NAME stands for every node with that label.")
             .keys(SERVER_KEYS)
             .required(true),
+        Field::new("failover_only", "Failover only", Input::Flag)
+            .help("Do not balance: the VIP owner serves all clients, so the name and the servers are not used. Windows nodes in native mode need this."),
     ]);
     Ok(EditForm::new("Add a service".to_owned(), fields))
 }
@@ -111,7 +113,26 @@ fn render(profile: Profile, input: &Filled) -> Result<DocumentMut> {
 
 pub fn add(draft: &mut Draft, profile: &str, input: &Filled) -> Result<()> {
     let template = render(find(profile)?, input)?;
-    let (template, name) = (template.as_item(), input.get("name"));
+    match input.get("failover_only") {
+        "" => add_balanced(draft, template.as_item(), input)?,
+        _ => add_local(draft, template.as_item(), input.get("virtual_ip")),
+    }
+    if template.get("hook").is_some() {
+        draft.notes.push(format!("the profile's hooks and checks between nodes are not added, because they need settings in agent.toml: `ha-cli profile new {profile}` prints them"));
+    }
+    Ok(())
+}
+
+fn add_local(draft: &mut Draft, template: &Item, virtual_ip: &str) {
+    let all = names(draft.document.as_item(), "virtual_ip");
+    if let Some(at) = all.iter().position(|name| name == virtual_ip) {
+        ha_profile::serve_locally(template, &mut draft.document["virtual_ip"][at]);
+    }
+    draft.notes.push(format!("the ports and the check become part of virtual IP {virtual_ip}, and all virtual IPs leave a node that fails the check: open the ports in each node's firewall, and change or remove them with `ha-cli config edit`"));
+}
+
+fn add_balanced(draft: &mut Draft, template: &Item, input: &Filled) -> Result<()> {
+    let name = input.get("name");
     let renamed = |table: &str, old: String| match names(template, table).len() {
         1 => Some(name.into()),
         _ => Some(format!("{name}-{old}").into()),
@@ -142,9 +163,6 @@ pub fn add(draft: &mut Draft, profile: &str, input: &Filled) -> Result<()> {
             }
             tree::push(draft.document.as_item_mut(), table, copy);
         }
-    }
-    if template.get("hook").is_some() {
-        draft.notes.push(format!("the profile's hooks and checks between nodes are not added, because they need settings in agent.toml: `ha-cli profile new {profile}` prints them"));
     }
     Ok(())
 }

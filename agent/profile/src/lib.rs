@@ -8,6 +8,7 @@
 
 #![forbid(unsafe_code)]
 
+mod failover;
 mod join;
 mod label;
 mod ports;
@@ -16,6 +17,7 @@ mod template;
 #[cfg(test)]
 mod tests;
 
+pub use failover::serve_locally;
 pub use join::{JoinCommand, Shell};
 pub use label::{NodeTemplate, Platform};
 pub use setting::{Setting, SettingKind, assignment};
@@ -32,11 +34,12 @@ const ORIGIN: &str = "# Nodes join with `ha-agent setup --profile ";
 pub struct Profile {
     pub name: &'static str,
     text: &'static str,
+    is_failover_only: bool,
 }
 
 macro_rules! profiles {
     ($($name:literal),* $(,)?) => {
-        &[$(Profile { name: $name, text: include_str!(concat!("../profiles/", $name, ".toml")) }),*]
+        &[$(Profile { name: $name, text: include_str!(concat!("../profiles/", $name, ".toml")), is_failover_only: false }),*]
     };
 }
 
@@ -88,6 +91,15 @@ impl fmt::Display for ProfileError {
 }
 
 impl Profile {
+    /// Selects the form without frontends and backends, in which the VIP owner serves all clients.
+    #[must_use]
+    pub const fn failover_only(self, is_failover_only: bool) -> Profile {
+        Profile {
+            is_failover_only,
+            ..self
+        }
+    }
+
     /// Returns the one-line description.
     pub fn about(&self) -> &'static str {
         self.header_value("about |")
@@ -95,7 +107,9 @@ impl Profile {
 
     /// Returns the settings in header order.
     pub fn settings(&self) -> Vec<Setting> {
-        self.manual().settings()
+        let mut settings = self.manual().settings();
+        settings.retain(|setting| !self.is_failover_only || setting.kind != SettingKind::Names);
+        settings
     }
 
     /// The labels of a node that runs the application. The first one selects the backend servers.
@@ -120,7 +134,7 @@ impl Profile {
         let values = self.values(&self.settings(), given)?;
         let nodes = values.iter().filter(|(s, _)| s.kind == SettingKind::Names);
         let nodes = nodes.flat_map(|(_, nodes)| nodes.split(',')).collect();
-        Ok(self.manual().render(&values, &Servers::Nodes(nodes)))
+        self.in_form(self.manual().render(&values, &Servers::Nodes(nodes)))
     }
 
     /// The settings of [`Profile::write_by_label`], which needs no list of nodes.
@@ -139,6 +153,7 @@ impl Profile {
         let values = self.values(&self.settings_by_label(), given)?;
         let label = self.default_labels().first().copied().unwrap_or_default();
         let text = Template::new(self.text, "setup").render(&values, &Servers::Label(label));
+        let text = self.in_form(text)?;
         Ok(format!(
             "{ORIGIN}{}`. `ha-cli token create` reads this line.\n{text}",
             self.name
@@ -150,7 +165,19 @@ impl Profile {
         settings: &[Setting],
         given: &[(String, String)],
     ) -> Result<Vec<(Setting, String)>, ProfileError> {
-        setting::values(settings, given, &format!("profile {}", self.name))
+        let form = if self.is_failover_only {
+            "the failover-only form of "
+        } else {
+            ""
+        };
+        setting::values(settings, given, &format!("{form}profile {}", self.name))
+    }
+
+    fn in_form(&self, balancing: String) -> Result<String, ProfileError> {
+        match self.is_failover_only {
+            true => failover::convert(&balancing),
+            false => Ok(balancing),
+        }
     }
 
     fn manual(&self) -> Template {

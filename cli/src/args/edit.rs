@@ -64,6 +64,9 @@ pub struct NewService {
     /// Name of the virtual IP [default: the first]
     #[arg(long, value_name = "NAME")]
     virtual_ip: Option<String>,
+    /// Do not balance: add the ports and the health check to the virtual IP itself
+    #[arg(long, conflicts_with = "servers")]
+    failover_only: bool,
 }
 
 #[derive(Debug, Args, Serialize)]

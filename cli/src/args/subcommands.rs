@@ -216,6 +216,9 @@ pub enum ProfileCommand {
         /// Set one of the settings that `profile show` lists (repeatable)
         #[arg(long, value_name = "KEY=VALUE", value_parser = ha_profile::assignment)]
         set: Vec<(String, String)>,
+        /// Do not balance: the VIP owner serves all clients, and the other servers stand by
+        #[arg(long)]
+        failover_only: bool,
     },
 }
 

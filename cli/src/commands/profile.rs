@@ -12,7 +12,11 @@ pub(super) fn run(out: &Output, command: ProfileCommand) -> Result<Exit, Failure
     match command {
         ProfileCommand::List => list(out)?,
         ProfileCommand::Show { name } => show(out, find(&name)?)?,
-        ProfileCommand::New { name, set } => write(out, find(&name)?, &set)?,
+        ProfileCommand::New {
+            name,
+            set,
+            failover_only,
+        } => write(out, find(&name)?.failover_only(failover_only), &set)?,
     }
     Ok(Exit::Done)
 }
@@ -80,6 +84,7 @@ fn show(out: &Output, profile: Profile) -> Result<(), Failure> {
             ))?;
         }
     }
+    out.line("With --failover-only, one server serves all clients, and `nodes` does not apply.")?;
     let examples = settings.iter().filter(|s| s.default.is_none());
     let given: Vec<_> = examples
         .map(|s| format!("--set {}={}", s.name, s.example))

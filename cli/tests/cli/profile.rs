@@ -30,6 +30,15 @@ fn a_profile_is_listed_shown_and_written() {
 }
 
 #[test]
+fn the_failover_only_form_needs_no_nodes() {
+    let line = "profile new paragon --failover-only --set virtual_ip=10.0.0.100/24";
+    let asked = Vec::from_iter(line.split(' '));
+    run("", &asked).assert_success(&["local_ports", "[vendor]"]);
+    let with_nodes = run("", &[&asked[..], &["--set", "nodes=a"]].concat());
+    with_nodes.assert_failure(2, &["nodes: the failover-only form"]);
+}
+
+#[test]
 fn missing_settings_are_reported_with_an_example() {
     let ran = run("", &["profile", "new", "imagenow", "--set", "nodes=a b"]);
     ran.assert_exactly(2, "");

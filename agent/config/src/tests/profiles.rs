@@ -49,3 +49,40 @@ fn dispatcher_suite_backends_share_sticky_sessions() {
     assert_eq!(tables.len(), 2);
     assert_eq!(tables[0], tables[1]);
 }
+
+#[test]
+fn both_forms_of_every_profile_agree() {
+    let by_label = |profile: ha_profile::Profile| {
+        let settings = profile.settings_by_label().into_iter();
+        let examples = Vec::from_iter(settings.map(|s| (s.name.into(), s.example.into())));
+        let text = profile.write_by_label(&examples).unwrap();
+        assert_eq!(ha_profile::origin(&text).unwrap().name, profile.name);
+        parse_cluster(profile.name, &text).expect(&text).config
+    };
+    for profile in ha_profile::all() {
+        let name = profile.name;
+        let [mut balancing, failover] =
+            [false, true].map(|only| by_label(profile.failover_only(only)));
+        let floating = &failover.virtual_ips[0].floating;
+        let mut ports = Vec::from_iter(balancing.frontends.drain(..).flat_map(|f| f.listeners));
+        ports.sort();
+        assert_eq!(floating.local_ports.ranges(&[]), ports, "{name}");
+
+        let backends = std::mem::take(&mut balancing.backends);
+        let (combined, mut probes) = (floating.check.as_ref().unwrap(), Vec::new());
+        for backend in &backends {
+            let check = backend.check.as_ref().unwrap();
+            probes.extend(check.kind.leaves());
+            let mut schedule = check.clone();
+            schedule.kind = combined.kind.clone();
+            assert_eq!(schedule, *combined, "{name}");
+            assert_eq!(floating.expected_up, backend.expected_up, "{name}");
+        }
+        assert_eq!(combined.kind.leaves(), probes, "{name}");
+        let warmups = backends.iter().flat_map(|b| &b.servers).map(|s| s.warmup);
+        assert_eq!(Some(floating.warmup), warmups.max(), "{name}");
+
+        balancing.virtual_ips[0].floating = floating.clone();
+        assert_eq!(failover, balancing, "{name}: hooks and other settings stay");
+    }
+}

@@ -292,3 +292,39 @@ fn removing_a_service_keeps_what_the_others_use() {
         assert_eq!(config(&edited.text), expected);
     });
 }
+
+#[test]
+fn a_failover_only_service_extends_the_virtual_ip() {
+    each_spelling(|text, _| {
+        let old = config(text);
+        let mut listeners = old.frontends.iter().flat_map(|f| &f.listeners);
+        if old.virtual_ips.is_empty() || listeners.any(|l| l.first <= 8) {
+            return;
+        }
+        let add = |text: &str, port| {
+            let values = [("name", "new"), ("ports", port), ("failover_only", "1")];
+            edit(text, &add_service("custom"), &values)
+                .expect(text)
+                .text
+        };
+        let mut new = config(&add(&add(text, "7"), "8"));
+        let [before, after] = [&old, &new].map(|c| &c.virtual_ips[0].floating);
+        let probes = after.check.as_ref().unwrap().kind.leaves();
+        for port in [7, 8] {
+            assert!(
+                after
+                    .local_ports
+                    .ranges(&[])
+                    .iter()
+                    .any(|r| r.overlaps(PortRange::tcp(port)))
+            );
+            assert!(probes.iter().any(|probe| probe.port() == Some(port)));
+        }
+        if let Some(check) = &before.check {
+            assert!(probes.starts_with(&check.kind.leaves()), "{text}");
+            assert_eq!(after.check.as_ref().unwrap().inter, check.inter);
+        }
+        new.virtual_ips[0].floating = before.clone();
+        assert_eq!(new, old);
+    });
+}
