@@ -13,6 +13,8 @@ mod hooks;
 mod linux;
 mod machine;
 mod member;
+mod native;
+mod native_limits;
 #[cfg(target_os = "linux")]
 mod network;
 mod packet;
@@ -21,6 +23,7 @@ pub mod windows;
 
 pub(crate) use change::introduced;
 pub use hooks::answer_try_write;
+
 pub(crate) use packet::{offloads, open_to_all};
 
 #[cfg(target_os = "linux")]
@@ -30,9 +33,9 @@ use linux::{TOPICS as MACHINE_TOPICS, check as check_machine};
 #[cfg(target_os = "linux")]
 pub(crate) use network::{blocked_ports, web_firewall};
 #[cfg(windows)]
-use windows::facts::check as check_machine;
-#[cfg(windows)]
 pub(crate) use windows::facts::web_firewall;
+#[cfg(windows)]
+use windows::facts::{TOPICS as MACHINE_TOPICS, check as check_machine};
 
 use ha_address::FirewallManager;
 use ha_config::AgentConfig;
@@ -169,9 +172,6 @@ pub(crate) fn check_direct(_: &PreflightContext, _: Members) -> Vec<Finding> {
     Vec::new()
 }
 
-#[cfg(windows)]
-const MACHINE_TOPICS: [change::Topic; 0] = [];
-
 /// Setup has rules of its own for Windows Firewall.
 #[cfg(windows)]
 pub(crate) const fn blocked_ports(_: &AgentConfig, _: Option<&ClusterConfig>) -> Vec<BlockedPorts> {
@@ -192,6 +192,8 @@ type Check = (&'static str, fn(&PreflightContext) -> CheckOutcome);
 pub async fn run_all(context: &PreflightContext<'_>) -> Vec<Finding> {
     let mut findings = check_machine(context);
     findings.extend(packet::check(context));
+    findings.extend(native::check(context));
+    findings.extend(native_limits::check(context));
     findings.extend(survivor::check(context));
     findings.extend(check_direct(context, Members::new()));
     findings.push(finding("hooks", hooks::files(context)));

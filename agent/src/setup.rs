@@ -6,13 +6,14 @@
 //!   machine --survey--> Machine ----------------------+                    +-- failure: undo
 //! ```
 //!
-//! `node`, `plan` and `grants` are pure. Nothing changes on the machine before `apply`.
+//! `mode`, `node`, `plan` and `grants` are pure. Nothing changes on the machine before `apply`.
 
 mod apply;
 mod change;
 mod cluster;
 mod firewall;
 mod grants;
+mod mode;
 mod node;
 mod options;
 mod plan;
@@ -63,6 +64,7 @@ pub async fn run(options: Options, json: bool) -> Result<Report, BoxError> {
     let mut machine = survey::machine(&node.config, &layout, existing)?;
     if !options.skip_firewall {
         machine.firewall = survey::firewall(&request, &node.config)?;
+        machine.closed_local_ports = survey::closed_local_ports(&request, &node.config)?;
         machine.needs_firewall_rule = survey::needs_firewall_rule(&node.config, &layout);
     }
     let mut declined = Vec::new();
@@ -72,7 +74,9 @@ pub async fn run(options: Options, json: bool) -> Result<Report, BoxError> {
         (machine.rsc_adapters, declined) =
             adapters.partition(|a| rsc::is_wanted(&a.name, &options, ask));
     }
-    if options.disable_rsc && machine.rsc_adapters.is_empty() {
+    if options.disable_rsc && request.mode.is_for_native {
+        terminal::note("--disable-rsc is ignored, because native mode works with RSC");
+    } else if options.disable_rsc && machine.rsc_adapters.is_empty() {
         terminal::note(
             "--disable-rsc found no adapter with RSC enabled; for a Windows team or virtual switch, check `Get-NetAdapterRsc`",
         );
@@ -177,6 +181,7 @@ fn to_json(result: &str, request: &Request, node: &Node, plan: &Plan) -> Value {
         "listen": request.listen,
         "role": request.role.word(),
         "labels": request.labels,
+        "vip_mode": node.config.vip_mode().word(),
         "replaces": request.predecessor().is_some(),
         "steps": steps,
         "files": files.collect::<Vec<_>>(),

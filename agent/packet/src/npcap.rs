@@ -13,7 +13,7 @@ const HEADER: usize = 16;
 pub(crate) fn advice(problem: &str) -> String {
     let (major, minor) = VERSION_MIN;
     format!(
-        "{problem}: install Npcap {major}.{minor} or later from https://npcap.com with the option \"Restrict Npcap driver's access to Administrators only\"; the agent needs no restart"
+        "{problem}: install Npcap {major}.{minor} or later from https://npcap.com with the option \"Restrict Npcap driver's access to Administrators only\"; the agent needs no restart. For failover without balancing, vip = \"native\" needs no Npcap (see docs/windows.md)"
     )
 }
 

@@ -3,11 +3,15 @@
 use super::super::args::Output;
 use super::{cluster_of, print_result, read_agent, start_command};
 use ha_agent::BoxError;
+use ha_agent::bootstrap::preview::{self, PreviewError};
 use ha_agent::bootstrap::{self, JoinOutcome};
 use ha_agent::identity::Identity;
 use ha_agent::preflight::{self, Finding, PreflightContext, PreflightStage, Verdict};
+use ha_config::VipMode;
 use ha_core::base::id::NodeId;
+use ha_core::base::text::printable;
 use ha_core::model::node_address::REMEDY as OWN_REMEDY;
+use ha_core::model::{Timing, TimingSettings};
 use ha_trust::token::Token;
 use std::path::{Path, PathBuf};
 
@@ -23,11 +27,13 @@ impl ConfigSource {
         file: Option<PathBuf>,
         profile: Option<String>,
         set: Vec<(String, String)>,
+        failover_only: bool,
     ) -> Result<ConfigSource, BoxError> {
         match (file, profile) {
             (Some(file), _) => Ok(ConfigSource::File(file)),
             (None, Some(name)) => {
-                let text = ha_profile::find(&name).and_then(|profile| profile.write(&set));
+                let text = ha_profile::find(&name)
+                    .and_then(|profile| profile.failover_only(failover_only).write(&set));
                 let text = text.map_err(|error| {
                     format!("{error}\nsee `ha-cli profile list` and `ha-cli profile show NAME`")
                 })?;
@@ -55,7 +61,14 @@ pub(super) async fn init(
     let agent = read_agent(config)?;
     // This comes before preflight, which would report the existing node's own ports as in use.
     Identity::check_unclaimed(&agent.data_dir)?;
-    let (name, text) = source.read()?;
+    let (name, mut text) = source.read()?;
+    if matches!(source, ConfigSource::Profile(..)) && agent.vip_mode() == VipMode::Native {
+        let settings = TimingSettings {
+            timing: Timing::Wan,
+            failover_timeout: ha_native::FAILOVER_TIMEOUT_MIN,
+        };
+        text = ha_config::with_timing(&text, settings);
+    }
     let parsed = cluster_of(&agent, &name, &text)?;
     let promise = Some(
         parsed
@@ -111,6 +124,9 @@ pub(super) async fn join(
         skip_preflight,
     )
     .await?;
+    if !skip_preflight && agent.vip_mode() == ha_config::VipMode::Native {
+        require_native_support(address, &token, &agent.name).await?;
+    }
     let check = (!skip_preflight).then_some(preflight::survivor::before_join as _);
     let JoinOutcome {
         identity,
@@ -130,6 +146,18 @@ pub(super) async fn join(
         &serde_json::json!({ "cluster": cluster, "cluster_id": identity.cluster_id, "node_id": identity.node_id, "name": agent.name, "notes": notes }),
     );
     Ok(())
+}
+
+/// A leader before 0.4.0 cannot be asked. The running node then reports what it cannot serve.
+async fn require_native_support(address: &str, token: &Token, name: &str) -> Result<(), BoxError> {
+    let obstacles = match preview::ask(address, token, name, bootstrap::JOIN_TIMEOUT).await {
+        Err(PreviewError::Unsupported) => Vec::new(),
+        preview => preview?.native_obstacles,
+    };
+    if obstacles.is_empty() {
+        return Ok(());
+    }
+    Err(format!("{}. Nothing was changed, and the token is still valid. To join anyway, rerun with --skip-preflight", printable(&obstacles.join("; "))).into())
 }
 
 /// Formats the notes of a join reply, one per line.

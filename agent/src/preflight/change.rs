@@ -11,6 +11,9 @@ pub(super) struct Topic {
     pub check: fn(&PreflightContext) -> Vec<Finding>,
 }
 
+const USE_NATIVE_MODE: &str = "remove the setting, or first change agent.toml on this node and restart its agent: vip = \"native\" serves local ports on Windows, vip = \"kernel\" does so on Linux, and vip = \"none\" leaves them to other nodes";
+const USE_LINUX_OWNERS: &str = "remove the setting, or set vip = \"none\" on this node and let Linux nodes in kernel mode own the virtual IP";
+
 const TOPICS: &[Topic] = &[
     Topic {
         key: "virtual_ip.address",
@@ -18,14 +21,28 @@ const TOPICS: &[Topic] = &[
         check: super::packet::check,
     },
     Topic {
+        key: "virtual_ip.address",
+        is_changed: addresses_changed,
+        check: super::native::check,
+    },
+    Topic {
         key: "virtual_ip.local_ports",
         is_changed: |old, _| !has_local_ports(old),
-        check: |context| super::packet::refuse_if(context, has_local_ports, "local_ports"),
+        check: |context| {
+            super::packet::refuse_if(context, has_local_ports, "local_ports", USE_NATIVE_MODE)
+        },
     },
     Topic {
         key: "backend.source",
         is_changed: |old, _| !uses_clientip(old),
-        check: |context| super::packet::refuse_if(context, uses_clientip, "source = \"clientip\""),
+        check: |context| {
+            super::packet::refuse_if(
+                context,
+                uses_clientip,
+                "source = \"clientip\"",
+                USE_LINUX_OWNERS,
+            )
+        },
     },
     Topic {
         key: "frontend.forward",
@@ -57,7 +74,7 @@ pub(crate) fn introduced(
     new: &PreflightContext,
 ) -> Vec<(&'static str, Finding)> {
     let configs = old.cluster.zip(new.cluster);
-    let mut all = Vec::new();
+    let mut all = super::native_limits::introduced(old, new);
     for topic in MACHINE_TOPICS
         .iter()
         .chain(TOPICS)

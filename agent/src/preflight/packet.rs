@@ -2,9 +2,13 @@
 
 use super::{CheckOutcome, Finding, PreflightContext, PreflightStage, finding};
 use crate::vip;
+use ha_address::AddressInUse;
 use ha_config::VipMode;
 use ha_core::model::{ClusterConfig, node_address};
 use ha_packet::Facts;
+use std::net::IpAddr;
+
+pub(super) const UNTIL_THEN: &str = "until then this node does not own the virtual IP; if it never should, set vip = \"none\" (`ha-agent setup --vip-mode none`)";
 
 pub(super) fn check(context: &PreflightContext) -> Vec<Finding> {
     // The running agent reports its own obstacles, and a search for conflicts would delay its start.
@@ -24,6 +28,7 @@ pub(super) fn refuse_if(
     context: &PreflightContext,
     is_used: fn(&ClusterConfig) -> bool,
     setting: &str,
+    remedy: &str,
 ) -> Vec<Finding> {
     let has_driver = || {
         ha_packet::preflight(&vip::settings(context.config), &[])
@@ -37,7 +42,6 @@ pub(super) fn refuse_if(
         return Vec::new();
     }
     let found = format!("packet mode does not support `{setting}`");
-    let remedy = "remove the setting, or set vip = \"none\" on this node and let Linux nodes in kernel mode own the virtual IP";
     vec![finding("virtual IP", CheckOutcome::failed(found, remedy))]
 }
 
@@ -53,7 +57,6 @@ pub(crate) fn open_to_all(driver: &ha_packet::Driver) -> Option<CheckOutcome> {
 /// A node that cannot own the virtual IP is still a useful member, so an obstacle only warns. A
 /// change must not cause one, because it could do so on every node.
 fn virtual_ip(facts: &Facts, context: &PreflightContext) -> CheckOutcome {
-    const UNTIL_THEN: &str = "until then this node does not own the virtual IP; if it never should, set vip = \"none\" (`ha-agent setup --vip-mode none`)";
     let own = context
         .config
         .conflicting_virtual_ips(context.virtual_ips());
@@ -62,23 +65,14 @@ fn virtual_ip(facts: &Facts, context: &PreflightContext) -> CheckOutcome {
     }
     if context.stage == PreflightStage::Applying {
         // A node without the driver owns no virtual IP anyway.
-        return match facts.obstacles.is_empty() || facts.driver.is_err() {
-            true => CheckOutcome::ok("the virtual IPs add no obstacle to packet mode"),
-            false => CheckOutcome::failed(
-                facts.obstacles.join("; "),
-                "correct the virtual IP, or set vip = \"none\" on a node that need not own it",
-            ),
-        };
+        return new_obstacles(if facts.driver.is_ok() {
+            &facts.obstacles
+        } else {
+            &[]
+        });
     }
-    if let Some((address, taken)) = facts.conflicts.first() {
-        let (found, remedy) = taken.describe(*address);
-        return match context.stage {
-            PreflightStage::Creating => CheckOutcome::failed(found, remedy),
-            _ => CheckOutcome::warning(
-                found,
-                format!("unless that is a member of this cluster, {remedy}"),
-            ),
-        };
+    if let Some(used) = facts.conflicts.first() {
+        return conflict(used, context);
     }
     let driver = match &facts.driver {
         Ok(driver) => driver,
@@ -105,6 +99,32 @@ fn virtual_ip(facts: &Facts, context: &PreflightContext) -> CheckOutcome {
         driver.description,
         names.join(", ")
     ))
+}
+
+/// Judges the obstacles of a changed configuration.
+pub(super) fn new_obstacles(obstacles: &[String]) -> CheckOutcome {
+    match obstacles.is_empty() {
+        true => CheckOutcome::ok("the virtual IPs add no obstacle"),
+        false => CheckOutcome::failed(
+            obstacles.join("; "),
+            "correct the virtual IP, or set vip = \"none\" on a node that need not own it",
+        ),
+    }
+}
+
+/// Once the cluster exists, the machine that uses the address may be its VIP owner.
+pub(super) fn conflict(
+    (address, taken): &(IpAddr, AddressInUse),
+    context: &PreflightContext,
+) -> CheckOutcome {
+    let (found, remedy) = taken.describe(*address);
+    match context.stage {
+        PreflightStage::Creating => CheckOutcome::failed(found, remedy),
+        _ => CheckOutcome::warning(
+            found,
+            format!("unless that is a member of this cluster, {remedy}"),
+        ),
+    }
 }
 
 pub(crate) fn offloads(facts: &Facts) -> CheckOutcome {

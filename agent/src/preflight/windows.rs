@@ -4,14 +4,18 @@
 #[cfg(windows)]
 pub(crate) mod facts;
 mod firewall;
+mod local_ports;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use firewall::port_numbers;
 pub use firewall::{FirewallProfile, FirewallSettings};
+pub use local_ports::ports_without_rule;
 
 use super::{CheckOutcome, Finding, PreflightContext, PreflightStage, finding};
-use firewall::Access;
-use ha_core::model::{Protocol, Role};
+use firewall::{Access, Target};
+use ha_config::VipMode;
+use ha_core::model::{LocalPorts, PortRange, Protocol, Role};
 
 /// The build of Windows Server 2016.
 const BUILD_MIN: u32 = 14_393;
@@ -52,14 +56,26 @@ pub struct NameChecking {
 
 /// The checks that are specific to Windows, in output order.
 pub fn judge(facts: &WindowsFacts, context: &PreflightContext) -> Vec<Finding> {
-    vec![
+    let mut findings = vec![
         finding("windows", edition(facts, context)),
         finding("privileges", privileges(facts, context)),
         finding("domain", domain(facts)),
         finding("clock", clock(facts)),
         finding("firewall", firewall(&facts.firewall, context)),
         finding("SMB names", names(facts, context)),
-    ]
+    ];
+    findings.extend(judge_local_ports(&facts.firewall, context));
+    findings
+}
+
+/// Windows Firewall sees the traffic of a virtual IP only in native mode.
+fn judge_local_ports(settings: &FirewallSettings, context: &PreflightContext) -> Option<Finding> {
+    (context.config.vip_mode() == VipMode::Native).then(|| {
+        finding(
+            "VIP ports",
+            local_ports::check(settings, context.virtual_ips()),
+        )
+    })
 }
 
 fn edition(facts: &WindowsFacts, context: &PreflightContext) -> CheckOutcome {
@@ -86,14 +102,22 @@ fn edition(facts: &WindowsFacts, context: &PreflightContext) -> CheckOutcome {
 }
 
 fn privileges(facts: &WindowsFacts, context: &PreflightContext) -> CheckOutcome {
+    const ELEVATE: &str = "open PowerShell with \"Run as administrator\" and try again";
     if facts.is_elevated {
         CheckOutcome::ok("this process is elevated")
+    } else if context.config.vip_mode() == VipMode::Native {
+        CheckOutcome(
+            context.denied(),
+            "this process is not elevated, so it cannot add the virtual IP to an adapter"
+                .to_owned(),
+            ELEVATE.to_owned(),
+        )
     } else if facts.data_needs_elevation {
         let data_dir = context.config.data_dir.display();
         CheckOutcome(
             context.denied(),
             format!("this process is not elevated, so it cannot use {data_dir}"),
-            "open PowerShell with \"Run as administrator\" and try again".to_owned(),
+            ELEVATE.to_owned(),
         )
     } else {
         CheckOutcome::skipped("this data_dir needs no elevation, but installing the service does")
@@ -147,7 +171,9 @@ fn firewall(settings: &FirewallSettings, context: &PreflightContext) -> CheckOut
         );
     }
     let profiles = settings.profiles.iter();
-    let access: Vec<_> = profiles.map(|p| (p, settings.access(p, port))).collect();
+    let access: Vec<_> = profiles
+        .map(|p| (p, settings.access(p, Target::Agent, port)))
+        .collect();
     let open = access.iter().filter(|(_, access)| *access == Access::Open);
     let open: Vec<&str> = open.map(|(profile, _)| profile.name).collect();
     if open.len() == access.len() {
@@ -161,7 +187,7 @@ fn firewall(settings: &FirewallSettings, context: &PreflightContext) -> CheckOut
     }
     let found =
         format!("Windows Firewall blocks TCP port {port}, so other nodes cannot reach this one");
-    CheckOutcome::warning(found, firewall_remedy(&access, port))
+    CheckOutcome::warning(found, firewall::remedy(&access, PortRange::tcp(port)))
 }
 
 /// The profiles of Windows Firewall that block the web UI's port, with the remedy.
@@ -169,7 +195,7 @@ pub fn blocked_web_port(settings: &FirewallSettings, port: u16) -> Option<String
     let access = settings
         .profiles
         .iter()
-        .map(|p| (p, settings.access(p, port)));
+        .map(|p| (p, settings.access(p, Target::Agent, port)));
     let closed = Vec::from_iter(access.filter(|(_, access)| *access != Access::Open));
     let names = Vec::from_iter(closed.iter().map(|(profile, _)| profile.name)).join(", ");
     // The active profile is unknown, so one open profile is enough, as for the cluster port.
@@ -177,35 +203,28 @@ pub fn blocked_web_port(settings: &FirewallSettings, port: u16) -> Option<String
     (is_blocked && !settings.service_disabled).then(|| {
         format!(
             "Windows Firewall blocks TCP port {port} (profiles: {names}): {}",
-            firewall_remedy(&closed, port)
+            firewall::remedy(&closed, PortRange::tcp(port))
         )
     })
-}
-
-fn firewall_remedy(access: &[(&FirewallProfile, Access)], port: u16) -> String {
-    let blocked = access.iter().find_map(|(_, access)| match access {
-        Access::Blocked(by) => Some(by),
-        _ => None,
-    });
-    if let Some(by) = blocked {
-        format!("disable {by:?} in wf.msc: it overrides all rules that allow the port")
-    } else if access.iter().any(|(profile, _)| !profile.uses_local_rules) {
-        format!(
-            "allow inbound TCP port {port} in Group Policy, which disables local rules on this machine"
-        )
-    } else {
-        format!(
-            "run `New-NetFirewallRule -DisplayName ha-agent -Direction Inbound -Protocol TCP -LocalPort {port} -Action Allow`"
-        )
-    }
 }
 
 fn names(facts: &WindowsFacts, context: &PreflightContext) -> CheckOutcome {
     if context.config.role == Role::Witness || context.stage == PreflightStage::Starting {
         return CheckOutcome::skipped("not checked on a witness or at startup");
     }
-    let balances_smb = context.cluster.map(|cluster| {
-        let mut ranges = cluster.frontends.iter().flat_map(|f| &f.listeners);
+    let serves_smb = context.cluster.map(|cluster| {
+        let local = cluster
+            .virtual_ips
+            .iter()
+            .flat_map(|vip| match &vip.floating.local_ports {
+                LocalPorts::Listed(ranges) => ranges.as_slice(),
+                LocalPorts::None | LocalPorts::All => &[],
+            });
+        let mut ranges = cluster
+            .frontends
+            .iter()
+            .flat_map(|f| &f.listeners)
+            .chain(local);
         ranges.any(|r| {
             r.protocol == Protocol::Tcp
                 && SMB_PORTS
@@ -213,8 +232,8 @@ fn names(facts: &WindowsFacts, context: &PreflightContext) -> CheckOutcome {
                     .any(|port| (r.first..=r.last).contains(port))
         })
     });
-    match balances_smb {
-        Some(false) => return CheckOutcome::skipped("no frontend listens on an SMB port"),
+    match serves_smb {
+        Some(false) => return CheckOutcome::skipped("no virtual IP has an SMB port"),
         None if !facts.shares_printers => {
             return CheckOutcome::skipped("this machine shares no printers");
         }

@@ -5,16 +5,16 @@ use super::cluster::Client;
 use super::firewall::{self, Reversible};
 use super::grants::DROP_IN;
 use super::node::{Layout, Membership, Node, Request};
-use super::plan::{Action, NO_SERVICE_MANAGER, Plan};
-use super::system;
+use super::plan::{Action, NO_SERVICE_MANAGER, Plan, Step};
 use super::terminal::note;
 use super::undo::{self, Undo, about};
 use super::web::WebOutcome;
+use super::{platform, system};
 use crate::preflight::{self, PreflightContext, PreflightStage, Verdict};
 use crate::run::local_address;
 use crate::{BoxError, bootstrap, install};
 use ha_address::FirewallManager;
-use ha_config::parse_cluster;
+use ha_config::{VipMode, parse_cluster};
 use ha_os::fs::FileMode;
 use ha_os::process::StopSignal;
 use ha_os::service::{self, COMMANDS, Status};
@@ -140,7 +140,8 @@ impl Work<'_> {
             }
             Action::Wait => {
                 let created = matches!(self.request.membership, Membership::Create { .. });
-                let owner_expected = created && progress.entered && self.is_linux();
+                let can_own = self.is_linux() && self.node.config.vip_mode() != VipMode::None;
+                let owner_expected = created && progress.entered && can_own;
                 let own = self.request.listen.to_string();
                 let mut client = Client::new(&self.layout.data_dir, &own)?;
                 progress.status = tokio::select! {
@@ -319,7 +320,7 @@ impl Work<'_> {
 
     async fn open_ports(
         &self,
-        firewall: FirewallManager,
+        firewall: Option<FirewallManager>,
         version: u64,
         undos: &mut Vec<Undo>,
     ) -> Result<(), String> {
@@ -328,11 +329,25 @@ impl Work<'_> {
         let cluster = parse_cluster("cluster.toml", &text)
             .map_err(|e| e.to_string())?
             .config;
-        let closed = firewall::closed_ports(firewall, &self.node.config, Some(&cluster));
-        if let Some(step) = firewall::step(firewall, &closed) {
-            note(&step.text);
-        }
-        run_each(&firewall::commands(firewall, &closed), undos)
+        let step = match &self.layout.platform {
+            Platform::Windows { system_dir } => firewall::windows_step(
+                system_dir,
+                &platform::closed_local_ports(&cluster.virtual_ips),
+            ),
+            Platform::Linux => firewall.and_then(|firewall| {
+                let closed = firewall::closed_ports(firewall, &self.node.config, Some(&cluster));
+                firewall::step(firewall, &closed)
+            }),
+        };
+        let Some(Step {
+            text,
+            action: Action::RunEach(commands),
+        }) = step
+        else {
+            return Ok(());
+        };
+        note(&text);
+        run_each(&commands, undos)
     }
 }
 

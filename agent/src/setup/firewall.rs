@@ -1,14 +1,16 @@
-//! Opens the ports that firewalld or ufw would block. A port that is open for some clients, or that
-//! the administrator has denied in ufw, stays as it is.
+//! Opens the ports that firewalld, ufw or Windows Firewall would block. A port that is open for some
+//! clients, or that the administrator has denied, stays as it is.
 
-use super::grants::words;
+use super::grants::{netsh_rule, words};
 use super::plan::{Action, Step};
 use super::system;
+use crate::preflight::windows::port_numbers;
 use crate::preflight::{BlockedPorts, blocked_ports};
 use ha_address::FirewallManager;
 use ha_config::AgentConfig;
 use ha_core::model::{ClusterConfig, PortRange};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::Path;
 
 /// A range of ports, and the zone of firewalld that it is closed in. `None` is the default zone.
@@ -30,6 +32,25 @@ pub(super) fn step(firewall: FirewallManager, closed: &ClosedPorts) -> Option<St
     let ports = Vec::from_iter(ports).join(", ");
     let text = format!("allow {ports} in {}, from any address", name(firewall));
     (!closed.is_empty()).then(|| Step::new(text, Action::RunEach(commands(firewall, closed))))
+}
+
+/// The step that opens these local ports in Windows Firewall, if there are any. The rules name the
+/// virtual IP, so they expose nothing on the server's own addresses.
+pub(super) fn windows_step(system_dir: &str, closed: &[(IpAddr, PortRange)]) -> Option<Step> {
+    let rule = |(address, range): &(IpAddr, PortRange)| {
+        let (protocol, ports) = (range.protocol.word(), port_numbers(*range));
+        let name = format!("ha-agent-vip-{address}-{protocol}-{ports}");
+        let mut add = netsh_rule(system_dir, "add", &name);
+        let filter =
+            format!("dir=in action=allow protocol={protocol} localip={address} localport={ports}");
+        add.extend(filter.split(' ').map(str::to_owned));
+        (add, netsh_rule(system_dir, "delete", &name))
+    };
+    let ports = Vec::from_iter(closed.iter().map(|(_, range)| range.to_string())).join(", ");
+    let text =
+        format!("allow ports {ports} of the virtual IP in Windows Firewall, from any address");
+    (!closed.is_empty())
+        .then(|| Step::new(text, Action::RunEach(closed.iter().map(rule).collect())))
 }
 
 fn notation(firewall: FirewallManager, range: PortRange) -> String {

@@ -1,5 +1,6 @@
 //! What the user asked for, and the `agent.toml` that follows from it.
 
+use super::mode::Mode;
 use ha_config::AgentConfig;
 use ha_core::model::Role;
 use ha_profile::{NodeTemplate, Platform};
@@ -19,8 +20,7 @@ pub(super) struct Request {
     pub name: String,
     pub listen: SocketAddr,
     pub role: Role,
-    /// The value of `vip`, unless it is the platform's default.
-    pub vip_mode: Option<String>,
+    pub mode: Mode,
     pub labels: Vec<String>,
     /// The labels whose files and actions the profile defines, with their settings.
     pub template: NodeTemplate,
@@ -76,7 +76,7 @@ pub(super) fn describe(request: &Request, layout: &Layout) -> Result<Node, Strin
         .iter()
         .map(|l| quoted(l).to_string())
         .collect();
-    let vip = request.vip_mode.as_deref().map(quoted);
+    let vip = request.mode.vip.map(|mode| quoted(mode.word()));
     let vip = vip.map_or_else(String::new, |mode| format!("vip = {mode}\n"));
     let tables = request.template.write(&request.settings);
     let text = format!(
@@ -94,7 +94,7 @@ pub(super) fn describe(request: &Request, layout: &Layout) -> Result<Node, Strin
     Ok(Node {
         text,
         config,
-        sets_vip_mode: request.vip_mode.is_some(),
+        sets_vip_mode: request.mode.vip.is_some(),
     })
 }
 

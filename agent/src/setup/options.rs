@@ -1,11 +1,19 @@
 //! The command line of `ha-agent setup`. The doc comments become the help and the man page.
 
+use ha_config::VipMode;
 use ha_core::model::Timing;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 /// The port of `listen`, unless the user names another.
 pub(super) const CLUSTER_PORT: u16 = 7400;
+
+const VIP_MODES: [VipMode; 4] = [
+    VipMode::Kernel,
+    VipMode::Packet,
+    VipMode::Native,
+    VipMode::None,
+];
 
 const EXAMPLES: &str = "Examples:
   ha-agent setup --profile paragon --virtual-ip 10.0.0.100/24        # on the first server
@@ -46,10 +54,15 @@ pub struct Options {
     /// This node's role, which must match the token's [default: server].
     #[arg(long, requires = "join", value_parser = ["server", "witness"])]
     pub(super) role: Option<String>,
-    /// How this node serves the virtual IP. With `none` it never owns the address and needs no
-    /// Npcap [default: kernel on Linux, packet on Windows].
-    #[arg(long, value_name = "MODE", value_parser = ["kernel", "packet", "none"])]
+    /// How this node serves the virtual IP. On Windows, `packet` balances and needs Npcap, and
+    /// `native` (experimental) implies --failover-only and needs no driver. With `none` the node
+    /// never owns the address [default: kernel on Linux; packet on Windows, or native in a
+    /// failover-only cluster].
+    #[arg(long, visible_alias = "vip", value_name = "MODE", value_parser = VIP_MODES.map(VipMode::word))]
     pub(super) vip_mode: Option<String>,
+    /// Do not balance: the VIP owner serves all clients, and the other servers stand by.
+    #[arg(long, conflicts_with_all = ["join", "cluster"])]
+    pub(super) failover_only: bool,
     /// What this server runs, as labels separated by commas, or `none` for a node that only
     /// balances [default: the profile's application; see `ha-cli profile show`].
     #[arg(long, value_name = "LABELS", value_delimiter = ',')]
@@ -87,6 +100,13 @@ pub struct Options {
     /// restarts the adapter, which interrupts its traffic for a few seconds.
     #[arg(long)]
     pub(super) disable_rsc: bool,
+}
+
+impl Options {
+    pub(super) fn vip_mode(&self) -> Option<VipMode> {
+        let word = self.vip_mode.as_deref()?;
+        VIP_MODES.into_iter().find(|mode| mode.word() == word)
+    }
 }
 
 pub(super) fn listen_address(text: &str) -> Result<SocketAddr, String> {

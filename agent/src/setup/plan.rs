@@ -9,12 +9,13 @@ use super::grants::{self, Access};
 use super::node::{self, Layout, Membership, Node, Request};
 use super::{replacement, restarts, rsc, timing};
 use ha_address::FirewallManager;
-use ha_config::{AgentConfig, parse_cluster};
-use ha_core::model::Role;
+use ha_config::{AgentConfig, VipMode, parse_cluster};
 use ha_core::model::node_address::REMEDY;
+use ha_core::model::{PortRange, Role};
 use ha_os::service::Status;
 use ha_profile::Platform;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 /// What [`plan`] needs to know about the machine.
@@ -35,6 +36,9 @@ pub(super) struct Machine {
     pub has_polkit: bool,
     /// Windows: setup may add the firewall rule for the cluster port, and it is missing.
     pub needs_firewall_rule: bool,
+    /// Windows in native mode: the local ports without a firewall rule, of those that are known
+    /// before a join. `None` if setup may not open them.
+    pub closed_local_ports: Option<Vec<(IpAddr, PortRange)>>,
     /// Windows: the adapters on which the user wants RSC disabled.
     pub rsc_adapters: Vec<rsc::Adapter>,
     /// Linux: the firewall that setup may change, and the needed ports that it blocks.
@@ -100,7 +104,8 @@ pub(super) enum Action {
     /// there is none.
     DisableRsc(Vec<String>),
     /// Opens the ports of the virtual IPs, which a joining node learns from the cluster.
-    OpenPorts(FirewallManager),
+    /// `None` is Windows Firewall.
+    OpenPorts(Option<FirewallManager>),
     Web(super::web::WebSetup),
     /// Creates or joins the cluster.
     Enter,
@@ -133,10 +138,14 @@ pub(super) fn plan(
     if let Platform::Windows { system_dir } = &layout.platform {
         let rule = grants::firewall_rule(system_dir, request.listen.port());
         steps.extend(machine.needs_firewall_rule.then_some(rule));
-        if request.role == Role::Server && request.vip_mode.as_deref() != Some("none") {
+        let closed = machine.closed_local_ports.as_deref().unwrap_or_default();
+        steps.extend(firewall::windows_step(system_dir, closed));
+        if request.role == Role::Server && matches!(request.mode.vip, None | Some(VipMode::Packet))
+        {
             plan.notes.push("owning the virtual IP on Windows is experimental and needs Npcap: run `ha-cli drill` before clients depend on it".to_owned());
         }
     }
+    plan.notes.extend_from_slice(&request.mode.notes);
     if let Some((firewall, closed)) = &machine.firewall {
         steps.extend(firewall::step(*firewall, closed));
     }
@@ -166,14 +175,15 @@ pub(super) fn plan(
     let start = "start the service, and start it at every boot";
     steps.push(Step::new(start, Action::Start));
     steps.push(wait);
-    if let (Some((firewall, _)), Membership::Join { .. }) = (&machine.firewall, &request.membership)
-        && node.config.manages_kernel_addresses()
-    {
+    let manager = machine.firewall.as_ref().map(|(manager, _)| *manager);
+    let is_filtered = machine.closed_local_ports.is_some()
+        || (manager.is_some() && node.config.manages_kernel_addresses());
+    if is_filtered && matches!(request.membership, Membership::Join { .. }) {
         let text = format!(
             "allow the ports of the virtual IPs in {}, from any address",
-            firewall::name(*firewall)
+            manager.map_or("Windows Firewall", firewall::name)
         );
-        steps.push(Step::new(text, Action::OpenPorts(*firewall)));
+        steps.push(Step::new(text, Action::OpenPorts(manager)));
     }
     if machine.service.is_none() {
         plan.notes.push(NO_SERVICE_MANAGER.to_owned());

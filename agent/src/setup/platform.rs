@@ -1,10 +1,13 @@
 //! What setup asks the operating system.
 
-pub(super) use imp::{is_administrator, is_firewall_disabled, pin, platform, service_name};
+pub(super) use imp::{
+    closed_local_ports, is_administrator, is_firewall_disabled, pin, platform, service_name,
+};
 
 #[cfg(target_os = "linux")]
 mod imp {
     use super::super::system;
+    use ha_core::model::{PortRange, VirtualIp};
     use ha_os::users;
     use ha_profile::Platform;
 
@@ -40,6 +43,11 @@ mod imp {
         false
     }
 
+    /// Only Windows Firewall is meant.
+    pub const fn closed_local_ports(_: &[VirtualIp]) -> Vec<(std::net::IpAddr, PortRange)> {
+        Vec::new()
+    }
+
     /// The main name of a service's unit, which polkit uses. `None` if there is no such unit.
     pub fn service_name(name: &str) -> Option<String> {
         let show = ["systemctl", "show", "--property=Id,LoadState", "--", name];
@@ -53,7 +61,7 @@ mod imp {
 mod imp {
     use ha_profile::Platform;
 
-    pub(crate) use crate::preflight::windows::facts::is_firewall_disabled;
+    pub(crate) use crate::preflight::windows::facts::{closed_local_ports, is_firewall_disabled};
     pub use ha_check::find_service as service_name;
     pub use ha_os::users::is_elevated as is_administrator;
 

@@ -45,7 +45,8 @@ pub(super) async fn ask(
     }
 }
 
-/// Stops a join that would take the place of a member although its plan did not say so.
+/// Stops a join that would take the place of a member although its plan did not say so, or that
+/// may have the wrong VIP mode.
 pub(super) async fn recheck(
     request: &Request,
     address: &str,
@@ -59,6 +60,7 @@ pub(super) async fn recheck(
             "the cluster already knows {name}: repeat this command to plan its replacement"
         )
         .into()),
+        Ok(preview) if preview.failover_only && request.mode.vip.is_none() => Err("the cluster is failover-only, which this plan did not know: repeat this command to choose the node's VIP mode".into()),
         Ok(_) | Err(PreviewError::Unsupported) => Ok(()),
         Err(why) => Err(why.into()),
     }

@@ -1,5 +1,6 @@
 //! Completes the options: detects the name and the address, and asks for what is missing.
 
+use super::mode::{self, Mode, Server, Site};
 use super::node::{Layout, Membership, Request};
 use super::options::{CLUSTER_PORT, Options, listen_address};
 use super::platform;
@@ -8,14 +9,17 @@ use crate::BoxError;
 use ha_config::agent_file::is_name;
 use ha_config::{AgentConfig, NodeNames, cluster_warnings, parse_cluster};
 use ha_core::base::network::Network;
-use ha_core::model::{Role, VirtualIp};
+use ha_core::model::{OnQuorumLoss, Role, VirtualIp, native};
 use ha_core::state::labels::NodeLabels;
 use ha_profile::{NodeTemplate, Platform, Profile, Setting, SettingKind};
+use ha_proto::control::JoinPreview;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 
 /// The profile setting behind `--virtual-ip`.
 const VIRTUAL_IP: &str = "virtual_ip";
+
+const NO_SURVIVOR: &str = "the last server cannot serve without quorum in this mode: remove `--on-quorum-loss serve`, and give two servers a witness";
 
 type Values = Vec<(String, String)>;
 
@@ -66,14 +70,35 @@ pub(super) async fn request(
     if layout.platform != Platform::Linux {
         replace_display_names(&mut settings, &template.settings());
     }
-    let membership = membership(options, profile, cluster_values)?;
-    let membership = match (options.timing, &layout.platform) {
-        (None, Platform::Windows { .. }) => {
-            super::timing::windows_default(membership, options.cluster.is_some())?
-        }
-        (timing, _) => super::timing::choose(membership, timing)?,
+    let mut membership = membership(options, profile, cluster_values.clone(), false)?;
+    let known = preview.as_ref().and_then(|preview| preview.as_ref().ok());
+    let application = profile.or_else(|| ha_profile::find(&known?.profile).ok());
+    let server = Server {
+        is_windows: layout.platform != Platform::Linux,
+        lacks_npcap: super::survey::lacks_npcap(),
+        lacks_application: application.is_some_and(|p| {
+            labels
+                .iter()
+                .all(|label| Some(&label.as_str()) != p.default_labels().first())
+        }),
+        configured: existing.as_ref().map(|config| config.vip),
     };
-    let membership = super::quorum_loss::choose(membership, options, terminal)?;
+    let mode = match role {
+        Role::Witness => Mode {
+            vip: options.vip_mode(),
+            ..Mode::default()
+        },
+        Role::Server => {
+            let site = site(options, &membership, known)?;
+            mode::choose(options, &site, server, |choices| {
+                terminal.choose(choices, "Enter 1, 2 or 3", |text| site.answer(text))
+            })?
+        }
+    };
+    if mode.is_failover_only {
+        membership = self::membership(options, profile, cluster_values, true)?;
+    }
+    let membership = with_cluster_settings(membership, &mode, options, layout, terminal)?;
     let listen = match options.listen.or(existing.map(|config| config.listen)) {
         Some(listen) => listen,
         None => listen(&membership, terminal)?,
@@ -83,12 +108,59 @@ pub(super) async fn request(
         name,
         listen,
         role,
-        vip_mode: options.vip_mode.clone(),
+        mode,
         labels,
         template,
         settings,
         membership,
     })
+}
+
+fn site(
+    options: &Options,
+    membership: &Membership,
+    preview: Option<&JoinPreview>,
+) -> Result<Site, BoxError> {
+    let mut site = Site::default();
+
+    if let Membership::Create { source, text } = membership {
+        let mut file = parse_cluster(source, text)?;
+        site.is_from_profile = options.cluster.is_none();
+        if site.is_from_profile {
+            // The failover-only form has none.
+            file.config.frontends.clear();
+        }
+        if options.on_quorum_loss.as_deref() == Some(OnQuorumLoss::Serve.word()) {
+            site.native_obstacles.push(NO_SURVIVOR.to_owned());
+        }
+        let unsupported = native::unsupported(&file.config, file.promise);
+        site.native_obstacles
+            .extend(unsupported.iter().map(ToString::to_string));
+    } else if let Some(preview) = preview {
+        site.joins_failover_only = preview.failover_only;
+        site.native_obstacles.clone_from(&preview.native_obstacles);
+    }
+    Ok(site)
+}
+
+/// Writes the timing and `on_quorum_loss` of a new cluster.
+fn with_cluster_settings(
+    membership: Membership,
+    mode: &Mode,
+    options: &Options,
+    layout: &Layout,
+    terminal: Terminal,
+) -> Result<Membership, BoxError> {
+    let membership = match (options.timing, &layout.platform) {
+        (None, Platform::Windows { .. }) => {
+            super::timing::windows_default(membership, options.cluster.is_some())?
+        }
+        (timing, _) => super::timing::choose(membership, timing)?,
+    };
+    match mode.is_for_native {
+        true => super::timing::for_native(membership),
+        false => Ok(super::quorum_loss::choose(membership, options, terminal)?),
+    }
 }
 
 fn profile(options: &Options, terminal: Terminal) -> Result<Option<Profile>, BoxError> {
@@ -218,6 +290,7 @@ fn membership(
     options: &Options,
     profile: Option<Profile>,
     mut values: Values,
+    is_failover_only: bool,
 ) -> Result<Membership, BoxError> {
     if let Some(address) = options.join.clone() {
         let token = options.token.as_deref().ok_or("a join token is required: run `ha-cli token create` on any member, and pass the token with --token or HA_TOKEN")?;
@@ -226,7 +299,9 @@ fn membership(
     }
     let (source, text) = match (profile, &options.cluster) {
         (Some(profile), _) => {
-            let text = profile.write_by_label(&values)?;
+            let text = profile
+                .failover_only(is_failover_only)
+                .write_by_label(&values)?;
             // Every user of the machine can read the source in agent.toml.
             let settings = profile.settings();
             values.retain(|(name, _)| {
@@ -236,7 +311,12 @@ fn membership(
             });
             values.sort();
             let values: String = values.iter().map(|(k, v)| format!(", {k}={v}")).collect();
-            (format!("profile {}{values}", profile.name), text)
+            let form = if is_failover_only {
+                ", failover only"
+            } else {
+                ""
+            };
+            (format!("profile {}{form}{values}", profile.name), text)
         }
         (None, Some(file)) => {
             let text = ha_config::read(file)?;

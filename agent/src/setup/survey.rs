@@ -7,14 +7,15 @@ use super::plan::Machine;
 use super::{platform, rsc, system};
 use crate::identity::{Identity, IdentityError};
 use crate::vip;
-use ha_address::FirewallManager;
+use ha_address::{FirewallManager, VipSettings};
 use ha_config::cluster_file::FILE_MAX;
 use ha_config::{AgentConfig, VipMode, parse_cluster};
-use ha_core::model::ClusterConfig;
+use ha_core::model::{ClusterConfig, PortRange};
 use ha_os::service::COMMANDS;
 use ha_os::text::{self, ReadError};
 use ha_profile::Platform;
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::{fs, io};
 
@@ -76,6 +77,7 @@ pub(super) fn machine(
         access: BTreeMap::new(),
         has_polkit: false,
         needs_firewall_rule: false,
+        closed_local_ports: None,
         rsc_adapters: Vec::new(),
         firewall: None,
     };
@@ -103,6 +105,25 @@ pub(super) fn needs_firewall_rule(config: &AgentConfig, layout: &Layout) -> bool
     };
     let show = grants::netsh(system_dir, "show", config.listen.port());
     !platform::is_firewall_disabled() && system::run(&show).is_err()
+}
+
+/// See [`Machine::closed_local_ports`].
+pub(super) fn closed_local_ports(
+    request: &Request,
+    config: &AgentConfig,
+) -> Result<Option<Vec<(IpAddr, PortRange)>>, String> {
+    if config.vip_mode() != VipMode::Native || platform::is_firewall_disabled() {
+        return Ok(None);
+    }
+    let virtual_ips = new_cluster(request)?.map(|cluster| cluster.virtual_ips);
+    Ok(Some(platform::closed_local_ports(
+        &virtual_ips.unwrap_or_default(),
+    )))
+}
+
+pub(super) fn lacks_npcap() -> bool {
+    let anywhere = VipSettings::new(Ipv4Addr::UNSPECIFIED.into());
+    ha_os::WINDOWS && ha_packet::preflight(&anywhere, &[]).driver.is_err()
 }
 
 /// The adapters of packet mode that coalesce received segments. A joining node does not know the

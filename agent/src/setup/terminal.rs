@@ -42,6 +42,19 @@ impl Terminal {
         }
     }
 
+    /// Like [`Terminal::ask`], after showing the choices once.
+    pub(super) fn choose<T>(
+        self,
+        choices: &str,
+        question: &str,
+        parse: impl Fn(&str) -> Result<T, String>,
+    ) -> Option<T> {
+        if self.interactive {
+            note(choices);
+        }
+        self.ask(question, parse)
+    }
+
     /// Asks a question whose default answer is no.
     pub(super) fn agrees(self, question: &str) -> bool {
         let is_yes = |answer: &str| match answer.to_lowercase().as_str() {

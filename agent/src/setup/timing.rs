@@ -44,6 +44,22 @@ pub(super) fn windows_default(
     Ok(Membership::Create { source, text })
 }
 
+/// Sets the failover timeout that native mode needs, unless the user's file has its own.
+pub(super) fn for_native(membership: Membership) -> Result<Membership, BoxError> {
+    let Membership::Create { source, text } = membership else {
+        return Ok(membership);
+    };
+    let parsed = parse_cluster(&source, &text)?;
+    let settings = TimingSettings {
+        timing: parsed.timing.unwrap_or_default(),
+        failover_timeout: parsed.promise.unwrap_or(ha_native::FAILOVER_TIMEOUT_MIN),
+    };
+    Ok(Membership::Create {
+        source,
+        text: with_timing(&text, settings),
+    })
+}
+
 /// Says what `wan` costs, if the new cluster has it.
 pub(super) fn note(membership: &Membership) -> Option<String> {
     let Membership::Create { source, text } = membership else {

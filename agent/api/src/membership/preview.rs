@@ -56,12 +56,17 @@ impl Membership {
             .history
             .back()
             .and_then(|v| ha_profile::origin(&v.text));
+        let unsupported = ha_core::model::native::unsupported(
+            &facts.config,
+            Some(self.cx.consensus.promise_length()),
+        );
         Ok(pb::JoinPreview {
             role: record.role.word().to_owned(),
             predecessor,
             hooks: hooks.collect(),
             profile: profile.map_or("", |profile| profile.name).to_owned(),
-            ..pb::JoinPreview::default()
+            native_obstacles: unsupported.iter().map(ToString::to_string).collect(),
+            failover_only: facts.config.is_failover_only(),
         })
     }
 }

@@ -2,11 +2,14 @@
 
 use super::firewall::{FirewallProfile, FirewallSettings};
 use super::{NameChecking, WindowsFacts};
+use crate::preflight::change::Topic;
 use crate::preflight::machine::{disk, listen, listeners};
 use crate::preflight::{
     Check, Finding, PreflightContext, PreflightStage, actions, finding, run_each,
 };
+use ha_core::model::{PortRange, VirtualIp};
 use ha_os::{clock, machine, paths, users};
+use std::net::IpAddr;
 use std::ptr::{null, null_mut};
 use windows_registry::{LOCAL_MACHINE, Value};
 use windows_sys::Win32::NetworkManagement::NetManagement::{
@@ -128,7 +131,19 @@ fn firewall() -> FirewallSettings {
     }
 }
 
-/// Concerns only the node's address, because packet mode receives its frames before the firewall.
+/// The local ports that setup should open.
+pub(crate) fn closed_local_ports(vips: &[VirtualIp]) -> Vec<(IpAddr, PortRange)> {
+    super::ports_without_rule(&firewall(), vips)
+}
+
+/// The checks of a configuration change.
+pub(in crate::preflight) const TOPICS: [Topic; 1] = [Topic {
+    key: "virtual_ip.local_ports",
+    is_changed: |old, new| old.virtual_ips != new.virtual_ips,
+    check: |context| Vec::from_iter(super::judge_local_ports(&firewall(), context)),
+}];
+
+/// A rule for the port covers the node's address, and in native mode also the virtual IP.
 pub(crate) fn web_firewall(
     _: &ha_config::AgentConfig,
     _: &ha_core::model::ClusterConfig,

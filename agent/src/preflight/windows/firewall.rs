@@ -1,6 +1,10 @@
-//! Decides from the settings of Windows Firewall whether a TCP port is open.
+//! Decides from the settings of Windows Firewall whether a port is open.
 //!
 //! A rule is a string of `Key=Value|` fields, in the format of \[MS-GPFAS\].
+
+use ha_core::model::{PortRange, Protocol};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// The settings of one profile, after Group Policy.
 #[derive(Clone, Debug)]
@@ -25,8 +29,17 @@ pub struct FirewallSettings {
     pub program: String,
 }
 
-/// What a profile does with an incoming connection.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// What listens on a port.
+#[derive(Clone, Copy)]
+pub(super) enum Target {
+    /// The agent, with TCP.
+    Agent,
+    /// An unknown program on this virtual IP.
+    Application(IpAddr, Protocol),
+}
+
+/// What a profile does with an incoming connection, from best to worst.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Access {
     Open,
     NoRule,
@@ -40,7 +53,18 @@ const OTHER_OWNERS: [&str; 4] = ["AppPkgId", "PFN", "LUOwn", "LUAuth"];
 const SOME_PEERS: [&str; 5] = ["RA4", "RA6", "LA4", "LA6", "IF"];
 
 impl FirewallSettings {
-    pub(super) fn access(&self, profile: &FirewallProfile, port: u16) -> Access {
+    /// One port from each part of `range` that the rules may treat differently.
+    pub(super) fn sample_ports(&self, range: PortRange) -> BTreeSet<u16> {
+        let rules = self.local_rules.iter().chain(&self.policy_rules);
+        let named = rules.flat_map(|text| Rule(text).ports()).flatten();
+        let edges = named.flat_map(|(first, last)| [first, last.saturating_add(1)]);
+        edges
+            .filter(|port| (range.first..=range.last).contains(port))
+            .chain([range.first])
+            .collect()
+    }
+
+    pub(super) fn access(&self, profile: &FirewallProfile, target: Target, port: u16) -> Access {
         if !profile.enabled {
             return Access::Open;
         }
@@ -49,7 +73,7 @@ impl FirewallSettings {
         }
         let local = self.local_rules.iter().filter(|_| profile.uses_local_rules);
         let rules = local.chain(&self.policy_rules).map(|text| Rule(text));
-        let matching = rules.filter(|rule| rule.matches(profile.name, port, &self.program));
+        let matching = rules.filter(|rule| rule.matches(profile.name, target, port, &self.program));
         let mut allowed = profile.allows_by_default;
         for rule in matching {
             // A block rule wins over any allow rule. One for some peers may not concern members.
@@ -94,22 +118,96 @@ impl<'a> Rule<'a> {
             .any(|(key, _)| SOME_PEERS.iter().any(|start| key.starts_with(start)))
     }
 
-    fn matches(&self, profile: &str, port: u16, program: &str) -> bool {
+    /// The first and last port of each range. `None` for a keyword such as `RPC`, which is never ours.
+    fn ports(&self) -> impl Iterator<Item = Option<(u16, u16)>> + use<'a> {
         let ports = self.fields().filter(|(key, _)| key.starts_with("LPort"));
-        let mut ports = ports.map(|(_, range)| contains(range, port)).peekable();
-        self.has("Active", "TRUE")
-            && self.has("Dir", "In")
-            && self.admits("Protocol", "6")
+        ports.map(|(_, range)| match range {
+            "RPC-EPMap" => Some((135, 135)),
+            _ => bounds(range),
+        })
+    }
+
+    fn admits_address(&self, address: IpAddr) -> bool {
+        let is_limited = self.fields().any(|(key, _)| ["LA4", "LA6"].contains(&key));
+        !is_limited
+            || self
+                .values("LA4")
+                .filter_map(addresses)
+                .any(|(first, last)| first <= address && address <= last)
+    }
+
+    fn matches(&self, profile: &str, target: Target, port: u16, program: &str) -> bool {
+        if !self.has("Active", "TRUE") || !self.has("Dir", "In") {
+            return false;
+        }
+        let names_ports = self.ports().next().is_some();
+        let is_for_target = match target {
+            Target::Agent => {
+                self.admits("Protocol", "6")
+                    && self.admits("App", program)
+                    && (self.admits("Svc", ha_os::service::NAME) || self.has("Svc", "*"))
+            }
+            // The program of a rule that names the port is taken to be the application.
+            Target::Application(address, protocol) => {
+                self.admits(
+                    "Protocol",
+                    if protocol == Protocol::Tcp { "6" } else { "17" },
+                ) && self.admits_address(address)
+                    && (names_ports || !self.fields().any(|(key, _)| ["App", "Svc"].contains(&key)))
+            }
+        };
+        is_for_target
             && self.admits("Profile", profile)
-            && self.admits("App", program)
-            && (self.admits("Svc", ha_os::service::NAME) || self.has("Svc", "*"))
             && !self.fields().any(|(key, _)| OTHER_OWNERS.contains(&key))
-            && (ports.peek().is_none() || ports.any(|matches| matches))
+            && (!names_ports
+                || self
+                    .ports()
+                    .flatten()
+                    .any(|(first, last)| (first..=last).contains(&port)))
     }
 }
 
-/// `range` is a port, `FIRST-LAST`, or a keyword such as `RPC`, which is never ours.
-fn contains(range: &str, port: u16) -> bool {
+/// Parses one value, or `FIRST-LAST`.
+fn bounds<T: std::str::FromStr>(range: &str) -> Option<(T, T)> {
     let (first, last) = range.split_once('-').unwrap_or((range, range));
-    matches!((first.parse(), last.parse()), (Ok(first), Ok(last)) if (first..=last).contains(&port))
+    first.parse().ok().zip(last.parse().ok())
+}
+
+/// Also parses a subnet, with its mask or prefix length.
+fn addresses(range: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
+    let Some((address, mask)) = range.split_once('/') else {
+        return bounds(range);
+    };
+    let of_length = |length| Ipv4Addr::from(!u32::MAX.checked_shr(length).unwrap_or(0));
+    let mask = mask.parse().map(of_length).or_else(|_| mask.parse()).ok()?;
+    let address: Ipv4Addr = address.parse().ok()?;
+    Some((address & mask, address | !mask))
+}
+
+/// A range as `netsh` and PowerShell take it, without its protocol.
+pub(crate) fn port_numbers(range: PortRange) -> String {
+    PortRange {
+        protocol: Protocol::Tcp,
+        ..range
+    }
+    .to_string()
+}
+
+pub(super) fn remedy(access: &[(&FirewallProfile, Access)], range: PortRange) -> String {
+    let (protocol, port) = (range.protocol.word().to_uppercase(), port_numbers(range));
+    let blocked = access.iter().find_map(|(_, access)| match access {
+        Access::Blocked(by) => Some(by),
+        _ => None,
+    });
+    if let Some(by) = blocked {
+        format!("disable {by:?} in wf.msc: it overrides all rules that allow the port")
+    } else if access.iter().any(|(profile, _)| !profile.uses_local_rules) {
+        format!(
+            "allow inbound {protocol} port {port} in Group Policy, which disables local rules on this machine"
+        )
+    } else {
+        format!(
+            "run `New-NetFirewallRule -DisplayName ha-agent -Direction Inbound -Protocol {protocol} -LocalPort {port} -Action Allow`"
+        )
+    }
 }

@@ -179,3 +179,70 @@ fn name_checking_matters_only_for_balanced_print_shares() {
         ""
     );
 }
+
+const FLOATING: &str =
+    "[[virtual_ip]]\nname = 'v'\naddress = '10.0.0.100/24'\nlocal_ports = ['5014-5019']";
+
+#[test]
+fn setup_opens_the_local_ports_that_no_rule_decides() {
+    let vips = parse_cluster("c", FLOATING).unwrap().config.virtual_ips;
+    for (rule, warns, opens) in [
+        ("Allow|LPort2_10=5000-5019", false, false),
+        ("Allow|LPort2_10=5014-5016|LPort2_10=5018-5019", true, true),
+        ("Allow|LPort2_10=5014-5019|App=a.exe", false, false),
+        ("Allow|App=a.exe", true, true),
+        ("Allow|Protocol=17", true, true),
+        ("Allow|LA4=10.0.0.1", true, true),
+        ("Allow|LA4=10.0.0.100", false, false),
+        ("Allow|LA4=10.0.0.0/255.255.255.0", false, false),
+        ("Allow|LA4=10.0.0.0/26", true, true),
+        ("Allow|Profile=Domain|RA4=LocalSubnet", false, false),
+        ("Block|LPort=5017", true, false),
+    ] {
+        let mut settings = machine().firewall;
+        settings
+            .local_rules
+            .push(format!("v2.26|Active=TRUE|Dir=In|Action={rule}|"));
+        let verdict = local_ports::check(&settings, &vips).0;
+        assert_eq!(verdict == Verdict::Warning, warns, "{rule}");
+        assert_eq!(
+            ports_without_rule(&settings, &vips).len(),
+            usize::from(opens),
+            "{rule}"
+        );
+    }
+}
+
+#[test]
+fn only_native_mode_needs_elevation_and_open_local_ports() {
+    let agent = "name = 'n'\ndata_dir = '/data'\nlisten = '10.0.0.1:7400'";
+    let cluster = parse_cluster("c", FLOATING).unwrap().config;
+    let facts = WindowsFacts {
+        is_elevated: false,
+        data_needs_elevation: false,
+        ..machine()
+    };
+    let complaints = |vip| -> String {
+        let context = PreflightContext {
+            config: &AgentConfig {
+                vip,
+                ..AgentConfig::parse("agent.toml", agent).unwrap()
+            },
+            cluster: Some(&cluster),
+            promise: None,
+            member: None,
+            authority: None,
+            stage: PreflightStage::Creating,
+        };
+        let findings = judge(&facts, &context).into_iter();
+        findings
+            .filter(|f| f.verdict >= Verdict::Warning)
+            .map(|f| f.to_string())
+            .collect()
+    };
+    assert_eq!(complaints(VipMode::None), "");
+    assert_has(
+        &complaints(VipMode::Native),
+        &["FAIL  privileges", "-Protocol TCP -LocalPort 5014-5019"],
+    );
+}

@@ -42,7 +42,7 @@ impl Case {
             name: "node-1".to_owned(),
             listen: "10.0.0.1:7400".parse().unwrap(),
             role: Role::Server,
-            vip_mode: None,
+            mode: Default::default(),
             template: NodeTemplate::new(&labels, &Platform::Linux),
             labels,
             settings: pairs(&[
@@ -67,6 +67,7 @@ impl Case {
             access: BTreeMap::new(),
             has_polkit: true,
             needs_firewall_rule: true,
+            closed_local_ports: None,
             rsc_adapters: Vec::new(),
             firewall: None,
         };
@@ -263,7 +264,7 @@ fn windows_opens_the_port_before_preflight_and_needs_no_grants() {
         ]
     );
     assert!(case.plan().unwrap().notes[0].contains("needs Npcap"));
-    case.request.vip_mode = Some("none".to_owned());
+    case.request.mode.vip = Some(VipMode::None);
     assert!(
         case.plan()
             .unwrap()
@@ -273,6 +274,29 @@ fn windows_opens_the_port_before_preflight_and_needs_no_grants() {
     );
     case.machine.needs_firewall_rule = false;
     assert!(case.commands().is_empty());
+}
+
+#[test]
+fn windows_opens_local_ports_only_on_the_virtual_ip() {
+    let mut case = Case::new(create("10.0.0.100/24"));
+    case.layout.platform = Platform::Windows {
+        system_dir: String::new(),
+    };
+    let ports = PortRange {
+        last: 138,
+        ..PortRange::one(ha_core::model::Protocol::Udp, 137)
+    };
+    case.machine.closed_local_ports = Some(vec![([10, 0, 0, 100].into(), ports)]);
+    let Action::RunEach(rules) = case.plan().unwrap().steps.remove(1).action else {
+        panic!("the ports must be open before preflight");
+    };
+    let rule = "rule name=ha-agent-vip-10.0.0.100-udp-137-138";
+    let filter = "dir=in action=allow protocol=udp localip=10.0.0.100 localport=137-138";
+    assert_eq!(rules[0].0[3..].join(" "), format!("add {rule} {filter}"));
+    assert_eq!(rules[0].1[3..].join(" "), format!("delete {rule}"));
+    let (token, address) = (Token::generate(Digest([7; 32])).unwrap(), "a:1".to_owned());
+    case.request.membership = Membership::Join { address, token };
+    assert!(case.verbs().ends_with("join start wait allow"));
 }
 
 #[test]
@@ -365,7 +389,7 @@ fn an_added_vip_key_contradicts_only_an_explicit_mode() {
     let planned = describe(&case.request, &case.layout).unwrap();
     let edited = format!("vip = \"none\"\n{}", planned.text);
     assert_eq!(differences(&edited, &planned), [""; 0]);
-    case.request.vip_mode = Some("kernel".to_owned());
+    case.request.mode.vip = Some(VipMode::Kernel);
     let planned = describe(&case.request, &case.layout).unwrap();
     assert_eq!(
         differences(&edited, &planned),
