@@ -3,12 +3,20 @@
 use ha_core::base::time::Instant;
 use std::time::Duration;
 
-/// The shortest failover timeout that covers the fences of this mode.
-pub const FAILOVER_TIMEOUT_MIN: Duration = Duration::from_secs(4);
+pub use ha_core::model::native::FAILOVER_TIMEOUT_MIN;
+
 /// How late Windows may end a lifetime without an overlap between two owners.
 pub const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(1);
 /// The lifetime ends at least this long before the lease.
 const BEFORE_LEASE_END: Duration = Duration::from_millis(300);
+
+/// How long a call may take before the lifetime that it sets is too long.
+const CALL_MAX: Duration = Duration::from_millis(90);
+
+/// Whether a slow call has moved the end of a lifetime too close to the end of the lease.
+pub(crate) fn is_too_long(end: Instant, until: Instant) -> bool {
+    end + BEFORE_LEASE_END > until + CALL_MAX
+}
 
 /// The longest lifetime in whole seconds that a lease allows, if it allows any.
 pub(crate) fn seconds(now: Instant, until: Instant) -> Option<u32> {

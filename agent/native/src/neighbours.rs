@@ -92,7 +92,12 @@ pub fn conflicts(stack: &Arc<dyn IpStack>, plan: &Plan) -> io::Result<Vec<(IpAdd
 /// A machine that hears an ARP request updates its entry for the sender (RFC 826), although some
 /// do so only if they are its target.
 pub fn announce(stack: &Arc<dyn IpStack>, vip: &Placed, hosts: usize) {
-    let targets = on_adapter(vip, stack.hosts(&vip.adapter)).take(hosts);
+    // The VIP may be the adapter's only address in its subnet.
+    let mut adapter = vip.adapter.clone();
+    adapter
+        .addresses
+        .push((vip.binding.address.into(), vip.prefix));
+    let targets = on_adapter(vip, stack.hosts(&adapter)).take(hosts);
     drop(ask(
         stack,
         targets,

@@ -28,6 +28,10 @@ pub(crate) struct Outcome {
     pub(crate) duplicates: BTreeSet<Binding>,
     /// Removed by another program or an adapter reset, and added again.
     pub(crate) restored: Vec<Binding>,
+    /// Present as static addresses, which the agent leaves alone.
+    pub(crate) foreign: BTreeSet<Binding>,
+    /// Windows reports no lifetime for an address that the agent has added.
+    pub(crate) lacks_lifetime: bool,
     pub(crate) failure: Option<String>,
 }
 
@@ -88,7 +92,7 @@ impl Owner {
                     }
                     if let Some(lease) = valid_lease() {
                         let entry = table.iter().find(|entry| entry.binding == vip.binding);
-                        self.keep(stack, clock(), (vip, entry), lease, &mut outcome);
+                        self.keep(stack, clock, (vip, entry), lease, &mut outcome);
                     }
                 }
             }
@@ -116,17 +120,17 @@ impl Owner {
     fn keep(
         &mut self,
         stack: &dyn IpStack,
-        now: Instant,
+        clock: &dyn Fn() -> Instant,
         (vip, entry): (&Placed, Option<&AddressEntry>),
         lease: Lease,
         outcome: &mut Outcome,
     ) {
-        let binding = vip.binding;
-        let lifetime = lifetime::seconds(now, lease.until)
-            .map(|seconds| (seconds, now + Duration::from_secs(seconds.into())));
+        let (binding, now) = (vip.binding, clock());
+        let lifetime = lifetime::seconds(now, lease.until);
+        let end_of = |seconds: u32| clock() + Duration::from_secs(seconds.into());
         let Some(entry) = entry else {
             let retry_at = self.duplicates.get(&binding).copied();
-            let Some((seconds, end)) = lifetime.filter(|_| retry_at <= Some(now)) else {
+            let Some(seconds) = lifetime.filter(|_| retry_at <= Some(now)) else {
                 return;
             };
             // An optimistic address would take clients from the other machine at each attempt.
@@ -135,37 +139,35 @@ impl Owner {
                 "add",
                 binding,
                 stack.add(binding, vip.prefix, seconds, detection),
-            ) && self.assigned.insert(binding, end) > Some(now)
+            ) && self.assigned.insert(binding, end_of(seconds)) > Some(now)
             {
                 outcome.restored.push(binding);
             }
             return;
         };
-        // Any other entry is a static address, which the next plan reports.
         let Some(expires) = self.assigned.get_mut(&binding) else {
+            outcome.foreign.insert(binding);
             return;
         };
-        if matches!(entry.state, AddressState::Duplicate | AddressState::Invalid) {
-            if entry.state == AddressState::Duplicate {
-                self.duplicates.insert(binding, now + DUPLICATE_RETRY);
-            }
+        let is_too_long = lifetime::is_too_long(*expires, lease.until);
+        if entry.state == AddressState::Duplicate {
+            self.duplicates.insert(binding, now + DUPLICATE_RETRY);
+        }
+        if matches!(entry.state, AddressState::Duplicate | AddressState::Invalid)
+            || (is_too_long && lifetime.is_none())
+        {
             if outcome.succeeded("remove", binding, stack.remove(binding)) {
                 self.assigned.remove(&binding);
             }
             return;
         }
-        if let Some((seconds, end)) =
-            lifetime.filter(|(_, end)| *end >= *expires + RENEWAL_GAIN || !entry.is_managed())
+        if let Some(seconds) = lifetime
+            && (is_too_long || end_of(seconds) >= *expires + RENEWAL_GAIN)
             && outcome.succeeded("renew", binding, stack.renew(binding, seconds))
         {
-            *expires = end;
+            *expires = end_of(seconds);
         }
-        if entry.lifetime.is_none() {
-            outcome.failure = Some(format!(
-                "Windows keeps no lifetime for the virtual IP {}, so the address could outlive the agent; run `ha-agent selftest --vip native`",
-                binding.address
-            ));
-        }
+        outcome.lacks_lifetime |= entry.lifetime.is_none();
         if entry.state == AddressState::Usable {
             self.duplicates.remove(&binding);
             outcome.usable.insert(binding);

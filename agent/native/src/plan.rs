@@ -1,8 +1,9 @@
 //! Assigns each VIP to an adapter.
 
 use crate::stack::{AddressEntry, Binding, IpStack};
+use ha_core::model::native::Unsupported;
 use ha_packet::host::{self, Adapter};
-use ha_segment::{AddressInUse, Vip, VipError, VipSettings};
+use ha_segment::{AddressInUse, Vip, VipSettings};
 use std::io;
 use std::net::IpAddr;
 
@@ -52,7 +53,8 @@ pub(crate) fn plan(
     let mut plan = Plan::default();
     for vip in vips {
         let IpAddr::V4(address) = vip.address else {
-            plan.obstacles.push(host::ipv4_only("native", vip));
+            plan.obstacles
+                .push(Unsupported::Ipv6(vip.name.clone()).to_string());
             continue;
         };
         if let Some(used) = host::local_use(settings, vip.address, &adapters) {
@@ -73,13 +75,7 @@ pub(crate) fn plan(
                     adapter: adapter.clone(),
                 });
             }
-            Err(reason) => {
-                let error = VipError::NoInterface {
-                    address: vip.address,
-                    reason,
-                };
-                plan.obstacles.push(error.to_string());
-            }
+            Err(error) => plan.obstacles.push(error.to_string()),
         }
     }
     plan.obstacles

@@ -3,11 +3,12 @@
 mod fence;
 mod monitor;
 mod shared;
+mod state;
+mod watch;
 
 use crate::neighbours;
-use crate::owner::Lease;
 use crate::plan::preflight;
-use crate::stack::{Detection, IpStack};
+use crate::stack::IpStack;
 use crate::watchdog::Watchdog;
 use ha_core::base::time::Instant;
 use ha_core::control::history::SegmentProbe;
@@ -16,8 +17,8 @@ use ha_os::boot_now;
 use ha_packet::sync::{Alarm, lock};
 use ha_segment::gateway::GatewayStatus;
 use ha_segment::{
-    AddressInUse, Intercept, ReleaseReason, Traffic, Vip, VipEvent, VipSettings, VirtualIps,
-    format_mac,
+    AddressInUse, ArpAnswer, Intercept, ReleaseReason, Traffic, Vip, VipEvent, VipSettings,
+    VirtualIps,
 };
 use shared::Shared;
 use std::io;
@@ -75,21 +76,16 @@ impl NativeVips {
     /// A duplicate address is no [obstacle](VirtualIps::obstacle), because the next owner would
     /// meet the same machine.
     pub fn outage(&self) -> Option<String> {
-        let state = lock(&self.shared.state);
-        state.lease?;
-        if let Some(duplicate) = state.duplicates.first() {
-            let address = IpAddr::from(duplicate.address);
-            let claim = state.claims.iter().find(|(claimed, _)| *claimed == address);
-            let mac = claim.map_or_else(String::new, |(_, mac)| format!(" ({})", format_mac(*mac)));
-            return Some(format!(
-                "Windows refuses the virtual IP {address}, because another machine{mac} answers for it: remove the address from that machine; the agent keeps trying"
-            ));
-        }
-        let is_complete = state
-            .vips
-            .as_ref()
-            .is_none_or(|vips| vips.len() <= state.usable.len());
-        state.obstacle(boot_now()).filter(|_| !is_complete)
+        lock(&self.shared.state).outage(boot_now())
+    }
+
+    /// Why the fence is weaker than documented. Every node would have this fault, so it moves nothing.
+    pub fn fence_fault(&self) -> Option<String> {
+        let text = "Windows keeps no lifetime for the virtual IP, so only the agent and its watchdog remove it: run `ha-agent selftest --vip native`";
+        lock(&self.shared.state)
+            .outcome
+            .lacks_lifetime
+            .then(|| text.to_owned())
     }
 }
 
@@ -109,18 +105,7 @@ impl VirtualIps for NativeVips {
     }
 
     fn hold(&self, until: Instant, probe_first: bool) {
-        let mut state = lock(&self.shared.state);
-        // A renewal may arrive before the addresses have been added.
-        let awaits_detection = state.usable.is_empty()
-            && state
-                .lease
-                .is_some_and(|lease| lease.detection == Detection::Ordinary);
-        let detection = match probe_first || awaits_detection {
-            true => Detection::Ordinary,
-            false => Detection::Optimistic,
-        };
-        state.lease = Some(Lease { until, detection });
-        drop(state);
+        lock(&self.shared.state).hold(boot_now(), until, probe_first);
         self.shared.fence.ring();
     }
 
@@ -158,6 +143,14 @@ impl VirtualIps for NativeVips {
             None if plan.obstacles.is_empty() => SegmentProbe::Free,
             None => SegmentProbe::Silent,
         }
+    }
+
+    fn watch_arp(
+        &self,
+        address: IpAddr,
+        report: &mut dyn FnMut(&[ArpAnswer]) -> bool,
+    ) -> io::Result<()> {
+        watch::run(&self.shared, address, report)
     }
 
     /// Windows sends no raw frames without a driver.

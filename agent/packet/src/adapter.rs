@@ -65,12 +65,15 @@ pub fn choose<'a>(
     address: IpAddr,
     interface: Option<&String>,
     adapters: &'a [Adapter],
-) -> Result<&'a Adapter, String> {
+) -> Result<&'a Adapter, VipError> {
+    let missing = |reason| VipError::NoInterface { address, reason };
     let chosen = if let Some(name) = interface.or(settings.interface.as_ref()) {
         let is_named =
             |a: &&Adapter| a.name == *name || ha_os::WINDOWS && a.name.eq_ignore_ascii_case(name);
         adapters.iter().find(is_named).ok_or_else(|| {
-            format!("interface {name:?} does not exist; correct `interface` in agent.toml")
+            missing(format!(
+                "interface {name:?} does not exist; correct `interface` in agent.toml"
+            ))
         })?
     } else {
         let subnets = adapters
@@ -84,15 +87,15 @@ pub fn choose<'a>(
         let node = settings.node_address;
         let by_node = || adapters.iter().find(|a| a.prefix_of(node).is_some());
         by_subnet.map(|(a, _)| a).or_else(by_node).ok_or_else(|| {
-            format!("no interface is in its subnet or has the node's address {node}; set `interface` in agent.toml")
+            missing(format!("no interface is in its subnet or has the node's address {node}; set `interface` in agent.toml"))
         })?
     };
     match chosen.mac {
         Some(_) => Ok(chosen),
-        None => Err(format!(
+        None => Err(missing(format!(
             "{} is not an Ethernet interface; set `interface` in agent.toml",
             chosen.name
-        )),
+        ))),
     }
 }
 
@@ -123,7 +126,7 @@ pub(crate) fn plan(settings: &VipSettings, vips: &[Vip], adapters: &[Adapter]) -
     for vip in vips {
         let address = vip.address;
         let IpAddr::V4(v4) = address else {
-            plan.obstacles.push(ipv4_only("packet", vip));
+            plan.obstacles.push(format!("packet mode serves only IPv4, and virtual_ip {} is {address}: give it an IPv4 address, or let a Linux node in kernel mode own the virtual IPs", vip.name));
             continue;
         };
         if let Some(used) = local_use(settings, address, adapters) {
@@ -139,10 +142,7 @@ pub(crate) fn plan(settings: &VipSettings, vips: &[Vip], adapters: &[Adapter]) -
                 Some((_, placed)) => placed.push(v4),
                 None => plan.adapters.push((adapter.clone(), vec![v4])),
             },
-            Err(reason) => {
-                let error = VipError::NoInterface { address, reason };
-                plan.obstacles.push(error.to_string());
-            }
+            Err(error) => plan.obstacles.push(error.to_string()),
         }
     }
     let placed = plan.adapters.iter().map(|(_, placed)| placed.len());
@@ -160,14 +160,6 @@ pub(crate) fn plan(settings: &VipSettings, vips: &[Vip], adapters: &[Adapter]) -
     }
     plan.obstacles.extend(gateway_fault("packet", settings));
     plan
-}
-
-/// Why `mode` cannot serve an IPv6 address, with the remedy.
-pub fn ipv4_only(mode: &str, vip: &Vip) -> String {
-    format!(
-        "{mode} mode serves only IPv4, and virtual_ip {} is {}: give it an IPv4 address, or let a Linux node in kernel mode own the virtual IPs",
-        vip.name, vip.address
-    )
 }
 
 /// Why `mode` can probe none of the configured gateways, with the remedy.

@@ -1,6 +1,6 @@
 //! What the operating system knows of its network. It needs no driver, and native mode shares it.
 
-pub use crate::adapter::{Adapter, choose, gateway_fault, ipv4_only, local_use};
+pub use crate::adapter::{Adapter, choose, gateway_fault, local_use};
 
 use crate::platform;
 use std::collections::BTreeSet;

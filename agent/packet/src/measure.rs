@@ -39,7 +39,8 @@ pub struct Target {
     pub spare: Ipv4Addr,
     /// This machine's address in that subnet.
     pub own: Ipv4Addr,
-    subnet: Network,
+    /// The subnet of both addresses.
+    pub subnet: Network,
     adapter: Adapter,
     adapters: Vec<Adapter>,
 }

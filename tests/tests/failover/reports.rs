@@ -67,7 +67,7 @@ fn lose_holder(run: &mut Watched, name: &str, is_power: bool) -> u64 {
         "last heard from",
         "was elected",
         "acquired the VIP",
-        "sent gratuitous ARP",
+        "announced the VIP by ARP",
         "answer again",
     ] {
         assert!(lines.iter().any(|l| l.contains(part)), "{part}: {told:#}");

@@ -55,7 +55,7 @@ fn the_agent_removes_the_address_when_the_lease_ends_even_without_a_lifetime() {
     node.hold(0);
     let last = node.step(LEASE - 1, Some(LEASE));
     assert_eq!(last.usable, [VIP].into());
-    assert!(last.failure.unwrap().contains("keeps no lifetime"));
+    assert_eq!((last.lacks_lifetime, last.failure), (true, None));
     assert_eq!(node.step(LEASE, Some(LEASE)), Outcome::default());
     assert!(!node.stack.has_vip());
 }
@@ -106,7 +106,7 @@ fn the_address_of_an_earlier_run_is_removed_and_a_static_one_stays() {
         node.stack.add(VIP, 24, 2, Detection::Optimistic).unwrap();
         node.step(0, None);
         assert_eq!(node.stack.has_vip(), is_static);
-        node.hold(100);
+        assert_eq!(node.hold(100).foreign.contains(&VIP), is_static);
         node.step(200, None);
         assert_eq!(node.stack.has_vip(), is_static);
     }
@@ -130,4 +130,15 @@ fn a_failed_removal_is_reported_and_repeated() {
         (node.owner.assigned().count(), node.stack.has_vip()),
         (0, false)
     );
+}
+
+#[test]
+fn a_lifetime_from_a_slow_call_is_shortened_or_ended() {
+    for (takes, expires) in [(1500, Some(at(2500))), (2500, None)] {
+        let mut node = Node::new();
+        node.stack.state().add_takes = Duration::from_millis(takes);
+        node.hold(0);
+        node.step(takes, Some(LEASE));
+        assert_eq!(node.stack.state().vip.map(|vip| vip.expires), expires);
+    }
 }

@@ -4,7 +4,6 @@ use super::shared::Shared;
 use crate::owner::{Lease, Outcome, Owner};
 use crate::plan::Plan;
 use crate::watchdog::Order;
-use ha_core::base::time::Instant;
 use ha_os::boot_now;
 use ha_os::process::{Priority, set_thread_priority};
 use ha_packet::sync::lock;
@@ -16,15 +15,13 @@ const OWNER_INTERVAL: Duration = Duration::from_millis(200);
 const STANDBY_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a new address waits for the watchdog. After that, its lifetime must suffice.
 const WATCHDOG_WAIT: Duration = Duration::from_millis(100);
-/// A single failed call, as during an adapter reset, must not move the VIPs.
-const FAILURE_AFTER: Duration = Duration::from_secs(1);
 
 pub fn run(shared: &Shared) {
     set_thread_priority(Priority::Highest).ok();
     let mut fence = Fence {
         shared,
         owner: Owner::default(),
-        failing_since: None,
+        is_serving: false,
     };
     let mut releases = Vec::new();
     loop {
@@ -59,7 +56,8 @@ pub fn run(shared: &Shared) {
 struct Fence<'a> {
     shared: &'a Shared,
     owner: Owner,
-    failing_since: Option<Instant>,
+    /// An address has been usable since the lease began.
+    is_serving: bool,
 }
 
 impl Fence<'_> {
@@ -74,11 +72,10 @@ impl Fence<'_> {
         }
         // The gate starts `on_gain` and `on_loss`. It stays open while an address is restored.
         let has_no_vips = plan.placed.is_empty() && plan.obstacles.is_empty();
-        match lease {
-            Some(lease) if has_no_vips || !outcome.usable.is_empty() => {
-                shared.traffic.open(lease.until)
-            }
-            Some(_) => {}
+        self.is_serving =
+            lease.is_some() && (self.is_serving || has_no_vips || !outcome.usable.is_empty());
+        match lease.filter(|_| self.is_serving) {
+            Some(lease) => shared.traffic.open(lease.until),
             None => shared.traffic.close(),
         }
         for vip in plan
@@ -91,23 +88,22 @@ impl Fence<'_> {
                 interface: vip.adapter.name.clone(),
             });
         }
-        self.publish(outcome);
+        self.publish(plan, outcome);
     }
 
     fn inform_watchdog(&self, plan: &Plan, lease: Option<Lease>) {
+        let mut state = lock(&self.shared.state);
         let wanted = plan
             .placed
             .iter()
-            .filter(|_| lease.is_some())
-            .map(|vip| vip.binding);
+            .map(|vip| vip.binding)
+            .filter(|binding| lease.is_some() && !state.outcome.foreign.contains(binding));
         let order = Order {
             until: lease.map(|lease| lease.until).unwrap_or_default(),
             bindings: self.owner.assigned().chain(wanted).collect(),
         };
-        let known = std::mem::replace(
-            &mut lock(&self.shared.state).assigned,
-            order.bindings.clone(),
-        );
+        let known = std::mem::replace(&mut state.assigned, order.bindings.clone());
+        drop(state);
         let wait = match order.bindings.is_subset(&known) {
             true => Duration::ZERO,
             false => WATCHDOG_WAIT,
@@ -115,28 +111,18 @@ impl Fence<'_> {
         self.shared.watchdog.send(order, wait);
     }
 
-    fn publish(&mut self, outcome: Outcome) {
+    fn publish(&self, plan: &Plan, outcome: Outcome) {
         let (shared, now) = (self.shared, boot_now());
-        if let (Some(what), None) = (outcome.failure.clone(), self.failing_since) {
+        let mut state = lock(&shared.state);
+        let new_failure = outcome
+            .failure
+            .clone()
+            .filter(|_| state.outcome.failure.is_none());
+        let has_gained = state.record(now, plan, outcome);
+        drop(state);
+        if let Some(what) = new_failure {
             shared.report(VipEvent::Failed { what });
         }
-        self.failing_since = outcome
-            .failure
-            .as_ref()
-            .map(|_| self.failing_since.unwrap_or(now));
-        let persists = self
-            .failing_since
-            .is_some_and(|since| now >= since + FAILURE_AFTER);
-        let mut state = lock(&shared.state);
-        match outcome.failure {
-            Some(text) if persists => state.failure = Some((text, now)),
-            None if !outcome.usable.is_empty() => state.failure = None,
-            _ => {}
-        }
-        let has_gained = !outcome.usable.is_subset(&state.usable);
-        state.must_announce |= has_gained;
-        (state.usable, state.duplicates) = (outcome.usable, outcome.duplicates);
-        drop(state);
         if has_gained {
             shared.monitor.ring();
             shared.report(VipEvent::Announced {

@@ -33,7 +33,10 @@ pub fn run(shared: &Shared) {
             (began, due) = (now, now);
         }
         let (vips, plan) = (state.vips.clone(), state.plan.clone().unwrap_or_default());
-        let (usable, duplicates) = (state.usable.clone(), state.duplicates.clone());
+        let (usable, duplicates) = (
+            state.outcome.usable.clone(),
+            state.outcome.duplicates.clone(),
+        );
         drop(state);
         if now >= due {
             let age = now.saturating_since(began);
@@ -45,7 +48,7 @@ pub fn run(shared: &Shared) {
             for vip in select(&plan, &usable) {
                 neighbours::announce(&shared.stack, &vip, hosts.max(1));
             }
-            due = now + age.clamp(INTERVAL / 2, ANNOUNCE_INTERVAL_MAX);
+            due = now + age.clamp(INTERVAL, ANNOUNCE_INTERVAL_MAX);
         }
         if let Some(vips) = vips {
             replan(shared, &vips, &plan);

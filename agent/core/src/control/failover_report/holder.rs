@@ -101,7 +101,8 @@ impl HolderChange<'_> {
         FailoverTimeline {
             began: now.wall_at(began),
             gap,
-            sessions: let_go.or(self.sessions),
+            // Connections to local ports are not counted.
+sessions: let_go.or(self.sessions).filter(|_| !self.facts.config.is_failover_only()),
             moved: None,
             unheard: Vec::new(),
             lines: lines
@@ -201,7 +202,7 @@ impl HolderChange<'_> {
             ObservationKind::Held(epoch) => {
                 format!("acquired the VIP (epoch {epoch}): a quorum granted the lease")
             }
-            ObservationKind::Announced => "sent gratuitous ARP".to_owned(),
+            ObservationKind::Announced => "announced the VIP by ARP".to_owned(),
             ObservationKind::AnsweredLast(n) if n == seen.by => return None,
             ObservationKind::AnsweredLast(n) => format!("received the last reply from {}", name(n)),
             ObservationKind::Releasing { why, sessions, to } => {
@@ -220,7 +221,7 @@ impl HolderChange<'_> {
                     false => "session",
                 };
                 let sessions = crate::base::units::count(sessions.into(), kind);
-                format!("released the VIP, with {sessions}, {why}")
+                match self.facts.config.is_failover_only() { true => format!("released the VIP {why}"), false => format!("released the VIP, with {sessions}, {why}"), }
             }
             ObservationKind::Gone => "stopped answering for the VIP".to_owned(),
             ObservationKind::AddressSilent => "saw the VIP answer for the last time".to_owned(),

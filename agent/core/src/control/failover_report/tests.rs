@@ -105,7 +105,7 @@ fn killed_owner_is_lost_when_its_connections_close() {
         "301 node-2 was elected in term 5",
         "304 node-3 granted the lease to node-2",
         "305 node-2 acquired the VIP (epoch 5): a quorum granted the lease",
-        "309 node-2 sent gratuitous ARP",
+        "309 node-2 announced the VIP by ARP",
         "311 node-3 saw the VIP answer again",
     ];
     assert_eq!(lines, expected, "{lines:#?}");
