@@ -236,6 +236,10 @@ impl TestCluster {
         *self.machines[&number].fence_minimum.lock().unwrap() = minimum;
     }
 
+    pub fn data_dir(&self, number: u8) -> &std::path::Path {
+        self.machines[&number].dir()
+    }
+
     pub fn heal(&self) {
         self.network.heal();
     }

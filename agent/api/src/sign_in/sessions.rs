@@ -43,8 +43,8 @@ pub(crate) struct Sessions {
     cx: Arc<Context>,
     pending: Mutex<BTreeMap<Digest, Pending>>,
     file: PathBuf,
-    /// The content of the file. The lock is held while the file is written.
-    saved: Arc<tokio::sync::Mutex<Vec<u8>>>,
+    /// The content of the file, unless the last write failed. The lock is held during a write.
+    saved: Arc<tokio::sync::Mutex<Option<Vec<u8>>>>,
     channels: OnceLock<ChannelPool>,
 }
 
@@ -54,7 +54,7 @@ impl Sessions {
             cx,
             pending: Mutex::default(),
             file: data_dir.join(FILE),
-            saved: Arc::default(),
+            saved: Arc::new(Some(Vec::new()).into()),
             channels: OnceLock::new(),
         }
     }
@@ -73,7 +73,7 @@ impl Sessions {
                 tracing::warn!(file = %self.file.display(), %error, "pending sign-ins not loaded")
             }
         }
-        *saved = bytes;
+        *saved = Some(bytes);
     }
 
     /// Returns the session and its user's role, if the session is open.
@@ -227,19 +227,20 @@ impl Sessions {
                 ..Default::default()
             }
             .encode_to_vec();
-            if bytes == *saved {
+            if saved.as_ref() == Some(&bytes) {
                 return;
             }
             let file = self.file.clone();
             let write = move || {
                 let written = match bytes.is_empty() {
+                    true if !file.exists() => Ok(()),
                     true => ha_os::fs::remove_file(&file),
                     false => write_private(&file, &bytes),
                 };
-                if let Err(error) = written {
-                    tracing::warn!(file = %file.display(), %error, "pending sign-ins not saved");
+                if let (Err(error), Some(_)) = (&written, &*saved) {
+                    tracing::warn!(file = %file.display(), %error, "pending sign-ins not saved; retrying");
                 }
-                *saved = bytes;
+                *saved = written.ok().map(|()| bytes);
             };
             tokio::task::spawn_blocking(write).await.ok();
         };

@@ -245,8 +245,14 @@ async fn sign_in_and_sign_out_work_without_quorum_and_are_recorded_later() {
             .await,
         503
     );
+    // The first attempt to store the sign-out fails.
+    let file = cluster.data_dir(3).join("pending-sign-ins");
+    std::fs::remove_file(&file).unwrap();
+    std::fs::create_dir(&file).unwrap();
     assert_eq!(before.submit(&cluster, 3, "/leave", "").await, 303);
     assert!(!before.reads(&cluster, 3).await);
+    std::fs::remove_dir(&file).unwrap();
+    sleep(SETTLE * 5).await;
     cluster.kill(3).await;
     cluster.start_agent(3).await;
     sleep(SETTLE).await;
