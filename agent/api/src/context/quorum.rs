@@ -219,7 +219,7 @@ impl Context {
     }
 
     /// The status and the last result of each checked server.
-    pub(crate) async fn check_statuses(&self) -> BTreeMap<ServerId, (String, String)> {
+    pub(crate) async fn check_statuses(&self) -> BTreeMap<ServerId, (String, String, bool)> {
         self.ask_per_server(Controller::check_status).await
     }
 
@@ -302,7 +302,7 @@ pub(crate) struct ControllerStatus {
     pub(crate) handing_over_to: Option<NodeId>,
     pub(crate) reports: BTreeMap<NodeId, NodeReport>,
     /// Filled in by [`Context::check_statuses`] where it is needed.
-    pub(crate) checks: BTreeMap<ServerId, (String, String)>,
+    pub(crate) checks: BTreeMap<ServerId, (String, String, bool)>,
     pub(crate) overlay: Overlay,
     pub(crate) successor: Option<NodeId>,
     /// Built lazily and off the driver's thread, because it takes milliseconds with many servers.
@@ -316,6 +316,8 @@ pub(crate) struct ControllerStatus {
     pub(crate) contact: VoterContact,
     pub(crate) out_of_touch: bool,
     pub(crate) direct: ReportedCounts,
+    pub(crate) drain_successor: Option<NodeId>,
+    pub(crate) local_connections: Option<u32>,
 }
 
 impl ControllerStatus {
@@ -347,6 +349,8 @@ impl ControllerStatus {
                 .collect(),
             checks: BTreeMap::new(),
             successor: c.best_successor(),
+            drain_successor: c.drain_successor(),
+            local_connections: c.local_connections(),
             direct: ReportedCounts::of(c),
         }
     }

@@ -7,13 +7,10 @@ use ha_core::model::Severity;
 use ha_core::state::placement::{self, Placement};
 use ha_core::state::{Facts, server_status};
 
-/// HAProxy's check codes for an answer of the application, and for a server without a check yet.
-const ANSWERED: [&str; 3] = ["L7STS", "L7RSP", "INI"];
-
 /// The latest result, unless the application has answered.
 fn silence<'a>(snapshot: &'a ControllerStatus, place: &Placement<'_>) -> Option<&'a str> {
-    let (_, last) = snapshot.checks.get(&place.id)?;
-    (!ANSWERED.iter().any(|code| last.starts_with(code))).then_some(last)
+    let (_, last, is_silent) = snapshot.checks.get(&place.id)?;
+    is_silent.then_some(last)
 }
 
 pub(super) fn is_passive(

@@ -279,6 +279,19 @@ impl Checks {
         })
     }
 
+    /// Whether the latest check failed without an answer from the application.
+    pub fn is_silent(&self, server: ServerId) -> bool {
+        let is_silent = |last: &CheckResult| {
+            !last.status.passes() && !HealthReason::from(last.word().as_str()).is_answer()
+        };
+        self.watched
+            .get(&server)
+            .is_some_and(|watched| match &watched.node {
+                NodeVerdict::Down(why) => !why.is_answer(),
+                _ => watched.here.last().is_some_and(is_silent),
+            })
+    }
+
     /// When the next check is due, at most `limit`.
     pub fn next_due(&self, limit: Instant) -> Instant {
         if let Some(at) = self.next_scan {

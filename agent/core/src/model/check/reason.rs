@@ -1,5 +1,6 @@
 //! The reason for a server's health state: the result, the check and the observing node.
 
+use super::CheckStatus;
 use super::{CheckKind, CheckResult};
 use crate::base::text::printable;
 use serde::Serialize;
@@ -50,6 +51,15 @@ impl HealthReason {
     /// Whether no connection could be opened.
     pub fn is_connect_failure(&self) -> bool {
         matches!(self.code.as_str(), "L4CON" | "L4CON (observed)" | "L4TOUT")
+    }
+
+    /// Whether the application has answered the check, or a command has given an exit code.
+    pub fn is_answer(&self) -> bool {
+        let (status, number) = self.code.split_once('/').unwrap_or((&self.code, ""));
+        let is = |known: CheckStatus| status == known.word();
+        is(CheckStatus::L7Sts)
+            || is(CheckStatus::L7Rsp)
+            || (is(CheckStatus::ProcErr) && !number.is_empty())
     }
 
     /// The reason in words and without its code, for display only: `tcp 5022: connection timed out`.
@@ -182,6 +192,20 @@ mod tests {
         assert_eq!(reason.summary(), "icmp: connection timed out");
         let reason = HealthReason::from("L7STS/503");
         assert_eq!(reason.describe(), "unexpected HTTP status (L7STS/503)");
+    }
+
+    #[test]
+    fn an_exit_code_is_an_answer_and_a_stopped_service_is_not() {
+        let is_answer =
+            |result: CheckResult| HealthReason::from(result.word().as_str()).is_answer();
+        assert!(is_answer(
+            CheckResult::of(CheckStatus::L7Sts).with_code(503)
+        ));
+        assert!(is_answer(
+            CheckResult::of(CheckStatus::ProcErr).with_code(1)
+        ));
+        assert!(!is_answer(CheckResult::of(CheckStatus::ProcErr)));
+        assert!(!is_answer(CheckResult::refused()));
     }
 
     #[test]
