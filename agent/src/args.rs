@@ -31,7 +31,8 @@ const REJOIN_EXAMPLES: &str = "Examples:
   systemctl start ha-agent";
 const SELFTEST_EXAMPLES: &str = "Examples:
   ha-agent selftest --address 10.0.0.99 --peer 10.0.0.2
-  ha-agent selftest --connect 10.0.0.99                  # then, on 10.0.0.2";
+  ha-agent selftest --connect 10.0.0.99                  # then, on 10.0.0.2
+  ha-agent selftest --vip native --address 10.0.0.99 --peer 10.0.0.2   # Windows without Npcap";
 const PREFLIGHT_EXAMPLES: &str = "Examples:
   ha-agent preflight --cluster /etc/ha-agent/cluster.toml  # before init
   ha-agent preflight --member 10.0.0.1:7400                # before join";
@@ -190,10 +191,11 @@ pub enum AgentCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Test packet mode on this machine with a spare address, and write a report.
+    /// Test packet mode or native mode on this machine with a spare address, and write a report.
     ///
-    /// Needs no cluster or configuration, and changes no settings. It keeps all processors busy for
-    /// 1 s, and transfers up to 16 MiB each way on this machine and 64 MiB with the peer.
+    /// Needs no cluster or configuration, and changes no settings. In packet mode, it keeps all
+    /// processors busy for 1 s, and transfers up to 16 MiB each way on this machine and 64 MiB with
+    /// the peer. In native mode, it adds and removes the address several times.
     #[command(after_help = SELFTEST_EXAMPLES)]
     Selftest(ha_agent::selftest::Options),
     /// Run the agent until it receives SIGTERM, SIGINT or SIGHUP, or Ctrl+C on Windows.

@@ -1,7 +1,9 @@
-//! `ha-agent selftest`: tests packet mode on this machine with a spare address and no cluster.
+//! `ha-agent selftest`: tests packet mode or native mode with a spare address and no cluster.
 //!
 //! To add a check, name it in `report::Check`, measure it in `steps` and judge it in `verdicts`.
+//! Native mode has its steps and verdicts in `native`.
 
+mod native;
 mod report;
 mod server;
 mod steps;
@@ -11,17 +13,28 @@ mod verdicts;
 pub use report::Outcome;
 
 use crate::BoxError;
-use report::Report;
+use ha_packet::measure::Target;
+use report::{Mode, Report};
 use std::io::Write as _;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::time::Duration;
+use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
 /// The arguments of the command.
 #[derive(Debug, clap::Args)]
 #[group(id = "selftest")]
 pub struct Options {
+    /// The `vip` mode to test. On Windows, `packet` needs Npcap and `native` needs no driver.
+    #[arg(
+        long,
+        alias = "vip-mode",
+        value_name = "MODE",
+        value_enum,
+        default_value_t
+    )]
+    vip: Mode,
     /// An unused IPv4 address in this machine's subnet. This machine answers for it during the test.
     #[arg(long, value_name = "SPARE", required_unless_present = "connect")]
     address: Option<Ipv4Addr>,
@@ -43,11 +56,33 @@ pub struct Options {
     /// Be the peer of the test that uses this address on another machine. Needs no privileges.
     #[arg(long, value_name = "SPARE", conflicts_with_all = ["address", "peer", "interface", "report", "adapter_restart"])]
     connect: Option<Ipv4Addr>,
+    /// Native mode: a third machine in the subnet that answers pings. The test measures how soon it
+    /// follows the address [default: the gateway].
+    #[arg(long, value_name = "ADDRESS", requires = "peer")]
+    neighbour: Option<Ipv4Addr>,
+    /// Native mode: be the peer of the test at ADDRESS, which prints the whole command.
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["peer", "report", "neighbour"])]
+    peer_of: Option<Ipv4Addr>,
 }
 
 impl Options {
     const fn wait(&self) -> Duration {
         Duration::from_secs(self.wait)
+    }
+
+    fn check_mode(&self) -> Result<(), &'static str> {
+        match self.vip {
+            Mode::Packet if self.neighbour.or(self.peer_of).is_some() => {
+                Err("--neighbour and --peer-of belong to the test of native mode: add --vip native")
+            }
+            Mode::Native if !ha_os::WINDOWS => Err(
+                "native mode needs Windows, also on the peer: run this command on a Windows server",
+            ),
+            Mode::Native if self.connect.is_some() || self.adapter_restart => Err(
+                "--connect and --adapter-restart belong to the test of packet mode: remove them, or remove --vip native",
+            ),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -58,11 +93,22 @@ pub struct Summary {
     pub json: serde_json::Value,
 }
 
+impl Summary {
+    fn of_peer(result: &str) -> Summary {
+        Summary {
+            outcome: Outcome::Passed,
+            text: format!("{result}; the other machine shows the verdict"),
+            json: serde_json::json!({ "ok": true }),
+        }
+    }
+}
+
 /// Runs the test until it ends or `stop` is cancelled. Progress goes to standard error.
 ///
 /// # Errors
 /// The test cannot start, or this machine is the peer and its transfer has failed.
 pub async fn run(options: &Options, stop: &CancellationToken) -> Result<Summary, BoxError> {
+    options.check_mode()?;
     match (options.connect, options.address) {
         (Some(spare), _) => {
             let result = stop.run_until_cancelled(run_as_peer(spare, options.wait()));
@@ -78,8 +124,13 @@ async fn run_as_owner(
     options: &Options,
     stop: &CancellationToken,
 ) -> Result<Summary, BoxError> {
-    let target = ha_packet::measure::Target::find(spare, options.interface.as_deref())
+    let target = Target::find(spare, options.interface.as_deref())
         .map_err(|why| format!("{why}: {}", verdicts::CHOOSE_ANOTHER))?;
+    if let Some(tester) = options.peer_of {
+        check_on_link(&target, "--peer-of", tester)?;
+        block_in_place(|| native::run_as_peer(&target, tester, options.wait(), stop))?;
+        return Ok(Summary::of_peer("the test has ended"));
+    }
     let peer = match &options.peer {
         Some(name) => Some(resolve(name).await?),
         None => None,
@@ -92,6 +143,18 @@ async fn run_as_owner(
         )
         .into());
     }
+    if let (Mode::Native, Some(peer)) = (options.vip, peer) {
+        check_on_link(&target, "--peer", peer)?;
+        match options.neighbour {
+            Some(host) if host == peer => {
+                return Err(
+                    format!("{host} is the peer: pass a third machine to --neighbour").into(),
+                );
+            }
+            Some(host) => check_on_link(&target, "--neighbour", host)?,
+            None => {}
+        }
+    }
     let time = ha_core::base::units::utc(ha_os::wall_now().0);
     let name = format!(
         "ha-selftest-{}.txt",
@@ -103,7 +166,7 @@ async fn run_as_owner(
         format!("cannot create the report {shown}: {error}; name a new file with --report")
     })?;
 
-    let mut report = Report::default();
+    let mut report = Report::new(options.vip);
     let system = format!(
         "{} {}",
         std::env::consts::OS,
@@ -115,16 +178,12 @@ async fn run_as_owner(
         ("spare_address", Some(spare.to_string())),
         ("system", Some(system)),
         ("time", Some(time)),
+        ("vip", Some(options.vip.name().to_owned())),
     ]);
-    progress(&format!(
-        "Testing packet mode with {spare} on {}. The test changes no settings, and Ctrl+C stops it.\nIt keeps all processors busy for 1 s and transfers at most {} MiB each way.",
-        target.interface(),
-        steps::mebibytes(options)
-    ));
-    let steps = steps::run(&target, peer, options, &mut report);
-    let why = match stop.run_until_cancelled(steps).await {
-        Some(_) => "not run, because an earlier check failed",
-        None => "not run, because the test was interrupted",
+    measure(&target, peer, options, &mut report, stop).await;
+    let why = match stop.is_cancelled() {
+        false => "not run, because an earlier check failed",
+        true => "not run, because the test was interrupted",
     };
     report.facts.extend(target.inventory());
     report.skip_the_rest(why, options.adapter_restart);
@@ -142,6 +201,54 @@ async fn run_as_owner(
     })
 }
 
+async fn measure(
+    target: &Target,
+    peer: Option<Ipv4Addr>,
+    options: &Options,
+    report: &mut Report,
+    stop: &CancellationToken,
+) {
+    progress(&format!(
+        "Testing {} mode with {} on {}. The test changes no settings, and Ctrl+C stops it.",
+        options.vip.name(),
+        target.spare,
+        target.interface()
+    ));
+    match options.vip {
+        Mode::Packet => {
+            progress(&format!(
+                "It keeps all processors busy for 1 s and transfers at most {} MiB each way.",
+                steps::mebibytes(options)
+            ));
+            stop.run_until_cancelled(steps::run(target, peer, options, report))
+                .await;
+        }
+        Mode::Native => {
+            progress("It adds and removes the address several times, and takes about a minute.");
+            let gateway = target.gateway().filter(|gateway| Some(*gateway) != peer);
+            let others = native::Others {
+                peer,
+                neighbour: options.neighbour.or(gateway),
+                wait: options.wait(),
+            };
+            block_in_place(|| native::run(target, others, report, stop));
+        }
+    }
+}
+
+fn check_on_link(target: &Target, option: &str, host: Ipv4Addr) -> Result<(), String> {
+    let (subnet, is_own) = (
+        target.subnet,
+        host == target.spare || target.is_local(host.into()),
+    );
+    match subnet.contains(host.into()) && !is_own {
+        true => Ok(()),
+        false => Err(format!(
+            "{host} is not another machine in {subnet}: pass one to {option}"
+        )),
+    }
+}
+
 async fn run_as_peer(spare: Ipv4Addr, wait: Duration) -> Result<Summary, BoxError> {
     let plan = transfer::PEER;
     progress(&format!(
@@ -153,11 +260,7 @@ async fn run_as_peer(spare: Ipv4Addr, wait: Duration) -> Result<Summary, BoxErro
     transfer::connect(spare, plan, wait).await.map_err(|fault| {
         format!("the transfer with {spare} failed: {fault}. Check that `ha-agent selftest --address {spare}` runs with this machine as its --peer, and read its report")
     })?;
-    Ok(Summary {
-        outcome: Outcome::Passed,
-        text: "the transfer is complete; the other machine shows the verdict".to_owned(),
-        json: serde_json::json!({ "ok": true }),
-    })
+    Ok(Summary::of_peer("the transfer is complete"))
 }
 
 async fn resolve(name: &str) -> Result<Ipv4Addr, String> {

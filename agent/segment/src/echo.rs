@@ -10,7 +10,7 @@ const IDENTIFIER: u16 = 0x4841;
 const HOP_LIMIT: u8 = 64;
 
 /// Builds an echo request. There is none if the addresses differ in their family.
-pub(crate) fn request(from: AddressClaim, to: AddressClaim, sequence: u16) -> Option<Vec<u8>> {
+pub fn request(from: AddressClaim, to: AddressClaim, sequence: u16) -> Option<Vec<u8>> {
     let (ethernet, mut frame) = (PacketBuilder::ethernet2(from.mac, to.mac), [0; 128]);
     let length = match (from.address, to.address) {
         (IpAddr::V4(from), IpAddr::V4(to)) => ethernet

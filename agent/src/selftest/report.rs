@@ -5,30 +5,57 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
 
+/// The `vip` mode under test.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Mode {
+    #[default]
+    Packet,
+    Native,
+}
+
+impl Mode {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Mode::Packet => "packet",
+            Mode::Native => "native",
+        }
+    }
+}
+
 macro_rules! checks {
-    ($($check:ident = $name:literal,)*) => {
+    ($($check:ident = $name:literal in $($mode:ident)|+,)*) => {
         /// The checks, in the order of the report.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub(super) enum Check { $($check,)* }
 
-        const CHECKS: &[(Check, &str)] = &[$((Check::$check, $name),)*];
+        const CHECKS: &[(Check, &str, &[Mode])] = &[$((Check::$check, $name, &[$(Mode::$mode),+]),)*];
     };
 }
 
 checks! {
-    Adapter = "adapter",
-    Offloads = "offloads",
-    Address = "address",
-    Arp = "ARP",
-    SendRate = "send rate",
-    Local = "local",
-    Ping = "ping",
-    WakeUp = "wake-up",
-    Peer = "peer",
-    Frames = "frames",
-    SourceMac = "source MAC",
-    HostStack = "host stack",
-    Restart = "restart",
+    Adapter = "adapter" in Packet | Native,
+    Offloads = "offloads" in Packet,
+    Address = "address" in Packet | Native,
+    Arp = "ARP" in Packet,
+    SendRate = "send rate" in Packet,
+    Local = "local" in Packet,
+    Ping = "ping" in Packet,
+    WakeUp = "wake-up" in Packet,
+    Ordinary = "ordinary" in Native,
+    Optimistic = "optimistic" in Native,
+    Renewal = "renewal" in Native,
+    Expiry = "expiry" in Native,
+    Watchdog = "watchdog" in Native,
+    Peer = "peer" in Packet | Native,
+    Frames = "frames" in Packet,
+    SourceMac = "source MAC" in Packet,
+    HostStack = "host stack" in Packet,
+    Restart = "restart" in Packet,
+    Fence = "fence" in Native,
+    Move = "move" in Native,
+    Announce = "announce" in Native,
+    Duplicate = "duplicate" in Native,
+    Cleanup = "cleanup" in Native,
 }
 
 /// The result of the whole test.
@@ -44,12 +71,20 @@ pub enum Outcome {
 
 #[derive(Default)]
 pub(super) struct Report {
+    mode: Mode,
     /// `None` is unknown.
     pub(super) facts: BTreeMap<&'static str, Option<String>>,
     findings: BTreeMap<Check, Finding>,
 }
 
 impl Report {
+    pub(super) fn new(mode: Mode) -> Report {
+        Report {
+            mode,
+            ..Report::default()
+        }
+    }
+
     /// Replaces an earlier result of the check.
     pub(super) fn set(&mut self, check: Check, outcome: CheckOutcome) {
         self.findings
@@ -62,9 +97,17 @@ impl Report {
         (self.findings[&check].verdict != Verdict::Failed).then_some(())
     }
 
+    pub(super) fn skip(&mut self, checks: &[Check], why: &str) {
+        for check in checks {
+            self.set(*check, CheckOutcome::skipped(why));
+        }
+    }
+
     pub(super) fn skip_the_rest(&mut self, why: &str, with_restart: bool) {
-        for &(check, _) in CHECKS {
-            if !self.findings.contains_key(&check) && (with_restart || check != Check::Restart) {
+        for &(check, _, modes) in CHECKS {
+            let is_requested =
+                modes.contains(&self.mode) && (with_restart || check != Check::Restart);
+            if is_requested && !self.findings.contains_key(&check) {
                 self.set(check, CheckOutcome::skipped(why));
             }
         }
@@ -108,8 +151,9 @@ impl fmt::Display for Report {
         for finding in self.findings.values() {
             writeln!(f, "{finding}")?;
         }
+        let passed = format!("\nPASSED: {} mode works on this machine.", self.mode.name());
         f.write_str(match self.outcome() {
-            Outcome::Passed => "\nPASSED: packet mode works on this machine.",
+            Outcome::Passed => &passed,
             Outcome::Incomplete => "\nINCOMPLETE: no check failed, but not all of them ran.",
             Outcome::Failed => "\nFAILED: apply the remedies above, then repeat the test.",
         })?;
@@ -134,7 +178,7 @@ mod tests {
     #[test]
     fn a_test_passes_only_if_every_requested_check_ran() {
         let mut report = Report::default();
-        for &(check, _) in CHECKS.iter().filter(|(check, _)| *check != Check::Restart) {
+        for &(check, ..) in CHECKS.iter().filter(|(check, ..)| *check != Check::Restart) {
             report.set(check, CheckOutcome::ok(""));
         }
         report.skip_the_rest("", false);

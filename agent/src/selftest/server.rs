@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-struct NoProxy;
+pub(super) struct NoProxy;
 
 impl Traffic for NoProxy {
     fn open(&self, _: Instant) {}
@@ -67,11 +67,11 @@ impl Accepted {
     }
 }
 
-fn vip(target: &Target) -> Vip {
+pub(super) fn vip(target: &Target) -> Vip {
     Vip {
         name: "selftest".to_owned(),
         address: target.spare.into(),
-        prefix: None,
+        prefix: Some(target.subnet.prefix),
         interface: None,
     }
 }

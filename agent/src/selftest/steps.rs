@@ -163,12 +163,6 @@ impl Test<'_> {
             .require(Check::SendRate, verdicts::send_rate(single, batched))
     }
 
-    fn skip(&mut self, checks: &[Check], why: &str) {
-        for check in checks {
-            self.report.set(*check, CheckOutcome::skipped(why));
-        }
-    }
-
     /// Returns whether the transfer worked.
     async fn local(&mut self, server: &Server<'_>) -> bool {
         let spare = self.target.spare;
@@ -193,7 +187,7 @@ impl Test<'_> {
 
     async fn peer(&mut self, server: &Server<'_>, peer: Option<Ipv4Addr>, via: Option<Mac>) {
         let Some(peer) = peer else {
-            return self.skip(
+            return self.report.skip(
                 &[
                     Check::Peer,
                     Check::Frames,

@@ -26,6 +26,10 @@ pub(super) fn unusable(why: &str) -> CheckOutcome {
 
 pub(super) fn adapter(facts: &Facts, name: &str) -> CheckOutcome {
     match &facts.driver {
+        Err(why) if ha_os::WINDOWS => CheckOutcome::failed(
+            why,
+            "correct that and repeat the test, or add `--vip native` to test failover without Npcap",
+        ),
         Err(why) => unusable(why),
         Ok(_) if !facts.obstacles.is_empty() => unusable(&facts.obstacles.join("; ")),
         Ok(driver) => crate::preflight::open_to_all(driver).unwrap_or_else(|| {
@@ -299,7 +303,7 @@ pub(super) fn restart(recovery: Result<(), String>) -> CheckOutcome {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::super::transfer::Direction::Upload;
     use super::*;
     use crate::preflight::Verdict::{self, Failed, Skipped, Warning};
@@ -307,7 +311,7 @@ mod tests {
     const HOST: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 2);
 
     #[track_caller]
-    fn is(outcome: CheckOutcome, verdict: Verdict, part: &str) {
+    pub(in crate::selftest) fn is(outcome: CheckOutcome, verdict: Verdict, part: &str) {
         let finding = crate::preflight::finding("", outcome);
         assert_eq!(finding.verdict, verdict, "{finding}");
         assert_eq!(finding.remedy.is_empty(), verdict < Warning, "{finding}");

@@ -3,6 +3,9 @@
 mod backup;
 mod installer;
 mod mixed_cluster;
+mod native;
+mod native_selftest;
+mod native_setup;
 mod npcap;
 mod programs;
 mod release;

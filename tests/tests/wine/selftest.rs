@@ -32,7 +32,12 @@ fn the_verdict_follows_the_adapter() {
     expect(
         r"C:\bare.txt",
         1,
-        &["FAIL  adapter", "install Npcap", "skip  peer"],
+        &[
+            "FAIL  adapter",
+            "install Npcap",
+            "--vip native",
+            "skip  peer",
+        ],
     );
 
     // The switch returns the frames that Npcap would pass to Windows.
