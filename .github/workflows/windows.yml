@@ -7,6 +7,10 @@ on:
   workflow_call:
 permissions:
   contents: read
+env:
+  # The tests of native mode use these addresses on an adapter of their own.
+  HA_OWN_ADDRESS: 192.0.2.1
+  HA_SPARE_ADDRESS: 192.0.2.100
 defaults:
   run:
     shell: bash
@@ -26,6 +30,13 @@ jobs:
       - name: Run the test that wine cannot run
         if: ${{ !cancelled() }}
         run: cargo test --locked --profile=wine -p ha-agent --test=windows -- --ignored powershell_scripts
+      - id: adapter
+        if: ${{ !cancelled() }}
+        shell: powershell
+        run: ./tests/private-adapter.ps1
+      - name: Test the IP Helper calls of native mode
+        if: ${{ !cancelled() && steps.adapter.outcome == 'success' }}
+        run: cargo test --locked --profile=wine -p ha-agent --test=windows -- --ignored "native::"
 
   # A release publishes these same files.
   packages:
@@ -76,3 +87,37 @@ jobs:
         with:
           name: logs-${{ matrix.os }}
           path: packages/*.log
+
+  native-mode:
+    needs: packages
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [windows-2022, windows-2025]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    steps:
+      - run: git config --global core.autocrlf false
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          name: packages
+          path: packages
+      - run: unzip packages/ha-agent-*-x64.zip
+      - id: adapter
+        shell: powershell
+        run: ./tests/private-adapter.ps1
+      - run: tests/native-mode ha-agent selftest
+      - if: ${{ !cancelled() && steps.adapter.outcome == 'success' }}
+        run: tests/native-mode ha-agent cluster
+      - if: failure()
+        run: cp /c/ProgramData/ha-agent/logs/ha-agent.log ha-agent
+      - if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: native-mode-${{ matrix.os }}
+          path: |
+            ha-agent/selftest.txt
+            ha-agent/ha-agent.log

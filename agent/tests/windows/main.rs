@@ -12,6 +12,7 @@ mod checks;
 mod clocks;
 mod faults;
 mod files;
+mod native;
 mod packet;
 mod pipe;
 mod processes;
