@@ -12,6 +12,6 @@ use windows as system;
 
 pub use system::{HAS_KERNEL_MODE, listen, run_warden};
 pub(crate) use system::{
-    connect_noting_icmp, dead_host_responder, delay_handshake, find_host, remove_addresses,
-    remove_clientip_rules, remove_direct_rules, start_vips, tcp_listeners,
+    connect_noting_icmp, connections_to, dead_host_responder, find_host, prepare_handshake_probe,
+    remove_addresses, remove_clientip_rules, remove_direct_rules, start_vips, tcp_listeners,
 };

@@ -19,6 +19,7 @@ mod hooks;
 mod host_check;
 mod journal;
 pub(crate) mod local_address;
+mod local_connections;
 mod local_stream;
 pub mod serve;
 mod stalls;
@@ -164,6 +165,7 @@ async fn run_node(
     let env = environment::with_tasks_on(&threads.others, &lease_env);
 
     let parts = NodeParts::new(boot_now);
+    let view = parts.view();
     let (proxy, proxy_events) = start_proxy(&config, vips.listen_mode(), gate, &parts)?;
     proxy.set_node(me);
     let feeds = proxy
@@ -199,7 +201,8 @@ async fn run_node(
     let node = threads.consensus.spawn(starting).await?;
     let node = node.map_err(|e| not_started(e, &config, &identity))?;
     // Only kernel mode and packet mode have VIP events, and only they can send tickle ACKs.
-    let (announced, sends_tickles) = (Arc::new(Notify::new()), vip_events.is_some());
+    let announced = Arc::new(Notify::new());
+    let sends_tickles = vip_events.is_some() && vips.native_mode().is_none();
     let vip_handler = VipEventHandler {
         announced: announced.clone(),
         env: lease_env.clone(),
@@ -265,6 +268,7 @@ async fn run_node(
     let closed_ports = api.closed_ports.clone();
     let watch = closed_ports.watch_listeners(crate::platform::tcp_listeners);
     spawn("listeners", Box::pin(watch));
+    spawn("drain", Box::pin(local_connections::run(cx(), view)));
     let checks = api.cross_checks.clone();
     spawn(
         "consistency",

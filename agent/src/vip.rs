@@ -15,7 +15,8 @@ use ha_core::base::time::Instant;
 use ha_core::control::controller::ControllerSettings;
 use ha_core::control::history::{Beacon, SegmentProbe};
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery, VipBeacon};
-use ha_core::model::{LocalPorts, PortRange, Protocol, Role, VirtualIp};
+use ha_core::model::native::{Unsupported, unsupported};
+use ha_core::model::{ClusterConfig, LocalPorts, PortRange, Protocol, Role, VirtualIp};
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use ha_native::NativeVips;
 use ha_node::environment::{Addresses, Boxed, Forwarding, InterceptedPorts, ReleaseReason};
@@ -58,8 +59,6 @@ pub struct VipManager {
     packet: Option<Arc<PacketVips>>,
     /// The same object as `addresses`, in native mode.
     native: Option<Arc<NativeVips>>,
-    /// The name of a virtual IP with `local_ports`.
-    with_local_ports: Arc<Mutex<Option<String>>>,
     /// This node is a server with `vip = "none"`.
     never_owns: bool,
     fence_minimum: Duration,
@@ -136,7 +135,6 @@ impl VipManager {
             mode,
             packet,
             native,
-            with_local_ports: Arc::default(),
             never_owns: mode == VipMode::None && config.role == Role::Server,
             fence_minimum,
             is_stopped: Arc::default(),
@@ -161,6 +159,7 @@ impl VipManager {
             (VipMode::Kernel, _) => ListenMode::Transparent {
                 port: self.proxy_port,
             },
+            (VipMode::Native, _) => ListenMode::Off,
             _ => ListenMode::Bind,
         }
     }
@@ -244,17 +243,18 @@ impl VipManager {
 
     /// Why this node cannot own the virtual IP at present, if it cannot.
     pub fn obstacle(&self) -> Option<String> {
-        if let Some(name) = &*lock(&self.with_local_ports)
-            && !matches!(self.mode, VipMode::Kernel | VipMode::Native)
-        {
-            return Some(format!(
-                "virtual IP {name} has `local_ports`, which only a Linux node with `vip = \"kernel\"` can serve: change `vip` in agent.toml, or use a frontend for these ports"
-            ));
+        if self.must_not_hold() {
+            return Some(Unsupported::ServingWithoutQuorum.to_string());
         }
         if self.mode == VipMode::Bind && self.expects_survivors() {
             return Some("a node with `vip = \"bind\"` cannot probe the network, which `on_quorum_loss = \"serve\"` needs: change `vip` in agent.toml".to_owned());
         }
         self.addresses.obstacle()
+    }
+
+    /// A node in native mode cannot hear that a survivor has the virtual IPs, so it is no last resort.
+    fn must_not_hold(&self) -> bool {
+        self.mode == VipMode::Native && self.expects_survivors()
     }
 
     /// The gate that is open while this node owns the virtual IPs.
@@ -333,9 +333,25 @@ impl Addresses for VipManager {
             intercept(vip, &ports.ports, self.proxy_port)
         });
         self.addresses.configure(vips, intercepts.collect());
-        let has_local_ports = |v: &&VirtualIp| v.floating.local_ports != LocalPorts::None;
-        let name = virtual_ips.iter().find(has_local_ports).map(|v| &v.name);
-        *lock(&self.with_local_ports) = name.cloned();
+    }
+
+    fn cannot_serve(&self, config: &ClusterConfig) -> Option<String> {
+        match self.mode {
+            VipMode::Kernel => None,
+            // `fence_minimum` covers the timing.
+            VipMode::Native => unsupported(config, None)
+                .first()
+                .map(Unsupported::to_string),
+            VipMode::Packet | VipMode::Bind | VipMode::None => {
+                let mut vips = config.virtual_ips.iter();
+                let name = &vips
+                    .find(|v| v.floating.local_ports != LocalPorts::None)?
+                    .name;
+                Some(format!(
+                    "virtual IP {name} has `local_ports`, which need `vip = \"kernel\"` on Linux or `vip = \"native\"` on Windows: change `vip` in agent.toml, or use a frontend for these ports"
+                ))
+            }
+        }
     }
 
     fn taken(&self, virtual_ips: &[VirtualIp]) -> Vec<(String, String)> {
@@ -354,7 +370,7 @@ impl Addresses for VipManager {
     fn hold(&self, until: Instant, probe_first: bool) {
         // The lock keeps this call from overtaking the final release.
         let is_stopped = lock(&self.is_stopped);
-        if !*is_stopped {
+        if !*is_stopped && !self.must_not_hold() {
             self.addresses.hold(until, probe_first);
         }
     }

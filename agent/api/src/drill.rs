@@ -19,7 +19,7 @@ use futures_util::future::join_all;
 use ha_core::base::id::{Epoch, NodeId};
 use ha_core::base::units::millis;
 use ha_core::base::version::RecordVersion;
-use ha_core::control::controller::NodeReport;
+use ha_core::control::controller::{Controller, NodeReport};
 use ha_core::control::drill::{Fault, initial_owner};
 use ha_core::model::Member;
 use ha_core::state::events::typed::TypedEvent;
@@ -222,14 +222,25 @@ impl Drills {
                 }
             }
         }
-        let check = check.unwrap_or_else(|| pb::DrillCheck {
+        let mut check = check.unwrap_or_else(|| pb::DrillCheck {
             error: errors.join("; "),
             ..pb::DrillCheck::default()
         });
+        let excuse = move |c: &Controller| {
+            // Windows Firewall suppresses the reset with which such a port passes elsewhere.
+            check.ports.retain(|port| {
+                !port
+                    .address
+                    .parse()
+                    .is_ok_and(|at| c.is_unused_in_range(at))
+            });
+            check
+        };
+        let check = self.cx.driver.ask(excuse).await;
         Ok(pb::DrillResultReply {
             owner: me.name.clone(),
             observations,
-            check: Some(check),
+            check,
         })
     }
 

@@ -39,6 +39,7 @@ pub use validate::is_url;
 pub use values::is_name;
 pub use warnings::{NodeNames, agent_warnings, cluster_warnings};
 
+use ha_core::model::native::{self, Unsupported};
 use ha_core::model::node_address::NodeAddressClash;
 use ha_core::model::{ClusterConfig, Role, exposed_ports, node_address};
 use ha_os::text::{self, ReadError};
@@ -93,10 +94,42 @@ pub fn check(agent: Option<&Path>, cluster: Option<&Path>) -> Vec<Problem> {
         let problem =
             |why| direct_owner_problem(&cluster_file, direct_line(text), &agent.name, why);
         problems.extend(why.map(problem));
+        if agent.vip_mode() == VipMode::Native {
+            problems.extend(native_problems(&cluster_file, text, parsed));
+        }
     }
     problems.extend(agent.and_then(Result::err).into_iter().flat_map(|p| p.0));
     problems.extend(parsed.and_then(Result::err).into_iter().flat_map(|p| p.0));
     problems
+}
+
+/// A file without a timing keeps that of a running cluster, so only `init` can refuse it.
+fn native_problems(file: &str, text: &str, parsed: &ClusterFile) -> Vec<Problem> {
+    let timeout = parsed
+        .promise
+        .or(parsed.timing.map(|timing| timing.promise()));
+    let leaves = document::leaves(text);
+    let problem = |setting: &Unsupported| {
+        let is_ipv6 = matches!(setting, Unsupported::Ipv6(_));
+        let leaf = leaves.iter().find(|leaf| {
+            setting.key().rsplit('.').next() == Some(&leaf.key)
+                && (!is_ipv6 || leaf.value.contains(':'))
+        });
+        let line = leaf
+            .and_then(|leaf| text.get(..leaf.span.start))
+            .map_or(0, |before| before.split('\n').count());
+        Problem {
+            file: file.to_owned(),
+            line: u32::try_from(line).unwrap_or(u32::MAX),
+            key: setting.key().to_owned(),
+            found: setting.found(),
+            remedy: setting.remedy(),
+        }
+    };
+    native::unsupported(&parsed.config, timeout)
+        .iter()
+        .map(problem)
+        .collect()
 }
 
 /// The agent port to assume without an `agent.toml`.

@@ -358,3 +358,33 @@ fn truncated_files_do_not_panic() {
         drop(parse_cluster("c", &GOOD[cut..]));
     }
 }
+
+#[test]
+fn each_setting_that_native_mode_lacks_is_reported_at_its_line() {
+    let lines = |text: &str| {
+        let parsed = crate::parse_cluster("cluster.toml", text).unwrap();
+        Vec::from_iter(
+            crate::native_problems("cluster.toml", text, &parsed)
+                .iter()
+                .map(|p| p.line),
+        )
+    };
+    let text = "cluster.on_quorum_loss = 'serve'
+        cluster.failover_timeout = '3s'
+        frontend = [{ name = 'f', virtual_ip = 'a', listeners = [515], backend = 'b' }]
+        backend = [{ name = 'b', server = [{ name = 's', address = '10.0.0.1' }] }]
+        virtual_ip = [{ name = 'a', address = '10.0.0.100/24' },
+            { name = 'c', address = 'fd00::100/64' }]";
+    assert_eq!(lines(text), [1, 2, 3, 6]);
+    let text = "virtual_ip = [{ name = 'a', address = '10.0.0.100/24', local_ports = [515] }]";
+    for (timing, problems) in [
+        ("", 0),
+        ("failover_timeout = '4s'", 0),
+        ("timing = 'wan'", 1),
+    ] {
+        assert_eq!(
+            lines(&format!("{text}\n[cluster]\n{timing}")).len(),
+            problems
+        );
+    }
+}

@@ -13,6 +13,7 @@ mod group;
 mod history;
 mod hook;
 mod mesh;
+pub mod native;
 pub mod node_address;
 mod node_settings;
 mod notify;

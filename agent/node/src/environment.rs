@@ -16,7 +16,7 @@ use ha_core::control::hooks::NodeDetails;
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery, VipBeacon};
 use ha_core::control::vip_probe::VipObservation;
 use ha_core::model::check::{CheckResult, Probe};
-use ha_core::model::{PortRange, VirtualIp};
+use ha_core::model::{ClusterConfig, PortRange, VirtualIp};
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use ha_core::routing::direct::{DirectConnection, DirectPlan, SeenClient, StickyChange};
 use ha_core::state::direct::Link;
@@ -205,6 +205,10 @@ pub trait Addresses: Send + Sync + 'static {
     fn expect_survivors(&self, _: bool) {}
     /// Describes the fence that enforces the lease independently of the agent.
     fn fence(&self) -> String;
+    /// Why this node's `vip` mode cannot serve the configuration, with the remedy.
+    fn cannot_serve(&self, _: &ClusterConfig) -> Option<String> {
+        None
+    }
     /// The shortest failover timeout that the fence can enforce.
     fn fence_minimum(&self) -> Duration {
         Duration::ZERO

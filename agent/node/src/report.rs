@@ -20,7 +20,9 @@ use ha_core::base::time::format_duration;
 use ha_core::base::version::VersionRange;
 use ha_core::control::controller::{Controller, Event, NodeReport};
 use ha_core::control::survivor::SegmentFault;
-use ha_core::control::vip_check::{self, CheckObstacle, NEVER_OWNS_VIP, ObstacleKind};
+use ha_core::control::vip_check::{
+    self, ApplicationPhase, CheckObstacle, NEVER_OWNS_VIP, ObstacleKind,
+};
 use ha_core::model::Role;
 use ha_core::model::check::{CheckKind, HealthReason};
 use ha_core::model::node_address;
@@ -67,7 +69,7 @@ pub(crate) struct SelfCheckResult {
     servers: LocalHealth,
     /// Why the checks of the virtual IPs make this node ineligible, for the configuration version
     /// in `servers`.
-    vip_check: Option<CheckObstacle>,
+    vip_check: (Option<CheckObstacle>, ApplicationPhase),
     segment_fault: Option<SegmentFault>,
 }
 
@@ -91,8 +93,11 @@ impl<R: Runtime> Reporter<R> {
         LocalChecks::new(self.env.prober.clone(), self.env.clock.clone())
     }
 
-    fn vip_check(&self, servers: &LocalChecks) -> Option<CheckObstacle> {
-        servers.vips.obstacle(self.self_check.owns_vip())
+    fn vip_check(&self, servers: &LocalChecks) -> (Option<CheckObstacle>, ApplicationPhase) {
+        (
+            servers.vips.obstacle(self.self_check.owns_vip()),
+            servers.vips.phase(),
+        )
     }
 
     fn begin_due(&self, servers: &mut LocalChecks) {
@@ -194,17 +199,29 @@ impl<R: Runtime> Reporter<R> {
         let timers = self.timers.report(&self.env);
         let slow_fence = (timers.stored.shortest_grant < timers.fence_minimum).then(|| {
             let minimum = format_duration(timers.fence_minimum);
-            format!("its fence needs a failover_timeout of at least {minimum}")
+            format!(
+                "its fence needs a failover_timeout of at least {minimum}: raise it in cluster.toml"
+            )
         });
         let fault = found.fault.as_ref();
         let other = fault
             .map(|f| format!("its proxy has failed: {f}"))
             .or_else(|| self.own_address())
+            .or_else(|| {
+                self.env
+                    .addresses
+                    .cannot_serve(&self.consensus.facts().config)
+            })
             .or_else(|| self.self_check.obstacle())
             .or(slow_fence)
             .or(cannot_forward);
+        let (check, mut application) = found.vip_check.clone();
+        if witness.is_some() || other.is_some() {
+            // A passive application must not hide another obstacle.
+            application = ApplicationPhase::Normal;
+        }
         let why_not = witness
-            .or_else(|| vip_check::why_not(found.vip_check.clone(), other))
+            .or_else(|| vip_check::why_not(check, other))
             .or_else(|| Some((ObstacleKind::Disk, disk.clone().filter(|_| cannot_write)?)));
         let lacks = self.env.addresses.lacks_for_clientip();
         let mut down = found.servers.down.clone();
@@ -220,6 +237,7 @@ impl<R: Runtime> Reporter<R> {
         }
         let report = NodeReport {
             eligible: why_not.is_none(),
+            application,
             obstacle: why_not.as_ref().map(|(kind, _)| *kind).unwrap_or_default(),
             why_not: why_not.map(|(_, text)| text).unwrap_or_default(),
             disk: disk.unwrap_or_default(),

@@ -162,7 +162,7 @@ impl Proxy {
             intercepts: matches!(settings.listen_mode, ListenMode::Transparent { .. }),
             packets: match &settings.listen_mode {
                 ListenMode::Packet(clients) => Some(clients.clone()),
-                ListenMode::Transparent { .. } | ListenMode::Bind => None,
+                ListenMode::Transparent { .. } | ListenMode::Bind | ListenMode::Off => None,
             },
             clock,
             stats: stats::Stats::new(gate.counter()),
@@ -220,6 +220,7 @@ impl Proxy {
         let (mode, proxy_port) = match settings.listen_mode {
             ListenMode::Transparent { port } => ("transparent", Some(port)),
             ListenMode::Bind => ("bind", None),
+            ListenMode::Off => ("off", None),
             ListenMode::Packet(_) => ("packet", None),
         };
         tracing::info!(workers, sessions_max = shared.sessions_max, %mode, proxy_port, "data plane started");
@@ -248,6 +249,11 @@ impl Proxy {
     /// The caller is not in a tokio runtime.
     pub fn listen_on_vip(&self, at: SocketAddr) -> io::Result<VipListener> {
         VipListener::open(&self.shared, at)
+    }
+
+    /// Whether listeners on a virtual IP bypass the operating system.
+    pub fn is_in_packet_mode(&self) -> bool {
+        self.shared.packets.is_some()
     }
 
     /// A snapshot of all counters.

@@ -27,6 +27,8 @@ pub enum ListenMode {
     Bind,
     /// Connections and datagrams come from `ha-packet`. The kernel has no socket on a virtual IP.
     Packet(Clients),
+    /// No frontend is served, because the ports of the virtual IPs belong to the applications.
+    Off,
 }
 
 /// The proxy's startup settings.

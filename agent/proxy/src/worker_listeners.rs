@@ -22,7 +22,7 @@ impl WorkerListeners {
     pub(super) fn open(reach: &ListenMode) -> Result<WorkerListeners, ProxyError> {
         let mut own = WorkerListeners::default();
         let port = match reach {
-            ListenMode::Bind | ListenMode::Packet(_) => {
+            ListenMode::Bind | ListenMode::Off | ListenMode::Packet(_) => {
                 let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
                 own.listen(address, sys::listen(address), |_| ListenerKind::Check)?;
                 return Ok(own);

@@ -13,8 +13,10 @@ use ha_core::control::incidents::ActionReport;
 use ha_core::control::lease::{Lease, LeaseRefusal};
 use ha_core::control::mesh::{BrokenPath, CrossCheckReport, DigestReport, MeshReport};
 use ha_core::control::survivor::SegmentFault;
-use ha_core::control::vip_check::VipCheckState;
-use ha_core::control::vip_probe::{ClientPath, ProbeFailure, ProbeFault, VipObservation};
+use ha_core::control::vip_check::{ApplicationPhase, VipCheckState};
+use ha_core::control::vip_probe::{
+    ClientPath, NativeObservation, ProbeFailure, ProbeFault, VipObservation,
+};
 use ha_core::model::TimersReport;
 use ha_core::model::check::HealthReason;
 use ha_core::state::labels::NodeLabels;
@@ -82,6 +84,7 @@ structs! {
         [3] timers: Option<TimersReport> = None,
         [3] segment_fault: Option<SegmentFault> = None,
         [3] adapter: String = String::new(),
+        [3] application: ApplicationPhase = ApplicationPhase::Normal,
     }
     NodeDetails { belongings: NodeLabels, hooks: BTreeMap<String, HookReport>, runs: ActionReport, among: CrossCheckReport }
     CrossCheckReport { meshes: BTreeMap<String, MeshReport>, copies: BTreeMap<String, DigestReport> }
@@ -89,7 +92,8 @@ structs! {
     BrokenPath { to: NodeId, port: u16, why: String }
     DigestReport { digest: Digest, trouble: String }
     HookReport { turn: u64, failed: String, differs: String, trouble: String }
-    VipObservation { epoch: Epoch, watched: BTreeSet<IpAddr>, failures: Vec<ProbeFailure>, clients: Vec<ClientPath>, gave_up: bool, overloaded: bool, [3] is_proxy_only: bool = false, [3] reaches_nothing: bool = false, [3] wants_vip_back: bool = false, [3] served: Vec<SocketAddr> = Vec::new(), [3] may_have_routes: bool = false }
+    VipObservation { epoch: Epoch, watched: BTreeSet<IpAddr>, failures: Vec<ProbeFailure>, clients: Vec<ClientPath>, gave_up: bool, overloaded: bool, [3] is_proxy_only: bool = false, [3] reaches_nothing: bool = false, [3] wants_vip_back: bool = false, [3] served: Vec<SocketAddr> = Vec::new(), [3] may_have_routes: bool = false, [3] native: Option<NativeObservation> = None }
+    NativeObservation { outage: Option<String>, closed: BTreeSet<SocketAddr> }
     ClientPath { vip: IpAddr, client: IpAddr }
     ProbeFailure { at: SocketAddr, fault: ProbeFault, epoch: Epoch }
     Stalls { count: u32, last_at: Timestamp, last_for: Duration }
@@ -97,6 +101,7 @@ structs! {
 
 enums! {
     ObstacleKind { 0 => Other, 1 => NeverOwnsVip, 2 => Check(state: VipCheckState), 3 => Disk }
+    ApplicationPhase { 0 => Normal, 1 => Warming, 2 => Passive }
     SegmentFault { 0 => NoHost, 1 => NoBeacon, 2 => ForeignAnswer, 3 => Contested }
     VipCheckState { 0 => Failing, 1 => Impaired, 2 => Pending, 3 => Barred }
     ProbeFault { 0 => Refused, 1 => NoAnswer, 2 => NoRoute, 3 => Silent, 4 => LargePackets, 5 => Foreign, 6 => NoReturnRoute, [3] 7 => NeverOpen }

@@ -8,14 +8,20 @@ pub(crate) use ha_address::platform::{
 
 use ha_address::platform::DeadHostResponder;
 use ha_address::{VipError, VipSettings};
+use ha_core::model::PortRange;
 use socket2::SockRef;
 use std::io;
 use std::mem::MaybeUninit;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// Whether this system supports `vip = "kernel"`.
 pub const HAS_KERNEL_MODE: bool = true;
+
+/// The number of TCP connections to these ports of these virtual IPs.
+pub(crate) fn connections_to(ports: &[(IpAddr, Vec<PortRange>)]) -> io::Result<usize> {
+    Ok(ha_address::platform::connections(ports)?.len())
+}
 
 /// The addresses of all TCP listeners. `/proc` is much slower, but needs no kernel module.
 pub(crate) fn tcp_listeners() -> io::Result<Vec<SocketAddr>> {
@@ -32,7 +38,7 @@ pub async fn listen(at: SocketAddr) -> io::Result<TcpListener> {
 
 /// Holds back the last packet of the handshake with `to` for 200 ms. If the socket is reset by then,
 /// the peer's program never sees the connection.
-pub(crate) fn delay_handshake(
+pub(crate) fn prepare_handshake_probe(
     socket: &TcpSocket,
     to: SocketAddr,
     ttl: Option<u8>,

@@ -4,21 +4,41 @@ pub(crate) use ha_os::machine::tcp_listeners;
 
 use ha_address::{ActiveFence, Traffic, Vip, VipError, VipEvent, VipSettings, VirtualIps};
 use ha_core::control::survivor::SegmentQuery;
+use ha_core::model::{PortRange, Protocol};
 use ha_segment::query::{LiveHost, QueryError};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::windows::io::AsRawSocket as _;
+use std::ptr::null_mut;
 use std::sync::Arc;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::mpsc;
 use windows_sys::Win32::Networking::WinSock::{
-    SO_EXCLUSIVEADDRUSE, SOCKET, SOL_SOCKET, setsockopt,
+    SIO_TCP_INITIAL_RTO, SO_EXCLUSIVEADDRUSE, SOCKET, SOL_SOCKET, TCP_INITIAL_RTO_PARAMETERS,
+    WSAIoctl, setsockopt,
 };
 
 /// Whether this system supports `vip = "kernel"`.
 pub const HAS_KERNEL_MODE: bool = false;
 
+/// The number of TCP connections to these ports of these virtual IPs.
+pub(crate) fn connections_to(ports: &[(IpAddr, Vec<PortRange>)]) -> io::Result<usize> {
+    let is_listed = |at: &SocketAddr| {
+        let mut ranges = ports
+            .iter()
+            .filter(|(vip, _)| *vip == at.ip())
+            .flat_map(|(_, ranges)| ranges);
+        ranges.any(|range| range.contains(Protocol::Tcp, at.port()))
+    };
+    Ok(ha_os::machine::tcp_connections_v4()?
+        .into_iter()
+        .filter(is_listed)
+        .count())
+}
+
 const BACKLOG: u32 = 1024;
+/// `TCP_INITIAL_RTO_UNSPECIFIED_RTT`, which `windows-sys` lacks.
+const UNCHANGED_RTT: u16 = u16::MAX;
 
 /// Listens on a port that no other process can take over with `SO_REUSEADDR`.
 ///
@@ -86,13 +106,38 @@ pub(crate) fn dead_host_responder(_: VipSettings) -> Result<fn(Vec<Ipv4Addr>) ->
     Err(unsupported())
 }
 
-/// Windows completes every handshake, so a probe would reach the application.
-pub(crate) fn delay_handshake(
-    _: &tokio::net::TcpSocket,
+/// Windows reports a reset only after it has repeated the SYN, which by default outlasts the probe.
+/// One repetition takes 500 ms. The handshake cannot be left incomplete.
+pub(crate) fn prepare_handshake_probe(
+    socket: &TcpSocket,
     _: SocketAddr,
-    _: Option<u8>,
+    ttl: Option<u8>,
 ) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
+    if ttl.is_some() {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
+    let limits = TCP_INITIAL_RTO_PARAMETERS {
+        Rtt: UNCHANGED_RTT,
+        MaxSynRetransmissions: 1,
+    };
+    let (raw, mut returned) = (socket.as_raw_socket() as SOCKET, 0);
+    let (input, length) = ((&raw const limits).cast(), size_of_val(&limits) as u32);
+    // If the call fails, a closed port counts as one that does not answer.
+    // SAFETY: the socket is open, `input` has the stated length, and the call is synchronous.
+    unsafe {
+        WSAIoctl(
+            raw,
+            SIO_TCP_INITIAL_RTO,
+            input,
+            length,
+            null_mut(),
+            0,
+            &raw mut returned,
+            null_mut(),
+            None,
+        )
+    };
+    Ok(())
 }
 
 pub(crate) async fn connect_noting_icmp(

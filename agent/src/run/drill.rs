@@ -27,13 +27,14 @@ use watch::{Watch, lock};
 const SUPERVISED: &str = "HA_AGENT_SUPERVISED";
 /// Lets the reply to the request reach `ha-cli` before the fault.
 const FAULT_DELAY: Duration = Duration::from_millis(200);
+const RAW_PRINT_PORT: u16 = 9100;
 const SERVICE_MANAGER_WITHIN: Duration = Duration::from_secs(3);
 
 pub(super) struct Host {
     cx: Arc<Context>,
     addresses: Arc<dyn VirtualIps>,
     may_probe: bool,
-    is_fenced: bool,
+    mode: VipMode,
     started: Timestamp,
     routine_probes: tokio::sync::watch::Receiver<VipObservation>,
     /// The VIPs for which the routine probe has had an answer from an agent.
@@ -54,7 +55,7 @@ impl Host {
             cx,
             addresses,
             may_probe: config.probe_vip,
-            is_fenced: matches!(config.vip_mode(), VipMode::Kernel | VipMode::Packet),
+            mode: config.vip_mode(),
             started: wall_now(),
             routine_probes,
             proven: Mutex::default(),
@@ -63,7 +64,7 @@ impl Host {
         })
     }
 
-    /// The TCP ports that this node can probe without reaching an application: at least one.
+    /// The TCP ports that this node can probe: at least one.
     fn targets(&self) -> Result<Vec<ProbeTarget>, String> {
         if !self.may_probe {
             return Err("its agent.toml has `probe_vip = false`".to_owned());
@@ -75,14 +76,15 @@ impl Host {
         let mut targets = Vec::new();
         for vip in &facts.config.virtual_ips {
             let mut ports = ports(&facts, &self.cx.member, vip);
-            ports.retain(|_, kind| *kind == PortKind::Proxied || crate::platform::HAS_KERNEL_MODE);
+            ports.retain(|_, kind| super::vip_probe::probes_kind(self.mode, *kind));
             if ports.is_empty() {
                 continue;
             }
             // Behind NAT, the owner would take the probe for a client and forward it.
             let from = source(&self.cx.member, vip);
             let from = from.filter(|(_, in_subnet)| *in_subnet || proven.contains(&vip.address));
-            let is_local = !self.is_fenced && UdpSocket::bind((vip.address, 0)).is_ok();
+            let is_local = matches!(self.mode, VipMode::Bind | VipMode::None)
+                && UdpSocket::bind((vip.address, 0)).is_ok();
             match from {
                 _ if is_local => {
                     why = "the VIP is an address of its own machine (`vip = \"bind\"`)"
@@ -99,7 +101,14 @@ impl Host {
             }
         }
         // Only the proxy says which node answers, and takes part in a transfer.
-        targets.sort_by_key(|target| target.kind != PortKind::Proxied);
+        // Nothing may listen in a range, and a raw print port may take each connection for a job.
+        targets.sort_by_key(|target| {
+            (
+                target.kind != PortKind::Proxied,
+                target.kind == PortKind::LocalRange,
+                target.at.port() == RAW_PRINT_PORT,
+            )
+        });
         match targets.is_empty() {
             true => Err(why.to_owned()),
             false => Ok(targets),
@@ -116,6 +125,7 @@ impl DrillHost for Host {
             let (resumed_epoch, suspension_error) = lock(&self.resumed).clone();
             pb::DrillNode {
                 started_ms: self.started.0,
+                native: self.mode == VipMode::Native,
                 cannot_observe: self.targets().err().unwrap_or_default(),
                 cannot_kill: restart.err().unwrap_or_default(),
                 suspension_ms: length.as_ref().map_or(0, |length| millis(*length)),
@@ -129,7 +139,13 @@ impl DrillHost for Host {
 
     fn watch(self: Arc<Self>, epoch: Epoch) -> Boxed<pb::DrillObservation> {
         let target = self.targets().map(|targets| targets[0]);
-        let watch = Watch::start(&self.cx, &self.addresses, epoch, target);
+        let watch = Watch::start(
+            &self.cx,
+            &self.addresses,
+            epoch,
+            target,
+            self.mode == VipMode::Native,
+        );
         if let Some(earlier) = lock(&self.watch).replace(watch.clone()) {
             earlier.stop();
         }

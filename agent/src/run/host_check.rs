@@ -80,7 +80,11 @@ impl SelfCheck for HostCheck {
         let mut seen = self.vip_probe.borrow().clone();
         // Without an epoch, record version 2 may not be active.
         seen.overloaded = seen.epoch != Epoch::default() && self.proxy.is_overloaded();
-        seen.is_proxy_only = ha_os::WINDOWS;
+        let native = self.vips.native_mode();
+        seen.is_proxy_only = ha_os::WINDOWS && native.is_none();
+        if let Some(outage) = native.and_then(|vips| vips.outage()) {
+            seen.native.get_or_insert_default().outage = Some(outage);
+        }
         seen.served = self.proxy.served_ports();
         seen
     }
@@ -101,7 +105,10 @@ impl SelfCheck for HostCheck {
     }
 
     fn adapter_fault(&self) -> Option<String> {
-        self.vips.packet_mode()?.adapter_fault()
+        match self.vips.native_mode() {
+            Some(native) => native.fence_fault(),
+            None => self.vips.packet_mode()?.adapter_fault(),
+        }
     }
 
     fn erased(&self) -> u64 {

@@ -5,8 +5,9 @@
 //! `on_gain` starts, so the next start of the agent settles what a crash left open.
 
 use ha_api::context::Context;
-use ha_config::AgentConfig;
+use ha_config::{AgentConfig, VipMode};
 use ha_core::model::VirtualIp;
+use ha_core::model::native::REACHABLE_WITHIN;
 use ha_os::boot_now;
 use ha_os::fs::{AtomicFile, FileMode};
 use ha_proxy::WatchedGate;
@@ -76,7 +77,7 @@ impl VipActions {
         let (stop, (alive, running)) = (CancellationToken::new(), watch::channel(()));
         let runner = Runner {
             file: config.data_dir.join(FILE),
-            waits_for_kernel: config.manages_kernel_addresses(),
+            mode: config.vip_mode(),
             cx: cx.clone(),
             gate,
             shutdown: shutdown.clone(),
@@ -104,7 +105,7 @@ impl VipActions {
 
 struct Runner {
     file: PathBuf,
-    waits_for_kernel: bool,
+    mode: VipMode,
     cx: Arc<Context>,
     gate: Arc<WatchedGate>,
     shutdown: CancellationToken,
@@ -168,7 +169,13 @@ impl Runner {
         }
         self.gained.push(gained.clone());
         self.save().await;
-        self.wait_for_kernel(vip.address, true, ADDED_WITHIN).await;
+        // In native mode, the gate opens with the first of the addresses.
+        let within = if self.mode == VipMode::Native {
+            REACHABLE_WITHIN
+        } else {
+            ADDED_WITHIN
+        };
+        self.wait_for_kernel(vip.address, true, within).await;
         let is_owner = self.gate.is_open(boot_now()) && Some(self.gate.closings()) == tenure;
         match &vip.floating.on_gain {
             Some(action) if is_owner => self.execute(action, "gain", "move", &gained).await,
@@ -192,8 +199,14 @@ impl Runner {
     }
 
     async fn wait_for_kernel(&self, address: IpAddr, is_present: bool, within: Duration) {
+        let is_assigned: fn(IpAddr) -> bool = match self.mode {
+            VipMode::Kernel => is_on_this_node,
+            // Windows binds only a usable address, and never chooses this one as a source.
+            VipMode::Native => |address| UdpSocket::bind((address, 0)).is_ok(),
+            VipMode::Packet | VipMode::Bind | VipMode::None => return,
+        };
         let settled = async {
-            while self.waits_for_kernel && is_on_this_node(address) != is_present {
+            while is_assigned(address) != is_present {
                 sleep(ADDRESS_POLL).await;
             }
         };

@@ -107,7 +107,9 @@ impl VipEventHandler {
                         );
                     }
                 }
-                VipEvent::Failed { what } => tracing::warn!(what, "kernel request failed"),
+                VipEvent::Failed { what } => {
+                    tracing::warn!(what, "request to the operating system failed")
+                }
             }
         }
     }
@@ -152,6 +154,9 @@ impl VipEventHandler {
 
     fn claim(&self, address: IpAddr, mac: [u8; 6]) -> String {
         let done = match self.on_claim {
+            _ if self.vips.native_mode().is_some() => {
+                "Windows refuses the address on this node until that ends"
+            }
             ConflictPolicy::Defend if self.consensus.history().confirmation().may_claim() => {
                 "sent gratuitous ARP"
             }

@@ -34,7 +34,8 @@ pub async fn run(
     seen: watch::Sender<VipObservation>,
 ) {
     let is_fenced = matches!(config.vip_mode(), VipMode::Kernel | VipMode::Packet);
-    let mut schedule = Schedule::new(cx.member.id, config.probe_vip, is_fenced);
+    let is_native = config.vip_mode() == VipMode::Native;
+    let mut schedule = Schedule::new(cx.member.id, config.probe_vip, is_fenced || is_native);
     let mut ports = SOURCE_PORTS.cycle();
     loop {
         let facts = cx.consensus.facts();
@@ -49,10 +50,18 @@ pub async fn run(
         let mut served = proxy.recent_clients();
         served.extend(local_port_clients(&facts, &addresses).await);
         schedule.check_routes(&facts, served, &known, can_reply);
+        if is_native && schedule.owns_vip() {
+            let read = tokio::task::spawn_blocking(crate::platform::tcp_listeners).await;
+            match read.unwrap_or_else(|error| Err(error.into())) {
+                Ok(listeners) => schedule.check_listeners(&facts, &cx.member, &listeners),
+                Err(error) => tracing::debug!(%error, "cannot list the listening ports"),
+            }
+        }
         let probes = targets.into_iter().map(|target| {
             // Without the fence, a VIP on this machine would lead to its own application.
             let is_remote = is_fenced || UdpSocket::bind((target.at.ip(), 0)).is_err();
-            let socket = is_remote.then(|| open(target, &mut ports)).flatten();
+            let is_probed = is_remote && probes_kind(config.vip_mode(), target.kind);
+            let socket = is_probed.then(|| open(target, &mut ports)).flatten();
             async move {
                 let Some(socket) = socket else {
                     return (target, ProbeOutcome::Inconclusive);
@@ -68,6 +77,16 @@ pub async fn run(
         }
         schedule.finish(boot_now(), known.hears_owner, &outcomes);
         seen.send_replace(schedule.observation());
+    }
+}
+
+/// Windows completes every handshake, so the application sees its probes. Only native mode accepts
+/// that, because such a cluster may have no Linux node.
+pub(super) fn probes_kind(mode: VipMode, kind: PortKind) -> bool {
+    match kind {
+        PortKind::Proxied => true,
+        PortKind::Direct => !ha_os::WINDOWS,
+        PortKind::Local | PortKind::LocalRange => !ha_os::WINDOWS || mode == VipMode::Native,
     }
 }
 
@@ -121,7 +140,7 @@ pub(super) fn open(
     socket.set_zero_linger().ok()?;
     if target.kind != PortKind::Proxied {
         let ttl = (target.kind == PortKind::Direct).then_some(DIRECT_TTL);
-        crate::platform::delay_handshake(&socket, target.at, ttl).ok()?;
+        crate::platform::prepare_handshake_probe(&socket, target.at, ttl).ok()?;
     }
     let mut ports = ports.take(SOURCE_PORTS.len());
     let is_bound = ports.any(|port| socket.bind(SocketAddr::new(target.from, port)).is_ok());

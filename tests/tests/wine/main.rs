@@ -4,6 +4,7 @@ mod backup;
 mod installer;
 mod mixed_cluster;
 mod native;
+mod native_operation;
 mod native_selftest;
 mod native_setup;
 mod npcap;

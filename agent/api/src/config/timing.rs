@@ -129,8 +129,8 @@ impl ClusterTiming {
             };
             let least = format_duration(report.fence_minimum);
             (to.failover_timeout < report.fence_minimum).then(|| (
-                format!("the only fence of {node} is the address lifetime, which needs at least {least}"),
-                format!("set failover_timeout = \"{least}\" or more, or restart {node} with nftables and `fence = \"auto\"`"),
+                format!("the fence of {node} relies on the address lifetime, which needs at least {least}"),
+                format!("set failover_timeout = \"{least}\" or more; a shorter one needs nftables and `fence = \"auto\"` on Linux, or vip = \"packet\" on Windows"),
             ))
         })
     }

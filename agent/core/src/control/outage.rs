@@ -132,6 +132,7 @@ impl Observation<'_> {
     fn obstacles(&self) -> impl Iterator<Item = (NodeId, &str)> {
         self.heard()
             .filter(|(node, r)| self.facts.is_server(*node) && !r.eligible && !r.never_owns_vip())
+            .filter(|(_, r)| !r.is_passive(&self.facts.config, self.heard().map(|(_, r)| r)))
             .map(|(node, report)| (node, report.why_not.as_str()))
     }
 
@@ -155,7 +156,13 @@ impl Observation<'_> {
                 "{} owns the virtual IPs but cannot serve them, and no other node can take over: {why}",
                 name(me)
             ),
-            (true, _) => return None,
+            (true, _) => {
+                let why = self.reports.get(&self.me)?.vip_probe.outage()?;
+                format!(
+                    "{} owns the virtual IPs but cannot serve them: {why}",
+                    name(self.me)
+                )
+            }
             (false, _) => {
                 let obstacles = self.obstacles();
                 let obstacles = obstacles.map(|(node, why)| format!("{}: {why}", name(node)));

@@ -19,7 +19,8 @@
 //! ```
 //!
 //! No agent answers on a direct or local port. There the standby resets the connection before the
-//! handshake is complete, so that the application does not see it.
+//! handshake is complete, so that the application does not see it. Windows cannot do that, so a
+//! standby in native mode resets the established connection, and other Windows nodes do not probe.
 
 mod schedule;
 mod targets;
@@ -58,6 +59,8 @@ const FAILURES_MAX: usize = 12;
 const ADDRESSES_MAX: usize = 256;
 /// Limit on the clients in a report, which should fit into one packet.
 const CLIENTS_MAX: usize = 8;
+/// Limit on the text in a report, in bytes.
+const OUTAGE_MAX: usize = 512;
 /// Failures that a message lists.
 const LISTED_MAX: usize = 3;
 /// The port of a [`ProbeFault::NoReturnRoute`] while most networks have a route. Otherwise it is 0.
@@ -208,15 +211,47 @@ pub struct VipObservation {
     pub may_have_routes: bool,
     /// The proxied ports on which a client other than a member has connected within [`SERVED_FOR`].
     pub served: Vec<SocketAddr>,
+    /// Present on a VIP owner in native mode.
+    pub native: Option<NativeObservation>,
+}
+
+/// What a VIP owner in native mode knows about itself, and no probe can tell.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct NativeObservation {
+    /// Why the node has the lease but not the address.
+    pub outage: Option<String>,
+    /// The probed ports on which no program listens. Windows Firewall suppresses the reset, so such
+    /// a port looks like a blocked one.
+    pub closed: BTreeSet<SocketAddr>,
 }
 
 impl VipObservation {
+    /// See [`NativeObservation::outage`].
+    pub fn outage(&self) -> Option<&str> {
+        self.native.as_ref()?.outage.as_deref()
+    }
+
+    /// See [`NativeObservation::closed`].
+    pub fn is_closed(&self, at: SocketAddr) -> bool {
+        self.native
+            .as_ref()
+            .is_some_and(|native| native.closed.contains(&at))
+    }
+
     /// Truncates a report from an untrusted sender to the size limits.
     #[must_use]
     pub fn bounded(mut self) -> Self {
         self.failures.truncate(FAILURES_MAX);
         self.clients.truncate(CLIENTS_MAX);
         self.served.truncate(ADDRESSES_MAX);
+        if let Some(NativeObservation { outage, closed }) = &mut self.native {
+            if let Some(text) = outage {
+                text.truncate(text.floor_char_boundary(OUTAGE_MAX));
+            }
+            while closed.len() > ADDRESSES_MAX {
+                closed.pop_last();
+            }
+        }
         while self.watched.len() > ADDRESSES_MAX {
             self.watched.pop_last();
         }
@@ -249,6 +284,8 @@ pub struct VipFault {
     pub failures: Vec<ProbeFailure>,
     /// No node reaches these ports, so the owner is the likely cause.
     pub is_unanimous: bool,
+    /// Whether a program listens on the first port. Only an owner in native mode knows.
+    pub is_listening: Option<bool>,
 }
 
 impl VipFault {
@@ -292,7 +329,17 @@ impl fmt::Display for VipFault {
             (false, _) if fault == ProbeFault::NeverOpen => owner.clone(),
             (false, _) => observers,
         };
-        write!(f, ": {}. {}", fault.symptom(), fault.remedy(&suspects))
+        let port = self.failures[0].at.port();
+        let remedy = match self.is_listening {
+            Some(false) => format!(
+                "No program on {owner} listens on port {port} of the VIP or of 0.0.0.0: start it, or remove the port from `local_ports`"
+            ),
+            Some(true) if fault != ProbeFault::NoRoute => format!(
+                "A program listens, so check that Windows Firewall on {suspects} allows TCP port {port} for the clients and the nodes (`ha-agent preflight`). If only clients may use the port, set `probe_vip = false` in each agent.toml"
+            ),
+            _ => fault.remedy(&suspects),
+        };
+        write!(f, ": {}. {remedy}", fault.symptom())
     }
 }
 

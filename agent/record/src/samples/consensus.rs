@@ -20,8 +20,10 @@ use ha_core::control::controller::{NodeReport, Stalls};
 use ha_core::control::hooks::NodeDetails;
 use ha_core::control::lease::{Lease, LeaseRefusal};
 use ha_core::control::survivor::SegmentFault;
-use ha_core::control::vip_check::VipCheckState;
-use ha_core::control::vip_probe::{ClientPath, ProbeFailure, ProbeFault, VipObservation};
+use ha_core::control::vip_check::{ApplicationPhase, VipCheckState};
+use ha_core::control::vip_probe::{
+    ClientPath, NativeObservation, ProbeFailure, ProbeFault, VipObservation,
+};
 use ha_core::state::trust::Credentials;
 use model::hooks::{belongings, hook_said};
 use model::incidents::runs_said;
@@ -239,6 +241,10 @@ fn vip_observation(at: RecordVersion) -> VipObservation {
         reaches_nothing: false,
         wants_vip_back: at >= RecordVersion(3),
         may_have_routes: at >= RecordVersion(3),
+        native: (at >= RecordVersion(3)).then(|| NativeObservation {
+            outage: Some("duplicate".to_owned()),
+            closed: [([10, 0, 0, 100], 9100).into()].into(),
+        }),
         served: Vec::from_iter((at >= RecordVersion(3)).then(|| ([10, 0, 0, 100], 515).into())),
     }
 }
@@ -259,6 +265,10 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
         disk: if is_typed { "its disk is full" } else { "" }.to_owned(),
         adapter: if is_typed { "wrong checksums" } else { "" }.to_owned(),
         cannot_write: is_typed,
+        application: match is_typed {
+            true => ApplicationPhase::Warming,
+            false => ApplicationPhase::Normal,
+        },
         timers: model::timing::report(samples.at),
         segment_fault: is_typed.then_some(SegmentFault::NoBeacon),
         eligible: true,

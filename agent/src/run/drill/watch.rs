@@ -21,6 +21,8 @@ use tokio::time::MissedTickBehavior;
 
 /// The interval between connections, and so the resolution of the downtime.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(25);
+/// In native mode, the application has to accept each connection.
+const NATIVE_CONNECT_INTERVAL: Duration = Duration::from_millis(200);
 /// Keeps at most half of the probe's source ports busy during an outage.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
 /// A watch that nobody collects ends after this long. `ha-cli` gives up on a step earlier.
@@ -39,6 +41,7 @@ pub(super) struct Watch {
     /// The epoch of the owner before the step.
     pub(super) epoch: Epoch,
     cx: Arc<Context>,
+    is_native: bool,
     began: Instant,
     is_stopped: AtomicBool,
     /// By protocol and address.
@@ -53,10 +56,12 @@ impl Watch {
         addresses: &Arc<dyn VirtualIps>,
         epoch: Epoch,
         target: Result<ProbeTarget, String>,
+        is_native: bool,
     ) -> Arc<Watch> {
         let watch = Arc::new(Watch {
             epoch,
             cx: cx.clone(),
+            is_native,
             began: boot_now(),
             is_stopped: AtomicBool::new(false),
             timelines: Mutex::default(),
@@ -132,12 +137,16 @@ impl Watch {
             node: self.cx.member.name.clone(),
             errors: lock(&self.errors).clone(),
             timelines: timelines.collect(),
+            arp_sampled: self.is_native,
         }
     }
 
     /// Starts connections at a fixed rate, so that an unanswered one does not delay the next.
     async fn connect_repeatedly(self: Arc<Self>, target: ProbeTarget) {
-        let mut ticks = tokio::time::interval(CONNECT_INTERVAL);
+        let mut ticks = tokio::time::interval(match self.is_native {
+            true => NATIVE_CONNECT_INTERVAL,
+            false => CONNECT_INTERVAL,
+        });
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let cx = &*self.cx;
         let connect = || async move {

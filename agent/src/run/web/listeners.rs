@@ -64,14 +64,7 @@ impl<'a> Listeners<'a> {
             if self.open.contains_key(&at) {
                 continue;
             }
-            let opened = match place {
-                Place::Node => listen_on_node(at).await.map(|l| self.serve(l, on)),
-                Place::VirtualIp => self
-                    .proxy
-                    .listen_on_vip(at)
-                    .map(|l| self.serve(OnVip(l), on)),
-            };
-            match opened {
+            match self.listen(at, place, on).await {
                 Ok(serving) => {
                     self.open.insert(at, serving);
                     self.failed.remove(&at);
@@ -94,6 +87,16 @@ impl<'a> Listeners<'a> {
         }
     }
 
+    async fn listen(&self, at: SocketAddr, place: Place, on: &Handle) -> io::Result<JoinSet<()>> {
+        if place == Place::Node || !self.proxy.is_in_packet_mode() {
+            check_no_wildcard(at).await?;
+        }
+        Ok(match place {
+            Place::Node => self.serve(crate::platform::listen(at).await?, on),
+            Place::VirtualIp => self.serve(OnVip(self.proxy.listen_on_vip(at)?), on),
+        })
+    }
+
     fn serve(&self, listener: impl Listener + 'static, on: &Handle) -> JoinSet<()> {
         let mut serving = JoinSet::new();
         serving.spawn_on(
@@ -110,7 +113,7 @@ impl<'a> Listeners<'a> {
 }
 
 /// Windows would let this listener take the connections of another program's wildcard listener.
-async fn listen_on_node(at: SocketAddr) -> io::Result<tokio::net::TcpListener> {
+async fn check_no_wildcard(at: SocketAddr) -> io::Result<()> {
     if ha_os::WINDOWS {
         let others = tokio::task::spawn_blocking(crate::platform::tcp_listeners).await?;
         let covers = |other: &SocketAddr| other.port() == at.port() && other.ip().is_unspecified();
@@ -118,7 +121,7 @@ async fn listen_on_node(at: SocketAddr) -> io::Result<tokio::net::TcpListener> {
             return Err(io::ErrorKind::AddrInUse.into());
         }
     }
-    crate::platform::listen(at).await
+    Ok(())
 }
 
 async fn explain(at: SocketAddr, error: &io::Error) -> String {

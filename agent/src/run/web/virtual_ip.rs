@@ -7,7 +7,7 @@ use ha_core::model::{ClusterConfig, Protocol};
 use ha_proxy::Proxy;
 use ha_web::ListenerOptions;
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
@@ -23,7 +23,10 @@ pub(super) async fn follow(
     page: &WebUi,
     on: &Handle,
 ) {
-    if web.virtual_ips.is_empty() {
+    // Windows gives the clients of its own addresses to the wildcard listener, which is exclusive.
+    let is_covered =
+        ha_os::WINDOWS && web.listen.ip() == Ipv4Addr::UNSPECIFIED && !proxy.is_in_packet_mode();
+    if web.virtual_ips.is_empty() || is_covered {
         return;
     }
     let consensus = &page.cx.consensus;

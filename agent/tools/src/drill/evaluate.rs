@@ -244,6 +244,15 @@ fn judge_arp(report: &mut StepReport, owner: &str, observations: &[DrillObservat
         report.double_answers.take_if(|found| found.is_empty());
         return report.fail("no node could watch ARP for double answers".to_owned());
     }
+    watched.retain(|(observer, _)| {
+        !observations
+            .iter()
+            .any(|seen| seen.node == *observer && seen.arp_sampled)
+    });
+    if watched.iter().all(|(_, timeline)| timeline.runs.is_empty()) {
+        let note = "native mode cannot capture frames, so a double answer can go unnoticed and gratuitous ARP was not observed; clients that miss it have a longer downtime";
+        return report.notes.push(note.to_owned());
+    }
     watched.retain(|(observer, timeline)| *observer != owner && timeline.runs.len() > 1);
     if watched.is_empty() && owner != report.node {
         let note =
@@ -385,6 +394,23 @@ mod tests {
             report.reasons
         );
         report
+    }
+
+    #[test]
+    fn observers_in_native_mode_need_no_gratuitous_arp_but_find_a_returning_owner() {
+        let sampled = |runs| {
+            move |result: &mut DrillResultReply| {
+                result
+                    .observations
+                    .iter_mut()
+                    .for_each(|seen| seen.arp_sampled = true);
+                result.observations[1].timelines[0] = timeline("arp", runs, 0);
+            }
+        };
+        let report = judged(sampled("xy"));
+        assert_eq!(report.result, Verdict::Passed);
+        assert!(report.notes[0].contains("gratuitous ARP was not observed"));
+        fails("double answer", sampled("xyx"));
     }
 
     #[test]

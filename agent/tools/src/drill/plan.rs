@@ -29,6 +29,9 @@ pub struct Plan {
     pub excluded: Vec<String>,
     failover_timeout_ms: u64,
     suspension_ms: u64,
+    /// One of the owners is in native mode.
+    #[serde(default)]
+    pub(super) is_native: bool,
 }
 
 /// Why a drill cannot start.
@@ -197,6 +200,7 @@ impl Plan {
         }
         Ok(Plan {
             initial_owner: survey.owner.clone(),
+            is_native: owners.iter().any(|n| n.native),
             suspension_ms: owners
                 .iter()
                 .map(|n| n.suspension_ms)
@@ -269,10 +273,19 @@ impl Plan {
             ));
         }
         let kind = if direct.is_empty() { "open" } else { "proxied" };
-        let sessions = status.proxied_sessions();
+        let sessions = match self.is_native {
+            true => "breaks all connections to it".to_owned(),
+            false => format!(
+                "resets all {kind} sessions (now {})",
+                status.proxied_sessions()
+            ),
+        };
+        if self.is_native {
+            lines.push("During each step, the application gets five empty connections a second from each node in native mode.".to_owned());
+        }
         lines.extend([
             format!(
-                "Every move of the VIP resets all {kind} sessions (now {sessions}), so print jobs in transit fail. The drill also moves the VIP between steps, and back to {} at the end.",
+                "Every move of the VIP {sessions}, so print jobs in transit fail. The drill also moves the VIP between steps, and back to {} at the end.",
                 self.initial_owner
             ),
             format!(

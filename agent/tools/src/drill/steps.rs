@@ -16,6 +16,7 @@ use super::plan::{self, Plan, Step};
 use super::report::Report;
 use ha_core::base::units::{millis, span};
 use ha_core::control::drill::{Fault, lock_owner};
+use ha_core::model::native::REACHABLE_WITHIN;
 use ha_proto::control::{
     DrillNode, DrillStepRequest, DrillSurveyReply, MoveLeaderRequest, StatusReply,
 };
@@ -214,6 +215,12 @@ impl Drill {
             (Phase::Position(None) | Phase::Prepare, Some(_)) if self.interrupted => self.end(),
             (Phase::Position(Some((from, term))), _) => self.move_vip(cluster, from, term).await,
             (Phase::Position(None), _) | (_, None) => self.position(cluster).await,
+            // The node that has just got the VIP may not be reachable yet.
+            (phase @ (Phase::Prepare | Phase::Test(..)), _)
+                if self.plan.is_native && self.waited < REACHABLE_WITHIN =>
+            {
+                phase
+            }
             (Phase::Prepare, Some(step)) => self.prepare(cluster, &step).await,
             (Phase::Strike(base), Some(step)) => self.strike(cluster, &step, base).await,
             (Phase::Return(base), Some(step)) => self.await_return(cluster, &step, base).await,

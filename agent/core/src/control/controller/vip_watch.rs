@@ -17,6 +17,7 @@ use crate::base::time::Instant;
 use crate::control::vip_probe::{
     self, ProbeContext, ProbeFailure, ProbeFault, VipFault, VipObservation, VipVerdict,
 };
+use crate::model::native::REACHABLE_WITHIN;
 use crate::model::{AdminState, LocalPorts, PortRange, Protocol};
 use crate::state::events::EventKind;
 use crate::state::events::typed::{HandoverCause, TypedEvent};
@@ -52,6 +53,8 @@ pub(super) struct VipWatch {
     doubted_since: Option<Instant>,
     /// When this owner last lacked the standbys that could probe it.
     unobserved_at: Option<Instant>,
+    /// Until then, failures may stem from an address that Windows had refused.
+    excused_until: Instant,
     /// The ports that no node reaches, or reached when this node last owned the VIP.
     unreached: Vec<ProbeFailure>,
     /// The nodes to which this node handed over, with the start of the hold-down.
@@ -124,6 +127,9 @@ impl Controller {
         };
         if watch.owned.replace(holding.epoch) != Some(holding.epoch) {
             self.begin_ownership(now, holding.epoch);
+        }
+        if self.own.vip_probe.outage().is_some() {
+            self.vip_watch.excused_until = now + REACHABLE_WITHIN;
         }
         self.weigh_clients(now);
         let is_new = now.saturating_since(holding.since) < INHERIT_TIME;
@@ -271,7 +277,12 @@ impl Controller {
         let is_observed = !observers.is_empty();
         // Moving a flood to another node would not help.
         let is_flood = |f: &ProbeFailure| self.own.vip_probe.overloaded && f.fault.is_timeout();
-        let counts = |f: &ProbeFailure| !is_flood(f) && !f.is_isolated();
+        let counts = |f: &ProbeFailure| {
+            !is_flood(f)
+                && !f.is_isolated()
+                && !self.is_unused_in_range(f.at)
+                && now >= self.vip_watch.excused_until
+        };
         let is_current = |f: &ProbeFailure| f.epoch == epoch && counts(f);
         let (watch, facts) = (&self.vip_watch, &*self.facts);
         let is_disproved = |at| watch.has_clients || watch.disproved.contains(&at);
@@ -359,6 +370,7 @@ impl Controller {
         let may_be_overload = || failure.fault.is_timeout() && !self.is_soon_after_takeover(began);
         if matches!(&vip.floating.local_ports, LocalPorts::Listed(ports) if has_port(ports)) {
             return failure.fault == ProbeFault::Refused
+                || self.own.vip_probe.is_closed(failure.at)
                 || vip.floating.on_gain.is_some()
                 || may_be_overload();
         }
@@ -366,6 +378,16 @@ impl Controller {
         let mut served = local.flat_map(|place| self.facts.frontends_of(&place.backend.name));
         served.any(|f| f.is_direct() && f.virtual_ips.contains(&vip.name) && has_port(&f.listeners))
             && may_be_overload()
+    }
+
+    /// Whether the port would pass with a reset, if Windows Firewall let this node send one.
+    pub fn is_unused_in_range(&self, at: SocketAddr) -> bool {
+        let has_port = |range: &PortRange| {
+            range.first < range.last && range.contains(Protocol::Tcp, at.port())
+        };
+        self.own.vip_probe.is_closed(at) && self.facts.config.virtual_ips.iter().any(|vip| {
+            vip.address == at.ip() && matches!(&vip.floating.local_ports, LocalPorts::Listed(ports) if ports.iter().any(has_port))
+        })
     }
 
     /// Whether a port that is first reported `at` that time may have failed since the takeover.
@@ -396,7 +418,16 @@ impl Controller {
             .map(|(id, _)| self.facts.node_name(*id))
             .collect();
         observers.sort();
+        let native = self
+            .own
+            .vip_probe
+            .native
+            .as_ref()
+            .filter(|_| self.holding.is_some());
         VipFault {
+            is_listening: native
+                .zip(failures.first())
+                .map(|(native, first)| !native.closed.contains(&first.at)),
             owner: self.facts.node_name(owner),
             observers,
             failures,

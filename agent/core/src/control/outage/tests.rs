@@ -341,6 +341,7 @@ fn a_failing_probe_is_critical_at_once() {
         observers: vec!["node-2".into()],
         failures: Vec::new(),
         is_unanimous: true,
+        is_listening: None,
     };
     site.probe = VipVerdict::Doubtful(fault.clone());
     assert_eq!(site.run(5), ["0 vip-unreachable warning"]);
@@ -360,6 +361,7 @@ fn probe_fault(fault: ProbeFault) -> VipFault {
             epoch: crate::base::id::Epoch(1),
         }],
         is_unanimous: true,
+        is_listening: None,
     }
 }
 
@@ -584,4 +586,13 @@ fn passive_servers_are_no_warning_while_the_expected_ones_are_up() {
     assert_eq!(site.found(), [("server-down", Notice)]);
     site.health(2, false, HealthReason::from_text("refused"));
     assert_eq!(site.found(), [("server-down", Warning); 2]);
+}
+
+#[test]
+fn an_eligible_owner_without_its_address_is_an_outage() {
+    let mut site = Site::new();
+    for report in site.reports.values_mut() {
+        report.vip_probe.native.get_or_insert_default().outage = Some("duplicate".to_owned());
+    }
+    assert_eq!(site.found(), [("vip-down", Severity::Critical)]);
 }

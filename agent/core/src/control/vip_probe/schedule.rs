@@ -6,13 +6,15 @@
 
 use super::targets::{PortKind, ports, source};
 use super::{
-    CLIENTS_MAX, ClientPath, FAILURES_MAX, ISOLATED, ProbeFailure, ProbeFault, VipObservation,
+    CLIENTS_MAX, ClientPath, FAILURES_MAX, ISOLATED, NativeObservation, ProbeFailure, ProbeFault,
+    VipObservation,
 };
 use crate::base::id::{Epoch, NodeId};
 use crate::base::network::Network;
 use crate::base::time::Instant;
 use crate::base::version::RecordVersion;
 use crate::model::Member;
+use crate::model::native::REACHABLE_WITHIN;
 use crate::state::Facts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -75,6 +77,10 @@ pub struct Schedule {
     /// This node could own the VIP in the kernel, so it is on the VIP's segment.
     shares_segment: bool,
     owner: Option<(NodeId, Epoch)>,
+    /// When this node learned of `owner`.
+    owner_since: Instant,
+    /// The ports without a listener in the last two rounds, in native mode.
+    closed: Option<[BTreeSet<SocketAddr>; 2]>,
     next_round: Instant,
     began: Instant,
     /// Counts the rounds, for the rotation.
@@ -129,6 +135,8 @@ impl Schedule {
             is_enabled,
             shares_segment,
             owner: None,
+            owner_since: Instant::ZERO,
+            closed: None,
             next_round: Instant::ZERO,
             began: Instant::ZERO,
             round: 0,
@@ -219,6 +227,25 @@ impl Schedule {
         self.clients = served;
     }
 
+    /// In native mode, compares the probed ports with this machine's `listeners`. Call it once in each
+    /// round while [`Schedule::owns_vip`]. A port counts as closed for one more round, in which the
+    /// standbys withdraw their failures.
+    pub fn check_listeners(&mut self, facts: &Facts, member: &Member, listeners: &[SocketAddr]) {
+        let probed = facts.config.virtual_ips.iter().flat_map(|vip| {
+            ports(facts, member, vip)
+                .into_keys()
+                .map(|port| SocketAddr::new(vip.address, port))
+        });
+        let is_open = |at: &SocketAddr| {
+            listeners.iter().any(|l| {
+                l.port() == at.port()
+                    && (l.ip().is_unspecified() || l.ip().to_canonical() == at.ip())
+            })
+        };
+        let [_, last] = self.closed.take().unwrap_or_default();
+        self.closed = Some([last, probed.filter(|at| !is_open(at)).collect()]);
+    }
+
     /// Ends the round. `hears_owner` is false if the owner was lost before or during it; its
     /// failures then belong to a failover and are discarded.
     pub fn finish(
@@ -232,7 +259,7 @@ impl Schedule {
             for (target, outcome) in outcomes {
                 let outcome = self.interpret(target, *outcome);
                 has_passed |= outcome == ProbeOutcome::Reached;
-                self.note(now, target.at, outcome);
+                self.note(now, target, outcome);
             }
             self.reaches_nothing = !was_failing || (self.reaches_nothing && !has_passed);
         } else {
@@ -268,6 +295,13 @@ impl Schedule {
             reaches_nothing: self.reaches_nothing && !self.failing.is_empty(),
             wants_vip_back: self.wants_vip_back,
             may_have_routes: self.may_have_routes,
+            native: self
+                .closed
+                .as_ref()
+                .map(|[before, last]| NativeObservation {
+                    outage: None,
+                    closed: before | last,
+                }),
             ..VipObservation::default()
         }
     }
@@ -284,7 +318,8 @@ impl Schedule {
             })
     }
 
-    fn owns_vip(&self) -> bool {
+    /// Whether this node owned the VIP when the round began.
+    pub fn owns_vip(&self) -> bool {
         self.owner.is_some_and(|(node, _)| node == self.me)
     }
 
@@ -297,6 +332,7 @@ impl Schedule {
         if before == owner {
             return;
         }
+        (self.owner_since, self.closed) = (self.began, None);
         if before.is_some_and(|(node, _)| node == self.me) {
             for failure in &cx.left_failing {
                 let (since, reported) = (None, Some(*failure));
@@ -377,8 +413,11 @@ impl Schedule {
         }
     }
 
-    fn note(&mut self, now: Instant, at: SocketAddr, outcome: ProbeOutcome) {
-        let epoch = self.epoch();
+    fn note(&mut self, now: Instant, target: &ProbeTarget, outcome: ProbeOutcome) {
+        let (at, epoch) = (target.at, self.epoch());
+        // The owner of a local port may be in native mode.
+        let is_early = matches!(target.kind, PortKind::Local | PortKind::LocalRange)
+            && self.began < self.owner_since + REACHABLE_WITHIN;
         let Some(access) = self.addresses.get_mut(&at.ip()) else {
             return;
         };
@@ -395,7 +434,7 @@ impl Schedule {
                 let failing = self.failing.entry(at).or_default();
                 failing.was_open = fault != ProbeFault::NeverOpen;
                 let since = *failing.since.get_or_insert(self.began);
-                if since < self.began && now.saturating_since(since) >= FAILING_FOR {
+                if since < self.began && now.saturating_since(since) >= FAILING_FOR && !is_early {
                     failing.reported = Some(ProbeFailure { at, fault, epoch });
                 }
             }

@@ -247,6 +247,7 @@ fn the_message_names_the_cause_and_the_suspect() {
             epoch: Epoch(1),
         }],
         is_unanimous: true,
+        is_listening: None,
     };
     assert_eq!(
         fault.to_string(),
@@ -327,4 +328,50 @@ fn a_standby_reaches_nothing_until_any_probe_passes() {
         [5000..5010, 0..0, 5007..5008].map(&mut reaches_nothing_but),
         [false, true, false]
     );
+}
+
+fn standby_with_local_ports() -> Standby {
+    let mut standby = Standby::new("10.0.0.100");
+    standby.facts.active_version = RecordVersion(3);
+    let config = Arc::make_mut(&mut standby.facts.config);
+    config.frontends.clear();
+    config.virtual_ips[0].floating.local_ports =
+        crate::model::LocalPorts::Listed((1..=3).map(PortRange::tcp).collect());
+    standby
+}
+
+#[test]
+fn a_new_owner_of_local_ports_has_time_for_duplicate_detection() {
+    let mut standby = standby_with_local_ports();
+    standby.run(10, reached);
+    standby.set_owner(3, 2);
+    standby.run(5, blocked(1));
+    assert_eq!(standby.failures(), []);
+    standby.run(1, blocked(1));
+    assert_eq!(standby.failures(), [(1, 2)]);
+}
+
+#[test]
+fn a_port_is_closed_until_a_round_after_a_program_listens_on_the_vip() {
+    let Standby {
+        mut schedule,
+        facts,
+        ..
+    } = standby_with_local_ports();
+    let mut closed = |third: &str| {
+        let listeners = ["[::]:1", "10.0.0.100:2", third].map(|at| at.parse().unwrap());
+        schedule.check_listeners(&facts, &facts.members[&node(2)], &listeners);
+        Vec::from_iter(
+            schedule
+                .observation()
+                .native
+                .unwrap()
+                .closed
+                .iter()
+                .map(SocketAddr::port),
+        )
+    };
+    assert_eq!(closed("10.0.0.2:3"), [3]);
+    assert_eq!(closed("0.0.0.0:3"), [3]);
+    assert!(closed("0.0.0.0:3").is_empty());
 }

@@ -287,3 +287,15 @@ fn a_suspension_that_failed_or_ended_in_a_restart_fails() {
     });
     assert_eq!(refused, FaultState::Failed("denied".to_owned()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_native_owner_gets_time_to_become_reachable_before_and_after_each_step() {
+    let (mut drill, mut model) = start();
+    drill.plan.is_native = true;
+    let began = Instant::now();
+    assert_eq!(
+        finish(&mut drill, &mut model).await.outcome(),
+        Outcome::Passed
+    );
+    assert!(began.elapsed() >= REACHABLE_WITHIN * 2 * model.faults.len() as u32);
+}

@@ -299,3 +299,58 @@ fn a_closed_node_prefers_the_unrouted_owner_to_the_first_even_without_routes() {
         );
     }
 }
+
+/// The owner reports itself as a node in native mode.
+fn report_native(node: &mut Node, outage: Option<&str>, closed: &[u16]) {
+    let mut own = VipObservation::default();
+    let native = own.native.get_or_insert_default();
+    native.outage = outage.map(str::to_owned);
+    native.closed = closed.iter().map(|port| (VIP, *port).into()).collect();
+    node.tell(Event::Own(report(own)));
+}
+
+const SILENT_PORT: [(u16, ProbeFault); 1] = [(1, ProbeFault::NoAnswer)];
+
+#[test]
+fn a_native_owner_tells_a_stopped_program_from_its_firewall() {
+    for (closed, moves, advice) in [
+        (1, false, "No program on node-1"),
+        (2, true, "Windows Firewall on node-1"),
+    ] {
+        let mut node = owner(2);
+        report_native(&mut node, None, &[closed]);
+        assert_eq!(hands_over(&mut node, 5, &SILENT_PORT), moves);
+        let VipVerdict::Unreachable(fault) = node.c.vip_verdict() else {
+            panic!("{:?}", node.c.vip_verdict())
+        };
+        assert!(fault.to_string().contains(advice), "{fault}");
+    }
+}
+
+#[test]
+fn an_unused_port_in_a_range_may_be_silent_on_a_native_owner() {
+    let mut node = owner(0);
+    let mut facts = Facts::clone(node.c.facts());
+    Arc::make_mut(&mut facts.config).virtual_ips[0]
+        .floating
+        .local_ports = LocalPorts::Listed(vec![PortRange {
+        last: 9,
+        ..PortRange::tcp(1)
+    }]);
+    node.tell(Event::Applied(Arc::new(facts)));
+    report_native(&mut node, None, &[1]);
+    assert!(!hands_over(&mut node, 5, &SILENT_PORT));
+    assert_eq!(node.c.vip_verdict(), VipVerdict::Reachable);
+    report_native(&mut node, None, &[]);
+    assert!(hands_over(&mut node, 5, &SILENT_PORT));
+}
+
+#[test]
+fn probes_of_a_duplicate_address_move_nothing() {
+    let mut node = owner(1);
+    report_native(&mut node, Some("duplicate"), &[]);
+    assert!(!hands_over(&mut node, 5, &SILENT_PORT));
+    report_native(&mut node, None, &[]);
+    assert!(!hands_over(&mut node, 5, &SILENT_PORT));
+    assert!(hands_over(&mut node, 5, &SILENT_PORT));
+}

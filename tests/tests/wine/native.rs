@@ -1,0 +1,243 @@
+//! Native mode and its fences, on three Windows nodes with the IP Helper stand-in.
+
+use std::time::Duration;
+
+use ha_tests::bench::Figures;
+use ha_tests::bench::random_faults::{Fault, Series, inject};
+use ha_tests::client::Session;
+use ha_tests::cluster::{Cluster, Mode, Plan};
+use ha_tests::observer::Report;
+use ha_tests::system::System as _;
+use ha_tests::wine::AddressEvent::{self, Announced, Created, Deleted, Duplicate, Expired};
+use ha_tests::wine::{BOUND, CLI, DadState, IpHelper, Windows};
+use ha_tests::{guard, sys};
+
+use crate::{eventually, has, is_ready};
+
+const NODES: [u8; 3] = [1, 2, 3];
+const PORT: u16 = 9100;
+/// The latest expiry for which the manual rules out an overlap.
+const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(1);
+const NEVER: Duration = Duration::MAX;
+
+#[test]
+fn the_dispatcher_site_fails_over_without_npcap() {
+    if !guard::ready(&["nginx", "openssl", "curl"]) || !is_ready() {
+        return;
+    }
+    let looks = ha_tests::acceptance::dispatcher_in_native_mode();
+    eprintln!("{looks:#?}");
+    assert!(looks.iter().all(|look| look.saw.is_ok()));
+}
+
+/// `HA_FAULTS` sets the number of faults, and `HA_SEED` their seed. With an odd seed, only Windows'
+/// own announcement updates the client's ARP cache.
+#[test]
+fn random_faults_cause_no_overlap_at_the_latest_expiry() {
+    if !is_ready() {
+        return;
+    }
+    let mut cluster = Cluster::start_native(Mode::native_plan(PORT));
+    let both = [Fault::SuspensionWithWatchdog, Fault::KillWithWatchdog];
+    let first = [Fault::Unplugged, Fault::PowerLoss];
+    let others = Vec::from_iter(Fault::ALL.into_iter().filter(|f| !first.contains(f)));
+    let series = Series {
+        seed: std::env::var("HA_SEED").map_or(0, |seed| seed.parse().unwrap()),
+        count: std::env::var("HA_FAULTS").map_or(4, |count| count.parse().unwrap()),
+        faults: &[&both[..], &first, &others, &both].concat(),
+        failover_timeout: Duration::from_secs(4),
+    };
+    delay_expiry(&cluster, EXPIRY_DELAY_MAX);
+    for node in NODES {
+        stack(&cluster, node).configure(|s| s.resolves_from_source = series.seed.is_multiple_of(2));
+        windows(&cluster, node).wait_until_service_is_saved();
+    }
+    let mut effects = series.run(&mut cluster);
+    effects.sort_by_key(|effect| effect.fault);
+    for same in effects.chunk_by(|a, b| a.fault == b.fault) {
+        let downtime = Figures::of(same.iter().map(|effect| effect.downtime));
+        let silence = same.iter().flat_map(|effect| &effect.silences).min();
+        let fault = same[0].fault;
+        guard::say(&format!(
+            "{fault:?}: downtime in ms {downtime:.0?}, shortest silence {silence:.0?}"
+        ));
+    }
+}
+
+/// The cases share one cluster, because wine starts slowly.
+#[test]
+fn each_fence_works_alone_and_a_lost_address_returns() {
+    if !is_ready() {
+        return;
+    }
+    let cluster = &mut Cluster::start_native(Plan {
+        clients: 2,
+        ..Mode::native_plan(PORT)
+    });
+    assert_eq!(stack(cluster, 1).events()[0], Created(DadState::Tentative));
+    the_address_returns_after_an_adapter_reset(cluster);
+    a_killed_watchdog_is_replaced(cluster);
+    // The first case relies on the replacement.
+    for (fault, expiry_delay, removal) in [
+        (Fault::Suspension, NEVER, Deleted),
+        (Fault::Kill, NEVER, Deleted),
+        (Fault::SuspensionWithWatchdog, Duration::ZERO, Expired),
+        (Fault::KillWithWatchdog, Duration::ZERO, Expired),
+    ] {
+        eprintln!("{fault:?}");
+        delay_expiry(cluster, expiry_delay);
+        one_fence_removes_the_address(cluster, fault, removal);
+    }
+    a_late_expiry_causes_a_duplicate_and_a_retry(cluster);
+    a_late_expiry_in_a_partition_causes_an_overlap(cluster);
+    a_foreign_host_keeps_the_address_until_it_leaves(cluster);
+}
+
+fn the_address_returns_after_an_adapter_reset(cluster: &Cluster) {
+    let owner = settle(cluster);
+    let outgoing = cluster.machine(owner).sh("ip route get 10.77.0.201");
+    has(outgoing, &format!("src {} ", cluster.machine(owner).ip())).expect("SkipAsSource");
+    let mut session = connect(cluster).expect("a session");
+    stack(cluster, owner).reset_adapter();
+    settle(cluster);
+    session.ping().expect_err("the session was aborted");
+}
+
+fn a_killed_watchdog_is_replaced(cluster: &Cluster) {
+    let owner = settle(cluster);
+    let old = cluster.watchdog(owner).expect("a watchdog");
+    sys::signal(old, libc::SIGKILL).unwrap();
+    eventually("another watchdog", || {
+        let new = cluster.watchdog(owner).filter(|new| *new != old);
+        new.ok_or("none runs".to_owned())
+    });
+    cluster.assert_vip_stays(owner, Duration::from_secs(4));
+}
+
+fn one_fence_removes_the_address(cluster: &mut Cluster, fault: Fault, removal: AddressEvent) {
+    let report = observe(cluster, fault, |cluster, old| {
+        cluster.wait_for_other_holder(old, BOUND);
+        wait_for_service(cluster);
+        assert_eq!(stack(cluster, old).events(), [removal], "{fault:?}");
+    });
+    report.assert_single_holder();
+}
+
+fn a_late_expiry_causes_a_duplicate_and_a_retry(cluster: &mut Cluster) {
+    delay_expiry(cluster, NEVER);
+    observe(cluster, Fault::KillWithWatchdog, |cluster, old| {
+        wait_for_retry(cluster);
+        assert_eq!(cluster.holders(), [old]);
+        delay_expiry(cluster, Duration::ZERO);
+        assert_ne!(wait_for_service(cluster), old);
+    });
+}
+
+/// Breaks every assumption of the bound, to show that the observer would see two owners.
+fn a_late_expiry_in_a_partition_causes_an_overlap(cluster: &mut Cluster) {
+    const EXCESS: Duration = Duration::from_secs(8);
+    delay_expiry(cluster, EXPIRY_DELAY_MAX + EXCESS);
+    let report = observe(cluster, Fault::SuspensionWithWatchdog, |cluster, old| {
+        cluster.topology().cut_from_peers(old);
+        wait_for_events(cluster, &[Expired]);
+        cluster.topology().heal();
+    });
+    let overlap = report.overlap(cluster.plan.vip(), 0);
+    guard::say(&format!(
+        "an excess of {EXCESS:?} caused an overlap of {overlap:.2?}"
+    ));
+    assert!(!report.violations().is_empty(), "{report}");
+    assert!(!overlap.is_zero() && overlap <= EXCESS, "{report}");
+    delay_expiry(cluster, Duration::ZERO);
+}
+
+fn a_foreign_host_keeps_the_address_until_it_leaves(cluster: &Cluster) {
+    let (owner, vip) = (settle(cluster), cluster.plan.vip());
+    let foreign = cluster.topology().client(2);
+    foreign.sh(&format!("ip address add {vip}/24 dev eth0"));
+    stack(cluster, owner).reset_adapter();
+    wait_for_retry(cluster);
+    let status = || windows(cluster, owner).run(&[CLI, "status"]).text();
+    eventually("the status to name the other machine", || {
+        let status = status();
+        has(status.clone(), "CRITICAL").and(has(status, "02:77:00:00:02:02"))
+    });
+    foreign.sh(&format!("ip address del {vip}/24 dev eth0"));
+    wait_for_service(cluster);
+    eventually("the conflict to end", || match status() {
+        text if text.contains("CRITICAL") || text.is_empty() => Err(text),
+        _ => Ok(()),
+    });
+}
+
+/// Injects the fault on the owner, runs `meanwhile` with that node, and restores it.
+fn observe(cluster: &mut Cluster, fault: Fault, meanwhile: impl FnOnce(&Cluster, u8)) -> Report {
+    let old = settle(cluster);
+    let observer = cluster.observe();
+    let _asking = cluster.topology().keep_asking(cluster.plan.vip());
+    // The observer must have seen the old owner.
+    cluster.wait_for_holder(BOUND);
+    inject(cluster, fault, old);
+    meanwhile(cluster, old);
+    if fault == Fault::SuspensionWithWatchdog {
+        sys::signal(cluster.watchdog(old).expect("a watchdog"), libc::SIGCONT).unwrap();
+    }
+    cluster.restore(old);
+    observer.finish()
+}
+
+/// Waits until an owner serves and has finished detection, and clears the events.
+fn settle(cluster: &Cluster) -> u8 {
+    let owner = eventually("detection to end", || {
+        let owner = wait_for_service(cluster);
+        match stack(cluster, owner).events().last() {
+            None | Some(Announced) => Ok(owner),
+            Some(other) => Err(format!("{other:?}")),
+        }
+    });
+    for node in NODES {
+        stack(cluster, node).clear_events();
+    }
+    owner
+}
+
+/// Returns the only owner, once its server answers the client.
+fn wait_for_service(cluster: &Cluster) -> u8 {
+    eventually("the owner's server to answer", || {
+        let owner = cluster.holder().ok_or("no single owner")?;
+        has(connect(cluster)?.server, &format!("server-{owner}")).map(|()| owner)
+    })
+}
+
+fn wait_for_retry(cluster: &Cluster) {
+    let retry = [Duplicate, Deleted, Created(DadState::Tentative), Duplicate];
+    wait_for_events(cluster, &retry);
+}
+
+/// Waits until one node has had these events in a row.
+fn wait_for_events(cluster: &Cluster, wanted: &[AddressEvent]) {
+    eventually(&format!("{wanted:?}"), || {
+        let events = NODES.map(|node| stack(cluster, node).events());
+        let mut runs = events.iter().flat_map(|all| all.windows(wanted.len()));
+        (runs.any(|run| run == wanted).then_some(())).ok_or(format!("{events:?}"))
+    });
+}
+
+pub fn connect(cluster: &Cluster) -> Result<Session, String> {
+    let client = cluster.topology().client(1);
+    Session::open(client, cluster.address(), Duration::from_secs(3)).map_err(|e| e.to_string())
+}
+
+fn delay_expiry(cluster: &Cluster, delay: Duration) {
+    for node in NODES {
+        stack(cluster, node).configure(|settings| settings.expiry_delay = delay);
+    }
+}
+
+fn windows(cluster: &Cluster, node: u8) -> &Windows {
+    cluster.windows(node).expect("a Windows node")
+}
+
+fn stack(cluster: &Cluster, node: u8) -> &IpHelper {
+    windows(cluster, node).ip_helper()
+}

@@ -1,0 +1,261 @@
+//! What an administrator sees of a cluster in native mode. The checks share one cluster, because
+//! wine starts slowly. `HA_FULL=1` adds the whole drill, and a change to packet mode and back.
+
+use ha_tests::cluster::{AGENT_PORT, Cluster, Config, Mode};
+use ha_tests::drill::{self, Drill};
+use ha_tests::system::System as _;
+use ha_tests::wine::{AGENT, BOUND, CLI, Windows};
+use serde_json::Value;
+
+use crate::{eventually, has, is_ready};
+
+const NODES: [u8; 3] = [1, 2, 3];
+const PORT: u16 = 9100;
+const AGENT_FILE: &str = r"C:\ProgramData\ha-agent\agent.toml";
+const FILE: &str = r"C:\new.toml";
+const SCRIPT: &str = r"C:\ProgramData\ha-agent\note.cmd";
+const EVENTS: &str = r"C:\events.txt";
+const NO_FRONTENDS: &str = "native mode cannot serve frontend";
+const NO_BEACONS: &str = "native mode cannot exchange the beacons";
+
+#[test]
+fn refusals_alerts_actions_the_web_ui_and_the_drill_work() {
+    if !ha_tests::guard::ready(&["curl", "nft"]) || !is_ready() {
+        return;
+    }
+    let is_full = std::env::var_os("HA_FULL").is_some();
+    let cluster = &mut Cluster::start_native(drill::supervised(Mode::native_plan(PORT)));
+    unsupported_settings_are_refused(cluster);
+    add_actions_and_web_ui(cluster);
+    wait_for_web_ui(cluster);
+    a_drill_passes(cluster, &["--node", "node-2", "--step", "suspend"]);
+    eventually("node-2 to gain and lose the VIP", || {
+        let events = windows(cluster, 2).read(EVENTS);
+        has(events.split_whitespace().collect(), "vip-gainvip-loss")
+    });
+    if is_full {
+        a_drill_passes(cluster, &[]);
+    }
+    cluster.make_holder(3, BOUND);
+    wait_for_web_ui(cluster);
+    let events = windows(cluster, 1).must(&[CLI, "events", "--grep", "cannot reach the VIP"]);
+    assert!(!events.contains(&format!(":{PORT}")), "{events}");
+    a_blocked_port_raises_an_alert(cluster);
+    if is_full {
+        the_mode_changes_in_the_documented_order(cluster);
+    }
+}
+
+fn windows(cluster: &Cluster, node: u8) -> &Windows {
+    cluster.windows(node).expect("a Windows node")
+}
+
+fn apply(cluster: &Cluster, text: &str) -> Result<String, String> {
+    windows(cluster, 1).write(FILE, text);
+    windows(cluster, 1).cli(&["apply", "--yes", FILE])
+}
+
+fn status(cluster: &Cluster) -> String {
+    windows(cluster, 1).run(&[CLI, "status", "--check"]).text()
+}
+
+fn with_frontend(cluster: &Cluster) -> String {
+    let Config {
+        timing, promise, ..
+    } = cluster.plan.config;
+    Config {
+        timing,
+        promise,
+        ..Config::simple(PORT, &NODES)
+    }
+    .to_toml()
+}
+
+fn with_survivors(text: &str) -> String {
+    text.replace("[cluster]", "[cluster]\non_quorum_loss = \"serve\"")
+}
+
+fn restart_with(cluster: &Cluster, node: u8, edit: impl Fn(String) -> String) {
+    let windows = windows(cluster, node);
+    windows.write(AGENT_FILE, edit(windows.read(AGENT_FILE)));
+    windows.stop_agent();
+    windows.start_agent();
+}
+
+fn unsupported_settings_are_refused(cluster: &Cluster) {
+    let text = cluster.plan.config.to_toml();
+    let ipv6 = "[[virtual_ip]]\nname = \"six\"\naddress = \"fd00:77::100/64\"";
+    let version = || {
+        cluster.cli_json(&["status"]).unwrap()["config_version"]
+            .as_u64()
+            .unwrap()
+    };
+    let before = version();
+    for (changed, reason) in [
+        (with_frontend(cluster), NO_FRONTENDS),
+        (with_survivors(&text), NO_BEACONS),
+        (format!("{text}\n{ipv6}"), "only IPv4"),
+        (text.replace("\"4s\"", "\"3s\""), "\"4s\" or more"),
+    ] {
+        eventually(reason, || {
+            has(apply(cluster, &changed).expect_err(reason), reason)
+        });
+        let checked =
+            windows(cluster, 1).run(&[AGENT, "check", "--config", AGENT_FILE, "--cluster", FILE]);
+        has(checked.ok().expect_err(reason), reason).unwrap();
+    }
+    assert_eq!(version(), before);
+}
+
+/// Only node-2 defines the action, which saves two restarts.
+fn add_actions_and_web_ui(cluster: &Cluster) {
+    let second = windows(cluster, 2);
+    second.write(EVENTS, "");
+    second.write(SCRIPT, format!("@echo %HA_EVENT% >>{EVENTS}\r\n"));
+    restart_with(cluster, 2, |text| {
+        format!("{text}\n[[action]]\nname = \"note\"\ncommand = ['{SCRIPT}']\n")
+    });
+    let actions = "on_gain = \"note\"\non_loss = \"note\"\nlocal_ports";
+    let text = cluster
+        .plan
+        .config
+        .to_toml()
+        .replace("local_ports", actions);
+    eventually("the actions", || apply(cluster, &text));
+    let client = cluster.topology().client(1).ip4().to_string();
+    windows(cluster, 1).must(&[CLI, "ui", "enable", "--allow", &client]);
+}
+
+fn wait_for_web_ui(cluster: &Cluster) {
+    let url = format!("https://{}:8404/sign-in", cluster.plan.vip());
+    let client = cluster.topology().client(1);
+    eventually("the web UI at the VIP", || {
+        has(
+            client.run(&["curl", "-sSkL", "-m3", &url], BOUND).ok()?,
+            "<html",
+        )
+    });
+}
+
+fn a_drill_passes(cluster: &mut Cluster, options: &[&str]) {
+    const REFUSED: Option<i32> = Some(4);
+    // A node that has just restarted does not vote yet.
+    let (code, printed) = eventually("the drill to start", || {
+        match Drill::start(cluster, 1, "json", options).finish(cluster) {
+            (REFUSED, printed) => Err(printed),
+            ended => Ok(ended),
+        }
+    });
+    assert_eq!(code, Some(0), "{printed}");
+    let report: Value = serde_json::from_str(&printed).expect("a JSON report");
+    for step in report["steps"].as_array().expect("steps") {
+        // A restarted agent may win the VIP back.
+        assert!(
+            step["result"] == "passed" || step["step"] == "kill",
+            "{step}"
+        );
+        assert_eq!(step["ports_summary"], "1/1", "{step}");
+        assert_eq!(step["double_answers"], Value::Array(vec![]), "{step}");
+        has(step["notes"].to_string(), "gratuitous ARP was not observed").unwrap();
+    }
+}
+
+/// nftables stands in for Windows Firewall. The VIP stays on node-3, because it has `on_gain`.
+fn a_blocked_port_raises_an_alert(cluster: &Cluster) {
+    let (owner, vip) = (cluster.machine(3), cluster.plan.vip());
+    let wall = |verdict: &str| {
+        owner.sh(&format!(
+            "nft 'add table ip wall; flush table ip wall
+        add chain ip wall input {{ type filter hook input priority 0; }}
+        add rule ip wall input ip daddr {vip} tcp dport {PORT} {verdict}'"
+        ))
+    };
+    // A port that no standby has seen open only warns.
+    wall("tcp flags rst counter");
+    eventually("a probe", || match owner.sh("nft list table ip wall") {
+        rules if rules.contains("packets 0 ") => Err(rules),
+        _ => Ok(()),
+    });
+    wall("drop");
+    eventually("the alert", || {
+        let said = status(cluster);
+        has(said.clone(), "CRITICAL")
+            .and(has(said, "Windows Firewall on node-3 allows TCP port 9100"))
+    });
+    owner.sh("nft delete table ip wall");
+    wait_for_service(cluster);
+}
+
+fn wait_for_service(cluster: &Cluster) {
+    eventually("the outage to end", || {
+        let said = windows(cluster, 1).run(&[CLI, "status", "--check"]);
+        matches!(said.code, Some(0 | 1))
+            .then_some(())
+            .ok_or(said.text())?;
+        crate::native::connect(cluster).map(drop)
+    });
+}
+
+fn the_mode_changes_in_the_documented_order(cluster: &Cluster) {
+    let change_nodes = |from: &str, to: &str, reason: &str| {
+        let (owner, mut nodes) = (cluster.wait_for_holder(BOUND), NODES);
+        nodes.sort_by_key(|node| *node == owner);
+        for node in nodes {
+            restart_with(cluster, node, |text| text.replace(from, to));
+            eventually(reason, || {
+                has(
+                    windows(cluster, node).run(&[CLI, "status"]).text(),
+                    &format!("node-{node} cannot own the VIP: {reason}"),
+                )
+            });
+        }
+    };
+    let (floating, balancing) = (cluster.plan.config.to_toml(), with_frontend(cluster));
+    // Survivors need a host outside the cluster.
+    let gateway = format!("gateway = '{}'\n", cluster.topology().client(1).ip4());
+    for windows in NODES.map(|node| windows(cluster, node)) {
+        windows.install_npcap();
+        windows.write(AGENT_FILE, gateway.clone() + &windows.read(AGENT_FILE));
+    }
+    change_nodes("\"native\"", "\"packet\"", "virtual IP");
+    eventually("the frontend", || apply(cluster, &balancing));
+    wait_for_service(cluster);
+    has(apply(cluster, &floating).unwrap_err(), "vip = \"native\"").unwrap();
+    a_native_node_is_not_created(cluster);
+
+    eventually("survivors", || apply(cluster, &with_survivors(&balancing)));
+    change_nodes("\"packet\"", "\"native\"", NO_BEACONS);
+    eventually("the outage", || has(status(cluster), "CRITICAL"));
+    assert!(cluster.holders().is_empty());
+    eventually("the end of survivors", || apply(cluster, &balancing));
+    eventually("the next reason", || has(status(cluster), NO_FRONTENDS));
+    let last_resort = cluster.machine(cluster.wait_for_holder(BOUND));
+    assert_eq!(
+        last_resort
+            .sh(&format!("ss -Hltn src {}", cluster.address()))
+            .trim(),
+        ""
+    );
+    eventually("the local ports", || apply(cluster, &floating));
+    wait_for_service(cluster);
+}
+
+fn a_native_node_is_not_created(cluster: &Cluster) {
+    const OTHER: &str = r"C:\ProgramData\ha-agent\other.toml";
+    let (windows, own) = (windows(cluster, 3), cluster.machine(3).ip());
+    windows.write(
+        OTHER,
+        format!("name = 'other'\nlisten = '{own}:7500'\ndata_dir = 'C:\\other'\nvip = 'native'\n"),
+    );
+    windows.write(FILE, with_frontend(cluster));
+    let member = format!("{}:{AGENT_PORT}", cluster.machine(1).ip());
+    let token = cluster.token(1, &[]).unwrap();
+    for command in [
+        &["init", "--cluster", FILE][..],
+        &["join", &member, "--token", &token],
+    ] {
+        let said = windows.run(&[&[AGENT], command, &["--config", OTHER]].concat());
+        has(said.ok().expect_err("a refusal"), NO_FRONTENDS).unwrap();
+        assert!(!windows.path(r"C:\other\identity.json").exists());
+    }
+}
