@@ -76,7 +76,14 @@ fn of_node(name: &str, status: &StatusReply) -> (JoinStage, String) {
         return (JoinStage::AwaitsAgent, text);
     }
     let servers = || status.servers.iter().filter(|server| server.node == name);
-    let (settled, states): (Vec<bool>, Vec<String>) = servers().map(of_server).unzip();
+    let application = node.application.as_ref().map(|a| {
+        (
+            a.is_settled() || node.admin != "ready",
+            format!("its state is {}", a.describe()),
+        )
+    });
+    let (settled, states): (Vec<bool>, Vec<String>) =
+        servers().map(of_server).chain(application).unzip();
     let mut text = match states.is_empty() {
         true => format!("{name} has joined and has no servers"),
         false => format!("{name} has joined; {}", states.join(", ")),

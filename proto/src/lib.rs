@@ -7,6 +7,7 @@
     reason = "generated: the .proto files explain the names"
 )]
 
+mod application;
 mod direct;
 mod endpoints;
 mod joining;

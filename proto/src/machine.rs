@@ -1,7 +1,9 @@
 //! Empties a whole machine for patching, and returns it to service. A machine is a node, or the
 //! address of servers that have no agent.
 
-use crate::control::{DirectStatus, NodeStatus, ServerStatus, SetStateRequest, StatusReply};
+use crate::control::{
+    ApplicationStatus, DirectStatus, NodeStatus, ServerStatus, SetStateRequest, StatusReply,
+};
 use crate::direct::open_sessions;
 use std::net::{IpAddr, SocketAddr};
 
@@ -119,6 +121,11 @@ impl<'a> Machine<'a> {
             .collect()
     }
 
+    /// The node's application, in a failover-only cluster.
+    pub fn application(&self) -> Option<&'a ApplicationStatus> {
+        self.node?.application.as_ref()
+    }
+
     pub fn sessions(&self) -> u64 {
         self.servers.iter().map(|s| s.sessions).sum()
     }
@@ -145,7 +152,10 @@ impl<'a> Machine<'a> {
             }
         } else if states().any(|state| state == "ready") {
             MachinePhase::PartlyInService
-        } else if states().any(|state| state != "maint") || self.sessions() > 0 {
+        } else if states().any(|state| state != "maint")
+            || self.sessions() > 0
+            || self.application().is_some_and(|a| a.serves)
+        {
             MachinePhase::Draining
         } else if status.holder == self.name {
             MachinePhase::OwnsVip
@@ -178,6 +188,9 @@ impl<'a> Machine<'a> {
             }
             MachinePhase::PartlyInService => format!("{name} is partly in service"),
             MachinePhase::Draining => {
+                if let Some(application) = self.application().filter(|a| a.serves) {
+                    return format!("{name} still serves the clients: {}", application.detail);
+                }
                 let is_partial = self.servers.iter().any(|s| s.uncounted().is_some());
                 format!(
                     "{name} is draining; open sessions: {}",
@@ -206,8 +219,12 @@ impl<'a> Machine<'a> {
             .servers
             .iter()
             .filter(|s| !s.is_serving() && !is_out(s) && (s.role != "passive" || s.check == "INI"));
+        let application = self
+            .application()
+            .filter(|a| agent.is_none() && !a.is_settled());
         agent
             .into_iter()
+            .chain(application.map(|a| format!("its application ({})", a.describe())))
             .chain(servers.map(|s| format!("{} ({})", s.path(), s.status)))
             .collect()
     }

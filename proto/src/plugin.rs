@@ -70,11 +70,13 @@ fn performance_data(status: &StatusReply) -> [(&'static str, u64, Option<u64>); 
         .iter()
         .filter(|n| is_reachable(&n.state))
         .count();
-    let servers = status.servers.iter().filter(|s| s.is_up()).count();
+    let applications = status.applications().map(|(_, a)| a.is_up());
+    let are_up = Vec::from_iter(status.servers.iter().map(|s| s.is_up()).chain(applications));
+    let servers = are_up.iter().filter(|is_up| **is_up).count();
     let tolerance = status.endures.as_ref().map_or(0, |e| e.deaths);
     [
         ("nodes", count(nodes), Some(count(status.nodes.len()))),
-        ("servers", count(servers), Some(count(status.servers.len()))),
+        ("servers", count(servers), Some(count(are_up.len()))),
         ("sessions", status.sessions, None),
         ("may_die", tolerance.into(), None),
         ("warnings", count(status.warnings.len()), None),

@@ -142,7 +142,13 @@ fn state_reply(cx: &Context, target: &AdminTarget, outcome: &Outcome) -> pb::Set
     let places: Vec<_> = placement::all(&facts)
         .filter(|place| servers.contains(&place.name()))
         .collect();
-    let warmup = places.iter().map(|place| place.server.warmup).max();
+    let of_vips = facts.config.virtual_ips.iter().map(|v| v.floating.warmup);
+    let of_vips = of_vips.filter(|_| facts.config.is_failover_only());
+    let warmup = places
+        .iter()
+        .map(|place| place.server.warmup)
+        .chain(of_vips)
+        .max();
     let (since, number) = match outcome {
         Outcome::Ordered { since, number } => (since.0, *number),
         _ => (0, 0),

@@ -152,7 +152,7 @@ impl Failovers {
         }
         Some(FailoverTimeline {
             moved: before.map_or_else(
-                || Some(self.counters.open_sessions()),
+                || (!facts.config.is_failover_only()).then(|| self.counters.open_sessions()),
                 |course| course.moved,
             ),
             unheard,

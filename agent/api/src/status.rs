@@ -1,5 +1,6 @@
 //! Builds the reply of `ha-cli status`.
 
+mod application;
 pub(crate) mod certificates;
 pub(crate) mod explain;
 mod passive;
@@ -91,6 +92,7 @@ impl StatusService {
         conditions.extend(self.notifications.conditions());
         let mut advisories = cluster_advisories(facts, &snapshot, &counters, wall);
         advisories.extend(incident_warnings(facts, &snapshot));
+        advisories.extend(application::advisory(facts, &snapshot));
         if leads {
             advisories.extend(self.certificates.problems());
             advisories.extend(self.web_access.advisories(facts));
@@ -120,6 +122,7 @@ impl StatusService {
         let virtual_ip = |v: &VirtualIp| pb::VirtualIpStatus {
             name: v.name.clone(),
             address: format!("{}/{}", v.address, v.prefix),
+            local_ports: application::local_ports(v),
             holder: name(holder.map(|h| h.node)),
         };
         let frontend = |f: &Frontend| {
@@ -139,6 +142,7 @@ impl StatusService {
             cut_off_since_ms: cut_off.as_ref().map_or(0, |(since, _)| since.0),
             cut_off: cut_off.map_or_else(String::new, |(_, why)| why),
             ended_drains: ended_drains(facts),
+            failover_only: facts.config.is_failover_only(),
             awaited_nodes: facts
                 .awaited_members()
                 .into_keys()
@@ -300,6 +304,7 @@ fn node_status(facts: &Facts, snapshot: &ControllerStatus, m: &Member) -> pb::No
     let labels = facts.belongings.get(&m.id).cloned().unwrap_or_default();
     pb::NodeStatus {
         labels_pending: report.is_none_or(|r| r.said.belongings != labels),
+        application: application::status(facts, snapshot, m.id),
         stalls: stalls.count,
         stalled_at_ms: stalls.last_at.0,
         stalled_ms: millis(stalls.last_for),
@@ -420,7 +425,7 @@ pub(crate) fn server_status(
             _ if gets_no_clients && standing.up && standing.admin == AdminState::Ready => {
                 "DOWN (direct)".to_owned()
             }
-            _ => standing.status_text(checks.map(|(words, _)| words.as_str())),
+            _ => standing.status_text(checks.map(|(words, ..)| words.as_str())),
         },
         admin: standing.admin.word().to_owned(),
         own_drain_ends: facts
@@ -440,7 +445,7 @@ pub(crate) fn server_status(
         backup: s.backup,
         since_ms: since.into_iter().max().unwrap_or_default(),
         check: match (checks, health) {
-            (Some((_, last)), _) => last.clone(),
+            (Some((_, last, _)), _) => last.clone(),
             (None, Some(health)) => health.why.to_string(),
             (None, None) => String::new(),
         },

@@ -3,9 +3,9 @@
 use crate::environment::{Boxed, Clock, Prober};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ha_core::base::id::NodeId;
-use ha_core::control::vip_check::{CheckObstacle, DueCheck, VipChecks};
-use ha_core::model::Role;
+use ha_core::control::vip_check::{ApplicationPhase, CheckObstacle, DueCheck, VipChecks};
 use ha_core::model::check::CheckResult;
+use ha_core::model::{AdminState, Role};
 use ha_core::state::Facts;
 use std::sync::Arc;
 
@@ -32,7 +32,8 @@ impl VipProbes {
             return;
         };
         let (now, vips) = (self.clock.now(), &facts.config.virtual_ips);
-        for due in self.checks.begin_due(now, vips, me.address) {
+        let in_maintenance = facts.admin_of(me.id) == AdminState::Maintenance;
+        for due in self.checks.begin_due(now, vips, me.address, in_maintenance) {
             let probing = self.prober.probe(due.probe.clone());
             let probe = async move { (due, probing.await) };
             self.in_flight.push(Box::pin(probe));
@@ -45,6 +46,10 @@ impl VipProbes {
             Some((due, result)) => self.checks.on_checked(self.clock.now(), &due, result),
             None => std::future::pending().await,
         }
+    }
+
+    pub(crate) fn phase(&self) -> ApplicationPhase {
+        self.checks.phase(self.clock.now())
     }
 
     pub(crate) fn obstacle(&self, is_owner: bool) -> Option<CheckObstacle> {

@@ -108,7 +108,9 @@ impl Action {
             }
             Action::Lead => (format!("Move the virtual IPs to {target}?"), "Move"),
         };
-        let mut effects = self.effects(target, s, &targets);
+        let mut effects = self
+            .effects_on_application(target, s)
+            .unwrap_or_else(|| self.effects(target, s, &targets));
         match (self, &machine) {
             (Action::Return, Some(machine)) => {
                 let parts = machine.return_requests().into_iter();
@@ -127,6 +129,40 @@ impl Action {
             id,
             ..Confirmation::default()
         })
+    }
+
+    /// The effects on a node of a failover-only cluster, where they differ.
+    fn effects_on_application(self, target: &str, s: &StatusReply) -> Option<Vec<String>> {
+        let serves = s.application_on(target)?.serves;
+        let effect = match self {
+            Action::Patch | Action::Drain if serves => {
+                "This is the active server. It serves all clients until no connection is open or the deadline passes. The virtual IP then moves to a standby."
+            }
+            Action::Maintenance if serves => {
+                "This is the active server. The virtual IP moves at once, which resets the open connections."
+            }
+            Action::Patch | Action::Drain | Action::Maintenance => {
+                "This server has no clients. It will take over only if no other node can."
+            }
+            Action::Return | Action::Ready => {
+                "The server can take over once its check passes and any warm-up has ended."
+            }
+            Action::Lead => {
+                "The open connections are reset, and clients reconnect to the new active server."
+            }
+            _ => return None,
+        };
+        let mut lines = vec![effect.to_owned()];
+        let has_standby = s
+            .applications()
+            .any(|(_, a)| matches!(a.state.as_str(), "standby" | "warming"));
+        if serves && !has_standby && !matches!(self, Action::Return | Action::Ready) {
+            lines.push(
+                "No standby is ready at present, so the virtual IP stays here until one is."
+                    .to_owned(),
+            );
+        }
+        Some(lines)
     }
 
     fn effects(self, target: &str, s: &StatusReply, targets: &Targets<'_>) -> Vec<String> {
@@ -229,7 +265,7 @@ impl Action {
             }
             Action::Drain => html! {
                 (fields.select("deadline", close, "", &DEADLINES))
-                (fields.select("sticky", "Clients with a sticky session", "To empty the machine, use Patch instead.", &sticky))
+                @if !s.failover_only { (fields.select("sticky", "Clients with a sticky session", "To empty the machine, use Patch instead.", &sticky)) }
                 (reason)
             },
             Action::Maintenance => reason,

@@ -3,6 +3,7 @@
 //! No page has inline styles or scripts, so the content security policy can forbid them.
 
 pub mod alerts;
+mod application;
 mod clients;
 mod configuration;
 mod confirm;
@@ -28,7 +29,7 @@ pub mod tools;
 pub mod users;
 mod verdict;
 
-pub use clients::{Search, clients};
+pub use clients::{Search, clients, clients_of_active_server};
 pub use configuration::{version, versions};
 pub use confirm::{Confirmation, confirm};
 pub use details::{node, server};

@@ -11,11 +11,15 @@
 //! The Raft log records no end for a drain without a deadline or `--then`, and older agents report
 //! none. Such a drain counts as finished when it has no sessions, although new ones may still
 //! arrive. A server whose direct connections are unknown never counts as empty.
+//!
+//! In a failover-only cluster, a node is not drained until the virtual IP has left it.
 
 use std::collections::BTreeSet;
 
 use ha_core::base::units::count;
 use ha_proto::control::{ServerStatus, SetStateReply, StatusReply};
+
+use crate::exit::{Exit, Failure};
 
 /// A ready server does not mean a cancelled drain until this long after the request, because the
 /// status may lag behind the acknowledgement.
@@ -26,6 +30,7 @@ const GRACE_MS: u64 = 5_000;
 
 #[derive(Debug)]
 pub struct Drain {
+    target: String,
     servers: Vec<String>,
     started_ms: u64,
     deadline_ms: u64,
@@ -36,6 +41,8 @@ pub struct Drain {
     pending: BTreeSet<String>,
     cut: bool,
     seen_draining: bool,
+    /// The last count of the connections to the local ports.
+    local_connections: Option<u64>,
     left: u64,
     /// The servers whose direct connections were unknown in the last status, with the reason.
     uncounted: Vec<(String, String)>,
@@ -63,6 +70,8 @@ pub enum Observation {
         /// The servers that still have sessions.
         servers: Vec<String>,
     },
+    /// The node of a failover-only cluster still has the virtual IP, for this reason.
+    Serving(String),
     Ended(End),
 }
 
@@ -78,6 +87,8 @@ pub enum End {
     Uncountable(String),
     /// This many sessions remain long after the deadline.
     Overdue(u64),
+    /// The virtual IP is still on the node long after the deadline, for this reason.
+    StillServing(String),
     /// This server was set to ready or removed.
     Cancelled(String),
 }
@@ -96,6 +107,7 @@ impl Drain {
             BTreeSet::from([params.target.to_owned()])
         };
         Drain {
+            target: params.target.to_owned(),
             servers,
             started_ms: params.started_ms,
             deadline_ms: params.deadline_ms,
@@ -104,6 +116,7 @@ impl Drain {
             pending,
             cut: false,
             seen_draining: false,
+            local_connections: None,
             left: 0,
             uncounted: Vec::new(),
         }
@@ -116,7 +129,18 @@ impl Drain {
 
     /// Updates the drain from a status reply. `now_ms` is in Unix milliseconds.
     pub fn observe(&mut self, status: &StatusReply, now_ms: u64) -> Observation {
-        if self.is_ended_by_log(status) {
+        let is_ended = self.is_ended_by_log(status);
+        if let Some(observation) = self.observe_application(status, now_ms, is_ended) {
+            return observation;
+        }
+        if is_ended {
+            if self.cut && status.application_on(&self.target).is_some() {
+                return Observation::Ended(match self.local_connections {
+                    // The deadline found a connection, even if the last poll did not.
+                    Some(open) => End::Cut(open.max(1)),
+                    None => End::CutUncounted(0, vec![self.target.clone()]),
+                });
+            }
             return self.ended(self.cut);
         }
         let servers: Vec<&ServerStatus> = status
@@ -159,6 +183,36 @@ impl Drain {
             return Observation::Ended(End::Overdue(left));
         }
         self.waiting(&servers)
+    }
+
+    /// `None` unless the target is a node of a failover-only cluster that may still get clients.
+    fn observe_application(
+        &mut self,
+        status: &StatusReply,
+        now_ms: u64,
+        is_ended: bool,
+    ) -> Option<Observation> {
+        let (node, application) = status.applications().find(|(n, _)| n.name == self.target)?;
+        if node.admin == "ready" {
+            if is_ended && self.ready_follows {
+                return None;
+            }
+            if now_ms >= self.started_ms + SETTLE_MS {
+                return Some(Observation::Ended(End::Cancelled(node.name.clone())));
+            }
+        }
+        if !application.may_serve() {
+            return None;
+        }
+        if application.serves && !is_ended {
+            self.local_connections = application.connections.or(self.local_connections);
+        }
+        Some(
+            match self.deadline_ms != 0 && now_ms > self.deadline_ms + GRACE_MS {
+                true => Observation::Ended(End::StillServing(application.describe())),
+                false => Observation::Serving(application.describe()),
+            },
+        )
     }
 
     /// Whether the Raft log records the end for every target.
@@ -205,6 +259,13 @@ impl Drain {
             End::Drained
         })
     }
+}
+
+pub fn still_serving(node: &str, why: &str) -> Failure {
+    let message = format!("{node} still serves the clients after the drain deadline ({why})");
+    Failure::new(Exit::Refused, message).remedy(format!(
+        "do not stop it; the drain continues until `ha-cli ready {node}`"
+    ))
 }
 
 /// Says what the deadline of [`End::CutUncounted`] did.

@@ -106,7 +106,8 @@ pub(super) fn assignments(
     found: &WhereisReply,
 ) -> Result<Exit, Failure> {
     let exit = warn_if_stale(ctx, found.may_be_old.as_ref())?;
-    let has_other = !found.pins.is_empty() || !found.direct.is_empty();
+    let has_other =
+        !found.pins.is_empty() || !found.direct.is_empty() || !found.active_node.is_empty();
     if found.bindings.is_empty() && !has_other && exit == Exit::Done {
         return Err(
             Failure::new(Exit::NotFound, format!("{client} has no sticky session")).remedy(
@@ -117,6 +118,9 @@ pub(super) fn assignments(
     }
     if ctx.out.is_json() {
         return ctx.out.json(found).map(|()| exit);
+    }
+    if !found.active_node.is_empty() {
+        ctx.out.line(&format!("{client} goes to {}, the active server, like every client of this failover-only cluster", found.active_node))?;
     }
     for choice in &found.direct {
         ctx.out.line(&describe_choice(choice))?;

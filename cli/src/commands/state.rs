@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ha_core::base::units::{count, millis, span};
-use ha_proto::control::{ServerStatus, SetStateReply, SetStateRequest, StatusReply};
+use ha_proto::control::{
+    ApplicationStatus, ServerStatus, SetStateReply, SetStateRequest, StatusReply,
+};
 use ha_proto::open_sessions;
 use serde_json::json;
 
-use super::drain::{Drain, DrainParams, End, Observation, uncounted_cut};
+use super::drain::{Drain, DrainParams, End, Observation, still_serving, uncounted_cut};
 use super::wait::wait;
 use super::{Context, confirm};
 use crate::args::{DrainArgs, StateArgs, Sticky, Then};
@@ -28,7 +30,7 @@ pub(super) async fn drain(ctx: &mut Context, args: DrainArgs) -> Result<Exit, Fa
     let reply = set(ctx, change).await?;
     let servers = reply.servers.clone();
     let Some(limit) = args.wait else {
-        accepted(ctx, &args.target, "drain", &reply)?;
+        accepted(ctx, &args.target, "drain", &reply).await?;
         if args.then.is_some() && deadline_ms == 0 {
             warn_if_endless(ctx, &servers).await;
         }
@@ -53,6 +55,7 @@ pub(super) async fn drain(ctx: &mut Context, args: DrainArgs) -> Result<Exit, Fa
             End::Cut(cut) | End::CutUncounted(cut, _) => ("cut", *cut),
             End::Uncountable(_) => ("uncountable", 0),
             End::Overdue(left) => ("overdue", *left),
+            End::StillServing(_) => ("overdue", 0),
             End::Cancelled(_) => ("taken_back", 0),
         };
         let is_partial = matches!(end, End::CutUncounted(..) | End::Uncountable(_));
@@ -156,6 +159,11 @@ pub(super) async fn follow(
     let mut explained = BTreeSet::new();
     let look = |status: &_, now_ms: u64| match drain.observe(status, now_ms) {
         Observation::Ended(end) => Some(end),
+        Observation::Serving(state) => {
+            let line = format!("{target} is {state}");
+            progress.show(&line, &line);
+            None
+        }
         Observation::Waiting { left, servers } => {
             let on = if servers.is_empty() {
                 String::new()
@@ -235,6 +243,7 @@ fn conclude(ctx: &Context, target: &str, end: End, took_ms: u64) -> Result<Exit,
             Err(Failure::new(Exit::Deadline, message)
                 .remedy(format!("run `ha-cli maintenance {target}` to close them")))
         }
+        End::StillServing(why) => Err(still_serving(target, &why)),
         End::Cancelled(server) => {
             let message = format!("the drain was cancelled: {server} was set to ready or removed");
             Err(Failure::new(Exit::Cancelled, message)
@@ -297,7 +306,7 @@ async fn set_and_wait(
                 .servers
                 .iter()
                 .filter(|server| servers.contains(&server.path()));
-            let missing: Vec<String> = concerned
+            let mut missing: Vec<String> = concerned
                 .filter(|s| !reached(s))
                 .map(|s| match (s.direct_problem(), s.uncounted()) {
                     (Some(problem), _) => format!("{} ({}; {problem})", s.path(), s.status),
@@ -305,6 +314,12 @@ async fn set_and_wait(
                     _ => format!("{} ({})", s.path(), s.status),
                 })
                 .collect();
+            let is_awaited = |a: &&ApplicationStatus| match state {
+                "ready" => !a.is_settled(),
+                _ => a.may_serve(),
+            };
+            let application = status.application_on(&target).filter(is_awaited);
+            missing.extend(application.map(|a| format!("{target} ({})", a.describe())));
             if missing.is_empty() {
                 return Some(());
             }
@@ -321,12 +336,12 @@ async fn set_and_wait(
             )
         })?;
     }
-    accepted(ctx, &target, state, &reply)
+    accepted(ctx, &target, state, &reply).await
 }
 
 /// Reports the accepted change and the servers it affects.
-fn accepted(
-    ctx: &Context,
+async fn accepted(
+    ctx: &mut Context,
     target: &str,
     state: &str,
     reply: &SetStateReply,
@@ -344,7 +359,21 @@ fn accepted(
         _ => "ready",
     };
     let servers = match servers {
-        [] => "no servers".into(),
+        // The change has been accepted, so a failure to read the status is no error.
+        [] => match ctx
+            .cluster
+            .status()
+            .await
+            .unwrap_or_default()
+            .application_on(target)
+        {
+            None => "no servers".into(),
+            Some(application) if state == "ready" => application.describe(),
+            Some(application) if application.serves => {
+                format!("it still serves the clients: {}", application.detail)
+            }
+            Some(_) => String::new(),
+        },
         [one] if one == target => String::new(),
         many => many.join(", "),
     };

@@ -18,6 +18,7 @@ pub(super) fn render(status: &StatusReply, now_ms: u64, painter: Painter) -> Str
     let nodes = nodes(status, Detail::Brief, now_ms);
     for table in [
         nodes,
+        applications(status, now_ms),
         servers(status, now_ms),
         groups(status),
         frontends(status),
@@ -131,21 +132,12 @@ fn heading(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
             "\nVIP        {}  {} on {holder}",
             vip.name, vip.address
         ));
+        if !vip.local_ports.is_empty() {
+            text.push_str(&format!("   local ports {}", vip.local_ports));
+        }
     }
-    text.push_str(&format!(
-        "\nsessions   {} open   {} total",
-        open_sessions(status.sessions, status.sessions_unknown),
-        status.sessions_total
-    ));
-    if status.direct_sessions != 0 {
-        text.push_str(&format!("   {} direct", status.direct_sessions));
-    }
-    if status.flows != 0 {
-        text.push_str(&format!("   {}", count(status.flows, "UDP flow")));
-    }
-    text.push_str(&format!("   {} sticky", status.bindings));
-    if status.bindings_uncommitted != 0 {
-        text.push_str(&format!(" ({} uncommitted)", status.bindings_uncommitted));
+    if !status.failover_only {
+        text.push_str(&session_counts(status));
     }
     if !status.fence.is_empty() {
         text.push_str(&format!("\nfence      {}", status.fence));
@@ -166,6 +158,48 @@ fn heading(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
         text.push_str(&format!("upgrade    {}\n", status.upgrade));
     }
     text
+}
+
+fn session_counts(status: &StatusReply) -> String {
+    let mut text = format!(
+        "\nsessions   {} open   {} total",
+        open_sessions(status.sessions, status.sessions_unknown),
+        status.sessions_total
+    );
+    if status.direct_sessions != 0 {
+        text.push_str(&format!("   {} direct", status.direct_sessions));
+    }
+    if status.flows != 0 {
+        text.push_str(&format!("   {}", count(status.flows, "UDP flow")));
+    }
+    text.push_str(&format!("   {} sticky", status.bindings));
+    if status.bindings_uncommitted != 0 {
+        text.push_str(&format!(" ({} uncommitted)", status.bindings_uncommitted));
+    }
+    text
+}
+
+/// The servers of a failover-only cluster.
+fn applications(status: &StatusReply, now_ms: u64) -> Table {
+    let mut table = Table::new(&["SERVER", "STATUS", "NOTE"]);
+    for (node, application) in status.applications() {
+        let tint = match application.state.as_str() {
+            _ if application.is_up() => Tint::Good,
+            "failed" | "unreachable" => Tint::Bad,
+            "unknown" | "pending" => Tint::Quiet,
+            _ => Tint::Held,
+        };
+        let mut note = application.detail.clone();
+        if application.serves && application.deadline_ms > now_ms {
+            note += &format!(", deadline in {}", span(application.deadline_ms - now_ms));
+        }
+        table.row([
+            node.name.as_str().into(),
+            Cell::tinted(&application.state, tint),
+            note.into(),
+        ]);
+    }
+    table
 }
 
 /// Which columns the node table has.

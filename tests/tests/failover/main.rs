@@ -1,5 +1,6 @@
 //! Failover tests: node and network faults, planned moves and floods.
 
+mod application;
 mod both_families;
 mod busy_api;
 mod counters;

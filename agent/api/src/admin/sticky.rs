@@ -189,6 +189,12 @@ pub(super) async fn whereis(
         may_be_old,
         bindings,
         pins: pinned.collect(),
+        active_node: match &applied.facts.holder {
+            Some(owner) if applied.facts.config.is_failover_only() => {
+                applied.facts.node_name(owner.node)
+            }
+            _ => String::new(),
+        },
         direct: choices(&applied.facts, &applied.stick, client, now),
         ..pb::WhereisReply::default()
     })

@@ -4,6 +4,7 @@ use super::check::SpannedCheck;
 use super::frontend::{LISTENERS_MAX, PortMap, RawPorts, port_range};
 use crate::bounded_list::BoundedList;
 use crate::problems::Checker;
+use crate::units::ConfigDuration;
 use ha_core::model::{Check, Floating, Frontend, LocalPorts, OnAllDown, VirtualIp};
 use serde::Deserialize;
 use std::net::IpAddr;
@@ -22,6 +23,8 @@ pub struct RawVirtualIp {
     pub on_all_down: Option<Spanned<String>>,
     pub on_gain: Option<Spanned<String>>,
     pub on_loss: Option<Spanned<String>>,
+    pub warmup: Option<Spanned<ConfigDuration>>,
+    pub expected_up: Option<Spanned<u32>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -51,9 +54,18 @@ const PORTS_REMEDY: &str =
 impl Checker<'_> {
     fn floating(&mut self, raw: &RawVirtualIp) -> Floating {
         let (key, found) = ("virtual_ip.on_all_down", raw.on_all_down.as_ref());
-        if let (Some(found), None) = (found, &raw.check) {
-            let remedy = "add the `check` that the address follows, or remove the key";
-            self.problem(found.span().start, key, "a setting without `check`", remedy);
+        for (key, span) in [
+            (key, found.map(Spanned::span)),
+            ("virtual_ip.warmup", raw.warmup.as_ref().map(Spanned::span)),
+            (
+                "virtual_ip.expected_up",
+                raw.expected_up.as_ref().map(Spanned::span),
+            ),
+        ] {
+            if let (Some(span), None) = (span, &raw.check) {
+                let remedy = "add the `check` that the address follows, or remove the key";
+                self.problem(span.start, key, "a setting without `check`", remedy);
+            }
         }
         let words = [OnAllDown::Keep, OnAllDown::Release].map(|o| (o.word(), o));
         let local_ports = raw.local_ports.as_ref().map(|p| self.local_ports(p));
@@ -63,6 +75,12 @@ impl Checker<'_> {
             on_all_down: self.choice(key, found, &words, OnAllDown::default()),
             on_gain: (raw.on_gain.as_ref()).map(|a| self.name("virtual_ip.on_gain", a)),
             on_loss: (raw.on_loss.as_ref()).map(|a| self.name("virtual_ip.on_loss", a)),
+            warmup: raw
+                .warmup
+                .as_ref()
+                .map(|d| d.get_ref().0)
+                .unwrap_or_default(),
+            expected_up: raw.expected_up.as_ref().map_or(0, |n| *n.get_ref()),
         }
     }
 
@@ -234,6 +252,8 @@ mod tests {
     fn invalid_settings_name_their_key() {
         for (lines, words) in [
             ("local_ports = \"any\"", "write \"all\""),
+            ("warmup = \"2m\"", "without `check`"),
+            ("expected_up = 1", "without `check`"),
             ("local_ports = [0]", "virtual_ip.local_ports"),
             ("local_ports = [5, \"1-9\"]", "overlaps"),
             ("local_ports = [\"1-100\"]", "frontend f"),

@@ -13,6 +13,7 @@
 
 mod action;
 mod age;
+mod application;
 mod campaign;
 mod check_quorum;
 mod checks;
@@ -101,6 +102,7 @@ pub struct Controller {
     health_batch: HealthBatch,
     outages: Arc<BTreeMap<String, Outages>>,
     drains: Drains,
+    local_connections: Option<u32>,
     direct: Planner,
     planned: PlanScheduler,
     timers: ServerTimers,
@@ -174,6 +176,7 @@ impl Controller {
             health_batch: HealthBatch::default(),
             outages: Arc::default(),
             drains: Drains::default(),
+            local_connections: None,
             direct: Planner::default(),
             planned: PlanScheduler::default(),
             timers: ServerTimers::default(),
@@ -303,6 +306,7 @@ impl Controller {
                 self.adopt_timers(now);
             }
             Event::Sessions(counts) => self.drains.on_sessions(counts),
+            Event::LocalConnections(count) => self.on_local_connections(now, count, &mut actions),
             Event::MoveLeader { to, reason } => self.start_handover(now, to, reason, &mut actions),
         }
         let silent_before = self.update_unreachable();
@@ -426,9 +430,11 @@ impl Controller {
         }
     }
 
-    /// The status and last check result of a server, in HAProxy's format.
-    pub fn check_status(&self, server: ServerId) -> Option<(String, String)> {
-        self.checks.words(server)
+    /// The status and last check result of a server, in HAProxy's format, and whether that check
+    /// failed without an answer.
+    pub fn check_status(&self, server: ServerId) -> Option<(String, String, bool)> {
+        let (status, last) = self.checks.words(server)?;
+        Some((status, last, self.checks.is_silent(server)))
     }
 
     /// This node's check counters and last result for a server.

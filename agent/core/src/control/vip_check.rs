@@ -1,11 +1,12 @@
 //! Schedules the checks that the virtual IPs follow on this node, and derives its eligibility.
 
 use crate::base::time::Instant;
-use crate::model::check::{CheckResult, CheckRun, Probe};
+use crate::model::check::{CheckResult, CheckRun, HealthReason, Probe};
 use crate::model::{Check, InitState, OnAllDown, VirtualIp};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 /// The `why_not` of a server with `vip = "none"`. Releases before 0.4.0 compare this text.
 pub const NEVER_OWNS_VIP: &str = "it has vip = \"none\"";
@@ -62,6 +63,17 @@ impl VipCheckState {
     }
 }
 
+/// What the checks say about a node's application, besides whether they pass.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub enum ApplicationPhase {
+    #[default]
+    Normal,
+    /// The checks pass, but one has done so for less than its `warmup`.
+    Warming,
+    /// Each failing check has `expected_up`, and the application answers it.
+    Passive,
+}
+
 /// The state of the checks that make a node ineligible, and the text for its `why_not`.
 pub type CheckObstacle = (VipCheckState, String);
 
@@ -96,6 +108,18 @@ struct Tracked {
     on_all_down: OnAllDown,
     /// The latest failed result, which still explains the state while the check rises.
     failure: Option<CheckResult>,
+    warmup: Duration,
+    may_be_passive: bool,
+    warmth: Warmth,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Warmth {
+    /// The application is down, or may have just started.
+    Cold,
+    UpSince(Instant),
+    /// The application was already running when the agent began to check it.
+    Warm,
 }
 
 /// The checks of the virtual IPs, by name.
@@ -104,21 +128,43 @@ pub struct VipChecks(BTreeMap<String, Tracked>);
 
 impl VipChecks {
     /// Applies the configuration and returns the probes that are due. `own` is this node's address.
-    pub fn begin_due(&mut self, now: Instant, vips: &[VirtualIp], own: IpAddr) -> Vec<DueCheck> {
+    ///
+    /// A first result that passes starts a warm-up only `in_maintenance` or soon after the boot, from
+    /// which `now` counts. Otherwise only the agent has restarted.
+    pub fn begin_due(
+        &mut self,
+        now: Instant,
+        vips: &[VirtualIp],
+        own: IpAddr,
+        in_maintenance: bool,
+    ) -> Vec<DueCheck> {
         let mut before = std::mem::take(&mut self.0);
         let mut due = Vec::new();
         for vip in vips {
             let Some(check) = &vip.floating.check else {
                 continue;
             };
-            let known = before.remove(&vip.name).filter(|t| t.run.check() == check);
+            let (known, warmup) = (before.remove(&vip.name), vip.floating.warmup);
+            let warmth = match &known {
+                Some(known) => known.warmth,
+                None if in_maintenance || now.saturating_since(Instant::ZERO) < warmup => {
+                    Warmth::Cold
+                }
+                None => Warmth::Warm,
+            };
+            let known = known.filter(|t| t.run.check() == check);
             let mut tracked = known.unwrap_or_else(|| Tracked {
                 // With this state, the first result decides.
                 run: CheckRun::new(check, None, InitState::Down, now, 0),
                 on_all_down: OnAllDown::Keep,
                 failure: None,
+                warmup,
+                may_be_passive: false,
+                warmth,
             });
             tracked.on_all_down = vip.floating.on_all_down;
+            tracked.warmup = warmup;
+            tracked.may_be_passive = vip.floating.expected_up > 0;
             let address = check.addr.unwrap_or(own);
             if tracked.run.next_deadline() <= now
                 && let Some(probe) = check.kind.probe(address, None, check.timeout)
@@ -143,6 +189,28 @@ impl VipChecks {
                 tracked.failure = Some(result.clone());
             }
             tracked.run.on_checked(now, result);
+            if !tracked.run.health().is_up() {
+                tracked.warmth = Warmth::Cold;
+            } else if tracked.warmth == Warmth::Cold {
+                tracked.warmth = Warmth::UpSince(now);
+            }
+        }
+    }
+
+    pub fn phase(&self, now: Instant) -> ApplicationPhase {
+        let is_answer = |r: &CheckResult| HealthReason::from(r.word().as_str()).is_answer();
+        let is_passive =
+            |t: &Tracked| t.may_be_passive && t.failure.as_ref().is_some_and(is_answer);
+        let is_warming = |t: &Tracked| matches!(t.warmth, Warmth::UpSince(at) if now.saturating_since(at) < t.warmup);
+        let mut down = self
+            .0
+            .values()
+            .filter(|t| !t.run.health().is_up())
+            .peekable();
+        match down.peek().is_some() {
+            true if down.all(is_passive) => ApplicationPhase::Passive,
+            false if self.0.values().any(is_warming) => ApplicationPhase::Warming,
+            _ => ApplicationPhase::Normal,
         }
     }
 
@@ -171,7 +239,7 @@ impl VipChecks {
 mod tests {
     use super::*;
     use crate::model::Floating;
-    use crate::model::check::CheckKind;
+    use crate::model::check::{CheckKind, CheckStatus};
     use crate::testing::at_ms;
 
     const OWN: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
@@ -209,9 +277,9 @@ mod tests {
             let expected = [None, None, None, Some(down), Some(down), None];
             for (round, (passes, expected)) in (0..).zip(passes.into_iter().zip(expected)) {
                 let now = at_ms(2000 * round);
-                let due = checks.begin_due(now, &vips, OWN).pop().unwrap();
+                let due = checks.begin_due(now, &vips, OWN, false).pop().unwrap();
                 assert_eq!(due.probe.address, OWN);
-                assert!(checks.begin_due(now, &vips, OWN).is_empty());
+                assert!(checks.begin_due(now, &vips, OWN, false).is_empty());
                 if round == 0 {
                     assert_eq!(state(&checks, false), Some(VipCheckState::Pending));
                     assert_eq!(state(&checks, true), None);
@@ -226,15 +294,45 @@ mod tests {
         }
     }
 
+    /// Takes a result every 2 s (`+` passes, `-` is refused, `5` is HTTP 503). Returns the initials of the phases.
+    fn phases(uptime_ms: u64, in_maintenance: bool, results: &str) -> String {
+        let (mut checks, mut vips) = (VipChecks::default(), vips(CheckKind::Icmp, OnAllDown::Keep));
+        (vips[0].floating.warmup, vips[0].floating.expected_up) = (Duration::from_secs(3), 1);
+        let step = |(round, result): (u64, char)| {
+            let now = Instant::ZERO + Duration::from_millis(uptime_ms + 2000 * round);
+            let due = checks.begin_due(now, &vips, OWN, in_maintenance).remove(0);
+            let result = match result {
+                '+' => CheckResult::connected(),
+                '-' => CheckResult::refused(),
+                _ => CheckResult::of(CheckStatus::L7Sts).with_code(503),
+            };
+            checks.on_checked(now, &due, result);
+            format!("{:?}", checks.phase(now)).remove(0)
+        };
+        (0..).zip(results.chars()).map(step).collect()
+    }
+
+    #[test]
+    fn a_warm_up_follows_a_recovery_or_a_boot_but_not_a_restart_of_the_agent() {
+        assert_eq!(phases(60_000, false, "+-+---++++"), "NNNNNNNWWN");
+        assert_eq!(phases(1000, false, "+++"), "WWN");
+        assert_eq!(phases(60_000, true, "+++"), "WWN");
+    }
+
+    #[test]
+    fn only_an_application_that_answers_is_passive() {
+        assert_eq!(phases(60_000, false, "5-5"), "PNP");
+    }
+
     #[test]
     fn the_result_of_a_replaced_check_is_ignored() {
         let (mut checks, now) = (VipChecks::default(), at_ms(0));
-        let old = checks.begin_due(now, &vips(CheckKind::Icmp, OnAllDown::Keep), OWN);
+        let old = checks.begin_due(now, &vips(CheckKind::Icmp, OnAllDown::Keep), OWN, false);
         let new = vips(CheckKind::Always { up: false }, OnAllDown::Keep);
-        assert_eq!(checks.begin_due(now, &new, OWN).len(), 1);
+        assert_eq!(checks.begin_due(now, &new, OWN, false).len(), 1);
         checks.on_checked(now, &old[0], CheckResult::connected());
         assert_eq!(state(&checks, false), Some(VipCheckState::Pending));
-        checks.begin_due(now, &[], OWN);
+        checks.begin_due(now, &[], OWN, false);
         assert_eq!(state(&checks, false), None);
     }
 }

@@ -240,6 +240,7 @@ differences!(of_virtual_ip(style), VirtualIp {
 } but name);
 differences!(of_floating(style), Floating {
     local_ports as shown, check as |key, old, new| check(key, old, new, style), on_all_down as shown, on_gain as shown, on_loss as shown,
+    warmup as shown, expected_up as shown,
 } but);
 differences!(of_frontend, Frontend {
     virtual_ips("virtual_ip") as shown, listeners as shown, backend as shown, maxconn as shown,

@@ -1,7 +1,8 @@
 //! What ties a virtual IP to a service on its owner: unproxied ports, a check and actions.
 
-use super::{Check, PortRange, Protocol};
+use super::{Check, ClusterConfig, PortRange, Protocol};
 use serde::Serialize;
+use std::time::Duration;
 
 /// The default is a virtual IP that serves only its frontends.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -14,6 +15,22 @@ pub struct Floating {
     pub on_gain: Option<String>,
     /// The action that a node runs after it has lost the address.
     pub on_loss: Option<String>,
+    /// For this long after its check has recovered, a node comes after the other eligible nodes.
+    pub warmup: Duration,
+    /// While this many nodes are eligible, a negative answer to the check is no fault. 0: it always is.
+    pub expected_up: u32,
+}
+
+impl ClusterConfig {
+    /// Whether clients reach only programs on the VIP owner, so that a node is out of service only
+    /// once the VIP has left it.
+    pub fn is_failover_only(&self) -> bool {
+        self.frontends.is_empty()
+            && self
+                .virtual_ips
+                .iter()
+                .any(|v| v.floating.local_ports != LocalPorts::None)
+    }
 }
 
 /// The ports of a virtual IP that reach programs on the VIP owner without the proxy.

@@ -11,7 +11,8 @@ use std::ptr::{null, null_mut};
 use windows_sys::Wdk::System::SystemServices::RtlGetVersion;
 use windows_sys::Win32::Foundation::{ERROR_INSUFFICIENT_BUFFER, ERROR_NOT_SUPPORTED, FILETIME};
 use windows_sys::Win32::NetworkManagement::IpHelper::{
-    GetExtendedTcpTable, TCP_TABLE_OWNER_PID_LISTENER,
+    GetExtendedTcpTable, MIB_TCP_STATE_LAST_ACK, MIB_TCP_STATE_SYN_RCVD, TCP_TABLE_CLASS,
+    TCP_TABLE_OWNER_PID_ALL, TCP_TABLE_OWNER_PID_LISTENER,
 };
 use windows_sys::Win32::Networking::WinSock::{AF_INET, AF_INET6};
 use windows_sys::Win32::System::Registry::{
@@ -130,26 +131,44 @@ pub fn tcp_listeners() -> io::Result<Vec<SocketAddr>> {
     Ok(all.map(|(ip, port, _)| SocketAddr::new(ip, port)).collect())
 }
 
+/// The local address of each IPv4 TCP connection that is being accepted, is open or is closing.
+///
+/// # Errors
+/// The system's table cannot be read.
+pub fn tcp_connections_v4() -> io::Result<Vec<SocketAddr>> {
+    let open = MIB_TCP_STATE_SYN_RCVD..=MIB_TCP_STATE_LAST_ACK;
+    let rows = tcp_table::<6>(AF_INET, TCP_TABLE_OWNER_PID_ALL)?.into_iter();
+    let rows = rows.filter(|row| open.contains(&(row[0] as i32)));
+    Ok(rows
+        .map(|row| (row[1].to_ne_bytes(), u16::from_be(row[2] as u16)).into())
+        .collect())
+}
+
 /// The address, port and process of each TCP listener.
 fn listeners() -> io::Result<Vec<(IpAddr, u16, u32)>> {
     let port = |word: u32| u16::from_be(word as u16);
     // The rows are `MIB_TCPROW_OWNER_PID` and `MIB_TCP6ROW_OWNER_PID`.
-    let v4 = tcp_table::<6>(AF_INET)?.into_iter();
+    let v4 = tcp_table::<6>(AF_INET, TCP_TABLE_OWNER_PID_LISTENER)?.into_iter();
     let v4 = v4.map(|row| (row[1].to_ne_bytes().into(), port(row[2]), row[5]));
-    let v6 = tcp_table::<14>(AF_INET6)?.into_iter().map(|row| {
-        let address: [u8; 16] = std::array::from_fn(|i| row[i / 4].to_ne_bytes()[i % 4]);
-        (address.into(), port(row[5]), row[13])
-    });
+    let v6 = tcp_table::<14>(AF_INET6, TCP_TABLE_OWNER_PID_LISTENER)?
+        .into_iter()
+        .map(|row| {
+            let address: [u8; 16] = std::array::from_fn(|i| row[i / 4].to_ne_bytes()[i % 4]);
+            (address.into(), port(row[5]), row[13])
+        });
     Ok(v4.chain(v6).collect())
 }
 
-/// The listeners of one address family, as rows of `WORDS` 32-bit words.
-fn tcp_table<const WORDS: usize>(family: u16) -> io::Result<Vec<[u32; WORDS]>> {
+/// The sockets of one address family, as rows of `WORDS` 32-bit words.
+fn tcp_table<const WORDS: usize>(
+    family: u16,
+    class: TCP_TABLE_CLASS,
+) -> io::Result<Vec<[u32; WORDS]>> {
     let mut size = 4096;
     // The table can grow between two calls.
     for _ in 0..4 {
         let mut table = vec![0u32; (size as usize).div_ceil(4).max(1)];
-        let (buffer, class) = (table.as_mut_ptr().cast(), TCP_TABLE_OWNER_PID_LISTENER);
+        let buffer = table.as_mut_ptr().cast();
         // SAFETY: the buffer is aligned and has at least `size` bytes.
         match unsafe { GetExtendedTcpTable(buffer, &raw mut size, 0, family.into(), class, 0) } {
             0 => {

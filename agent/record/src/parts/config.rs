@@ -56,6 +56,8 @@ structs! {
         [2] on_all_down: OnAllDown,
         [2] on_gain: Option<String>,
         [2] on_loss: Option<String>,
+        [3] warmup: Duration,
+        [3] expected_up: u32,
     }
     Frontend {
         name: String,

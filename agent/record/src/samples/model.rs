@@ -85,6 +85,8 @@ fn virtual_ips(at: RecordVersion) -> Vec<VirtualIp> {
             on_all_down: OnAllDown::Release,
             on_gain: Some("promote".to_owned()),
             on_loss: Some("demote".to_owned()),
+            warmup: MINUTE * u32::from(at >= RecordVersion(3)),
+            expected_up: u32::from(at >= RecordVersion(3)),
         };
         let open = Floating {
             local_ports: LocalPorts::All,

@@ -7,7 +7,7 @@ use crate::view::fields::{FieldError, Fields};
 use crate::view::{self, Search};
 use ha_config::past_time::{self, TimeZone};
 use ha_os::dns;
-use ha_proto::control::{JournalRequest, SessionsRequest, WhereisRequest};
+use ha_proto::control::{JournalRequest, SessionsRequest, StatusRequest, WhereisRequest};
 use http::StatusCode;
 use std::net::IpAddr;
 use tonic::{Code, Status};
@@ -16,6 +16,17 @@ use tonic::{Code, Status};
 const SESSIONS: u32 = 100;
 
 pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
+    let frame = request.caller.frame("Clients", "/clients");
+    if let Ok(status) = request
+        .caller
+        .client()
+        .status(StatusRequest::default())
+        .await
+        && status.get_ref().failover_only
+    {
+        let page = view::clients_of_active_server(frame, status.get_ref());
+        return Ok(response::page(StatusCode::OK, page));
+    }
     let mut errors = Vec::new();
     let search = match criteria(request).await {
         Ok(search) => match fetch(request, search).await {
@@ -31,7 +42,7 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
             None
         }
     };
-    let frame = request.caller.frame("Clients", "/clients");
+
     let fields = Fields {
         values: request.form,
         errors: &errors,

@@ -1,11 +1,13 @@
 //! The Clients page: sticky sessions, open sessions and connection history.
 
+use super::application::NOT_PROXIED;
 use super::fields::{Fields, hidden};
+use super::scene::node_link;
 use super::{Frame, age, page, time};
 use crate::form::encoded;
 
 use ha_core::base::units::{bytes, span};
-use ha_proto::control::{JournalReply, SessionsReply, WhereisReply};
+use ha_proto::control::{JournalReply, SessionsReply, StatusReply, WhereisReply};
 use ha_proto::last_uses;
 use maud::{Markup, html};
 use std::net::IpAddr;
@@ -45,6 +47,23 @@ pub fn clients(
             p.buttons { button.go { "Search" } }
         }
         @if let Some(search) = search { (results(fields.values.get("client"), search, now_ms)) }
+    };
+    page(frame, main)
+}
+
+/// Replaces the search in a failover-only cluster, where all clients use the same server.
+pub fn clients_of_active_server(frame: Frame<'_>, status: &StatusReply) -> Markup {
+    let main = html! {
+        section.ask {
+            h1 { "Clients" }
+            p {
+                @if !status.knows_owner() { "The active server is unknown, because this node has no quorum." }
+                @else if status.holder.is_empty() { span.bad { "No server is active." } }
+                @else { "All clients go to " strong { (node_link(&status.holder)) } "." }
+            }
+            p { (NOT_PROXIED) }
+            p { "The " a href="/nodes#moves" { "VIP owner history" } " shows which server was active at an earlier time." }
+        }
     };
     page(frame, main)
 }

@@ -6,7 +6,7 @@ use super::scene::{Scene, node_buttons, node_link};
 use super::servers::share_up;
 use super::services::facts;
 use super::states::{Tone, of_node, of_server};
-use super::{age, prose, time};
+use super::{age, application, prose, time};
 use crate::form::encoded;
 use crate::snapshot::{Snapshot, without_epoch};
 use ha_core::base::units::{count, span};
@@ -48,7 +48,8 @@ fn list(scene: &Scene<'_>) -> Markup {
                     td data-label="Servers" {
                         @let servers = status.servers.iter().filter(|s| s.node == node.name);
                         @let has_failed = servers.clone().any(|s| of_server(scene.snapshot, s).0.0 == Tone::Bad);
-                        @if status.is_stale() { "unknown" } @else { span.bad[has_failed] { (share_up(servers)) } }
+                        @if let Some(own) = &node.application { (application::state(own)) }
+                        @else if status.is_stale() { "unknown" } @else { span.bad[has_failed] { (share_up(servers)) } }
                     }
                     td data-label="Role" { (role(node)) }
                     td data-label="Address" { (node.address) }

@@ -10,7 +10,11 @@ use maud::{Markup, html};
 pub fn progress(frame: Frame<'_>, machine: &Machine<'_>) -> Markup {
     let phase = machine.phase();
     let draining = machine.servers.iter().filter(|s| s.admin == "drain");
-    let deadline = draining.map(|s| s.deadline_ms).max().filter(|at| *at > 0);
+    let deadline = draining
+        .map(|s| s.deadline_ms)
+        .chain(machine.application().map(|a| a.deadline_ms))
+        .max()
+        .filter(|at| *at > 0);
     let button = |action: &str, text: &str| {
         html! {
             a.button href={ "/change?do=" (action) "&target=" (encoded(&machine.name)) } { (text) }
@@ -20,6 +24,7 @@ pub fn progress(frame: Frame<'_>, machine: &Machine<'_>) -> Markup {
         section #progress .ask {
             h1 { (machine.describe()) }
             @match (phase, deadline) {
+                (MachinePhase::Draining, Some(at)) if machine.application().is_some() => p { "If another node can take over, the virtual IP moves by " (time(at)) ". You can leave this page." }
                 (MachinePhase::Draining, Some(at)) => p { "The remaining sessions are closed at " (time(at)) ". You can leave this page." }
                 (MachinePhase::Empty, _) => p { "Patch and restart the machine now. Return it to service when its application has started." }
                 (MachinePhase::OwnsVip | MachinePhase::NeededForQuorum, _) => p.note { "If this lasts, check that the other " a href="/nodes" { "nodes" } " are running and in service." }

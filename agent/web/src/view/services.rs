@@ -5,7 +5,7 @@ use super::scene::{Scene, node_link};
 use super::servers::{row, share_up};
 use super::states::{backends, of_service, of_virtual_ips};
 use super::verdict::verdict;
-use super::{age, grouped};
+use super::{age, application, grouped};
 use crate::form::encoded;
 use crate::snapshot::Snapshot;
 use ha_core::base::units::count;
@@ -24,7 +24,7 @@ pub fn services(scene: &Scene<'_>, graphs: &Graphs) -> Markup {
     let heading = html! {
         div #services-head.head {
             h2 { "Services" }
-            @if scene.allows(Access::Admin) { a.button.go href="/edit/service" { "Add service" } }
+            @if scene.allows(Access::Admin) && !status.failover_only { a.button.go href="/edit/service" { "Add service" } }
         }
     };
     html! {
@@ -35,7 +35,7 @@ pub fn services(scene: &Scene<'_>, graphs: &Graphs) -> Markup {
                 @for frontend in &status.frontends { (service(scene, frontend)) }
                 @for vip in status.virtual_ips.iter().filter(is_floating) { (floating_ip(scene, vip)) }
                 @for name in other_backends(status) { (other_backend(scene, name)) }
-                @if status.frontends.is_empty() { article.card.empty {
+                @if status.frontends.is_empty() && !status.failover_only { article.card.empty {
                     h3 { "No load-balanced service yet" }
                     p.quiet { "A service accepts clients on ports of a virtual IP and sends them to healthy servers. A user with the admin role can add one." }
                 } }
@@ -89,14 +89,15 @@ fn service(scene: &Scene<'_>, frontend: &FrontendStatus) -> Markup {
     card(scene, &format!("service-{name}"), content)
 }
 
-fn floating_ip(scene: &Scene<'_>, vip: &VirtualIpStatus) -> Markup {
+pub(super) fn floating_ip(scene: &Scene<'_>, vip: &VirtualIpStatus) -> Markup {
     let content = html! {
         header { h3 { (vip.name) } (of_virtual_ips(&scene.snapshot.status)) span.tag { "floating IP" } }
         dl.endpoint {
             div { dt { "Address" } dd { (address(vip)) } }
-            div { dt { "Ports" } dd { "all" } }
+            @if !vip.local_ports.is_empty() { div { dt { "Ports" } dd { (vip.local_ports.replace(',', ", ")) } } }
             @if !vip.holder.is_empty() { div { dt { "Answered by" } dd { (node_link(&vip.holder)) } } }
         }
+        @if scene.snapshot.status.failover_only { (application::servers(scene)) }
     };
     card(scene, &format!("vip-{}", vip.name), content)
 }
@@ -162,11 +163,11 @@ pub(super) fn facts(snapshot: &Snapshot) -> Markup {
                 }
                 None => (unknown)
             } } }
-            div { dt { "Sessions" } dd { @if snapshot.is_stale() { (unknown) } @else {
+            @if !s.failover_only { div { dt { "Sessions" } dd { @if snapshot.is_stale() { (unknown) } @else {
                 strong { (open_sessions(grouped(s.sessions), s.sessions_unknown)) " open" }
                 @if s.direct_sessions > 0 { " (" (grouped(s.direct_sessions)) " direct)" }
                 span.line { (grouped(s.sessions_total)) " total, " (count(s.bindings, "sticky session")) }
-            } } }
+            } } } }
             div { dt { "Alerts" } dd { @match snapshot.channels.as_deref() {
                 None => (unknown),
                 Some([]) => { strong { a href="/alerts" { "Not set up" } } span.line { "an outage sends no alert" } }

@@ -1,10 +1,21 @@
 //! The Statistics page: HAProxy's tables, with their filter and legend.
 
+use super::application::NOT_PROXIED;
 use super::scene::Scene;
+use super::services::floating_ip;
 use super::table::{Filter, tables};
 use maud::{Markup, html};
 
 pub fn statistics(scene: &Scene<'_>, filter: &Filter) -> Markup {
+    let status = &scene.snapshot.status;
+    if status.failover_only && status.servers.is_empty() {
+        return html! {
+            div.head { h1 { "Statistics" } }
+            (scene.quorum_note())
+            p { (NOT_PROXIED) }
+            section { h2 { "Services" } div.two { @for vip in &status.virtual_ips { (floating_ip(scene, vip)) } } }
+        };
+    }
     let why = &scene.snapshot.stats_error;
     let note = html! {
         p #stats-note.note hidden[why.is_empty()] {

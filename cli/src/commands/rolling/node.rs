@@ -13,7 +13,7 @@ use crate::args::StepArgs;
 use crate::client::new_request;
 use crate::clock;
 use crate::commands::Context;
-use crate::commands::drain::{Drain, DrainParams, End, uncounted_cut};
+use crate::commands::drain::{Drain, DrainParams, End, still_serving, uncounted_cut};
 use crate::commands::run::Run;
 use crate::commands::state::follow;
 use crate::commands::wait::{UNREACHABLE_TIMEOUT, retry_transient, wait};
@@ -57,7 +57,8 @@ impl NodeStep<'_> {
         // Validate before changing anything: the address is passed to the user's shell command.
         let address = address_of(&before, node)?;
         let began = clock::now();
-        self.drain().await?;
+        let application = before.application_on(node);
+        self.drain(application.is_some()).await?;
         self.move_leader_away().await?;
         let drained_ms = millis(began.elapsed());
 
@@ -94,7 +95,8 @@ impl NodeStep<'_> {
         let began = clock::now();
         self.back(&up).await?;
         self.make_ready().await?;
-        self.serving_again(&up).await?;
+        self.serving_again(&up, application.is_some_and(|a| a.is_settled()))
+            .await?;
         Ok(StepTimes {
             node: node.to_owned(),
             drained_ms,
@@ -116,7 +118,7 @@ impl NodeStep<'_> {
     }
 
     /// Drains the node and waits. Sessions that remain at the deadline are closed.
-    async fn drain(&mut self) -> Result<(), Failure> {
+    async fn drain(&mut self, has_application: bool) -> Result<(), Failure> {
         let node = self.node;
         let started_ms = clock::unix_ms();
         let drain = SetStateRequest {
@@ -129,7 +131,7 @@ impl NodeStep<'_> {
             self.ctx.cluster.set_state(drain.clone()).await
         })
         .await?;
-        if accepted.servers.is_empty() {
+        if accepted.servers.is_empty() && !has_application {
             return Ok(());
         }
         let deadline_ms = started_ms + millis(self.args.deadline);
@@ -162,6 +164,7 @@ impl NodeStep<'_> {
                 Exit::Deadline,
                 format!("{node}: {left} sessions are still open after the drain deadline"),
             )),
+            End::StillServing(why) => Err(still_serving(node, &why)),
             End::Cancelled(server) => Err(Failure::new(
                 Exit::Cancelled,
                 format!("the drain was cancelled: {server} was set to ready"),
@@ -246,10 +249,11 @@ impl NodeStep<'_> {
     }
 
     /// Waits until the servers in `up` accept clients again.
-    async fn serving_again(&mut self, up: &[String]) -> Result<(), Failure> {
+    async fn serving_again(&mut self, up: &[String], had_application: bool) -> Result<(), Failure> {
         let look = |status: &StatusReply, _: u64| {
             let mut servers = status.servers.iter().filter(|s| up.contains(&s.path()));
-            servers.all(serves).then_some(())
+            let application = status.application_on(self.node).filter(|_| had_application);
+            (servers.all(serves) && application.is_none_or(|a| a.is_settled())).then_some(())
         };
         let end = wait(self.ctx, self.stop, self.args.back_within, look).await;
         end.map_err(|why| {

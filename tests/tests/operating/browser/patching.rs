@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ha_tests::client::Session;
-use ha_tests::cluster::{Cluster, Config, Plan, Timing};
+use ha_tests::cluster::{Cluster, Config, Mode, Plan, Timing};
 use ha_tests::require_root;
 use ha_tests::scenario::SOON;
 use ha_tests::system::System;
@@ -211,4 +211,40 @@ fn the_commands_empty_every_server_of_a_machine() {
     assert!(cut.contains("the deadline closed"), "{cut}");
     assert!(job.ping().is_err());
     assert_eq!(run(&["return", &server])["result"], "in_service");
+}
+
+#[test]
+fn the_active_server_of_a_failover_only_cluster_is_patched() {
+    require_root!("chromium", "chromedriver", "curl");
+    let mut plan = Mode::Floating.plan(5022);
+    plan.config.timing = Timing::Wan;
+    // The browser's own connections must not hold up the drain.
+    plan.config.further = plan.config.further.replace("[5022]", "\"all\"");
+    let mut cluster = Cluster::start(plan);
+    cluster.make_holder(1, SOON);
+    cluster.kill_server(3);
+    let ui = WebUi::start(&cluster);
+    ui.sign_in("admin");
+    for (node, state) in [(1, "Active"), (2, "Standby"), (3, "Down")] {
+        ui.wait_for(&format!("[data-node=node-{node}]"), state);
+    }
+    assert!(!ui.has("a[href='/edit/service']"));
+    ui.inspect("failover-only");
+    for (path, words) in [
+        ("/clients", "All clients go to node-1"),
+        ("/statistics", "Standby"),
+        ("/nodes", "Standby"),
+    ] {
+        ui.visit(path);
+        ui.wait_for("main", words);
+    }
+
+    let job = connect(&cluster);
+    ui.follow("a[href$='do=patch&target=node-1']");
+    ui.wait_for("main", "This is the active server");
+    ui.submit(&[]);
+    ui.wait_for("h1", "waiting for 1 connection to close");
+    drop(job);
+    ui.wait_for("h1", "node-1 is empty and can be patched");
+    assert_eq!(cluster.holders(), [2]);
 }

@@ -1,8 +1,8 @@
 //! Ends drains that are empty or past their deadline. Only the VIP owner knows the sessions, so
 //! only it decides.
 
-use super::{Action, Controller};
-use crate::base::id::ServerId;
+use super::{Action, Controller, HandoverReason};
+use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, Timestamp, scan_pause};
 use crate::model::AdminState;
 use crate::state::command::{AdminTarget, Command, DrainEnd};
@@ -25,6 +25,16 @@ pub struct Drains {
     proposed: BTreeMap<String, Instant>,
 }
 
+/// The draining VIP owner of a failover-only cluster. It serves until the VIP moves, so the next
+/// owner normally ends its drain.
+#[derive(Clone, Copy)]
+struct DrainingOwner {
+    node: NodeId,
+    is_idle: bool,
+    /// The deadline has passed, and another node can take over.
+    must_leave: bool,
+}
+
 impl Controller {
     pub(super) fn reconcile_drains(
         &mut self,
@@ -40,8 +50,24 @@ impl Controller {
         }
         self.drains.next_scan = now + pause * 16;
         let direct = self.settled_direct_connections();
+        let node = self.settings.me;
+        let own = facts
+            .node_admin
+            .get(&node)
+            .filter(|_| self.is_draining_owner());
+        let overdue = own.filter(|drain| ended(drain, false, wall).is_some());
+        let to = overdue.and_then(|_| self.drain_successor());
+        let owner = own.map(|_| DrainingOwner {
+            node,
+            is_idle: self.local_connections() == Some(0),
+            must_leave: to.is_some(),
+        });
         self.drains
-            .reconcile((now, wall), &self.facts, &direct, actions);
+            .reconcile((now, wall), facts, &direct, owner, actions);
+        // Any other end leaves a state that causes the handover once it is committed.
+        if to.is_some() && overdue.is_some_and(|drain| drain.then == Some(AdminState::Ready)) {
+            self.start_handover(now, to, HandoverReason::Drained, actions);
+        }
     }
 }
 
@@ -63,6 +89,7 @@ impl Drains {
         (now, wall): (Instant, Timestamp),
         facts: &Facts,
         direct: &BTreeMap<ServerId, Option<u32>>,
+        owner: Option<DrainingOwner>,
         actions: &mut Vec<Action>,
     ) {
         let Some(sessions) = &self.sessions else {
@@ -96,10 +123,15 @@ impl Drains {
             (AdminTarget::Node(*n), r, ids)
         });
         for (target, record, servers) in of_servers.chain(of_nodes) {
-            let is_empty = servers.iter().all(|id: &ServerId| {
-                sessions.get(id).is_none_or(|n| *n == 0)
-                    && direct.get(id).is_none_or(|n| *n == Some(0))
-            });
+            let owner = owner.filter(|owner| target == AdminTarget::Node(owner.node));
+            if owner.is_some_and(|owner| !owner.must_leave) {
+                continue;
+            }
+            let is_empty = owner.is_none_or(|owner| owner.is_idle)
+                && servers.iter().all(|id: &ServerId| {
+                    sessions.get(id).is_none_or(|n| *n == 0)
+                        && direct.get(id).is_none_or(|n| *n == Some(0))
+                });
             let Some(end) = ended(record, is_empty, wall) else {
                 continue;
             };
@@ -141,7 +173,7 @@ fn ended(record: &AdminRecord, is_empty: bool, wall: Timestamp) -> Option<DrainE
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::id::NodeId;
+
     use crate::state::direct::{Destination, DirectServer, Phase, Search};
     use std::sync::Arc;
 
@@ -173,7 +205,7 @@ mod tests {
             drains.on_sessions(BTreeMap::new());
             let direct = [(server, Some(connections))].into();
             let time = (Instant::ZERO, Timestamp(5000));
-            drains.reconcile(time, &facts, &direct, &mut actions);
+            drains.reconcile(time, &facts, &direct, None, &mut actions);
             assert_eq!(actions.len(), proposals);
         }
     }

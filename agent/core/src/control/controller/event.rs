@@ -9,6 +9,7 @@ use crate::control::hooks::NodeDetails;
 use crate::control::lease::{Lease, LeaseRefusal, VoterSets};
 use crate::control::survivor::SegmentFault;
 use crate::control::survivor::{Round, SegmentAnswer, VipBeacon};
+use crate::control::vip_check::ApplicationPhase;
 use crate::control::vip_probe::VipObservation;
 use crate::model::TimersReport;
 use crate::model::check::{CheckResult, HealthReason};
@@ -116,6 +117,7 @@ pub struct NodeReport {
     pub segment_fault: Option<SegmentFault>,
     /// Why it drops frames in packet mode, or empty.
     pub adapter: String,
+    pub application: ApplicationPhase,
 }
 
 /// The part of a report that concerns servers.
@@ -264,6 +266,8 @@ pub enum Event {
     Own(Arc<NodeReport>),
     /// Sessions per server on this node.
     Sessions(BTreeMap<ServerId, u32>),
+    /// The connections to the local ports have just been counted. `None`: they are unknown.
+    LocalConnections(Option<u32>),
     /// A request to transfer leadership.
     MoveLeader {
         /// The target, or `None` for the best successor.
@@ -292,6 +296,7 @@ impl Event {
             Event::ConnectWorked(_) => "connect worked",
             Event::Own(_) => "own report",
             Event::Sessions(_) => "sessions",
+            Event::LocalConnections(_) => "local connections",
             Event::MoveLeader { .. } => "leadership transfer",
         }
     }

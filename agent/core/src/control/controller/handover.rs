@@ -51,6 +51,10 @@ pub enum HandoverReason {
         who: String,
         node: String,
     },
+    /// This node of a failover-only cluster is drained.
+    Drained,
+    /// This node was elected during its warm-up.
+    Warming,
     /// The preferred node is back.
     Failback,
     /// The Raft log has stalled for too long.
@@ -65,7 +69,11 @@ impl HandoverReason {
     pub const fn cause(&self) -> HandoverCause {
         match self {
             Self::Operator(_) => HandoverCause::Requested,
-            Self::Shutdown | Self::Administrative { .. } | Self::Failback => HandoverCause::Planned,
+            Self::Shutdown
+            | Self::Administrative { .. }
+            | Self::Drained
+            | Self::Warming
+            | Self::Failback => HandoverCause::Planned,
             Self::NotEligible(_)
             | Self::Witness
             | Self::LogStuck
@@ -89,6 +97,8 @@ impl fmt::Display for HandoverReason {
                 AdminState::Maintenance.word()
             ),
             HandoverReason::Unreachable(fault) => f.write_str(fault),
+            HandoverReason::Drained => f.write_str("this node is drained"),
+            HandoverReason::Warming => f.write_str("this node is still warming up"),
             HandoverReason::Failback => f.write_str("the preferred node is healthy again"),
             HandoverReason::LogStuck => f.write_str("the Raft log is stalled: check the disks"),
             HandoverReason::NoLeaseQuorum => f.write_str("no quorum grants the lease"),
@@ -395,6 +405,8 @@ impl Controller {
                 .filter(|to| self.facts.admin_of(*to) < AdminState::Maintenance);
             let (who, node) = (order.by.clone(), self.facts.node_name(self.settings.me));
             return to.map(|to| (Some(to), HandoverReason::Administrative { who, node }));
+        } else if let Some((to, reason)) = self.application_handover(now) {
+            return Some((Some(to), reason));
         } else {
             return self
                 .failback(now)
@@ -444,6 +456,7 @@ impl Controller {
         let preferred = self.facts.member_named(prefer)?.id;
         if preferred == self.settings.me
             || self.gave_up_vip(preferred)
+            || self.is_warming(preferred)
             || crate::control::drill::is_running(&self.facts)
             || !self
                 .successors()
@@ -480,6 +493,7 @@ impl Controller {
                 self.facts.admin_of(*n),
                 self.vote_transfer_may_stall(*n),
                 self.gave_up_vip(*n),
+                self.is_warming(*n),
                 Reverse(matched),
                 *n,
             )
@@ -567,7 +581,7 @@ impl Controller {
 
     /// Whether a handover would move the only vote over an unstable link. That change cannot be
     /// undone, and the VIP is down until both nodes have committed it.
-    fn vote_transfer_may_stall(&self, to: NodeId) -> bool {
+    pub(super) fn vote_transfer_may_stall(&self, to: NodeId) -> bool {
         self.is_only_voter()
             && !self
                 .links

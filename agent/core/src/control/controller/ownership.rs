@@ -68,7 +68,7 @@ impl Controller {
         let Some(until) = until else {
             return self.release_vip(DropReason::LeaseRanOut, actions);
         };
-        if !self.may_own_vip() || !self.checks_permit_vip(now) {
+        if !self.may_own_vip() || !self.checks_permit_vip(now) || self.defers_takeover(now) {
             return self.release_vip(DropReason::NotEligible, actions);
         }
         let was_survivor = self.survival.is_serving();

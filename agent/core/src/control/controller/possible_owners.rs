@@ -7,13 +7,27 @@
 use super::{Controller, FaultTolerance, NodeReport};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
-use crate::control::vip_check::{ObstacleKind, VipCheckState};
-use crate::model::OnQuorumLoss;
+use crate::control::vip_check::{ApplicationPhase, ObstacleKind, VipCheckState};
+use crate::model::{ClusterConfig, OnQuorumLoss};
 use std::collections::BTreeSet;
 
 impl NodeReport {
     pub fn never_owns_vip(&self) -> bool {
         self.obstacle == ObstacleKind::NeverOwnsVip
+    }
+
+    /// Whether the node fails its check by design, given the reports of `all` reachable nodes.
+    pub fn is_passive<'a>(
+        &self,
+        config: &ClusterConfig,
+        all: impl Iterator<Item = &'a NodeReport>,
+    ) -> bool {
+        let expected = config
+            .virtual_ips
+            .iter()
+            .map(|v| v.floating.expected_up as usize);
+        self.application == ApplicationPhase::Passive
+            && Some(all.filter(|r| r.eligible).count()) >= expected.max()
     }
 
     pub(super) const fn vip_check(&self) -> Option<VipCheckState> {
@@ -46,8 +60,14 @@ impl Controller {
         is_live: impl Fn(NodeId) -> bool,
     ) -> FaultTolerance {
         let members = self.facts.members.keys().copied();
+        // A passive application becomes active when the active one fails.
+        let all = || self.reachable_reports().map(|(_, report)| report);
+        let is_passive = |n| {
+            self.report_of(n)
+                .is_some_and(|r| r.is_passive(&self.facts.config, all()))
+        };
         let owners: Vec<NodeId> = members
-            .filter(|n| self.is_possible_owner(*n) && is_live(*n))
+            .filter(|n| (self.is_possible_owner(*n) || is_passive(*n)) && is_live(*n))
             .collect();
         match owners[..] {
             [] => tolerance.critical.clear(),

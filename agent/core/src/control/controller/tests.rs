@@ -1,4 +1,5 @@
 //! Tests of when a node acquires, keeps and releases the VIP.
+mod application;
 mod direct;
 mod handover;
 mod possible_owners;

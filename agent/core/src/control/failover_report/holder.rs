@@ -102,7 +102,9 @@ impl HolderChange<'_> {
             began: now.wall_at(began),
             gap,
             // Connections to local ports are not counted.
-sessions: let_go.or(self.sessions).filter(|_| !self.facts.config.is_failover_only()),
+            sessions: let_go
+                .or(self.sessions)
+                .filter(|_| !self.facts.config.is_failover_only()),
             moved: None,
             unheard: Vec::new(),
             lines: lines
@@ -221,7 +223,10 @@ sessions: let_go.or(self.sessions).filter(|_| !self.facts.config.is_failover_onl
                     false => "session",
                 };
                 let sessions = crate::base::units::count(sessions.into(), kind);
-                match self.facts.config.is_failover_only() { true => format!("released the VIP {why}"), false => format!("released the VIP, with {sessions}, {why}"), }
+                match self.facts.config.is_failover_only() {
+                    true => format!("released the VIP {why}"),
+                    false => format!("released the VIP, with {sessions}, {why}"),
+                }
             }
             ObservationKind::Gone => "stopped answering for the VIP".to_owned(),
             ObservationKind::AddressSilent => "saw the VIP answer for the last time".to_owned(),

@@ -70,9 +70,10 @@ fn handover_cause(from: &str, reason: &str) -> HandoverCause {
         _ if reason.starts_with("requested by ") || reason.ends_with(" asked for it") => {
             HandoverCause::Requested
         }
-        "the agent is stopping" | "the agent stops" | "the preferred node is healthy again" => {
-            HandoverCause::Planned
-        }
+        "the agent is stopping"
+        | "the agent stops"
+        | "this node is drained"
+        | "the preferred node is healthy again" => HandoverCause::Planned,
         _ if is_maintenance() => HandoverCause::Planned,
         _ => HandoverCause::Fault,
     }

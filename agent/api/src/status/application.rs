@@ -1,0 +1,121 @@
+//! The state of the application on each node of a failover-only cluster.
+
+use crate::context::quorum::ControllerStatus;
+use ha_core::base::id::NodeId;
+use ha_core::base::units::count;
+use ha_core::control::controller::{NodeReport, ObstacleKind, RaftRole};
+use ha_core::control::vip_check::{ApplicationPhase, VipCheckState};
+use ha_core::model::{AdminState, LocalPorts, VirtualIp};
+use ha_core::state::Facts;
+use ha_proto::control as pb;
+
+const NO_SUCCESSOR: &str = "no other node can take over; repair a standby or return one to service";
+
+pub(super) fn local_ports(vip: &VirtualIp) -> String {
+    match &vip.floating.local_ports {
+        LocalPorts::None => String::new(),
+        LocalPorts::All => "all".to_owned(),
+        LocalPorts::Listed(ports) => {
+            Vec::from_iter(ports.iter().map(ToString::to_string)).join(",")
+        }
+    }
+}
+
+pub(super) fn status(
+    facts: &Facts,
+    snapshot: &ControllerStatus,
+    node: NodeId,
+) -> Option<pb::ApplicationStatus> {
+    let never_owns = snapshot
+        .reports
+        .get(&node)
+        .is_some_and(NodeReport::never_owns_vip);
+    if !facts.config.is_failover_only() || !facts.is_server(node) || never_owns {
+        return None;
+    }
+    let serves = serves(snapshot, node);
+    let (state, detail) = state(facts, snapshot, node);
+    Some(pb::ApplicationStatus {
+        state: state.to_owned(),
+        detail,
+        serves,
+        connections: snapshot.local_connections.filter(|_| serves).map(u64::from),
+        deadline_ms: facts
+            .node_admin
+            .get(&node)
+            .and_then(|a| a.deadline)
+            .map_or(0, |at| at.0),
+    })
+}
+
+/// Warns that the VIP stays on a node that a user has taken out.
+pub(super) fn advisory(facts: &Facts, snapshot: &ControllerStatus) -> Option<String> {
+    let is_stuck = facts.config.is_failover_only()
+        && facts.admin_of(snapshot.me) != AdminState::Ready
+        && snapshot.lease_until.is_some()
+        && snapshot.drain_successor.is_none();
+    is_stuck.then(|| format!("{} was taken out of service but still serves the clients, so do not stop it: {NO_SUCCESSOR}", facts.node_name(snapshot.me)))
+}
+
+/// A handover can still be abandoned.
+fn serves(snapshot: &ControllerStatus, node: NodeId) -> bool {
+    let owns = snapshot.lease_until.is_some() || snapshot.handing_over_to.is_some();
+    (node == snapshot.me && owns) || snapshot.contact.survivor == Some(node)
+}
+
+fn state(facts: &Facts, snapshot: &ControllerStatus, node: NodeId) -> (&'static str, String) {
+    let serves = serves(snapshot, node);
+    if snapshot.raft.role != RaftRole::Leader || snapshot.out_of_touch {
+        return (if serves { "active" } else { "unknown" }, String::new());
+    }
+    if let Some(order) = facts.node_admin.get(&node) {
+        return match order.state {
+            _ if serves => ("draining", awaited_by_drain(facts, snapshot)),
+            AdminState::Maintenance => ("maint", order.reason.clone()),
+            _ => ("drained", order.reason.clone()),
+        };
+    }
+    if snapshot.unreachable.contains(&node) {
+        return ("unreachable", String::new());
+    }
+    let has_result = |r: &&NodeReport| r.obstacle != ObstacleKind::Check(VipCheckState::Pending);
+    let Some(report) = snapshot.reports.get(&node).filter(has_result) else {
+        return ("pending", "has not reported its check yet".to_owned());
+    };
+    let all = facts
+        .members
+        .keys()
+        .filter_map(|n| snapshot.reachable_report(*n));
+    let works = report.eligible || (serves && report.obstacle == ObstacleKind::Disk);
+    let (state, detail) = match (serves, report.application == ApplicationPhase::Warming) {
+        _ if report.is_passive(&facts.config, all) => ("passive", ""),
+        _ if !works => ("failed", report.why_not.as_str()),
+        (true, true) => ("active", "still warming up"),
+        (true, false) => ("active", ""),
+        (false, true) => (
+            "warming",
+            "passes its check, and stands by after the warm-up",
+        ),
+        (false, false) => ("standby", ""),
+    };
+    (state, detail.to_owned())
+}
+
+/// Why the VIP has not left this node yet.
+fn awaited_by_drain(facts: &Facts, snapshot: &ControllerStatus) -> String {
+    let is_warming = |node| {
+        snapshot
+            .reports
+            .get(&node)
+            .is_some_and(|r| r.application == ApplicationPhase::Warming)
+    };
+    match (snapshot.drain_successor, snapshot.local_connections) {
+        _ if snapshot.handing_over_to.is_some() => "the virtual IP is moving".to_owned(),
+        (None, _) => NO_SUCCESSOR.to_owned(),
+        (Some(to), Some(0)) if is_warming(to) => {
+            format!("waiting for the warm-up of {}", facts.node_name(to))
+        }
+        (_, Some(open)) => format!("waiting for {} to close", count(open.into(), "connection")),
+        (_, None) => "waiting for a count of its connections".to_owned(),
+    }
+}
