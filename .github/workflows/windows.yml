@@ -30,11 +30,14 @@ jobs:
       - name: Run the test that wine cannot run
         if: ${{ !cancelled() }}
         run: cargo test --locked --profile=wine -p ha-agent --test=windows -- --ignored powershell_scripts
+      # Native mode is experimental, so its tests do not block a release.
       - id: adapter
         if: ${{ !cancelled() }}
+        continue-on-error: ${{ github.ref_type == 'tag' }}
         shell: powershell
         run: ./tests/private-adapter.ps1
       - name: Test the IP Helper calls of native mode
+        continue-on-error: ${{ github.ref_type == 'tag' }}
         if: ${{ !cancelled() && steps.adapter.outcome == 'success' }}
         run: cargo test --locked --profile=wine -p ha-agent --test=windows -- --ignored "native::"
 
@@ -89,6 +92,7 @@ jobs:
           path: packages/*.log
 
   native-mode:
+    if: github.ref_type != 'tag'
     needs: packages
     strategy:
       fail-fast: false

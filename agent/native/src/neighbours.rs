@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 /// Windows repeats an unanswered request after a second, so this wait survives one lost frame.
-const TWO_REQUESTS: Duration = Duration::from_millis(1200);
+pub const TWO_REQUESTS: Duration = Duration::from_millis(1200);
 /// Each request occupies a thread for up to 3 s, and cannot be cancelled.
 static REQUESTS: Semaphore = Semaphore::const_new(256);
 

@@ -79,6 +79,11 @@ impl NativeVips {
         lock(&self.shared.state).outage(boot_now())
     }
 
+    /// Whether Windows has found a VIP to be a duplicate, and it has not been usable since.
+    pub fn has_duplicate(&self) -> bool {
+        !lock(&self.shared.state).outcome.duplicates.is_empty()
+    }
+
     /// Why the fence is weaker than documented. Every node would have this fault, so it moves nothing.
     pub fn fence_fault(&self) -> Option<String> {
         let text = "Windows keeps no lifetime for the virtual IP, so only the agent and its watchdog remove it: run `ha-agent selftest --vip native`";

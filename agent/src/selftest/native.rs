@@ -83,9 +83,9 @@ impl Test<'_> {
             },
         )?;
         self.step(
-            Check::Ordinary,
+            Check::Detection,
             "Adding the address with duplicate address detection",
-            |spare| local::ordinary(spare).map(verdicts::ordinary),
+            |spare| local::detection(spare).map(verdicts::detection),
         )?;
         self.step(
             Check::Renewal,
@@ -95,7 +95,10 @@ impl Test<'_> {
         self.step(
             Check::Expiry,
             "Letting the lifetime expire several times",
-            |spare| local::expiry(spare).map(|rounds| verdicts::expiry(&rounds)),
+            |spare| {
+                let rounds = local::expiry(spare)?;
+                Ok(verdicts::expiry(&rounds, local::stays_if_abandoned(spare)?))
+            },
         )?;
         self.step(
             Check::Watchdog,
@@ -111,21 +114,21 @@ impl Test<'_> {
             )?;
             self.step(
                 Check::Announce,
-                "Moving the address with only the announcement of Windows",
+                "Moving the address with only Windows' gratuitous ARP",
                 |spare| moves::announce(spare, peer, others.neighbour).map(verdicts::announce),
             )?;
         }
         // The remaining steps start the agent's threads, which remove an address that has no lease.
         self.step(
-            Check::Optimistic,
+            Check::Takeover,
             "Taking the address as after a failover",
-            |spare| local::optimistic(spare).map(verdicts::optimistic),
+            |spare| local::takeover(spare).map(verdicts::takeover),
         )?;
         if let Some(peer) = &mut peer {
             self.step(
                 Check::Move,
                 "Moving the address as the agent does",
-                |spare| moves::takeover(spare, peer, others.neighbour).map(verdicts::takeover),
+                |spare| moves::moved(spare, peer, others.neighbour).map(verdicts::moved),
             )?;
             self.step(
                 Check::Duplicate,

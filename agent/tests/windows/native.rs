@@ -59,7 +59,7 @@ impl Spare {
     }
 
     fn can_bind(&self) -> bool {
-        UdpSocket::bind((self.binding.address, 0)).is_ok()
+        TcpListener::bind((self.binding.address, 0)).is_ok()
     }
 }
 

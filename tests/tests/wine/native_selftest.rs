@@ -72,13 +72,21 @@ fn the_verdict_follows_the_expiry_and_nothing_is_left_behind() {
     let (neighbour, [first, second]) = (net.client(1).ip(), [1, 2].map(|n| net.node(n).ip()));
     std::thread::scope(|scope| {
         scope.spawn(|| {
+            let done = selftest(
+                &tester,
+                &format!("{VIP4} --peer {second} --neighbour {neighbour}"),
+            );
+            // A busy machine can turn the timed checks into warnings.
             expect(
-                &selftest(
-                    &tester,
-                    &format!("{VIP4} --peer {second} --neighbour {neighbour}"),
-                ),
+                &done,
                 0,
-                &[],
+                &["renewal", "fence", "duplicate"].map(|check| (check, "ok")),
+            );
+            assert_eq!(
+                done.text()
+                    .matches(&format!("{neighbour} followed"))
+                    .count(),
+                2
             );
             assert!(
                 tester
@@ -106,7 +114,7 @@ fn the_verdict_follows_the_expiry_and_nothing_is_left_behind() {
 
         alone
             .ip_helper()
-            .configure(|settings| settings.expiry_delay = Duration::from_secs(3));
+            .configure(|settings| settings.expiry_delay = Duration::from_secs(4));
         let late = selftest(&alone, &SECOND_SPARE.to_string());
         expect(
             &late,

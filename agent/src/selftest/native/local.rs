@@ -10,14 +10,16 @@ use std::time::Duration;
 pub(super) const ROUNDS: usize = 5;
 /// Longer than a lifetime that ends late.
 pub(super) const RENEW_FOR: Duration = Duration::from_secs(5);
+/// The guarantee assumes that the agent or the watchdog runs this soon after the lease's end.
+pub(super) const WATCHDOG_DELAY_MAX: Duration = Duration::from_millis(700);
 /// An address must be gone this long after its last renewal.
 pub(super) const EXPIRED_AFTER: Duration = LIFETIME.saturating_add(EXPIRY_DELAY_MAX);
 
-pub(super) fn ordinary(spare: &mut Spare) -> Result<Duration, Fault> {
+pub(super) fn detection(spare: &mut Spare) -> Result<Duration, Fault> {
     spare.add(Detection::Ordinary)
 }
 
-pub(super) fn optimistic(spare: &mut Spare) -> Result<Duration, Fault> {
+pub(super) fn takeover(spare: &mut Spare) -> Result<Duration, Fault> {
     spare.hold(Detection::Optimistic)?;
     spare.until_usable()
 }
@@ -94,13 +96,31 @@ impl Lasted {
         })
     }
 
+    pub(super) fn is_late(&self) -> bool {
+        self.at_least > EXPIRED_AFTER
+    }
+
     /// The upper limit, if it proves a punctual expiry.
     pub(super) fn punctual(&self) -> Option<Duration> {
         self.at_most.filter(|lasted| *lasted <= EXPIRED_AFTER)
     }
 }
 
-/// Repeats a round that proves nothing, and stops at a late one.
+/// Lets a usable address expire without any call, because a read of the table might prompt Windows
+/// to end the lifetime.
+pub(super) fn abandon(spare: &mut Spare) -> Result<(), Fault> {
+    spare.expire_in(LIFETIME_SECONDS)?;
+    spare.sleep(EXPIRED_AFTER)
+}
+
+/// Whether a program can still use an abandoned address.
+pub(super) fn stays_if_abandoned(spare: &mut Spare) -> Result<bool, Fault> {
+    spare.add(Detection::Optimistic)?;
+    abandon(spare)?;
+    Ok(TcpListener::bind((spare.target.spare, 0)).is_ok())
+}
+
+/// Repeats a round that proves nothing, and stops at a delay that no failover timeout covers.
 pub(super) fn expiry(spare: &mut Spare) -> Result<Vec<Lasted>, Fault> {
     let mut rounds = Vec::new();
     for round in 0..2 * ROUNDS {
@@ -112,9 +132,10 @@ pub(super) fn expiry(spare: &mut Spare) -> Result<Vec<Lasted>, Fault> {
         let lasted = Lasted::measure(spare)?;
         spare.release()?;
         rounds.push(lasted);
-        if lasted.at_least > EXPIRED_AFTER
-            || rounds.iter().filter_map(Lasted::punctual).count() == ROUNDS
-        {
+        let conclusive = rounds
+            .iter()
+            .filter(|r| r.is_late() || r.punctual().is_some());
+        if conclusive.count() == ROUNDS || lasted.at_least > EXPIRED_AFTER + LIFETIME {
             break;
         }
     }
@@ -122,7 +143,29 @@ pub(super) fn expiry(spare: &mut Spare) -> Result<Vec<Lasted>, Fault> {
 }
 
 /// How long the address outlasts the lease, and the pipe to the agent.
-pub(super) fn watchdog(spare: &mut Spare) -> Result<[Option<Duration>; 2], Fault> {
+pub(super) type Removal = [Option<Duration>; 2];
+
+pub(super) fn is_slow(removal: &Removal) -> bool {
+    removal
+        .iter()
+        .any(|delay| *delay > Some(WATCHDOG_DELAY_MAX))
+}
+
+/// Repeats a slow round, because the delay may be the test's own. Returns the last round, and the
+/// number of slow ones before it.
+pub(super) fn watchdog(spare: &mut Spare) -> Result<(Removal, usize), Fault> {
+    let mut repeats = 0;
+    loop {
+        let removal = watchdog_round(spare)?;
+        if !is_slow(&removal) || removal.contains(&None) || repeats + 1 == ROUNDS {
+            return Ok((removal, repeats));
+        }
+        spare.release()?;
+        repeats += 1;
+    }
+}
+
+fn watchdog_round(spare: &mut Spare) -> Result<Removal, Fault> {
     const SHORT_LEASE: Duration = Duration::from_millis(500);
     // The lifetime is so long that only the watchdog can remove the address.
     let add = |spare: &mut Spare| {

@@ -1,9 +1,9 @@
 //! The measurements in which the peer observes or owns the address.
 
-use super::local::EXPIRED_AFTER;
+use super::local;
 use super::peer::{Peer, Request};
 use super::ping;
-use super::spare::{Fault, LIFETIME_SECONDS, Spare, WAIT_MAX, cannot};
+use super::spare::{Fault, Spare, WAIT_MAX, cannot};
 use ha_native::{AddressState, Binding, Detection};
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -15,9 +15,7 @@ const ENTRY_AGE: Duration = Duration::from_millis(1200);
 pub(super) fn fence(spare: &mut Spare, peer: &mut Peer) -> Result<[bool; 2], Fault> {
     spare.add(Detection::Optimistic)?;
     let during = peer.ask(spare, Request::Resolve)?;
-    spare.expire_in(LIFETIME_SECONDS)?;
-    // Nothing reads the table meanwhile, because that might prompt Windows to end the lifetime.
-    spare.sleep(EXPIRED_AFTER)?;
+    local::abandon(spare)?;
     Ok([during, peer.ask(spare, Request::Resolve)?])
 }
 
@@ -43,12 +41,12 @@ pub(super) fn announce(
 }
 
 /// A move that the agent announces too.
-pub(super) fn takeover(
+pub(super) fn moved(
     spare: &mut Spare,
     peer: &mut Peer,
     neighbour: Option<Ipv4Addr>,
 ) -> Result<Move, Fault> {
-    move_here(spare, peer, neighbour, super::local::optimistic)
+    move_here(spare, peer, neighbour, local::takeover)
 }
 
 fn move_here(

@@ -27,8 +27,6 @@ pub(super) const WAIT_MAX: Duration = Duration::from_secs(15);
 const RENEW_EVERY: Duration = Duration::from_millis(400);
 /// The resolution of the measurements.
 const POLL: Duration = Duration::from_millis(25);
-/// Covers two ARP requests.
-const ARP_WAIT: Duration = Duration::from_millis(1200);
 
 /// Why a measurement has no result.
 #[derive(Debug, thiserror::Error)]
@@ -140,13 +138,20 @@ impl<'a> Spare<'a> {
             until,
             bindings: [self.placed.binding].into(),
         };
-        let replied = self.wait(2 * WAIT_MAX, |_| Ok(watchdog.send(order.clone(), POLL)))?;
+        let replied = self.wait(2 * WAIT_MAX, |_| match watchdog.fault() {
+            Some(why) => Err(Fault::Obstacle(why)),
+            None => Ok(watchdog.send(order.clone(), POLL)),
+        })?;
         replied.map(drop).ok_or(Fault::NoWatchdog)
     }
 
     /// The other machine that answers ARP for the address.
     pub(super) fn other_owner(&self) -> Result<Option<Mac>, Fault> {
-        let claims = neighbours::claims(&self.stack, std::slice::from_ref(&self.placed), ARP_WAIT);
+        let claims = neighbours::claims(
+            &self.stack,
+            std::slice::from_ref(&self.placed),
+            neighbours::TWO_REQUESTS,
+        );
         Ok(claims
             .map_err(cannot("send an ARP request"))?
             .pop()
@@ -166,10 +171,11 @@ impl<'a> Spare<'a> {
     pub(super) fn state(&self) -> Result<Option<AddressState>, Fault> {
         if let Some(agent) = &self.agent {
             // The agent removes a duplicate at once, so the table hardly shows it.
-            match (agent.outage(), agent.obstacle()) {
-                (Some(_), None) => return Ok(Some(AddressState::Duplicate)),
-                (Some(_), Some(obstacle)) => return Err(Fault::Obstacle(obstacle)),
-                (None, _) => {}
+            if agent.has_duplicate() {
+                return Ok(Some(AddressState::Duplicate));
+            }
+            if let Some(why) = agent.obstacle() {
+                return Err(Fault::Obstacle(why));
             }
         }
         Ok(self.entry()?.map(|entry| entry.state))

@@ -1,26 +1,30 @@
 //! Turns the measurements of native mode into verdicts and remedies. Does no I/O.
 
-use super::local::{EXPIRED_AFTER, Flaw, Lasted, RENEW_FOR, ROUNDS};
+use super::local::{
+    EXPIRED_AFTER, Flaw, Lasted, RENEW_FOR, ROUNDS, Removal, WATCHDOG_DELAY_MAX, is_slow,
+};
 use super::moves::Move;
 use super::spare::{Fault, LIFETIME, WAIT_MAX};
 use crate::preflight::CheckOutcome;
 use crate::selftest::transfer::PEER;
 use crate::selftest::verdicts::CHOOSE_ANOTHER;
-use ha_native::EXPIRY_DELAY_MAX;
+use ha_core::control::controller::ControllerSettings;
+use ha_native::{EXPIRY_DELAY_MAX, FAILOVER_TIMEOUT_MIN};
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// The guarantee assumes that the agent or the watchdog runs this soon after the lease's end.
-const WATCHDOG_DELAY_MAX: Duration = Duration::from_millis(700);
 /// Detection that ends sooner cannot have waited for a reply.
 const DETECTION_MIN: Duration = Duration::from_millis(300);
 const OPTIMISTIC_MAX: Duration = Duration::from_secs(1);
 /// Covers duplicate address detection, after which Windows announces the address.
 const FOLLOW_MAX: Duration = Duration::from_secs(5);
-const EARLY_WARNING: Duration = Duration::from_millis(600);
-/// Beyond this, a single missed renewal loses the address.
-const EARLY_MAX: Duration = Duration::from_millis(1200);
+const EARLY_MAX: Duration = Duration::from_millis(600);
+/// The longest `failover_timeout` that cluster.toml accepts.
+const TIMEOUT_MAX: Duration = Duration::from_secs(10);
+/// How much later a lifetime may end for each further second of the failover timeout.
+const ALLOWANCE_PER_SECOND: Duration =
+    Duration::from_secs(1).saturating_sub(ControllerSettings::lease_of(Duration::from_secs(1)));
 
 const OTHER_MODE: &str =
     "use packet mode or Linux owners instead, and report the fault with this output";
@@ -62,7 +66,7 @@ pub(super) fn fault(fault: &Fault) -> CheckOutcome {
     CheckOutcome::failed(fault.to_string(), remedy(fault))
 }
 
-pub(super) fn ordinary(took: Duration) -> CheckOutcome {
+pub(super) fn detection(took: Duration) -> CheckOutcome {
     let found = format!(
         "the address was usable after {} with duplicate address detection",
         seconds(took)
@@ -78,7 +82,7 @@ pub(super) fn ordinary(took: Duration) -> CheckOutcome {
     }
 }
 
-pub(super) fn optimistic(took: Duration) -> CheckOutcome {
+pub(super) fn takeover(took: Duration) -> CheckOutcome {
     let found = format!(
         "the address was usable after {} with optimistic detection",
         seconds(took)
@@ -101,7 +105,7 @@ pub(super) fn renewal(flaw: Option<Flaw>) -> CheckOutcome {
         )),
         Some(Flaw::Lifetime(None)) => unfit(
             "Windows keeps no lifetime for the address",
-            "the address could outlive the agent, which therefore declines the virtual IP",
+            "the address would outlive an agent that is killed together with its watchdog",
         ),
         Some(Flaw::Lifetime(Some(left))) => unfit(
             format!(
@@ -125,17 +129,15 @@ pub(super) fn renewal(flaw: Option<Flaw>) -> CheckOutcome {
     }
 }
 
-pub(super) fn expiry(rounds: &[Lasted]) -> CheckOutcome {
+pub(super) fn expiry(rounds: &[Lasted], stays_if_abandoned: bool) -> CheckOutcome {
     let (lifetime, limit) = (LIFETIME.as_secs(), seconds(EXPIRY_DELAY_MAX));
-    if let Some(round) = rounds.iter().find(|round| round.at_least > EXPIRED_AFTER) {
+    let worst = rounds.iter().max_by_key(|round| round.at_least);
+    if let Some(round) = worst.filter(|round| round.is_late()) {
         let late = seconds(round.at_least - LIFETIME);
         return match round.at_most {
-            Some(_) => unfit(
+            Some(lasted) => CheckOutcome::failed(
                 format!("a lifetime of {lifetime} s ended {late} late, and the limit is {limit}"),
-                &format!(
-                    "for about {}, {OVERLAP}",
-                    seconds(round.at_least - EXPIRED_AFTER)
-                ),
+                late_remedy(lasted - EXPIRED_AFTER),
             ),
             None => unfit(
                 format!("the address was still usable {late} after the end of its lifetime"),
@@ -143,29 +145,62 @@ pub(super) fn expiry(rounds: &[Lasted]) -> CheckOutcome {
             ),
         };
     }
-    let mut times: Vec<_> = rounds.iter().filter_map(Lasted::punctual).collect();
-    times.sort_unstable();
-    let (&[shortest, .., longest], ROUNDS..) = (&times[..], times.len()) else {
+    if stays_if_abandoned {
+        return unfit(
+            format!(
+                "while nothing read the address table, a lifetime ended more than {limit} late"
+            ),
+            OVERLAP,
+        );
+    }
+    let punctual: Vec<_> = rounds.iter().filter_map(Lasted::punctual).collect();
+    if punctual.len() < ROUNDS {
         return CheckOutcome::skipped(&format!(
             "not measured, because this machine paused the test too often; {LESS_LOAD}"
         ));
-    };
-    let early = LIFETIME.saturating_sub(shortest);
+    }
+    let early = LIFETIME - punctual.iter().copied().fold(LIFETIME, Duration::min);
+    let seen = rounds
+        .iter()
+        .map(|round| round.punctual().unwrap_or(round.at_least));
+    let late = seen.fold(LIFETIME, Duration::max) - LIFETIME;
     let found = format!(
         "in {} rounds, a lifetime of {lifetime} s ended up to {} late (limit {limit}) and up to {} early",
-        times.len(),
-        seconds(longest.saturating_sub(LIFETIME)),
+        rounds.len(),
+        seconds(late),
         seconds(early)
     );
-    let remedy = "an early end causes no overlap, but a delayed renewal can drop the virtual IP and its connections; raise failover_timeout by 2 s";
-    match early {
-        _ if early > EARLY_MAX => CheckOutcome::failed(found, remedy),
-        _ if early > EARLY_WARNING => CheckOutcome::warning(found, remedy),
-        _ => CheckOutcome::ok(found),
+    match rounds.len() - punctual.len() {
+        0 if early > EARLY_MAX => CheckOutcome::warning(
+            found,
+            "an early end causes no overlap, but a delayed renewal can drop the virtual IP and its connections; raise failover_timeout by 2 s",
+        ),
+        0 => CheckOutcome::ok(found),
+        missed => CheckOutcome::warning(
+            found,
+            format!(
+                "the test missed the end in {missed} of the rounds, which may have exceeded the limit; {LESS_LOAD}"
+            ),
+        ),
     }
 }
 
-pub(super) fn watchdog(delays: [Option<Duration>; 2]) -> CheckOutcome {
+fn late_remedy(excess: Duration) -> String {
+    let more = excess
+        .as_millis()
+        .div_ceil(ALLOWANCE_PER_SECOND.as_millis());
+    let timeout = FAILOVER_TIMEOUT_MIN + Duration::from_secs(more as u64);
+    let effect = format!("for about {}, {OVERLAP}", seconds(excess));
+    match timeout <= TIMEOUT_MAX {
+        true => format!(
+            "{effect}; this delay needs a failover_timeout of at least {} s, although the test always assumes the minimum; or {OTHER_MODE}",
+            timeout.as_secs()
+        ),
+        false => format!("{effect}; {OTHER_MODE}"),
+    }
+}
+
+pub(super) fn watchdog((delays, repeats): (Removal, usize)) -> CheckOutcome {
     const MEANING: &str = "only the lifetime prevents two owners if the agent hangs or dies";
     let [Some(lease), Some(pipe)] = delays else {
         let event = if delays[0].is_none() {
@@ -179,14 +214,21 @@ pub(super) fn watchdog(delays: [Option<Duration>; 2]) -> CheckOutcome {
         );
     };
     let found = format!(
-        "the watchdog removed the address {} after the lease ended (limit {}), and {} after the agent's pipe closed",
+        "the watchdog removed the address {} after the lease ended, and {} after the agent's pipe closed (limit {})",
         seconds(lease),
-        seconds(WATCHDOG_DELAY_MAX),
-        seconds(pipe)
+        seconds(pipe),
+        seconds(WATCHDOG_DELAY_MAX)
     );
-    match lease > WATCHDOG_DELAY_MAX {
-        true => CheckOutcome::warning(found, format!("{MEANING}; {LESS_LOAD}")),
-        false => CheckOutcome::ok(found),
+    match repeats {
+        _ if is_slow(&delays) => CheckOutcome::failed(found, format!("{MEANING}; {LESS_LOAD}")),
+        0 => CheckOutcome::ok(found),
+        _ => CheckOutcome::warning(
+            format!(
+                "{found}, but was late in {repeats} of {} rounds",
+                repeats + 1
+            ),
+            format!("at such times, {MEANING}; {LESS_LOAD}"),
+        ),
     }
 }
 
@@ -210,7 +252,7 @@ pub(super) fn fence(replies: [bool; 2]) -> CheckOutcome {
     }
 }
 
-pub(super) fn takeover(result: Move) -> CheckOutcome {
+pub(super) fn moved(result: Move) -> CheckOutcome {
     let remedy = format!(
         "after a failover, clients stay cut off until the neighbour's ARP entry changes; {ALLOW_ARP}"
     );
@@ -228,7 +270,7 @@ pub(super) fn announce(result: Move) -> CheckOutcome {
     );
     followed(
         result,
-        "only the announcement of Windows",
+        "only Windows' gratuitous ARP",
         remedy,
         CheckOutcome::warning,
     )
@@ -318,13 +360,14 @@ mod tests {
     fn the_worst_round_decides_the_expiry() {
         for (at_least, at_most, verdict, part) in [
             (2980, Some(3000), Verdict::Ok, "1.00 s late"),
-            (3500, Some(3520), Failed, "for about 0.50 s, two nodes"),
+            (3480, Some(3500), Failed, "for about 0.50 s, two nodes"),
+            (3480, Some(3500), Failed, "at least 7 s"),
+            (4480, Some(4500), Failed, "suspended; use packet mode"),
             (15_000, None, Failed, "still usable 13.00 s"),
             (1480, Some(1500), Verdict::Ok, "0.50 s early"),
             (980, Some(1000), Warning, "failover_timeout"),
-            (480, Some(500), Failed, "1.50 s early"),
             // A pause of the test proves neither a late nor a punctual end.
-            (1900, Some(4000), Skipped, "paused"),
+            (2900, Some(4000), Skipped, "paused"),
         ] {
             let mut rounds = [Lasted {
                 at_least: ms(1990),
@@ -334,18 +377,25 @@ mod tests {
                 at_least: ms(at_least),
                 at_most: at_most.map(ms),
             };
-            is(expiry(&rounds), verdict, part);
+            is(expiry(&rounds, false), verdict, part);
+            is(expiry(&rounds, true), Failed, "two nodes");
+            if verdict == Skipped {
+                let repeated = [&rounds[..], &rounds[..1]].concat();
+                is(expiry(&repeated, false), Warning, "0.90 s late");
+            }
         }
-        is(expiry(&[]), Skipped, "not measured");
+        is(expiry(&[], false), Skipped, "not measured");
     }
 
     #[test]
     fn a_broken_fence_fails_with_its_consequence() {
         let (soon, late) = (Some(ms(20)), Some(ms(900)));
-        is(watchdog([soon, late]), Verdict::Ok, "0.02 s");
-        is(watchdog([late, soon]), Warning, "only the lifetime");
-        is(watchdog([None, soon]), Failed, "the lease ended");
-        is(watchdog([soon, None]), Failed, "pipe closed");
+        is(watchdog(([soon, soon], 0)), Verdict::Ok, "0.02 s");
+        is(watchdog(([soon, soon], 1)), Warning, "1 of 2 rounds");
+        is(watchdog(([late, soon], 4)), Failed, "only the lifetime");
+        is(watchdog(([soon, late], 4)), Failed, "only the lifetime");
+        is(watchdog(([None, soon], 0)), Failed, "the lease ended");
+        is(watchdog(([soon, None], 0)), Failed, "pipe closed");
         is(fence([true, false]), Verdict::Ok, "but not");
         is(fence([true, true]), Failed, "two nodes");
         is(renewal(Some(Flaw::Lifetime(None))), Failed, "outlive");
@@ -364,9 +414,9 @@ mod tests {
     fn what_was_not_observed_does_not_pass() {
         is(fence([false, false]), Failed, "VLAN");
         is(duplicate([None, Some(ms(0))]), Failed, "did not notice");
-        is(takeover(Move::NoNeighbour), Skipped, "--neighbour");
-        is(takeover(Move::Unprepared(HOST)), Skipped, "ignores pings");
-        is(ordinary(ms(5)), Warning, "DadTransmits");
+        is(moved(Move::NoNeighbour), Skipped, "--neighbour");
+        is(moved(Move::Unprepared(HOST)), Skipped, "ignores pings");
+        is(detection(ms(5)), Warning, "DadTransmits");
         is(
             fault(&Fault::Call(
                 "add the address",
@@ -379,15 +429,11 @@ mod tests {
 
     #[test]
     fn a_slow_move_warns_and_a_missed_one_fails() {
-        is(optimistic(ms(30)), Verdict::Ok, "0.03 s");
-        is(optimistic(ms(3000)), Warning, "longer");
-        is(
-            takeover(Move::Followed(HOST, ms(3100))),
-            Verdict::Ok,
-            "3.10 s",
-        );
-        is(takeover(Move::Followed(HOST, ms(9000))), Warning, "cut off");
-        is(takeover(Move::Stayed(HOST)), Failed, "gratuitous ARP");
+        is(takeover(ms(30)), Verdict::Ok, "0.03 s");
+        is(takeover(ms(3000)), Warning, "longer");
+        is(moved(Move::Followed(HOST, ms(3100))), Verdict::Ok, "3.10 s");
+        is(moved(Move::Followed(HOST, ms(9000))), Warning, "cut off");
+        is(moved(Move::Stayed(HOST)), Failed, "gratuitous ARP");
         is(announce(Move::Stayed(HOST)), Warning, "does not know");
     }
 }
