@@ -2,6 +2,7 @@
 //! first is also a Management Server, and a fourth machine joins as another one.
 
 mod growth;
+pub(super) mod native;
 mod operating;
 pub(super) mod outages;
 mod site;

@@ -12,6 +12,7 @@ mod simulated;
 
 use std::time::Duration;
 
+pub use dispatcher::native::run as dispatcher_in_native_mode;
 pub use dispatcher::outages::run as outages;
 pub use dispatcher::windows::run as dispatcher_on_windows;
 pub use requirements::{Requirement, Verdict, all, judge, tested};

@@ -31,7 +31,7 @@ impl Web {
         };
         let text = format!(
             "pid {at}/nginx.pid;\nerror_log {at}/error.log;\nworker_processes 1;\nuser root;\nevents {{ worker_connections 512; }}\n\
-             http {{\n  access_log off;\n  keepalive_timeout 1h;\n  default_type text/plain;\n  client_body_temp_path {at}/b;\n  \
+             http {{\n  access_log {at}/access.log;\n  keepalive_timeout 1h;\n  default_type text/plain;\n  client_body_temp_path {at}/b;\n  \
              proxy_temp_path {at}/p;\n  fastcgi_temp_path {at}/f;\n  uwsgi_temp_path {at}/u;\n  scgi_temp_path {at}/s;\n  \
              server {{\n{}{}    ssl_certificate {at}/cert.pem;\n    ssl_certificate_key {at}/key.pem;\n    \
              location / {{ return 200 \"{}\\n\"; }}\n  }}\n}}\n",

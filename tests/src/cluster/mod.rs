@@ -285,9 +285,14 @@ impl Cluster {
             .members()
             .filter(|number| self.has_agent(*number))
             .collect();
+        let bound = if self.windows.is_empty() {
+            START
+        } else {
+            crate::wine::BOUND
+        };
         wait::until(
             "all members to vote and all servers to be up",
-            START,
+            bound,
             || {
                 let status = self.status()?;
                 let sleeping: Vec<_> = members
@@ -312,7 +317,7 @@ impl Cluster {
                 }
             },
         );
-        self.wait_for_holder(START);
+        self.wait_for_holder(bound);
     }
 
     /// Waits until the node is a voter, or a learner in a cluster of even size.

@@ -9,8 +9,10 @@ use ha_tests::cluster::{Cluster, Mode, Plan};
 use ha_tests::observer::Report;
 use ha_tests::system::System as _;
 use ha_tests::wine::AddressEvent::{self, Announced, Created, Deleted, Duplicate, Expired};
-use ha_tests::wine::{BOUND, CLI, DadState, IpHelper, Windows};
+use ha_tests::wine::{BOUND, CLI, DadState, IpHelper, StackSettings, Windows};
 use ha_tests::{guard, sys};
+use rand::rngs::SmallRng;
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::{eventually, has, is_ready};
 
@@ -30,26 +32,37 @@ fn the_dispatcher_site_fails_over_without_npcap() {
     assert!(looks.iter().all(|look| look.saw.is_ok()));
 }
 
-/// `HA_FAULTS` sets the number of faults, and `HA_SEED` their seed. With an odd seed, only Windows'
-/// own announcement updates the client's ARP cache.
+/// `HA_FAULTS` replaces the sample with that many random faults, and `HA_SEED` sets their seed. With
+/// an odd seed, the agent's ARP requests do not announce the VIP.
 #[test]
 fn random_faults_cause_no_overlap_at_the_latest_expiry() {
     if !is_ready() {
         return;
     }
     let mut cluster = Cluster::start_native(Mode::native_plan(PORT));
+    let seed = std::env::var("HA_SEED").map_or(0, |seed| seed.parse().unwrap());
     let both = [Fault::SuspensionWithWatchdog, Fault::KillWithWatchdog];
-    let first = [Fault::Unplugged, Fault::PowerLoss];
-    let others = Vec::from_iter(Fault::ALL.into_iter().filter(|f| !first.contains(f)));
+    let (all, mut random) = (
+        [&Fault::ALL[..], &both, &both].concat(),
+        SmallRng::seed_from_u64(seed),
+    );
+    let any = std::iter::repeat_with(|| all[random.random_range(0..all.len())]);
+    let faults = match std::env::var("HA_FAULTS") {
+        Ok(count) => any.take(count.parse().unwrap()).collect(),
+        Err(_) => [both, [Fault::Unplugged, Fault::PowerLoss]].concat(),
+    };
     let series = Series {
-        seed: std::env::var("HA_SEED").map_or(0, |seed| seed.parse().unwrap()),
-        count: std::env::var("HA_FAULTS").map_or(4, |count| count.parse().unwrap()),
-        faults: &[&both[..], &first, &others, &both].concat(),
+        seed,
+        count: faults.len(),
+        faults: &faults,
         failover_timeout: Duration::from_secs(4),
     };
-    delay_expiry(&cluster, EXPIRY_DELAY_MAX);
+    configure(&cluster, |settings| {
+        settings.expiry_delay = EXPIRY_DELAY_MAX;
+        settings.misses_duplicates = true;
+        settings.resolves_from_source = seed.is_multiple_of(2);
+    });
     for node in NODES {
-        stack(&cluster, node).configure(|s| s.resolves_from_source = series.seed.is_multiple_of(2));
         windows(&cluster, node).wait_until_service_is_saved();
     }
     let mut effects = series.run(&mut cluster);
@@ -59,7 +72,7 @@ fn random_faults_cause_no_overlap_at_the_latest_expiry() {
         let silence = same.iter().flat_map(|effect| &effect.silences).min();
         let fault = same[0].fault;
         guard::say(&format!(
-            "{fault:?}: downtime in ms {downtime:.0?}, shortest silence {silence:.0?}"
+            "{fault:?}: downtime in ms {downtime:.0?}, shortest silence {silence:.2?}"
         ));
     }
 }
@@ -75,8 +88,10 @@ fn each_fence_works_alone_and_a_lost_address_returns() {
         ..Mode::native_plan(PORT)
     });
     assert_eq!(stack(cluster, 1).events()[0], Created(DadState::Tentative));
+    a_drain_moves_the_address_after_the_last_job(cluster);
     the_address_returns_after_an_adapter_reset(cluster);
     a_killed_watchdog_is_replaced(cluster);
+    configure(cluster, |settings| settings.misses_duplicates = true);
     // The first case relies on the replacement.
     for (fault, expiry_delay, removal) in [
         (Fault::Suspension, NEVER, Deleted),
@@ -88,19 +103,41 @@ fn each_fence_works_alone_and_a_lost_address_returns() {
         delay_expiry(cluster, expiry_delay);
         one_fence_removes_the_address(cluster, fault, removal);
     }
+    an_expiry_beyond_the_bound_causes_an_overlap(cluster);
+    configure(cluster, |settings| settings.misses_duplicates = false);
     a_late_expiry_causes_a_duplicate_and_a_retry(cluster);
-    a_late_expiry_in_a_partition_causes_an_overlap(cluster);
     a_foreign_host_keeps_the_address_until_it_leaves(cluster);
+    the_address_leaves_an_owner_whose_calls_fail(cluster);
 }
 
 fn the_address_returns_after_an_adapter_reset(cluster: &Cluster) {
     let owner = settle(cluster);
     let outgoing = cluster.machine(owner).sh("ip route get 10.77.0.201");
     has(outgoing, &format!("src {} ", cluster.machine(owner).ip())).expect("SkipAsSource");
+    let addresses = cluster.machine(owner).sh("ip address");
+    has(addresses, &cluster.plan.config.virtual_ips[0]).expect("renewals keep the prefix");
     let mut session = connect(cluster).expect("a session");
     stack(cluster, owner).reset_adapter();
     settle(cluster);
     session.ping().expect_err("the session was aborted");
+}
+
+fn a_drain_moves_the_address_after_the_last_job(cluster: &Cluster) {
+    let owner = settle(cluster);
+    let (name, mut job) = (
+        format!("node-{owner}"),
+        connect(cluster).expect("a session"),
+    );
+    cluster.cli(&["drain", &name]).expect("a drain");
+    eventually("a count", || {
+        has(cluster.cli(&["status"])?, "waiting for 1 connection")
+    });
+    job.ping().expect("the drain leaves the job alone");
+    drop(job);
+    cluster.wait_for_other_holder(owner, BOUND);
+    cluster
+        .cli(&["ready", &name])
+        .expect("the end of the drain");
 }
 
 fn a_killed_watchdog_is_replaced(cluster: &Cluster) {
@@ -117,8 +154,21 @@ fn a_killed_watchdog_is_replaced(cluster: &Cluster) {
 fn one_fence_removes_the_address(cluster: &mut Cluster, fault: Fault, removal: AddressEvent) {
     let report = observe(cluster, fault, |cluster, old| {
         cluster.wait_for_other_holder(old, BOUND);
-        wait_for_service(cluster);
+        let new = wait_for_service(cluster);
         assert_eq!(stack(cluster, old).events(), [removal], "{fault:?}");
+        eventually("the agent's announcement", || {
+            match stack(cluster, new).requests_from_source() {
+                0 => Err("no request".to_owned()),
+                _ => Ok(()),
+            }
+        });
+        if fault == Fault::Kill {
+            eventually("the watchdog to notice, and end", || {
+                cluster
+                    .watchdog(old)
+                    .map_or(Ok(()), |pid| Err(format!("{pid} runs")))
+            });
+        }
     });
     report.assert_single_holder();
 }
@@ -134,13 +184,11 @@ fn a_late_expiry_causes_a_duplicate_and_a_retry(cluster: &mut Cluster) {
 }
 
 /// Breaks every assumption of the bound, to show that the observer would see two owners.
-fn a_late_expiry_in_a_partition_causes_an_overlap(cluster: &mut Cluster) {
+fn an_expiry_beyond_the_bound_causes_an_overlap(cluster: &mut Cluster) {
     const EXCESS: Duration = Duration::from_secs(8);
     delay_expiry(cluster, EXPIRY_DELAY_MAX + EXCESS);
-    let report = observe(cluster, Fault::SuspensionWithWatchdog, |cluster, old| {
-        cluster.topology().cut_from_peers(old);
+    let report = observe(cluster, Fault::SuspensionWithWatchdog, |cluster, _| {
         wait_for_events(cluster, &[Expired]);
-        cluster.topology().heal();
     });
     let overlap = report.overlap(cluster.plan.vip(), 0);
     guard::say(&format!(
@@ -168,6 +216,14 @@ fn a_foreign_host_keeps_the_address_until_it_leaves(cluster: &Cluster) {
         text if text.contains("CRITICAL") || text.is_empty() => Err(text),
         _ => Ok(()),
     });
+}
+
+fn the_address_leaves_an_owner_whose_calls_fail(cluster: &Cluster) {
+    let old = settle(cluster);
+    stack(cluster, old).configure(|settings| settings.denies_access = true);
+    cluster.wait_for_other_holder(old, BOUND);
+    let new = wait_for_service(cluster);
+    assert!(!stack(cluster, new).events().contains(&Duplicate));
 }
 
 /// Injects the fault on the owner, runs `meanwhile` with that node, and restores it.
@@ -229,8 +285,12 @@ pub fn connect(cluster: &Cluster) -> Result<Session, String> {
 }
 
 fn delay_expiry(cluster: &Cluster, delay: Duration) {
+    configure(cluster, |settings| settings.expiry_delay = delay);
+}
+
+fn configure(cluster: &Cluster, change: impl Fn(&mut StackSettings)) {
     for node in NODES {
-        stack(cluster, node).configure(|settings| settings.expiry_delay = delay);
+        stack(cluster, node).configure(&change);
     }
 }
 

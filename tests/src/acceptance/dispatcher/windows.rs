@@ -13,7 +13,7 @@ use crate::process::must;
 use crate::system::System as _;
 use crate::wine::{AGENT, Adapter, BOUND, CLI, Windows};
 
-const NODES: [u8; 3] = [1, 2, 3];
+pub(super) const NODES: [u8; 3] = [1, 2, 3];
 /// A device in a network to which no node has a route.
 const REMOTE: Ipv4Addr = Ipv4Addr::new(10, 79, 0, 2);
 
@@ -45,12 +45,12 @@ pub fn run(plan: Plan, adapter: Adapter) -> (Vec<Look>, Cluster) {
     (looks.found, site.cluster)
 }
 
-fn windows(site: &Site, node: u8) -> &Windows {
+pub(super) fn windows(site: &Site, node: u8) -> &Windows {
     site.cluster.windows(node).expect("a Windows node")
 }
 
 /// The guide's `ha-agent setup` commands for the first server and for the others.
-fn setup_commands() -> [String; 2] {
+pub(super) fn setup_commands() -> [String; 2] {
     let page = include_str!("../../../../docs/dispatcher-suite.md");
     let (_, block) = page.split_once("```powershell\n").expect("a block");
     let lines = block.lines().take_while(|line| *line != "```");
@@ -60,17 +60,27 @@ fn setup_commands() -> [String; 2] {
     commands.try_into().expect("two setup commands")
 }
 
+pub(super) fn set_up(site: &Site, node: u8, command: &str) {
+    // These flags answer setup's questions. All test machines have the same host name. No hook
+    // restarts the second service, so one of wine's own stands in for it.
+    let line = format!(
+        r"{command} --name node-{node} --yes --set install_dir=C:\Paragon --set proxy_service=BITS"
+    );
+    let words = [windows(site, node).unpack()].into_iter();
+    windows(site, node).must(&words.chain(line.split_whitespace()).collect::<Vec<_>>());
+}
+
+pub(super) fn join_others(site: &Site) {
+    let [_, join] = setup_commands();
+    for node in [2, 3] {
+        let token = crate::wait::until("a token", BOUND, || site.cluster.token(1, &[]));
+        set_up(site, node, &join.replace("TOKEN", &token));
+    }
+    site.cluster.wait_for_all_serving();
+}
+
 fn install(site: &Site) {
-    let [create, join] = setup_commands();
-    let set_up = |node: u8, command: &str| {
-        // These flags answer setup's questions. All test machines have the same host name. No hook
-        // restarts the second service, so one of wine's own stands in for it.
-        let line = format!(
-            r"{command} --name node-{node} --yes --set install_dir=C:\Paragon --set proxy_service=BITS"
-        );
-        let words = [windows(site, node).unpack()].into_iter();
-        windows(site, node).must(&words.chain(line.split_whitespace()).collect::<Vec<_>>());
-    };
+    let [create, _] = setup_commands();
     std::thread::scope(|scope| {
         for node in NODES {
             scope.spawn(move || {
@@ -79,13 +89,9 @@ fn install(site: &Site) {
             });
         }
     });
-    set_up(1, &format!("{create} --set guid=guid-1 --timing lan"));
+    set_up(site, 1, &format!("{create} --set guid=guid-1 --timing lan"));
     change_timing(windows(site, 1));
-    for node in [2, 3] {
-        let token = crate::wait::until("a token", BOUND, || site.cluster.token(1, &[]));
-        set_up(node, &join.replace("TOKEN", &token));
-    }
-    site.cluster.wait_for_all_serving();
+    join_others(site);
     within(BOUND, || all_up(&site.cluster, &[])).expect("all servers are up");
 }
 
@@ -93,7 +99,6 @@ fn install(site: &Site) {
 /// at times, and shortens the vendor's intervals.
 fn change_timing(windows: &Windows) {
     const EXPORT: &str = r"C:\cluster.export";
-    const FILE: &str = r"C:\cluster.toml";
     const PASSPHRASE: &str = r"--passphrase-file=C:\passphrase";
     windows.write(r"C:\passphrase", "correct horse battery");
     windows.stop_agent();
@@ -102,13 +107,19 @@ fn change_timing(windows: &Windows) {
     std::fs::rename(&data, data.with_extension("before")).expect("the data is moved away");
     windows.must(&[AGENT, "restore", EXPORT, PASSPHRASE, "--timing", "wan"]);
     windows.start_agent();
+    edit_config(windows, |text| {
+        Changes(None).made_to(text.replace("inter = \"5s\"", "inter = \"1s\""))
+    });
+}
+
+pub(super) fn edit_config(windows: &Windows, edit: impl Fn(String) -> String) {
+    const FILE: &str = r"C:\cluster.toml";
     let applied = within(BOUND, || {
         let text = windows.run(&[CLI, "config", "show"]).ok()?;
-        let text = text.replace("inter = \"5s\"", "inter = \"1s\"");
-        windows.write(FILE, Changes(None).made_to(text));
+        windows.write(FILE, edit(text));
         windows.cli(&["apply", FILE, "--yes"]).map(drop)
     });
-    applied.expect("shorter intervals");
+    applied.expect("the change is applied");
 }
 
 fn other_clients(looks: &mut Looks, site: &Site) {

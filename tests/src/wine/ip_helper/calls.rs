@@ -30,6 +30,9 @@ fn call(verb: &str, numbers: &[u32], shared: &Mutex<Model>) -> Result<Vec<Vec<u3
     match (verb, numbers) {
         ("list", []) => return Ok(model.list()),
         (_, [index, ..]) if *index != model.link.index => return Err(Error::NotFound),
+        ("create" | "set" | "delete", _) if model.settings.denies_access => {
+            return Err(Error::AccessDenied);
+        }
         ("create" | "set", &[_, ip, prefix, valid, preferred, skip, state]) => {
             let properties = Properties {
                 prefix: prefix as u8,
@@ -44,6 +47,7 @@ fn call(verb: &str, numbers: &[u32], shared: &Mutex<Model>) -> Result<Vec<Vec<u3
         }
         ("delete", &[_, ip]) => model.delete(ip.into())?,
         ("resolve", &[_, target, source]) => {
+            model.link.flush_neighbour(target.into());
             drop(model);
             let mac = resolve(target.into(), source.into(), shared).ok_or(Error::BadNetName)?;
             return Ok(vec![mac.map(u32::from).into()]);
@@ -57,8 +61,9 @@ fn resolve(target: Ipv4Addr, source: Ipv4Addr, model: &Mutex<Model>) -> Option<[
     let arp = ArpSocket::open().ok()?;
     for _ in 0..TRANSMITS {
         // The lock keeps the source address from leaving before the request does.
-        let model = model.lock().unwrap();
+        let mut model = model.lock().unwrap();
         let is_usable = model.state(source).is_some_and(DadState::is_usable);
+        model.requests_from_source += usize::from(is_usable);
         match is_usable && model.settings.resolves_from_source {
             true => arp.request(source, target),
             false => arp.request(default_source(target)?, target),

@@ -90,6 +90,24 @@ impl Link {
         }
     }
 
+    /// Keeps the address's connections.
+    pub fn update(&mut self, ip: Ipv4Addr, prefix: u8, skip_as_source: bool) {
+        self.change(libc::RTM_DELADDR, ip, 0);
+        self.add(ip, prefix, skip_as_source);
+    }
+
+    pub fn flush_neighbour(&self, ip: Ipv4Addr) {
+        let message = [
+            &[libc::AF_INET as u8, 0, 0, 0][..],
+            &self.index.to_ne_bytes(),
+            &[0; 4],
+            &8_u16.to_ne_bytes(),
+            &libc::NDA_DST.to_ne_bytes(),
+            &ip.octets(),
+        ];
+        self.call(libc::RTM_DELNEIGH, libc::NLM_F_ACK, &message.concat());
+    }
+
     /// Returns whether the address was there. Its TCP connections are aborted, and without the
     /// address their resets cannot leave.
     pub fn remove(&mut self, ip: Ipv4Addr) -> bool {

@@ -45,6 +45,9 @@ pub struct IpHelper {
 impl IpHelper {
     /// Must be called in the namespace, which the threads inherit.
     fn start(namespace: &str, settings_file: PathBuf) -> io::Result<IpHelper> {
+        // A busy test machine must not add to the expiry delay. The threads inherit this too.
+        // SAFETY: the call has no memory effects, and applies to this thread only.
+        unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, -20) };
         // Linux's own ARP requests would otherwise announce an added address.
         fs::write("/proc/sys/net/ipv4/conf/eth0/arp_announce", "2")?;
         let settings = match fs::read(&settings_file) {
@@ -105,8 +108,16 @@ impl IpHelper {
         self.model.lock().unwrap().events.clone()
     }
 
+    /// The number of ARP requests for which a program named a usable added address as the source.
+    pub fn requests_from_source(&self) -> usize {
+        self.model.lock().unwrap().requests_from_source
+    }
+
+    /// Also resets [`IpHelper::requests_from_source`].
     pub fn clear_events(&self) {
-        self.model.lock().unwrap().events.clear();
+        let mut model = self.model.lock().unwrap();
+        model.events.clear();
+        model.requests_from_source = 0;
     }
 
     /// Drops the added addresses. The static address and the carrier stay.

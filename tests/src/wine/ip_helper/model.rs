@@ -16,27 +16,23 @@ const INFINITE: u32 = u32::MAX;
 /// Windows' error codes.
 #[derive(Clone, Copy, Debug)]
 pub enum Error {
+    AccessDenied = 5,
     BadNetName = 67,
     NotFound = 1168,
     AlreadyExists = 5010,
 }
 
-/// The behaviour that Microsoft does not document.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+/// The behaviour that Microsoft does not document, and faults.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct StackSettings {
     /// How long an address outlasts its lifetime.
     pub expiry_delay: Duration,
     /// Whether `ResolveIpNetEntry2` names its source address as the sender of the ARP request.
     pub resolves_from_source: bool,
-}
-
-impl Default for StackSettings {
-    fn default() -> StackSettings {
-        StackSettings {
-            expiry_delay: Duration::ZERO,
-            resolves_from_source: true,
-        }
-    }
+    /// Detection always passes, so it cannot hide a late fence from the observer.
+    pub misses_duplicates: bool,
+    /// Creating, changing and deleting an address fail.
+    pub denies_access: bool,
 }
 
 /// `NL_DAD_STATE`.
@@ -109,6 +105,7 @@ impl Address {
 pub struct Model {
     pub settings: StackSettings,
     pub events: Vec<AddressEvent>,
+    pub requests_from_source: usize,
     pub link: Link,
     addresses: BTreeMap<Ipv4Addr, Address>,
 }
@@ -118,6 +115,7 @@ impl Model {
         Model {
             settings,
             events: Vec::new(),
+            requests_from_source: 0,
             link,
             addresses: BTreeMap::new(),
         }
@@ -168,6 +166,11 @@ impl Model {
 
     pub fn set(&mut self, ip: Ipv4Addr, properties: Properties) -> Result<(), Error> {
         let address = self.addresses.get_mut(&ip).ok_or(Error::NotFound)?;
+        let routing = |p: Properties| (p.prefix, p.skip_as_source);
+        if address.state.is_usable() && routing(properties) != routing(address.properties) {
+            self.link
+                .update(ip, properties.prefix, properties.skip_as_source);
+        }
         (address.properties, address.set_at) = (properties, Instant::now());
         if address.state == DadState::Deprecated {
             address.state = DadState::Preferred;
@@ -196,6 +199,7 @@ impl Model {
         let is_probe = arp.sender.is_unspecified();
         let ip = if is_probe { arp.target } else { arp.sender };
         if let Some(address) = self.addresses.get_mut(&ip)
+            && !self.settings.misses_duplicates
             && address.detection.take().is_some()
         {
             address.enter(DadState::Duplicate, ip, &mut self.link);
