@@ -96,6 +96,8 @@ impl Owner {
                     }
                 }
             }
+            // The plan reports this error on a standby, and needs no hold-down.
+            Err(_) if lease.is_none() => {}
             Err(error) => outcome.failure = Some(format!("cannot list the IP addresses: {error}")),
         }
         // A call may have outlasted the lease.

@@ -53,6 +53,7 @@ pub struct State {
     pub is_claimed: bool,
     pub ignores_lifetimes: bool,
     pub denies_removal: bool,
+    pub denies_listing: bool,
     /// The other machines that answer ARP.
     pub live: Vec<Ipv4Addr>,
 }
@@ -91,6 +92,9 @@ impl IpStack for FakeStack {
 
     fn addresses(&self) -> io::Result<Vec<AddressEntry>> {
         let state = self.state();
+        if state.denies_listing {
+            return Err(io::ErrorKind::Other.into());
+        }
         let own = AddressEntry {
             binding: NODE,
             state: AddressState::Usable,

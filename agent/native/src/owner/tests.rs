@@ -142,3 +142,11 @@ fn a_lifetime_from_a_slow_call_is_shortened_or_ended() {
         assert_eq!(node.stack.state().vip.map(|vip| vip.expires), expires);
     }
 }
+
+#[test]
+fn an_unreadable_table_is_a_failure_only_on_the_owner() {
+    let mut node = Node::new();
+    node.stack.state().denies_listing = true;
+    assert_eq!(node.step(0, None).failure, None);
+    assert!(node.hold(100).failure.is_some());
+}

@@ -1,13 +1,16 @@
 //! Asks during a drill which machine answers ARP for a VIP.
 //!
 //! Windows returns one answer to each request, so a second machine shows only if it is sometimes
-//! the quicker one. Announcements are invisible.
+//! the quicker one, or if the new owner finds its address Duplicate. Announcements are invisible.
 
 use super::shared::Shared;
+use super::state::State;
 use crate::neighbours;
+use crate::stack::Binding;
 use ha_os::boot_now;
 use ha_packet::sync::lock;
 use ha_segment::ArpAnswer;
+use ha_segment::frames::Mac;
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -29,12 +32,16 @@ pub fn run(
     let vip = vip.ok_or_else(|| io::Error::other("no network adapter is on its subnet"))?;
     // Windows does not ask for an address that it has.
     let is_owner = || lock(&shared.state).lease.is_some();
+    let mut last = Mac::default();
     loop {
         let next = boot_now() + INTERVAL;
         let asked = (!is_owner())
             .then(|| neighbours::claims(&shared.stack, std::slice::from_ref(vip), INTERVAL));
         let claims = asked.filter(|_| !is_owner()).transpose()?;
-        let answers = claims.into_iter().flatten().map(|(_, mac)| ArpAnswer {
+        let answer = claims.into_iter().flatten().next().map(|(_, mac)| mac);
+        last = answer.unwrap_or(last);
+        let answer = answer.or_else(|| rival(&lock(&shared.state), vip.binding, last));
+        let answers = answer.map(|mac| ArpAnswer {
             mac,
             is_announcement: false,
         });
@@ -43,4 +50,17 @@ pub fn run(
         }
         std::thread::sleep(next.saturating_since(boot_now()));
     }
+}
+
+/// The machine that has made the address Duplicate. Until it is known, it is the `last` to answer.
+fn rival(state: &State, vip: Binding, last: Mac) -> Option<Mac> {
+    let claim = state
+        .claims
+        .iter()
+        .find(|(address, _)| *address == vip.address);
+    state
+        .outcome
+        .duplicates
+        .contains(&vip)
+        .then(|| claim.map_or(last, |(_, mac)| *mac))
 }
