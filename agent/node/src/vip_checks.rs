@@ -4,8 +4,8 @@ use crate::environment::{Boxed, Clock, Prober};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ha_core::base::id::NodeId;
 use ha_core::control::vip_check::{ApplicationPhase, CheckObstacle, DueCheck, VipChecks};
+use ha_core::model::Role;
 use ha_core::model::check::CheckResult;
-use ha_core::model::{AdminState, Role};
 use ha_core::state::Facts;
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ impl VipProbes {
             return;
         };
         let (now, vips) = (self.clock.now(), &facts.config.virtual_ips);
-        let in_maintenance = facts.admin_of(me.id) == AdminState::Maintenance;
+        let in_maintenance = facts.is_under_maintenance(me.id);
         for due in self.checks.begin_due(now, vips, me.address, in_maintenance) {
             let probing = self.prober.probe(due.probe.clone());
             let probe = async move { (due, probing.await) };

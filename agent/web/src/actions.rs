@@ -145,7 +145,7 @@ impl Action {
                 "This server has no clients. It will take over only if no other node can."
             }
             Action::Return | Action::Ready => {
-                "The server can take over once its check passes and any warm-up has ended."
+                "The server stands by once its check passes and any warm-up has ended."
             }
             Action::Lead => {
                 "The open connections are reset, and clients reconnect to the new active server."
@@ -153,12 +153,10 @@ impl Action {
             _ => return None,
         };
         let mut lines = vec![effect.to_owned()];
-        let has_standby = s
-            .applications()
-            .any(|(_, a)| matches!(a.state.as_str(), "standby" | "warming"));
+        let has_standby = s.applications().any(|(_, a)| a.state == "standby");
         if serves && !has_standby && !matches!(self, Action::Return | Action::Ready) {
             lines.push(
-                "No standby is ready at present, so the virtual IP stays here until one is."
+                "No standby is ready. The virtual IP may move to a server that is still warming up, and stays here if no other server passes its check."
                     .to_owned(),
             );
         }

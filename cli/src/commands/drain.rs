@@ -79,6 +79,8 @@ pub enum Observation {
 pub enum End {
     /// All sessions finished on their own.
     Drained,
+    /// The virtual IP has left a node that had connections, after they closed or because of a fault.
+    Moved,
     /// This many sessions were closed at the deadline.
     Cut(u64),
     /// The same, besides an unknown number on these servers.
@@ -193,13 +195,9 @@ impl Drain {
         is_ended: bool,
     ) -> Option<Observation> {
         let (node, application) = status.applications().find(|(n, _)| n.name == self.target)?;
-        if node.admin == "ready" {
-            if is_ended && self.ready_follows {
-                return None;
-            }
-            if now_ms >= self.started_ms + SETTLE_MS {
-                return Some(Observation::Ended(End::Cancelled(node.name.clone())));
-            }
+        let is_cancelled = node.admin == "ready" && !(is_ended && self.ready_follows);
+        if is_cancelled && now_ms >= self.started_ms + SETTLE_MS {
+            return Some(Observation::Ended(End::Cancelled(node.name.clone())));
         }
         if !application.may_serve() {
             return None;
@@ -255,6 +253,8 @@ impl Drain {
             End::CutUncounted(self.left, servers.collect())
         } else if by_deadline && self.left != 0 {
             End::Cut(self.left)
+        } else if self.local_connections > Some(0) {
+            End::Moved
         } else {
             End::Drained
         })
@@ -295,7 +295,7 @@ fn is_ready(server: &ServerStatus, status: &StatusReply) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use ha_proto::control::{DrainEnd, NodeStatus};
+    use ha_proto::control::{ApplicationStatus, DrainEnd, NodeStatus};
 
     use super::*;
 
@@ -397,6 +397,45 @@ mod tests {
         let mut drain = drain(1_000, true, 17);
         drain.observe(&with("drain", 1), 100);
         drain.assert_ends(&with("ready", 1), 200, cancelled());
+    }
+
+    #[test]
+    fn a_node_is_not_drained_while_its_application_serves() {
+        let status = |admin: &str, serves, ended: Option<&str>| StatusReply {
+            nodes: vec![NodeStatus {
+                name: "n".into(),
+                admin: admin.into(),
+                application: Some(ApplicationStatus {
+                    serves,
+                    connections: serves.then_some(2),
+                    ..ApplicationStatus::default()
+                }),
+                ..NodeStatus::default()
+            }],
+            ended_drains: Vec::from_iter(ended.map(|how| end(17, "n", how))),
+            ..StatusReply::default()
+        };
+        let still_serving = End::StillServing(String::new());
+        for (last, expected) in [
+            (status("ready", false, Some("empty")), End::Moved),
+            (status("ready", false, Some("deadline")), End::Cut(2)),
+            (
+                status("ready", true, Some("deadline")),
+                still_serving.clone(),
+            ),
+            (status("drain", true, None), still_serving),
+            (status("ready", true, None), End::Cancelled("n".into())),
+        ] {
+            let mut drain = Drain {
+                target: "n".into(),
+                pending: ["n".into()].into(),
+                servers: Vec::new(),
+                ..drain(1_000, true, 17)
+            };
+            let first = drain.observe(&status("drain", true, None), 100);
+            assert!(matches!(first, Observation::Serving(_)));
+            drain.assert_ends(&last, 7_000, expected);
+        }
     }
 
     impl Drain {

@@ -51,7 +51,7 @@ pub(super) async fn drain(ctx: &mut Context, args: DrainArgs) -> Result<Exit, Fa
     let took_ms = clock::unix_ms().saturating_sub(started_ms);
     if ctx.out.is_json() {
         let (result, sessions) = match &end {
-            End::Drained => ("drained", 0),
+            End::Drained | End::Moved => ("drained", 0),
             End::Cut(cut) | End::CutUncounted(cut, _) => ("cut", *cut),
             End::Uncountable(_) => ("uncountable", 0),
             End::Overdue(left) => ("overdue", *left),
@@ -208,7 +208,14 @@ pub(super) async fn follow(
 
 fn conclude(ctx: &Context, target: &str, end: End, took_ms: u64) -> Result<Exit, Failure> {
     match end {
-        End::Drained if ctx.out.is_json() => Ok(Exit::Done),
+        End::Drained | End::Moved if ctx.out.is_json() => Ok(Exit::Done),
+        End::Moved => {
+            ctx.out.line(&format!(
+                "{target} is drained after {}; the virtual IP has moved",
+                span(took_ms)
+            ))?;
+            Ok(Exit::Done)
+        }
         End::Drained => {
             ctx.out.line(&format!(
                 "{target} is drained after {}; no sessions were interrupted",

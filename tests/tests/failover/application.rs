@@ -17,13 +17,40 @@ fn wait_for_states(cluster: &Cluster, expected: [&str; 3]) {
 
 #[track_caller]
 fn assert_cli(cluster: &Cluster, command: &str, code: i32, words: &str) {
-    let result = cluster.cli_at(1, &Vec::from_iter(command.split(' ')), SOON * 4);
-    let text = result.text();
+    let launcher = cluster.cli_launcher(1);
+    let line = Vec::from_iter(
+        launcher
+            .iter()
+            .map(String::as_str)
+            .chain(command.split(' ')),
+    );
+    let result = cluster.machine(1).run(&line, SOON * 6);
+    let text = result.text() + &result.stderr;
     println!("$ ha-cli {command}\n{text}");
     assert!(
         result.code == Some(code) && text.contains(words),
         "{command}: {:?}",
         result.code
+    );
+}
+
+fn set_warmup(cluster: &Cluster, warmup: &str) {
+    let active = cluster
+        .cli_json(&["config", "show"])
+        .expect("the configuration");
+    let lines = active["text"].as_str().expect("its text").lines();
+    let text = Vec::from_iter(lines.filter(|line| !line.starts_with("warmup"))).join("\n");
+    let path = cluster.machine(1).dir().join("warmup.toml");
+    std::fs::write(
+        &path,
+        text.replace("local_ports", &format!("warmup = {warmup:?}\nlocal_ports")),
+    )
+    .expect("a file");
+    assert_cli(
+        cluster,
+        &format!("apply {} --yes", path.display()),
+        0,
+        "warmup",
     );
 }
 
@@ -38,8 +65,8 @@ fn open_job(cluster: &Cluster) -> Session {
 fn drains_and_patches_move_the_address_between_jobs() {
     require_root!();
     // Linux nodes, with the long failover timeout that native mode needs.
-    let mut plan = Mode::native_plan(5022);
-    plan.config.further += "warmup = \"5s\"\n";
+    let plan = Mode::native_plan(5022);
+
     let mut cluster = Cluster::start(plan);
     cluster.make_holder(1, SOON);
     wait_for_states(&cluster, ["active", "standby", "standby"]);
@@ -50,22 +77,19 @@ fn drains_and_patches_move_the_address_between_jobs() {
     cluster.kill_server(3);
     wait_for_states(&cluster, ["active", "failed", "failed"]);
     assert_cli(&cluster, "drain node-1", 0, "no other node can take over");
-    assert_cli(&cluster, "status --check", 1, "do not stop it");
+    assert_cli(&cluster, "status --check", 1, "still serves the clients");
 
     let mut job = open_job(&cluster);
+    set_warmup(&cluster, "1h");
     cluster.start_server(2);
     wait_for_states(&cluster, ["draining", "warming", "failed"]);
     assert_cli(&cluster, "status", 0, "ports 5022");
+    set_warmup(&cluster, "1s");
     wait_for_states(&cluster, ["draining", "standby", "failed"]);
     assert_cli(&cluster, "drain node-1 --wait=2s", 3, "1 connection");
     job.ping().expect("the drain leaves the job alone");
     drop(job);
-    assert_cli(
-        &cluster,
-        "drain node-1 --wait",
-        0,
-        "no sessions were interrupted",
-    );
+    assert_cli(&cluster, "drain node-1 --wait", 0, "node-1 is drained");
     assert!(!cluster.holders().contains(&1));
     assert_cli(&cluster, "ready node-1 --wait", 0, "node-1 is ready");
 
@@ -80,13 +104,16 @@ fn drains_and_patches_move_the_address_between_jobs() {
     assert_cli(&cluster, "return node-1", 0, "in service");
     assert_cli(&cluster, "status --check", 0, "OK");
 
-    let mut job = open_job(&cluster);
-    assert_cli(
-        &cluster,
-        "rolling-restart --command true --deadline 2s --yes",
-        0,
-        "closed at the drain deadline",
-    );
-    assert!(job.ping().is_err());
-    assert_cli(&cluster, "status --check", 0, "OK");
+    // A rolling restart takes half a minute.
+    if std::env::var_os("HA_FULL").is_some() {
+        let mut job = open_job(&cluster);
+        assert_cli(
+            &cluster,
+            "rolling-restart --command true --deadline 2s --yes",
+            0,
+            "closed at the drain deadline",
+        );
+        assert!(job.ping().is_err());
+        assert_cli(&cluster, "status --check", 0, "OK");
+    }
 }

@@ -7,6 +7,7 @@ use crate::validate::{client_address, network, optional, server_id};
 use ha_core::base::id::ServerId;
 use ha_core::base::network::{Network, mask};
 use ha_core::base::time::Timestamp;
+use ha_core::control::controller::Controller;
 use ha_core::routing::view::{BackendView, ClientKind, Routes};
 use ha_core::state::Facts;
 use ha_core::state::command::Command;
@@ -185,14 +186,16 @@ pub(super) async fn whereis(
     let bindings: Vec<_> = found.collect();
     let pinned = routes.backends.iter();
     let pinned = pinned.filter_map(|b| pin_of(&applied.facts, b, client));
+    // The log still names an owner that has released the VIP.
+    let has_released = |c: &Controller| c.raft().leader == Some(c.me()) && c.holding().is_none();
+    let has_active_node =
+        applied.facts.config.is_failover_only() && cx.driver.ask(has_released).await == Some(false);
     Ok(pb::WhereisReply {
         may_be_old,
         bindings,
         pins: pinned.collect(),
         active_node: match &applied.facts.holder {
-            Some(owner) if applied.facts.config.is_failover_only() => {
-                applied.facts.node_name(owner.node)
-            }
+            Some(owner) if has_active_node => applied.facts.node_name(owner.node),
             _ => String::new(),
         },
         direct: choices(&applied.facts, &applied.stick, client, now),

@@ -9,8 +9,6 @@ use ha_core::model::{AdminState, LocalPorts, VirtualIp};
 use ha_core::state::Facts;
 use ha_proto::control as pb;
 
-const NO_SUCCESSOR: &str = "no other node can take over; repair a standby or return one to service";
-
 pub(super) fn local_ports(vip: &VirtualIp) -> String {
     match &vip.floating.local_ports {
         LocalPorts::None => String::new(),
@@ -54,7 +52,32 @@ pub(super) fn advisory(facts: &Facts, snapshot: &ControllerStatus) -> Option<Str
         && facts.admin_of(snapshot.me) != AdminState::Ready
         && snapshot.lease_until.is_some()
         && snapshot.drain_successor.is_none();
-    is_stuck.then(|| format!("{} was taken out of service but still serves the clients, so do not stop it: {NO_SUCCESSOR}", facts.node_name(snapshot.me)))
+    let works = snapshot
+        .reports
+        .get(&snapshot.me)
+        .is_some_and(|r| r.eligible);
+    (is_stuck && works).then(|| {
+        let (name, why) = (facts.node_name(snapshot.me), why_stuck(facts, snapshot));
+        format!("{name} was taken out of service but still serves the clients: {why}")
+    })
+}
+
+/// Why a drain has no successor, with the remedy.
+fn why_stuck(facts: &Facts, snapshot: &ControllerStatus) -> String {
+    let mut reports = facts
+        .members
+        .keys()
+        .filter_map(|n| snapshot.reachable_report(*n));
+    match snapshot.successor.map(|node| facts.node_name(node)) {
+        Some(to) => format!(
+            "the virtual IP does not move to {to} by itself after a recent fault; run `ha-cli move-leader {to}`"
+        ),
+        None if reports.any(|r| r.application == ApplicationPhase::Passive) => {
+            "the other servers are passive; switch the application over, or stop it on this node"
+                .to_owned()
+        }
+        None => "no other node can take over; repair a standby or return one to service".to_owned(),
+    }
 }
 
 /// A handover can still be abandoned.
@@ -69,10 +92,13 @@ fn state(facts: &Facts, snapshot: &ControllerStatus, node: NodeId) -> (&'static 
         return (if serves { "active" } else { "unknown" }, String::new());
     }
     if let Some(order) = facts.node_admin.get(&node) {
+        let fault = snapshot.reachable_report(node).filter(|r| !r.eligible);
+        let detail = fault.map_or(&order.reason, |r| &r.why_not).clone();
         return match order.state {
+            _ if serves && fault.is_some() => ("failed", detail),
             _ if serves => ("draining", awaited_by_drain(facts, snapshot)),
-            AdminState::Maintenance => ("maint", order.reason.clone()),
-            _ => ("drained", order.reason.clone()),
+            AdminState::Maintenance => ("maint", detail),
+            _ => ("drained", detail),
         };
     }
     if snapshot.unreachable.contains(&node) {
@@ -87,7 +113,7 @@ fn state(facts: &Facts, snapshot: &ControllerStatus, node: NodeId) -> (&'static 
         .keys()
         .filter_map(|n| snapshot.reachable_report(*n));
     let works = report.eligible || (serves && report.obstacle == ObstacleKind::Disk);
-    let (state, detail) = match (serves, report.application == ApplicationPhase::Warming) {
+    let (state, detail) = match (serves, report.is_warming()) {
         _ if report.is_passive(&facts.config, all) => ("passive", ""),
         _ if !works => ("failed", report.why_not.as_str()),
         (true, true) => ("active", "still warming up"),
@@ -107,11 +133,11 @@ fn awaited_by_drain(facts: &Facts, snapshot: &ControllerStatus) -> String {
         snapshot
             .reports
             .get(&node)
-            .is_some_and(|r| r.application == ApplicationPhase::Warming)
+            .is_some_and(NodeReport::is_warming)
     };
     match (snapshot.drain_successor, snapshot.local_connections) {
         _ if snapshot.handing_over_to.is_some() => "the virtual IP is moving".to_owned(),
-        (None, _) => NO_SUCCESSOR.to_owned(),
+        (None, _) => why_stuck(facts, snapshot),
         (Some(to), Some(0)) if is_warming(to) => {
             format!("waiting for the warm-up of {}", facts.node_name(to))
         }

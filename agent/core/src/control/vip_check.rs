@@ -115,6 +115,8 @@ struct Tracked {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Warmth {
+    /// The application may be restarted at any time.
+    Maintenance,
     /// The application is down, or may have just started.
     Cold,
     UpSince(Instant),
@@ -129,8 +131,8 @@ pub struct VipChecks(BTreeMap<String, Tracked>);
 impl VipChecks {
     /// Applies the configuration and returns the probes that are due. `own` is this node's address.
     ///
-    /// A first result that passes starts a warm-up only `in_maintenance` or soon after the boot, from
-    /// which `now` counts. Otherwise only the agent has restarted.
+    /// A warm-up follows every maintenance, because the checks can miss a quick restart. A first
+    /// result that passes starts one only soon after the boot, from which `now` counts.
     pub fn begin_due(
         &mut self,
         now: Instant,
@@ -146,10 +148,10 @@ impl VipChecks {
             };
             let (known, warmup) = (before.remove(&vip.name), vip.floating.warmup);
             let warmth = match &known {
+                _ if in_maintenance => Warmth::Maintenance,
+                Some(known) if known.warmth == Warmth::Maintenance => Warmth::Cold,
                 Some(known) => known.warmth,
-                None if in_maintenance || now.saturating_since(Instant::ZERO) < warmup => {
-                    Warmth::Cold
-                }
+                None if now.saturating_since(Instant::ZERO) < warmup => Warmth::Cold,
                 None => Warmth::Warm,
             };
             let known = known.filter(|t| t.run.check() == check);
@@ -163,7 +165,7 @@ impl VipChecks {
                 warmth,
             });
             tracked.on_all_down = vip.floating.on_all_down;
-            tracked.warmup = warmup;
+            (tracked.warmup, tracked.warmth) = (warmup, warmth);
             tracked.may_be_passive = vip.floating.expected_up > 0;
             let address = check.addr.unwrap_or(own);
             if tracked.run.next_deadline() <= now
@@ -185,13 +187,14 @@ impl VipChecks {
     pub fn on_checked(&mut self, now: Instant, of: &DueCheck, result: CheckResult) {
         let tracked = self.0.get_mut(&of.virtual_ip);
         if let Some(tracked) = tracked.filter(|t| *t.run.check() == of.check) {
-            if !result.passed() {
+            let has_passed = result.passed();
+            if !has_passed {
                 tracked.failure = Some(result.clone());
             }
             tracked.run.on_checked(now, result);
             if !tracked.run.health().is_up() {
                 tracked.warmth = Warmth::Cold;
-            } else if tracked.warmth == Warmth::Cold {
+            } else if has_passed && tracked.warmth == Warmth::Cold {
                 tracked.warmth = Warmth::UpSince(now);
             }
         }
@@ -201,7 +204,11 @@ impl VipChecks {
         let is_answer = |r: &CheckResult| HealthReason::from(r.word().as_str()).is_answer();
         let is_passive =
             |t: &Tracked| t.may_be_passive && t.failure.as_ref().is_some_and(is_answer);
-        let is_warming = |t: &Tracked| matches!(t.warmth, Warmth::UpSince(at) if now.saturating_since(at) < t.warmup);
+        let is_warming = |t: &Tracked| match t.warmth {
+            Warmth::Maintenance | Warmth::Cold => true,
+            Warmth::UpSince(at) => now.saturating_since(at) < t.warmup,
+            Warmth::Warm => false,
+        };
         let mut down = self
             .0
             .values()
@@ -300,7 +307,9 @@ mod tests {
         (vips[0].floating.warmup, vips[0].floating.expected_up) = (Duration::from_secs(3), 1);
         let step = |(round, result): (u64, char)| {
             let now = Instant::ZERO + Duration::from_millis(uptime_ms + 2000 * round);
-            let due = checks.begin_due(now, &vips, OWN, in_maintenance).remove(0);
+            let due = checks
+                .begin_due(now, &vips, OWN, in_maintenance && round < 2)
+                .remove(0);
             let result = match result {
                 '+' => CheckResult::connected(),
                 '-' => CheckResult::refused(),
@@ -316,7 +325,8 @@ mod tests {
     fn a_warm_up_follows_a_recovery_or_a_boot_but_not_a_restart_of_the_agent() {
         assert_eq!(phases(60_000, false, "+-+---++++"), "NNNNNNNWWN");
         assert_eq!(phases(1000, false, "+++"), "WWN");
-        assert_eq!(phases(60_000, true, "+++"), "WWN");
+        // The maintenance lasts for two results.
+        assert_eq!(phases(60_000, true, "++-+++"), "WWWWWN");
     }
 
     #[test]

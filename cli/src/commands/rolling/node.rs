@@ -94,9 +94,13 @@ impl NodeStep<'_> {
 
         let began = clock::now();
         self.back(&up).await?;
-        self.make_ready().await?;
-        self.serving_again(&up, application.is_some_and(|a| a.is_settled()))
-            .await?;
+        let warmup = self.make_ready().await?;
+        self.serving_again(
+            &up,
+            application.is_some_and(|a| a.state != "failed"),
+            warmup,
+        )
+        .await?;
         Ok(StepTimes {
             node: node.to_owned(),
             drained_ms,
@@ -145,7 +149,7 @@ impl NodeStep<'_> {
         let followed = Drain::new(asked, accepted);
         let limit = self.args.deadline + DRAIN_GRACE;
         match follow(self.ctx, self.stop, limit, node, followed, deadline_ms).await? {
-            End::Drained => Ok(()),
+            End::Drained | End::Moved => Ok(()),
             End::Cut(cut) => {
                 note(&format!(
                     "{node}: {cut} sessions were closed at the drain deadline"
@@ -233,29 +237,42 @@ impl NodeStep<'_> {
         })
     }
 
-    async fn make_ready(&mut self) -> Result<(), Failure> {
+    /// Returns the length of the warm-up that may follow.
+    async fn make_ready(&mut self) -> Result<Duration, Failure> {
         let node = self.node;
         let ready = self.change("ready")?;
         let done = retry_transient(&self.ctx.out, UNREACHABLE_TIMEOUT, async || {
             self.ctx.cluster.set_state(ready.clone()).await
         })
         .await;
-        done.map(drop).map_err(|f| {
-            f.remedy(format!(
-                "{node} is healthy but remains drained: run `ha-cli ready {node}` to \
+        done.map(|reply| Duration::from_millis(reply.warmup_ms))
+            .map_err(|f| {
+                f.remedy(format!(
+                    "{node} is healthy but remains drained: run `ha-cli ready {node}` to \
                  return it to service"
-            ))
-        })
+                ))
+            })
     }
 
     /// Waits until the servers in `up` accept clients again.
-    async fn serving_again(&mut self, up: &[String], had_application: bool) -> Result<(), Failure> {
+    async fn serving_again(
+        &mut self,
+        up: &[String],
+        had_application: bool,
+        warmup: Duration,
+    ) -> Result<(), Failure> {
         let look = |status: &StatusReply, _: u64| {
             let mut servers = status.servers.iter().filter(|s| up.contains(&s.path()));
             let application = status.application_on(self.node).filter(|_| had_application);
             (servers.all(serves) && application.is_none_or(|a| a.is_settled())).then_some(())
         };
-        let end = wait(self.ctx, self.stop, self.args.back_within, look).await;
+        let end = wait(
+            self.ctx,
+            self.stop,
+            self.args.back_within.saturating_add(warmup),
+            look,
+        )
+        .await;
         end.map_err(|why| {
             why.failure(
                 &format!("{} is ready, but its servers are not UP", self.node),

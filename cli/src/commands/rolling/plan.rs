@@ -30,6 +30,18 @@ pub(super) fn nodes(status: &StatusReply, named: &[String]) -> Result<Vec<String
         )
         .remedy("restore that node first"));
     }
+    let is_active_included = status.application_on(&status.holder).is_some()
+        && (named.is_empty() || named.contains(&status.holder));
+    let mut others = status.applications().filter(|(_, a)| !a.serves);
+    if is_active_included && others.all(|(_, a)| a.state == "passive") {
+        let message = format!(
+            "{} is the active server, and has no standby that could take over",
+            status.holder
+        );
+        return Err(Failure::new(Exit::Refused, message).remedy(
+            "restart the nodes one by one, and switch the application over with its own tools",
+        ));
+    }
     Ok(if named.is_empty() {
         known.into_iter().map(str::to_owned).collect()
     } else {

@@ -2,10 +2,9 @@
 //!
 //! Both are preferences. Such a node stays eligible, and serves if no better node can.
 
-use super::{Action, Controller, HandoverReason};
+use super::{Action, Controller, HandoverReason, NodeReport};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
-use crate::control::vip_check::ApplicationPhase;
 use crate::model::AdminState;
 use crate::state::command::DrainEnd;
 
@@ -21,8 +20,7 @@ impl Controller {
     }
 
     pub(super) fn is_warming(&self, node: NodeId) -> bool {
-        self.report_of(node)
-            .is_some_and(|r| r.application == ApplicationPhase::Warming)
+        self.report_of(node).is_some_and(NodeReport::is_warming)
     }
 
     pub(super) fn is_draining_owner(&self) -> bool {

@@ -12,6 +12,10 @@ use crate::model::{ClusterConfig, OnQuorumLoss};
 use std::collections::BTreeSet;
 
 impl NodeReport {
+    pub fn is_warming(&self) -> bool {
+        self.application == ApplicationPhase::Warming
+    }
+
     pub fn never_owns_vip(&self) -> bool {
         self.obstacle == ObstacleKind::NeverOwnsVip
     }
