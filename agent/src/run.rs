@@ -200,8 +200,8 @@ async fn run_node(
     let starting = Node::start(parts, lease_env.clone(), settings, this_machine);
     let node = threads.consensus.spawn(starting).await?;
     let node = node.map_err(|e| not_started(e, &config, &identity))?;
-    // Only kernel mode and packet mode have VIP events, and only they can send tickle ACKs.
     let announced = Arc::new(Notify::new());
+    // Only kernel mode and packet mode can send tickle ACKs.
     let sends_tickles = vip_events.is_some() && vips.native_mode().is_none();
     let vip_handler = VipEventHandler {
         announced: announced.clone(),

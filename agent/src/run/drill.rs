@@ -100,12 +100,14 @@ impl Host {
                 }
             }
         }
+        let failures = self.routine_probes.borrow().failures.clone();
         // Only the proxy says which node answers, and takes part in a transfer.
         // Nothing may listen in a range, and a raw print port may take each connection for a job.
         targets.sort_by_key(|target| {
             (
                 target.kind != PortKind::Proxied,
                 target.kind == PortKind::LocalRange,
+                failures.iter().any(|failure| failure.at == target.at),
                 target.at.port() == RAW_PRINT_PORT,
             )
         });

@@ -7,7 +7,6 @@
 use ha_api::context::Context;
 use ha_config::{AgentConfig, VipMode};
 use ha_core::model::VirtualIp;
-use ha_core::model::native::REACHABLE_WITHIN;
 use ha_os::boot_now;
 use ha_os::fs::{AtomicFile, FileMode};
 use ha_proxy::WatchedGate;
@@ -144,7 +143,9 @@ impl Runner {
             }
             tenure = now;
             // The gate of a survivor is open too, but it runs no actions.
-            if let Some(vip) = owned.iter().find(|v| !self.gained.contains(&Gained::of(v)))
+            if let Some(vip) = owned
+                .iter()
+                .find(|v| !self.gained.contains(&Gained::of(v)) && !self.is_pending(v.address))
                 && self.cx.driver.ask(|c| c.holding().is_some()).await == Some(true)
             {
                 self.gain(vip, tenure).await;
@@ -160,6 +161,12 @@ impl Runner {
         }
     }
 
+    /// In native mode, the gate opens with the first address, while another may be Tentative or
+    /// Duplicate. Windows binds neither.
+    fn is_pending(&self, address: IpAddr) -> bool {
+        self.mode == VipMode::Native && UdpSocket::bind((address, 0)).is_err()
+    }
+
     async fn gain(&mut self, vip: &VirtualIp, tenure: Option<u64>) {
         let gained = Gained::of(vip);
         if let Some(known) = self.gained.iter_mut().find(|g| g.address == vip.address) {
@@ -169,13 +176,7 @@ impl Runner {
         }
         self.gained.push(gained.clone());
         self.save().await;
-        // In native mode, the gate opens with the first of the addresses.
-        let within = if self.mode == VipMode::Native {
-            REACHABLE_WITHIN
-        } else {
-            ADDED_WITHIN
-        };
-        self.wait_for_kernel(vip.address, true, within).await;
+        self.wait_for_kernel(vip.address, true, ADDED_WITHIN).await;
         let is_owner = self.gate.is_open(boot_now()) && Some(self.gate.closings()) == tenure;
         match &vip.floating.on_gain {
             Some(action) if is_owner => self.execute(action, "gain", "move", &gained).await,
@@ -199,14 +200,8 @@ impl Runner {
     }
 
     async fn wait_for_kernel(&self, address: IpAddr, is_present: bool, within: Duration) {
-        let is_assigned: fn(IpAddr) -> bool = match self.mode {
-            VipMode::Kernel => is_on_this_node,
-            // Windows binds only a usable address, and never chooses this one as a source.
-            VipMode::Native => |address| UdpSocket::bind((address, 0)).is_ok(),
-            VipMode::Packet | VipMode::Bind | VipMode::None => return,
-        };
         let settled = async {
-            while is_assigned(address) != is_present {
+            while self.mode == VipMode::Kernel && is_on_this_node(address) != is_present {
                 sleep(ADDRESS_POLL).await;
             }
         };

@@ -5,7 +5,9 @@ use ha_tests::cluster::{AGENT_PORT, Cluster, Config, Mode};
 use ha_tests::drill::{self, Drill};
 use ha_tests::system::System as _;
 use ha_tests::wine::{AGENT, BOUND, CLI, Windows};
+use ha_tests::{sys, wait};
 use serde_json::Value;
+use std::time::Duration;
 
 use crate::{eventually, has, is_ready};
 
@@ -38,10 +40,11 @@ fn refusals_alerts_actions_the_web_ui_and_the_drill_work() {
     }
     cluster.make_holder(3, BOUND);
     wait_for_web_ui(cluster);
-    let events = windows(cluster, 1).must(&[CLI, "events", "--grep", "cannot reach the VIP"]);
-    assert!(!events.contains(&format!(":{PORT}")), "{events}");
+    recorded_alert(cluster).expect_err("no takeover has raised an alert");
     a_blocked_port_raises_an_alert(cluster);
     if is_full {
+        a_drill_fails_if_both_fences_are_late(cluster);
+        an_unused_port_is_not_blamed_on_the_firewall(cluster);
         the_mode_changes_in_the_documented_order(cluster);
     }
 }
@@ -95,7 +98,7 @@ fn unsupported_settings_are_refused(cluster: &Cluster) {
         (with_frontend(cluster), NO_FRONTENDS),
         (with_survivors(&text), NO_BEACONS),
         (format!("{text}\n{ipv6}"), "only IPv4"),
-        (text.replace("\"4s\"", "\"3s\""), "\"4s\" or more"),
+        (text.replace("\"4s\"", "\"3s\""), "set failover_timeout"),
     ] {
         eventually(reason, || {
             has(apply(cluster, &changed).expect_err(reason), reason)
@@ -105,6 +108,7 @@ fn unsupported_settings_are_refused(cluster: &Cluster) {
         has(checked.ok().expect_err(reason), reason).unwrap();
     }
     assert_eq!(version(), before);
+    a_native_node_is_not_created(cluster, &["init", "--cluster", FILE]);
 }
 
 /// Only node-2 defines the action, which saves two restarts.
@@ -182,8 +186,58 @@ fn a_blocked_port_raises_an_alert(cluster: &Cluster) {
         has(said.clone(), "CRITICAL")
             .and(has(said, "Windows Firewall on node-3 allows TCP port 9100"))
     });
+    eventually("the event", || recorded_alert(cluster));
     owner.sh("nft delete table ip wall");
     wait_for_service(cluster);
+}
+
+fn recorded_alert(cluster: &Cluster) -> Result<(), String> {
+    let events = windows(cluster, 1).must(&[CLI, "events", "--grep", "cannot reach the VIP"]);
+    has(events, &format!(":{PORT}"))
+}
+
+fn a_drill_fails_if_both_fences_are_late(cluster: &mut Cluster) {
+    let watchdog = cluster.watchdog(3).expect("a watchdog");
+    windows(cluster, 3)
+        .ip_helper()
+        .configure(|s| s.expiry_delay = Duration::MAX);
+    let drill = Drill::start(
+        cluster,
+        1,
+        "json",
+        &["--node", "node-3", "--step", "suspend"],
+    );
+    wait::until("the suspension", BOUND, || {
+        has(
+            windows(cluster, 3)
+                .read(r"C:\ProgramData\ha-agent\logs\ha-agent.log")
+                .rsplit("acquired the virtual IP")
+                .next()
+                .unwrap_or_default()
+                .to_owned(),
+            "suspending this agent",
+        )
+    });
+    sys::signal(watchdog, libc::SIGSTOP).unwrap();
+    let (code, report) = drill.finish(cluster);
+    // The agent may have replaced it.
+    sys::signal(watchdog, libc::SIGCONT).ok();
+    assert_eq!(code, Some(1), "{report}");
+    has(report, "double answer:").unwrap();
+    wait_for_service(cluster);
+}
+
+fn an_unused_port_is_not_blamed_on_the_firewall(cluster: &Cluster) {
+    let text = cluster.plan.config.to_toml();
+    apply(
+        cluster,
+        &text.replace("local_ports = [", "local_ports = [515, "),
+    )
+    .unwrap();
+    eventually("the warning", || {
+        has(status(cluster), "listens on port 515")
+    });
+    apply(cluster, &text).unwrap();
 }
 
 fn wait_for_service(cluster: &Cluster) {
@@ -221,7 +275,9 @@ fn the_mode_changes_in_the_documented_order(cluster: &Cluster) {
     eventually("the frontend", || apply(cluster, &balancing));
     wait_for_service(cluster);
     has(apply(cluster, &floating).unwrap_err(), "vip = \"native\"").unwrap();
-    a_native_node_is_not_created(cluster);
+    let member = format!("{}:{AGENT_PORT}", cluster.machine(1).ip());
+    let token = cluster.token(1, &[]).unwrap();
+    a_native_node_is_not_created(cluster, &["join", &member, "--token", &token]);
 
     eventually("survivors", || apply(cluster, &with_survivors(&balancing)));
     change_nodes("\"packet\"", "\"native\"", NO_BEACONS);
@@ -240,7 +296,7 @@ fn the_mode_changes_in_the_documented_order(cluster: &Cluster) {
     wait_for_service(cluster);
 }
 
-fn a_native_node_is_not_created(cluster: &Cluster) {
+fn a_native_node_is_not_created(cluster: &Cluster, command: &[&str]) {
     const OTHER: &str = r"C:\ProgramData\ha-agent\other.toml";
     let (windows, own) = (windows(cluster, 3), cluster.machine(3).ip());
     windows.write(
@@ -248,14 +304,7 @@ fn a_native_node_is_not_created(cluster: &Cluster) {
         format!("name = 'other'\nlisten = '{own}:7500'\ndata_dir = 'C:\\other'\nvip = 'native'\n"),
     );
     windows.write(FILE, with_frontend(cluster));
-    let member = format!("{}:{AGENT_PORT}", cluster.machine(1).ip());
-    let token = cluster.token(1, &[]).unwrap();
-    for command in [
-        &["init", "--cluster", FILE][..],
-        &["join", &member, "--token", &token],
-    ] {
-        let said = windows.run(&[&[AGENT], command, &["--config", OTHER]].concat());
-        has(said.ok().expect_err("a refusal"), NO_FRONTENDS).unwrap();
-        assert!(!windows.path(r"C:\other\identity.json").exists());
-    }
+    let said = windows.run(&[&[AGENT], command, &["--config", OTHER]].concat());
+    has(said.ok().expect_err("a refusal"), NO_FRONTENDS).unwrap();
+    assert!(!windows.path(r"C:\other\identity.json").exists());
 }

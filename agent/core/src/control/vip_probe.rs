@@ -334,8 +334,8 @@ impl fmt::Display for VipFault {
             Some(false) => format!(
                 "No program on {owner} listens on port {port} of the VIP or of 0.0.0.0: start it, or remove the port from `local_ports`"
             ),
-            Some(true) if fault != ProbeFault::NoRoute => format!(
-                "A program listens, so check that Windows Firewall on {suspects} allows TCP port {port} for the clients and the nodes (`ha-agent preflight`). If only clients may use the port, set `probe_vip = false` in each agent.toml"
+            Some(true) if matches!(fault, ProbeFault::NoAnswer | ProbeFault::NeverOpen) => format!(
+                "Check that Windows Firewall on {suspects} allows TCP port {port} for the clients and the nodes (`ha-agent preflight`), and that the listening program accepts IPv4 connections. If only clients may use the port, set `probe_vip = false` in each agent.toml, which also prevents drills"
             ),
             _ => fault.remedy(&suspects),
         };

@@ -9,7 +9,7 @@ use ha_core::base::id::Epoch;
 use ha_core::base::time::Instant;
 use ha_core::base::units::millis;
 use ha_core::control::drill::{self, Timeline};
-use ha_core::control::vip_probe::ProbeTarget;
+use ha_core::control::vip_probe::{ProbeTarget, STEP_TIMEOUT};
 use ha_os::boot_now;
 use ha_proto::control as pb;
 use std::collections::BTreeMap;
@@ -143,15 +143,17 @@ impl Watch {
 
     /// Starts connections at a fixed rate, so that an unanswered one does not delay the next.
     async fn connect_repeatedly(self: Arc<Self>, target: ProbeTarget) {
-        let mut ticks = tokio::time::interval(match self.is_native {
-            true => NATIVE_CONNECT_INTERVAL,
-            false => CONNECT_INTERVAL,
-        });
+        let (interval, timeout) = match self.is_native {
+            // Windows reports a reset only after 500 ms.
+            true => (NATIVE_CONNECT_INTERVAL, STEP_TIMEOUT),
+            false => (CONNECT_INTERVAL, CONNECT_TIMEOUT),
+        };
+        let mut ticks = tokio::time::interval(interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let cx = &*self.cx;
         let connect = || async move {
             let asked = boot_now();
-            let answered = identify(cx, target, CONNECT_TIMEOUT).await;
+            let answered = identify(cx, target, timeout).await;
             answered.ok().map(|node| (node, asked, boot_now()))
         };
         let mut pending = FuturesUnordered::new();

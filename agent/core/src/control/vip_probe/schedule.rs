@@ -122,9 +122,18 @@ enum Access {
 struct Failing {
     /// The fault is not [`ProbeFault::NeverOpen`].
     was_open: bool,
+    /// The port is in a range and has never passed. Behind Windows Firewall, an unused port never does.
+    may_be_unused: bool,
     /// When the current series of failed probes began.
     since: Option<Instant>,
     reported: Option<ProbeFailure>,
+}
+
+impl Failing {
+    /// Whether the port is probed every second, and not only in its turn.
+    const fn is_retried(&self) -> bool {
+        !self.may_be_unused || self.reported.is_none()
+    }
 }
 
 impl Schedule {
@@ -189,7 +198,9 @@ impl Schedule {
             matches!(access, Some(Access::Expected | Access::Watched))
         };
         let other: Vec<&ProbeTarget> = other.into_iter().filter(is_watched).collect();
-        let retries = all.iter().filter(|t| self.failing.contains_key(&t.at));
+        let retries = all
+            .iter()
+            .filter(|t| self.failing.get(&t.at).is_some_and(Failing::is_retried));
         let mut chosen: Vec<ProbeTarget> = retries.copied().collect();
         let turns = turn(&first, self.round, 1).chain(turn(&other, self.round, PORTS_PER_ROUND));
         for target in turns {
@@ -270,11 +281,13 @@ impl Schedule {
             let least = self
                 .failing
                 .iter()
-                .max_by_key(|(at, f)| (!f.was_open, **at));
+                .max_by_key(|(at, f)| (!f.was_open, f.may_be_unused, **at));
             let least = least.map(|(at, _)| *at);
             self.failing.retain(|at, _| Some(*at) != least);
         }
-        let interval = match self.failing.is_empty() && self.route_failures().next().is_none() {
+        let interval = match !self.failing.values().any(Failing::is_retried)
+            && self.route_failures().next().is_none()
+        {
             true => ROUND_INTERVAL,
             false => RETRY_INTERVAL,
         };
@@ -340,6 +353,7 @@ impl Schedule {
                     failure.at,
                     Failing {
                         was_open: true,
+                        may_be_unused: false,
                         since,
                         reported,
                     },
@@ -433,6 +447,7 @@ impl Schedule {
                 *access = Access::Watched;
                 let failing = self.failing.entry(at).or_default();
                 failing.was_open = fault != ProbeFault::NeverOpen;
+                failing.may_be_unused = !failing.was_open && target.kind == PortKind::LocalRange;
                 let since = *failing.since.get_or_insert(self.began);
                 if since < self.began && now.saturating_since(since) >= FAILING_FOR && !is_early {
                     failing.reported = Some(ProbeFailure { at, fault, epoch });

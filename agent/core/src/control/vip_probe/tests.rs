@@ -375,3 +375,24 @@ fn a_port_is_closed_until_a_round_after_a_program_listens_on_the_vip() {
     assert_eq!(closed("0.0.0.0:3"), [3]);
     assert!(closed("0.0.0.0:3").is_empty());
 }
+
+#[test]
+fn silent_ports_in_a_range_cause_no_extra_probes_and_hide_no_single_port() {
+    for is_blocked in [false, true] {
+        let mut standby = standby_with_local_ports();
+        let range = PortRange {
+            last: 16,
+            ..PortRange::tcp(1)
+        };
+        Arc::make_mut(&mut standby.facts.config).virtual_ips[0]
+            .floating
+            .local_ports = crate::model::LocalPorts::Listed(vec![range, PortRange::tcp(515)]);
+        let network = |port| match port == 515 && !is_blocked {
+            true => reached(port),
+            false => ProbeOutcome::Failed(ProbeFault::NoAnswer),
+        };
+        standby.run(60, network);
+        assert_eq!(standby.failures().contains(&(515, 1)), is_blocked);
+        assert!(is_blocked || standby.run(9, network).len() == 12);
+    }
+}

@@ -320,6 +320,10 @@ fn a_native_owner_tells_a_stopped_program_from_its_firewall() {
         let mut node = owner(2);
         report_native(&mut node, None, &[closed]);
         assert_eq!(hands_over(&mut node, 5, &SILENT_PORT), moves);
+        // A later failure moves nothing, so the verdict remains.
+        let mut node = owner(2);
+        report_native(&mut node, None, &[closed]);
+        assert!(!hands_over(&mut node, 20, &[]) && !hands_over(&mut node, 5, &SILENT_PORT));
         let VipVerdict::Unreachable(fault) = node.c.vip_verdict() else {
             panic!("{:?}", node.c.vip_verdict())
         };
