@@ -120,7 +120,8 @@ pub fn uninstall(root: &Path) -> Result<Vec<String>, String> {
         .map(|name| directory.join(name))
     {
         fs::remove_file(file.with_extension("old")).ok();
-        match fs::remove_file(&file) {
+        // This call retries, because the address watchdog exits only after the agent.
+        match ha_os::fs::remove_file(&file) {
             Ok(()) => done.push(format!("removed {}", file.display())),
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
             Err(_) if fs::canonicalize(&file).ok() == own => done.push(format!(
