@@ -69,6 +69,7 @@ pub fn form(draft: &Draft, profile: &str) -> Result<EditForm> {
             .keys(SERVER_KEYS)
             .required(true),
         Field::new("failover_only", "Failover only", Input::Flag)
+            .value(if draft.config.is_failover_only() { "1" } else { "" })
             .help("Do not balance: the VIP owner serves all clients, so the name and the servers are not used. Windows nodes in native mode need this."),
     ]);
     Ok(EditForm::new("Add a service".to_owned(), fields))
@@ -126,6 +127,9 @@ pub fn add(draft: &mut Draft, profile: &str, input: &Filled) -> Result<()> {
 fn add_local(draft: &mut Draft, template: &Item, virtual_ip: &str) {
     let all = names(draft.document.as_item(), "virtual_ip");
     if let Some(at) = all.iter().position(|name| name == virtual_ip) {
+        if draft.document["virtual_ip"][at].get("check").is_some() {
+            draft.notes.push(format!("virtual IP {virtual_ip} keeps the intervals of its check and any `warmup`, instead of the profile's: compare them with `ha-cli profile new`. An `expected_up` applies to the combined check"));
+        }
         ha_profile::serve_locally(template, &mut draft.document["virtual_ip"][at]);
     }
     draft.notes.push(format!("the ports and the check become part of virtual IP {virtual_ip}, and all virtual IPs leave a node that fails the check: open the ports in each node's firewall, and change or remove them with `ha-cli config edit`"));

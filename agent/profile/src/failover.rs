@@ -8,6 +8,7 @@ const EXPLANATION: &str = "
 # Failover only: the VIP owner serves all clients, and the other servers stand by. The address
 # moves when the check fails. Set vip = \"none\" in agent.toml on a node without the application.
 # A Windows server needs vip = \"native\", and failover_timeout = \"4s\" or more in [cluster].
+# It cannot serve without quorum, so two Windows servers need a witness.
 ";
 /// The keys that stay outside `all` when checks are combined, and their aliases.
 const SCHEDULE: &str = "inter fastinter downinter timeout rise fall spread interval probe_interval \

@@ -36,7 +36,7 @@ impl NodeTemplate {
             .iter()
             .filter(|(name, _)| labels.iter().any(|label| label == name));
         NodeTemplate {
-            parts: used.map(|(_, t)| Template::new(t, condition)).collect(),
+            parts: used.map(|(_, t)| Template::new(t, &[condition])).collect(),
             platform: platform.clone(),
         }
     }

@@ -152,7 +152,9 @@ impl Profile {
     pub fn write_by_label(&self, given: &[(String, String)]) -> Result<String, ProfileError> {
         let values = self.values(&self.settings_by_label(), given)?;
         let label = self.default_labels().first().copied().unwrap_or_default();
-        let text = Template::new(self.text, "setup").render(&values, &Servers::Label(label));
+        let text = self
+            .template("setup")
+            .render(&values, &Servers::Label(label));
         let text = self.in_form(text)?;
         Ok(format!(
             "{ORIGIN}{}`. `ha-cli token create` reads this line.\n{text}",
@@ -181,7 +183,16 @@ impl Profile {
     }
 
     fn manual(&self) -> Template {
-        Template::new(self.text, "manual")
+        self.template("manual")
+    }
+
+    fn template(&self, purpose: &str) -> Template {
+        let form = if self.is_failover_only {
+            "failover"
+        } else {
+            "balancing"
+        };
+        Template::new(self.text, &[purpose, form])
     }
 
     fn header_value(&self, key: &str) -> &'static str {

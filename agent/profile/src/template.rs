@@ -22,11 +22,11 @@ pub(crate) enum Servers<'a> {
     Label(&'a str),
 }
 
-/// The lines of a template that apply under one condition.
+/// The lines of a template that apply under some conditions.
 pub(crate) struct Template(Vec<&'static str>);
 
 impl Template {
-    pub(crate) fn new(text: &'static str, condition: &str) -> Template {
+    pub(crate) fn new(text: &'static str, conditions: &[&str]) -> Template {
         let (mut kept, mut lines) = (Vec::new(), text.lines());
         while let Some(line) = lines.next() {
             let Some(word) = line.strip_prefix(IF) else {
@@ -34,7 +34,7 @@ impl Template {
                 continue;
             };
             let block = lines.by_ref().take_while(|line| *line != END);
-            kept.extend(block.filter(|_| word == condition));
+            kept.extend(block.filter(|_| conditions.contains(&word)));
         }
         Template(kept)
     }

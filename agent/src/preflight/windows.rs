@@ -187,7 +187,7 @@ fn firewall(settings: &FirewallSettings, context: &PreflightContext) -> CheckOut
     }
     let found =
         format!("Windows Firewall blocks TCP port {port}, so other nodes cannot reach this one");
-    CheckOutcome::warning(found, firewall::remedy(&access, PortRange::tcp(port)))
+    CheckOutcome::warning(found, firewall::remedy(&access, PortRange::tcp(port), None))
 }
 
 /// The profiles of Windows Firewall that block the web UI's port, with the remedy.
@@ -203,7 +203,7 @@ pub fn blocked_web_port(settings: &FirewallSettings, port: u16) -> Option<String
     (is_blocked && !settings.service_disabled).then(|| {
         format!(
             "Windows Firewall blocks TCP port {port} (profiles: {names}): {}",
-            firewall::remedy(&closed, PortRange::tcp(port))
+            firewall::remedy(&closed, PortRange::tcp(port), None)
         )
     })
 }

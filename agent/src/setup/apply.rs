@@ -13,8 +13,8 @@ use super::{platform, system};
 use crate::preflight::{self, PreflightContext, PreflightStage, Verdict};
 use crate::run::local_address;
 use crate::{BoxError, bootstrap, install};
-use ha_address::FirewallManager;
 use ha_config::{VipMode, parse_cluster};
+use ha_core::model::ClusterConfig;
 use ha_os::fs::FileMode;
 use ha_os::process::StopSignal;
 use ha_os::service::{self, COMMANDS, Status};
@@ -104,13 +104,24 @@ impl Work<'_> {
                     return Err(format!("{address} did not return after the adapter's restart: check `Get-NetAdapter`").into());
                 }
             }
-            Action::OpenPorts(firewall) => {
-                // The node has joined and is healthy, which a failure here must not undo.
-                let version = progress.status.config_version;
-                if let Err(why) = self.open_ports(*firewall, version, undos).await {
-                    note(&format!(
-                        "cannot open the ports: {why}. `ha-agent preflight --cluster FILE` lists the commands"
-                    ));
+            Action::OpenPorts(active) => {
+                let step = |cluster: &ClusterConfig| {
+                    let closed = firewall::closed_ports(*active, &self.node.config, Some(cluster));
+                    firewall::step(*active, &closed)
+                };
+                self.open_ports(progress, step).await;
+            }
+            Action::OpenWindowsPorts(system_dir) => {
+                let step = |cluster: &ClusterConfig| {
+                    firewall::windows_step(
+                        system_dir,
+                        &platform::closed_local_ports(&cluster.virtual_ips),
+                    )
+                };
+                if let Some(cluster) = self.open_ports(progress, step).await
+                    && let Some(warning) = platform::local_ports_warning(&cluster.virtual_ips)
+                {
+                    note(&warning.to_string());
                 }
             }
             Action::Web(web) => {
@@ -318,36 +329,33 @@ impl Work<'_> {
         )
     }
 
+    /// The node has joined and is healthy, which a failure here must not undo. Returns the
+    /// configuration after a success.
     async fn open_ports(
         &self,
-        firewall: Option<FirewallManager>,
-        version: u64,
-        undos: &mut Vec<Undo>,
-    ) -> Result<(), String> {
-        let mut client = Client::new(&self.layout.data_dir, &self.request.listen.to_string())?;
-        let text = client.configuration(version).await?;
-        let cluster = parse_cluster("cluster.toml", &text)
-            .map_err(|e| e.to_string())?
-            .config;
-        let step = match &self.layout.platform {
-            Platform::Windows { system_dir } => firewall::windows_step(
-                system_dir,
-                &platform::closed_local_ports(&cluster.virtual_ips),
-            ),
-            Platform::Linux => firewall.and_then(|firewall| {
-                let closed = firewall::closed_ports(firewall, &self.node.config, Some(&cluster));
-                firewall::step(firewall, &closed)
-            }),
+        progress: &mut Progress,
+        step: impl FnOnce(&ClusterConfig) -> Option<Step>,
+    ) -> Option<ClusterConfig> {
+        let opened = async {
+            let mut client = Client::new(&self.layout.data_dir, &self.request.listen.to_string())?;
+            let text = client.configuration(progress.status.config_version).await?;
+            let cluster = parse_cluster("cluster.toml", &text)?.config;
+            if let Some(Step {
+                text,
+                action: Action::RunEach(commands),
+            }) = step(&cluster)
+            {
+                note(&text);
+                run_each(&commands, &mut progress.undos)?;
+            }
+            Ok(cluster)
         };
-        let Some(Step {
-            text,
-            action: Action::RunEach(commands),
-        }) = step
-        else {
-            return Ok(());
+        let report = |why: BoxError| {
+            note(&format!(
+                "cannot open the ports: {why}. `ha-agent preflight --cluster FILE` lists the commands"
+            ))
         };
-        note(&text);
-        run_each(&commands, undos)
+        opened.await.map_err(report).ok()
     }
 }
 

@@ -47,8 +47,9 @@ pub(super) fn windows_step(system_dir: &str, closed: &[(IpAddr, PortRange)]) -> 
         (add, netsh_rule(system_dir, "delete", &name))
     };
     let ports = Vec::from_iter(closed.iter().map(|(_, range)| range.to_string())).join(", ");
-    let text =
-        format!("allow ports {ports} of the virtual IP in Windows Firewall, from any address");
+    let text = format!(
+        "allow ports {ports} of the virtual IP in Windows Firewall, from any address, even if a rule for the program admits fewer (see --skip-firewall)"
+    );
     (!closed.is_empty())
         .then(|| Step::new(text, Action::RunEach(closed.iter().map(rule).collect())))
 }

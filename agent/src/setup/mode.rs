@@ -5,6 +5,7 @@ mod tests;
 
 use super::options::Options;
 use ha_config::VipMode;
+use ha_proto::control::JoinPreview;
 
 const INTRODUCTION: &str =
     "Npcap is missing or unusable, and Windows cannot balance clients without it. The choices are:";
@@ -20,15 +21,16 @@ const BALANCING: &str = "  2. Balancing with Npcap (experimental): --vip packet
   3. Linux owners: --vip none
      Two small Linux machines own the virtual IP and balance the clients across
      the Windows servers, which need no driver. This is the best tested choice.";
-const NATIVE: &str = "native mode is experimental, and its protection against split brain is weaker (see docs/floating-ip.md): run `ha-agent selftest` and `ha-cli drill` before clients depend on it";
+const NATIVE: &str = "native mode is experimental, and its protection against split brain is weaker (see docs/floating-ip.md): run `ha-agent selftest --vip native` and `ha-cli drill` before clients depend on it";
 const THIRD_MACHINE: &str = "automatic failover needs three servers, or two and a witness (`ha-cli token create --role witness`). With only two machines, one of them votes, and its failure stops the service";
-const NO_APPLICATION: &str = "this node gets vip = \"none\", because the VIP owner must run the application: if this node does, correct --profile and --labels";
+const NO_APPLICATION: &str = "this node gets vip = \"none\", because it lacks the label of the profile's application. If it runs the application, keep --profile from `ha-cli token create` and omit --labels. After the join, change `labels` and `vip` in agent.toml instead";
+const MAY_OWN: &str = "this node can own the virtual IP, although it lacks the label of the profile's application: if it does not run the application, use `--vip none`, with --failover-only on the first node";
 const LINUX_OWNERS: &str = "only Linux nodes will own the virtual IP: join two of them with `--labels none`, unless the cluster has them";
 
 /// What is known about the cluster.
 #[derive(Default)]
 pub(super) struct Site {
-    /// Setup generates the configuration, in either form.
+    /// Setup generates or has generated the configuration.
     pub is_from_profile: bool,
     /// This node joins a cluster that has local ports and no frontend.
     pub joins_failover_only: bool,
@@ -77,6 +79,8 @@ pub(super) fn choose(
         } else if server.is_windows {
             match site.check_native() {
                 Ok(()) => vip = Some(VipMode::Native),
+                Err(why) if site.is_from_profile && site.joins_failover_only => return Err(format!("{why}\nchange that with `ha-cli config edit` on a member, or add `--vip none` to join as a node that never owns the virtual IP")),
+                // Earlier releases let Windows nodes join the floating IP of Linux nodes.
                 Err(why) => notes.push(format!("this node will not own the virtual IP, because local ports on Windows need vip = \"native\", and {why}")),
             }
         }
@@ -100,6 +104,7 @@ pub(super) fn choose(
         );
     }
     notes.extend(is_native.then(|| NATIVE.to_owned()));
+    notes.extend((is_native && server.lacks_application).then(|| MAY_OWN.to_owned()));
     let is_for_native = is_native || (options.failover_only && server.is_windows);
     if is_for_native {
         site.check_native()?;
@@ -113,7 +118,25 @@ pub(super) fn choose(
     })
 }
 
+impl Mode {
+    /// Refuses a choice that was made while the cluster did not answer, if it does not suit `site`.
+    pub(super) fn recheck(&self, site: &Site) -> Result<(), String> {
+        match self.vip {
+Some(VipMode::Native) => site.check_native(),
+None | Some(VipMode::Packet) if site.joins_failover_only => Err("the cluster is failover-only, which this plan did not know: repeat this command to choose the node's VIP mode".to_owned()),
+_ => Ok(()), }
+    }
+}
+
 impl Site {
+    pub(super) fn joined(preview: &JoinPreview) -> Site {
+        Site {
+            is_from_profile: !preview.profile.is_empty(),
+            joins_failover_only: preview.failover_only,
+            native_obstacles: preview.native_obstacles.clone(),
+        }
+    }
+
     fn check_native(&self) -> Result<(), String> {
         match self.native_obstacles.as_slice() {
             [] => Ok(()),
@@ -125,9 +148,9 @@ impl Site {
     }
 
     fn choices(&self) -> String {
-        let failover = match self.native_obstacles.is_empty() {
-            true => FAILOVER,
-            false => "\n     Not available with this cluster's configuration.",
+        let failover = match self.native_obstacles.first() {
+            None => FAILOVER.to_owned(),
+            Some(why) => format!("\n     Not available, because {why}."),
         };
         format!(
             "{INTRODUCTION}\n  1. Failover only (experimental): --vip native{failover}\n{BALANCING}"

@@ -104,8 +104,9 @@ pub(super) enum Action {
     /// there is none.
     DisableRsc(Vec<String>),
     /// Opens the ports of the virtual IPs, which a joining node learns from the cluster.
-    /// `None` is Windows Firewall.
-    OpenPorts(Option<FirewallManager>),
+    OpenPorts(FirewallManager),
+    /// The same for Windows Firewall, given the path of System32.
+    OpenWindowsPorts(String),
     Web(super::web::WebSetup),
     /// Creates or joins the cluster.
     Enter,
@@ -175,15 +176,8 @@ pub(super) fn plan(
     let start = "start the service, and start it at every boot";
     steps.push(Step::new(start, Action::Start));
     steps.push(wait);
-    let manager = machine.firewall.as_ref().map(|(manager, _)| *manager);
-    let is_filtered = machine.closed_local_ports.is_some()
-        || (manager.is_some() && node.config.manages_kernel_addresses());
-    if is_filtered && matches!(request.membership, Membership::Join { .. }) {
-        let text = format!(
-            "allow the ports of the virtual IPs in {}, from any address",
-            manager.map_or("Windows Firewall", firewall::name)
-        );
-        steps.push(Step::new(text, Action::OpenPorts(manager)));
+    if matches!(request.membership, Membership::Join { .. }) {
+        steps.extend(open_after_join(&node.config, layout, machine));
     }
     if machine.service.is_none() {
         plan.notes.push(NO_SERVICE_MANAGER.to_owned());
@@ -192,6 +186,21 @@ pub(super) fn plan(
 }
 
 pub(super) const NO_SERVICE_MANAGER: &str = "setup needs systemd, which is not running: use `ha-agent init` or `ha-agent join`, then `ha-agent run`";
+
+fn open_after_join(config: &AgentConfig, layout: &Layout, machine: &Machine) -> Option<Step> {
+    let (name, action) = match (&layout.platform, &machine.firewall) {
+        (Platform::Windows { system_dir }, _) if machine.closed_local_ports.is_some() => (
+            "Windows Firewall",
+            Action::OpenWindowsPorts(system_dir.clone()),
+        ),
+        (_, Some((active, _))) if config.manages_kernel_addresses() => {
+            (firewall::name(*active), Action::OpenPorts(*active))
+        }
+        _ => return None,
+    };
+    let text = format!("allow the ports of the virtual IPs in {name}, from any address");
+    Some(Step::new(text, action))
+}
 
 fn check_existing(node: &Node, layout: &Layout, machine: &Machine) -> Result<(), String> {
     let path = layout.config.display();

@@ -1,7 +1,8 @@
 //! What setup asks the operating system.
 
 pub(super) use imp::{
-    closed_local_ports, is_administrator, is_firewall_disabled, pin, platform, service_name,
+    closed_local_ports, is_administrator, is_firewall_disabled, local_ports_warning, pin, platform,
+    service_name,
 };
 
 #[cfg(target_os = "linux")]
@@ -48,6 +49,11 @@ mod imp {
         Vec::new()
     }
 
+    /// Only Windows Firewall is meant.
+    pub const fn local_ports_warning(_: &[VirtualIp]) -> Option<crate::preflight::Finding> {
+        None
+    }
+
     /// The main name of a service's unit, which polkit uses. `None` if there is no such unit.
     pub fn service_name(name: &str) -> Option<String> {
         let show = ["systemctl", "show", "--property=Id,LoadState", "--", name];
@@ -61,7 +67,9 @@ mod imp {
 mod imp {
     use ha_profile::Platform;
 
-    pub(crate) use crate::preflight::windows::facts::{closed_local_ports, is_firewall_disabled};
+    pub(crate) use crate::preflight::windows::facts::{
+        closed_local_ports, is_firewall_disabled, local_ports_warning,
+    };
     pub use ha_check::find_service as service_name;
     pub use ha_os::users::is_elevated as is_administrator;
 

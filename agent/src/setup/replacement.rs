@@ -1,5 +1,6 @@
 //! Finds the lost member that a joining node replaces, and says so in the plan.
 
+use super::mode::Site;
 use super::node::{Layout, Request};
 use super::options::Options;
 use super::survey;
@@ -60,8 +61,8 @@ pub(super) async fn recheck(
             "the cluster already knows {name}: repeat this command to plan its replacement"
         )
         .into()),
-        Ok(preview) if preview.failover_only && request.mode.vip.is_none() => Err("the cluster is failover-only, which this plan did not know: repeat this command to choose the node's VIP mode".into()),
-        Ok(_) | Err(PreviewError::Unsupported) => Ok(()),
+        Ok(preview) => Ok(request.mode.recheck(&Site::joined(&preview))?),
+        Err(PreviewError::Unsupported) => Ok(()),
         Err(why) => Err(why.into()),
     }
 }

@@ -137,8 +137,7 @@ fn site(
         site.native_obstacles
             .extend(unsupported.iter().map(ToString::to_string));
     } else if let Some(preview) = preview {
-        site.joins_failover_only = preview.failover_only;
-        site.native_obstacles.clone_from(&preview.native_obstacles);
+        site = Site::joined(preview);
     }
     Ok(site)
 }

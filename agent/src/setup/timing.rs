@@ -60,12 +60,18 @@ pub(super) fn for_native(membership: Membership) -> Result<Membership, BoxError>
     })
 }
 
-/// Says what `wan` costs, if the new cluster has it.
+/// Says what `wan` or native mode's failover timeout costs, if the new cluster has it.
 pub(super) fn note(membership: &Membership) -> Option<String> {
     let Membership::Create { source, text } = membership else {
         return None;
     };
     let parsed = parse_cluster(source, text).ok()?;
+    if parsed.promise == Some(ha_native::FAILOVER_TIMEOUT_MIN) {
+        let timeout = format_duration(ha_native::FAILOVER_TIMEOUT_MIN);
+        return Some(format!(
+            "the failover timeout is {timeout}, so clients wait about that long, or longer, if the VIP owner loses power"
+        ));
+    }
     (parsed.timing == Some(Timing::Wan) && parsed.promise.is_none()).then(|| WAN_COST.to_owned())
 }
 

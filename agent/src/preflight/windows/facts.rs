@@ -5,7 +5,7 @@ use super::{NameChecking, WindowsFacts};
 use crate::preflight::change::Topic;
 use crate::preflight::machine::{disk, listen, listeners};
 use crate::preflight::{
-    Check, Finding, PreflightContext, PreflightStage, actions, finding, run_each,
+    Check, Finding, PreflightContext, PreflightStage, Verdict, actions, finding, run_each,
 };
 use ha_core::model::{PortRange, VirtualIp};
 use ha_os::{clock, machine, paths, users};
@@ -134,6 +134,12 @@ fn firewall() -> FirewallSettings {
 /// The local ports that setup should open.
 pub(crate) fn closed_local_ports(vips: &[VirtualIp]) -> Vec<(IpAddr, PortRange)> {
     super::ports_without_rule(&firewall(), vips)
+}
+
+/// What still limits the local ports. A joining node learns them only after its preflight.
+pub(crate) fn local_ports_warning(vips: &[VirtualIp]) -> Option<Finding> {
+    let found = finding("VIP ports", super::local_ports::check(&firewall(), vips));
+    (found.verdict == Verdict::Warning).then_some(found)
 }
 
 /// The checks of a configuration change.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 /// The settings of one profile, after Group Policy.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FirewallProfile {
     /// `Domain`, `Private` or `Public`.
     pub name: &'static str,
@@ -42,6 +42,8 @@ pub(super) enum Target {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Access {
     Open,
+    /// The application's rules name remote addresses.
+    SomeClients,
     NoRule,
     /// The name of the rule or setting.
     Blocked(String),
@@ -53,8 +55,8 @@ const OTHER_OWNERS: [&str; 4] = ["AppPkgId", "PFN", "LUOwn", "LUAuth"];
 const SOME_PEERS: [&str; 5] = ["RA4", "RA6", "LA4", "LA6", "IF"];
 
 impl FirewallSettings {
-    /// One port from each part of `range` that the rules may treat differently.
-    pub(super) fn sample_ports(&self, range: PortRange) -> BTreeSet<u16> {
+    /// The first port of each part of `range` that the rules may treat differently.
+    pub(super) fn first_ports(&self, range: PortRange) -> BTreeSet<u16> {
         let rules = self.local_rules.iter().chain(&self.policy_rules);
         let named = rules.flat_map(|text| Rule(text).ports()).flatten();
         let edges = named.flat_map(|(first, last)| [first, last.saturating_add(1)]);
@@ -74,19 +76,29 @@ impl FirewallSettings {
         let local = self.local_rules.iter().filter(|_| profile.uses_local_rules);
         let rules = local.chain(&self.policy_rules).map(|text| Rule(text));
         let matching = rules.filter(|rule| rule.matches(profile.name, target, port, &self.program));
-        let mut allowed = profile.allows_by_default;
+        let mut access = if profile.allows_by_default {
+            Access::Open
+        } else {
+            Access::NoRule
+        };
         for rule in matching {
             // A block rule wins over any allow rule. One for some peers may not concern members.
             if rule.has("Action", "Block") && !rule.is_for_some_peers() {
                 return Access::Blocked(rule.values("Name").collect());
             }
-            allowed |= rule.has("Action", "Allow");
+            if rule.has("Action", "Allow") {
+                let is_limited = matches!(target, Target::Application(..))
+                    && rule
+                        .fields()
+                        .any(|(key, _)| key.starts_with("RA4") || key.starts_with("RA6"));
+                access = access.min(if is_limited {
+                    Access::SomeClients
+                } else {
+                    Access::Open
+                });
+            }
         }
-        if allowed {
-            Access::Open
-        } else {
-            Access::NoRule
-        }
+        access
     }
 }
 
@@ -193,7 +205,12 @@ pub(crate) fn port_numbers(range: PortRange) -> String {
     .to_string()
 }
 
-pub(super) fn remedy(access: &[(&FirewallProfile, Access)], range: PortRange) -> String {
+pub(super) fn remedy(
+    access: &[(&FirewallProfile, Access)],
+    range: PortRange,
+    vip: Option<IpAddr>,
+) -> String {
+    let address = vip.map_or_else(String::new, |vip| format!(" -LocalAddress {vip}"));
     let (protocol, port) = (range.protocol.word().to_uppercase(), port_numbers(range));
     let blocked = access.iter().find_map(|(_, access)| match access {
         Access::Blocked(by) => Some(by),
@@ -207,7 +224,7 @@ pub(super) fn remedy(access: &[(&FirewallProfile, Access)], range: PortRange) ->
         )
     } else {
         format!(
-            "run `New-NetFirewallRule -DisplayName ha-agent -Direction Inbound -Protocol {protocol} -LocalPort {port} -Action Allow`"
+            "run `New-NetFirewallRule -DisplayName ha-agent -Direction Inbound -Protocol {protocol} -LocalPort {port}{address} -Action Allow`"
         )
     }
 }

@@ -187,17 +187,27 @@ const FLOATING: &str =
 fn setup_opens_the_local_ports_that_no_rule_decides() {
     let vips = parse_cluster("c", FLOATING).unwrap().config.virtual_ips;
     for (rule, warns, opens) in [
-        ("Allow|LPort2_10=5000-5019", false, false),
-        ("Allow|LPort2_10=5014-5016|LPort2_10=5018-5019", true, true),
-        ("Allow|LPort2_10=5014-5019|App=a.exe", false, false),
-        ("Allow|App=a.exe", true, true),
-        ("Allow|Protocol=17", true, true),
-        ("Allow|LA4=10.0.0.1", true, true),
-        ("Allow|LA4=10.0.0.100", false, false),
-        ("Allow|LA4=10.0.0.0/255.255.255.0", false, false),
-        ("Allow|LA4=10.0.0.0/26", true, true),
-        ("Allow|Profile=Domain|RA4=LocalSubnet", false, false),
-        ("Block|LPort=5017", true, false),
+        ("Allow|LPort2_10=5000-5019", false, ""),
+        (
+            "Allow|LPort2_10=5014-5016|LPort2_10=5018-5019",
+            true,
+            "5017",
+        ),
+        ("Allow|LPort2_10=5014-5019|App=a.exe", false, ""),
+        ("Allow|App=a.exe", true, "5014-5019"),
+        ("Allow|Protocol=17|LPort=5016", true, "5014-5019"),
+        ("Allow|LA4=10.0.0.1", true, "5014-5019"),
+        ("Allow|LA4=10.0.0.100", false, ""),
+        ("Allow|LA4=10.0.0.0/255.255.255.0", false, ""),
+        ("Allow|LA4=10.0.0.0/26", true, "5014-5019"),
+        ("Allow|Profile=Domain", true, ""),
+        ("Allow|RA4=LocalSubnet", true, ""),
+        (
+            "Allow|LPort2_10=5014-5016|RA4=10.1.0.0/16",
+            true,
+            "5017-5019",
+        ),
+        ("Block|LPort=5017", true, "5014-5016 5018-5019"),
     ] {
         let mut settings = machine().firewall;
         settings
@@ -205,11 +215,10 @@ fn setup_opens_the_local_ports_that_no_rule_decides() {
             .push(format!("v2.26|Active=TRUE|Dir=In|Action={rule}|"));
         let verdict = local_ports::check(&settings, &vips).0;
         assert_eq!(verdict == Verdict::Warning, warns, "{rule}");
-        assert_eq!(
-            ports_without_rule(&settings, &vips).len(),
-            usize::from(opens),
-            "{rule}"
-        );
+        let opened = ports_without_rule(&settings, &vips)
+            .into_iter()
+            .map(|(_, ports)| ports.to_string());
+        assert_eq!(Vec::from_iter(opened).join(" "), opens, "{rule}");
     }
 }
 

@@ -138,3 +138,22 @@ fn a_mode_that_cannot_work_is_neither_chosen_nor_accepted() {
         assert!(error.contains(reason), "{error}");
     }
 }
+
+#[test]
+fn a_join_stops_before_it_adds_a_standby_that_cannot_take_over() {
+    let site = Site::joined(&JoinPreview {
+        profile: "paragon".to_owned(),
+        failover_only: true,
+        native_obstacles: vec!["too fast".to_owned()],
+        ..JoinPreview::default()
+    });
+    let error = unasked(&Options::default(), &site, WINDOWS).unwrap_err();
+    assert!(
+        error.contains("too fast") && error.contains("--vip none"),
+        "{error}"
+    );
+    for (word, suits) in [("native", false), ("packet", false), ("none", true)] {
+        let unaware = unasked(&flag(word), &Site::default(), WINDOWS).unwrap();
+        assert_eq!(unaware.recheck(&site).is_ok(), suits, "{word}");
+    }
+}

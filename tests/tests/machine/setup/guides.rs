@@ -64,6 +64,26 @@ fn every_guide_ends_with_the_status_ok() {
             node.must("systemctl stop 'application-*'");
         }
     }
+    the_vip_finds_the_active_server_without_a_proxy(&nodes);
+}
+
+/// The first server is passive, and the third node does not run the application.
+fn the_vip_finds_the_active_server_without_a_proxy(nodes: &[Node]) {
+    start_application("papercut", &nodes[0], 2);
+    let answers = start_application("papercut", &nodes[1], 1);
+    nodes[0].must(&format!("ha-agent setup --profile papercut --failover-only --virtual-ip 10.79.0.100/24 {answers} --yes"));
+    for (node, flags, mode) in [(2, "--labels none", "none"), (1, "", "kernel")] {
+        let (_, command) = nodes[0].invite();
+        assert_eq!(
+            nodes[node].json(&format!("{command} {flags} --yes"))["vip_mode"],
+            mode
+        );
+    }
+    wait::until("the active server to answer at the VIP", BOUND, || {
+        nodes[2].shell("timeout 2 bash -c 'exec 3<>/dev/tcp/10.79.0.100/9191; echo GET >&3; head -1 <&3' | grep 200").ok()?;
+        let check = nodes[0].shell("ha-cli status --check");
+        (check.code == Some(0)).then_some(()).ok_or(check.text())
+    });
 }
 
 /// Runs the page's first block of commands. Returns the number of nodes.
