@@ -2,11 +2,12 @@
 //! request: as an administrator, with an unused address of a local subnet in `HA_SPARE_ADDRESS`.
 
 use ha_native::{AddressEntry, AddressState, Binding, Detection, IpStack};
+use ha_os::boot_now;
 use ha_packet::measure::Target;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A lifetime that outlasts a test.
 const LONG: u32 = 300;
@@ -71,9 +72,9 @@ impl Drop for Spare {
 
 #[track_caller]
 fn until(is_done: impl Fn() -> bool) {
-    let start = Instant::now();
+    let start = boot_now();
     while !is_done() {
-        assert!(start.elapsed() < Duration::from_secs(60), "timed out");
+        assert!(boot_now() - start < Duration::from_secs(60), "timed out");
         std::thread::sleep(Duration::from_millis(100));
     }
 }
