@@ -366,6 +366,7 @@ async fn accepted(
         _ => "ready",
     };
     let servers = match servers {
+        [] if target.contains('/') => "no servers".into(),
         // The change has been accepted, so a failure to read the status is no error.
         [] => match ctx
             .cluster

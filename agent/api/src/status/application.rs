@@ -141,7 +141,9 @@ fn awaited_by_drain(facts: &Facts, snapshot: &ControllerStatus) -> String {
         (Some(to), Some(0)) if is_warming(to) => {
             format!("waiting for the warm-up of {}", facts.node_name(to))
         }
-        (_, Some(open)) => format!("waiting for {} to close", count(open.into(), "connection")),
-        (_, None) => "waiting for a count of its connections".to_owned(),
+        (_, Some(open @ 1..)) => {
+            format!("waiting for {} to close", count(open.into(), "connection"))
+        }
+        _ => "waiting for a count of its connections".to_owned(),
     }
 }
