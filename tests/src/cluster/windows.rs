@@ -21,9 +21,9 @@ impl Cluster {
                 let token = wait::until("a token", BOUND, || cluster.token(1, &[]));
                 format!("--join {first} --token {token}")
             };
-            let agent = windows.unpack();
-            let line = format!("{agent} setup {source} --name node-{node} --vip-mode native --yes");
-            windows.must(&Vec::from_iter(line.split(' ')));
+            windows.set_up(&format!(
+                "setup {source} --name node-{node} --vip native --yes"
+            ));
         }
         cluster.wait_for_all_serving();
         cluster

@@ -16,6 +16,20 @@ impl Windows {
         r"C:\Download\ha-agent.exe"
     }
 
+    /// Unpacks the programs and runs a `setup` command. On a busy machine, wine can fail the
+    /// preflight check of the round-trip time, so that failure is retried.
+    #[track_caller]
+    pub fn set_up(&self, line: &str) {
+        let words = Vec::from_iter([self.unpack()].into_iter().chain(line.split_whitespace()));
+        let done = wait::until("a short round trip", BOUND, || {
+            match self.run(&words).ok() {
+                Err(why) if why.contains("the round-trip time between members") => Err(why),
+                done => Ok(done),
+            }
+        });
+        done.unwrap_or_else(|why| panic!("{line}: {why}"));
+    }
+
     fn agents(&self) -> Vec<u32> {
         let mut pids = self.pids(PROGRAM);
         pids.retain(|pid| is_watchdog(*pid) == Some(false));

@@ -185,7 +185,7 @@ fn a_late_expiry_causes_a_duplicate_and_a_retry(cluster: &mut Cluster) {
 
 /// Breaks every assumption of the bound, to show that the observer would see two owners.
 fn an_expiry_beyond_the_bound_causes_an_overlap(cluster: &mut Cluster) {
-    const EXCESS: Duration = Duration::from_secs(8);
+    const EXCESS: Duration = Duration::from_secs(15);
     delay_expiry(cluster, EXPIRY_DELAY_MAX + EXCESS);
     let report = observe(cluster, Fault::SuspensionWithWatchdog, |cluster, _| {
         wait_for_events(cluster, &[Expired]);

@@ -66,8 +66,7 @@ pub(super) fn set_up(site: &Site, node: u8, command: &str) {
     let line = format!(
         r"{command} --name node-{node} --yes --set install_dir=C:\Paragon --set proxy_service=BITS"
     );
-    let words = [windows(site, node).unpack()].into_iter();
-    windows(site, node).must(&words.chain(line.split_whitespace()).collect::<Vec<_>>());
+    windows(site, node).set_up(&line);
 }
 
 pub(super) fn join_others(site: &Site) {
