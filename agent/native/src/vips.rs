@@ -158,6 +158,13 @@ impl VirtualIps for NativeVips {
         watch::run(&self.shared, address, report)
     }
 
+    /// An installer cannot replace the program while the watchdog runs.
+    fn retire_guards(&self) {
+        if let Some(mut process) = self.shared.watchdog.stop() {
+            process.wait().ok();
+        }
+    }
+
     /// Windows sends no raw frames without a driver.
     fn broadcast(&self, _: &[u8]) {}
 

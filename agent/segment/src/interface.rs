@@ -71,8 +71,8 @@ pub trait VirtualIps: Send + Sync + 'static {
         let text = "the agent cannot send raw packets in this `vip` mode";
         Err(std::io::Error::new(std::io::ErrorKind::Unsupported, text))
     }
-    /// Deletes the tables that survive `nft flush ruleset`, before the agent exits. An older release
-    /// does not know them, and they would drop its traffic. May block briefly.
+    /// Ends the guards that would outlive the agent, before it exits: the watchdog of native mode, or
+    /// the tables that survive `nft flush ruleset` and would drop an older release's traffic. Blocks.
     fn retire_guards(&self) {}
     /// One recent client of the local TCP ports for each network. May block briefly.
     ///

@@ -1,3 +1,5 @@
+//! Tests of the address table against an IP stack in memory.
+
 use super::*;
 use crate::testing::{FakeStack, VIP, at, settings, vip};
 

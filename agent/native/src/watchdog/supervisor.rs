@@ -74,12 +74,19 @@ impl Watchdog {
     pub fn fault(&self) -> Option<String> {
         lock(&self.0.state).fault.clone()
     }
+
+    /// Tells the process to remove the addresses and exit, and returns it.
+    pub(crate) fn stop(&self) -> Option<Child> {
+        let mut state = lock(&self.0.state);
+        state.is_stopping = true;
+        self.0.changed.notify_all();
+        state.child.take()
+    }
 }
 
 impl Drop for Watchdog {
     fn drop(&mut self) {
-        lock(&self.0.state).is_stopping = true;
-        self.0.changed.notify_all();
+        self.stop();
     }
 }
 
