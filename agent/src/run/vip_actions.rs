@@ -16,6 +16,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::TcpSocket;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -164,7 +165,8 @@ impl Runner {
     /// In native mode, the gate opens with the first address, while another may be Tentative or
     /// Duplicate. Windows binds neither.
     fn is_pending(&self, address: IpAddr) -> bool {
-        self.mode == VipMode::Native && UdpSocket::bind((address, 0)).is_err()
+        let bind = |socket: TcpSocket| socket.bind((address, 0).into());
+        self.mode == VipMode::Native && TcpSocket::new_v4().and_then(bind).is_err()
     }
 
     async fn gain(&mut self, vip: &VirtualIp, tenure: Option<u64>) {

@@ -33,9 +33,12 @@ pub async fn run(
     addresses: Arc<dyn VirtualIps>,
     seen: watch::Sender<VipObservation>,
 ) {
-    let is_fenced = matches!(config.vip_mode(), VipMode::Kernel | VipMode::Packet);
+    let is_fenced = matches!(
+        config.vip_mode(),
+        VipMode::Kernel | VipMode::Packet | VipMode::Native
+    );
     let is_native = config.vip_mode() == VipMode::Native;
-    let mut schedule = Schedule::new(cx.member.id, config.probe_vip, is_fenced || is_native);
+    let mut schedule = Schedule::new(cx.member.id, config.probe_vip, is_fenced);
     let mut ports = SOURCE_PORTS.cycle();
     loop {
         let facts = cx.consensus.facts();

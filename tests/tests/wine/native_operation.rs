@@ -35,18 +35,26 @@ fn refusals_alerts_actions_the_web_ui_and_the_drill_work() {
         let events = windows(cluster, 2).read(EVENTS);
         has(events.split_whitespace().collect(), "vip-gainvip-loss")
     });
-    if is_full {
-        a_drill_passes(cluster, &[]);
-    }
+
     cluster.make_holder(3, BOUND);
     wait_for_web_ui(cluster);
     recorded_alert(cluster).expect_err("no takeover has raised an alert");
     a_blocked_port_raises_an_alert(cluster);
     if is_full {
-        a_drill_fails_if_both_fences_are_late(cluster);
         an_unused_port_is_not_blamed_on_the_firewall(cluster);
         the_mode_changes_in_the_documented_order(cluster);
     }
+}
+
+#[test]
+fn a_whole_drill_passes_unless_both_fences_are_late() {
+    if std::env::var_os("HA_FULL").is_none() || !is_ready() {
+        return;
+    }
+    let cluster = &mut Cluster::start_native(drill::supervised(Mode::native_plan(PORT)));
+    a_drill_passes(cluster, &[]);
+    cluster.make_holder(3, BOUND);
+    a_drill_fails_if_both_fences_are_late(cluster);
 }
 
 fn windows(cluster: &Cluster, node: u8) -> &Windows {
@@ -175,7 +183,7 @@ fn a_blocked_port_raises_an_alert(cluster: &Cluster) {
         ))
     };
     // A port that no standby has seen open only warns.
-    wall("tcp flags rst counter");
+    wall("tcp flags syn counter");
     eventually("a probe", || match owner.sh("nft list table ip wall") {
         rules if rules.contains("packets 0 ") => Err(rules),
         _ => Ok(()),
