@@ -282,7 +282,11 @@ fn the_mode_changes_in_the_documented_order(cluster: &Cluster) {
     change_nodes("\"native\"", "\"packet\"", "virtual IP");
     eventually("the frontend", || apply(cluster, &balancing));
     wait_for_service(cluster);
-    has(apply(cluster, &floating).unwrap_err(), "vip = \"native\"").unwrap();
+    has(
+        apply(cluster, &floating).unwrap_err(),
+        "local ports on Windows",
+    )
+    .unwrap();
     let member = format!("{}:{AGENT_PORT}", cluster.machine(1).ip());
     let token = cluster.token(1, &[]).unwrap();
     a_native_node_is_not_created(cluster, &["join", &member, "--token", &token]);
