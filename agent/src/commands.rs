@@ -81,7 +81,10 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
             let findings = preflight::run_all(&PreflightContext {
                 config: &agent,
                 cluster: cluster.as_ref().map(|c| &c.config),
-                promise: None,
+                promise: cluster
+                    .as_ref()
+                    .filter(|_| agent.vip_mode() == ha_config::VipMode::Native)
+                    .and_then(|c| c.promise.or(c.timing.map(ha_core::model::Timing::promise))),
                 member: member.as_deref(),
                 authority: None,
                 stage: PreflightStage::Manual,

@@ -86,7 +86,7 @@ impl NativeVips {
 
     /// Why the fence is weaker than documented. Every node would have this fault, so it moves nothing.
     pub fn fence_fault(&self) -> Option<String> {
-        let text = "Windows keeps no lifetime for the virtual IP, so only the agent and its watchdog remove it: run `ha-agent selftest --vip native`";
+        let text = "Windows keeps no lifetime for the virtual IP, so only the agent and its watchdog remove it: run `ha-agent selftest --vip native --address SPARE`";
         lock(&self.shared.state)
             .outcome
             .lacks_lifetime

@@ -120,7 +120,7 @@ pub fn uninstall(root: &Path) -> Result<Vec<String>, String> {
         .map(|name| directory.join(name))
     {
         fs::remove_file(file.with_extension("old")).ok();
-        // This call retries, because the address watchdog exits only after the agent.
+        // This call retries, because the address watchdog may still be exiting.
         match ha_os::fs::remove_file(&file) {
             Ok(()) => done.push(format!("removed {}", file.display())),
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}

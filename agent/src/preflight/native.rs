@@ -16,7 +16,7 @@ pub(super) fn check(context: &PreflightContext) -> Vec<Finding> {
     let outcome = virtual_ip(context).unwrap_or_else(|error| {
         CheckOutcome::warning(
             format!("cannot examine the network: {error}"),
-            "check the adapters with `Get-NetIPAddress`, and run `ha-agent selftest --vip native`",
+            "check the adapters with `Get-NetIPAddress`, and run `ha-agent selftest --vip native --address SPARE`",
         )
     });
     vec![finding("virtual IP", outcome)]

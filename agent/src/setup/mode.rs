@@ -21,10 +21,12 @@ const BALANCING: &str = "  2. Balancing with Npcap (experimental): --vip packet
   3. Linux owners: --vip none
      Two small Linux machines own the virtual IP and balance the clients across
      the Windows servers, which need no driver. This is the best tested choice.";
-const NATIVE: &str = "native mode is experimental, and its protection against split brain is weaker (see docs/floating-ip.md): run `ha-agent selftest --vip native` and `ha-cli drill` before clients depend on it";
+const NATIVE: &str = "native mode is experimental, and its protection against split brain is weaker (see docs/floating-ip.md): run `ha-agent selftest --vip native --address SPARE` and `ha-cli drill` before clients depend on it";
 const THIRD_MACHINE: &str = "automatic failover needs three servers, or two and a witness (`ha-cli token create --role witness`). With only two machines, one of them votes, and its failure stops the service";
 const NO_APPLICATION: &str = "this node gets vip = \"none\", because it lacks the label of the profile's application. If it runs the application, keep --profile from `ha-cli token create` and omit --labels. After the join, change `labels` and `vip` in agent.toml instead";
 const MAY_OWN: &str = "this node can own the virtual IP, although it lacks the label of the profile's application: if it does not run the application, use `--vip none`, with --failover-only on the first node";
+const NO_LOCAL_PORTS: &str = "this node will not own the virtual IP, because packet mode cannot serve the local ports of this cluster: omit --vip packet";
+const REPEAT: &str = "the cluster is failover-only, which this plan did not know: repeat this command to choose the node's VIP mode";
 const LINUX_OWNERS: &str = "only Linux nodes will own the virtual IP: join two of them with `--labels none`, unless the cluster has them";
 
 /// What is known about the cluster.
@@ -103,6 +105,9 @@ pub(super) fn choose(
                 .to_owned(),
         );
     }
+    if site.joins_failover_only && vip == Some(VipMode::Packet) {
+        notes.push(NO_LOCAL_PORTS.to_owned());
+    }
     notes.extend(is_native.then(|| NATIVE.to_owned()));
     notes.extend((is_native && server.lacks_application).then(|| MAY_OWN.to_owned()));
     let is_for_native = is_native || (options.failover_only && server.is_windows);
@@ -122,9 +127,10 @@ impl Mode {
     /// Refuses a choice that was made while the cluster did not answer, if it does not suit `site`.
     pub(super) fn recheck(&self, site: &Site) -> Result<(), String> {
         match self.vip {
-Some(VipMode::Native) => site.check_native(),
-None | Some(VipMode::Packet) if site.joins_failover_only => Err("the cluster is failover-only, which this plan did not know: repeat this command to choose the node's VIP mode".to_owned()),
-_ => Ok(()), }
+            Some(VipMode::Native) => site.check_native(),
+            None | Some(VipMode::Packet) if site.joins_failover_only => Err(REPEAT.to_owned()),
+            _ => Ok(()),
+        }
     }
 }
 

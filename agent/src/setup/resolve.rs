@@ -76,7 +76,7 @@ pub(super) async fn request(
     let server = Server {
         is_windows: layout.platform != Platform::Linux,
         lacks_npcap: super::survey::lacks_npcap(),
-        lacks_application: application.is_some_and(|p| {
+        lacks_application: application.map_or(options.labels.is_some() && labels.is_empty(), |p| {
             labels
                 .iter()
                 .all(|label| Some(&label.as_str()) != p.default_labels().first())

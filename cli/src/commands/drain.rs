@@ -43,6 +43,8 @@ pub struct Drain {
     seen_draining: bool,
     /// The last count of the connections to the local ports.
     local_connections: Option<u64>,
+    /// The target had the virtual IP of a failover-only cluster.
+    was_serving: bool,
     left: u64,
     /// The servers whose direct connections were unknown in the last status, with the reason.
     uncounted: Vec<(String, String)>,
@@ -79,7 +81,8 @@ pub enum Observation {
 pub enum End {
     /// All sessions finished on their own.
     Drained,
-    /// The virtual IP has left a node that had connections, after they closed or because of a fault.
+    /// The virtual IP has left a node that may have had connections, after they closed or because of
+    /// a fault.
     Moved,
     /// This many sessions were closed at the deadline.
     Cut(u64),
@@ -119,6 +122,7 @@ impl Drain {
             cut: false,
             seen_draining: false,
             local_connections: None,
+            was_serving: false,
             left: 0,
             uncounted: Vec::new(),
         }
@@ -136,7 +140,7 @@ impl Drain {
             return observation;
         }
         if is_ended {
-            if self.cut && status.application_on(&self.target).is_some() {
+            if self.cut && (self.was_serving || status.application_on(&self.target).is_some()) {
                 return Observation::Ended(match self.local_connections {
                     // The deadline found a connection, even if the last poll did not.
                     Some(open) => End::Cut(open.max(1)),
@@ -203,6 +207,7 @@ impl Drain {
             return None;
         }
         if application.serves && !is_ended {
+            self.was_serving = true;
             self.local_connections = application.connections.or(self.local_connections);
         }
         Some(
@@ -253,7 +258,7 @@ impl Drain {
             End::CutUncounted(self.left, servers.collect())
         } else if by_deadline && self.left != 0 {
             End::Cut(self.left)
-        } else if self.local_connections > Some(0) {
+        } else if self.was_serving && self.local_connections != Some(0) {
             End::Moved
         } else {
             End::Drained

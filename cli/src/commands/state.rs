@@ -58,7 +58,10 @@ pub(super) async fn drain(ctx: &mut Context, args: DrainArgs) -> Result<Exit, Fa
             End::StillServing(_) => ("overdue", 0),
             End::Cancelled(_) => ("taken_back", 0),
         };
-        let is_partial = matches!(end, End::CutUncounted(..) | End::Uncountable(_));
+        let is_partial = matches!(
+            end,
+            End::Moved | End::CutUncounted(..) | End::Uncountable(_)
+        );
         let what = json!({ "target": args.target, "state": "drain", "servers": servers,
                            "sessions_unknown": is_partial,
                            "result": result, "sessions": sessions, "took_ms": took_ms,

@@ -208,6 +208,7 @@ fn a_foreign_host_keeps_the_address_until_it_leaves(cluster: &Cluster) {
     let status = || windows(cluster, owner).run(&[CLI, "status"]).text();
     eventually("the status to name the other machine", || {
         let status = status();
+        has(status.clone(), "failed")?;
         has(status.clone(), "CRITICAL").and(has(status, "02:77:00:00:02:02"))
     });
     foreign.sh(&format!("ip address del {vip}/24 dev eth0"));

@@ -60,7 +60,7 @@ fn the_verdict_follows_the_expiry_and_nothing_is_left_behind() {
     if !crate::is_ready() {
         return;
     }
-    let net = Topology::new(3, 1, Turn::BesideOthers);
+    let net = Topology::new(3, 1, Turn::Alone);
     let boot = |number| {
         let variables = [("HA_SPARE_ADDRESS".to_owned(), SECOND_SPARE.to_string())];
         let windows = Windows::boot_with(net.node(number), &variables);

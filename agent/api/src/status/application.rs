@@ -68,7 +68,14 @@ fn why_stuck(facts: &Facts, snapshot: &ControllerStatus) -> String {
         .members
         .keys()
         .filter_map(|n| snapshot.reachable_report(*n));
+    let gave_up = snapshot
+        .successor
+        .and_then(|node| snapshot.reports.get(&node))
+        .is_some_and(|r| r.vip_probe.gave_up);
     match snapshot.successor.map(|node| facts.node_name(node)) {
+        Some(to) if !gave_up => {
+            format!("{to} cannot take over at present; check its network and disk")
+        }
         Some(to) => format!(
             "the virtual IP does not move to {to} by itself after a recent fault; run `ha-cli move-leader {to}`"
         ),
@@ -90,6 +97,14 @@ fn state(facts: &Facts, snapshot: &ControllerStatus, node: NodeId) -> (&'static 
     let serves = serves(snapshot, node);
     if snapshot.raft.role != RaftRole::Leader || snapshot.out_of_touch {
         return (if serves { "active" } else { "unknown" }, String::new());
+    }
+    if serves
+        && let Some(why) = snapshot
+            .reports
+            .get(&node)
+            .and_then(|r| r.vip_probe.outage())
+    {
+        return ("failed", why.to_owned());
     }
     if let Some(order) = facts.node_admin.get(&node) {
         let fault = snapshot.reachable_report(node).filter(|r| !r.eligible);

@@ -1,7 +1,7 @@
 //! Schedules the checks that the virtual IPs follow on this node, and derives its eligibility.
 
 use crate::base::time::Instant;
-use crate::model::check::{CheckResult, CheckRun, HealthReason, Probe};
+use crate::model::check::{CheckResult, CheckRun, Probe};
 use crate::model::{Check, InitState, OnAllDown, VirtualIp};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -201,9 +201,9 @@ impl VipChecks {
     }
 
     pub fn phase(&self, now: Instant) -> ApplicationPhase {
-        let is_answer = |r: &CheckResult| HealthReason::from(r.word().as_str()).is_answer();
-        let is_passive =
-            |t: &Tracked| t.may_be_passive && t.failure.as_ref().is_some_and(is_answer);
+        let is_passive = |t: &Tracked| {
+            t.may_be_passive && t.failure.as_ref().is_some_and(CheckResult::is_answer)
+        };
         let is_warming = |t: &Tracked| match t.warmth {
             Warmth::Maintenance | Warmth::Cold => true,
             Warmth::UpSince(at) => now.saturating_since(at) < t.warmup,

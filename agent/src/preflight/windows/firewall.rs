@@ -53,6 +53,7 @@ pub(super) enum Access {
 const OTHER_OWNERS: [&str; 4] = ["AppPkgId", "PFN", "LUOwn", "LUAuth"];
 /// The fields that limit a rule to some addresses or interfaces begin like this.
 const SOME_PEERS: [&str; 5] = ["RA4", "RA6", "LA4", "LA6", "IF"];
+const SOME_CLIENTS: [&str; 3] = ["RA4", "RA6", "IF"];
 
 impl FirewallSettings {
     /// The first port of each part of `range` that the rules may treat differently.
@@ -81,24 +82,24 @@ impl FirewallSettings {
         } else {
             Access::NoRule
         };
+        let mut at_best = Access::Open;
         for rule in matching {
+            // A rule for the application has matched the local address.
+            let (is_partial, limit) = match target {
+                Target::Agent => (rule.names(&SOME_PEERS), Access::Open),
+                Target::Application(..) => (rule.names(&SOME_CLIENTS), Access::SomeClients),
+            };
             // A block rule wins over any allow rule. One for some peers may not concern members.
-            if rule.has("Action", "Block") && !rule.is_for_some_peers() {
-                return Access::Blocked(rule.values("Name").collect());
-            }
-            if rule.has("Action", "Allow") {
-                let is_limited = matches!(target, Target::Application(..))
-                    && rule
-                        .fields()
-                        .any(|(key, _)| key.starts_with("RA4") || key.starts_with("RA6"));
-                access = access.min(if is_limited {
-                    Access::SomeClients
-                } else {
-                    Access::Open
-                });
+            if rule.has("Action", "Block") {
+                if !is_partial {
+                    return Access::Blocked(rule.values("Name").collect());
+                }
+                at_best = limit;
+            } else if rule.has("Action", "Allow") {
+                access = access.min(if is_partial { limit } else { Access::Open });
             }
         }
-        access
+        access.max(at_best)
     }
 }
 
@@ -125,9 +126,9 @@ impl<'a> Rule<'a> {
         self.values(key).next().is_none() || self.has(key, wanted)
     }
 
-    fn is_for_some_peers(&self) -> bool {
+    fn names(&self, prefixes: &[&str]) -> bool {
         self.fields()
-            .any(|(key, _)| SOME_PEERS.iter().any(|start| key.starts_with(start)))
+            .any(|(key, _)| prefixes.iter().any(|start| key.starts_with(start)))
     }
 
     /// The first and last port of each range. `None` for a keyword such as `RPC`, which is never ours.

@@ -207,6 +207,7 @@ fn setup_opens_the_local_ports_that_no_rule_decides() {
             true,
             "5017-5019",
         ),
+        ("Block|LA4=10.0.0.100", true, ""),
         ("Block|LPort=5017", true, "5014-5016 5018-5019"),
     ] {
         let mut settings = machine().firewall;

@@ -193,7 +193,7 @@ fn late_remedy(excess: Duration) -> String {
     let effect = format!("for about {}, {OVERLAP}", seconds(excess));
     match timeout <= TIMEOUT_MAX {
         true => format!(
-            "{effect}; this delay needs a failover_timeout of at least {} s, although the test always assumes the minimum; or {OTHER_MODE}",
+            "{effect}; this delay needs a failover_timeout of at least {} s, which the test cannot confirm, because it assumes the minimum; or {OTHER_MODE}",
             timeout.as_secs()
         ),
         false => format!("{effect}; {OTHER_MODE}"),

@@ -17,11 +17,13 @@ const SESSIONS: u32 = 100;
 
 pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let frame = request.caller.frame("Clients", "/clients");
-    if let Ok(status) = request
-        .caller
-        .client()
-        .status(StatusRequest::default())
-        .await
+    // A search still finds the history of earlier frontends.
+    if request.form.get("client").is_empty()
+        && let Ok(status) = request
+            .caller
+            .client()
+            .status(StatusRequest::default())
+            .await
         && status.get_ref().failover_only
     {
         let page = view::clients_of_active_server(frame, status.get_ref());

@@ -24,7 +24,7 @@ pub fn services(scene: &Scene<'_>, graphs: &Graphs) -> Markup {
     let heading = html! {
         div #services-head.head {
             h2 { "Services" }
-            @if scene.allows(Access::Admin) && !status.failover_only { a.button.go href="/edit/service" { "Add service" } }
+            @if scene.allows(Access::Admin) { a.button.go href="/edit/service" { "Add service" } }
         }
     };
     html! {

@@ -228,7 +228,7 @@ fn the_active_server_of_a_failover_only_cluster_is_patched() {
     for (node, state) in [(1, "Active"), (2, "Standby"), (3, "Down")] {
         ui.wait_for(&format!("[data-node=node-{node}]"), state);
     }
-    assert!(!ui.has("a[href='/edit/service']"));
+    assert!(ui.has("a[href='/edit/service']"));
     ui.inspect("failover-only");
     for (path, words) in [
         ("/clients", "All clients go to node-1"),

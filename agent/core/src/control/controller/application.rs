@@ -37,7 +37,7 @@ impl Controller {
         self.local_connections = count;
         if self.local_connections() == Some(0)
             && let Some(to) = self.drain_successor()
-            && (!self.is_warming(to) || self.is_warming(self.settings.me))
+            && !self.is_warming(to)
         {
             self.start_handover(now, Some(to), HandoverReason::Drained, actions);
         }
@@ -61,7 +61,7 @@ impl Controller {
         let to = self
             .fallback_successor()
             .filter(|to| rank(*to) < rank(me) && self.would_keep_vip(*to))?;
-        Some(match self.is_warming(me) {
+        Some(match self.facts.admin_of(me) == AdminState::Ready {
             true => (to, HandoverReason::Warming),
             false => (to, HandoverReason::Drained),
         })

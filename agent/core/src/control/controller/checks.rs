@@ -281,9 +281,7 @@ impl Checks {
 
     /// Whether the latest check failed without an answer from the application.
     pub fn is_silent(&self, server: ServerId) -> bool {
-        let is_silent = |last: &CheckResult| {
-            !last.status.passes() && !HealthReason::from(last.word().as_str()).is_answer()
-        };
+        let is_silent = |last: &CheckResult| !last.status.passes() && !last.is_answer();
         self.watched
             .get(&server)
             .is_some_and(|watched| match &watched.node {

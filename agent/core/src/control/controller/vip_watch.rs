@@ -319,7 +319,13 @@ impl Controller {
         // An outage that began under the previous owner lasts until a standby reaches the port.
         let inherited = &watch.as_standby.vip_probe;
         let all_reported = self.reports.len() + self.silent.len() + 1 >= self.facts.members.len();
-        let inherits = is_new && all_reported && !inherited.failures.is_empty();
+        // This node does not know yet which ports of a range are unused.
+        let inherits = is_new
+            && all_reported
+            && inherited
+                .failures
+                .iter()
+                .any(|f| f.fault != ProbeFault::NeverOpen || !self.is_in_local_range(f.at));
         let unreached = if is_confirmed {
             unanimous
         } else if inherits || matches!(watch.verdict, VipVerdict::Unreachable(_)) {
@@ -382,10 +388,14 @@ impl Controller {
 
     /// Whether the port would pass with a reset, if Windows Firewall let this node send one.
     pub fn is_unused_in_range(&self, at: SocketAddr) -> bool {
+        self.own.vip_probe.is_closed(at) && self.is_in_local_range(at)
+    }
+
+    fn is_in_local_range(&self, at: SocketAddr) -> bool {
         let has_port = |range: &PortRange| {
             range.first < range.last && range.contains(Protocol::Tcp, at.port())
         };
-        self.own.vip_probe.is_closed(at) && self.facts.config.virtual_ips.iter().any(|vip| {
+        self.facts.config.virtual_ips.iter().any(|vip| {
             vip.address == at.ip() && matches!(&vip.floating.local_ports, LocalPorts::Listed(ports) if ports.iter().any(has_port))
         })
     }

@@ -135,6 +135,11 @@ fn in_words<'a>(code: &str, details: &'a str) -> &'a str {
 }
 
 impl CheckResult {
+    /// See [`HealthReason::is_answer`].
+    pub fn is_answer(&self) -> bool {
+        HealthReason::from(self.word().as_str()).is_answer()
+    }
+
     /// The result in plain words: `connection timed out`.
     pub fn in_words(&self) -> &str {
         in_words(self.status.word(), &self.text)
@@ -196,8 +201,7 @@ mod tests {
 
     #[test]
     fn an_exit_code_is_an_answer_and_a_stopped_service_is_not() {
-        let is_answer =
-            |result: CheckResult| HealthReason::from(result.word().as_str()).is_answer();
+        let is_answer = |result: CheckResult| result.is_answer();
         assert!(is_answer(
             CheckResult::of(CheckStatus::L7Sts).with_code(503)
         ));

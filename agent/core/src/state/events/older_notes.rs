@@ -73,6 +73,7 @@ fn handover_cause(from: &str, reason: &str) -> HandoverCause {
         "the agent is stopping"
         | "the agent stops"
         | "this node is drained"
+        | "this node is still warming up"
         | "the preferred node is healthy again" => HandoverCause::Planned,
         _ if is_maintenance() => HandoverCause::Planned,
         _ => HandoverCause::Fault,

@@ -102,6 +102,8 @@ fn open_or_unknown_connections_keep_the_vip_until_the_deadline() {
 fn a_drain_waits_for_the_warm_up_of_its_successor() {
     let mut node = failover_only(Node::holding());
     node.healthy = warming();
+    // A node that drains under the maintenance lock reports that too.
+    node.tell(Event::Own(warming()));
     assert!(drain_past_deadline(&mut node, Some(0), None).is_some());
 }
 
