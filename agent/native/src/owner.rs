@@ -4,6 +4,7 @@ use crate::lifetime;
 use crate::plan::Placed;
 use crate::stack::{AddressEntry, AddressState, Binding, Detection, IpStack};
 use ha_core::base::time::Instant;
+use ha_core::model::native::REACHABLE_WITHIN;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
@@ -24,7 +25,7 @@ pub(crate) struct Lease {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outcome {
     pub(crate) usable: BTreeSet<Binding>,
-    /// Found to be duplicates, and not usable since.
+    /// Found to be duplicates, unless the next detection has passed or is overdue.
     pub(crate) duplicates: BTreeSet<Binding>,
     /// Removed by another program or an adapter reset, and added again.
     pub(crate) restored: Vec<Binding>,
@@ -103,7 +104,11 @@ impl Owner {
         // A call may have outlasted the lease.
         self.remove_unwanted(stack, &is_wanted, &mut outcome);
         outcome.usable.retain(is_wanted);
-        outcome.duplicates = self.duplicates.keys().copied().collect();
+        let recent = self
+            .duplicates
+            .iter()
+            .filter(|(_, retry_at)| clock() < **retry_at + REACHABLE_WITHIN);
+        outcome.duplicates = recent.map(|(binding, _)| *binding).collect();
         outcome
     }
 

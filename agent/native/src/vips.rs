@@ -160,9 +160,18 @@ impl VirtualIps for NativeVips {
 
     /// An installer cannot replace the program while the watchdog runs.
     fn retire_guards(&self) {
-        if let Some(mut process) = self.shared.watchdog.stop() {
-            process.wait().ok();
+        let Some(mut process) = self.shared.watchdog.stop() else {
+            return;
+        };
+        // The process may hang, and is needed only while an address remains.
+        let is_needed = {
+            let state = lock(&self.shared.state);
+            state.lease.is_some() || !state.assigned.is_empty()
+        };
+        if !is_needed {
+            process.kill().ok();
         }
+        process.wait().ok();
     }
 
     /// Windows sends no raw frames without a driver.

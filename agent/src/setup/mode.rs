@@ -23,7 +23,7 @@ const BALANCING: &str = "  2. Balancing with Npcap (experimental): --vip packet
      the Windows servers, which need no driver. This is the best tested choice.";
 const NATIVE: &str = "native mode is experimental, and its protection against split brain is weaker (see docs/floating-ip.md): run `ha-agent selftest --vip native --address SPARE` and `ha-cli drill` before clients depend on it";
 const THIRD_MACHINE: &str = "automatic failover needs three servers, or two and a witness (`ha-cli token create --role witness`). With only two machines, one of them votes, and its failure stops the service";
-const NO_APPLICATION: &str = "this node gets vip = \"none\", because it lacks the label of the profile's application. If it runs the application, keep --profile from `ha-cli token create` and omit --labels. After the join, change `labels` and `vip` in agent.toml instead";
+const NO_APPLICATION: &str = "this node gets vip = \"none\", because no label says that it runs the application. If it does, use the command from `ha-cli token create` unchanged. After the join, change `labels` and `vip` in agent.toml instead";
 const MAY_OWN: &str = "this node can own the virtual IP, although it lacks the label of the profile's application: if it does not run the application, use `--vip none`, with --failover-only on the first node";
 const NO_LOCAL_PORTS: &str = "this node will not own the virtual IP, because packet mode cannot serve the local ports of this cluster: omit --vip packet";
 const REPEAT: &str = "the cluster is failover-only, which this plan did not know: repeat this command to choose the node's VIP mode";

@@ -73,10 +73,13 @@ pub(super) async fn request(
     let mut membership = membership(options, profile, cluster_values.clone(), false)?;
     let known = preview.as_ref().and_then(|preview| preview.as_ref().ok());
     let application = profile.or_else(|| ha_profile::find(&known?.profile).ok());
+    // Earlier releases let a Linux node without labels own the floating IP of a custom file.
+    let is_bare =
+        options.labels.is_some() && labels.is_empty() && layout.platform != Platform::Linux;
     let server = Server {
         is_windows: layout.platform != Platform::Linux,
         lacks_npcap: super::survey::lacks_npcap(),
-        lacks_application: application.map_or(options.labels.is_some() && labels.is_empty(), |p| {
+        lacks_application: application.map_or(is_bare, |p| {
             labels
                 .iter()
                 .all(|label| Some(&label.as_str()) != p.default_labels().first())

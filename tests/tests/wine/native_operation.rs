@@ -1,5 +1,5 @@
 //! What an administrator sees of a cluster in native mode. The checks share one cluster, because
-//! wine starts slowly. `HA_FULL=1` adds the whole drill, and a change to packet mode and back.
+//! wine starts slowly. `HA_FULL=1` adds a change to packet mode and back.
 
 use ha_tests::cluster::{AGENT_PORT, Cluster, Config, Mode};
 use ha_tests::drill::{self, Drill};
@@ -47,8 +47,9 @@ fn refusals_alerts_actions_the_web_ui_and_the_drill_work() {
 }
 
 #[test]
+#[ignore = "too slow for CI: it runs nine failovers under wine"]
 fn a_whole_drill_passes_unless_both_fences_are_late() {
-    if std::env::var_os("HA_FULL").is_none() || !is_ready() {
+    if !is_ready() {
         return;
     }
     let cluster = &mut Cluster::start_native(drill::supervised(Mode::native_plan(PORT)));

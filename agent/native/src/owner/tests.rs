@@ -152,3 +152,15 @@ fn an_unreadable_table_is_a_failure_only_on_the_owner() {
     assert_eq!(node.step(0, None).failure, None);
     assert!(node.hold(100).failure.is_some());
 }
+
+#[test]
+fn a_detection_that_never_ends_is_not_blamed_on_an_earlier_duplicate() {
+    let mut node = Node::new();
+    node.stack.state().is_claimed = true;
+    node.hold(0);
+    node.hold(200);
+    node.stack.state().is_claimed = false;
+    // The address expires between these steps, so each one restarts the detection.
+    assert_eq!(node.hold(4000).duplicates, [VIP].into());
+    assert_eq!(node.hold(7000), Outcome::default());
+}

@@ -54,7 +54,10 @@ pub fn run(shared: &Shared) {
             replan(shared, &vips, &plan);
         }
         report_claims(shared, &select(&plan, &duplicates));
-        std::thread::park_timeout(INTERVAL);
+        // The wait for a claim can consume a wake-up.
+        if !lock(&shared.state).must_announce {
+            std::thread::park_timeout(INTERVAL);
+        }
     }
 }
 
