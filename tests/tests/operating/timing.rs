@@ -114,7 +114,7 @@ fn a_shorter_timeout_interrupts_no_client() {
         if fence == "lifetime" {
             config.promise = Some("1s");
             let refusal = run.cluster.apply(&config).unwrap_err();
-            assert!(refusal.contains("is the address lifetime"), "{refusal}");
+            assert!(refusal.contains("on the address lifetime"), "{refusal}");
         }
         config.promise = Some("1600ms");
         run.cluster.apply(&config).unwrap();
