@@ -19,7 +19,7 @@ use futures_util::future::join_all;
 use ha_core::base::id::{Epoch, NodeId};
 use ha_core::base::units::millis;
 use ha_core::base::version::RecordVersion;
-use ha_core::control::controller::{Controller, NodeReport};
+use ha_core::control::controller::NodeReport;
 use ha_core::control::drill::{Fault, initial_owner};
 use ha_core::model::Member;
 use ha_core::state::events::typed::TypedEvent;
@@ -226,21 +226,20 @@ impl Drills {
             error: errors.join("; "),
             ..pb::DrillCheck::default()
         });
-        let excuse = move |c: &Controller| {
-            // Windows Firewall suppresses the reset with which such a port passes elsewhere.
-            check.ports.retain(|port| {
-                !port
-                    .address
-                    .parse()
-                    .is_ok_and(|at| c.is_unused_in_range(at))
-            });
-            check
-        };
-        let check = self.cx.driver.ask(excuse).await;
+        // Windows Firewall suppresses the reset with which an unused port in a range passes elsewhere.
+        // The list comes from a peer, so the lease thread gets one parsed address at a time.
+        for port in std::mem::take(&mut check.ports) {
+            if let Ok(at) = port.address.parse()
+                && self.cx.driver.ask(move |c| c.is_unused_in_range(at)).await == Some(true)
+            {
+                continue;
+            }
+            check.ports.push(port);
+        }
         Ok(pb::DrillResultReply {
             owner: me.name.clone(),
             observations,
-            check,
+            check: Some(check),
         })
     }
 
