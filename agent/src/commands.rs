@@ -84,7 +84,7 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
                 promise: cluster
                     .as_ref()
                     .filter(|_| agent.vip_mode() == ha_config::VipMode::Native)
-                    .and_then(|c| c.promise.or(c.timing.map(ha_core::model::Timing::promise))),
+                    .and_then(ha_config::ClusterFile::failover_timeout),
                 member: member.as_deref(),
                 authority: None,
                 stage: PreflightStage::Manual,

@@ -68,6 +68,13 @@ pub struct ClusterFile {
     pub direct_notes: Vec<String>,
 }
 
+impl ClusterFile {
+    /// The failover timeout that the file states, or that its `timing` implies.
+    pub fn failover_timeout(&self) -> Option<Duration> {
+        self.promise.or(self.timing.map(Timing::promise))
+    }
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawCluster {

@@ -105,9 +105,6 @@ pub fn check(agent: Option<&Path>, cluster: Option<&Path>) -> Vec<Problem> {
 
 /// A file without a timing keeps that of a running cluster, so only `init` can refuse it.
 fn native_problems(file: &str, text: &str, parsed: &ClusterFile) -> Vec<Problem> {
-    let timeout = parsed
-        .promise
-        .or(parsed.timing.map(|timing| timing.promise()));
     let leaves = document::leaves(text);
     let problem = |setting: &Unsupported| {
         let is_ipv6 = matches!(setting, Unsupported::Ipv6(_));
@@ -126,7 +123,7 @@ fn native_problems(file: &str, text: &str, parsed: &ClusterFile) -> Vec<Problem>
             remedy: setting.remedy(),
         }
     };
-    native::unsupported(&parsed.config, timeout)
+    native::unsupported(&parsed.config, parsed.failover_timeout())
         .iter()
         .map(problem)
         .collect()
