@@ -17,6 +17,9 @@
 //! The fence lets through the IP packets that [direct mode](crate::linux::direct) has marked for a
 //! server on this node. It makes no exception for ARP or neighbour discovery.
 //!
+//! The kernel's time for a packet grows with the expressions that it evaluates. Chains therefore
+//! accept common packets early, and rules test the mark or a header field before a set.
+//!
 //! All rulesets must parse with nft 0.9.8, in which `in` and `out` are reserved words.
 //!
 //! Each script is one transaction. The rules depend only on the interfaces and the proxy's ports.
@@ -154,30 +157,41 @@ pub(crate) fn fence_rules(interfaces: &BTreeMap<u32, String>, features: Features
             "meta mark {SERVED:#x} arp {side} ip @lease4 meta mark set 0"
         ));
         let mut rules = Chain::open(&mut text, "inet", FENCE, hook, &base);
-        if hook == "input" {
-            for (ip, set) in [("ip", "parked4"), ("ip6", "parked6")] {
-                rules.add(&format!(
-                    "{ip} daddr @{set} {SYN} meta mark != {SERVED:#x} drop"
-                ));
-            }
-        }
         drop_packets(&mut rules, side, hook);
         drop_discovery(&mut rules, side, features);
     }
     text
 }
 
-/// Drops packets to (`daddr`) or from (`saddr`) a VIP without a lease.
+/// Matches the TCP packets of a direct server on this node. Their ports are local ports.
+fn served_tcp() -> String {
+    format!("meta mark {SERVED:#x} meta l4proto tcp")
+}
+
+/// Drops packets to (`daddr`) or from (`saddr`) a VIP without a lease, and parked SYNs. No IPv4
+/// packet reaches the rules that follow.
 fn drop_packets(rules: &mut Chain<'_>, side: &str, hook: &str) {
+    if hook != "ingress" {
+        rules.add(&format!("{} accept", served_tcp()));
+    }
+    let not_served = format!("meta mark != {SERVED:#x}");
     for (ip, version, ttl) in [("ip", 4, "ttl"), ("ip6", 6, "hoplimit")] {
+        if hook == "input" {
+            rules.add(&format!("{SYN} {ip} daddr @parked{version} drop"));
+        }
+        let is_vip = format!("{ip} {side} @vip{version}");
+        let no_lease = format!("{ip} {side} != @lease{version}");
         // A forwarded packet gets its mark after ingress, and without one the input hook drops it.
-        let not_direct = match hook {
-            "ingress" => format!("{ip} {ttl} != {FIRST}-{FINAL}"),
-            _ => format!("meta mark != {SERVED:#x}"),
-        };
-        rules.add(&format!(
-            "{ip} {side} @vip{version} {ip} {side} != @lease{version} {not_direct} drop"
-        ));
+        rules.add(&match hook {
+            "ingress" => format!("{ip} {ttl} != {FIRST}-{FINAL} {no_lease} {is_vip} drop"),
+            _ => format!("{is_vip} {no_lease} {not_served} drop"),
+        });
+        if version == 4 {
+            rules.add(match hook {
+                "ingress" | "egress" => "meta protocol ip accept",
+                _ => "meta nfproto ipv4 accept",
+            });
+        }
     }
 }
 
@@ -275,10 +289,9 @@ pub(crate) fn intercept(before: &Targets, now: &Targets) -> String {
         }
     };
     let base = format!("type filter hook prerouting priority {LOOPED_PRIORITY}");
-    redirect(
-        &mut Chain::open(&mut text, "inet", INTERCEPT, "looped", &base),
-        "iif lo",
-    );
+    let mut rules = Chain::open(&mut text, "inet", INTERCEPT, "looped", &base);
+    rules.add("iif != lo accept");
+    redirect(&mut rules, "");
     let base = "type filter hook prerouting priority mangle";
     let mut rules = Chain::open(&mut text, "inet", INTERCEPT, "pre", base);
     redirect(&mut rules, &format!("iif != lo {IS_LOCAL}"));
@@ -288,8 +301,10 @@ pub(crate) fn intercept(before: &Targets, now: &Targets) -> String {
     rules.add("meta l4proto icmpv6 ip6 daddr @guarded6 notrack");
     let base = format!("type filter hook input priority {GUARD_PRIORITY}");
     let mut rules = Chain::open(&mut text, "inet", INTERCEPT, "input", &base);
+    let stamp = INTERCEPT_GUARD.statement();
+    rules.add(&format!("{} {stamp} accept", served_tcp()));
     for guarded in ["ip daddr @guarded4", "ip6 daddr @guarded6"] {
-        rules.add(&format!("{guarded} {}", INTERCEPT_GUARD.statement()));
+        rules.add(&format!("{guarded} {stamp}"));
     }
     for (ipv4, to_port) in now {
         // A local client uses the VIP as its source, so the proxy's replies go to a non-transparent
@@ -401,6 +416,8 @@ fn untracked(text: &mut String) {
             _ => "",
         };
         if hook == "output" {
+            // Direct mode keeps its own record of clients.
+            rules.add(&format!("{} accept", served_tcp()));
             record_clients(&mut rules);
         }
         // The host's firewall and NAT rules for its own services depend on tracking.
@@ -424,12 +441,11 @@ fn untracked(text: &mut String) {
 }
 
 /// Records the clients of the local ports by the answer to their SYN, which proves that a route to
-/// them existed. Direct mode keeps its own record.
+/// them existed.
 fn record_clients(rules: &mut Chain<'_>) {
     for (ipv4, ip) in [(true, "ip"), (false, "ip6")] {
         rules.add(&format!(
-            "tcp flags & (syn | ack) == syn | ack meta mark != {SERVED:#x} oif != lo \
-             {ip} saddr . tcp sport @{} {}",
+            "tcp flags & (syn | ack) == syn | ack oif != lo {ip} saddr . tcp sport @{} {}",
             local_set("tcp", ipv4),
             clients::statements(ipv4, ClientIs::Destination)
         ));

@@ -175,18 +175,21 @@ fn sorting(family: &Family) -> Vec<Chain> {
         ip, ttl, loopback, ..
     } = family;
     let stamp = GUARD.statement();
+    let is_offered = format!("meta mark & 0xfffffffe == {SERVED:#x}");
+    // `skuid` matches only a connection that the kernel has already found. Most packets have one.
+    let is_connected = format!("meta skuid != {NO_USER}");
     let input = format!(
-        "{ip} daddr @vips {stamp}
+        "{is_offered} {is_connected} {stamp} accept
+         {ip} daddr @vips {stamp}
          meta mark {SERVED:#x} iif lo accept
-         meta mark & 0xfffffffe == {SERVED:#x} goto sort
+         {is_offered} goto sort
          meta mark {REFUSED:#x} goto refuse
          {ip} daddr . tcp dport @direct_tcp goto unsteered
          {ip} daddr . udp dport @direct_udp goto unsteered"
     );
     let refuse = "meta l4proto tcp reject with tcp reset\nreject".to_owned();
-    // `skuid` matches only a connection that the kernel has already found. `socket wildcard`
-    // matches nothing during a handshake and in TIME_WAIT, whereas `socket transparent` matches any
-    // socket. IPv6 reassembles only after this hook.
+    // `socket wildcard` matches nothing during a handshake and in TIME_WAIT, whereas
+    // `socket transparent` matches any socket. IPv6 reassembles only after this hook.
     let fragments = if family.ipv4 {
         ""
     } else {
@@ -194,7 +197,7 @@ fn sorting(family: &Family) -> Vec<Chain> {
     };
     let sort = format!(
         "meta l4proto != tcp return
-         meta skuid != {NO_USER} return
+         {is_connected} return
          {OPENS} return
          {fragments}socket wildcard 1 goto stray
          socket wildcard 0 goto bound
