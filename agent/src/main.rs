@@ -1,5 +1,7 @@
 //! The `ha-agent` program: parses the command line, runs the command and sets the exit code.
 
+#[cfg(target_os = "linux")]
+mod allocator;
 mod args;
 mod commands;
 
@@ -17,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 /// up to 40 ms for a lock, with a million sticky sessions.
 #[cfg(target_os = "linux")]
 #[global_allocator]
-static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static MEMORY: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
     ha_os::process::disable_huge_pages();

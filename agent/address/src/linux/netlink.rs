@@ -49,7 +49,7 @@ impl Netlink {
         Ok(Self {
             socket,
             sequence: 1,
-            buffer: vec![0; BUFFER],
+            buffer: Vec::with_capacity(BUFFER),
             out: Messages::default(),
         })
     }
@@ -225,8 +225,10 @@ impl Netlink {
     }
 
     fn receive(&mut self, flags: libc::c_int) -> io::Result<usize> {
+        // Receiving into spare capacity leaves the unused pages of the buffer untouched.
+        self.buffer.clear();
         loop {
-            match self.socket.recv(&mut &mut self.buffer[..], flags) {
+            match self.socket.recv(&mut self.buffer, flags) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 other => return other,
             }
