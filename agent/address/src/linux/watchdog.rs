@@ -12,15 +12,16 @@
 //! or is killed or stopped, the address still expires.
 
 use std::collections::BTreeSet;
-use std::io::{self, BufRead, Write};
+use std::io::{self, Write};
 use std::net::IpAddr;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::address::local_clients;
 use super::address::service_ports::ServicePorts;
@@ -37,7 +38,7 @@ const GRACE: Duration = Duration::from_millis(50);
 /// Minimum interval between attempts to start the watchdog.
 const RESTART_INTERVAL: Duration = Duration::from_secs(10);
 /// Longer than any heartbeat, which lists at most 256 addresses.
-const LINE_MAX: u64 = 64 * 1024;
+const LINE_MAX: usize = 64 * 1024;
 
 /// The agent's end of the pipe to the watchdog.
 pub(crate) struct WatchdogHandle {
@@ -136,7 +137,7 @@ fn start(program: &Path, mark: u8) -> io::Result<(Child, UnixStream)> {
 ///
 /// # Errors
 /// rtnetlink cannot be opened.
-pub fn run(mark: u8, input: impl io::Read + Send + 'static) -> io::Result<()> {
+pub fn run(mark: u8, input: impl AsFd) -> io::Result<()> {
     for signal in [libc::SIGTERM, libc::SIGINT, libc::SIGHUP] {
         // A service manager signals the whole group, but the agent needs its watchdog during
         // shutdown.
@@ -144,23 +145,13 @@ pub fn run(mark: u8, input: impl io::Read + Send + 'static) -> io::Result<()> {
         unsafe { libc::signal(signal, libc::SIG_IGN) };
     }
     let mut netlink = Netlink::open(libc::NETLINK_ROUTE as isize, Duration::from_millis(500))?;
-    let (lines, inbox) = sync_channel(16);
-    std::thread::Builder::new()
-        .name("ha-warden-ear".to_owned())
-        .spawn(move || {
-            let mut input = io::BufReader::new(input);
-            while let Some(line) = read_line(&mut input) {
-                if lines.send(line).is_err() {
-                    return;
-                }
-            }
-        })?;
+    let mut heartbeats = Heartbeats::new(input);
     let (mut until, mut held) = (Duration::ZERO, BTreeSet::new());
     loop {
         let timeout = HEARTBEAT_TIMEOUT.max(until.saturating_sub(boot_now()));
-        let received = inbox.recv_timeout(timeout).or_else(|e| match e {
-            RecvTimeoutError::Timeout => inbox.recv_timeout(GRACE),
-            RecvTimeoutError::Disconnected => Err(e),
+        let received = heartbeats.next(timeout).or_else(|e| match e {
+            NoHeartbeat::TimedOut => heartbeats.next(GRACE),
+            NoHeartbeat::Closed => Err(e),
         });
         let ended = match received {
             Ok(line) => {
@@ -172,8 +163,8 @@ pub fn run(mark: u8, input: impl io::Read + Send + 'static) -> io::Result<()> {
                 held = words.filter_map(|word| word.parse().ok()).collect();
                 continue;
             }
-            Err(RecvTimeoutError::Timeout) => false,
-            Err(RecvTimeoutError::Disconnected) => true,
+            Err(NoHeartbeat::TimedOut) => false,
+            Err(NoHeartbeat::Closed) => true,
         };
         // A timeout needs no action while the agent owns no addresses.
         if !held.is_empty() {
@@ -194,13 +185,52 @@ pub fn run(mark: u8, input: impl io::Read + Send + 'static) -> io::Result<()> {
     }
 }
 
-/// Reads the next line. Returns `None` at the end of the input or after an overlong line.
-fn read_line(input: &mut impl BufRead) -> Option<String> {
-    let mut line = String::new();
-    let length = io::Read::take(&mut *input, LINE_MAX)
-        .read_line(&mut line)
-        .ok()?;
-    (length > 0 && line.ends_with('\n')).then_some(line)
+/// The watchdog's end of the pipe.
+struct Heartbeats<F> {
+    input: F,
+    unread: Vec<u8>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum NoHeartbeat {
+    TimedOut,
+    /// The input has ended, has failed or has an overlong line.
+    Closed,
+}
+
+impl<F: AsFd> Heartbeats<F> {
+    const fn new(input: F) -> Self {
+        Heartbeats {
+            input,
+            unread: Vec::new(),
+        }
+    }
+
+    /// Waits up to `timeout` for a complete line.
+    fn next(&mut self, timeout: Duration) -> Result<String, NoHeartbeat> {
+        let deadline = boot_now() + timeout;
+        while self.unread.len() < LINE_MAX {
+            if let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
+                let line = self.unread.drain(..=end).collect();
+                return String::from_utf8(line).map_err(|_| NoHeartbeat::Closed);
+            }
+            let left = Timespec::try_from(deadline.saturating_sub(boot_now())).ok();
+            let mut chunk = [0; 4096];
+            let read = match poll(
+                &mut [PollFd::new(&self.input, PollFlags::IN)],
+                left.as_ref(),
+            ) {
+                Ok(0) => return Err(NoHeartbeat::TimedOut),
+                ready => ready.and_then(|_| rustix::io::read(&self.input, &mut chunk)),
+            };
+            match read {
+                Ok(length @ 1..) => self.unread.extend_from_slice(&chunk[..length]),
+                Err(rustix::io::Errno::INTR) => {}
+                Ok(_) | Err(_) => break,
+            }
+        }
+        Err(NoHeartbeat::Closed)
+    }
 }
 
 fn remove_addresses(netlink: &mut Netlink, mark: u8, held: &BTreeSet<IpAddr>, why: &str) {
@@ -240,11 +270,27 @@ mod tests {
 
     #[test]
     fn unterminated_lines_are_rejected() {
-        let mut input = io::Cursor::new(b"10.0.0.1 fd00::1\n\n10.0.0".to_vec());
-        assert_eq!(read_line(&mut input).as_deref(), Some("10.0.0.1 fd00::1\n"));
-        assert_eq!(read_line(&mut input).as_deref(), Some("\n"));
-        assert_eq!(read_line(&mut input), None);
-        let mut endless = io::Cursor::new(vec![b'1'; 2 * LINE_MAX as usize]);
-        assert_eq!(read_line(&mut endless), None);
+        let (mut agent, input) = UnixStream::pair().unwrap();
+        let mut input = Heartbeats::new(input);
+        agent.write_all(b"10.0.0.1 fd00::1\n\n10.0.0").unwrap();
+        drop(agent);
+        assert_eq!(input.next(GRACE).as_deref(), Ok("10.0.0.1 fd00::1\n"));
+        assert_eq!(input.next(GRACE).as_deref(), Ok("\n"));
+        assert_eq!(
+            input.next(Duration::from_secs(10)),
+            Err(NoHeartbeat::Closed)
+        );
+        let mut endless = Heartbeats::new(std::fs::File::open("/dev/zero").unwrap());
+        assert_eq!(endless.next(GRACE), Err(NoHeartbeat::Closed));
+    }
+
+    #[test]
+    fn a_partial_line_times_out_and_is_completed_later() {
+        let (mut agent, input) = UnixStream::pair().unwrap();
+        let mut input = Heartbeats::new(input);
+        agent.write_all(b"7 10.0").unwrap();
+        assert_eq!(input.next(GRACE), Err(NoHeartbeat::TimedOut));
+        agent.write_all(b".0.1\n").unwrap();
+        assert_eq!(input.next(Duration::ZERO).as_deref(), Ok("7 10.0.0.1\n"));
     }
 }
