@@ -268,7 +268,10 @@ async fn run_node(
     let closed_ports = api.closed_ports.clone();
     let watch = closed_ports.watch_listeners(crate::platform::tcp_listeners);
     spawn("listeners", Box::pin(watch));
-    spawn("drain", Box::pin(local_connections::run(cx(), view)));
+    spawn(
+        "drain",
+        Box::pin(local_connections::run(cx(), view.clone())),
+    );
     let checks = api.cross_checks.clone();
     spawn(
         "consistency",
@@ -309,7 +312,7 @@ async fn run_node(
     if addresses.forwarding().is_ok() {
         spawn("direct", Box::pin(direct::watch(config.clone(), cx())));
     }
-    actions::start(&action_runs, &node, &env);
+    actions::start(&action_runs, &node, &env, view);
     let vip_actions = vip_actions::VipActions::start(&config, cx(), vips.gate(), &stop);
     spawn(
         "dead-hosts",

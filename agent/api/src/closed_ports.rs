@@ -62,7 +62,7 @@ impl ClosedPorts {
         self.list.get_or_init(|| list);
         loop {
             self.scan().await;
-            self.cx.env.clock.sleep(SCAN_EVERY).await;
+            self.cx.env.clock.rest(SCAN_EVERY).await;
         }
     }
 

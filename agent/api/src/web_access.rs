@@ -88,7 +88,7 @@ impl WebAccess {
     /// On the leader, renews the certificate and watches the nodes.
     pub(crate) async fn monitor(self: Arc<Self>) {
         loop {
-            self.cx.env.clock.sleep(MONITOR_EVERY).await;
+            self.cx.env.clock.rest(MONITOR_EVERY).await;
             let facts = self.cx.consensus.facts();
             let Some(web) = facts.trust.enabled_web_ui().filter(|_| self.cx.is_leader()) else {
                 lock(&self.faults).1.clear();

@@ -12,8 +12,10 @@ use crate::driver::DriverHandle;
 use crate::environment::{Boxed, Clock, Environment};
 use futures_util::future::{Either, select};
 use ha_core::base::id::Epoch;
+use ha_core::base::time::Instant;
 use ha_core::control::controller::RaftRole;
 use ha_core::control::incidents::{ActionReport, ActionRun, ActionRunner, decide};
+use ha_core::state::Facts;
 use ha_core::state::command::Command;
 use ha_core::state::incidents::{ActionOffer, RunResult};
 use std::collections::BTreeMap;
@@ -49,8 +51,8 @@ pub struct ActionRuns {
 impl ActionRuns {
     pub fn new(runner: ActionRunner, actions: Arc<dyn Actions>) -> Arc<ActionRuns> {
         Arc::new(ActionRuns {
+            said: Mutex::new(report_of(&runner, BTreeMap::new(), Instant::ZERO)),
             runner: Mutex::new(runner),
-            said: Mutex::default(),
             actions,
             stopping: AtomicBool::new(false),
         })
@@ -79,7 +81,7 @@ impl ActionRuns {
             for run in runs {
                 self.clone().begin(run, &env);
             }
-            let said = self.with(|runner| runner.report(offers, env.clock.now()));
+            let said = self.with(|runner| report_of(runner, offers, env.clock.now()));
             *self.said.lock().unwrap_or_else(PoisonError::into_inner) = said;
         }
     }
@@ -110,6 +112,25 @@ impl ActionRuns {
     }
 }
 
+/// The ticket's age dates the offers, and is left out if there are none. The report then stays the
+/// same, so that the leader need not decode and evaluate it again.
+fn report_of(
+    runner: &ActionRunner,
+    offers: BTreeMap<String, ActionOffer>,
+    now: Instant,
+) -> ActionReport {
+    let mut report = runner.report(offers, now);
+    if report.offers.is_empty() {
+        report.ticket.age = 0;
+    }
+    report
+}
+
+/// Whether [`ActionRuns::run`] and [`lead`] can have work.
+pub fn are_in_use(facts: &Facts) -> bool {
+    !facts.config.whens.is_empty() || !facts.incidents.open.is_empty()
+}
+
 /// Commits each step to the log while this node is the leader.
 pub async fn lead<R: Runtime>(
     consensus: Consensus<R>,
@@ -119,8 +140,7 @@ pub async fn lead<R: Runtime>(
     loop {
         clock.rest(INTERVAL).await;
         let (facts, news) = (consensus.facts(), consensus.raft_status());
-        let idle = facts.config.whens.is_empty() && facts.incidents.open.is_empty();
-        if idle || news.role != RaftRole::Leader {
+        if !are_in_use(&facts) || news.role != RaftRole::Leader {
             continue;
         }
         let said = driver.ask(|c| {
@@ -144,5 +164,26 @@ pub async fn lead<R: Runtime>(
                 Either::Right(_) => break,
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ha_core::base::id::NodeId;
+
+    #[test]
+    fn the_report_changes_with_time_only_while_it_has_offers() {
+        let runner = ActionRunner::new(NodeId::from_random(1), 7, Instant::ZERO);
+        let later = Instant::ZERO + Duration::from_secs(3);
+        let idle = report_of(&runner, BTreeMap::new(), later);
+        assert_eq!(idle, report_of(&runner, BTreeMap::new(), Instant::ZERO));
+        assert_eq!(idle.ticket.life, 7, "a restart is still recognised");
+        let offer = ActionOffer {
+            idempotent: true,
+            timeout: Duration::from_secs(1),
+        };
+        let offers = BTreeMap::from([("restart".to_owned(), offer)]);
+        assert_eq!(report_of(&runner, offers, later).ticket.age, 3000);
     }
 }

@@ -45,7 +45,7 @@ impl PingTracker {
     ) {
         loop {
             self.ping_all(&consensus, &env, every);
-            env.clock.sleep(every).await;
+            env.clock.rest(every).await;
         }
     }
 

@@ -7,13 +7,19 @@ use ha_check::{Action, CheckContext};
 use ha_config::ActionConfig;
 use ha_core::base::id::NodeId;
 use ha_core::control::incidents::{ActionRun, ActionRunner};
+use ha_core::routing::view::View;
 use ha_core::state::incidents::{ActionOffer, RunOutcome, RunResult};
 use ha_node::environment::{Boxed, Clock, Environment};
-use ha_node::incidents::{ActionRuns, Actions, lead};
+use ha_node::incidents::{ActionRuns, Actions, are_in_use, lead};
 use ha_os::process::can_switch_user;
 use ha_os::users::{self, Account};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// Limits the wakeups for changes of the view, which include every sticky session.
+const CHANGE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Blocks on user lookups, so call it before the node starts.
 ///
@@ -100,12 +106,27 @@ pub fn runner(
 }
 
 /// Starts the runner, and the task with which the leader assigns runs.
-pub fn start(turns: &Arc<ActionRuns>, node: &Node, env: &Environment) {
-    let (tasks, clock) = (&env.tasks, env.clock.clone());
-    let keeping = turns.clone().run(node.consensus.clone(), env.clone());
-    tasks.spawn("turns", Box::pin(keeping));
-    let leading = lead(node.consensus.clone(), node.driver.clone(), clock);
-    tasks.spawn("incidents", Box::pin(leading));
+pub fn start(
+    turns: &Arc<ActionRuns>,
+    node: &Node,
+    env: &Environment,
+    mut changes: watch::Receiver<Arc<View>>,
+) {
+    let (consensus, clock, tasks) = (node.consensus.clone(), env.clock.clone(), env.tasks.clone());
+    let keeping = turns.clone().run(consensus.clone(), env.clone());
+    let leading = lead(consensus.clone(), node.driver.clone(), clock.clone());
+    // Both tasks poll, so they start only with the first trigger or manual run.
+    let starting = async move {
+        while !are_in_use(&consensus.facts()) {
+            clock.sleep(CHANGE_PAUSE).await;
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+        tasks.spawn("turns", Box::pin(keeping));
+        leading.await;
+    };
+    env.tasks.spawn("incidents", Box::pin(starting));
 }
 
 impl Actions for LocalActions {

@@ -100,6 +100,10 @@ impl ManagedFiles {
                 .filter(|hook| hooks::is_written_on(&facts, hook, me))
                 .cloned()
                 .collect();
+            if mine.is_empty() {
+                this.details.set_hooks(BTreeMap::new());
+                continue;
+            }
             for hook in &mine {
                 let turn = facts.hooks.get(&hook.name);
                 let turn = turn.filter(|t| t.ended.is_none() && t.node == me);

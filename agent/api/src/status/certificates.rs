@@ -71,7 +71,7 @@ pub(crate) async fn monitor_certificates(monitor: Arc<CertificateMonitor>) {
     let clock = monitor.cx.env.clock.clone();
     let mut last: Option<(u64, Instant)> = None;
     loop {
-        clock.sleep(POLL_EVERY).await;
+        clock.rest(POLL_EVERY).await;
         if !monitor.cx.is_leader() {
             last = None;
             continue;

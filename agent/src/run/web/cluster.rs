@@ -64,6 +64,7 @@ impl ClusterWeb {
         let mut gate = proxy.gate().subscribe();
         let (mut known, mut planned) = (Arc::<Facts>::default(), Plan::default());
         let mut unusable = None;
+        let mut poll = page.cx.env.clock.rest(POLL);
         loop {
             let facts = self.consensus.facts();
             if let Some(web) = facts.trust.enabled_web_ui()
@@ -93,7 +94,11 @@ impl ClusterWeb {
             faults.extend(unusable.clone());
             let revision = known.trust.web_ui.as_ref().map_or(0, |web| web.revision);
             self.state.send_replace((revision, faults));
-            let _ = tokio::time::timeout(pause.min(POLL), gate.changed()).await;
+            tokio::select! {
+                _ = gate.changed() => {}
+                () = &mut poll => poll = page.cx.env.clock.rest(POLL),
+                () = tokio::time::sleep(pause) => {}
+            }
         }
     }
 }
