@@ -32,14 +32,12 @@ impl Usage {
         let ids: Vec<u32> = ids.collect();
         let children = ids.iter().flat_map(|id| {
             let children = read(&format!("/proc/{pid}/task/{id}/children"));
-            let children = children.split_whitespace().map(str::to_owned);
-            children.collect::<Vec<_>>()
+            let children = children.split_whitespace().flat_map(str::parse);
+            children.collect::<Vec<u32>>()
         });
         Usage {
-            cpu: ticks(&read(&format!("/proc/{pid}/stat"))),
-            children_cpu: children
-                .map(|child| ticks(&read(&format!("/proc/{child}/stat"))))
-                .sum(),
+            cpu: process_time(pid),
+            children_cpu: children.map(process_time).sum(),
             threads: ids.iter().map(|id| Thread::of(pid, *id)).collect(),
         }
     }
@@ -93,6 +91,8 @@ pub struct Memory {
     pub resident_mib: f64,
     /// Memory not shared with other processes.
     pub private_mib: f64,
+    /// The heap, stacks and relocated data, which the kernel cannot reread from a file.
+    pub anonymous_mib: f64,
 }
 
 impl Memory {
@@ -103,6 +103,7 @@ impl Memory {
         Memory {
             resident_mib: mib(field(&status, "VmRSS:")),
             private_mib: mib(field(&rollup, "Private_Clean:") + field(&rollup, "Private_Dirty:")),
+            anonymous_mib: mib(field(&rollup, "Anonymous:")),
         }
     }
 }
@@ -114,6 +115,22 @@ pub fn resident(pid: u32) -> u64 {
 /// Private writable mappings in bytes, which `RLIMIT_DATA` limits.
 pub fn writable(pid: u32) -> u64 {
     field(&read(&format!("/proc/{pid}/status")), "VmData:") * 1024
+}
+
+/// Reads the process's CPU clock, because the 10 ms ticks of `/proc` are too coarse for short rounds.
+fn process_time(pid: u32) -> Duration {
+    let mut clock = 0;
+    let mut time = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
+    // SAFETY: both pointers refer to local variables.
+    unsafe {
+        if libc::clock_getcpuclockid(pid.cast_signed(), &raw mut clock) == 0 {
+            libc::clock_gettime(clock, &raw mut time);
+        }
+    }
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 fn read(path: &str) -> String {
