@@ -4,10 +4,12 @@
 //!               +-- node-1 (VIP owner) -- node-2 (agent and server)
 //!   client-1 ---+-- node-3 (HAProxy) ---- node-4 (server)
 //!               +------------------------ node-4
+//!               +-- node-5 (one rule) --- node-4
 //! ```
 //!
 //! HAProxy's machines run no agent, so its packets pass none of the agent's rules. No thread is
-//! pinned, because the kernel forwards a packet on the processor of its sender.
+//! pinned, because the kernel forwards a packet on the processor of its sender. The path through
+//! node-5 shows the cost of the extra hop alone.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,7 +18,7 @@ use serde::Serialize;
 
 use super::load::{self, Work};
 use super::proxies::{Carries, FRONT_PORT, Peer, SERVER_PORT};
-use super::{echo, median};
+use super::{echo, median, rotated};
 use crate::cluster::{Cluster, Config, Plan};
 use crate::netns::Machine;
 use crate::process::Process;
@@ -57,19 +59,28 @@ pub struct Row {
     pub theirs: Side,
     /// The client connects to the server's own address.
     pub no_balancer: Side,
+    /// A machine without an agent forwards the client's packets with a single nftables rule.
+    pub bare_forwarding: Side,
     /// The median over all rounds of direct mode's rate divided by HAProxy's.
     pub ratio: f64,
     /// The same for the rate without a balancer, which is the limit for `ratio`.
     pub ratio_limit: f64,
+    /// The median over all rounds of direct mode's rate divided by that without a balancer.
+    pub share: f64,
+    /// The same for bare forwarding, which is the limit for `share`.
+    pub share_limit: f64,
 }
 
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Debug, Serialize)]
 pub struct Side {
+    /// The median of `samples`.
     pub rate: f64,
     pub failures: u64,
+    /// The rate in each round.
+    pub samples: Vec<f64>,
 }
 
-/// Runs the three paths in alternating rounds, and reports each round on standard error.
+/// Runs the four paths in rotating order, and reports each round on standard error.
 pub fn measure(peer: &Peer, settings: &Settings) -> Report {
     let cluster = start();
     let (client, server) = (cluster.topology().client(1), cluster.machine(4).ip());
@@ -77,6 +88,7 @@ pub fn measure(peer: &Peer, settings: &Settings) -> Report {
         cluster.address_on(SERVER_PORT),
         SocketAddr::new(cluster.machine(3).ip(), FRONT_PORT),
         SocketAddr::new(server, SERVER_PORT),
+        SocketAddr::new(cluster.machine(5).ip(), SERVER_PORT),
     ];
     let works = WORKS.iter().filter(|w| w.1.ends_with(&settings.work));
     let mut rows = Vec::new();
@@ -86,12 +98,11 @@ pub fn measure(peer: &Peer, settings: &Settings) -> Report {
             targets.iter().for_each(|to| wait_for_service(client, *to));
             let round = |number| {
                 cluster.make_holder(1, BOUND);
-                let sides = targets.map(|to| {
+                let sides = rotated(number, targets, |to| {
                     let (rate, failures) = run(client, work, to, settings.time);
-                    let rate = rate / scale;
-                    Side { rate, failures }
+                    (rate / scale, failures)
                 });
-                let ([ours, theirs, _], rounds) = (sides.map(|side| side.rate), settings.rounds);
+                let ([ours, theirs, ..], rounds) = (sides.map(|(rate, _)| rate), settings.rounds);
                 eprintln!(
                     "  {threads} thread(s), {name}, round {number}/{rounds}: ours {ours:.0} theirs {theirs:.0} {unit}"
                 );
@@ -107,7 +118,7 @@ pub fn measure(peer: &Peer, settings: &Settings) -> Report {
 
 fn start() -> Cluster {
     let cluster = Cluster::form(Plan {
-        nodes: 4,
+        nodes: 5,
         first_members: 2,
         sample_servers: false,
         ports: vec![SERVER_PORT],
@@ -125,8 +136,26 @@ fn start() -> Cluster {
         let served = sys::in_netns(cluster.machine(server).namespace(), serve);
         served.flatten().expect("the server listens");
     }
+    forward(cluster.machine(5), cluster.machine(4));
     cluster.wait_for_all_serving();
     cluster
+}
+
+/// Passes the packets for the address of `balancer` to `server`, which answers from that address.
+fn forward(balancer: &Machine, server: &Machine) {
+    let address = balancer.ip();
+    server.sysctl("net/ipv4/conf/all/arp_ignore", "1");
+    server.sysctl("net/ipv4/conf/all/arp_announce", "2");
+    server.sh(&format!("ip address add {address}/32 dev lo"));
+    let [from, to] = [balancer, server].map(|m| m.mac().map(|b| format!("{b:02x}")).join(":"));
+    balancer.sh(&format!(
+        "nft 'table netdev bare {{
+             chain steer {{
+                 type filter hook ingress device eth0 priority 0;
+                 ip daddr {address} ether saddr set {from} ether daddr set {to} fwd to eth0
+             }}
+         }}'"
+    ));
 }
 
 /// Forces `splice` in the direction of a bulk transfer, because `splice-auto` may not use it.
@@ -159,30 +188,48 @@ fn wait_for_service(client: &Machine, to: SocketAddr) {
     });
 }
 
+/// The rate and the failures of each path.
+type Round = [(f64, u64); 4];
+
+impl Side {
+    fn of(rounds: &[Round], path: usize) -> Side {
+        let samples: Vec<f64> = rounds.iter().map(|round| round[path].0).collect();
+        Side {
+            rate: median(&samples),
+            failures: rounds.iter().map(|round| round[path].1).sum(),
+            samples,
+        }
+    }
+
+    fn ratio_to(&self, other: &Side) -> f64 {
+        let rounds = self.samples.iter().zip(&other.samples);
+        median(&rounds.map(|(rate, other)| rate / other).collect::<Vec<_>>())
+    }
+}
+
 impl Row {
-    fn of(threads: usize, work: &'static str, unit: &'static str, rounds: &[[Side; 3]]) -> Row {
-        let middle =
-            |of: &dyn Fn(&[Side; 3]) -> f64| median(&rounds.iter().map(of).collect::<Vec<_>>());
-        let side = |index: usize| Side {
-            rate: middle(&|round| round[index].rate),
-            failures: rounds.iter().map(|round| round[index].failures).sum(),
-        };
+    fn of(threads: usize, work: &'static str, unit: &'static str, rounds: &[Round]) -> Row {
+        let [ours, theirs, no_balancer, bare_forwarding] =
+            std::array::from_fn(|path| Side::of(rounds, path));
         Row {
             haproxy_threads: threads,
             work,
             unit,
-            ours: side(0),
-            theirs: side(1),
-            no_balancer: side(2),
-            ratio: middle(&|[ours, theirs, _]| ours.rate / theirs.rate),
-            ratio_limit: middle(&|[_, theirs, bare]| bare.rate / theirs.rate),
+            ratio: ours.ratio_to(&theirs),
+            ratio_limit: no_balancer.ratio_to(&theirs),
+            share: ours.ratio_to(&no_balancer),
+            share_limit: bare_forwarding.ratio_to(&no_balancer),
+            ours,
+            theirs,
+            no_balancer,
+            bare_forwarding,
         }
     }
 }
 
 impl Report {
     pub fn print_table(&self) {
-        let line = |threads: &str, work: &str, unit: &str, cells: [String; 6]| {
+        let line = |threads: &str, work: &str, unit: &str, cells: [String; 8]| {
             let cells = cells.map(|cell| format!("{cell:>12}")).concat();
             println!("{threads:<7} {work:<19} {unit:<4}{cells}");
         };
@@ -193,6 +240,8 @@ impl Report {
             "ratio",
             "no balancer",
             "limit",
+            "share",
+            "one rule",
             "failures",
         ];
         line("threads", "work", "unit", head.map(String::from));
@@ -203,6 +252,8 @@ impl Report {
                 format!("{:.2}", row.ratio),
                 format!("{:.0}", row.no_balancer.rate),
                 format!("{:.2}", row.ratio_limit),
+                format!("{:.2}", row.share),
+                format!("{:.2}", row.share_limit),
                 format!("{}/{}", row.ours.failures, row.theirs.failures),
             ];
             line(&row.haproxy_threads.to_string(), row.work, row.unit, cells);
@@ -210,5 +261,6 @@ impl Report {
         println!(
             "threads: HAProxy's; ratio: ours to theirs; limit: the same for a client that connects to the server itself"
         );
+        println!("share: ours to no balancer; one rule: the same for a single forwarding rule");
     }
 }
