@@ -27,5 +27,9 @@ bench-failover *ARGS:
 bench-proxy *ARGS:
     cargo run --release -p ha-tests --bin bench-proxy -- {{ARGS}}
 
+# Measures the packaged build and rewrites the figures in the manual (root).
+bench-report *ARGS:
+    cargo run --release -p ha-tests --bin bench-report -- {{ARGS}}
+
 simulate *ARGS:
     cargo run --release -p ha-simulations -- {{ARGS}}

@@ -45,8 +45,11 @@ pub struct Waits {
     pub runs: usize,
     /// From the stop until a server has answered the device.
     pub wait: Figures,
+    /// The same for each run.
+    pub waits_ms: Vec<f64>,
     /// Connections that failed meanwhile.
     pub failed: usize,
+    pub failed_by_run: Vec<usize>,
 }
 
 /// Three nodes with the checks of the `paragon` profile.
@@ -78,8 +81,8 @@ pub fn measure(system: &mut dyn Applications, is_silent: bool, runs: usize) -> W
     for machine in system.topology().nodes() {
         set_silent(machine, system.address().port(), is_silent);
     }
-    let (mut waits, mut failed) = (Vec::new(), 0);
-    for run in 0..runs {
+    let (mut waits, mut failed) = (Vec::new(), vec![0; runs]);
+    for (run, failed) in failed.iter_mut().enumerate() {
         // A check passes first, and the runs stop the application at different times between checks.
         std::thread::sleep(INTER + INTER * run as u32 / runs as u32);
         let home = wait::until("a server", PATIENCE, || served_by(system, PATIENCE));
@@ -93,14 +96,16 @@ pub fn measure(system: &mut dyn Applications, is_silent: bool, runs: usize) -> W
         system.stop_application(home);
         let stopped = Instant::now();
         wait::until("another server", PATIENCE, || {
-            served_by(system, PATIENCE).inspect_err(|_| failed += 1)
+            served_by(system, PATIENCE).inspect_err(|_| *failed += 1)
         });
         waits.push(stopped.elapsed());
         system.start_application(home);
     }
     Waits {
         runs,
+        waits_ms: waits.iter().map(|wait| wait.as_secs_f64() * 1e3).collect(),
         wait: Figures::of(waits),
-        failed,
+        failed: failed.iter().sum(),
+        failed_by_run: failed,
     }
 }

@@ -11,6 +11,7 @@ pub mod iterations;
 pub mod load;
 pub mod proxies;
 pub mod random_faults;
+pub mod report;
 pub mod streams;
 pub mod survival;
 pub mod usage;
@@ -57,6 +58,29 @@ pub fn median(samples: &[f64]) -> f64 {
     quantile(&sorted, 0.5)
 }
 
+/// Measures every side, and begins with another one in each round. The results keep the order of
+/// `sides`.
+pub fn rotated<S, R, const N: usize>(
+    round: usize,
+    mut sides: [S; N],
+    measure: impl FnMut(S) -> R,
+) -> [R; N] {
+    sides.rotate_left(round % N);
+    let mut results = sides.map(measure);
+    results.rotate_right(round % N);
+    results
+}
+
+/// Whether an option is `yes`, which is its default. Exits with a message unless it is `yes` or `no`.
+pub fn is_enabled(name: &str) -> bool {
+    let value = option(name).unwrap_or_else(|| "yes".into());
+    if value != "yes" && value != "no" {
+        eprintln!("{name} {value}: use yes or no");
+        std::process::exit(2);
+    }
+    value == "yes"
+}
+
 pub fn option(name: &str) -> Option<String> {
     let mut args = std::env::args().skip(1);
     args.find(|arg| arg == name).and_then(|_| args.next())
@@ -99,6 +123,13 @@ pub fn refuse_unknown(known: &[&str], usage: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rotation_changes_the_order_of_measurements_but_not_of_results() {
+        let mut turn = 1..;
+        let results = rotated(4, ['a', 'b', 'c'], |side| (side, turn.next().unwrap()));
+        assert_eq!(results, [('a', 3), ('b', 1), ('c', 2)]);
+    }
 
     #[test]
     fn quantiles_are_samples() {

@@ -5,20 +5,24 @@ use std::process::ExitCode;
 
 use ha_tests::bench::application::{self, Applications, Waits};
 use ha_tests::bench::faults::{Fault, Results, Series, series};
-use ha_tests::bench::{forwards_directly, option, refuse_unknown, survival};
+use ha_tests::bench::{forwards_directly, is_enabled, option, refuse_unknown, survival};
 use ha_tests::cluster::{Cluster, Config, Plan, Timing, agent_program};
 use ha_tests::peer::{self, Adverts, Peer, Tuning};
 use ha_tests::system::System;
-use ha_tests::{guard, sys};
+use ha_tests::turn::Turn;
+use ha_tests::{guard, survivor, sys};
 
 const USAGE: &str = "usage: bench-failover [--runs N] [--timing lan|fast] [--vip kernel|packet] [--only ours|theirs] \
-[--fault machine-lost|process-killed|process-stopped|graceful-move|application-stopped|application-stopped-port-silent] [--output table|json]
-       bench-failover --forward direct [--connections N] [--peer-runs N] [other options except --vip]
+[--fault machine-lost|process-killed|process-stopped|graceful-move|application-stopped|application-stopped-port-silent|owner] [--output table|json]
+                      [--exclusive yes|no] [--quorum yes|no]
+       bench-failover --forward direct [--connections N] [--peer-runs N] [other options except --vip, --exclusive and --quorum]
 
 Needs root (network namespaces). The gap is the longest time between the starts of
 two consecutive successful connections of a client that makes one every 5 ms.
 theirs: keepalived (advert_int 1 with --timing lan, 0.1 with fast) + HAProxy.
 With --vip packet, ours is packet mode and theirs is ha-agent in kernel mode.
+--fault owner selects the first four faults. --exclusive no lets other benchmarks run meanwhile.
+With --quorum no, these faults hit one of two agents with on_quorum_loss = \"serve\".
 
 The application faults stop a sticky device's server, and the gap is the device's wait for another.
 Both systems then have the settings of the paragon profile.
@@ -40,10 +44,16 @@ fn main() -> ExitCode {
             "--forward",
             "--connections",
             "--peer-runs",
+            "--exclusive",
+            "--quorum",
         ],
         USAGE,
     );
-    let is_direct = forwards_directly(&["--vip"], &["--connections", "--peer-runs"], USAGE);
+    let is_direct = forwards_directly(
+        &["--vip", "--exclusive", "--quorum"],
+        &["--connections", "--peer-runs"],
+        USAGE,
+    );
     if !guard::ready(&["ip", "nft"]) {
         return ExitCode::from(3);
     }
@@ -55,7 +65,11 @@ fn main() -> ExitCode {
     let wanted = option("--fault");
     let faults: Vec<_> = Fault::ALL
         .into_iter()
-        .filter(|fault| wanted.as_deref().is_none_or(|name| name == fault.name()))
+        .filter(|fault| {
+            wanted
+                .as_deref()
+                .is_none_or(|name| name == fault.name() || name == "owner")
+        })
         .collect();
 
     let mut stops = application::FAULTS.to_vec();
@@ -76,6 +90,10 @@ fn main() -> ExitCode {
     if is_direct {
         return measure_survival(timing, adverts, &faults, runs);
     }
+    let turn = match is_enabled("--exclusive") {
+        true => Turn::Alone,
+        false => Turn::BesideOthers,
+    };
     let mut results = BTreeMap::<&str, Results>::new();
     let mut waits = BTreeMap::new();
     // The `vip` of ha-agent, or `None` for keepalived and HAProxy.
@@ -93,12 +111,17 @@ fn main() -> ExitCode {
         }
         let start = |plan, tuning| -> Box<dyn Applications> {
             match vip {
-                Some(vip) => Box::new(Cluster::start(Plan { vip, ..plan })),
-                None => Box::new(Peer::tuned(3, adverts, tuning)),
+                Some(vip) => Box::new(Cluster::start(Plan { vip, turn, ..plan })),
+                None => Box::new(Peer::tuned(3, adverts, tuning, turn)),
             }
         };
         if !faults.is_empty() {
-            let mut system = start(Plan::timed(timing), Tuning::Fast);
+            let mut plan = match is_enabled("--quorum") {
+                true => Plan::timed(timing),
+                false => survivor::plan(2, "kernel"),
+            };
+            plan.config.timing = timing;
+            let mut system = start(plan, Tuning::Fast);
             results.insert(name, measure(&mut *system, &faults, runs));
         }
         for &(fault, is_silent) in &stops {

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use ha_tests::bench::proxies::{Carries, Peer, SERVER_PORT};
-use ha_tests::bench::{echo, median, option, refuse_unknown, usage};
+use ha_tests::bench::{echo, median, option, refuse_unknown, rotated, usage};
 use ha_tests::cluster::{Cluster, Config, Plan, Timing};
 use ha_tests::netns::Machine;
 use ha_tests::system::System as _;
@@ -32,6 +32,9 @@ struct Row {
     ours_mbit_s: f64,
     theirs_mbit_s: f64,
     ratio: f64,
+    /// The rates of each round.
+    ours_samples: Vec<f64>,
+    theirs_samples: Vec<f64>,
 }
 
 #[derive(Serialize)]
@@ -40,6 +43,8 @@ struct Report {
     rows: Vec<Row>,
     /// The growth of the agent's resident memory, divided by the idle connections.
     kib_per_idle_connection: f64,
+    /// The same for each batch of idle connections. There are as many batches as rounds.
+    kib_samples: Vec<f64>,
 }
 
 struct Bench<'a> {
@@ -111,13 +116,20 @@ fn measure(peer: &Peer) -> Report {
 
     let resident = || usage::resident(cluster.agent(1).pid()) as f64 / 1024.0;
     let before = resident();
-    let _idle = bench.open_idle(cluster.address());
+    let mut idle = Vec::new();
+    let batch = |number| {
+        let (before, count) = (resident(), IDLE * number / bench.rounds - idle.len());
+        idle.extend(bench.open_idle(cluster.address(), count));
+        (resident() - before) / count as f64
+    };
+    let kib_samples = (1..=bench.rounds).map(batch).collect();
     let kib_per_idle_connection = (resident() - before) / IDLE as f64;
     rows.extend(bench.rows(&format!("{IDLE} idle")));
     Report {
         haproxy: peer.version(),
         rows,
         kib_per_idle_connection,
+        kib_samples,
     }
 }
 
@@ -131,8 +143,8 @@ impl Bench<'_> {
     }
 
     /// Each connection has carried a small job, so that its buffers have been used.
-    fn open_idle(&self, proxy: SocketAddr) -> Vec<TcpStream> {
-        eprintln!("  opening {IDLE} connections to {proxy}");
+    fn open_idle(&self, proxy: SocketAddr, count: usize) -> Vec<TcpStream> {
+        eprintln!("  opening {count} connections to {proxy}");
         let open = |_| {
             let (mut stream, mut job) = (self.connect(proxy), [b'e'; 8192]);
             for _ in 0..8 {
@@ -141,13 +153,13 @@ impl Bench<'_> {
             }
             stream
         };
-        (0..IDLE).map(open).collect()
+        (0..count).map(open).collect()
     }
 
     fn rows(&self, case: &str) -> [Row; 2] {
         [("upload", true), ("download", false)].map(|(direction, is_upload)| {
             let round = |number| {
-                let rates = self.proxies.map(|proxy| self.mbit_s(proxy, is_upload));
+                let rates = rotated(number, self.proxies, |proxy| self.mbit_s(proxy, is_upload));
                 eprintln!("  {case}, {direction}, round {number}: {rates:.0?} Mbit/s");
                 rates
             };
@@ -159,6 +171,8 @@ impl Bench<'_> {
                 ours_mbit_s: middle(|rates| rates[0]),
                 theirs_mbit_s: middle(|rates| rates[1]),
                 ratio: middle(|rates| rates[0] / rates[1]),
+                ours_samples: rounds.iter().map(|rates| rates[0]).collect(),
+                theirs_samples: rounds.iter().map(|rates| rates[1]).collect(),
             }
         })
     }

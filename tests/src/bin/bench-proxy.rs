@@ -7,7 +7,9 @@ use std::time::Duration;
 use ha_tests::bench::http::{self, Asks};
 use ha_tests::bench::load::{self, Work};
 use ha_tests::bench::proxies::{Carries, Peer, Proxy, SERVER_PORT};
-use ha_tests::bench::{direct_speed, echo, forwards_directly, median, option, refuse_unknown};
+use ha_tests::bench::{
+    direct_speed, echo, forwards_directly, median, option, refuse_unknown, rotated,
+};
 use ha_tests::netns::Topology;
 use ha_tests::turn::Turn;
 use ha_tests::{guard, sys};
@@ -19,8 +21,8 @@ const USAGE: &str = "usage: bench-proxy [--mode tcp|http] [--rounds N] [--second
 Needs root (a network namespace) and haproxy, as it is installed or named with --haproxy; it runs with
 `option splice-auto`, and for throughput with `option splice-response` too, as its own experts configure it.
 `copying` is HAProxy without them, for throughput only. With one worker the proxy has processor 0,
-load and server have processor 1; with two everything shares both. Rounds alternate
-ours, theirs, ours, ... and the ratio is the median of the rounds' ratios. `direct` is
+load and server have processor 1; with two everything shares both. Each round begins
+with another side, and the ratio is the median of the rounds' ratios. `direct` is
 without any proxy. `--mode http` has both read requests, and compares the time that 99 of 100 take as well. `per cpu` is units per second of processor time that the proxy used.
 
 `--forward direct` compares direct mode with HAProxy. Client, balancer and server each have a network
@@ -43,6 +45,15 @@ struct Row {
     copying: Option<Side>,
     /// The ratio of ha-agent to HAProxy without splice.
     ratio_copying: Option<f64>,
+    rounds: Vec<Round>,
+}
+
+#[derive(Serialize)]
+struct Round {
+    ours: Option<Side>,
+    theirs: Option<Side>,
+    copying: Option<Side>,
+    direct: Option<f64>,
 }
 
 #[derive(Serialize)]
@@ -220,16 +231,19 @@ fn measure(
                 Load::Bytes(Work::Download(_)) => (theirs(Carries::AlwaysSplicing), theirs(Carries::Copying)),
                 _ => (theirs(usual), None),
             };
+            let [ours, theirs, copying] = [&ours, &theirs, &copying]
+                .map(|proxy| proxy.as_ref().map(|proxy| (proxy.address, Some(proxy))));
+            let sides = [ours, copying, theirs, Some((server, None))];
             let mut pairs = vec![];
             for round in 1..=rounds {
-                let sides = [&ours, &theirs, &copying];
-                let pair = sides.map(|proxy| proxy.as_ref().map(|proxy| one(proxy, load, time, scale)));
+                let [ours, copying, theirs, direct] =
+                    rotated(round, sides, |side| Some(one(side?, load, time, scale)));
+                let pair = [ours, theirs, copying, direct];
                 let shown = pair.map(|side| side.map_or("-".into(), |side: Side| format!("{:.0}", side.rate)));
                 eprintln!("  {workers} worker(s), {name}, round {round}/{rounds}: ours {} theirs {} {unit}", shown[0], shown[1]);
                 pairs.push(pair);
             }
-            let direct = load.run(server, time).rate / scale;
-            row(workers, name, unit, direct, &pairs)
+            row(workers, name, unit, &pairs)
         });
         rows.collect::<Vec<_>>()
     };
@@ -294,10 +308,11 @@ fn works(http: bool) -> Vec<(Load, &'static str, &'static str, f64)> {
     ]
 }
 
-fn one(proxy: &Proxy, load: Load, time: Duration, scale: f64) -> Side {
-    let before = proxy.cpu();
-    let found = load.run(proxy.address, time);
-    let used = (proxy.cpu() - before).as_secs_f64() / time.as_secs_f64();
+fn one((to, proxy): (SocketAddr, Option<&Proxy>), load: Load, time: Duration, scale: f64) -> Side {
+    let cpu = || proxy.map(Proxy::cpu).unwrap_or_default();
+    let before = cpu();
+    let found = load.run(to, time);
+    let used = (cpu() - before).as_secs_f64() / time.as_secs_f64();
     Side {
         rate: found.rate / scale,
         per_cpu: found.rate / scale / used.max(0.01),
@@ -306,13 +321,7 @@ fn one(proxy: &Proxy, load: Load, time: Duration, scale: f64) -> Side {
     }
 }
 
-fn row(
-    workers: usize,
-    work: &'static str,
-    unit: &'static str,
-    direct: f64,
-    pairs: &[[Option<Side>; 3]],
-) -> Row {
+fn row(workers: usize, work: &'static str, unit: &'static str, pairs: &[[Option<Side>; 4]]) -> Row {
     let side = |index: usize| {
         let rounds: Vec<_> = pairs.iter().filter_map(|pair| pair[index]).collect();
         let middle =
@@ -334,11 +343,18 @@ fn row(
             .collect();
         (!ratios.is_empty()).then(|| median(&ratios))
     };
+    let round = |&[ours, theirs, copying, direct]: &[Option<Side>; 4]| Round {
+        ours,
+        theirs,
+        copying,
+        direct: direct.map(|side| side.rate),
+    };
     Row {
         workers,
         work,
         unit,
-        direct,
+        direct: side(3).map_or(0.0, |side| side.rate),
+        rounds: pairs.iter().map(round).collect(),
         ours: side(0),
         theirs: side(1),
         ratio: ratio(1, |s| s.rate),

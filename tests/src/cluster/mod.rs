@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 pub use files::{Agent, Backend, Config, DIRECT, Frontend, Plan, Server, Timing};
 pub use mode::Mode;
 pub use operate::CUT_OFF;
-pub use programs::{agent_program, cached, cli_program, release_dir, script};
+pub use programs::{agent_program, cached, cargo_build, cli_program, release_dir, script};
 pub use status::Status;
 
 use crate::netns::{Machine, Topology};

@@ -57,8 +57,10 @@ fn directory() -> PathBuf {
         return dir.into();
     }
     let profile = profile();
-    let release = profile.ends_with("release");
-    build(release, &["--bin", "ha-agent", "--bin", "ha-cli"]);
+    // Naming packages would change features and rebuild the dependencies.
+    let mut what = vec!["--workspace", "--bin", "ha-agent", "--bin", "ha-cli"];
+    what.extend(profile.ends_with("release").then_some("--release"));
+    cargo_build(&what);
     profile
 }
 
@@ -72,8 +74,8 @@ fn profile() -> PathBuf {
         .to_owned()
 }
 
-/// Builds with `--workspace`. Naming packages would change features and rebuild the dependencies.
-fn build(release: bool, what: &[&str]) {
+/// Runs `cargo build` with these arguments, if the sources are there.
+pub fn cargo_build(what: &[&str]) {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .expect("a crate has a parent directory");
@@ -85,11 +87,8 @@ fn build(release: bool, what: &[&str]) {
     let mut command = Command::new(cargo);
     command
         .current_dir(workspace)
-        .args(["build", "--quiet", "--workspace"])
+        .args(["build", "--quiet"])
         .args(what);
-    if release {
-        command.arg("--release");
-    }
     forget_cargo_variables(&mut command);
     let status = command.status().expect("cargo can be started");
     assert!(status.success(), "the product does not build: {status}");

@@ -219,7 +219,7 @@ pub(crate) fn pids_in(namespace: &str) -> Vec<u32> {
 }
 
 /// Removes namespaces of crashed runs.
-fn remove_leftovers() {
+pub fn remove_leftovers() {
     let Ok(entries) = std::fs::read_dir("/run/netns") else {
         return;
     };

@@ -45,13 +45,13 @@ pub fn available() -> Result<(), String> {
 impl Peer {
     /// Starts the nodes and one client machine, and waits for service.
     pub fn start(nodes: u8, adverts: Adverts) -> Peer {
-        Peer::tuned(nodes, adverts, Tuning::Fast)
+        Peer::tuned(nodes, adverts, Tuning::Fast, Turn::Alone)
     }
 
-    pub fn tuned(nodes: u8, adverts: Adverts, tuning: Tuning) -> Peer {
+    pub fn tuned(nodes: u8, adverts: Adverts, tuning: Tuning, turn: Turn) -> Peer {
         let name = format!("keepalived ({adverts}) + HAProxy");
         let (keepalived, haproxy, servers) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        let topology = Topology::new(nodes, 1, Turn::Alone);
+        let topology = Topology::new(nodes, 1, turn);
         let mut peer = Peer {
             tuning,
             topology,

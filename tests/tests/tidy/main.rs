@@ -1,5 +1,6 @@
 //! Rules for the source tree and the manual that the compiler cannot check.
 
+mod figures;
 mod layers;
 mod links;
 mod requirements;

@@ -14,8 +14,6 @@ use serde::Serialize;
 use crate::{BACK, SERVER_MACHINE, SERVER_PORT, SERVERS, STATS_SOCKET};
 
 const POLL_PAUSE: Duration = Duration::from_millis(500);
-/// Two rounds of health checks.
-const STEADY_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Serialize)]
 pub struct LeaseLoad {
@@ -28,7 +26,13 @@ pub struct LeaseLoad {
 }
 
 /// `config` is the file to apply, and `external` the number of its servers that are not on a node.
-pub fn measure(cluster: &Cluster, owner: u8, config: &str, external: usize) -> LeaseLoad {
+pub fn measure(
+    cluster: &Cluster,
+    owner: u8,
+    config: &str,
+    external: usize,
+    steady: Duration,
+) -> LeaseLoad {
     let pid = cluster.agent(owner).pid();
     std::thread::scope(|scope| {
         // A panic also drops the sender, and so ends the poller.
@@ -45,7 +49,7 @@ pub fn measure(cluster: &Cluster, owner: u8, config: &str, external: usize) -> L
             }
             (polls, failed)
         });
-        let steady_percent = lease_percent(pid, || std::thread::sleep(STEADY_TIME));
+        let steady_percent = lease_percent(pid, || std::thread::sleep(steady));
         let changing_percent = lease_percent(pid, || change(cluster, owner, config, external));
         drop(running);
         let (polls, failed_polls) = poller.join().expect("the poller does not panic");
@@ -101,12 +105,14 @@ pub fn wait_until_ready(cluster: &Cluster) {
 /// Waits until exactly `down` servers are neither up nor draining.
 fn wait_for_servers(cluster: &Cluster, owner: u8, down: usize) {
     wait::until(&format!("{down} servers to be down"), BACK, || {
-        std::thread::sleep(POLL_PAUSE * 4);
         let mut servers = cluster.status_at(owner)?.servers;
         servers.retain(|s| !s.status.starts_with("UP") && !s.status.starts_with("DRAIN"));
         match servers.len() {
             found if found == down => Ok(()),
-            found => Err(format!("{found}, such as {:?}", servers.first())),
+            found => {
+                std::thread::sleep(POLL_PAUSE * 4);
+                Err(format!("{found}, such as {:?}", servers.first()))
+            }
         }
     });
 }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use ha_tests::bench::crowd::{self, Crowd};
 use ha_tests::bench::iterations::slowest_iterations;
 use ha_tests::bench::usage::resident;
-use ha_tests::bench::{echo, option, refuse_unknown};
+use ha_tests::bench::{echo, is_enabled, option, refuse_unknown};
 use ha_tests::client::GapClient;
 use ha_tests::cluster::{Cluster, Config, Plan, Timing, agent_program};
 use ha_tests::netns::VIP4;
@@ -22,8 +22,8 @@ use ha_tests::{guard, sys, wait};
 use report::{Report, print_table};
 
 const USAGE: &str = "usage: bench-scale [--bindings N] [--sessions N] [--servers N] [--listeners N]
-                   [--backends N] [--forward proxy|direct]
-                   [--timing lan|fast|wan] [--keep FILE] [--output table|json]
+                   [--backends N] [--forward proxy|direct] [--changes yes|no] [--steady SECONDS] [--checks N]
+                   [--rejoin yes|no] [--timing lan|fast|wan] [--keep FILE] [--output table|json]
 
 Needs root (network namespaces) and about 4 GiB of memory. Three nodes, one client machine with as many addresses as
 bindings. Memory is the resident size of the agents, before and after. The limit of open files is raised; where the
@@ -37,7 +37,9 @@ computed, or it slept. That it waited for a processor is told beside, and is the
 
 To make the bindings takes ten minutes. --keep writes them to FILE; a run that finds FILE, of the same sizes and less
 than a day old, restores them from it, and lets a twentieth as many new clients push old ones out.
---bindings 0 --sessions 0 skips the clients.";
+--bindings 0 --sessions 0 skips the clients, and --changes no the polling and the changes of servers. --steady is the
+time of polling before the changes (10 s). --checks sets both `fall` and `rise` of the servers (3 and 2).
+--rejoin no skips the restart and the join of the follower.";
 
 /// The servers that are not on a node. Each has an address on [`SERVER_MACHINE`].
 const SERVERS: &str = "10.80.0.0/16";
@@ -66,6 +68,10 @@ fn main() -> ExitCode {
             "--listeners",
             "--timing",
             "--keep",
+            "--changes",
+            "--rejoin",
+            "--steady",
+            "--checks",
             "--output",
         ],
         USAGE,
@@ -89,6 +95,10 @@ fn main() -> ExitCode {
             Some("direct") => true,
             Some(_) => panic!("--forward takes proxy or direct"),
         },
+        steady: is_enabled("--changes").then(|| Duration::from_secs(number("--steady", 10).into())),
+        rejoins: is_enabled("--rejoin"),
+        fall: number("--checks", 3),
+        rise: number("--checks", 2),
         listeners: number("--listeners", 200),
         keep: option("--keep").map(|file| std::path::absolute(file).expect("--keep takes a file")),
         timing: option("--timing").map_or(Timing::Lan, |word| {
@@ -101,6 +111,10 @@ fn main() -> ExitCode {
         (1..wanted.servers).contains(&wanted.backends),
         "--backends must be at least 1 and less than --servers"
     );
+    assert!(
+        wanted.rejoins || wanted.keep.is_none(),
+        "--keep needs --rejoin yes"
+    );
     let report = measure(&wanted);
     match option("--output").as_deref() {
         Some("json") => println!(
@@ -109,7 +123,10 @@ fn main() -> ExitCode {
         ),
         _ => print_table(&report),
     }
-    if report.turns_are_short() && report.gave_up == 0 && report.load.failed_polls == 0 {
+    if report.turns_are_short()
+        && report.gave_up == 0
+        && report.load.is_none_or(|load| load.failed_polls == 0)
+    {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -137,6 +154,11 @@ struct Wanted {
     servers: u32,
     backends: u32,
     is_direct: bool,
+    /// The time before the changes, or `None` to skip them.
+    steady: Option<Duration>,
+    rejoins: bool,
+    fall: u32,
+    rise: u32,
     listeners: u32,
     timing: Timing,
     keep: Option<PathBuf>,
@@ -208,12 +230,22 @@ fn measure(wanted: &Wanted) -> Report {
     let stays = crowd_of(&cluster, 0..wanted.sessions, true, "sessions");
     let with_sessions = rss(&cluster, holder);
     let to_keep = wanted.keep.as_deref().filter(|_| kept.is_none());
-    let (restarted, joined) = come_back(&mut cluster, follower, holder, to_keep);
+    let (restarted, joined) = wanted
+        .rejoins
+        .then(|| come_back(&mut cluster, follower, holder, to_keep))
+        .unzip();
 
-    changes::wait_until_ready(&cluster);
     let fewer = wanted.servers - 1;
     let external = fewer.saturating_sub(3 * wanted.backends);
-    let load = changes::measure(&cluster, holder, &with_servers(fewer), external as usize);
+    let load = wanted.steady.map(|steady| {
+        changes::measure(
+            &cluster,
+            holder,
+            &with_servers(fewer),
+            external as usize,
+            steady,
+        )
+    });
     assert_eq!(
         cluster.wait_for_agreed_holder(BACK),
         holder,
@@ -244,7 +276,10 @@ fn measure(wanted: &Wanted) -> Report {
         longest_turns_ms.push((of.to_owned(), turns));
     }
     let from_empty = |figure| kept.is_none().then_some(figure);
+    let turns = || longest_turns_ms.iter().map(|(_, turns)| turns);
     Report {
+        longest_own_ms: turns().map(|turns| turns.own.0).fold(0.0, f64::max),
+        longest_took_ms: turns().map(|turns| turns.took.0).fold(0.0, f64::max),
         load,
         bindings,
         bindings_per_second: f64::from(bound.answered) / bound.took.as_secs_f64(),
@@ -258,8 +293,8 @@ fn measure(wanted: &Wanted) -> Report {
         gave_up: bound.gave_up + stays.gave_up,
         longest_turns_ms,
         lease_ms,
-        restart_ms: restarted.as_secs_f64() * 1000.0,
-        join_ms: joined.as_secs_f64() * 1000.0,
+        restart_ms: restarted.map(|took| took.as_secs_f64() * 1000.0),
+        join_ms: joined.map(|took| took.as_secs_f64() * 1000.0),
         gap_when_the_holder_is_lost_ms: gap.gap.as_secs_f64() * 1000.0,
         gap_failed: gap.failed,
     }
@@ -303,7 +338,9 @@ fn come_back(
         .try_join(node, holder)
         .unwrap_or_else(|why| panic!("{name}: {why}"));
     wait::until(&format!("{name} to vote"), BACK, || votes(cluster));
-    (restarted, began.elapsed())
+    let joined = began.elapsed();
+    changes::wait_until_ready(cluster);
+    (restarted, joined)
 }
 
 fn with_backup(cluster: &Cluster, node: u8, words: &[&str], file: &Path) {
@@ -406,7 +443,11 @@ fn cluster_file(wanted: &Wanted, servers: u32) -> String {
         if backend == 0 {
             text += "persistence = { by = \"client-ip\", expire = \"24h\", group = \"mfp\" }\n";
         }
-        let _ = writeln!(text, "check = {{ tcp = {SERVER_PORT}, inter = \"5s\" }}");
+        let _ = writeln!(
+            text,
+            "check = {{ tcp = {SERVER_PORT}, inter = \"5s\", fall = {}, rise = {} }}",
+            wanted.fall, wanted.rise
+        );
         for (index, place) in share_of(servers).zip(1..) {
             let host = match place {
                 1..=3 => format!("node = \"node-{place}\""),

@@ -18,12 +18,17 @@ pub struct Report {
     pub full_rss_mib: f64,
     pub gave_up: u32,
     pub longest_turns_ms: Vec<(String, SlowestIterations)>,
-    pub load: LeaseLoad,
+    /// The longest iteration on any node, without and with waits for a CPU.
+    pub longest_own_ms: f64,
+    pub longest_took_ms: f64,
+    /// `None` with `--changes no`.
+    pub load: Option<LeaseLoad>,
     pub lease_ms: u64,
     /// Until the leader reaches a restarted follower that has the whole table on disk.
-    pub restart_ms: f64,
-    /// Until a node with an empty disk has the whole table and votes.
-    pub join_ms: f64,
+    pub restart_ms: Option<f64>,
+    /// Until a node with an empty disk has the whole table and votes. Both are `None` with
+    /// `--rejoin no`.
+    pub join_ms: Option<f64>,
     pub gap_when_the_holder_is_lost_ms: f64,
     pub gap_failed: usize,
 }
@@ -31,10 +36,7 @@ pub struct Report {
 impl Report {
     /// Whether no iteration used more than a tenth of the lease for its own work.
     pub fn turns_are_short(&self) -> bool {
-        let most = self.lease_ms as f64 / 10.0;
-        self.longest_turns_ms
-            .iter()
-            .all(|(_, turns)| turns.own.0 <= most)
+        self.longest_own_ms <= self.lease_ms as f64 / 10.0
     }
 }
 
@@ -65,16 +67,18 @@ pub fn print_table(r: &Report) {
             println!("longest turn, {measure:<16}{ms:>16.2} ms  {what} ({of})");
         }
     }
-    for (phase, percent) in [
-        ("steady", r.load.steady_percent),
-        ("during changes", r.load.changing_percent),
-    ] {
-        println!("lease thread, {phase:<20}{percent:>12.1} % of a core");
+    if let Some(load) = &r.load {
+        for (phase, percent) in [
+            ("steady", load.steady_percent),
+            ("during changes", load.changing_percent),
+        ] {
+            println!("lease thread, {phase:<20}{percent:>12.1} % of a core");
+        }
+        println!(
+            "status and stats requests         {:>12} ({} failed)",
+            load.polls, load.failed_polls
+        );
     }
-    println!(
-        "status and stats requests         {:>12} ({} failed)",
-        r.load.polls, r.load.failed_polls
-    );
     let verdict = if r.turns_are_short() {
         "well"
     } else {
@@ -84,11 +88,10 @@ pub fn print_table(r: &Report) {
         "turns, at most a tenth of the lease  {verdict} ({:.1} ms)",
         r.lease_ms as f64 / 10.0
     );
-    println!(
-        "restart of a follower, until heard {:>11.1} ms",
-        r.restart_ms
-    );
-    println!("join with an empty disk, to a vote {:>11.1} ms", r.join_ms);
+    if let (Some(restart), Some(join)) = (r.restart_ms, r.join_ms) {
+        println!("restart of a follower, until heard {restart:>11.1} ms");
+        println!("join with an empty disk, to a vote {join:>11.1} ms");
+    }
     println!(
         "gap when the holder is lost       {:>12.1} ms, {} connections failed",
         r.gap_when_the_holder_is_lost_ms, r.gap_failed
