@@ -20,6 +20,7 @@ mod durable_mark;
 mod error;
 mod lock;
 mod monitor;
+mod reclaim;
 mod snapshot;
 mod trial;
 pub mod version_file;
@@ -36,6 +37,7 @@ use ha_core::base::version::RecordVersion;
 use ha_node::log_store::{Batch, FlushCallback, LogStore, Meta, StoredSnapshot};
 use ha_os::fs::{open_to_sync, remove_file, rename, sync_directory};
 use ha_record::ENTRY_MAX;
+use reclaim::Reclaimer;
 use snapshot::{read_snapshot, write_snapshot};
 use std::fs::{self, File};
 use std::io;
@@ -53,6 +55,7 @@ const QUEUE_MAX: usize = 4096;
 /// A [`LogStore`] in a directory that only one process can open at a time.
 pub struct SledStore {
     tree: sled::Tree,
+    scratch: sled::Tree,
     queue: mpsc::SyncSender<FlushCallback>,
     dir: PathBuf,
     mark: Arc<Mutex<DurableMark>>,
@@ -151,12 +154,15 @@ impl SledStore {
                 Err(error) => tracing::warn!(%error, "cannot check a copy of the Raft log first"),
             }
         }
+        let leaked = reclaim::find_leaked(&sled_dir, || Ok(())).unwrap_or_default();
         let (db, tree, writes) = recover(dir, &sled_dir, mark.durable_point)?;
         let file = open_to_sync(&sled_dir.join("db")).map_err(io_error)?;
         file.sync_all().map_err(io_error)?;
         sync_directory(&sled_dir)
             .and_then(|()| sync_directory(dir))
             .map_err(io_error)?;
+        reclaim::delete(&leaked);
+        let scratch = sled::Tree::clone(&db);
         let (queue, inbox) = mpsc::sync_channel(QUEUE_MAX);
         let mark = Arc::new(Mutex::new(mark));
         let (log, marked) = (tree.clone(), mark.clone());
@@ -170,6 +176,7 @@ impl SledStore {
             .map_err(io_error)?;
         Ok(SledStore {
             tree,
+            scratch,
             queue,
             dir: dir.to_owned(),
             mark,
@@ -344,10 +351,26 @@ impl LogStore for SledStore {
 
     fn save_snapshot(&self, snapshot: StoredSnapshot, durable: FlushCallback) {
         let dir = self.dir.clone();
+        let reclaimer = Reclaimer {
+            sled_dir: dir.join("log"),
+            scratch: self.scratch.clone(),
+            queue: self.queue.clone(),
+        };
+        let save = move || {
+            let saved = write_snapshot(&dir, &snapshot);
+            drop(snapshot);
+            // This precedes the purge, whose writes would disturb the search.
+            if saved.is_ok()
+                && let Err(error) = reclaimer.run()
+            {
+                tracing::debug!(%error, "cannot delete unused files of the Raft log");
+            }
+            durable(saved);
+        };
         // Use a separate thread, so that a large snapshot does not delay log entries.
         let spawned = std::thread::Builder::new()
             .name("ha-snapshot".to_owned())
-            .spawn(move || durable(write_snapshot(&dir, &snapshot)));
+            .spawn(save);
         if let Err(e) = spawned {
             tracing::error!(error = %e, "cannot start a thread to write the snapshot");
         }

@@ -168,6 +168,70 @@ fn blob_files_are_synced() {
     assert_eq!((entries.len(), entries[40].len()), (41, ENTRY_MAX));
 }
 
+/// Appends entries, saves a snapshot and purges all but the last five, as Raft does.
+#[allow(clippy::unwrap_used, reason = "a panic fails the test that caused it")]
+fn append_and_compact(store: &SledStore, indexes: Range<u64>, size: usize) {
+    for index in indexes.clone() {
+        let put = vec![(index, vec![index as u8; size])];
+        store
+            .write(
+                Batch {
+                    put,
+                    ..Batch::default()
+                },
+                None,
+            )
+            .unwrap();
+    }
+    let (tx, rx) = mpsc::channel();
+    store.save_snapshot(
+        StoredSnapshot::default(),
+        Box::new(move |r| tx.send(r).unwrap()),
+    );
+    rx.recv().unwrap().unwrap();
+    let remove = Some(0..indexes.end - 5);
+    put(
+        store,
+        Batch {
+            remove,
+            ..Batch::default()
+        },
+    );
+}
+
+#[test]
+fn compaction_frees_the_disk_space_of_large_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = SledStore::open(dir.path()).unwrap();
+    for round in 0..20 {
+        append_and_compact(&store, round * 8..round * 8 + 8, 140_000);
+    }
+    drop(store);
+    let blobs = fs::read_dir(dir.path().join("log/blobs")).unwrap();
+    let size: u64 = blobs.map(|b| b.unwrap().metadata().unwrap().len()).sum();
+    assert!(size < 30 << 20, "{size}");
+}
+
+#[test]
+fn leaked_blobs_are_deleted_and_used_ones_stay() {
+    let dir = tempfile::tempdir().unwrap();
+    let leaked = dir.path().join("log/blobs/54321");
+    let mut store = SledStore::open(dir.path()).unwrap();
+    for (round, size) in (1..).zip([140_000, 40_000, 100].repeat(3)) {
+        let end = round * 20;
+        append_and_compact(&store, end - 20..end, size);
+        fs::write(&leaked, "leaked").unwrap();
+        append_and_compact(&store, end..end, size);
+        assert!(!leaked.exists(), "after a snapshot");
+        drop(store);
+        fs::write(&leaked, "leaked").unwrap();
+        store = SledStore::open(dir.path()).unwrap();
+        assert!(!leaked.exists(), "after a start");
+        let expected = Vec::from_iter((end - 5..end).map(|index| vec![index as u8; size]));
+        assert!(store.read(0..u64::MAX).unwrap() == expected);
+    }
+}
+
 #[test]
 fn a_truncated_and_a_purged_log_open_again() {
     let dir = tempfile::tempdir().unwrap();
