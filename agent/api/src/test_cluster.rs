@@ -240,6 +240,12 @@ impl TestCluster {
         self.machines[&number].dir()
     }
 
+    /// The size of a node's Raft log in bytes.
+    pub fn log_size(&self, number: u8) -> usize {
+        let store = self.machines[&number].environment().store;
+        store.read(0..u64::MAX).unwrap().iter().map(Vec::len).sum()
+    }
+
     pub fn heal(&self) {
         self.network.heal();
     }

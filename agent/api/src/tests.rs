@@ -1,5 +1,6 @@
 //! Tests of the API across nodes and over time, on a [`TestCluster`].
 
+mod compaction;
 mod sign_in;
 mod survivor;
 mod timing;

@@ -11,6 +11,7 @@
 
 mod ack_tracker;
 mod backlog;
+mod compaction;
 pub mod convert;
 pub mod history;
 mod inbound;
@@ -74,6 +75,7 @@ pub type SharedPromise = Arc<Mutex<Promise>>;
 pub struct Consensus<R: Runtime> {
     raft: Raft<Types<R>, StateMachine<R>>,
     machine: StateMachine<R>,
+    entry_sizes: compaction::EntrySizes,
     promise: SharedPromise,
     env: Environment,
     me: NodeId,
@@ -100,6 +102,7 @@ impl<R: Runtime> Clone for Consensus<R> {
         Consensus {
             raft: self.raft.clone(),
             machine: self.machine.clone(),
+            entry_sizes: self.entry_sizes.clone(),
             promise: self.promise.clone(),
             env: self.env.clone(),
             me: self.me,
@@ -174,6 +177,7 @@ impl<R: Runtime> Consensus<R> {
             acknowledged: acknowledged.clone(),
         };
         let config = config(settings).map_err(io::Error::other)?;
+        let entry_sizes = log.sizes.clone();
         let raft = Raft::new(settings.me, Arc::new(config), peers, log, machine.clone())
             .await
             .map_err(io::Error::other)?;
@@ -182,6 +186,7 @@ impl<R: Runtime> Consensus<R> {
         Ok(Consensus {
             raft,
             machine,
+            entry_sizes,
             promise,
             env,
             me: settings.me,
@@ -225,6 +230,7 @@ impl<R: Runtime> Consensus<R> {
     /// See [`ProposeError`]. An oversized command is rejected here, because a failure in the log
     /// store would stop the node.
     pub async fn propose(&self, stamped: StampedCommand) -> Result<CommandResult, ProposeError> {
+        self.limit_log_size().await;
         self.own_term_applied().await?;
         self.history
             .refuse_if_fenced()
@@ -508,7 +514,7 @@ pub struct ConsensusSettings {
     pub bootstrapping: bool,
     /// The record versions that this build reads and writes.
     pub speaks: VersionRange,
-    /// Entries between two snapshots. A fifth of them stays in the log for lagging followers.
+    /// The most entries between two snapshots. A fifth stays in the log for lagging followers.
     pub snapshot_every: u64,
 }
 

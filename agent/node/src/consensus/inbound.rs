@@ -30,6 +30,7 @@ impl<R: Runtime> Consensus<R> {
         self.history.refuse_if_fenced()?;
         match call {
             Call::AppendEntries => {
+                self.limit_log_size().await;
                 let mut request: AppendEntriesRequest<Types<R>> =
                     self.decode_request(from, call, body)?;
                 if let Some(higher) = self.higher_vote(&request.vote) {

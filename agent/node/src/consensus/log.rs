@@ -1,9 +1,10 @@
 //! Implements openraft's log storage on a [`LogStore`].
 
+use super::compaction::EntrySizes;
 use super::convert::RecordConvert;
 use super::types::{Entry, LogId, Runtime, Types, Vote};
 use super::versions::Versions;
-use crate::log_store::{Batch, LogStore, Meta};
+use crate::log_store::{Batch, FlushCallback, LogStore, Meta};
 use ha_record::RecordError;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
@@ -16,6 +17,7 @@ use std::sync::Arc;
 pub struct Log<R> {
     store: Arc<dyn LogStore>,
     versions: Versions,
+    pub(super) sizes: EntrySizes,
     runtime: PhantomData<fn() -> R>,
 }
 
@@ -24,6 +26,7 @@ impl<R> Clone for Log<R> {
         Log {
             store: self.store.clone(),
             versions: self.versions.clone(),
+            sizes: self.sizes.clone(),
             runtime: PhantomData,
         }
     }
@@ -34,6 +37,7 @@ impl<R: Runtime> Log<R> {
         Log {
             store,
             versions,
+            sizes: EntrySizes::default(),
             runtime: PhantomData,
         }
     }
@@ -67,10 +71,45 @@ impl<R: Runtime> Log<R> {
         Ok(ha_record::encode(at, &value.to_record(at))?)
     }
 
+    fn id_at(&self, index: u64) -> io::Result<Option<LogId<R>>> {
+        let stored = self.store.read(index..index + 1)?.pop();
+        let entry: Option<Entry<R>> = stored.map(|bytes| self.decode(&bytes)).transpose()?;
+        Ok(entry.map(|entry| entry.log_id))
+    }
+
+    /// Reads the sizes of the stored entries, of which `last` is the newest.
+    fn load_sizes(&self, last: u64) -> io::Result<()> {
+        for index in (0..=last).rev() {
+            match self.store.read(index..index + 1)?.pop() {
+                Some(bytes) => self.sizes.insert(index, bytes.len()),
+                None => break,
+            }
+        }
+        Ok(())
+    }
+
+    /// One batch makes the marker and the removal atomic.
+    fn purge_batch(&self, upto: LogId<R>) -> io::Result<Batch> {
+        Ok(Batch {
+            remove: Some(0..upto.index + 1),
+            meta: vec![(Meta::Purged, self.encode(&Some(upto))?)],
+            ..Batch::default()
+        })
+    }
+
+    fn write(&self, batch: Batch, durable: Option<FlushCallback>) -> io::Result<()> {
+        if let Some(range) = &batch.remove {
+            self.sizes.remove(range.clone());
+        }
+        for (index, bytes) in &batch.put {
+            self.sizes.insert(*index, bytes.len());
+        }
+        self.store.write(batch, durable)
+    }
+
     async fn write_durably(&self, batch: Batch) -> io::Result<()> {
         let (done, waiting) = tokio::sync::oneshot::channel();
-        self.store
-            .write(batch, Some(Box::new(move |r| drop(done.send(r)))))?;
+        self.write(batch, Some(Box::new(move |r| drop(done.send(r)))))?;
         waiting
             .await
             .map_err(|_| io::Error::other("the log store has been closed"))?
@@ -79,6 +118,9 @@ impl<R: Runtime> Log<R> {
 
 /// Maximum bytes of entries per message: half of what a peer accepts.
 const BATCH_MAX: usize = crate::environment::MESSAGE_MAX / 2;
+/// The most entries that one batch purges. sled copies a page for each removal, and frees the
+/// copies only after the batch.
+const PURGE_STEP: u64 = 128;
 
 impl<R: Runtime> RaftLogReader<Types<R>> for Log<R> {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
@@ -134,6 +176,9 @@ impl<R: Runtime> RaftLogStorage<Types<R>> for Log<R> {
         let purged = self.get::<Option<LogId<R>>>(Meta::Purged)?.flatten();
         let last = self.store.last()?;
         let last: Option<Entry<R>> = last.map(|bytes| self.decode(&bytes)).transpose()?;
+        if let Some(last) = &last {
+            self.load_sizes(last.log_id.index)?;
+        }
         Ok(LogState {
             last_purged_log_id: purged,
             last_log_id: last.map(|e| e.log_id).or(purged),
@@ -154,7 +199,7 @@ impl<R: Runtime> RaftLogStorage<Types<R>> for Log<R> {
 
     async fn save_committed(&mut self, committed: Option<LogId<R>>) -> Result<(), io::Error> {
         // Need not be durable: the value only saves work at startup.
-        self.store.write(
+        self.write(
             Batch {
                 meta: vec![(Meta::Committed, self.encode(&committed)?)],
                 ..Batch::default()
@@ -171,10 +216,7 @@ impl<R: Runtime> RaftLogStorage<Types<R>> for Log<R> {
         let Some(marker) = self.get::<Option<LogId<R>>>(Meta::Committed)?.flatten() else {
             return Ok(None);
         };
-        let there = self
-            .try_get_log_entries(marker.index..=marker.index)
-            .await?;
-        if there.first().is_some_and(|entry| entry.log_id == marker) {
+        if self.id_at(marker.index)? == Some(marker) {
             return Ok(Some(marker));
         }
         let last = self.get_log_state().await?.last_log_id;
@@ -201,7 +243,7 @@ impl<R: Runtime> RaftLogStorage<Types<R>> for Log<R> {
             .into_iter()
             .map(|e| Ok((e.log_id.index, self.encode(&e)?)))
             .collect::<io::Result<Vec<_>>>()?;
-        self.store.write(
+        self.write(
             Batch {
                 put,
                 ..Batch::default()
@@ -220,13 +262,16 @@ impl<R: Runtime> RaftLogStorage<Types<R>> for Log<R> {
     }
 
     async fn purge(&mut self, upto: LogId<R>) -> Result<(), io::Error> {
-        // One batch makes the marker and the removal atomic.
-        let batch = Batch {
-            remove: Some(0..upto.index + 1),
-            meta: vec![(Meta::Purged, self.encode(&Some(upto))?)],
-            ..Batch::default()
-        };
-        self.write_durably(batch).await
+        // A log that a snapshot replaces may have uncommitted entries, which no marker may name.
+        if self.id_at(upto.index)? == Some(upto) {
+            while let Some(first) = self.sizes.first_index()
+                && first + PURGE_STEP <= upto.index
+                && let Some(step) = self.id_at(first + PURGE_STEP - 1)?
+            {
+                self.write(self.purge_batch(step)?, None)?;
+            }
+        }
+        self.write_durably(self.purge_batch(upto)?).await
     }
 }
 
@@ -237,6 +282,43 @@ mod tests {
     use ha_core::base::version::{CURRENT, RecordVersion, VersionRange};
     use ha_record::entry::{Entry, Payload};
     use openraft_rt_tokio::TokioRuntime;
+
+    #[tokio::test]
+    async fn a_long_purge_after_a_restart_ends_at_its_target() {
+        let version = RecordVersion(1);
+        let entry = |index| {
+            let (id, payload) = (ha_record::vote::LogId { term: 1, index }, Payload::Blank);
+            let entry = Entry {
+                version,
+                id,
+                payload,
+            };
+            (index, ha_record::encode(version, &entry).unwrap())
+        };
+        for upto in [5, 4 + 2 * PURGE_STEP, 5 + 2 * PURGE_STEP, 998] {
+            let store = Arc::new(MemoryStore::default());
+            let put = (5..1000).map(entry).collect();
+            store
+                .write(
+                    Batch {
+                        put,
+                        ..Batch::default()
+                    },
+                    None,
+                )
+                .unwrap();
+            let mut log = Log::<TokioRuntime>::new(store.clone(), Versions::of(CURRENT));
+            log.get_log_state().await.unwrap();
+            let target = log.id_at(upto).unwrap();
+            log.purge(target.unwrap()).await.unwrap();
+            assert_eq!(log.sizes.first_index(), Some(upto + 1));
+            assert_eq!(store.read(0..1000).unwrap().len() as u64, 999 - upto);
+            assert_eq!(
+                log.get_log_state().await.unwrap().last_purged_log_id,
+                target
+            );
+        }
+    }
 
     #[tokio::test]
     async fn the_commit_marker_is_limited_to_the_log_at_startup() {

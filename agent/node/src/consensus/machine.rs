@@ -24,6 +24,7 @@ use ha_record::RecordError;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Receives the bindings at startup and after each entry or snapshot, in order. Must not block.
@@ -35,6 +36,7 @@ pub struct StateMachine<R: Runtime> {
     published: Arc<Mutex<AppliedState>>,
     /// Held while a snapshot is saved.
     newest_saved: Arc<tokio::sync::Mutex<Option<LogId<R>>>>,
+    snapshot_size: Arc<AtomicUsize>,
     store: Arc<dyn LogStore>,
     versions: Versions,
     listener: StickListener,
@@ -95,6 +97,7 @@ impl<R: Runtime> Clone for StateMachine<R> {
             inner: self.inner.clone(),
             published: self.published.clone(),
             newest_saved: self.newest_saved.clone(),
+            snapshot_size: self.snapshot_size.clone(),
             store: self.store.clone(),
             versions: self.versions.clone(),
             listener: self.listener.clone(),
@@ -119,7 +122,9 @@ impl<R: Runtime> StateMachine<R> {
             state: ClusterState::default(),
             fin_timeouts: fin_timeouts::Cache::default(),
         };
+        let mut snapshot_size = 0;
         if let Some(stored) = store.load_snapshot()? {
+            snapshot_size = stored.data.len();
             let meta = header_of::<R>(&versions, &stored.header)?;
             (inner.applied, inner.membership, inner.state) = (
                 meta.last_log_id,
@@ -134,6 +139,7 @@ impl<R: Runtime> StateMachine<R> {
             published: Arc::new(Mutex::new(inner.for_readers())),
             inner: Arc::new(Mutex::new(inner)),
             newest_saved,
+            snapshot_size: Arc::new(snapshot_size.into()),
             store,
             versions,
             listener,
@@ -171,6 +177,11 @@ impl<R: Runtime> StateMachine<R> {
     /// The current facts, at the cost of one pointer copy.
     pub fn facts(&self) -> Arc<Facts> {
         self.published().facts.clone()
+    }
+
+    /// The size of the newest snapshot in bytes, or 0.
+    pub(super) fn snapshot_size(&self) -> usize {
+        self.snapshot_size.load(Ordering::Relaxed)
     }
 
     fn publish(&self, inner: &mut Inner<R>) {
@@ -223,6 +234,7 @@ impl<R: Runtime> StateMachine<R> {
         if meta.last_log_id < *newest {
             return Ok(());
         }
+        self.snapshot_size.store(data.len(), Ordering::Relaxed);
         let at = self.versions.writes();
         let stored = StoredSnapshot {
             header: ha_record::encode(at, &meta.to_record(at))?,
