@@ -18,10 +18,10 @@ const USAGE: &str = "usage: bench-soak [--rounds N] [--changes N] [--clients N] 
 Runs three agents without a restart, and records the peak memory and disk use of each round, and its lowest
 number of descriptors and threads. Needs root.
 
-  --rounds N    3 to 1000, default 12. Each has a planned move and a failover.
-  --changes N   configuration changes per round, 1 to 1000, default 60. Each renames a service and its servers.
+  --rounds N    3 to 1000, default 18. Each has a planned move and a failover.
+  --changes N   configuration changes per round, 1 to 1000, default 40. Each renames a service and its servers.
   --clients N   new clients per round, 1 to 2000, default 1200. Their sticky sessions expire after 2 s.
-  --servers N   servers of the renamed service, 1 to 4000, default 30. The file also has 60 kB of comments.
+  --servers N   servers of the renamed service, 1 to 4000, default 30. The file also has 100 kB of comments.
 
 The first third of the rounds is the warm-up. Exits with 1 if the last third uses more than the middle third plus
 a tolerance, or if a node did not compact its Raft log in both.";
@@ -37,9 +37,9 @@ fn main() -> ExitCode {
         ],
         USAGE,
     );
-    let count = number("--rounds", 3, 1000, 12);
+    let count = number("--rounds", 3, 1000, 18);
     let size = workload::Size {
-        changes: number("--changes", 1, 1000, 60),
+        changes: number("--changes", 1, 1000, 40),
         clients: number("--clients", 1, 2000, 1200),
         servers: number("--servers", 1, 4000, 30),
     };

@@ -12,8 +12,7 @@ use serde::Serialize;
 const PORT: u16 = 5022;
 const RENAMED_PORT: u16 = 5023;
 const BOUND: Duration = Duration::from_secs(60);
-/// Few, so that the sticky sessions take many log entries.
-const CONCURRENT_CLIENTS: usize = 2;
+const CONCURRENT_CLIENTS: usize = 32;
 
 /// The work of one round.
 #[derive(Clone, Copy)]
@@ -143,7 +142,7 @@ fn config(version: u32, servers: u32) -> Config {
     // The smallest limit, so that the connection history fills up early.
     config.further = "\n[cluster.history]\nsize = \"1M\"\n".to_owned();
     // Comments make the log entry large at little cost in processor time.
-    config.further += &format!("{:#<99}\n", "").repeat(600);
+    config.further += &format!("{:#<99}\n", "").repeat(1000);
     let name = format!("service-{version:07}");
     let server = |index| Server {
         name: format!("{name}-{index}"),
