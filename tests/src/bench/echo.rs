@@ -18,6 +18,8 @@ enum Job {
     Send,
     Once,
     Echo,
+    /// Epoll still reports a closed socket while a starting child process has a copy of it.
+    Closed,
 }
 
 /// Serves until the process exits.
@@ -43,6 +45,7 @@ fn run(listener: RawFd) {
                     poll.add(fd, true, false);
                 }
             } else if step(&poll, fd, &mut jobs[fd as usize], &mut buffer).is_none() {
+                jobs[fd as usize] = Job::Closed;
                 close(fd);
             }
         }
@@ -51,8 +54,10 @@ fn run(listener: RawFd) {
 
 /// Handles one readiness event. Returns `None` when the connection has ended.
 fn step(poll: &Poll, fd: RawFd, job: &mut Job, buffer: &mut [u8]) -> Option<()> {
-    if *job == Job::Send {
-        return send_all(fd, buffer);
+    match *job {
+        Job::Closed => return Some(()),
+        Job::Send => return send_all(fd, buffer),
+        _ => {}
     }
     let got = match read(fd, buffer, *job == Job::Discard) {
         Ok(0) => return None,
