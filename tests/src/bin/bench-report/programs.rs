@@ -40,7 +40,6 @@ impl Programs {
         if env::var_os("CARGO_MANIFEST_DIR").is_some() {
             cargo_build(&["--profile", profile, "-p", "ha-tests", "--bins"]);
         }
-        let dist = benchmarks.with_file_name("dist");
         let product = env::var_os("HA_BIN_DIR").map_or_else(
             || {
                 cargo_build(&[
@@ -51,13 +50,13 @@ impl Programs {
                     "-p",
                     "ha-cli",
                 ]);
-                Ok(dist.clone())
+                Ok(benchmarks.with_file_name("dist"))
             },
             std::path::absolute,
         )?;
         let agent = product.join("ha-agent");
         let name = version(&agent, "--version", 3)?;
-        let build = match std::fs::read(dist.join("ha-agent")).ok() == Some(std::fs::read(agent)?) {
+        let build = match product.ends_with("dist") {
             true => "packaged build (`dist`)",
             false => "unknown build from `HA_BIN_DIR`",
         };
