@@ -31,6 +31,7 @@ mod dispatch;
 mod entry;
 mod events;
 mod gate;
+mod handoff;
 mod health;
 mod http;
 #[cfg(target_os = "linux")]
@@ -197,7 +198,9 @@ impl Proxy {
         };
         let packets = shared.packets.iter();
         let mut queues = packets.flat_map(|clients| clients.datagram_queues(workers));
-        for (index, (journal, log)) in journals.into_iter().zip(logs).enumerate() {
+        let (handoffs, handoff_receivers) = handoff::queues(workers);
+        let channels = journals.into_iter().zip(logs).zip(handoff_receivers);
+        for (index, ((journal, log), handoff_receiver)) in channels.enumerate() {
             let own = WorkerListeners::open(&settings.listen_mode)?;
             proxy.health.add_listeners(own.at.iter().copied());
             let start = WorkerInit {
@@ -206,6 +209,8 @@ impl Proxy {
                 view: view.clone(),
                 own,
                 datagrams: queues.next(),
+                handoffs: handoffs.clone(),
+                handoff_receiver,
                 journal,
                 log,
                 tcp: SharedListeners::of(&tcp, binds && index == 0),

@@ -1,21 +1,22 @@
 //! Opens and closes the listeners of `bind` mode.
 //!
-//! There is one socket per protocol, address and port. All workers accept on a TCP socket, and one
-//! worker reads a UDP socket. Listeners are open exactly while the gate is open. A failed bind (the
-//! port is in use, or the address is not local yet) is retried every 20 ms and reported once a
-//! second.
+//! There is one socket per protocol, address and port, and one worker serves it. Listeners are open
+//! exactly while the gate is open. A failed bind (the port is in use, or the address is not local
+//! yet) is retried every 20 ms and reported once a second.
 
 use crate::events::ProxyEvent;
 use crate::shared::Shared;
+use crate::worker::Worker;
 use ha_core::model::{PortRange, Protocol};
 use ha_core::routing::view::{Routes, View};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::Instant;
 
 /// The open listeners. A listener closes when the last worker drops it.
@@ -134,11 +135,16 @@ fn adjust<L>(
     missing
 }
 
-/// Runs one task per open listener. `begin` returns `None` if another worker handles the listener.
-pub(crate) async fn follow<L>(
+/// Runs `serve` as a task for each open listener of this worker.
+///
+/// All datagrams of a flow must reach the same worker, and a TCP listener with several workers
+/// would wake them all for each connection.
+pub(crate) async fn follow<L, Task: Future<Output = ()> + 'static>(
+    worker: Rc<Worker>,
     mut common: watch::Receiver<Arc<Listeners<L>>>,
-    begin: impl Fn(Arc<L>, SocketAddr) -> Option<AbortHandle>,
+    serve: impl Fn(Arc<L>, SocketAddr) -> Task,
 ) {
+    let workers = worker.shared.tables.len();
     let mut loops: BTreeMap<SocketAddr, (Arc<L>, AbortHandle)> = BTreeMap::new();
     loop {
         let open = common.borrow_and_update().clone();
@@ -150,11 +156,9 @@ pub(crate) async fn follow<L>(
             stays
         });
         for (address, listener) in open.iter() {
-            let task = match loops.contains_key(address) {
-                true => None,
-                false => begin(listener.clone(), *address),
-            };
-            if let Some(task) = task {
+            let is_own = usize::from(address.port()) % workers == worker.index;
+            if is_own && !loops.contains_key(address) {
+                let task = spawn_local(serve(listener.clone(), *address)).abort_handle();
                 loops.insert(*address, (listener.clone(), task));
             }
         }

@@ -7,6 +7,7 @@
 //! ```
 
 use super::entry::SessionEntry;
+use super::handoff;
 use super::listen::{self, ListenerFactory, Listeners};
 use super::outbox::Outbox;
 use super::platform::{sockets as sys, udp_sockets};
@@ -15,7 +16,7 @@ use super::shared::Shared;
 use super::tcp::accept::{self, ListenerKind};
 use super::udp::receive::{Receiver, SocketRole};
 use super::udp::state::UdpWorker;
-use super::worker::Worker;
+use super::worker::{Handoff, Worker};
 use super::worker_listeners::WorkerListeners;
 use futures_util::future::select_all;
 use ha_core::model::Protocol;
@@ -29,15 +30,15 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::{LocalSet, spawn_local};
 
 /// The longest interval between gate checks while the worker has sessions.
 const TICK: Duration = Duration::from_millis(5);
 /// The tick interval of a worker without sessions.
 const IDLE_TICK: Duration = Duration::from_millis(500);
-/// Shorter than any connect timeout, and longer than any tick interval.
-const NEVER_REACHED: Duration = Duration::from_millis(900);
+/// Shorter than the time after which a connect counts as slow.
+const SPARE_TIMER_DELAY: Duration = Duration::from_millis(50);
 
 /// The arguments of a worker thread.
 pub(super) struct WorkerInit {
@@ -47,13 +48,15 @@ pub(super) struct WorkerInit {
     pub(super) own: WorkerListeners,
     /// This worker's share of the datagrams, in packet mode.
     pub(super) datagrams: Option<Datagrams>,
+    pub(super) handoffs: Vec<mpsc::Sender<Handoff>>,
+    pub(super) handoff_receiver: mpsc::Receiver<Handoff>,
     pub(super) journal: Outbox<JournalEntry>,
     pub(super) log: Outbox<LogLine>,
     pub(super) tcp: SharedListeners<TcpListener>,
     pub(super) udp: SharedListeners<UdpSocket>,
 }
 
-/// The `bind` mode listeners, which all workers share.
+/// The `bind` mode listeners of all workers.
 pub(super) struct SharedListeners<L> {
     open: watch::Receiver<Arc<Listeners<L>>>,
     /// Set on the worker that opens and closes them.
@@ -86,9 +89,11 @@ pub(super) fn run(start: WorkerInit) -> std::io::Result<()> {
             start.shared.clone(),
             start.view.clone(),
             outboxes,
+            start.handoffs,
         );
         let receiver = Receiver::new(UdpWorker::new(worker.clone())?);
-        let mut essential = Vec::new();
+        let receiving = handoff::receive(worker.clone(), start.handoff_receiver);
+        let mut essential = vec![spawn_local(receiving)];
         for (listener, arrival) in start.own.listeners {
             let accepting = accept::accept_loop(worker.clone(), listener, arrival);
             essential.push(spawn_local(accepting));
@@ -104,23 +109,16 @@ pub(super) fn run(start: WorkerInit) -> std::io::Result<()> {
         if let Some(queue) = start.datagrams {
             essential.push(spawn_local(receiver.clone().run_packet_queue(queue)));
         }
-        essential.push(spawn_local(listen::follow(start.tcp.open, {
+        let accepting = listen::follow(worker.clone(), start.tcp.open, {
             let worker = worker.clone();
             move |listener, address| {
-                let arrival = ListenerKind::Frontend(address);
-                let accepting = accept::accept_loop(worker.clone(), listener, arrival);
-                Some(spawn_local(accepting).abort_handle())
+                accept::accept_loop(worker.clone(), listener, ListenerKind::Frontend(address))
             }
-        })));
-        essential.push(spawn_local(listen::follow(start.udp.open, {
-            let (index, workers) = (start.index, start.shared.tables.len());
-            move |socket, address| {
-                // All datagrams of a flow must reach the same worker.
-                let is_mine = usize::from(address.port()) % workers == index;
-                let receiving = receiver.clone().run(socket, SocketRole::At(address));
-                is_mine.then(|| spawn_local(receiving).abort_handle())
-            }
-        })));
+        });
+        let receiving = listen::follow(worker.clone(), start.udp.open, move |socket, address| {
+            receiver.clone().run(socket, SocketRole::At(address))
+        });
+        essential.extend([spawn_local(accepting), spawn_local(receiving)]);
         if let Some(publish) = start.tcp.publisher {
             let opens = ListenerFactory {
                 protocol: Protocol::Tcp,
@@ -168,13 +166,10 @@ async fn tick(worker: &Worker) {
     let shared = &worker.shared;
     let mut gate = shared.gate.subscribe();
     let mut closings = shared.gate.closings();
-    // Registering a timer earlier than all others wakes the runtime with a system call, which each
-    // connect timeout would trigger. This timer is always registered and always earlier.
-    let mut earliest = pin!(tokio::time::sleep(NEVER_REACHED));
+    // Registering a timer earlier than all others wakes the runtime with a system call. Right after
+    // a tick, each connect's timers would do that. This timer is always earlier, and never expires.
+    let mut earliest = pin!(tokio::time::sleep(IDLE_TICK));
     loop {
-        earliest
-            .as_mut()
-            .reset(tokio::time::Instant::now() + NEVER_REACHED);
         worker.update_coarse();
         shared.last_ticks[worker.index].store((shared.clock.now)().0, Relaxed);
         let busy = worker.table.len() > 0;
@@ -196,6 +191,8 @@ async fn tick(worker: &Worker) {
             // Without sessions, the end of the lease needs no prompt action.
             false => IDLE_TICK,
         };
+        let after_next_tick = tokio::time::Instant::now() + pause + SPARE_TIMER_DELAY;
+        earliest.as_mut().reset(after_next_tick);
         tokio::select! {
             biased;
             changed = gate.changed() => if changed.is_err() { return },

@@ -1,4 +1,4 @@
-//! The only state that the workers of a proxy share.
+//! The state that the workers of a proxy share.
 
 use super::binder::Binder;
 use super::events::EventSender;

@@ -1,6 +1,6 @@
 //! The thread-local state of one worker: its view, cached counters, sessions and buffer.
 //!
-//! Only [`Shared`] is shared with other workers. `run` has the worker's main loop.
+//! Workers share only [`Shared`] and the handoff queues. `run` has the worker's main loop.
 
 use super::outbox::Outbox;
 use super::shared::Shared;
@@ -21,13 +21,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 /// The size of the worker's buffer, and so of the largest read, in bytes.
 pub(super) const BUFFER: usize = 64 * 1024;
 
 /// Minimum milliseconds between a worker's warnings about peers outside `accept_proxy`.
 const UNTRUSTED_WARNING_INTERVAL: u32 = 10_000;
+
+/// Owns an accepted connection, and admits it on the given worker.
+pub(crate) type Handoff = Box<dyn FnOnce(&Rc<Worker>) + Send>;
 
 /// A view and the stats of everything in it.
 pub(super) struct CountedView {
@@ -40,6 +43,8 @@ pub(super) struct Worker {
     pub(super) index: usize,
     pub(super) shared: Arc<Shared>,
     pub(super) table: Arc<Table>,
+    /// The handoff queues of all workers, by index.
+    pub(super) handoffs: Vec<mpsc::Sender<Handoff>>,
     pub(super) sweep: Sweep,
     pub(super) buffer: RefCell<Box<[u8]>>,
     pub(super) pipes: Pipes,
@@ -68,12 +73,14 @@ impl Worker {
         shared: Arc<Shared>,
         mut view: watch::Receiver<Arc<View>>,
         (journal, log): (Outbox<JournalEntry>, Outbox<LogLine>),
+        handoffs: Vec<mpsc::Sender<Handoff>>,
     ) -> Rc<Worker> {
         let first = view.borrow_and_update().clone();
         let stats = Rc::new(shared.stats.of_routes(&first.routes));
         Rc::new(Worker {
             index,
             table: shared.tables[index].clone(),
+            handoffs,
             sweep: Sweep::default(),
             buffer: RefCell::new(vec![0; BUFFER].into_boxed_slice()),
             pipes: Pipes::new(shared.pipes_open.clone(), shared.pipes_max),

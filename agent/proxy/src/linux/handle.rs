@@ -29,7 +29,7 @@ impl SocketHandle {
     }
 }
 
-/// A socket that is registered with this thread's runtime. Other workers may register it too.
+/// A socket that is registered with this thread's runtime.
 pub(crate) type Registered<S> = AsyncFd<Arc<S>>;
 
 /// Registers a socket for readability and errors.

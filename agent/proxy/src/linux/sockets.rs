@@ -1,15 +1,17 @@
 //! TCP socket options and system calls that tokio does not provide.
 
 use super::handle::SocketHandle;
+use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::fs::File;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::{AsFd, AsRawFd, FromRawFd, IntoRawFd};
 use std::time::Duration;
 use tokio::io::Interest;
+use tokio::net::TcpSocket;
 
 /// The listen backlog. The kernel caps it at `somaxconn`.
 const BACKLOG: i32 = 4096;
@@ -106,6 +108,26 @@ pub(crate) fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAdd
         .as_socket()
         .ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionAborted))?;
     Ok((stream.into(), peer))
+}
+
+/// Connects. Unlike tokio's own method, it reads the socket's error only after a failure.
+pub(crate) async fn connect(
+    socket: TcpSocket,
+    to: SocketAddr,
+) -> io::Result<tokio::net::TcpStream> {
+    match rustix::net::connect(&socket, &to) {
+        Ok(()) | Err(Errno::INPROGRESS) => {}
+        Err(error) => return Err(error.into()),
+    }
+    // SAFETY: `socket` gives up its open descriptor.
+    let stream = unsafe { TcpStream::from_raw_fd(socket.into_raw_fd()) };
+    let stream = tokio::net::TcpStream::from_std(stream)?;
+    if stream.ready(Interest::WRITABLE).await?.is_write_closed()
+        && let Some(error) = stream.take_error()?
+    {
+        return Err(error);
+    }
+    Ok(stream)
 }
 
 /// Completes when the peer aborts. A half-close is not an abort.

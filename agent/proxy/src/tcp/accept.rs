@@ -3,6 +3,7 @@
 //! ```text
 //!   accept --> addressed to the listener itself? ---> banner (self-check)
 //!          --> a standby's probe? ------------------> answered by `vip_probe`, not counted
+//!          --> another worker is less loaded? ------> continues there; see `handoff`
 //!          --> gate closed, or no frontend? --------> reset, counted as `refused`
 //!          --> peer not in `accept_proxy`? ---------> reset, counted as `refused`
 //!          --> blocked by `deny` or `allow`? -------> reset, counted as `denied`
@@ -19,6 +20,7 @@ use super::session::{self, Admission};
 use super::stream::{Accepted, Stream};
 use super::vip_probe;
 use crate::client_limits::ClientPermit;
+use crate::handoff;
 use crate::health::BANNER;
 use crate::platform::handle;
 use crate::platform::sockets::{self as sys, ReserveOutcome};
@@ -206,7 +208,9 @@ fn admit(
     place: Option<Slot>,
 ) {
     if !vip_probe::is_candidate(worker, client) {
-        return admit_client(worker, stream, client, local, place);
+        return handoff::assign(worker, move |worker| {
+            admit_client(worker, stream, client, local, place);
+        });
     }
     // A probe must not occupy the slot. If this is a client, its session acquires another.
     vip_probe::inspect(worker.clone(), stream, move |worker, stream| {

@@ -89,7 +89,7 @@ async fn connect(
     }
     tokio::select! {
         biased;
-        connected = socket.connect(address) => connected.map(Stream::Kernel).map_err(classify),
+        connected = sys::connect(socket, address) => connected.map(Stream::Kernel).map_err(classify),
         () = client.aborted() => Err(ConnectError::ClientGone),
         () = sleep(bound) => Err(ConnectError::TimedOut),
     }

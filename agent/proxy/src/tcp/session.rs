@@ -107,7 +107,7 @@ pub(super) fn start(
     ));
     worker.table.insert(entry.clone(), |number| {
         let outcome = (CloseReason::Shutdown, CloseMode::Reset);
-        let session = Session {
+        let mut session = Session {
             worker: worker.clone(),
             entry,
             client: Rc::new(stream),
@@ -123,13 +123,14 @@ pub(super) fn start(
             number,
             outcome,
         };
-        spawn_local(session.run()).abort_handle()
+        // An `async fn` that takes the session by value would store it twice.
+        spawn_local(async move { session.run().await }).abort_handle()
     });
     true
 }
 
 impl Session {
-    async fn run(mut self) {
+    async fn run(&mut self) {
         self.outcome = match self.serve().await {
             Ok(outcome) => outcome,
             Err(reason) => (reason, CloseMode::Reset),

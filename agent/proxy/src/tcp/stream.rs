@@ -212,7 +212,7 @@ impl Stream {
 
 /// A client's connection during admission. A kernel socket is registered with the runtime only
 /// when it is admitted, which saves two system calls for each rejected one.
-pub(crate) trait Accepted: 'static {
+pub(crate) trait Accepted: Send + 'static {
     /// # Errors
     /// The runtime lacks the memory to register the socket, and has closed it.
     fn into_stream(self) -> io::Result<Stream>;

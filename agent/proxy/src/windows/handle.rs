@@ -45,7 +45,7 @@ impl AsSocket for SocketHandle {
     }
 }
 
-/// A socket that is registered with this thread's runtime. Other workers may register it too.
+/// A socket that is registered with this thread's runtime.
 pub(crate) struct Registered<S> {
     socket: Arc<S>,
     /// A duplicate that only reports readiness. Tokio has no type for an arbitrary Windows socket,

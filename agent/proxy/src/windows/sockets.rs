@@ -6,7 +6,6 @@ use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use windows_sys::Win32::Networking::WinSock::{
     WSA_NOT_ENOUGH_MEMORY, WSAEADDRINUSE, WSAEADDRNOTAVAIL, WSAEAFNOSUPPORT, WSAEMFILE, WSAENOBUFS,
@@ -54,14 +53,10 @@ pub(crate) fn bind_to_client(_: &impl AsSocket, _: IpAddr) -> io::Result<()> {
 }
 
 /// Accepts a non-blocking connection that is set to reset on close.
+///
+/// Only one thread may accept on a listener, because Winsock can block a thread that comes second.
 pub(crate) fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
-    // Winsock does not promise that a non-blocking `accept` returns at once if another thread takes
-    // the connection first.
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    let accepted = listener.accept();
-    drop(turn);
-    let configured = accepted.and_then(|(stream, peer)| {
+    let configured = listener.accept().and_then(|(stream, peer)| {
         // A check or an action that inherited the socket would keep the connection open after the
         // session. The call can fail with a layered provider, which is no reason to refuse a client.
         let _ = SockRef::from(&stream).set_no_inherit(true);
@@ -75,6 +70,13 @@ pub(crate) fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAdd
         io::ErrorKind::ConnectionReset => io::ErrorKind::ConnectionAborted.into(),
         _ => error,
     })
+}
+
+pub(crate) async fn connect(
+    socket: tokio::net::TcpSocket,
+    to: SocketAddr,
+) -> io::Result<tokio::net::TcpStream> {
+    socket.connect(to).await
 }
 
 /// Completes when the peer aborts. Tokio reports a reset like a half-close, so this polls.

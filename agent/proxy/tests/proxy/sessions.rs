@@ -13,6 +13,7 @@ mod selection;
 mod slots;
 mod stopped;
 mod vip_probe;
+mod workers;
 
 crate::packet_lab::repeat_in_packet_mode! {
     relay::every_byte_arrives_in_both_directions_whoever_stops_first,
@@ -27,4 +28,5 @@ crate::packet_lab::repeat_in_packet_mode! {
     vip_probe::a_probe_ignores_access_rules_and_changes_no_counter,
     vip_probe::a_silent_probe_ends_with_the_lease_even_if_another_lease_follows,
     vip_probe::a_probe_from_another_address_is_an_ordinary_client,
+    workers::a_burst_of_connections_is_spread_evenly,
 }
