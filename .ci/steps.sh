@@ -2,6 +2,7 @@
 # Runs the steps of the scripts in this directory, and prints their results as a table.
 
 logs=$(mktemp -d)
+export HA_TEST_FAILURES=$logs/failures
 lanes=()
 # Each lane is a process group.
 trap 'kill -- "${lanes[@]/#/-}" 2>/dev/null; rm -rf "$logs"' EXIT
@@ -48,6 +49,7 @@ finish_lanes() {
 
 # Prints the table, and fails if a step has failed.
 finish() {
+    [ ! -s "$HA_TEST_FAILURES" ] || printf '\n== failed tests\n%s\n' "$(cat "$HA_TEST_FAILURES")"
     printf '\n== results after %d s; the hypervisor withheld %d s of processor time\n' \
         "$SECONDS" $(($(stolen) - stolen_before))
     echo 'result wall/s  cpu/s  step'

@@ -6,15 +6,24 @@
 
 report=$(mktemp -d)
 trap 'rm -rf "$report"' EXIT
-touch "$report"/{counts,failed,skipped,skips,times,timing.1,timing.2}
+touch "$report"/{counts,failed,output,skipped,skips,times,timing.1,timing.2}
 export HA_TEST_SKIPS=$report/skips HA_TEST_RETRIES=$report/timing.1
 
 # Runs a test runner. Set `is_retry` for a test that has been counted before.
 run() {
     local began=$SECONDS
     : >"$HA_TEST_SKIPS"
-    CARGO_TERM_COLOR=never "$@" </dev/null 2>&1 | correct "$@" || echo "$*" >>"$report/failed"
+    CARGO_TERM_COLOR=never "$@" </dev/null 2>&1 | tee "$report/output" | correct "$@" ||
+        note_failure "$@"
     echo "-- $((SECONDS - began)) s: $*"
+}
+
+# Records a failed runner and its first panics. CI repeats HA_TEST_FAILURES at the end of its log.
+note_failure() {
+    {
+        echo "$*"
+        grep -aE -m10 -A2 --no-group-separator "^ *thread '.* panicked at |^error" "$report/output" || true
+    } | cut -c1-400 | tee -a "$report/failed" >>"${HA_TEST_FAILURES:-/dev/null}"
 }
 
 # Filters the output of the runner that the arguments start, and records its totals.

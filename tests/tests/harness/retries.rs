@@ -19,6 +19,7 @@ fn check(attempts: &[&str], code: i32, message: &str) {
     std::fs::write(&plan, attempts.join("\n") + "\n").unwrap();
     let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/run"));
     command.arg("--exec").arg(std::env::current_exe().unwrap());
+    command.env_remove("HA_TEST_FAILURES");
     command.args(["--ignored", "--exact", "retries::planted"]);
     command.env("HA_PLANTED", plan.path()).env_remove("CI");
     let ran = process::run(command, b"", Duration::from_secs(1800));
