@@ -56,10 +56,9 @@ impl Membership {
             .history
             .back()
             .and_then(|v| ha_profile::origin(&v.text));
-        let unsupported = ha_core::model::native::unsupported(
-            &facts.config,
-            Some(self.cx.consensus.promise_length()),
-        );
+        let timing = facts.timing_settings(self.cx.consensus.promise_length());
+        let unsupported =
+            ha_core::model::native::unsupported(&facts.config, Some(timing.failover_timeout));
         Ok(pb::JoinPreview {
             role: record.role.word().to_owned(),
             predecessor,

@@ -124,3 +124,19 @@ async fn an_owner_whose_fence_turns_out_too_slow_hands_over() {
     sleep(SETTLE).await;
     assert!(matches!(cluster.owners()[..], [2 | 3]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_join_preview_uses_the_applied_timeout_while_the_change_is_incomplete() {
+    let mut cluster = TestCluster::start(3, &site_with("failover_timeout = '4s'").text).await;
+    let request = pb::JoinRequest {
+        name: "node-4".to_owned(),
+        token: cluster.token(1, Role::Server).await,
+        preview: true,
+        ..Default::default()
+    };
+    change(&cluster, "failover_timeout = '2s'").await;
+    cluster.kill(3).await;
+    let reply = cluster.admin(1).join(request).await.unwrap().into_inner();
+    let obstacles = reply.preview.unwrap().native_obstacles;
+    assert!(obstacles[0].contains("timeout of 2s"), "{obstacles:?}");
+}
