@@ -43,6 +43,7 @@ impl Publisher {
         });
     }
 
+    /// Notifies even if the bindings are unchanged, because the action runner waits for that.
     pub(crate) fn set_bindings(&self, stick: StickTable) {
         self.replace(|view| View {
             routes: view.routes.clone(),

@@ -149,19 +149,17 @@ impl SledStore {
             // A disk without room for the copy must not prevent the start.
             let copy = TrialCopy::of(dir, &sled_dir).map_err(io_error);
             match copy.and_then(|copy| recover(dir, &copy.0, mark.durable_point).map(drop)) {
-                Ok(()) => {}
+                Ok(()) => reclaim::before_opening(&sled_dir).map_err(io_error)?,
                 Err(error @ OpenError::Damaged { .. }) => return Err(error),
                 Err(error) => tracing::warn!(%error, "cannot check a copy of the Raft log first"),
             }
         }
-        let leaked = reclaim::find_leaked(&sled_dir, || Ok(())).unwrap_or_default();
         let (db, tree, writes) = recover(dir, &sled_dir, mark.durable_point)?;
         let file = open_to_sync(&sled_dir.join("db")).map_err(io_error)?;
         file.sync_all().map_err(io_error)?;
         sync_directory(&sled_dir)
             .and_then(|()| sync_directory(dir))
             .map_err(io_error)?;
-        reclaim::delete(&leaked);
         let scratch = sled::Tree::clone(&db);
         let (queue, inbox) = mpsc::sync_channel(QUEUE_MAX);
         let mark = Arc::new(Mutex::new(mark));

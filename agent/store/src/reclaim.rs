@@ -6,7 +6,9 @@
 //! needed have been written elsewhere. A blob whose number appears nowhere in `db` is therefore
 //! unused. A stale record or an accidental match only postpones the deletion.
 
+use super::writer::Blobs;
 use ha_node::log_store::FlushCallback;
+use ha_os::fs::{open_to_sync, remove_file};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
@@ -37,17 +39,19 @@ impl Reclaimer {
             return Ok(());
         }
         self.flush()?;
-        self.fill_segment().map_err(io::Error::other)?;
+        self.fill_segment()?;
         delete(&find_leaked(&self.sled_dir, || self.flush())?);
         Ok(())
     }
 
-    /// sled deletes a replaced blob only when the current segment is full. Entries that are blobs
-    /// themselves add only a few bytes to it, so gigabytes could be waiting.
-    fn fill_segment(&self) -> sled::Result<()> {
+    /// sled deletes a replaced blob only after two more segments have started. Entries that are
+    /// blobs themselves add only a few bytes to a segment, so gigabytes could be waiting.
+    fn fill_segment(&self) -> io::Result<()> {
         for _ in 0..=SEGMENT / PADDING {
             self.scratch.insert("padding", vec![0; PADDING])?;
             self.scratch.remove("padding")?;
+            // sled does not sync a replacement before it deletes the original.
+            self.flush()?;
         }
         Ok(())
     }
@@ -60,16 +64,28 @@ impl Reclaimer {
     }
 }
 
+/// Reclaims the blobs of a store that is closed and undamaged. Recovery would reuse their numbers.
+pub(super) fn before_opening(sled_dir: &Path) -> io::Result<()> {
+    let leaked = find_leaked(sled_dir, || Ok(())).unwrap_or_default();
+    if !leaked.is_empty() {
+        // A killed agent may have left the replacements unsynced.
+        Blobs::of(sled_dir).sync()?;
+        open_to_sync(&sled_dir.join("db"))?.sync_all()?;
+        delete(&leaked);
+    }
+    Ok(())
+}
+
 /// A file that cannot be deleted is found again by the next search.
-pub(super) fn delete(blobs: &[PathBuf]) {
+fn delete(blobs: &[PathBuf]) {
     for blob in blobs {
-        ha_os::fs::remove_file(blob).ok();
+        remove_file(blob).ok();
     }
 }
 
 /// sled may be running if `flush` writes its buffers to `db`. The result is empty if sled starts a
 /// segment during each attempt, because a record may then have moved past the search.
-pub(super) fn find_leaked(
+fn find_leaked(
     sled_dir: &Path,
     mut flush: impl FnMut() -> io::Result<()>,
 ) -> io::Result<Vec<PathBuf>> {

@@ -44,8 +44,8 @@ impl EntrySizes {
         }
     }
 
-    pub(super) fn first_index(&self) -> Option<u64> {
-        self.lock().by_index.keys().next().copied()
+    pub(super) fn total(&self) -> usize {
+        self.lock().total
     }
 
     /// Only applied entries count, because no snapshot can replace the others. A fifth of `limit`
@@ -80,7 +80,7 @@ impl<R: Runtime> Consensus<R> {
     /// each append.
     pub(super) async fn limit_log_size(&self) {
         let limit = LOG_BYTES_MAX.max(self.machine.snapshot_size());
-        if self.entry_sizes.lock().total <= limit {
+        if self.entry_sizes.total() <= limit {
             return;
         }
         // A sole voter needs its entries to detect that it has diverged from an absent member.
@@ -117,6 +117,6 @@ mod tests {
         assert_eq!(step(20, Some(11)), Some(Step::Purge(11)));
         assert_eq!(step(20, Some(9)), Some(Step::Snapshot));
         sizes.remove(0..11);
-        assert_eq!((step(20, Some(11)), sizes.lock().total), (None, 100));
+        assert_eq!((step(20, Some(11)), sizes.total()), (None, 100));
     }
 }

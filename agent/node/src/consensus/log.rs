@@ -88,15 +88,6 @@ impl<R: Runtime> Log<R> {
         Ok(())
     }
 
-    /// One batch makes the marker and the removal atomic.
-    fn purge_batch(&self, upto: LogId<R>) -> io::Result<Batch> {
-        Ok(Batch {
-            remove: Some(0..upto.index + 1),
-            meta: vec![(Meta::Purged, self.encode(&Some(upto))?)],
-            ..Batch::default()
-        })
-    }
-
     fn write(&self, batch: Batch, durable: Option<FlushCallback>) -> io::Result<()> {
         if let Some(range) = &batch.remove {
             self.sizes.remove(range.clone());
@@ -118,9 +109,6 @@ impl<R: Runtime> Log<R> {
 
 /// Maximum bytes of entries per message: half of what a peer accepts.
 const BATCH_MAX: usize = crate::environment::MESSAGE_MAX / 2;
-/// The most entries that one batch purges. sled copies a page for each removal, and frees the
-/// copies only after the batch.
-const PURGE_STEP: u64 = 128;
 
 impl<R: Runtime> RaftLogReader<Types<R>> for Log<R> {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
@@ -262,16 +250,14 @@ impl<R: Runtime> RaftLogStorage<Types<R>> for Log<R> {
     }
 
     async fn purge(&mut self, upto: LogId<R>) -> Result<(), io::Error> {
-        // A log that a snapshot replaces may have uncommitted entries, which no marker may name.
-        if self.id_at(upto.index)? == Some(upto) {
-            while let Some(first) = self.sizes.first_index()
-                && first + PURGE_STEP <= upto.index
-                && let Some(step) = self.id_at(first + PURGE_STEP - 1)?
-            {
-                self.write(self.purge_batch(step)?, None)?;
-            }
-        }
-        self.write_durably(self.purge_batch(upto)?).await
+        // One batch makes the marker and the removal atomic. It also keeps sled from reusing space
+        // before the purge is durable.
+        let batch = Batch {
+            remove: Some(0..upto.index + 1),
+            meta: vec![(Meta::Purged, self.encode(&Some(upto))?)],
+            ..Batch::default()
+        };
+        self.write_durably(batch).await
     }
 }
 
@@ -284,7 +270,7 @@ mod tests {
     use openraft_rt_tokio::TokioRuntime;
 
     #[tokio::test]
-    async fn a_long_purge_after_a_restart_ends_at_its_target() {
+    async fn the_size_of_the_log_is_known_after_a_restart_and_a_purge() {
         let version = RecordVersion(1);
         let entry = |index| {
             let (id, payload) = (ha_record::vote::LogId { term: 1, index }, Payload::Blank);
@@ -295,7 +281,7 @@ mod tests {
             };
             (index, ha_record::encode(version, &entry).unwrap())
         };
-        for upto in [5, 4 + 2 * PURGE_STEP, 5 + 2 * PURGE_STEP, 998] {
+        for upto in [5, 998] {
             let store = Arc::new(MemoryStore::default());
             let put = (5..1000).map(entry).collect();
             store
@@ -311,8 +297,9 @@ mod tests {
             log.get_log_state().await.unwrap();
             let target = log.id_at(upto).unwrap();
             log.purge(target.unwrap()).await.unwrap();
-            assert_eq!(log.sizes.first_index(), Some(upto + 1));
-            assert_eq!(store.read(0..1000).unwrap().len() as u64, 999 - upto);
+            let kept = store.read(0..1000).unwrap();
+            assert_eq!(kept.len() as u64, 999 - upto);
+            assert_eq!(log.sizes.total(), kept.concat().len());
             assert_eq!(
                 log.get_log_state().await.unwrap().last_purged_log_id,
                 target
