@@ -302,7 +302,9 @@ pub(crate) fn intercept(before: &Targets, now: &Targets) -> String {
     let base = format!("type filter hook input priority {GUARD_PRIORITY}");
     let mut rules = Chain::open(&mut text, "inet", INTERCEPT, "input", &base);
     let stamp = INTERCEPT_GUARD.statement();
-    rules.add(&format!("{} {stamp} accept", served_tcp()));
+    // A SYN is still checked against the ports, which change in another transaction.
+    let is_connected = format!("{} tcp flags & syn == 0", served_tcp());
+    rules.add(&format!("{is_connected} {stamp} accept"));
     for guarded in ["ip daddr @guarded4", "ip6 daddr @guarded6"] {
         rules.add(&format!("{guarded} {stamp}"));
     }
