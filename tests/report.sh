@@ -22,6 +22,7 @@ run() {
 note_failure() {
     {
         echo "$*"
+        grep -aE -m20 '^ +(FAIL|TIMEOUT|SIG[A-Z]+) \[' "$report/output" | sort -u || true
         grep -aE -m10 -A2 --no-group-separator "^ *thread '.* panicked at |^error" "$report/output" || true
     } | cut -c1-400 | tee -a "$report/failed" >>"${HA_TEST_FAILURES:-/dev/null}"
 }

@@ -90,11 +90,14 @@ impl ProxyHealth {
 }
 
 fn late_workers(shared: &Shared) -> Vec<usize> {
-    let now = (shared.clock.now)();
-    let last = |worker: usize| Instant(shared.last_ticks[worker].load(Relaxed));
     (0..shared.last_ticks.len())
-        .filter(|worker| now.saturating_since(last(*worker)) > LATE)
+        .filter(|worker| is_late(shared, *worker))
         .collect()
+}
+
+pub(crate) fn is_late(shared: &Shared, worker: usize) -> bool {
+    let last = Instant(shared.last_ticks[worker].load(Relaxed));
+    (shared.clock.now)().saturating_since(last) > LATE
 }
 
 /// Returns the index of the worker that responds at `at`.

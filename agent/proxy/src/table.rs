@@ -5,6 +5,7 @@
 
 use super::entry::SessionEntry;
 use super::timer_wheel::TimerEntry;
+use ha_core::model::Protocol;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::proxy_stats::{SessionFilter, SessionInfo};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -19,6 +20,7 @@ const LIST_CHUNK: usize = 1024;
 pub(super) struct Table {
     slots: Mutex<Slots>,
     len: AtomicUsize,
+    tcp_len: AtomicUsize,
 }
 
 #[derive(Debug, Default)]
@@ -30,6 +32,10 @@ struct Slots {
 impl Table {
     pub(super) fn len(&self) -> usize {
         self.len.load(Relaxed)
+    }
+
+    pub(super) fn tcp_len(&self) -> usize {
+        self.tcp_len.load(Relaxed)
     }
 
     /// Adds a session. `spawn` gets its index and starts its task, which must not run before this
@@ -44,13 +50,19 @@ impl Table {
             slots.live.push(None);
             slots.live.len() - 1
         });
+        if entry.protocol == Protocol::Tcp {
+            self.tcp_len.fetch_add(1, Relaxed);
+        }
         slots.live[index] = Some((entry, spawn(index)));
         self.len.fetch_add(1, Relaxed);
     }
 
     pub(super) fn remove(&self, index: usize) {
         let mut slots = self.slots();
-        if slots.live.get_mut(index).and_then(Option::take).is_some() {
+        if let Some((entry, _)) = slots.live.get_mut(index).and_then(Option::take) {
+            if entry.protocol == Protocol::Tcp {
+                self.tcp_len.fetch_sub(1, Relaxed);
+            }
             slots.free.push(index);
             self.len.fetch_sub(1, Relaxed);
         }

@@ -104,7 +104,7 @@ async fn a_large_job_and_its_answer_arrive_whole() {
 }
 
 #[tokio::test]
-async fn several_workers_share_one_listener() {
+async fn several_workers_serve_one_port() {
     let (lab, front) = Lab::in_front_of(3, echo_server("a").await).await;
     for mut client in sessions(front, 20).await {
         echoes(&mut client).await;
