@@ -1,70 +1,89 @@
-//! The global allocator: mimalloc, with large zeroed blocks that take memory only once written.
+//! The global allocator: mimalloc for small blocks, and a kernel mapping for each large one.
 //!
-//! mimalloc clears a whole block if any part of it was used before. That makes the Raft log's page
-//! tables resident, which have 6 MiB and are almost empty.
+//! mimalloc keeps large blocks in pages of 4 MiB, one for each thread and size class, and frees a
+//! page only when it is empty. Large Raft entries made those pages grow to several times the memory
+//! in use. A mapping is also zeroed on demand, so sled's nearly empty page tables are not resident.
 
+use libc::{MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, MREMAP_MAYMOVE, PROT_READ, PROT_WRITE};
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout};
+use std::ptr::null_mut;
 
-/// The kernel clears blocks from this size. Smaller ones are not worth a system call.
-const LARGE: usize = 2 << 20;
+/// The largest size class below those pages. It also fits the buffers of a proxied session.
+const SMALL_MAX: usize = 80 << 10;
+/// Every mapping has at least this alignment.
+const PAGE_MIN: usize = 4096;
 
 pub struct Allocator;
 
-// SAFETY: mimalloc manages every block, and each call has the caller's guarantees.
+const fn is_mapped(layout: Layout) -> bool {
+    layout.size() > SMALL_MAX && layout.align() <= PAGE_MIN
+}
+
+#[cold]
+fn map(size: usize) -> *mut u8 {
+    let (access, flags) = (PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS);
+    // SAFETY: the kernel chooses an unused range.
+    null_if_failed(unsafe { libc::mmap(null_mut(), size, access, flags, -1, 0) })
+}
+
+fn null_if_failed(mapping: *mut libc::c_void) -> *mut u8 {
+    if mapping == MAP_FAILED {
+        null_mut()
+    } else {
+        mapping.cast()
+    }
+}
+
+// SAFETY: a block's layout decides who manages it, and callers always pass its current layout.
 unsafe impl GlobalAlloc for Allocator {
-    #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        if is_mapped(layout) {
+            return map(layout.size());
+        }
         // SAFETY: see above.
         unsafe { MiMalloc.alloc(layout) }
     }
 
-    #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: see above. mimalloc's memory is private and anonymous.
+        if is_mapped(layout) {
+            return map(layout.size());
+        }
+        // SAFETY: see above.
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    unsafe fn realloc(&self, block: *mut u8, old: Layout, size: usize) -> *mut u8 {
+        // SAFETY: see above. The caller guarantees that `size` is valid for this alignment.
         unsafe {
-            if layout.size() < LARGE {
-                return MiMalloc.alloc_zeroed(layout);
+            let new = Layout::from_size_align_unchecked(size, old.align());
+            match (is_mapped(old), is_mapped(new)) {
+                (false, false) => MiMalloc.realloc(block, old, size),
+                (true, true) => {
+                    null_if_failed(libc::mremap(block.cast(), old.size(), size, MREMAP_MAYMOVE))
+                }
+                _ => {
+                    let moved = self.alloc(new);
+                    if !moved.is_null() {
+                        moved.copy_from_nonoverlapping(block, size.min(old.size()));
+                        self.dealloc(block, old);
+                    }
+                    moved
+                }
             }
-            let block = MiMalloc.alloc(layout);
-            if !block.is_null() {
-                clear(block, layout.size());
-            }
-            block
         }
     }
 
-    #[inline]
-    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // SAFETY: see above.
-        unsafe { MiMalloc.realloc(block, layout, size) }
-    }
-
-    #[inline]
+    // Inlining the size check into every destructor would enlarge the executable.
+    #[inline(never)]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // SAFETY: see above.
-        unsafe { MiMalloc.dealloc(block, layout) }
-    }
-}
-
-/// Zeroes a block by returning its inner pages to the kernel.
-///
-/// # Safety
-/// The caller owns the block, which is private anonymous memory of at least [`LARGE`] bytes.
-#[cold]
-unsafe fn clear(block: *mut u8, size: usize) {
-    // SAFETY: the head has less than two pages, so all three ranges are within the block.
-    unsafe {
-        let page = libc::sysconf(libc::_SC_PAGESIZE) as usize;
-        // Starting at an odd page makes the call fail on explicit huge pages, where it could
-        // otherwise succeed and skip the end of the range.
-        let head = (block.addr().next_multiple_of(page) | page) - block.addr();
-        let inner = (size - head) / page * page;
-        if libc::madvise(block.add(head).cast(), inner, libc::MADV_DONTNEED) == 0 {
-            block.write_bytes(0, head);
-            block.add(head + inner).write_bytes(0, size - head - inner);
-        } else {
-            block.write_bytes(0, size);
+        unsafe {
+            if is_mapped(layout) {
+                libc::munmap(block.cast(), layout.size());
+            } else {
+                MiMalloc.dealloc(block, layout);
+            }
         }
     }
 }
@@ -74,35 +93,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exactly_the_block_is_cleared() {
-        for (start, more) in [(0, 0), (1, 0), (4080, 1), (4096, 4095), (8176, 4096)] {
-            let (mut memory, block) = (vec![1u8; LARGE + 20_000], start..start + LARGE + more);
-            let mut expected = memory.clone();
-            expected[block.clone()].fill(0);
-            // SAFETY: the block is within the vector.
-            unsafe { clear(memory.as_mut_ptr().add(start), block.len()) };
-            assert!(memory == expected, "{block:?}");
+    fn a_block_keeps_its_contents_when_it_is_resized() {
+        let sizes = [1, SMALL_MAX, SMALL_MAX + 1, 3 * SMALL_MAX];
+        let contents = Vec::from_iter((0..3 * SMALL_MAX).map(|i| (i % 251) as u8));
+        for (from, to) in sizes.iter().flat_map(|from| sizes.map(|to| (*from, to))) {
+            let mut block = contents[..from].to_vec();
+            block.truncate(to);
+            block.reserve_exact(to - block.len());
+            block.shrink_to(to);
+            assert!(block == contents[..from.min(to)], "{from} to {to}");
         }
     }
 
     #[test]
-    fn a_large_zeroed_block_is_not_resident_even_if_its_memory_was_used() {
+    fn a_large_block_is_not_resident_after_it_was_freed() {
         ha_os::process::disable_huge_pages();
-        let layout = Layout::from_size_align(2 * LARGE, 1 << 16).unwrap();
-        let mut pages = vec![0u8; layout.size() / 4096];
-        // SAFETY: each block is used only until it is freed, and `pages` has a byte for each page.
-        unsafe {
-            let used = Allocator.alloc(layout);
-            used.write_bytes(1, layout.size());
-            Allocator.dealloc(used, layout);
-            let block = Allocator.alloc_zeroed(layout);
-            assert_eq!(
-                libc::mincore(block.cast(), layout.size(), pages.as_mut_ptr()),
-                0
-            );
-            Allocator.dealloc(block, layout);
+        for size in [SMALL_MAX + PAGE_MIN, 4 << 20] {
+            drop(std::hint::black_box(vec![1u8; size]));
+            let (mut block, mut pages) = (vec![0u8; size], vec![0u8; size / PAGE_MIN]);
+            // SAFETY: `pages` has a byte for each page.
+            let result =
+                unsafe { libc::mincore(block.as_mut_ptr().cast(), size, pages.as_mut_ptr()) };
+            let resident = pages.iter().filter(|page| *page & 1 == 1).count();
+            assert_eq!((result, resident), (0, 0), "{size} bytes");
         }
-        let resident = pages.iter().filter(|page| *page & 1 == 1).count();
-        assert!(resident <= 3, "{resident} pages");
     }
 }
