@@ -215,22 +215,7 @@ impl Proxy {
 
     /// The CPU time of all threads.
     pub fn cpu(&self) -> Duration {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.process.pid()))
-            .unwrap_or_default();
-        // After the name, utime and stime are fields 11 and 12 (from 0), in units of 10 ms.
-        let fields: Vec<_> = stat
-            .rsplit(')')
-            .next()
-            .unwrap_or_default()
-            .split_whitespace()
-            .collect();
-        let ticks = |index: usize| {
-            fields
-                .get(index)
-                .and_then(|text| text.parse::<u64>().ok())
-                .unwrap_or_default()
-        };
-        Duration::from_millis(10 * (ticks(11) + ticks(12)))
+        super::usage::process_time(self.process.pid())
     }
 
     fn start(

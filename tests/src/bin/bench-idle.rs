@@ -97,7 +97,7 @@ fn main() -> ExitCode {
 /// Measures CPU time, not elapsed time, because the machine may be busy.
 fn measure(timing: Timing, settle: Duration, rounds: u64, each: Duration) -> Vec<Row> {
     let cluster = Cluster::start(Plan {
-        turn: Turn::BesideOthers,
+        turn: Turn::Alone,
         ..Plan::timed(timing)
     });
     let leader = cluster.wait_for_agreed_holder(Duration::from_secs(20));

@@ -9,8 +9,9 @@ use super::root;
 #[test]
 fn the_pages_show_the_stored_samples_of_at_least_five_rounds() {
     let (plan, samples) = (report::plan().unwrap(), report::load(&root()).unwrap());
-    for (name, measured) in &samples {
-        assert!(measured.rounds >= MIN_ROUNDS, "{name} has too few rounds");
+    for name in plan.section.iter().map(|section| &section.name) {
+        let rounds = samples.get(name).map_or(0, |measured| measured.rounds);
+        assert!(rounds >= MIN_ROUNDS, "{name} has {rounds} rounds");
     }
     for page in PAGES {
         let text = report::read(&root().join(page)).unwrap();

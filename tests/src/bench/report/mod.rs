@@ -31,6 +31,7 @@ pub struct Section {
     pub name: String,
     pub commands: Vec<String>,
     pub seconds: u64,
+    pub factor: Option<usize>,
     #[serde(default)]
     pub smoke: String,
     #[serde(default)]

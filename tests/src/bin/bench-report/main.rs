@@ -177,7 +177,8 @@ impl Run<'_> {
     }
 
     fn command_line(&self, section: &Section, command: &str) -> String {
-        let line = command.replace("ROUNDS", &self.rounds.to_string());
+        let rounds = self.rounds * section.factor.unwrap_or(1);
+        let line = command.replace("ROUNDS", &rounds.to_string());
         match self.is_smoke {
             // A benchmark uses the first of two values for an option.
             true => line.replacen(' ', &format!(" {} ", section.smoke), 1),
