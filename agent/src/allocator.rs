@@ -9,7 +9,7 @@ use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout};
 use std::ptr::null_mut;
 
-/// The largest size class below those pages. It also fits the buffers of a proxied session.
+/// The largest size class below those pages. It also fits a proxy worker's buffer.
 const SMALL_MAX: usize = 80 << 10;
 /// Every mapping has at least this alignment.
 const PAGE_MIN: usize = 4096;
