@@ -2,6 +2,7 @@
 //! `ha_core::routing::counters`.
 
 pub(crate) mod encoding;
+pub(crate) mod recent;
 pub(crate) mod sync;
 
 use crate::context::Context;
@@ -9,6 +10,7 @@ use crate::counters::encoding::{
     decode_file, decode_node, decode_nodes, decode_resets, encode_file, encode_node, encode_object,
     encode_resets,
 };
+use crate::counters::recent::RecentFaults;
 use crate::error::RequestError;
 use crate::lock;
 use crate::observations::Observations;
@@ -40,6 +42,7 @@ pub(crate) struct CounterStore {
     bytes: (Instant, u64, u64),
     /// Open sessions at the last sample.
     open: u32,
+    recent: RecentFaults,
 }
 
 /// What has been sent to one member.
@@ -68,6 +71,7 @@ impl CounterService {
             outages: BTreeMap::new(),
             bytes: (Instant::ZERO, 0, 0),
             open: 0,
+            recent: RecentFaults::default(),
         };
         CounterService {
             store: Mutex::new(store),
@@ -129,6 +133,7 @@ impl CounterService {
         let (now, counters) = (self.cx.env.clock.now(), self.cx.data_plane.counters());
         let live = live(&counters, &store.checks, &store.outages);
         store.ledger.count(live);
+        store.recent.record(now, &counters);
         store.open = u32::try_from(counters.sessions).unwrap_or(u32::MAX);
         let (then, before, _) = store.bytes;
         let passed = now.saturating_since(then);
@@ -215,6 +220,10 @@ impl CounterService {
     /// This node's open sessions at the last sample.
     pub(crate) fn open_sessions(&self) -> u32 {
         lock(&self.store).open
+    }
+
+    pub(crate) fn recent_faults(&self) -> RecentFaults {
+        lock(&self.store).recent.clone()
     }
 
     pub(crate) fn bytes_out_rate(&self) -> u64 {

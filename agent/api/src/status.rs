@@ -18,7 +18,9 @@ use crate::error::RequestError;
 use crate::notify::Notifications;
 use crate::outages::Outages;
 use crate::status::certificates::CertificateMonitor;
-use crate::status::warnings::{cluster_advisories, condition_warnings, heavy_client_warnings};
+use crate::status::warnings::{
+    cluster_advisories, condition_warnings, counter_warnings, heavy_client_warnings,
+};
 use crate::web_access::WebAccess;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::{Instant, Timestamp};
@@ -90,7 +92,8 @@ impl StatusService {
         let frontends = facts.config.frontends.iter();
         let total = frontends.filter_map(|f| Some(counters.frontends.get(&f.name)?.total));
         conditions.extend(self.notifications.conditions());
-        let mut advisories = cluster_advisories(facts, &snapshot, &counters, wall);
+        let mut advisories = cluster_advisories(facts, &snapshot, wall);
+        advisories.extend(counter_warnings(&counters, &self.counters.recent_faults()));
         advisories.extend(incident_warnings(facts, &snapshot));
         advisories.extend(application::advisory(facts, &snapshot));
         if leads {

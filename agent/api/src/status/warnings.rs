@@ -1,6 +1,7 @@
 //! The advisory conditions in `ha-cli status`, and the `warnings` that are derived from all conditions.
 
 use crate::context::quorum::{ControllerStatus, majority_needed};
+use crate::counters::recent::{Fault, RecentFaults};
 use ha_core::base::time::Timestamp;
 use ha_core::control::outage::{Condition, ConditionKind, no_redundancy};
 use ha_core::model::Severity;
@@ -15,6 +16,9 @@ use std::time::Duration;
 
 /// How long the warning about a flapping VIP stays.
 const UNSTEADY_FOR: Duration = Duration::from_secs(600);
+/// Every disk stalls now and then, and the clients are still served. This many bursts of slow
+/// commits are a warning.
+const SLOW_COMMIT_BURSTS: usize = 3;
 /// A client with fewer sessions never causes a warning.
 const FEW: u64 = 50;
 /// The event kind of an IP address conflict.
@@ -39,7 +43,6 @@ pub(crate) fn condition_warnings(conditions: &[Condition]) -> Vec<String> {
 pub(crate) fn cluster_advisories(
     facts: &Facts,
     snapshot: &ControllerStatus,
-    counters: &ProxyCounters,
     now: Timestamp,
 ) -> Vec<String> {
     let voters: BTreeSet<_> = snapshot.raft.voters.iter().flatten().collect();
@@ -61,20 +64,20 @@ pub(crate) fn cluster_advisories(
     found.extend(dns_warnings(facts));
     found.extend(recovery_warning(facts));
     found.extend(crate::config::timing::progress(facts, snapshot));
-    found.extend(counter_warnings(counters));
     found
 }
 
-/// Warns of clients that were refused or served without their sticky session.
-fn counter_warnings(counters: &ProxyCounters) -> Vec<String> {
+/// Warns of clients that were recently refused or served without their sticky session.
+pub(crate) fn counter_warnings(counters: &ProxyCounters, recent: &RecentFaults) -> Vec<String> {
     let mut found = Vec::new();
-    if counters.bindings_uncommitted > 0 {
+    let is_recent = |fault| recent.bursts(&fault) > 0;
+    if recent.bursts(&Fault::Uncommitted) >= SLOW_COMMIT_BURSTS {
         found.push(format!(
             "{} sessions were forwarded before their sticky session was committed: check for slow disks",
             counters.bindings_uncommitted
         ));
     }
-    if counters.shed > 0 {
+    if is_recent(Fault::Shed) {
         found.push(format!(
             "{} new connections were rejected: out of file descriptors, sessions_max reached, or UDP flows above half of sessions_max",
             counters.shed
@@ -87,13 +90,17 @@ fn counter_warnings(counters: &ProxyCounters) -> Vec<String> {
         ));
     }
     for (frontend, count) in &counters.frontends {
-        if let Some(client) = count.limited.last {
+        if let Some(client) = count.limited.last
+            && is_recent(Fault::Limited(frontend.clone()))
+        {
             found.push(format!(
                 "frontend {frontend}: {} connections were rejected by the per-client session or rate limit, most recently from {client}",
                 count.limited.connections
             ));
         }
-        if let Some(client) = count.denied.last {
+        if let Some(client) = count.denied.last
+            && is_recent(Fault::Denied(frontend.clone()))
+        {
             found.push(format!(
                 "frontend {frontend}: {} connections were reset by `deny` or `allow`, most recently from {client}",
                 count.denied.connections
@@ -197,7 +204,52 @@ fn conflict_warnings(facts: &Facts, now: Timestamp) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ha_core::routing::proxy_stats::FrontendCounters;
+    use ha_core::routing::proxy_stats::{FrontendCounters, RefusalCount};
+
+    /// The number of warnings after each sample: its second, and the total that `counters` gets.
+    fn warnings_after(
+        samples: &[(u64, u64)],
+        counters: impl Fn(u64) -> ProxyCounters,
+    ) -> Vec<usize> {
+        let mut recent = RecentFaults::default();
+        let sample = |&(second, total): &(u64, u64)| {
+            recent.record(Duration::from_secs(second).into(), &counters(total));
+            counter_warnings(&counters(total), &recent).len()
+        };
+        samples.iter().map(sample).collect()
+    }
+
+    #[test]
+    fn slow_commits_warn_only_while_they_recur() {
+        let counters = |bindings_uncommitted| ProxyCounters {
+            bindings_uncommitted,
+            ..ProxyCounters::default()
+        };
+        let one_stall = [(1, 5), (2, 9), (3, 500), (200, 500)];
+        assert_eq!(warnings_after(&one_stall, counters), [0; 4]);
+        let slow_disk = [(1, 1), (61, 2), (121, 3), (600, 3), (601, 3)];
+        assert_eq!(warnings_after(&slow_disk, counters), [0, 0, 1, 1, 0]);
+    }
+
+    #[test]
+    fn rejected_connections_warn_for_ten_minutes() {
+        let counters = |connections| {
+            let last = Some([10, 9, 0, 1].into());
+            let count = RefusalCount { connections, last };
+            let frontend = FrontendCounters {
+                limited: count,
+                denied: count,
+                ..FrontendCounters::default()
+            };
+            ProxyCounters {
+                shed: connections,
+                frontends: BTreeMap::from([("f".to_owned(), frontend)]),
+                ..ProxyCounters::default()
+            }
+        };
+        let samples = [(1, 1), (600, 1), (601, 1), (900, 2)];
+        assert_eq!(warnings_after(&samples, counters), [3, 3, 0, 3]);
+    }
 
     #[test]
     fn a_client_with_most_of_many_sessions_is_named() {
