@@ -1,54 +1,64 @@
-//! Removes passwords from configuration lines before they are printed.
+//! Shortens configuration lines for the report, so that they contain no password.
+//!
+//! Any argument could be one. A line is therefore shown only as far as its words are known to be
+//! keywords, names or addresses.
+
+use std::net::IpAddr;
 
 /// Maximum characters shown of a line.
 pub(crate) const SHOWN_MAX: usize = 100;
-/// Keywords whose next word is a secret.
-const BEFORE_SECRETS: [&str; 6] = [
-    "auth_pass",
-    "authorization",
-    "cluster-secret",
-    "insecure-password",
-    "password",
-    "proxy-authorization",
+/// How many words after these keywords are names, addresses, numbers or further keywords.
+const OPERANDS: [(usize, &str); 2] = [
+    (
+        1,
+        "backend balance bind cache cookie default_backend defaults email-alert external-check \
+         filter frontend hash-type http-after-response http-check http-request http-response \
+         listen log mailers maxconn mode option peers program redirect resolvers retries ring \
+         source stats tcp-check use-server use_backend userlist \
+         include interface lb_algo lb_kind lvs_method lvs_sched misc_path notify notify_backup \
+         notify_fault notify_master notify_stop priority protocol script state track_file \
+         virtual_server_group vrrp_instance vrrp_script vrrp_sync_group vrrp_track_process weight",
+    ),
+    (
+        2,
+        "acl no server server-template stick stick-table tcp-request tcp-response timeout \
+         real_server sorry_server virtual_server",
+    ),
 ];
-/// Substrings that precede a secret within a word, as in `AUTH secret\r\n`.
-const WITH_SECRETS: [&str; 6] = [
-    "auth ",
-    "authorization",
-    "passwd",
-    "password",
-    "secret",
-    "token",
-];
+/// Words that are shown after the operands.
+const SYNTAX: &str = "if unless or || ! { } src dst check backup ssl crt";
 
-/// The length of the prefix that is safe to show, or `None` if the whole word is.
-fn visible_len(word: &str, lower: &str, hide: bool) -> Option<usize> {
-    let prefix_len = word.find([' ', ':', '=']).map_or(0, |end| end + 1);
-    // ASCII lowercasing preserves byte offsets.
-    let known = WITH_SECRETS
-        .iter()
-        .filter_map(|s| Some(lower.find(s)? + s.len()));
-    known
-        .min()
-        .filter(|end| *end < word.len())
-        .or(hide.then_some(prefix_len))
+fn contains(list: &str, word: &str) -> bool {
+    list.split(' ').any(|known| known == word)
 }
 
-/// Returns a line for display: truncated, and without passwords.
+fn is_network(word: &str) -> bool {
+    let (address, prefix) = word.split_once('/').unwrap_or((word, "0"));
+    address.parse::<IpAddr>().is_ok() && prefix.parse::<u8>().is_ok()
+}
+
+/// Returns a line for display, with `...` in place of everything that could be a password.
 pub(crate) fn redacted(words: &[String]) -> String {
-    let mut text = String::new();
-    let (mut before, mut hide) = (String::new(), false);
-    for word in words {
-        let lower = word.to_ascii_lowercase();
-        text += if text.is_empty() { "" } else { " " };
-        match visible_len(word, &lower, hide) {
-            Some(end) => text += &format!("{}...", &word[..end]),
-            None => text += word,
+    let keyword = words.first().map_or("", String::as_str);
+    let operands = OPERANDS.iter().find(|(_, list)| contains(list, keyword));
+    let operands = operands.map_or(0, |(count, _)| *count);
+    let mut shown = Vec::new();
+    for (at, word) in words.iter().enumerate() {
+        // One word can be a whole command, or a line that could not be split.
+        let is_plain = |c: char| c.is_alphanumeric() || "-_./:*,@#$[]".contains(c);
+        let safe = match at <= operands {
+            true => word.split(|c| !is_plain(c)).next().unwrap_or_default(),
+            false if contains(SYNTAX, word) || is_network(word) => word,
+            false => "",
+        };
+        let safe = safe.split("://").next().unwrap_or_default();
+        shown.extend(Some(safe).filter(|safe| !safe.is_empty()));
+        if safe != word {
+            shown.push("...");
+            break;
         }
-        hide = BEFORE_SECRETS.contains(&lower.as_str()) || (before == "stats" && lower == "auth");
-        before = lower;
     }
-    let text = ha_core::base::text::printable(&text).into_owned();
+    let text = shown.join(" ");
     match text.char_indices().nth(SHOWN_MAX) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text,

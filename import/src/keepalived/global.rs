@@ -4,6 +4,7 @@ use super::line::{Handled, Ignored, Line, Outcome, changed, refusal, replaced};
 use super::vrrp::{ELECTION, GRATUITOUS_ARP};
 use super::{Importer, PROCESS};
 use crate::findings::MAIL;
+use std::time::Duration;
 
 /// The settings that other blocks depend on.
 #[derive(Default)]
@@ -15,6 +16,7 @@ pub(super) struct Global<'a> {
     pub is_version_3: bool,
     /// `vrrp_iptables` without a chain, which sites add so that `vrrp_strict` drops no packets.
     pub has_no_firewall: bool,
+    pub udp_timeout: Option<Duration>,
 }
 
 const IGNORED: &Ignored = &[
@@ -64,6 +66,23 @@ impl<'a> Importer<'a> {
         Ok(Outcome::Converted)
     }
 
+    fn lvs_timeouts(&mut self, line: &mut Line<'a>) -> Handled {
+        let mut outcome = Ok(Outcome::Converted);
+        while let Some(protocol) = line.optional() {
+            let time = Duration::from_secs(line.value::<u32>()?.into());
+            match protocol {
+                // 0 keeps the kernel's value.
+                "udp" => self.global.udp_timeout = Some(time).filter(|time| !time.is_zero()),
+                "tcp" | "tcpfin" => {
+                    let message = "idle TCP sessions end after the agent's default timeouts";
+                    outcome = replaced(message, "set `client_timeout` and `server_timeout`");
+                }
+                other => return Err(line.invalid(other)),
+            }
+        }
+        outcome
+    }
+
     fn global_setting(&mut self, line: &mut Line<'a>) -> Handled {
         let (message, remedy) = match line.keyword {
             "script_user" => {
@@ -71,6 +90,7 @@ impl<'a> Importer<'a> {
                 return Ok(Outcome::Converted);
             }
             "enable_script_security" => {
+                self.bare_flag(line);
                 self.global.has_script_security = true;
                 return changed(
                     "the agent does not check who can modify a script",
@@ -120,10 +140,7 @@ impl<'a> Importer<'a> {
                 "each node selects the interface by subnet",
                 "if that selects the wrong one, set `interface` in agent.toml",
             ),
-            "lvs_timeouts" => (
-                "idle sessions end after the agent's default timeouts",
-                "set `client_timeout`, `server_timeout` and `udp_timeout`",
-            ),
+            "lvs_timeouts" => return self.lvs_timeouts(line),
             "lvs_sync_daemon" => super::vrrp::SYNC_DAEMON,
             "vrrp_startup_delay" | "vrrp_delay_after_boot" => (
                 "a node can take the virtual IPs as soon as it has started",

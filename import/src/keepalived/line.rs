@@ -43,6 +43,7 @@ pub(super) type Ignored = [(&'static str, &'static str)];
 pub(super) struct Line<'a> {
     pub keyword: &'a str,
     pub at: LineId,
+    pub has_escapes: bool,
     arguments: &'a [String],
     block: &'a [Entry],
 }
@@ -168,6 +169,7 @@ impl<'a> Importer<'a> {
             let mut line = Line {
                 keyword: entry.word(0),
                 at,
+                has_escapes: entry.has_escapes,
                 arguments: entry.words.get(1..).unwrap_or_default(),
                 block: entry.children(),
             };
@@ -188,6 +190,14 @@ impl<'a> Importer<'a> {
                 Ok(Outcome::NoEffect(why)) => self.ledger.inert(at, why),
                 Err(Refusal(message, remedy)) => self.ledger.refuse(at, message, remedy),
             }
+        }
+    }
+
+    /// Reads the rest of a keyword that keepalived turns on whatever follows it.
+    pub(super) fn bare_flag(&mut self, line: &mut Line<'a>) {
+        if !line.rest().is_empty() {
+            let message = "keepalived ignores the words after this keyword, so the setting is on";
+            self.ledger.note(line.at, message);
         }
     }
 

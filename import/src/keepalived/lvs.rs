@@ -6,6 +6,7 @@ use super::line::{Handled, Ignored, Line, Outcome, Refusal, changed, refusal, re
 use super::parser::Entry;
 use crate::draft::Backend;
 use crate::findings::{LineId, MAIL};
+use crate::validation::OutputTable;
 use crate::value::{IntoToml as _, Table, TableExt as _, Value};
 use crate::vips::invalid_vip_reason;
 use std::cmp::Reverse;
@@ -14,6 +15,8 @@ use std::time::Duration;
 
 /// The default of `persistence_timeout`.
 const PERSISTENCE: Duration = Duration::from_secs(6 * 60);
+/// The kernel's default for an idle UDP flow.
+const UDP_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// The limit of `cluster.toml`. LVS allows 65535.
 const WEIGHT_MAX: u32 = 256;
 
@@ -33,6 +36,8 @@ struct Service<'a> {
     /// The method is DR or TUN, which cannot change the port.
     is_direct: bool,
     keeps_sessions: bool,
+    /// `ops`: LVS balances each datagram, and keeps no flows.
+    is_one_packet: bool,
     weight: u32,
     persistence: Option<Table>,
     checks: Inherited<'a>,
@@ -112,6 +117,7 @@ impl<'a> Importer<'a> {
             scheduler: "wlc",
             is_direct: false,
             keeps_sessions: false,
+            is_one_packet: false,
             weight: 1,
             persistence: None,
             checks: Inherited::default(),
@@ -129,6 +135,8 @@ impl<'a> Importer<'a> {
         }
         let name = name + if udp { "-udp" } else { "" };
         let name = self.backend_names.allocate(&name);
+        let table = OutputTable::Backend(name.clone());
+        self.ledger.origin(table, line.at);
         let mut keys = Table::of("name", name.as_str());
         keys.set("balance", balance(service.scheduler).unwrap_or_default());
         if let Some(persistence) = service.persistence {
@@ -150,6 +158,12 @@ impl<'a> Importer<'a> {
             frontend.set("virtual_ip", virtual_ip);
             frontend.set("listeners", vec![listener]);
             frontend.set("backend", name.as_str());
+            if udp && !service.is_one_packet {
+                frontend.set(
+                    "udp_timeout",
+                    self.global.udp_timeout.unwrap_or(UDP_TIMEOUT),
+                );
+            }
             self.draft.frontends.push(frontend);
         }
         let servers = self.weighted(servers, service.scheduler);
@@ -386,6 +400,10 @@ impl<'a> Service<'a> {
                 return Ok(Outcome::NoEffect("this is the default"));
             }
             "ops" => {
+                self.is_one_packet = line.switch()?;
+                if !self.is_one_packet {
+                    return Ok(Outcome::NoEffect("this is the default"));
+                }
                 let message = "all datagrams from one client port go to the same server";
                 return replaced(message, "shorten `udp_timeout` to rebalance sooner");
             }

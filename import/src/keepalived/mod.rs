@@ -4,14 +4,19 @@
 //! become actions, which the report lists for `agent.toml`.
 
 mod checker;
+mod command;
+mod definitions;
 mod global;
 mod line;
 mod lvs;
 mod notify;
+mod outline;
 mod parser;
+mod passwords;
 mod script;
 mod track;
 mod vrrp;
+mod words;
 
 use crate::draft::ClusterDraft;
 use crate::findings::{Ledger, LineId};
@@ -69,6 +74,10 @@ pub(crate) fn read(
         register(&mut found, ledger, &mut BTreeMap::new());
         entries.extend(found);
     }
+    let is_service = |entry: &Entry| ["vrrp_instance", "virtual_server"].contains(&entry.word(0));
+    let is_empty =
+        entries.is_empty() || (request.haproxy.is_empty() && !entries.iter().any(is_service));
+    outline::retain_selected(&mut entries, ledger);
     let named = entries.iter().rev().map(|e| ((e.word(0), e.word(1)), e));
     let mut importer = Importer {
         ledger,
@@ -99,15 +108,23 @@ pub(crate) fn read(
     }
     importer.refuse_servers_on_vips();
     importer.write_actions();
+    if is_empty && !files.is_empty() && !ledger.has_refusals() {
+        let at = ledger.line(1, &[]);
+        let message = "the configuration has no `vrrp_instance` or `virtual_server` to import";
+        ledger.refuse(
+            at,
+            message,
+            "check that this is the file that keepalived reads",
+        );
+    }
 }
 
 /// Gives each entry its line in the ledger. Several entries may share a line.
 fn register(entries: &mut [Entry], ledger: &mut Ledger, lines: &mut BTreeMap<u32, LineId>) {
     for entry in entries {
-        let at = lines.entry(entry.line).or_insert_with(|| {
-            let words = entry.words.iter().map(|word| script::masked(word));
-            ledger.line(entry.line, &words.collect::<Vec<_>>())
-        });
+        let at = lines
+            .entry(entry.line)
+            .or_insert_with(|| ledger.line(entry.line, &entry.words));
         entry.at = Some(*at);
         register(
             entry.block.as_deref_mut().unwrap_or_default(),

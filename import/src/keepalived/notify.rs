@@ -1,6 +1,7 @@
 //! Converts the `notify` scripts of an instance and its group to `on_gain` and `on_loss`.
 
 use super::Importer;
+use super::command::{DISABLED, Purpose};
 use super::line::{Handled, Line, Outcome, Refusal, changed, refusal, replaced};
 use super::script::{Action, owned, quoted};
 use crate::value::{Table, TableExt as _};
@@ -53,10 +54,13 @@ fn one_line(scripts: &[Script]) -> String {
 impl<'a> Importer<'a> {
     pub(super) fn notify(&mut self, line: &mut Line<'a>, to: &mut Scripts) -> Handled {
         let keyword = line.keyword.to_owned();
-        let (command, user) = (self.command(line)?, self.user(line)?);
+        let (command, user) = (self.command(line, Purpose::Notify)?, self.user(line)?);
         if to.scripts.iter().any(|s| s.keyword == keyword) {
             return Err(refusal("the script is set twice", "remove one of them"));
         }
+        let Some(command) = command else {
+            return Ok(Outcome::NoEffect(DISABLED));
+        };
         if !self.request.haproxy.is_empty() && command.iter().any(|w| w.contains("haproxy")) {
             return replaced(
                 "the script appears to control HAProxy, which the agent replaces, so it is left out",

@@ -3,16 +3,15 @@
 //! `#` and `!` start comments, quotes preserve spaces, `$NAME=..` defines a variable, `$NAME` and
 //! `${NAME}` expand it, and `@HOST` starts a line that applies to one host only.
 
+use super::definitions::{Definitions, ExpandError};
+use super::notify;
+use super::words::{self, SplitError};
 use crate::findings::LineId;
-use std::collections::BTreeMap;
 
 /// Maximum block nesting. keepalived itself uses four levels.
 const DEPTH_MAX: usize = 8;
-/// Maximum size of a line after variable expansion.
-const CHARS_MAX: usize = 64 * 1024;
-/// Maximum tokens per file, and its maximum size after variable expansion.
+/// Maximum tokens per file.
 const NODES_MAX: usize = 200_000;
-const TOTAL_CHARS_MAX: usize = 4 << 20;
 const ERRORS_MAX: usize = 100;
 
 /// A line and its block, if it has one.
@@ -26,6 +25,8 @@ pub(crate) struct Entry {
     pub only: Option<String>,
     /// Its `{` touches the keyword, which keepalived then does not recognise.
     pub is_glued: bool,
+    /// It is a script that was written with backslashes.
+    pub has_escapes: bool,
     /// Set once the entry is in the ledger.
     pub at: Option<LineId>,
 }
@@ -63,14 +64,25 @@ enum Token {
         is_glued: bool,
     },
     Close,
+    /// The preceding words of a script had backslashes.
+    Escapes,
+}
+
+/// Whether the last token is the keyword of a script.
+fn begins_script(tokens: &[Token]) -> bool {
+    let [before @ .., Token::Word(keyword)] = tokens else {
+        return false;
+    };
+    let is_argument = matches!(before.last(), Some(Token::Word(word)) if !word.starts_with('@'));
+    !is_argument && (keyword == "script" || notify::KEYWORDS.contains(&keyword.as_str()))
 }
 
 /// Splits a line. A brace is a token if it is a separate word; `{` also at the end of a word.
-fn tokens(line: &str) -> Result<Vec<Token>, &'static str> {
+fn tokens(line: &str) -> Result<Vec<Token>, SplitError> {
     let mut found = Vec::new();
     let (mut word, mut in_word, mut quote) = (String::new(), false, None);
     let mut chars = line.chars();
-    let mut end = |word: &mut String, in_word: &mut bool, quoted: bool| {
+    let end = |found: &mut Vec<Token>, word: &mut String, in_word: &mut bool, quoted: bool| {
         if std::mem::take(in_word) {
             let word = std::mem::take(word);
             match word.strip_suffix('{').filter(|_| !quoted) {
@@ -96,8 +108,14 @@ fn tokens(line: &str) -> Result<Vec<Token>, &'static str> {
             }
             (None, '#' | '!') => break,
             (None, blank) if blank.is_whitespace() => {
-                end(&mut word, &mut in_word, quoted);
+                end(&mut found, &mut word, &mut in_word, quoted);
                 quoted = false;
+                if begins_script(&found) {
+                    let (own, rest) = words::statement(chars.as_str())?;
+                    found.extend(words::split(own)?.into_iter().map(Token::Word));
+                    found.extend(own.contains('\\').then_some(Token::Escapes));
+                    chars = rest.chars();
+                }
             }
             _ => {
                 in_word = true;
@@ -106,70 +124,17 @@ fn tokens(line: &str) -> Result<Vec<Token>, &'static str> {
         }
     }
     if quote.is_some() {
-        return Err("a quote is not closed");
+        return Err(SplitError::Quote);
     }
-    end(&mut word, &mut in_word, quoted);
+    end(&mut found, &mut word, &mut in_word, quoted);
     Ok(found)
-}
-
-#[derive(Default)]
-struct Definitions(BTreeMap<String, String>);
-
-impl Definitions {
-    /// Stores the line if it is a definition, and returns whether it is.
-    fn define(&mut self, line: &str) -> bool {
-        let Some((name, value)) = line
-            .trim()
-            .strip_prefix('$')
-            .and_then(|l| l.split_once('='))
-        else {
-            return false;
-        };
-        let plain = |c: char| c.is_ascii_alphanumeric() || c == '_';
-        let is_name = !name.is_empty() && name.chars().all(plain);
-        if is_name {
-            let value = value.trim().trim_matches('"');
-            self.0.insert(name.to_owned(), value.to_owned());
-        }
-        is_name
-    }
-
-    /// Expands variables in one pass. Their values were expanded when they were defined.
-    fn expand(&self, line: &str) -> Result<String, &'static str> {
-        let mut text = String::new();
-        let mut rest = line;
-        while let Some((before, tail)) = rest.split_once('$') {
-            text += before;
-            let braced = tail.strip_prefix('{');
-            let name = braced.unwrap_or(tail);
-            let plain = |c: char| c.is_ascii_alphanumeric() || c == '_';
-            let end = name.find(|c| !plain(c)).unwrap_or(name.len());
-            let (name, after) = name.split_at(end);
-            let after = match braced {
-                Some(_) => after.strip_prefix('}').ok_or("`${` is not closed")?,
-                None => after,
-            };
-            match self.0.get(name) {
-                Some(value) => text += value,
-                None if braced.is_some() => return Err("the line uses an undefined variable"),
-                // Probably a shell variable in a script.
-                None => text += &format!("${name}"),
-            }
-            rest = after;
-            if text.len() > CHARS_MAX {
-                return Err("the line is too long");
-            }
-        }
-        Ok(text + rest)
-    }
 }
 
 struct Reader<'a> {
     lines: std::iter::Enumerate<std::str::Lines<'a>>,
-    definitions: Definitions,
+    definitions: Definitions<'a>,
     errors: Vec<SyntaxError>,
     nodes: usize,
-    chars: usize,
 }
 
 /// Parses a file. Lines with errors are skipped and reported.
@@ -179,13 +144,12 @@ pub(crate) fn read(text: &str) -> (Vec<Entry>, Vec<SyntaxError>) {
         definitions: Definitions::default(),
         errors: Vec::new(),
         nodes: 0,
-        chars: 0,
     };
     let entries = reader.all();
     (entries, reader.errors)
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
     fn all(&mut self) -> Vec<Entry> {
         // The open blocks, outermost first: each one's header and the entries before it.
         let mut open: Vec<(Entry, Vec<Entry>)> = Vec::new();
@@ -202,6 +166,7 @@ impl Reader<'_> {
                 match token {
                     Token::Word(word) if self.nodes <= NODES_MAX => entry.words.push(word),
                     Token::Word(_) => {}
+                    Token::Escapes => entry.has_escapes = true,
                     Token::Open { is_glued } => {
                         entry.is_glued = is_glued && entry.words.len() == 1;
                         // The brace may be on the line after the block's name.
@@ -262,34 +227,9 @@ impl Reader<'_> {
         }
     }
 
-    fn line(&mut self, number: u32, line: &str) -> Vec<Token> {
-        let expanded = match self.definitions.expand(line) {
-            _ if line.trim_start().starts_with(['#', '!']) => return Vec::new(),
-            // A definition may use earlier definitions.
-            _ if line.trim_start().starts_with('$') && line.contains('=') => {
-                let (name, value) = line.split_once('=').unwrap_or((line, ""));
-                match self.definitions.expand(value) {
-                    Ok(value) => {
-                        self.chars += value.len();
-                        if self.chars <= TOTAL_CHARS_MAX
-                            && self.definitions.define(&format!("{name}={value}"))
-                        {
-                            return Vec::new();
-                        }
-                        Ok(format!("{name}={value}"))
-                    }
-                    errors => errors,
-                }
-            }
-            expanded => expanded,
-        };
-        self.chars += expanded.as_ref().map_or(0, String::len);
-        let found = match expanded {
-            _ if self.chars > TOTAL_CHARS_MAX => {
-                Err("the file is too large after variable expansion")
-            }
-            expanded => expanded.and_then(|expanded| tokens(&expanded)),
-        };
+    fn line(&mut self, number: u32, line: &'a str) -> Vec<Token> {
+        let expanded = self.definitions.read(line).map_err(ExpandError::message);
+        let found = expanded.and_then(|line| tokens(&line).map_err(SplitError::message));
         found.unwrap_or_else(|message| {
             self.report(number, message);
             Vec::new()

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 /// The limit of `agent.toml`.
 const ACTIONS_MAX: usize = 256;
-const HIDDEN: &str = "PASSWORD";
 const DEFAULT_USER: &str = "keepalived_script";
 const PRIVILEGES: &str =
     "the script runs as an action, inside the limits of the agent's systemd unit";
@@ -46,61 +45,6 @@ impl Actions {
     }
 }
 
-/// Replaces what looks like a password in a command line.
-pub(super) fn masked(text: &str) -> String {
-    let is_secret = |name: &str| {
-        let name = name.to_ascii_lowercase();
-        let words = ["pass", "pwd", "secret", "token"];
-        !name.contains('/') && words.iter().any(|word| name.contains(word))
-    };
-    let is_mysql = text.contains("mysql") || text.contains("mariadb");
-    let flags = [("redis", "-a"), ("curl", "-u"), ("curl", "--user")];
-    let mut hides_next = false;
-    let words = text.split(' ').map(|word| {
-        if word.is_empty() {
-            return String::new();
-        }
-        let is_flag = word.starts_with("--") && !word.contains('=') && is_secret(word);
-        let is_flag = is_flag || flags.iter().any(|(p, f)| *f == word && text.contains(p));
-        let shown = match word.split_once('=') {
-            _ if hides_next => Some(String::new()),
-            _ if is_mysql && word.starts_with("-p") && word.len() > 2 => Some("-p".to_owned()),
-            Some((name, _)) if is_secret(name) => Some(format!("{name}=")),
-            _ => None,
-        };
-        hides_next = is_flag;
-        // An odd quote closes a string that began in an earlier word.
-        let quote = ["", "'"][word.matches('\'').count() % 2];
-        shown.map_or_else(
-            || word.to_owned(),
-            |shown| format!("{shown}{HIDDEN}{quote}"),
-        )
-    });
-    words.collect::<Vec<_>>().join(" ")
-}
-
-/// Splits a command line as keepalived does. Returns `None` if a quote is not closed, and also
-/// whether the line has shell syntax outside quotes.
-fn split(text: &str) -> Option<(Vec<String>, bool)> {
-    let (mut words, mut word, mut quote, mut needs_shell) = (Vec::new(), None, None, false);
-    for symbol in text.chars() {
-        match (quote, symbol) {
-            (Some(open), _) if open == symbol => quote = None,
-            (None, '\'' | '"') => {
-                quote = Some(symbol);
-                word.get_or_insert_with(String::new);
-            }
-            (None, ' ' | '\t') => words.extend(word.take()),
-            _ => {
-                needs_shell |= quote.is_none() && "|&;<>`$()[".contains(symbol);
-                word.get_or_insert_with(String::new).push(symbol);
-            }
-        }
-    }
-    words.extend(word);
-    (quote.is_none() && !words.is_empty()).then_some((words, needs_shell))
-}
-
 /// Writes a command as one line for `sh`.
 pub(super) fn quoted(command: &[String]) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:@".contains(c);
@@ -118,32 +62,6 @@ pub(super) fn owned(words: &[&str]) -> Vec<String> {
 }
 
 impl<'a> Importer<'a> {
-    /// Reads the argument that holds a script and its parameters.
-    pub(super) fn command(&mut self, line: &mut Line<'a>) -> Result<Vec<String>, Refusal> {
-        let written = line.word()?;
-        let text = masked(written);
-        let parts = split(&text).filter(|_| !text.contains(['\\', '\0']));
-        let Some((mut words, needs_shell)) = parts else {
-            return Err(refusal(
-                "the command has an escape sequence or an unclosed quote",
-                "move it to a script file, and name that file here",
-            ));
-        };
-        if text != written {
-            let remedy = format!("replace {HIDDEN} in the action");
-            (self.ledger).advise(line.at, "the password is not imported", remedy);
-        }
-        if needs_shell {
-            let message = "the command runs in a shell, as in keepalived 1; keepalived 2 passes shell syntax to the program as arguments";
-            self.ledger.note(line.at, message);
-            words = owned(&["/bin/bash", "-c", &text]);
-        } else if !words[0].starts_with('/') {
-            // An action needs an absolute path, and `env` searches `PATH` as keepalived does.
-            words.insert(0, "/usr/bin/env".to_owned());
-        }
-        Ok(words)
-    }
-
     /// Reads an optional user and group.
     pub(super) fn user(&mut self, line: &mut Line<'a>) -> Result<Option<&'a str>, Refusal> {
         let user = line.optional();
@@ -193,28 +111,6 @@ impl<'a> Importer<'a> {
             self.draft.comments.push(format!(
                 "Each node's agent.toml needs the action {name} from the report of `ha-cli import`."
             ));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn passwords_are_masked_and_paths_are_not() {
-        for (text, expected) in [
-            (
-                "mysqladmin -uroot -px1 ping",
-                "mysqladmin -uroot -pPASSWORD ping",
-            ),
-            ("sh -c 'mysqladmin -px1'", "sh -c 'mysqladmin -pPASSWORD'"),
-            ("/bin/c --password=x1 -v", "/bin/c --password=PASSWORD -v"),
-            ("/bin/c --token x1", "/bin/c --token PASSWORD"),
-            ("redis-cli -a x1 ping", "redis-cli -a PASSWORD ping"),
-            ("/etc/check_passwd.sh -p80", "/etc/check_passwd.sh -p80"),
-        ] {
-            assert_eq!(masked(text), expected);
         }
     }
 }

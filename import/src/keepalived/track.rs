@@ -1,6 +1,7 @@
 //! Converts the scripts, processes, files and interfaces that an instance tracks to a check.
 
 use super::Importer;
+use super::command::{DISABLED, Purpose};
 use super::line::{Handled, Line, Outcome, Refusal, changed, refusal, replaced};
 use super::script::{Action, owned};
 use crate::findings::LineId;
@@ -109,7 +110,10 @@ impl<'a> Importer<'a> {
                 );
             }
             let definition = match kind {
-                "track_script" => this.script(name)?,
+                "track_script" => match this.script(name)? {
+                    Some(definition) => definition,
+                    None => return Ok(Outcome::NoEffect(DISABLED)),
+                },
                 "track_process" => this.process(name)?,
                 "track_file" => this.file(name, weight)?,
                 "track_interface" if own == Some(name) => {
@@ -202,13 +206,14 @@ impl<'a> Importer<'a> {
         )
     }
 
-    fn script(&mut self, name: &'a str) -> Result<Definition, Refusal> {
+    /// Returns `None` if keepalived disables the script.
+    fn script(&mut self, name: &'a str) -> Result<Option<Definition>, Refusal> {
         let (mut command, mut user, mut own_weight) = (None, None, 0);
         let (mut schedule, mut timeout) = (EVERY_SECOND, None);
         let block = self.lookup("vrrp_script", name)?;
         self.each(block, |this, line| {
             match line.keyword {
-                "script" => command = Some((this.command(line)?, line.at)),
+                "script" => command = Some((this.command(line, Purpose::Check)?, line.at)),
                 "interval" => schedule.inter = line.positive_seconds()?,
                 "timeout" => timeout = Some(line.seconds()?).filter(|time| !time.is_zero()),
                 "rise" => schedule.rise = count(line)?,
@@ -216,6 +221,7 @@ impl<'a> Importer<'a> {
                 "weight" => own_weight = weight(line)?,
                 "user" => user = this.user(line)?,
                 "init_fail" => {
+                    this.bare_flag(line);
                     let message = "a starting node is eligible after the first success, not after `rise` of them";
                     return replaced(message, "");
                 }
@@ -227,7 +233,7 @@ impl<'a> Importer<'a> {
         let (command, at) =
             command.ok_or_else(|| refusal(message, "add one, or remove the line"))?;
         schedule.timeout = timeout.unwrap_or(schedule.inter);
-        Ok(Definition {
+        Ok(command.map(|command| Definition {
             subject: command.clone(),
             action: Action {
                 command,
@@ -236,7 +242,7 @@ impl<'a> Importer<'a> {
             },
             schedule,
             weight: own_weight,
-        })
+        }))
     }
 
     /// `tracked` is the weight in the instance, which overrides that of the definition.
@@ -288,14 +294,16 @@ impl<'a> Importer<'a> {
     }
 
     fn process(&mut self, name: &'a str) -> Result<Definition, Refusal> {
-        let (mut words, mut end, mut is_full): (&[String], _, _) = (&[], None, false);
+        let (mut words, mut end, mut is_full) = (Vec::new(), None, false);
         let (mut least, mut most, mut own_weight) = (None, None, 0);
         let mut schedule = EVERY_SECOND;
         let block = self.lookup("vrrp_track_process", name)?;
-        self.each(block, |_, line| {
+        self.each(block, |this, line| {
             match line.keyword {
                 "process" => {
-                    words = line.rest();
+                    let written = line.rest();
+                    let arguments = this.without_passwords(line.at, written);
+                    words = written.iter().take(1).cloned().chain(arguments).collect();
                     return changed("the check runs `pgrep` every second", "install procps");
                 }
                 "param_match" => {
@@ -306,7 +314,10 @@ impl<'a> Importer<'a> {
                         Some(other) => return Err(line.invalid(other)),
                     });
                 }
-                "full_command" => is_full = true,
+                "full_command" => {
+                    this.bare_flag(line);
+                    is_full = true;
+                }
                 "quorum" => least = Some(line.value::<u16>()?),
                 "quorum_max" => most = Some(line.value::<u16>()?),
                 "weight" => own_weight = weight(line)?,
@@ -325,7 +336,7 @@ impl<'a> Importer<'a> {
             }
             Ok(Outcome::Converted)
         });
-        let (flag, pattern) = match words {
+        let (flag, pattern) = match &words[..] {
             [name] if !is_full && end.is_none() && name.len() <= PROCESS_NAME_MAX => {
                 ("-x", escaped(name))
             }

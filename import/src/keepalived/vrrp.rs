@@ -180,7 +180,10 @@ impl<'a> Importer<'a> {
                     return replaced("each node selects the interface by subnet", remedy);
                 }
                 // `drops_packets` reads these.
-                "accept" | "no_accept" => return Ok(Outcome::Converted),
+                "accept" | "no_accept" => {
+                    this.bare_flag(line);
+                    return Ok(Outcome::Converted);
+                }
                 "strict_mode" => return line.switch().map(|_| Outcome::Converted),
                 "virtual_routes" | "virtual_rules" => {
                     if line.block().is_empty() {

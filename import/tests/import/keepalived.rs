@@ -9,11 +9,15 @@ use std::process::Command;
 const SPOOL: &str = "vrrp_script spool {\n script \"/usr/local/bin/spooler-alive\"\n}\n";
 const TRACK: &str = "track_script {\n spool\n }";
 
-fn instance(lines: &str) -> String {
+pub(super) fn instance(lines: &str) -> String {
     format!(
         "vrrp_instance print {{\n state BACKUP\n interface eth0\n virtual_router_id 7\n \
          virtual_ipaddress {{\n 10.0.0.100/24\n }}\n {lines}\n}}\n"
     )
+}
+
+pub(super) fn tracked_script(command: &str) -> String {
+    format!("vrrp_script spool {{\n script \"{command}\"\n}}\n") + &instance(TRACK)
 }
 
 fn service(lines: &str, weights: [u32; 2]) -> String {
@@ -25,7 +29,7 @@ fn service(lines: &str, weights: [u32; 2]) -> String {
     )
 }
 
-fn of(text: &str) -> ImportResult {
+pub(super) fn of(text: &str) -> ImportResult {
     let name = "keepalived.conf";
     imported(&[], &[InputFile { name, text }])
 }
@@ -41,18 +45,22 @@ fn floating(found: &ImportResult) -> Floating {
     config(found).virtual_ips.remove(0).floating
 }
 
-/// The command of an action in the report, as the agent reads it.
-fn command(found: &ImportResult, name: &str) -> Vec<String> {
+/// The actions in the report, as the agent reads them.
+pub(super) fn actions(found: &ImportResult) -> Vec<ha_config::ActionConfig> {
     let head = "name = \"n\"\ndata_dir = \"/d\"\nlisten = \"10.0.0.1:7000\"\n";
     let text = head.to_owned() + &found.agent.join("\n");
-    let mut actions = ha_config::AgentConfig::parse("agent.toml", &text)
+    ha_config::AgentConfig::parse("agent.toml", &text)
         .unwrap()
-        .actions;
+        .actions
+}
+
+fn command(found: &ImportResult, name: &str) -> Vec<String> {
+    let mut actions = actions(found);
     actions.retain(|action| action.name == name);
     actions.remove(0).command
 }
 
-fn says(found: &ImportResult, words: &str) -> bool {
+pub(super) fn says(found: &ImportResult, words: &str) -> bool {
     let mut findings = found.findings.iter();
     findings.any(|f| f.message.contains(words) || f.remedy.contains(words))
 }
@@ -359,4 +367,53 @@ fn an_extra_argument_or_block_on_any_converted_line_is_refused() {
             }
         }
     }
+}
+
+#[test]
+fn a_script_that_was_written_for_a_shell_gets_a_note() {
+    let found = of(&tracked_script("exit 0"));
+    assert!(floating(&found).check.is_none() && says(&found, "disables"));
+    let found = of(&instance("notify_master \"cd /opt && ./start\""));
+    assert!(floating(&found).on_gain.is_none() && says(&found, "disables"));
+    assert!(says(&of(&tracked_script("ps ax | grep a")), "shell syntax"));
+    assert!(!says(&of(&tracked_script("curl http://h/?a&b")), "shell"));
+}
+
+#[test]
+fn a_value_after_a_flag_is_ignored() {
+    let global = "global_defs {\n enable_script_security 0\n}\n";
+    let found = of(&(global.to_owned() + &instance("no_accept 1\n notify /a")));
+    assert_eq!(floating(&found).local_ports, LocalPorts::None);
+    assert_eq!(
+        actions(&found)[0].user.as_deref(),
+        Some("keepalived_script")
+    );
+}
+
+#[test]
+fn a_udp_flow_lasts_as_long_as_in_lvs() {
+    for (global, lines, seconds) in [
+        ("", "protocol UDP", 300),
+        ("lvs_timeouts tcp 900 udp 20", "protocol UDP", 20),
+        ("lvs_timeouts udp 0", "protocol UDP", 300),
+        ("", "protocol UDP\n ops", 30),
+    ] {
+        let text = format!("global_defs {{\n {global}\n}}\n") + &service(lines, [1, 1]);
+        assert_eq!(
+            config(&of(&text)).frontends[0].udp_timeout.as_secs(),
+            seconds
+        );
+    }
+}
+
+#[test]
+fn a_configuration_without_an_address_is_refused() {
+    for text in ["", "! comment\n", "global_defs {\n router_id a\n}\n", SPOOL] {
+        assert!(refused(&of(text))[0].message.contains("no `vrrp_instance`"));
+    }
+    let (name, main) = ("keepalived.conf", instance(""));
+    config(&imported(
+        &[],
+        &[main.as_str(), ""].map(|text| InputFile { name, text }),
+    ));
 }
