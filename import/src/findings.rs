@@ -6,13 +6,13 @@
 //!
 //! A line in `defaults` is evaluated once per inheriting section. Its most severe outcome applies.
 
+use crate::outline::{Outline, Selection};
+pub(crate) use crate::position::LineId;
+use crate::position::OutputTable;
 use crate::secrets::{SHOWN_MAX, redacted};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The index of a line among all lines that were read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LineId(pub(crate) usize);
+use std::net::IpAddr;
 
 /// Maximum notes, and refusals, per line. A malicious file can cause thousands.
 const FINDINGS_MAX: usize = 8;
@@ -59,11 +59,15 @@ pub struct LineCounts {
     pub refused: usize,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct LineStatus {
     taken: bool,
     /// The line is in a `defaults` section, and is inert unless a section uses it.
     idle: bool,
+    /// The annotations of an export have the line's meaning, so it is not refused.
+    covered: bool,
+    /// The line is in a section that is not selected, and is not counted.
+    left_out: bool,
     /// The line whose finding covers this one.
     part_of: Option<LineId>,
     inert: Option<String>,
@@ -73,17 +77,27 @@ struct LineStatus {
     refused: BTreeSet<(String, String)>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct SourceLine {
     file: usize,
     number: u32,
     text: String,
+    /// May contain secrets, so only `text` is printed.
+    words: Vec<String>,
+    /// The line affects later sections, so leaving out its own does not remove its findings.
+    is_file_wide: bool,
     status: LineStatus,
 }
 
 /// The outcome of every line, and the follow-up steps outside `cluster.toml`.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Ledger {
+    pub outline: Outline,
+    /// The addresses of the VRRP instances that are left out.
+    pub left_out_addresses: Vec<(LineId, IpAddr)>,
+    /// The section that is being converted, which a refused line of `defaults` counts against.
+    current: Option<LineId>,
+    origins: BTreeMap<OutputTable, LineId>,
     files: Vec<String>,
     lines: Vec<SourceLine>,
     has_refusals: bool,
@@ -96,6 +110,95 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
+    pub(crate) fn new(selection: Selection) -> Ledger {
+        Ledger {
+            outline: Outline::new(selection),
+            ..Ledger::default()
+        }
+    }
+
+    /// Applies the selection, and discards the findings in the sections that it leaves out.
+    pub(crate) fn select(&mut self) {
+        self.outline.select();
+        for (at, line) in (0..).map(LineId).zip(&mut self.lines) {
+            let Some(head) = self.outline.section_of(at).filter(|_| !line.is_file_wide) else {
+                continue;
+            };
+            if self.outline.is_left_out(head) {
+                line.status = LineStatus {
+                    left_out: true,
+                    part_of: Some(head),
+                    ..LineStatus::default()
+                };
+            } else if !line.status.refused.is_empty() {
+                self.outline.mark_refused(head);
+            }
+        }
+        self.has_refusals = self
+            .lines
+            .iter()
+            .any(|line| !line.status.refused.is_empty());
+    }
+
+    pub(crate) fn file_wide(&mut self, at: LineId) {
+        if let Some(line) = self.lines.get_mut(at.0) {
+            line.is_file_wide = true;
+        }
+    }
+
+    /// Sets the section that is being converted, by any of its lines.
+    pub(crate) fn enter(&mut self, at: Option<LineId>) {
+        self.current = at.and_then(|at| self.outline.section_of(at));
+    }
+
+    /// Records the line that a table of the output comes from.
+    pub(crate) fn origin(&mut self, table: OutputTable, at: LineId) {
+        self.origins.insert(table, at);
+    }
+
+    pub(crate) fn origin_of(&self, table: &OutputTable) -> Option<LineId> {
+        self.origins.get(table).copied()
+    }
+
+    /// Finds a converted line with this argument: in the section of `near`, or else in the shared
+    /// lines before it. Without `near`, any line counts.
+    pub(crate) fn find_word(&self, word: &str, near: Option<LineId>) -> Option<LineId> {
+        let has_word = |at: &LineId| {
+            let line = &self.lines[at.0];
+            line.status.taken && line.words.iter().any(|w| w == word)
+        };
+        let from = |first: usize| (first..self.lines.len()).map(LineId);
+        let Some(head) = near.and_then(|at| self.outline.section_of(at)) else {
+            return from(0).find(has_word);
+        };
+        let own = from(head.0 + 1).take_while(|at| self.outline.section_of(*at) == Some(head));
+        let shared = (0..head.0)
+            .rev()
+            .map(LineId)
+            .filter(|at| self.outline.section_of(*at).is_none());
+        near.filter(|at| *at != head)
+            .into_iter()
+            .chain(own)
+            .chain(shared)
+            .find(has_word)
+    }
+
+    /// The last line of the file that contains `at`.
+    pub(crate) fn end_of_file(&self, at: LineId) -> LineId {
+        let file = self.lines.get(at.0).map(|line| line.file);
+        LineId(
+            self.lines
+                .partition_point(|line| Some(line.file) <= file)
+                .saturating_sub(1),
+        )
+    }
+
+    pub(crate) fn is_refused(&self, at: LineId) -> bool {
+        self.lines
+            .get(at.0)
+            .is_some_and(|line| !line.status.refused.is_empty())
+    }
+
     pub(crate) fn file(&mut self, name: &str) {
         self.files.push(name.to_owned());
     }
@@ -106,6 +209,8 @@ impl Ledger {
             file: self.files.len().saturating_sub(1),
             number,
             text: redacted(words),
+            words: words.to_vec(),
+            is_file_wide: false,
             status: LineStatus::default(),
         });
         LineId(self.lines.len() - 1)
@@ -119,6 +224,13 @@ impl Ledger {
     pub(crate) fn taken(&mut self, at: LineId) {
         if let Some(status) = self.status(at) {
             status.taken = true;
+        }
+    }
+
+    /// Marks an exported line as converted, whatever part of it is unsupported.
+    pub(crate) fn cover(&mut self, at: LineId) {
+        if let Some(status) = self.status(at) {
+            (status.taken, status.covered) = (true, true);
         }
     }
 
@@ -206,13 +318,62 @@ impl Ledger {
         message: impl Into<String>,
         remedy: impl Into<String>,
     ) {
+        if self.status(at).is_some_and(|status| status.covered) {
+            return;
+        }
+        if let Some(head) = self.outline.section_of(at).or(self.current) {
+            self.outline.mark_refused(head);
+        }
+        self.refuse_input(Some(at), message, remedy);
+    }
+
+    /// Refuses a line because `section` lacks something. If a refused line there may have provided
+    /// it, that line stays the only refusal.
+    pub(crate) fn refuse_for_lack(
+        &mut self,
+        at: LineId,
+        section: LineId,
+        message: &str,
+        remedy: &str,
+    ) {
+        if self.outline.is_refused(section) {
+            let message = "not converted, because what it needs may be in a refused line";
+            self.advise(at, message, "fix the refused lines, then import again");
+        } else {
+            self.refuse(at, message, remedy);
+        }
+    }
+
+    /// Refuses the input for a reason that is no single section's fault, by default at line 1.
+    pub(crate) fn refuse_input(
+        &mut self,
+        at: Option<LineId>,
+        message: impl Into<String>,
+        remedy: impl Into<String>,
+    ) {
+        let at = at.unwrap_or_else(|| self.line(1, &[]));
+        let mut message = message.into();
+        let words = self
+            .lines
+            .get(at.0)
+            .into_iter()
+            .flat_map(|line| &line.words);
+        if let Some(c) = words
+            .flat_map(|word| word.chars())
+            .find(|c| is_invisible(*c))
+        {
+            message += &format!(
+                " (the line has the invisible character U+{:04X})",
+                u32::from(c)
+            );
+        }
         self.has_refusals = true;
         if let Some(status) = self.status(at)
             && status.refused.len() < FINDINGS_MAX
         {
             status
                 .refused
-                .insert((truncated(message.into()), truncated(remedy.into())));
+                .insert((truncated(message), truncated(remedy.into())));
         }
     }
 
@@ -238,8 +399,16 @@ impl Ledger {
         self.agent_tables.extend(keys);
     }
 
+    /// Suggests a `KEY = VALUE` line. Only the first for each key counts, because TOML allows one.
     pub(crate) fn agent(&mut self, line: impl Into<String>) {
-        self.agent.insert(line.into());
+        let line = line.into();
+        if !self
+            .agent
+            .iter()
+            .any(|known| known.split('=').next() == line.split('=').next())
+        {
+            self.agent.insert(line);
+        }
     }
 
     pub(crate) fn command(&mut self, command: impl Into<String>) {
@@ -306,7 +475,7 @@ impl Ledger {
                     .notes
                     .iter()
                     .for_each(|(message, remedy)| report_line(FindingLevel::Note, message, remedy));
-            } else {
+            } else if !status.left_out {
                 count.inert += 1;
                 status
                     .inert
@@ -330,6 +499,14 @@ pub(crate) struct ImportReport {
     pub count: LineCounts,
     pub agent: Vec<String>,
     pub commands: Vec<String>,
+}
+
+/// Whether a character looks like a space or like nothing, but is part of a word.
+pub(crate) fn is_invisible(c: char) -> bool {
+    !c.is_ascii()
+        && (c.is_whitespace()
+            || ha_core::base::text::is_control(c)
+            || matches!(c, '\u{ad}' | '\u{200b}'..='\u{200d}' | '\u{2060}'))
 }
 
 fn truncated(mut text: String) -> String {

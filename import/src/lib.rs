@@ -1,7 +1,7 @@
 //! Converts haproxy.cfg and keepalived.conf to `cluster.toml`, and `cluster.toml` to haproxy.cfg.
 //!
 //! The crate does no I/O. Input is untrusted and its size is limited. Every line is converted,
-//! reported as not needed, or refused with a remedy.
+//! reported as not needed, or refused with a remedy. The agent's own parser validates the result.
 //!
 //! Export writes settings that have no HAProxy equivalent as `#@` comments (annotations), and
 //! import reads them, so a round trip loses nothing.
@@ -11,13 +11,19 @@ mod export;
 mod findings;
 mod haproxy;
 mod keepalived;
+mod marks;
 mod names;
+mod outline;
+mod pattern;
+mod position;
 mod secrets;
+mod validation;
 mod value;
 mod vips;
 
-pub use export::{ExportResult, export};
+pub use export::{ActiveServer, Difference, ExportError, ExportResult, export};
 pub use findings::{Finding, FindingLevel, LineCounts};
+pub use outline::{SectionName, Selection, SelectionError};
 pub use vips::VirtualIp;
 
 use draft::ClusterDraft;
@@ -30,8 +36,10 @@ use vips::VipTable;
 
 /// Maximum bytes per file, about ten times the largest real configuration.
 const TEXT_MAX: usize = 1 << 20;
-/// Maximum refused lines listed at the top of the output.
+/// Maximum refused lines, and sections left out, listed at the top of the output.
 const COMMENTS_MAX: usize = 100;
+/// Maximum imports in the search for sections to skip. One refusal can hide another.
+const ATTEMPTS_MAX: usize = 8;
 
 /// A file's text, and its name for use in findings.
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +73,10 @@ pub struct ImportRequest<'a> {
 pub struct ImportResult {
     /// The `cluster.toml` with everything that could be converted.
     pub cluster: String,
+    /// Whether `ha-agent check` accepts the result. If not, some line is refused.
+    pub is_valid: bool,
+    /// The sections that are not selected.
+    pub left_out: Vec<SectionName>,
     /// Ordered by severity, the most severe last.
     pub findings: Vec<Finding>,
     pub count: LineCounts,
@@ -76,10 +88,66 @@ pub struct ImportResult {
 
 /// Converts HAProxy and keepalived configuration files.
 pub fn import(request: &ImportRequest<'_>) -> ImportResult {
-    let mut ledger = Ledger::default();
+    convert(request, &mut Ledger::default()).0
+}
+
+/// Converts the selected sections, and those that they use.
+///
+/// # Errors
+/// Fails if a name is unknown, a skipped section is in use, or nothing remains.
+pub fn import_selected(
+    request: &ImportRequest<'_>,
+    selection: &Selection,
+) -> Result<ImportResult, SelectionError> {
+    let mut ledger = Ledger::new(selection.clone());
+    let (result, _) = convert(request, &mut ledger);
+    ledger.outline.check().map(|()| result)
+}
+
+/// Finds the names to add to `skip` so that the import refuses nothing and keeps a service.
+pub fn sections_to_skip(request: &ImportRequest<'_>, selection: &Selection) -> Option<Vec<String>> {
+    let mut tried = selection.clone();
+    for _ in 0..ATTEMPTS_MAX {
+        let mut ledger = Ledger::new(tried.clone());
+        let (result, draft) = convert(request, &mut ledger);
+        ledger.outline.check().ok()?;
+        if result.count.refused == 0 {
+            let is_useful = !draft.frontends.is_empty() || !ledger.outline.has_services();
+            return is_useful.then(|| tried.skip.split_off(selection.skip.len()));
+        }
+        let obstacles = ledger.outline.obstacles();
+        if obstacles.is_empty() {
+            break;
+        }
+        tried.skip.extend(obstacles);
+    }
+    None
+}
+
+fn convert(request: &ImportRequest<'_>, ledger: &mut Ledger) -> (ImportResult, ClusterDraft) {
     let mut vips = VipTable::default();
-    let draft = read(request, &mut vips, &mut ledger);
-    finish(draft, &vips, ledger)
+    let draft = read(request, &mut vips, ledger);
+    for (at, address) in std::mem::take(&mut ledger.left_out_addresses) {
+        if vips.has(address) {
+            let message = format!(
+                "the instance is left out, but {address} is still a virtual IP of the cluster"
+            );
+            ledger.advise(
+                at,
+                message,
+                "remove the address from keepalived, or also leave out the services that use it",
+            );
+        }
+    }
+    let mut result = finish(draft.clone(), &vips, ledger.clone());
+    if validation::check_cluster(&result.cluster, ledger)
+        & validation::check_actions(&result.agent, ledger)
+    {
+        result.is_valid = true;
+    } else {
+        result = finish(draft.clone(), &vips, ledger.clone());
+    }
+    (result, draft)
 }
 
 fn read(request: &ImportRequest<'_>, vips: &mut VipTable, ledger: &mut Ledger) -> ClusterDraft {
@@ -102,6 +170,7 @@ fn read(request: &ImportRequest<'_>, vips: &mut VipTable, ledger: &mut Ledger) -
     }
     haproxy::assemble(&files, request.nodes, vips, &mut draft, ledger);
     draft.virtual_ips = vips.tables();
+    export::apply_unset(&mut draft);
     draft
 }
 
@@ -117,6 +186,7 @@ fn fits(file: &InputFile<'_>, ledger: &mut Ledger) -> bool {
 }
 
 fn finish(mut draft: ClusterDraft, vips: &VipTable, ledger: Ledger) -> ImportResult {
+    let left_out: Vec<SectionName> = ledger.outline.left_out().cloned().collect();
     let report = ledger.into_report();
     let refused = report
         .findings
@@ -125,6 +195,9 @@ fn finish(mut draft: ClusterDraft, vips: &VipTable, ledger: Ledger) -> ImportRes
     draft.comments.push(
         "Generated by `ha-cli import`. Review this file, then run `ha-cli apply`.".to_owned(),
     );
+    for section in left_out.iter().take(COMMENTS_MAX) {
+        draft.comments.push(format!("Left out: {section}"));
+    }
     if report.count.refused > 0 {
         let text =
             "NOT CONVERTED: without these lines, features or access restrictions may be missing:";
@@ -146,6 +219,8 @@ fn finish(mut draft: ClusterDraft, vips: &VipTable, ledger: Ledger) -> ImportRes
     }
     ImportResult {
         cluster: draft.to_string(),
+        is_valid: false,
+        left_out,
         findings: report.findings,
         count: report.count,
         agent: report.agent,

@@ -70,7 +70,6 @@ pub(crate) trait TableExt {
     /// Sets every key of `other`.
     fn merge(&mut self, other: &Table);
     fn text(&self, key: &str) -> Option<&str>;
-    fn flag(&self, key: &str) -> Option<bool>;
     fn table(&self, key: &str) -> Option<&Table>;
     /// The table without its braces: `key = value, key = value`.
     fn pairs(&self) -> String;
@@ -93,10 +92,6 @@ impl TableExt for Table {
 
     fn text(&self, key: &str) -> Option<&str> {
         self.get(key)?.as_str()
-    }
-
-    fn flag(&self, key: &str) -> Option<bool> {
-        self.get(key)?.as_bool()
     }
 
     fn table(&self, key: &str) -> Option<&Table> {

@@ -22,6 +22,12 @@ pub struct ImportArgs {
     /// A machine that will run an agent; servers at this address are assigned to it (repeatable)
     #[arg(long, value_name = "NAME=ADDRESS", value_parser = node)]
     pub node: Vec<Node>,
+    /// Import only this section and those that it uses, such as its backends (repeatable)
+    #[arg(long, value_name = "SECTION")]
+    pub only: Vec<String>,
+    /// Leave out this section and those that only it uses (repeatable)
+    #[arg(long, value_name = "SECTION")]
+    pub skip: Vec<String>,
     /// Print the result even if some lines cannot be converted; they are listed at the top
     #[arg(long)]
     pub partial: bool,
@@ -30,13 +36,17 @@ pub struct ImportArgs {
 const IMPORT_HELP: &str = "\
 Prints cluster.toml on standard output and the conversion report on standard error.
 
+A SECTION is the name of an HAProxy section or a VRRP instance, or ADDRESS:PORT of a virtual server.
+If several sections share a name, add the keyword: frontend/web.
+
 Examples:
   ha-cli import --haproxy haproxy.cfg --keepalived keepalived.conf --output-file cluster.toml
+  ha-cli import --haproxy haproxy.cfg --skip web --output-file cluster.toml
 
 Exit codes:
-  0  every line was converted or is not needed
+  0  the result was printed, and `ha-agent check` accepts it
   2  usage error: invalid arguments or unreadable file
-  8  some lines cannot be converted, so nothing was printed; see --partial";
+  8  some lines cannot be converted, so nothing was printed; see --skip and --partial";
 
 #[derive(Debug, Args)]
 pub struct ExportArgs {

@@ -1,10 +1,13 @@
 //! `import`: reads haproxy.cfg and keepalived.conf, and reports their conversion by `ha-import`.
 
+mod report;
+mod rerun;
+
 use std::io;
 use std::path::{Path, PathBuf};
 
 use ha_core::base::units::count;
-use ha_import::{Finding, FindingLevel, ImportRequest, ImportResult, InputFile};
+use ha_import::{Finding, ImportRequest, InputFile, SectionName, Selection, SelectionError};
 use ha_os::text::ReadError;
 use serde::Serialize;
 
@@ -12,9 +15,8 @@ use super::Context;
 use super::input::{self, unreadable};
 use crate::args::ImportArgs;
 use crate::exit::{Exit, Failure};
-use crate::output::note;
 
-/// The JSON output. `cluster` is `null` if lines would be lost and `--partial` is not given.
+/// The JSON output. `cluster` is `null` if the import is refused.
 #[derive(Serialize)]
 struct Document<'a> {
     cluster: Option<&'a str>,
@@ -25,6 +27,9 @@ struct Document<'a> {
     /// Commands to run once the cluster is up.
     #[serde(rename = "orders")]
     commands: &'a [String],
+    left_out: &'a [SectionName],
+    /// The command that imports the sections that can be converted, if there are any.
+    rerun: Option<&'a str>,
 }
 
 /// Converts local files without contacting an agent.
@@ -32,15 +37,26 @@ pub(super) fn run(ctx: &Context, args: &ImportArgs) -> Result<Exit, Failure> {
     let haproxy = texts(&args.haproxy)?;
     let keepalived = texts(&args.keepalived)?;
     let (haproxy, keepalived) = (files(&haproxy), files(&keepalived));
-    let imported = ha_import::import(&ImportRequest {
+    let request = ImportRequest {
         haproxy: &haproxy,
         keepalived: &keepalived,
         virtual_ips: &args.virtual_ip,
         nodes: &args.node,
         variable: &|name| std::env::var(name).ok(),
-    });
+    };
+    let selection = Selection {
+        only: args.only.clone(),
+        skip: args.skip.clone(),
+    };
+    let imported = ha_import::import_selected(&request, &selection).map_err(wrong_selection)?;
     let lost = imported.count.refused;
-    let cluster = (lost == 0 || args.partial).then_some(imported.cluster.as_str());
+    let is_accepted = imported.is_valid && (lost == 0 || args.partial);
+    let cluster = is_accepted.then_some(imported.cluster.as_str());
+    let rerun = match is_accepted {
+        true => None,
+        false => ha_import::sections_to_skip(&request, &selection)
+            .map(|names| rerun::with_skipped(&names)),
+    };
     if ctx.out.is_json() {
         ctx.out.json(&Document {
             cluster,
@@ -48,9 +64,11 @@ pub(super) fn run(ctx: &Context, args: &ImportArgs) -> Result<Exit, Failure> {
             findings: &imported.findings,
             agent: &imported.agent,
             commands: &imported.commands,
+            left_out: &imported.left_out,
+            rerun: rerun.as_deref(),
         })?;
     } else {
-        print_report(&imported, args.node.is_empty());
+        report::print(&imported, args.node.is_empty());
         if let Some(cluster) = cluster {
             ctx.out.text(cluster)?;
         }
@@ -60,8 +78,25 @@ pub(super) fn run(ctx: &Context, args: &ImportArgs) -> Result<Exit, Failure> {
     }
     let lines = count(lost as u64, "line");
     let message = format!("{lines} cannot be converted, so no cluster.toml was printed");
-    Err(Failure::new(Exit::Invalid, message)
-        .remedy("fix the lines listed above, or use --partial to convert the rest"))
+    let mut remedy = "fix the lines listed above".to_owned();
+    if imported.is_valid && imported.count.taken > 0 {
+        remedy += ", or use --partial to convert the rest";
+    }
+    if let Some(command) = rerun {
+        remedy += &format!(
+            "\n  to import only the sections that convert completely, run:\n    {command}"
+        );
+    }
+    Err(Failure::new(Exit::Invalid, message).remedy(remedy))
+}
+
+fn wrong_selection(error: SelectionError) -> Failure {
+    let remedy = match &error {
+        SelectionError::Unknown { .. } => "correct the name after --only or --skip".to_owned(),
+        SelectionError::InUse { user, .. } => format!("keep it, or add --skip {user}"),
+        SelectionError::Empty => "select a frontend; its backends follow it".to_owned(),
+    };
+    Failure::new(Exit::Usage, error.to_string()).remedy(remedy)
 }
 
 /// Returns each file's name and text. A directory expands to its *.cfg files, as in HAProxy.
@@ -114,84 +149,4 @@ fn files(texts: &[(String, String)]) -> Vec<InputFile<'_>> {
         .iter()
         .map(|(name, text)| InputFile { name, text })
         .collect()
-}
-
-/// Prints the conversion report on standard error, with the most important findings last.
-fn print_report(imported: &ImportResult, no_nodes: bool) {
-    let titles = [
-        (FindingLevel::Inert, "not needed:"),
-        (FindingLevel::Note, "converted, with notes:"),
-        (FindingLevel::Refused, "cannot be converted:"),
-    ];
-    for (level, title) in titles {
-        let mut findings = imported
-            .findings
-            .iter()
-            .filter(|f| f.level == level)
-            .peekable();
-        if findings.peek().is_some() {
-            note(title);
-        }
-        findings.for_each(|finding| note(&format!("  {}", line(finding))));
-    }
-    for (title, lines) in [
-        (
-            "add to agent.toml to keep the same behaviour:",
-            &imported.agent,
-        ),
-        ("run once the cluster is up:", &imported.commands),
-    ] {
-        if !lines.is_empty() {
-            note(title);
-        }
-        lines.iter().for_each(|line| note(&format!("  {line}")));
-    }
-    if no_nodes && imported.cluster.contains("[[backend.server]]") {
-        note("if agents will run on the servers themselves, list them with --node node-1=10.0.0.1");
-    }
-    let lines = imported.count;
-    note(&format!(
-        "{} converted, {} not needed, {} lost",
-        count(lines.taken as u64, "line"),
-        lines.inert,
-        lines.refused
-    ));
-}
-
-/// `file:lines: source text: finding; remedy`
-fn line(finding: &Finding) -> String {
-    let mut text = format!("{}:{}", finding.file, ranges(&finding.lines));
-    for part in [&finding.text, &finding.message] {
-        if !part.is_empty() {
-            text += &format!(": {part}");
-        }
-    }
-    if !finding.remedy.is_empty() {
-        text += &format!("; {}", finding.remedy);
-    }
-    text
-}
-
-/// Collapses consecutive line numbers: `2-5,8`.
-fn ranges(lines: &[u32]) -> String {
-    let mut text = String::new();
-    for row in lines.chunk_by(|a, b| a + 1 == *b) {
-        let comma = if text.is_empty() { "" } else { "," };
-        text += &match row {
-            [first, .., last] => format!("{comma}{first}-{last}"),
-            one => format!("{comma}{}", one[0]),
-        };
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn consecutive_lines_form_a_range() {
-        assert_eq!(ranges(&[2, 3, 4, 7, 9, 10]), "2-4,7,9-10");
-        assert_eq!(ranges(&[7]), "7");
-    }
 }

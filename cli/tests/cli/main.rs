@@ -15,6 +15,7 @@ mod failovers;
 #[cfg(target_os = "linux")]
 mod fake_agent;
 mod history;
+mod import_sections;
 mod imports;
 mod profile;
 mod quorum;

@@ -6,8 +6,8 @@ use ha_core::base::network::Network;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Maximum lines per ACL name. They are parsed again for each rule that uses the name.
-const CRITERIA_MAX: usize = 64;
+/// Maximum values per ACL name. They are parsed again for each rule that uses the name.
+const VALUES_MAX: usize = 4096;
 
 pub(super) const ADDRESSES_IN_FILE: &str =
     "the condition does not list its addresses inline, and addresses in a file are not imported";
@@ -145,6 +145,18 @@ impl<'a> Acls<'a> {
                 let message = format!("the ACL `{name}` is not defined before this line");
                 return invalid(message, "define it earlier in the same section");
             }
+            let lines = self
+                .named
+                .get(name)
+                .into_iter()
+                .flat_map(|(_, lines)| lines);
+            let values = lines
+                .take(VALUES_MAX + 1)
+                .map(|words| words.len().max(2) - 1);
+            if values.sum::<usize>() > VALUES_MAX {
+                let message = format!("the ACL `{name}` has more than {VALUES_MAX} values");
+                return unsupported(message, "combine them into larger networks or ranges");
+            }
         }
         Ok(condition)
     }
@@ -158,9 +170,6 @@ impl<'a> Acls<'a> {
                 other => Predicate::Other(other.to_owned()),
             };
         };
-        if criteria.len() > CRITERIA_MAX {
-            return Predicate::Other(name.to_owned());
-        }
         let mut all = criteria.iter().map(|c| criterion(c));
         let first = all
             .next()

@@ -26,6 +26,7 @@ mod sections;
 mod server;
 mod stick;
 mod tokenizer;
+mod typo;
 mod words;
 
 pub(crate) use assemble::assemble;

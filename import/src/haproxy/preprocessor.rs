@@ -2,8 +2,10 @@
 
 use super::condition::{Evaluation, evaluate};
 use super::tokenizer::{SplitLine, TokenizeError, tokenize};
+use super::typo::{Typo, first_word};
 use super::words::Statement;
 use crate::findings::{Ledger, LineId};
+use crate::marks::MarkReader;
 use crate::value::{Table, TableExt as _, parse_table};
 use std::collections::BTreeMap;
 
@@ -81,7 +83,15 @@ impl<'a, 'b> Preprocessor<'a, 'b> {
     pub(crate) fn read(&mut self, file: &str, text: &str) -> Vec<Statement> {
         self.ledger.file(file);
         let mut found = Vec::new();
+        let mut marks = MarkReader::default();
         for (number, line) in (1..).zip(text.lines()) {
+            let unmarked = marks.read(number, line, super::sections::begins, self.ledger);
+            let Some((line, is_covered)) = unmarked else {
+                continue;
+            };
+            let typo = Typo::find(line).filter(|_| self.blocks.iter().all(|block| block.is_true));
+            let corrected = typo.map(|typo| typo.corrected(line));
+            let line = corrected.as_deref().unwrap_or(line);
             let split = self.tokenize(file, number, line);
             let words = split
                 .as_ref()
@@ -89,7 +99,7 @@ impl<'a, 'b> Preprocessor<'a, 'b> {
                 .unwrap_or_default();
             let comment = split.as_ref().ok().and_then(|c| c.comment.as_deref());
             let annotation = comment.and_then(|c| c.strip_prefix(ANNOTATION_PREFIX));
-            if split.is_ok() && words.is_empty() && annotation.is_none() {
+            if split.is_ok() && words.is_empty() && annotation.is_none() && typo.is_none() {
                 continue;
             }
             let at = match (&split, annotation) {
@@ -100,9 +110,22 @@ impl<'a, 'b> Preprocessor<'a, 'b> {
                 }
                 _ => self.ledger.line(number, words),
             };
+            if is_covered {
+                self.ledger.cover(at);
+            }
+            if let Some(typo) = typo {
+                self.ledger.refuse(at, typo.to_string(), typo.remedy());
+            }
+            let before = found.len();
             match split {
                 Err(why) => self.ledger.refuse(at, why.to_string(), "fix the syntax"),
                 Ok(split) => found.extend(self.statement(at, split)),
+            }
+            let keyword = first_word(line);
+            if found.len() == before
+                && (keyword.starts_with('.') || super::sections::begins(keyword))
+            {
+                self.ledger.file_wide(at);
             }
         }
         for block in std::mem::take(&mut self.blocks) {

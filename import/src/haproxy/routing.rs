@@ -14,6 +14,8 @@ use std::time::Duration;
 const USES_MAX: usize = 256;
 const REMEDY: &str = "test only the client's address (`src`), the port (`dst_port`) or a backend's availability (`nbsrv(..) lt 1`), or give each service its own port or virtual IP";
 const BY_CONTENT_REMEDY: &str = "give each service its own port or virtual IP, or keep a proxy that routes these requests behind the virtual IP";
+pub(super) const OMITTED: &str =
+    "the frontend is omitted, because it depends on a line that cannot be converted";
 pub(super) const FAILOVER: &str = "the frontend selects its backend by client address, and the clients of a backend without a usable server would fail over to the other backends, whereas HAProxy rejects them";
 pub(super) const FAILOVER_REMEDY: &str = "give each backend its own port or virtual IP; if every client may use every backend, use --partial, which writes the group";
 
@@ -231,12 +233,28 @@ pub(super) fn routes(
                 _ => Target::Priority(preferred),
             })
         }
+        None if proxy.uses.is_empty() => {
+            // A refused line may have been a server or the backend.
+            if proxy.lost_servers
+                || ledger.outline.is_refused(proxy.at) && !proxy.page.has_other_answers
+            {
+                ledger.note(proxy.at, OMITTED);
+            } else {
+                let message = "the section has no backend and no servers, so it forwards nothing";
+                ledger.refuse(
+                    proxy.at,
+                    message,
+                    "remove the section, or leave it out with --skip",
+                );
+            }
+            None
+        }
         None => {
             // A refused line may have routed the remaining clients.
             if is_complete {
                 let message = "some clients match no backend, and HAProxy rejects them too";
                 let remedy = "add `default_backend NAME`, and reject the clients that must not reach it with `tcp-request connection reject`";
-                ledger.refuse(proxy.at, message, remedy);
+                ledger.refuse_for_lack(proxy.at, proxy.at, message, remedy);
             }
             None
         }

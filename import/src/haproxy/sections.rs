@@ -2,6 +2,7 @@
 
 use super::words::{Outcome, Statement, invalid};
 use crate::findings::{Ledger, LineId, MAIL};
+use crate::outline::Role;
 use std::collections::BTreeMap;
 
 /// Maximum inherited lines and sections in total. A file can chain many `defaults` sections.
@@ -103,8 +104,19 @@ pub(super) fn sections<'a>(files: &'a [Vec<Statement>], ledger: &mut Ledger) -> 
     let mut found = Vec::new();
     let mut defaults = Defaults::default();
     for file in files {
-        for lines in file.chunk_by(|_, next| !begins(next.keyword())) {
+        let mut chunks = file.chunk_by(|_, next| !begins(next.keyword())).peekable();
+        while let Some(lines) = chunks.next() {
             let (head, own) = (&lines[0], &lines[1..]);
+            // The range includes the lines that the preprocessor refused.
+            let last = chunks.peek().map_or_else(
+                || ledger.end_of_file(head.at),
+                |next| LineId(next[0].at.0 - 1),
+            );
+            if let Some((role, name)) = role(head.keyword()).zip(head.section_name()) {
+                ledger
+                    .outline
+                    .add(head.keyword(), name, role, (head.at, last));
+            }
             if let Some(kind) = section_kind(head.keyword()) {
                 found.extend(section(kind, head, own, &mut defaults, ledger));
             } else if begins(head.keyword()) {
@@ -118,6 +130,18 @@ pub(super) fn sections<'a>(files: &'a [Vec<Statement>], ledger: &mut Ledger) -> 
         }
     }
     found
+}
+
+/// The role of a section that can be selected.
+fn role(keyword: &str) -> Option<Role> {
+    match section_kind(keyword) {
+        Some(SectionKind::Frontend | SectionKind::Listen) => Some(Role::Service),
+        Some(SectionKind::Backend) => Some(Role::Part),
+        _ => UNSUPPORTED
+            .iter()
+            .any(|(other, ..)| *other == keyword)
+            .then_some(Role::Part),
+    }
 }
 
 fn other_section(head: &Statement, own: &[Statement], ledger: &mut Ledger) {
@@ -199,6 +223,9 @@ fn section<'a>(
     });
     verdict.record(ledger);
     if name.is_empty() && !matches!(kind, SectionKind::Global | SectionKind::Defaults) {
+        lines
+            .iter()
+            .for_each(|line| ledger.part_of(line.at, head.at));
         return None;
     }
     let own = Layer {

@@ -152,6 +152,11 @@ impl<'a> Stick<'a> {
         Ok(Outcome::Converted)
     }
 
+    /// Whether the rules choose a server from the table.
+    pub(super) const fn reads_table(&self) -> bool {
+        self.matches
+    }
+
     /// Refuses rules that only match or only store.
     pub(super) fn is_complete(&self, ledger: &mut Ledger) -> bool {
         if !(self.matches && self.stores) {

@@ -111,6 +111,11 @@ impl Statement {
         self.words.first().map_or("", String::as_str)
     }
 
+    /// The name in a section's header.
+    pub(super) fn section_name(&self) -> Option<&str> {
+        self.words.get(1).map(String::as_str)
+    }
+
     /// Parses the line, and refuses it if `parse` leaves a word unread.
     pub(super) fn read<'a>(
         &'a self,

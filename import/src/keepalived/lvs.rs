@@ -6,7 +6,7 @@ use super::line::{Handled, Ignored, Line, Outcome, Refusal, changed, refusal, re
 use super::parser::Entry;
 use crate::draft::Backend;
 use crate::findings::{LineId, MAIL};
-use crate::validation::OutputTable;
+use crate::position::OutputTable;
 use crate::value::{IntoToml as _, Table, TableExt as _, Value};
 use crate::vips::invalid_vip_reason;
 use std::cmp::Reverse;

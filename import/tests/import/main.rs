@@ -3,11 +3,16 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test that caused it")]
 
+mod agreement;
+mod checks;
+mod exported;
 mod fixtures;
 mod keepalived;
+mod keepalived_scripts;
 mod misread;
 mod mutated;
 mod packaged;
+mod passwords;
 mod round_trip;
 mod semantics;
 

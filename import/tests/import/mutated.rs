@@ -1,8 +1,9 @@
 //! Imports fixtures with random edits. The output must always be valid, and HAProxy must accept
 //! every input that converts completely.
 
-use super::{files, import_haproxy, refused, root};
+use super::{files, import_haproxy, imported, read, refused, root};
 use ha_config::parse_cluster;
+use ha_import::{ImportRequest, InputFile, Selection, import_selected, sections_to_skip};
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 
@@ -67,8 +68,54 @@ fn output_is_valid_for_any_mutated_input() {
                 found.cluster
             );
         }
+        assert!(found.is_valid, "HA_READERS_FROM={seed}");
         if std::env::var("HA_WITH_HAPROXY").is_ok() && refused(&found).is_empty() {
             super::assert_haproxy_accepts(&format!("HA_READERS_FROM={seed}"), &text);
         }
     }
+}
+
+#[test]
+fn mutated_keepalived_file_is_valid_or_refused() {
+    let fixtures = files(&root().join("import/fixtures/keepalived"));
+    let fixtures: Vec<String> = fixtures.into_iter().map(|(_, text)| text).collect();
+    for seed in 0..number("HA_READERS_CHANGES").unwrap_or(CHANGES) / 5 {
+        let text = &mutated(&fixtures, &mut SmallRng::seed_from_u64(seed));
+        let found = imported(&[], &[InputFile { name: "k", text }]);
+        if found.is_valid || refused(&found).is_empty() {
+            read(text, &found.cluster);
+        }
+    }
+}
+
+#[test]
+fn suggested_selection_is_complete_and_valid() {
+    let (fixtures, mut suggested) = (fixtures(), 0);
+    for seed in 0..number("HA_READERS_CHANGES").unwrap_or(CHANGES) / 10 {
+        let text = &(mutated(&fixtures, &mut SmallRng::seed_from_u64(seed))
+            + "defaults\nlisten plain\n bind 10.0.0.99:9\n server s 10.0.1.1\n");
+        let request = ImportRequest {
+            haproxy: &[InputFile { name: "h", text }],
+            keepalived: &[],
+            virtual_ips: &[],
+            nodes: &[],
+            variable: &|_| None,
+        };
+        let Some(skip) = sections_to_skip(&request, &Selection::default()) else {
+            continue;
+        };
+        suggested += usize::from(!skip.is_empty());
+        let found = import_selected(
+            &request,
+            &Selection {
+                only: Vec::new(),
+                skip,
+            },
+        )
+        .unwrap();
+        assert_eq!(found.count.refused, 0, "{text}");
+        assert!(found.left_out.iter().all(|s| s.name != "plain"), "{text}");
+        read(text, &found.cluster);
+    }
+    assert!(suggested > 0);
 }

@@ -210,22 +210,34 @@ impl<'a> Assembler<'a, '_> {
     }
 
     fn persistence(&mut self, p: &Proxy<'a>, keys: &mut Table) {
-        let Some(stick) = p
-            .stick
-            .as_ref()
-            .filter(|stick| stick.is_complete(self.ledger))
-        else {
+        let Some(stick) = &p.stick else {
             return;
         };
         let of = stick.table.filter(|table| *table != p.name);
         let Some(table) = self.stick_tables.get(of.unwrap_or(p.name)).copied() else {
             let message = "the `stick-table` for this rule is not defined";
-            return self.ledger.refuse(
+            let owner = of
+                .and_then(|name| self.proxies.get(name))
+                .map_or(p.at, |owner| owner.at);
+            return self.ledger.refuse_for_lack(
                 stick.at,
+                owner,
                 message,
                 "add `stick-table type ip size 100k expire 30m`",
             );
         };
+        let reads_it = |other: &&Proxy<'a>| {
+            other.stick.as_ref().is_some_and(|s| {
+                s.reads_table() && s.table.unwrap_or(other.name) == of.unwrap_or(p.name)
+            })
+        };
+        if !stick.reads_table() && !self.proxies.values().any(reads_it) {
+            let message = "no `stick match` reads this table, so the backend has no sticky sessions, as in HAProxy";
+            return self.ledger.note(stick.at, message);
+        }
+        if !stick.is_complete(self.ledger) {
+            return;
+        }
         let mut persistence = match stick.key {
             StickKey::Shared => {
                 return self.active_passive(p, stick.at, of.unwrap_or(p.name), keys);

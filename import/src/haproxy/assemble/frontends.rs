@@ -6,6 +6,7 @@ use crate::haproxy::binds::{self, Bind, BindTarget};
 use crate::haproxy::proxy::{Proxy, ProxySide};
 use crate::haproxy::routing::{BackendRoute, Target, routes};
 use crate::haproxy::server::Server;
+use crate::position::OutputTable;
 use crate::value::{IntoToml as _, Table, TableExt as _, Value, as_duration};
 use crate::vips::merged;
 use ha_core::model::{FIN_TIMEOUT, IDLE_TIMEOUT, KEEPALIVE, REQUEST_TIMEOUT};
@@ -93,6 +94,8 @@ impl<'a> Assembler<'a, '_> {
         }
         for (mut ports, ips) in by_ports {
             let name = self.names.allocate(p.name);
+            self.ledger
+                .origin(OutputTable::Frontend(name.clone()), p.at);
             let before = ports.len();
             ports.retain(|range| self.reserve_ports(p, route, &ips, *range, &name));
             if ports.is_empty() && before > 0 {

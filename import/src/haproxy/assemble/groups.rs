@@ -3,8 +3,9 @@
 use super::frontends::PendingFrontend;
 use crate::draft::{ClusterDraft, tables};
 use crate::findings::{Ledger, LineId};
-use crate::haproxy::routing::Target;
+use crate::haproxy::routing::{OMITTED, Target};
 use crate::names::{NameAllocator, clean};
+use crate::position::OutputTable;
 use crate::value::{Table, TableExt as _, Value};
 use std::collections::BTreeMap;
 
@@ -30,16 +31,12 @@ pub(super) fn resolve_targets(
     // Frontends that use a backend directly.
     let mut direct: Vec<(LineId, usize)> = Vec::new();
     for mut frontend in pending {
-        let exists = |name: &&str| known.contains_key(&clean(name));
-        if !frontend.to.backends().iter().all(exists) {
-            let names = frontend.to.backends().join(", ");
-            let message =
-                format!("a backend that this frontend uses ({names}) is missing or has no servers");
-            ledger.refuse(
-                frontend.at,
-                message,
-                "add a backend with servers, or remove the frontend",
-            );
+        let backends = frontend.to.backends();
+        if let Some(name) = backends
+            .iter()
+            .find(|name| !known.contains_key(&clean(name)))
+        {
+            report_missing(frontend.at, name, ledger);
             continue;
         }
         let name = match (
@@ -88,6 +85,25 @@ pub(super) fn resolve_targets(
         }
     }
     drop_unused_server_close(draft);
+}
+
+/// Refuses a frontend whose backend was not converted, unless a refused line explains that.
+fn report_missing(frontend: LineId, name: &str, ledger: &mut Ledger) {
+    let backend = ledger.origin_of(&OutputTable::Backend(clean(name)));
+    if ledger.outline.is_refused(backend.unwrap_or(frontend)) {
+        return ledger.note(frontend, OMITTED);
+    }
+    let message = match backend {
+        Some(_) => format!("backend {name} has no servers"),
+        None => {
+            format!("backend {name} is disabled, is missing or serves only HAProxy's own pages")
+        }
+    };
+    ledger.refuse(
+        frontend,
+        message,
+        "add a backend with servers, or remove the frontend",
+    );
 }
 
 /// Removes `server_close` from backends that have no HTTP frontend, for example after a refusal.

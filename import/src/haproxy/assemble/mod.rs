@@ -6,6 +6,7 @@ mod frontends;
 mod groups;
 mod loopback;
 mod omitted;
+mod selected;
 mod servers;
 
 use super::global::Global;
@@ -18,6 +19,7 @@ use crate::draft::{ClusterDraft, STICKY_SESSIONS_MAX_KEYS, tables};
 use crate::findings::Ledger;
 use crate::haproxy::server::ServerHost;
 use crate::names::{NameAllocator, clean};
+use crate::position::OutputTable;
 use crate::value::{Table, TableExt as _, Value};
 use crate::vips::{VipTable, VirtualIp};
 use crate::{BINDINGS_LIMIT, BINDINGS_MAX, Node};
@@ -82,8 +84,12 @@ pub(crate) fn assemble(
     draft
         .groups
         .extend(tables(global.annotation.remove("group")));
-    let proxies = read(&sections, ledger);
+    let mut proxies = read(&sections, ledger);
     let own = loopback::OwnPorts::of(&proxies);
+    let before = proxies.len();
+    selected::retain_selected(&mut proxies, ledger);
+    // The user may select only sections of keepalived.
+    let needs_service = !files.is_empty() && (proxies.len() == before || !proxies.is_empty());
     let proxies = omitted::keep_services(proxies, is_export, ledger);
     let is_backend = proxies.iter().filter(|p| p.is_backend);
     let stick_tables = proxies
@@ -115,6 +121,7 @@ pub(crate) fn assemble(
     };
     let mut pending = Vec::new();
     for proxy in proxies.iter().filter(|p| p.is_frontend) {
+        assembler.ledger.enter(Some(proxy.at));
         pending.extend(assembler.frontends(proxy));
     }
     for to in pending.iter().map(|w| w.to.backends()) {
@@ -123,8 +130,13 @@ pub(crate) fn assemble(
         }
     }
     for proxy in proxies.iter().filter(|p| p.is_backend) {
+        assembler.ledger.enter(Some(proxy.at));
+        assembler
+            .ledger
+            .origin(OutputTable::Backend(clean(proxy.name)), proxy.at);
         draft.backends.extend(assembler.backend(proxy));
     }
+    assembler.ledger.enter(None);
     // This comes after the backends, because any refusal ends their search for unread settings, and
     // `--partial` is the way to accept this one. An exported file describes a group anyway.
     for frontend in pending.iter().filter(|_| !is_export) {
@@ -134,13 +146,12 @@ pub(crate) fn assemble(
                 .refuse(frontend.at, FAILOVER, FAILOVER_REMEDY);
         }
     }
-    let is_empty = pending.is_empty() && !is_export && !files.is_empty();
+    let is_empty = pending.is_empty() && !is_export && needs_service;
     groups::resolve_targets(pending, draft, assembler.ledger);
     if is_empty && !assembler.ledger.has_refusals() {
-        let at = assembler.ledger.line(1, &[]);
         let message = "the configuration has no service to import";
         let remedy = "pass every file that HAProxy reads, including those with `frontend` and `listen` sections";
-        assembler.ledger.refuse(at, message, remedy);
+        assembler.ledger.refuse_input(None, message, remedy);
     }
     let bindings: u64 = assembler.tables.values().sum();
     cluster_settings(&global, bindings, draft);
@@ -192,8 +203,15 @@ fn read<'a>(sections: &[Section<'a>], ledger: &mut Ledger) -> Vec<Proxy<'a>> {
         .filter(|s| s.own.kind != SectionKind::Global)
     {
         let own = section.own;
+        let cover = |ledger: &mut Ledger| {
+            own.lines
+                .iter()
+                .for_each(|line| ledger.part_of(line.at, own.at))
+        };
         if found.len() >= SECTIONS_MAX {
-            ledger.refuse(own.at, "the file has too many sections", "split the file");
+            let message = format!("the file has more than {SECTIONS_MAX} sections");
+            ledger.refuse(own.at, message, "split the file");
+            cover(ledger);
             continue;
         }
         let proxy = proxy(section, ledger);
@@ -210,6 +228,7 @@ fn read<'a>(sections: &[Section<'a>], ledger: &mut Ledger) -> Vec<Proxy<'a>> {
         if twice {
             let message = "another section has the same name";
             ledger.refuse(own.at, message, "rename one of them");
+            cover(ledger);
             continue;
         }
         found.push(proxy);

@@ -41,7 +41,9 @@ pub(super) fn keep_services<'a>(
             ledger.note(p.at, "the section is omitted, because no client reaches it");
             None
         } else {
+            ledger.enter(Some(p.at));
             record(p, ledger);
+            ledger.enter(None);
             return true;
         };
         for (at, verdict) in &p.verdicts {
@@ -89,7 +91,7 @@ fn is_unsupported(p: &Proxy<'_>) -> bool {
     p.verdicts.iter().any(|(_, verdict)| verdict.is_refused()) || p.servers.iter().any(is_local)
 }
 
-fn tracked_backend(server: &Server) -> Option<String> {
+pub(super) fn tracked_backend(server: &Server) -> Option<String> {
     let (backend, _) = server.options.text("track")?.split_once('/')?;
     Some(backend.to_owned())
 }

@@ -5,6 +5,7 @@ use crate::haproxy::checks::CheckContext;
 use crate::haproxy::proxy::{Proxy, ProxySide};
 use crate::haproxy::server::{Server, ServerHost};
 use crate::names::{NameAllocator, clean};
+use crate::position::OutputTable;
 use crate::value::{Table, TableExt as _, Value};
 use std::collections::BTreeSet;
 
@@ -69,6 +70,11 @@ impl<'a> Assembler<'a, '_> {
                     "`disabled` becomes a `ha-cli maintenance` command, to run once the cluster is up",
                 );
             }
+            let table = OutputTable::Server {
+                backend: clean(p.name),
+                name: name.clone(),
+            };
+            self.ledger.origin(table, server.at);
             let mut keys = Table::of("name", name);
             self.set_host(server, &mut keys);
             if let Some(port) = server.port {
