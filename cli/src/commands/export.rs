@@ -1,7 +1,8 @@
 //! `export`: prints the active configuration in HAProxy format.
 
-use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
+use ha_import::{ActiveServer, Difference};
 use serde::Serialize;
 
 use super::Context;
@@ -17,6 +18,8 @@ struct Document<'a> {
     nowhere: &'a [String],
     /// Settings that HAProxy will not apply exactly.
     annotated: &'a [String],
+    /// The same, with the affected servers and what HAProxy does instead.
+    differences: &'a [Difference],
 }
 
 /// Exports the active configuration with the servers' current addresses.
@@ -33,34 +36,39 @@ pub(super) async fn run(ctx: &mut Context) -> Result<Exit, Failure> {
             .remedy("apply one with `ha-cli apply cluster.toml`")
     })?;
     let servers = ctx.cluster.status().await?.servers;
-    let servers = servers
-        .into_iter()
-        .map(|s| ((s.backend, s.server), s.address));
-    let servers: BTreeMap<(String, String), String> = servers.collect();
-    let address = |backend: &str, server: &str| {
-        let key = (backend.to_owned(), server.to_owned());
-        servers.get(&key).cloned()
-    };
-    let exported = ha_import::export(&config.text, &address);
-    let exported = exported.map_err(|why| Failure::new(Exit::Unexpected, why))?;
+    let servers = servers.into_iter().map(|s| {
+        // Older agents send no `host`.
+        let with_port = s.address.parse::<SocketAddr>().map(|at| at.ip());
+        ActiveServer {
+            address: s.host.parse().or(s.address.parse()).or(with_port).ok(),
+            is_out_of_service: matches!(s.admin.as_str(), "drain" | "maint"),
+            is_chosen: s.role == "active",
+            backend: s.backend,
+            name: s.server,
+            node: s.node,
+        }
+    });
+    let exported = ha_import::export(&config.text, &Vec::from_iter(servers)).map_err(|why| {
+        Failure::new(Exit::Unexpected, why.to_string())
+            .remedy("use the ha-cli of the cluster's release")
+    })?;
     if ctx.out.is_json() {
         ctx.out.json(&Document {
             version: config.version,
             haproxy: &exported.haproxy,
             nowhere: &exported.unresolved,
             annotated: &exported.annotated,
+            differences: &exported.differences,
         })?;
         return Ok(exit);
     }
     ctx.out.text(&exported.haproxy)?;
-    for settings in &exported.annotated {
-        note(&format!(
-            "HAProxy will not apply these settings exactly, in {settings}"
-        ));
+    for difference in &exported.differences {
+        note(&difference.to_string());
     }
     if !exported.unresolved.is_empty() {
         note(&format!(
-            "no address is known for {}: their nodes have not joined yet",
+            "no address is known for {}",
             exported.unresolved.join(", ")
         ));
     }

@@ -1,270 +1,213 @@
 //! Exports backends and their servers.
 
 use super::ExportContext;
-use super::frontend::{ipmask, keepalive, number, positive_number, strings, time, timeout};
-use super::writer::Lines;
-use crate::draft::{Backend, STICKY_SESSIONS_MAX_KEYS};
-use crate::value::{Table, TableExt as _};
+use super::annotations::Place;
+use super::difference::Differences;
+use super::frontend::{keepalive, timeout};
+use super::health::Health;
+use super::servers::Instance;
+use super::writer::{Lines, capped};
+use crate::value::TableExt as _;
 use ha_core::base::time::format_duration;
-use ha_core::model::{self, BINDINGS_MAX, FIN_TIMEOUT, IDLE_TIMEOUT};
-use std::collections::BTreeMap;
+use ha_core::model::{Backend, Balance, Frontend, HashKey, Mode, OnDown, OnUp, SendProxy, Source};
 use std::fmt::Write as _;
-use std::time::Duration;
-
-fn persistence(backend: &Backend) -> Option<&Table> {
-    backend.keys.table("persistence")
-}
-
-fn name_of(backend: &Backend) -> &str {
-    backend.keys.text("name").unwrap_or_default()
-}
 
 impl ExportContext<'_> {
-    /// The name of the stick table that a backend uses.
-    fn table_of<'s>(&'s self, backend: &'s Backend, persistence: &'s Table) -> &'s str {
-        let name = name_of(backend);
-        let explicit = persistence.text("table").or(persistence.text("group"));
-        let is_in = |group: &&Table| {
-            let members = crate::draft::tables(group.get("member").cloned());
-            members.iter().any(|m| m.text("backend") == Some(name))
-        };
-        let group = || {
-            self.draft
-                .groups
-                .iter()
-                .find(is_in)
-                .and_then(|g| g.text("name"))
-        };
-        explicit.or_else(group).unwrap_or(name)
-    }
-
-    /// The longest expiry of each stick table.
-    fn all_tables(&self) -> BTreeMap<&str, Duration> {
-        let mut found = BTreeMap::new();
-        for backend in &self.draft.backends {
-            let Some(persistence) = persistence(backend) else {
-                continue;
-            };
-            let expire = time(persistence, "expire", model::Persistence::default().expire);
-            let longest = found
-                .entry(self.table_of(backend, persistence))
-                .or_insert(expire);
-            *longest = expire.max(*longest);
-        }
-        found
-    }
-
-    fn table_line(&self, expire: Duration) -> String {
-        let cluster = self.draft.top.table("cluster");
-        let max = STICKY_SESSIONS_MAX_KEYS
-            .iter()
-            .find_map(|key| positive_number(cluster?, key));
-        let max = max.unwrap_or(i64::from(BINDINGS_MAX));
-        let kind = self.stick_table_type();
-        format!(
-            "stick-table type {kind} size {max} expire {}",
-            format_duration(expire)
-        )
-    }
-
-    /// Writes a section for each stick table that is not named after a backend.
-    pub(super) fn shared_tables(&self, lines: &mut Lines) {
-        for (name, expire) in self.all_tables() {
-            if self.draft.backends.iter().all(|b| name_of(b) != name) {
-                lines.head(&format!("backend {name}"));
-                lines.line(self.table_line(expire));
+    pub(super) fn backend(
+        &self,
+        backend: &Backend,
+        lines: &mut Lines,
+        differences: &mut Differences,
+    ) {
+        let name = &backend.name;
+        lines.head(&format!("backend {name}"));
+        self.mode(name, lines, differences);
+        balance(backend, lines, differences);
+        connections(backend, lines);
+        super::routing::pins(backend, &self.tracking, lines);
+        self.sticky.rules(backend, lines, differences);
+        let (mut health, mut servers) = (Health::new(self, backend), Lines::default());
+        for server in self.servers.of(name) {
+            self.server_differences(server, differences);
+            let line = self.server(server) + &health.options(server, differences);
+            let place = Place::Server(name.clone(), server.server.name.clone());
+            match server.is_derived {
+                true => servers.derived(line),
+                false => servers.annotated(&line, &self.annotations.get(&place)),
             }
         }
+        lines.append(health.rules());
+        lines.append(servers);
+        lines.annotation(&self.annotations.get(&Place::Backend(name.clone())));
+        lines.append_derived(health.helper_sections());
     }
 
-    pub(super) fn backend(&mut self, index: usize, backend: &Backend, lines: &mut Lines) {
-        let (name, keys) = (name_of(backend), &backend.keys);
-        lines.head(&format!("backend {name}"));
-        let http = self.has_http_frontend(name);
-        lines.line(if http { "mode http" } else { "mode tcp" });
-        balance(keys, lines);
-        if let Some(expire) = self.all_tables().get(name) {
-            lines.line(self.table_line(*expire));
+    /// HAProxy requires HTTP mode in a backend that any frontend in HTTP mode uses.
+    fn mode(&self, backend: &str, lines: &mut Lines, differences: &mut Differences) {
+        let frontends = self.config.frontends_of(backend);
+        let (tcp, http): (Vec<&Frontend>, Vec<&Frontend>) =
+            frontends.partition(|f| f.mode == Mode::Tcp);
+        if http.is_empty() {
+            return lines.line("mode tcp");
         }
-        if let Some(persistence) = persistence(backend) {
-            let table = self.table_of(backend, persistence);
-            let mask = ipmask(persistence);
-            let of = if table == name {
-                String::new()
-            } else {
-                format!(" table {table}")
-            };
-            lines.line(format!("stick on src{mask}{of}"));
+        lines.line("mode http");
+        for frontend in tcp {
+            let effect = format!(
+                "HAProxy accepts only plain HTTP here, because a frontend in HTTP mode also uses backend {backend}; give this one a copy of the backend in `mode tcp`"
+            );
+            differences.add(&format!("frontend {}", frontend.name), "mode", &effect);
         }
-        let defaults = model::Backend::default();
-        let connect = time(keys, "connect_timeout", defaults.connect_timeout);
-        timeout(lines, "connect", connect);
-        timeout(lines, "queue", time(keys, "queue_timeout", connect));
-        timeout(lines, "server", time(keys, "server_timeout", IDLE_TIMEOUT));
-        timeout(
-            lines,
-            "server-fin",
-            time(keys, "server_fin_timeout", FIN_TIMEOUT),
-        );
-        keepalive(lines, "srv", keys);
-        let retries = keys
-            .get("retries")
-            .map_or(i64::from(defaults.retries), |_| number(keys, "retries"));
-        lines.line(format!("retries {retries}"));
-        if keys.flag("redispatch") != Some(false) {
-            lines.line("option redispatch");
+    }
+
+    /// A `server` line without its check.
+    fn server(&self, instance: &Instance<'_>) -> String {
+        let Instance {
+            backend,
+            server,
+            name,
+            ..
+        } = instance;
+        let mut line = format!("server {name} {}", instance.target());
+        line.extend(self.sticky.id(instance).map(|id| format!(" id {id}")));
+        for (key, number, default) in [
+            ("weight", server.weight.into(), 1),
+            ("maxconn", server.maxconn, 0),
+            ("minconn", server.minconn, 0),
+            ("maxqueue", backend.maxqueue, 0),
+        ] {
+            if number != default {
+                let _ = write!(line, " {key} {}", capped(number));
+            }
         }
-        if keys.flag("server_close") == Some(true) {
-            lines.line("option http-server-close");
+        if !server.slowstart.is_zero() {
+            let _ = write!(line, " slowstart {}", format_duration(server.slowstart));
         }
-        if let Some(n) = positive_number(keys, "fullconn") {
-            lines.line(format!("fullconn {n}"));
+        if backend.on_down == OnDown::Purge {
+            line += " on-marked-down shutdown-sessions";
         }
-        if keys.text("source") == Some("clientip") {
-            lines.line("source 0.0.0.0 usesrc clientip");
-        }
-        let has_method = super::check::method(backend, lines);
-        for pin in &backend.pins {
-            let server = pin.text("server").unwrap_or_default();
-            let acl = format!("{server}-pinned");
-            let clients = strings(pin.get("clients"));
-            lines.networks(&format!("use-server {server}"), true, &acl, &clients);
-        }
-        let (annotation, server_annotations) = self
-            .annotation
+        line += match (server.backup, backend.on_up) {
+            _ if server.instead_of.is_some() => " backup non-stick",
+            (true, OnUp::Keep) => " backup",
+            (true, _) => " backup non-stick",
+            (false, OnUp::ShutdownBackupSessions) => " on-marked-up shutdown-backup-sessions",
+            (false, _) => "",
+        };
+        line + send_proxy(backend.send_proxy)
+    }
+
+    fn server_differences(&self, instance: &Instance<'_>, differences: &mut Differences) {
+        let Instance {
+            backend,
+            server,
+            name,
+            ..
+        } = instance;
+        let written = self
+            .draft
             .backends
-            .get(index)
-            .cloned()
-            .unwrap_or_default();
-        for (number, server) in backend.servers.iter().enumerate() {
-            let mut line = self.server(backend, server, has_method);
-            if let Some(annotation) = server_annotations
-                .get(number)
-                .filter(|annotation| !annotation.is_empty())
-            {
-                let _ = write!(
-                    line,
-                    " #{}{}",
-                    crate::haproxy::ANNOTATION_PREFIX,
-                    annotation.pairs()
+            .iter()
+            .filter(|b| b.keys.text("name") == Some(&backend.name));
+        if let Some(keys) = written
+            .flat_map(|b| &b.servers)
+            .find(|s| s.text("name") == Some(&server.name))
+        {
+            differences.add_server_settings(&backend.name, name, keys);
+        }
+        let mut differs =
+            |setting, effect: &str| differences.add_server(&backend.name, name, setting, effect);
+        match (&server.label, instance.is_unresolved()) {
+            (Some(label), true) if instance.active.is_none() => {
+                differs(
+                    "label",
+                    &format!(
+                        "no node has the label {label}, so HAProxy has a placeholder that gets no clients"
+                    ),
                 );
             }
-            lines.line(line);
+            (_, true) => differs(
+                "node",
+                "the node has not joined, so HAProxy has a placeholder that gets no clients",
+            ),
+            (_, false) => {}
         }
-        lines.annotation(&annotation);
-    }
-
-    /// Whether a frontend in HTTP mode routes to the backend, directly or through a group.
-    fn has_http_frontend(&self, backend: &str) -> bool {
-        let has = |group: &Table| {
-            let members = crate::draft::tables(group.get("member").cloned());
-            members.iter().any(|m| m.text("backend") == Some(backend))
-        };
-        let mut http = self
-            .draft
-            .frontends
-            .iter()
-            .filter(|f| f.text("mode") == Some("http"));
-        http.any(|f| {
-            let to = f.text("backend").unwrap_or_default();
-            let mut groups = self
-                .draft
-                .groups
-                .iter()
-                .filter(|g| g.text("name") == Some(to));
-            to == backend || groups.any(has)
-        })
-    }
-
-    fn server(&mut self, backend: &Backend, server: &Table, has_method: bool) -> String {
-        let (of, name) = (name_of(backend), server.text("name").unwrap_or_default());
-        let port = positive_number(server, "port");
-        let resolved = match server.text("address") {
-            Some(address) => Some(address.to_owned()),
-            None => (self.address)(of, name).map(|at| match port {
-                Some(port) => at
-                    .strip_suffix(&format!(":{port}"))
-                    .unwrap_or(&at)
-                    .to_owned(),
-                None => at,
-            }),
-        };
-        let resolved = resolved.filter(|at| !at.is_empty() && at != "?");
-        // An `.invalid` name never resolves, so HAProxy treats the server as not yet available.
-        let address = resolved.unwrap_or_else(|| {
-            self.unresolved.push(format!("{of}/{name}"));
-            format!("{name}.invalid")
-        });
-        let is_name = address.parse::<std::net::IpAddr>().is_err();
-        let port = port.map_or_else(String::new, |port| format!(":{port}"));
-        let mut line = match address.contains(':') {
-            true => format!("server {name} [{address}]{port}"),
-            false => format!("server {name} {address}{port}"),
-        };
-        if is_name {
-            line += " init-addr last,libc,none";
+        let is_first = self
+            .servers
+            .of(&backend.name)
+            .first()
+            .is_some_and(|first| first.name == *name);
+        if !is_first && instance.active.is_some_and(|active| active.is_chosen) {
+            differs(
+                "state",
+                "this server is active, but HAProxy starts with the first usable one; move its line to the top",
+            );
         }
-        for key in ["weight", "maxconn", "minconn"] {
-            if server.get(key).is_some() {
-                let _ = write!(line, " {key} {}", number(server, key));
-            }
+        if server.dns_name.is_some() {
+            differs(
+                "address",
+                "HAProxy resolves the name only when it starts, until you add `resolvers`",
+            );
         }
-        if server.flag("backup") == Some(true) {
-            line += " backup";
+        if instance
+            .active
+            .is_some_and(|active| active.is_out_of_service)
+        {
+            differs(
+                "state",
+                "the drain or maintenance is not exported, so HAProxy sends clients until you add `disabled`",
+            );
         }
-        let slowstart = time(server, "slowstart", Duration::ZERO);
-        if !slowstart.is_zero() {
-            let _ = write!(line, " slowstart {}", format_duration(slowstart));
-        }
-        if let Some(track) = server.text("track") {
-            let _ = write!(line, " track {track}");
-        }
-        backend_options(&backend.keys, server, &mut line);
-        super::check::server_options(backend, server, has_method, &mut line);
-        line
     }
 }
 
-fn balance(keys: &Table, lines: &mut Lines) {
-    let balance = keys.text("balance").unwrap_or("roundrobin");
-    let hash = strings(keys.get("hash"));
-    match (balance, hash.as_slice()) {
-        ("hash", [dst]) if dst == "dst" => lines.line("balance hash dst"),
-        ("active-passive", _) => {
+pub(super) const fn send_proxy(version: SendProxy) -> &'static str {
+    match version {
+        SendProxy::Off => "",
+        SendProxy::V1 => " send-proxy",
+        SendProxy::V2 => " send-proxy-v2",
+    }
+}
+
+fn connections(backend: &Backend, lines: &mut Lines) {
+    timeout(lines, "connect", backend.connect_timeout);
+    timeout(lines, "queue", backend.queue_timeout);
+    timeout(lines, "server", backend.server_timeout);
+    timeout(lines, "server-fin", backend.server_fin_timeout);
+    keepalive(lines, "srv", backend.keepalive);
+    lines.line(format!("retries {}", backend.retries));
+    if backend.redispatch {
+        lines.line("option redispatch");
+    }
+    if backend.server_close {
+        lines.line("option http-server-close");
+    }
+    if backend.fullconn > 0 {
+        lines.line(format!("fullconn {}", capped(backend.fullconn)));
+    }
+    if backend.source == Source::ClientIp {
+        lines.line("source 0.0.0.0 usesrc clientip");
+    }
+}
+
+fn balance(backend: &Backend, lines: &mut Lines, differences: &mut Differences) {
+    match backend.balance {
+        Balance::Hash(HashKey::Dst) => lines.line("balance hash dst"),
+        Balance::Source | Balance::Hash(_) => lines.line("balance source"),
+        Balance::ActivePassive => {
             lines.line("balance first");
             // Unlike `dst`, a constant key is the same on every virtual IP.
             lines.line("stick-table type integer size 1");
             return lines.line("stick on int(1)");
         }
-        ("source" | "hash", _) => lines.line("balance source"),
-        _ => return lines.line(format!("balance {balance}")),
+        other => return lines.line(format!("balance {}", other.word())),
     }
     lines.line("hash-type consistent");
-}
-
-/// Appends the backend's settings that HAProxy expects on each `server` line.
-fn backend_options(keys: &Table, server: &Table, line: &mut String) {
-    let backup = server.flag("backup") == Some(true);
-    let checked = server.get("check").is_some();
-    if keys.text("on_down").unwrap_or("purge") == "purge" {
-        *line += " on-marked-down shutdown-sessions";
-    }
-    match keys.text("on_up") {
-        Some("shutdown-backup-sessions") if !backup => {
-            *line += " on-marked-up shutdown-backup-sessions";
-        }
-        Some("return") if backup => *line += " non-stick",
-        _ => {}
-    }
-    if let Some(n) = positive_number(keys, "maxqueue") {
-        let _ = write!(line, " maxqueue {n}");
-    }
-    if let Some(n) = positive_number(keys, "observe").filter(|_| checked) {
-        let _ = write!(line, " observe layer4 error-limit {n}");
-    }
-    match keys.text("send_proxy") {
-        Some("v1") => *line += " send-proxy",
-        Some("v2") => *line += " send-proxy-v2",
-        _ => {}
+    let object = format!("backend {}", backend.name);
+    differences.add(
+        &object,
+        "balance",
+        "HAProxy has another hash function, so clients may change their server once",
+    );
+    if backend.balance == Balance::Hash(HashKey::Both) {
+        differences.add(&object, "hash", "HAProxy hashes only the client's address");
     }
 }

@@ -60,7 +60,7 @@ pub(super) fn canonical(key: &str, value: &Value) -> String {
     format!("{text:?}")
 }
 
-fn is_default(key: &str, value: &Value) -> bool {
+pub(super) fn is_default(key: &str, value: &Value) -> bool {
     default_value(key).is_some_and(|default| canonical(key, &default) == canonical(key, value))
 }
 

@@ -1,10 +1,13 @@
 //! Exports frontends.
 
 use super::ExportContext;
+use super::annotations::Place;
+use super::difference::Differences;
+use super::stick;
 use super::writer::Lines;
 use crate::value::{Table, TableExt as _, Value, as_duration, parse_duration};
 use ha_core::base::time::format_duration;
-use ha_core::model::{FIN_TIMEOUT, IDLE_TIMEOUT, KEEPALIVE, REQUEST_TIMEOUT};
+use ha_core::model::{FIN_TIMEOUT, IDLE_TIMEOUT, KEEPALIVE, Protocol, REQUEST_TIMEOUT};
 use std::time::Duration;
 
 /// The size of the stick table that counts clients for `limit`.
@@ -23,12 +26,8 @@ pub(super) fn strings(value: Option<&Value>) -> Vec<String> {
     }
 }
 
-pub(super) fn time(table: &Table, key: &str, default: Duration) -> Duration {
+fn time(table: &Table, key: &str, default: Duration) -> Duration {
     table.get(key).and_then(as_duration).unwrap_or(default)
-}
-
-pub(super) fn number(table: &Table, key: &str) -> i64 {
-    table.get(key).and_then(Value::as_integer).unwrap_or(0)
 }
 
 /// Writes a `timeout` line, unless the timeout is unlimited.
@@ -39,8 +38,8 @@ pub(super) fn timeout(lines: &mut Lines, name: &str, time: Duration) {
 }
 
 /// Writes the TCP keepalive options for one side, `cli` or `srv`.
-pub(super) fn keepalive(lines: &mut Lines, side: &str, table: &Table) {
-    match time(table, "keepalive", KEEPALIVE) {
+pub(super) fn keepalive(lines: &mut Lines, side: &str, idle: Duration) {
+    match idle {
         Duration::ZERO => lines.line(format!("no option {side}tcpka")),
         time => {
             lines.line(format!("option {side}tcpka"));
@@ -56,8 +55,8 @@ fn rate(limit: &Table) -> Option<(&str, Duration)> {
 }
 
 impl ExportContext<'_> {
-    /// Writes the sections that contain only a stick table: client counters and shared persistence.
-    pub(super) fn tables(&self, lines: &mut Lines) {
+    /// Writes the sections that contain only a stick table of client counters.
+    pub(super) fn limit_tables(&self, lines: &mut Lines) {
         for frontend in &self.draft.frontends {
             let Some(limit) = frontend.table("limit") else {
                 continue;
@@ -66,30 +65,50 @@ impl ExportContext<'_> {
             let period =
                 rate(limit).map_or_else(|| "10s".to_owned(), |(_, period)| format_duration(period));
             lines.head(&format!("backend {name}.limit"));
-            let kind = self.stick_table_type();
+            let kind = stick::table_type(self.config);
             lines.line(format!(
                 "stick-table type {kind} size {LIMIT_TABLE_SIZE} expire {period} store conn_cur,conn_rate({period})"
             ));
         }
-        self.shared_tables(lines);
     }
 
-    /// The stick table type. HAProxy's type `ip` cannot store IPv6 addresses.
-    pub(super) fn stick_table_type(&self) -> &'static str {
-        let is_ipv6 = |ip: &Table| ip.text("address").is_some_and(|a| a.contains(':'));
-        if self.draft.virtual_ips.iter().any(is_ipv6) {
-            "ipv6"
-        } else {
-            "ip"
+    /// Writes a listener if there is no other, because HAProxy does not start without one.
+    pub(super) fn idle_listener(&self, lines: &mut Lines, differences: &mut Differences) {
+        let mut listeners = self.config.frontends.iter().flat_map(|f| &f.listeners);
+        if listeners.any(|ports| ports.protocol == Protocol::Tcp) {
+            return;
         }
+        let effect = "no frontend has a TCP port, so HAProxy serves no clients";
+        differences.add(Differences::CLUSTER, "frontend", effect);
+        let mut idle = Lines::default();
+        idle.head("frontend export:idle");
+        idle.line(format!("bind {}", self.local_socket("idle")));
+        idle.line("timeout client 1s");
+        idle.line("tcp-request connection reject");
+        lines.append_derived(idle);
     }
 
-    pub(super) fn frontend(&mut self, number: usize, frontend: &Table, lines: &mut Lines) {
+    pub(super) fn frontend(
+        &self,
+        frontend: &Table,
+        lines: &mut Lines,
+        differences: &mut Differences,
+    ) {
         let name = frontend.text("name").unwrap_or_default();
         let http = frontend.text("mode") == Some("http");
         lines.head(&format!("frontend {name}"));
         lines.line(if http { "mode http" } else { "mode tcp" });
         self.binds(frontend, lines);
+        let object = format!("frontend {name}");
+        let mut udp = strings(frontend.get("listeners"));
+        udp.retain(|ports| ports.starts_with("udp/"));
+        if !udp.is_empty() {
+            let effect = format!(
+                "HAProxy does not forward UDP, so nothing serves {}",
+                udp.join(", ")
+            );
+            differences.add(&object, "listeners", &effect);
+        }
         let maxconn = positive_number(frontend, "maxconn");
         if let Some(n) = maxconn {
             lines.line(format!("maxconn {n}"));
@@ -104,10 +123,23 @@ impl ExportContext<'_> {
             "client-fin",
             time(frontend, "client_fin_timeout", FIN_TIMEOUT),
         );
-        keepalive(lines, "cli", frontend);
+        keepalive(lines, "cli", time(frontend, "keepalive", KEEPALIVE));
         access_rules(frontend, lines);
         if let Some(limit) = frontend.table("limit") {
-            limits(name, client_stage(frontend), limit, lines);
+            let mask = |key| u8::try_from(limit.get(key)?.as_integer()?).ok();
+            let key = stick::client_key(
+                self.config,
+                mask("mask").unwrap_or(32),
+                mask("mask6").unwrap_or(64),
+            );
+            limits(name, client_stage(frontend), &key, limit, lines);
+            if rate(limit).is_some() {
+                differences.add(
+                    &object,
+                    "limit",
+                    "HAProxy also counts refused connections towards the rate",
+                );
+            }
         }
         if http {
             let request = time(frontend, "http_request_timeout", REQUEST_TIMEOUT);
@@ -115,12 +147,16 @@ impl ExportContext<'_> {
             let forwardfor = frontend.text("forwardfor").unwrap_or("add");
             if forwardfor != "keep" {
                 forwarding_header(frontend, forwardfor == "replace", lines);
+                let effect = "HAProxy sets only X-Forwarded-For, and passes on the client's X-Forwarded-Proto, X-Forwarded-Port and Forwarded";
+                differences.add(&object, "forwardfor", effect);
             }
         }
-        self.routing_rules(frontend, lines);
-        if let Some(annotation) = self.annotation.frontends.get(number) {
-            lines.annotation(annotation);
-        }
+        self.routing_rules(
+            frontend.text("backend").unwrap_or_default(),
+            lines,
+            differences,
+        );
+        lines.annotation(&self.annotations.get(&Place::Frontend(name.to_owned())));
     }
 
     fn binds(&self, frontend: &Table, lines: &mut Lines) {
@@ -147,70 +183,10 @@ impl ExportContext<'_> {
             }
         }
     }
-
-    /// Writes the rules that select the backend, or the members of a group in evaluation order.
-    fn routing_rules(&self, frontend: &Table, lines: &mut Lines) {
-        let to = frontend.text("backend").unwrap_or_default();
-        let group = self
-            .draft
-            .groups
-            .iter()
-            .find(|g| g.text("name") == Some(to));
-        let Some(group) = group else {
-            return lines.line(format!("default_backend {to}"));
-        };
-        let members = crate::draft::tables(group.get("member").cloned());
-        let backend = |m: &Table| m.text("backend").unwrap_or_default().to_owned();
-        let balance = group
-            .text("balance")
-            .or(group.text("policy"))
-            .unwrap_or("roundrobin");
-        let mut last = members.last().map(&backend).unwrap_or_default();
-        match balance {
-            "priority" => {
-                for member in members.iter().rev().skip(1).rev() {
-                    let name = backend(member);
-                    lines.line(format!("use_backend {name} if {{ nbsrv({name}) gt 0 }}"));
-                }
-            }
-            "geo" => {
-                // Longest prefix first, because HAProxy uses the first matching rule.
-                let mut routes: Vec<(u8, String, String)> = Vec::new();
-                for member in &members {
-                    for network in strings(member.get("clients")) {
-                        let length = network.split_once('/').and_then(|(_, l)| l.parse().ok());
-                        routes.push((length.unwrap_or(u8::MAX), backend(member), network));
-                    }
-                }
-                routes.sort_by_key(|route| std::cmp::Reverse(route.0));
-                for same in routes.chunk_by(|a, b| (a.0, &a.1) == (b.0, &b.1)) {
-                    let networks: Vec<String> = same.iter().map(|(.., n)| n.clone()).collect();
-                    let name = &same[0].1;
-                    let acl = format!("{name}-{}", same[0].0);
-                    lines.networks(&format!("use_backend {name}"), true, &acl, &networks);
-                }
-                let rest = members.iter().find(|m| m.get("clients").is_none());
-                last = rest.or(members.first()).map(&backend).unwrap_or_default();
-            }
-            _ => {
-                let weight = |m: &Table| number(m, "weight").max(1);
-                let mut left: i64 = members.iter().map(weight).sum();
-                for member in members.iter().rev().skip(1).rev() {
-                    let name = backend(member);
-                    let share = weight(member);
-                    lines.line(format!(
-                        "use_backend {name} if {{ rand({left}) lt {share} }}"
-                    ));
-                    left -= share;
-                }
-            }
-        }
-        lines.line(format!("default_backend {last}"));
-    }
 }
 
-pub(super) fn positive_number(table: &Table, key: &str) -> Option<i64> {
-    Some(number(table, key)).filter(|n| *n > 0)
+fn positive_number(table: &Table, key: &str) -> Option<i64> {
+    table.get(key)?.as_integer().filter(|n| *n > 0)
 }
 
 fn forwarding_header(frontend: &Table, replaces: bool, lines: &mut Lines) {
@@ -253,22 +229,9 @@ fn access_rules(frontend: &Table, lines: &mut Lines) {
     }
 }
 
-/// The `ipmask` converter for a table's `mask` and `mask6`, or nothing if it has neither.
-pub(super) fn ipmask(table: &Table) -> String {
-    match (
-        positive_number(table, "mask"),
-        positive_number(table, "mask6"),
-    ) {
-        (None, None) => String::new(),
-        (v4, None) => format!(",ipmask({})", v4.unwrap_or(32)),
-        (v4, Some(v6)) => format!(",ipmask({},{v6})", v4.unwrap_or(32)),
-    }
-}
-
-fn limits(name: &str, stage: &str, limit: &Table, lines: &mut Lines) {
+fn limits(name: &str, stage: &str, key: &str, limit: &Table, lines: &mut Lines) {
     let table = format!("{name}.limit");
-    let mask = ipmask(limit);
-    lines.line(format!("{stage} track-sc0 src{mask} table {table}"));
+    lines.line(format!("{stage} track-sc0 {key} table {table}"));
     if let Some((max, _)) = rate(limit) {
         lines.line(format!(
             "{stage} reject if {{ sc0_conn_rate({table}) gt {max} }}"

@@ -2,20 +2,33 @@
 //!
 //! The output is imported again and compared with the original. Each key that does not survive the
 //! round trip is added as a `#@` annotation, so nothing is lost, including keys of later versions.
+//! What HAProxy does differently is reported as a [`Difference`].
 
+mod annotations;
 mod backend;
 mod check;
 mod compare;
+mod difference;
 mod frontend;
+mod health;
+mod probe;
+mod routing;
+mod servers;
+mod stick;
 mod writer;
 
-use crate::draft::{Backend, ClusterDraft};
-use crate::findings::Ledger;
-use crate::value::{IntoToml as _, Table, TableExt as _};
-use crate::vips::{VipTable, VirtualIp};
-use crate::{ImportRequest, InputFile, read};
-use compare::differences;
-use std::collections::BTreeSet;
+pub(crate) use annotations::apply_unset;
+pub use difference::Difference;
+pub use servers::ActiveServer;
+
+use crate::draft::ClusterDraft;
+use crate::value::{Table, TableExt as _};
+use annotations::Annotations;
+use difference::Differences;
+use ha_core::model::ClusterConfig;
+use health::Tracking;
+use servers::Servers;
+use stick::StickTables;
 use writer::Lines;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,175 +36,111 @@ pub struct ExportResult {
     pub haproxy: String,
     /// Servers whose address is unknown, as `backend/server`.
     pub unresolved: Vec<String>,
-    /// The settings that HAProxy will not apply exactly, such as `frontend print: log, names`.
+    /// The settings in `differences` by object, such as `frontend print: log, names`.
     pub annotated: Vec<String>,
+    pub differences: Vec<Difference>,
 }
 
-/// The `#@` annotations of each frontend, and of each backend and its servers.
-#[derive(Clone, Debug, Default)]
-struct Annotations {
-    frontends: Vec<Table>,
-    backends: Vec<(Table, Vec<Table>)>,
+#[derive(Debug, thiserror::Error)]
+pub enum ExportError {
+    #[error("the configuration is not valid TOML: {0}")]
+    Syntax(String),
+    #[error("this release cannot read the configuration: {0}")]
+    Invalid(ha_config::Problems),
 }
 
-/// Returns the address of a backend's server, including the port if it has one.
-type AddressLookup<'a> = &'a dyn Fn(&str, &str) -> Option<String>;
-
-/// State shared by the sections of the exported file.
+/// What the sections of the exported file are written from.
 struct ExportContext<'a> {
+    /// The configuration as it is spelt.
     draft: &'a ClusterDraft,
-    annotation: &'a Annotations,
-    address: AddressLookup<'a>,
-    unresolved: Vec<String>,
+    /// The configuration as the agent understands it.
+    config: &'a ClusterConfig,
+    servers: &'a Servers<'a>,
+    sticky: StickTables<'a>,
+    tracking: Tracking,
+    annotations: Annotations,
 }
 
-/// Exports a cluster configuration. `address` supplies the addresses of servers that run on nodes.
+/// Exports a cluster configuration. `active` supplies the servers that run on nodes.
 ///
 /// # Errors
-/// Returns the parser's message if `cluster` is not valid TOML.
-pub fn export(cluster: &str, address: AddressLookup<'_>) -> Result<ExportResult, String> {
-    let draft = ClusterDraft::read(cluster)?;
-    let plain = render(&draft, &Annotations::default(), address);
-    let annotation = annotations(&draft, &plain.haproxy);
-    Ok(render(&draft, &annotation, address))
-}
-
-fn render(
-    draft: &ClusterDraft,
-    annotation: &Annotations,
-    address: AddressLookup<'_>,
-) -> ExportResult {
+/// `cluster` is not a valid configuration.
+pub fn export(cluster: &str, active: &[ActiveServer]) -> Result<ExportResult, ExportError> {
+    let draft = ClusterDraft::read(cluster).map_err(|e| ExportError::Syntax(e.to_string()))?;
+    let config = ha_config::parse_cluster("cluster.toml", cluster)
+        .map_err(ExportError::Invalid)?
+        .config;
+    let servers = Servers::new(&config, active);
     let mut context = ExportContext {
-        draft,
-        annotation,
-        address,
-        unresolved: Vec::new(),
+        draft: &draft,
+        config: &config,
+        servers: &servers,
+        sticky: StickTables::new(&config, &servers),
+        tracking: Tracking::default(),
+        annotations: Annotations::of_names(&draft),
     };
+    context.tracking = Tracking::of(&context);
+    let plain = context.sections(&mut Differences::default());
+    context.annotations.add_lost_keys(&draft, &plain.text());
+    let mut differences = Differences::of_settings(&draft);
+    let unmarked = context.sections(&mut differences).text();
+    let mut sections = annotations::mark_refused_lines(unmarked.clone());
+    if !annotations::is_complete(&draft, &sections) {
+        // Without the marks, import refuses what it would lose.
+        sections = unmarked;
+        let effect = "`ha-cli import` cannot restore this file, so also keep the output of `ha-cli config show`";
+        differences.add(Differences::CLUSTER, "cluster", effect);
+    }
+    let annotated = differences.by_object();
+    let differences = differences.into_list();
+
     let mut lines = Lines::default();
-    let cluster = draft.top.table("cluster");
-    let name = cluster.and_then(|c| c.text("name")).unwrap_or_default();
     lines.comment(&format!(
-        "Cluster {name:?}, exported by `ha-cli export --haproxy`."
+        "Cluster {:?}, exported by `ha-cli export --haproxy`.",
+        config.name
     ));
-    lines.comment("Comments that start with #@ are cluster.toml settings with no HAProxy equivalent. `ha-cli import` reads them.");
-    lines.head("global");
-    for (key, value) in draft.top.iter() {
-        lines.annotation(&Table::of(key, value.clone()));
-    }
-    for (key, tables) in [("virtual_ip", &draft.virtual_ips), ("group", &draft.groups)] {
-        if !tables.is_empty() {
-            lines.annotation(&Table::of(key, tables.clone()));
-        }
-    }
-    context.tables(&mut lines);
-    for (number, frontend) in draft.frontends.iter().enumerate() {
-        context.frontend(number, frontend, &mut lines);
-    }
-    for (number, backend) in draft.backends.iter().enumerate() {
-        context.backend(number, backend, &mut lines);
-    }
-    context.unresolved.dedup();
-    ExportResult {
-        haproxy: lines.text(),
-        unresolved: context.unresolved,
-        annotated: annotated(draft, annotation),
-    }
-}
-
-/// Lists the keys that are only in annotations, other than those that merely name something.
-fn annotated(draft: &ClusterDraft, annotation: &Annotations) -> Vec<String> {
-    const NAMES: [&str; 5] = ["address", "cluster", "name", "node", "virtual_ip"];
-    let named =
-        |kind: &str, table: &Table| format!("{kind} {}", table.text("name").unwrap_or_default());
-    let mut all = vec![("the cluster".to_owned(), vec![&draft.top])];
-    all.extend(
-        draft
-            .virtual_ips
-            .iter()
-            .map(|ip| (named("virtual IP", ip), vec![ip])),
+    lines.comment(
+        "HAProxy does not add or move the virtual IPs. Add them to its host, or use keepalived.",
     );
-    for (frontend, keys) in draft.frontends.iter().zip(&annotation.frontends) {
-        all.push((named("frontend", frontend), vec![keys]));
+    lines.comment(
+        "`ha-cli import` restores cluster.toml with the comments that start with #@ and #=.",
+    );
+    for difference in &differences {
+        lines.comment(&format!("Differs: {difference}"));
     }
-    for (backend, (keys, servers)) in draft.backends.iter().zip(&annotation.backends) {
-        all.push((
-            named("backend", &backend.keys),
-            servers.iter().chain([keys]).collect(),
-        ));
-    }
-    let describe = |(object, tables): (String, Vec<&Table>)| {
-        let keys = tables
-            .iter()
-            .flat_map(|table| table.iter().map(|(key, _)| key));
-        let keys: BTreeSet<&str> = keys.filter(|key| !NAMES.contains(key)).collect();
-        (!keys.is_empty()).then(|| format!("{object}: {}", Vec::from_iter(keys).join(", ")))
-    };
-    all.into_iter().filter_map(describe).collect()
+    Ok(ExportResult {
+        haproxy: lines.text() + &sections,
+        unresolved: servers.unresolved(),
+        annotated,
+        differences,
+    })
 }
 
-/// Finds the settings that importing `haproxy` would lose.
-fn annotations(draft: &ClusterDraft, haproxy: &str) -> Annotations {
-    let ips = draft.virtual_ips.iter().filter_map(|ip| {
-        let text = ip.text("address")?;
-        let (address, prefix) = text.split_once('/').unwrap_or((text, ""));
-        Some(VirtualIp {
-            name: ip.text("name")?.to_owned(),
-            address: address.parse().ok()?,
-            prefix: prefix.parse().ok(),
-        })
-    });
-    let ips: Vec<VirtualIp> = ips.collect();
-    let request = ImportRequest {
-        haproxy: &[InputFile {
-            name: "haproxy.cfg",
-            text: haproxy,
-        }],
-        keepalived: &[],
-        virtual_ips: &ips,
-        nodes: &[],
-        variable: &|_| None,
-    };
-    let imported = read(&request, &mut VipTable::default(), &mut Ledger::default());
-    let named = |name: Option<&str>, tables: &[Table]| {
-        let found = tables.iter().find(|t| t.text("name") == name);
-        found.cloned().unwrap_or_default()
-    };
-    let frontends = draft.frontends.iter().map(|frontend| {
-        let converted = named(frontend.text("name"), &imported.frontends);
-        let mut annotation = differences(frontend, &converted);
-        // Rules can express a group's current choice, but not its name.
-        let to = frontend.text("backend").unwrap_or_default();
-        if draft.groups.iter().any(|g| g.text("name") == Some(to)) {
-            annotation.set("backend", to);
-        }
-        annotation
-    });
-    let backends = draft.backends.iter().map(|backend| {
-        let name = backend.keys.text("name");
-        let is_it = |b: &&Backend| b.keys.text("name") == name;
-        let converted = imported
-            .backends
-            .iter()
-            .find(is_it)
-            .cloned()
-            .unwrap_or_default();
-        let mut keys = differences(&backend.keys, &converted.keys);
-        let pins = |b: &Backend| b.pins.clone().into_toml();
-        if compare::canonical("pin", &pins(backend)) != compare::canonical("pin", &pins(&converted))
-        {
-            keys.set("pin", pins(backend));
-        }
-        let servers = backend.servers.iter().map(|server| {
-            let mut converted = named(server.text("name"), &converted.servers);
-            if server.get("node").is_some() {
-                converted.remove("address");
+impl ExportContext<'_> {
+    fn sections(&self, differences: &mut Differences) -> Lines {
+        let (draft, mut lines) = (self.draft, Lines::default());
+        lines.head("global");
+        lines.annotation(&draft.top);
+        for (key, tables) in [("virtual_ip", &draft.virtual_ips), ("group", &draft.groups)] {
+            if !tables.is_empty() {
+                lines.annotation(&Table::of(key, tables.clone()));
             }
-            differences(server, &converted)
-        });
-        (keys, servers.collect())
-    });
-    Annotations {
-        frontends: frontends.collect(),
-        backends: backends.collect(),
+        }
+        self.limit_tables(&mut lines);
+        self.sticky.sections(&mut lines);
+        for frontend in &draft.frontends {
+            self.frontend(frontend, &mut lines, differences);
+        }
+        self.idle_listener(&mut lines, differences);
+        for backend in &self.config.backends {
+            self.backend(backend, &mut lines, differences);
+        }
+        lines
+    }
+
+    /// An abstract socket, which needs no port or file. Its name is limited to 107 bytes.
+    fn local_socket(&self, purpose: &str) -> String {
+        let sum = crate::marks::checksum(&format!("{}/{purpose}", self.config.name));
+        format!("abns@ha-export-{sum:016x}")
     }
 }

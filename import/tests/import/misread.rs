@@ -87,7 +87,7 @@ fn rules_after_the_proxy_header_test_the_client() {
     let text =
         format!("{head} tcp-request connection reject unless {{ src 192.0.2.50 }}\n{SERVER}");
     let found = assert_converted(&text, &[allow, "accept_proxy = [\"192.0.2.50\"]"]);
-    let exported = export(&found.cluster, &|_, _| None).unwrap();
+    let exported = export(&found.cluster, &[]).unwrap();
     assert!(
         exported
             .haproxy
@@ -155,14 +155,9 @@ fn checks_keep_their_connection_options() {
         ),
     ] {
         let found = assert_converted(&service(lines, options), parts);
-        // HAProxy gets the real check, and not only an annotation. It lacks patterns of raw bytes.
-        let exported = export(&found.cluster, &|_, _| None).unwrap();
-        assert_eq!(
-            exported.annotated.is_empty(),
-            !lines.contains("ldap"),
-            "{}",
-            exported.haproxy
-        );
+        // HAProxy gets the real check, and not only an annotation.
+        let exported = export(&found.cluster, &[]).unwrap();
+        assert!(exported.annotated.is_empty(), "{}", exported.haproxy);
     }
 }
 
@@ -199,7 +194,7 @@ fn stick_on_dst_is_active_passive() {
         &service(lines, "check"),
         &["balance = \"active-passive\"", "!persistence"],
     );
-    let exported = export(&found.cluster, &|_, _| None).unwrap();
+    let exported = export(&found.cluster, &[]).unwrap();
     assert!(exported.haproxy.contains("stick on int(1)") && exported.annotated.is_empty());
 }
 
@@ -271,7 +266,7 @@ fn on_marked_down_of_one_server_is_extended_with_a_note() {
 fn export_lists_what_haproxy_cannot_apply() {
     let cluster = of(&service("", "")).cluster;
     let cluster = cluster.replace("/24\"\n", "/24\"\nlocal_ports = [22]\n");
-    let exported = export(&cluster, &|_, _| None).unwrap();
+    let exported = export(&cluster, &[]).unwrap();
     assert_eq!(exported.annotated, ["virtual IP print: local_ports"]);
     let again = import_haproxy("haproxy.cfg", &exported.haproxy).cluster;
     assert_eq!(read("again", &again), read("original", &cluster));

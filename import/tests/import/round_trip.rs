@@ -1,23 +1,31 @@
 //! Exported files are valid for HAProxy, and importing them restores the original configuration.
 
-use super::{assert_haproxy_accepts, files, haproxy_is_installed, import_haproxy, read, root};
+use super::{
+    assert_haproxy_accepts, files, haproxy_is_installed, import_haproxy, read, refused, root,
+};
 use ha_config::parse_cluster;
-use ha_import::{InputFile, export};
+use ha_import::{ActiveServer, InputFile, export};
 
 /// Exports a configuration and imports the result without any options.
 fn assert_round_trip(name: &str, cluster: &str, haproxy: bool) {
     let config = read(name, cluster);
-    // As in `ha-cli status`, the address includes the server's port if it has one.
-    let address = |backend: &str, server: &str| {
-        let backend = config.backends.iter().find(|b| b.name == backend)?;
-        let at = backend.servers.iter().position(|s| s.name == server)?;
-        let port = backend.servers[at].port;
-        let port = port.map_or_else(String::new, |port| format!(":{port}"));
-        Some(format!("10.0.9.{}{port}", at + 1))
-    };
-    let exported = export(cluster, &address).unwrap();
-    // HAProxy rejects a configuration without listeners.
-    if haproxy && !config.frontends.is_empty() {
+    let mut active = Vec::new();
+    for backend in &config.backends {
+        active.extend(
+            (1..)
+                .zip(&backend.servers)
+                .map(|(host, server)| ActiveServer {
+                    backend: backend.name.clone(),
+                    name: server.name.clone() + server.label.as_ref().map_or("", |_| "-node"),
+                    node: "node".to_owned(),
+                    address: Some([10, 0, 9, host].into()),
+                    ..ActiveServer::default()
+                }),
+        );
+    }
+    let exported = export(cluster, &active).unwrap();
+    // HAProxy opens the CA files, and the manual's example of one does not exist.
+    if haproxy && (!config.frontends.is_empty() || !cluster.contains("ca_file")) {
         assert_haproxy_accepts(name, &exported.haproxy);
     }
     let file = InputFile {
@@ -31,6 +39,7 @@ fn assert_round_trip(name: &str, cluster: &str, haproxy: bool) {
         nodes: &[],
         variable: &|_| None,
     });
+    assert!(refused(&back).is_empty(), "{name}: {:?}", refused(&back));
     let again = read(name, &back.cluster);
     assert_eq!(
         again, config,
@@ -47,7 +56,7 @@ fn direct_mode_is_reported_and_survives_the_round_trip() {
              [[frontend]]\nname = 'f'\nvirtual_ip = 'v'\nlisteners = [515]\nbackend = 'b'\nforward = '{forward}'\n\
              [[backend]]\nname = 'b'\n[[backend.server]]\nname = 's'\naddress = '10.0.9.1'\n"
         );
-        assert_eq!(export(&cluster, &|_, _| None).unwrap().annotated, annotated);
+        assert_eq!(export(&cluster, &[]).unwrap().annotated, annotated);
         assert_round_trip(forward, &cluster, false);
     }
 }
@@ -126,7 +135,7 @@ fn export_understands_aliases_and_compound_durations() {
             "retention",
         ),
     ] {
-        let exported = export(&cluster, &|_, _| None).unwrap().haproxy;
+        let exported = export(&cluster, &[]).unwrap().haproxy;
         for expected in [
             "size 5000 expire 150m\n",
             "timeout client 90m\n",

@@ -3,6 +3,8 @@
 //! Each proxy has a namespace with the same addresses and servers. `HA_FULL=1` runs more seeds, and
 //! `HA_SEEDS=FIRST..END` selects them.
 
+mod clusters;
+mod exported;
 mod generate;
 mod servers;
 
@@ -41,12 +43,13 @@ const CONNECTIONS: usize = 5;
 /// What can be seen of a proxy from outside, by subject.
 type Observed = BTreeMap<String, String>;
 
-fn seeds() -> Range<u64> {
+/// The seeds to run: by default, the first `quick`.
+fn seeds(quick: u64) -> Range<u64> {
     let chosen = std::env::var("HA_SEEDS").ok();
     match chosen.as_ref().and_then(|text| text.split_once("..")) {
         Some((first, end)) => first.parse().expect("a seed")..end.parse().expect("a seed"),
         None if std::env::var_os("HA_FULL").is_some() => 0..300,
-        None => 0..10,
+        None => 0..quick,
     }
 }
 
@@ -63,6 +66,13 @@ fn write(machine: &Machine, name: &str, text: &str) -> String {
 fn must(machine: &Machine, words: &[&str]) {
     let done = machine.run(words, SOON).ok();
     done.unwrap_or_else(|why| panic!("{words:?}: {why}"));
+}
+
+fn add_addresses(machine: &Machine) {
+    // An IPv4 prefix on the loopback interface makes all its addresses local.
+    for address in ["192.0.2.100/24", "198.51.100.1/24", VIP6, "2001:db8::50"] {
+        must(machine, &["ip", "address", "add", address, "dev", "lo"]);
+    }
 }
 
 fn start_agent(machine: &Machine) -> Process {
@@ -110,10 +120,10 @@ fn states(machine: &Machine) -> Result<Observed, String> {
     for row in table.lines().skip(1).filter(|row| !row.is_empty()) {
         let row: Vec<&str> = row.split(',').collect();
         let (name, status, check) = (format!("{}/{}", row[0], row[1]), row[17], row[36]);
-        if check.ends_with("INI") {
+        if check.ends_with("INI") && !status.starts_with("MAINT") {
             return Err(format!("{name} is not checked yet"));
         }
-        let state = if status.starts_with("DOWN") {
+        let state = if status.starts_with("DOWN") || status.starts_with("MAINT") {
             "DOWN"
         } else {
             "UP"
@@ -260,15 +270,12 @@ fn imported_files_behave_as_in_haproxy() {
     let (theirs, ours) = (topology.node(1), topology.node(2));
     let identity = servers::Identity::create(theirs);
     let _servers = [theirs, ours].map(|machine| {
-        // An IPv4 prefix on the loopback interface makes all its addresses local.
-        for address in ["192.0.2.100/24", "198.51.100.1/24", VIP6, "2001:db8::50"] {
-            must(machine, &["ip", "address", "add", address, "dev", "lo"]);
-        }
+        add_addresses(machine);
         servers::Servers::start(machine, &identity)
     });
     let _agent = start_agent(ours);
     let (mut imported, mut failures, mut seen) = (0, Vec::new(), BTreeSet::new());
-    for seed in seeds() {
+    for seed in seeds(10) {
         let file = generate::file(seed, &runtime_socket(theirs), &identity);
         match try_seed(theirs, ours, &file) {
             Ok(None) => {}
@@ -282,7 +289,7 @@ fn imported_files_behave_as_in_haproxy() {
             }
         }
     }
-    let total = seeds().count();
+    let total = seeds(10).count();
     println!("{imported} of {total} files were imported and agree");
     assert_eq!(failures, [0_u64; 0], "seeds that differ");
     if total >= 10 {

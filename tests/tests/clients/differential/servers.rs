@@ -4,6 +4,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::thread::JoinHandle;
 
 use ha_tests::netns::Machine;
 use ha_tests::scenario::SOON;
@@ -20,6 +21,10 @@ pub const PROXIED: u16 = 8081;
 pub const TLS: u16 = 8443;
 /// Is open only on the second server.
 pub const RARE: u16 = 1433;
+/// Greets, but the second server then refuses `HELO`.
+pub const SMTP: u16 = 25;
+/// Greets, on the third server with an error.
+pub const MYSQL: u16 = 3306;
 
 /// The servers' certificate for `mock.test`, and an unrelated one.
 pub struct Identity {
@@ -66,23 +71,32 @@ impl Identity {
 /// Stops the servers when it is dropped.
 pub struct Servers<'a> {
     machine: &'a Machine,
-    addresses: Vec<SocketAddr>,
+    listeners: Vec<(SocketAddr, JoinHandle<()>)>,
     stopped: Arc<AtomicBool>,
 }
 
 impl<'a> Servers<'a> {
     pub fn start(machine: &'a Machine, identity: &Identity) -> Servers<'a> {
-        let (mut addresses, stopped) = (Vec::new(), Arc::new(AtomicBool::new(false)));
-        let all =
-            (11..=13).flat_map(|host| [TRAFFIC, PLAIN, PROXIED, TLS].map(|port| (host, port)));
-        for (host, port) in all.chain([(12, RARE)]) {
+        let ports = [TRAFFIC, PLAIN, PROXIED, TLS, SMTP, MYSQL];
+        let all = (11..=13).flat_map(|host| ports.map(|port| (host, port)));
+        Servers::start_on(machine, identity, all.chain([(12, RARE)]))
+    }
+
+    /// Listens only on these hosts and ports.
+    pub fn start_on(
+        machine: &'a Machine,
+        identity: &Identity,
+        endpoints: impl IntoIterator<Item = (u8, u16)>,
+    ) -> Servers<'a> {
+        let (mut listeners, stopped) = (Vec::new(), Arc::new(AtomicBool::new(false)));
+        for (host, port) in endpoints {
             let address = SocketAddr::from((Ipv4Addr::new(192, 0, 2, host), port));
             let bound = sys::in_netns(machine.namespace(), || TcpListener::bind(address));
             let listener = bound
                 .expect("the namespace exists")
                 .expect("the port is free");
             let (config, stopped) = (identity.config.clone(), stopped.clone());
-            std::thread::spawn(move || {
+            let thread = std::thread::spawn(move || {
                 for stream in listener
                     .incoming()
                     .take_while(|_| !stopped.load(SeqCst))
@@ -93,11 +107,11 @@ impl<'a> Servers<'a> {
                     std::thread::spawn(move || drop(serve(stream, host, port, config)));
                 }
             });
-            addresses.push(address);
+            listeners.push((address, thread));
         }
         Servers {
             machine,
-            addresses,
+            listeners,
             stopped,
         }
     }
@@ -106,8 +120,11 @@ impl<'a> Servers<'a> {
 impl Drop for Servers<'_> {
     fn drop(&mut self) {
         self.stopped.store(true, SeqCst);
-        for address in &self.addresses {
-            drop(self.machine.connect(*address, SOON));
+        for (address, thread) in self.listeners.drain(..) {
+            // The port is free again once the thread has ended.
+            if self.machine.connect(address, SOON).is_ok() {
+                drop(thread.join());
+            }
         }
     }
 }
@@ -132,6 +149,12 @@ fn proxy_header(stream: &mut TcpStream) -> io::Result<Option<&'static str>> {
 
 fn serve(mut stream: TcpStream, host: u8, port: u16, tls: Arc<ServerConfig>) -> io::Result<()> {
     stream.set_read_timeout(Some(SOON))?;
+    match (port, host) {
+        (MYSQL, 13) => return stream.write_all(b"\x0b\0\0\0\xff\x10\x04too many"),
+        (MYSQL, _) => return stream.write_all(b"\x07\0\0\0\x0a8.0.1\0"),
+        (SMTP, _) => stream.write_all(b"220 mock\r\n")?,
+        _ => {}
+    }
     let header = proxy_header(&mut stream)?;
     match (port, header) {
         (PLAIN, Some(_)) | (PROXIED, None) => Ok(()),
@@ -146,7 +169,7 @@ fn serve(mut stream: TcpStream, host: u8, port: u16, tls: Arc<ServerConfig>) -> 
     }
 }
 
-/// Answers LDAP, Redis and HTTP requests, and closes the connection on anything else.
+/// Answers LDAP, PostgreSQL, ImageNow, SMTP, Redis and HTTP, and closes on anything else.
 fn converse<S: Read + Write>(
     stream: &mut BufReader<S>,
     host: u8,
@@ -158,7 +181,15 @@ fn converse<S: Read + Write>(
         "role:replica"
     };
     loop {
+        if stream.fill_buf()?.starts_with(b"000000011SERVER_PING") {
+            let result = if host == 13 { "FAILURE" } else { "SUCCESS" };
+            return stream
+                .get_mut()
+                .write_all(format!("000000009{result}").as_bytes());
+        }
         match stream.fill_buf()?.first() {
+            Some(0) if host == 12 => return stream.get_mut().write_all(b"E\0\0\0\x0bSERROR\0"),
+            Some(0) => return stream.get_mut().write_all(b"R\0\0\0\x08\0\0\0\0"),
             Some(0x30) => {
                 let code = if host == 11 { 49 } else { 0 };
                 return stream
@@ -173,6 +204,8 @@ fn converse<S: Read + Write>(
         let reply = match line.trim() {
             "*1" | "$4" => continue,
             "PING" if host != 13 => "+PONG\r\n".to_owned(),
+            "HELO a" if host == 12 => return stream.get_mut().write_all(b"421 back in 200 s\r\n"),
+            "HELO a" => "250 mock\r\n".to_owned(),
             "INFO" => format!("{}{role}\n", "# padding\n".repeat(500)),
             request if request.contains(" HTTP/1.") => {
                 let headers = stream
@@ -180,8 +213,10 @@ fn converse<S: Read + Write>(
                     .lines()
                     .map_while(Result::ok)
                     .take_while(|l| !l.is_empty());
-                let headers = headers.map(|line| line.to_ascii_lowercase());
+                let headers: Vec<String> = headers.map(|line| line.to_ascii_lowercase()).collect();
+                let has_host = headers.contains(&format!("host: 192.0.2.{host}:{PLAIN}"));
                 let mut forwarded: Vec<String> = headers
+                    .into_iter()
                     .filter(|l| l.starts_with("x-forwarded-for:"))
                     .collect();
                 // HAProxy adds the client twice for a rule beside `option forwardfor`.
@@ -190,6 +225,12 @@ fn converse<S: Read + Write>(
                 let (status, body) = match request.split(' ').collect::<Vec<_>>()[..2] {
                     [_, "/who"] => (200, format!("server {host} {header:?} {forwarded}")),
                     [_, "/primary"] if host != 11 => (503, role.to_owned()),
+                    [_, "/host"] if !has_host || !request.ends_with("1.1") => {
+                        (400, role.to_owned())
+                    }
+                    [_, path] if path.starts_with("/api/health/") && host == 13 => {
+                        (503, role.to_owned())
+                    }
                     [_, "/private"] => (401, role.to_owned()),
                     ["OPTIONS", _] if host == 13 => (405, role.to_owned()),
                     _ => (200, role.to_owned()),
