@@ -44,8 +44,13 @@ async fn ask(
     // The configuration allows no space or control character in any of these.
     let (method, path) = (&check.method, &check.path);
     let host = check.host.clone().unwrap_or_else(|| to.to_string());
+    // As in HAProxy. Servers answer 411 if a method that takes a body has no length.
+    let length = match method.as_str() {
+        "GET" | "HEAD" | "OPTIONS" | "DELETE" => "",
+        _ => "content-length: 0\r\n",
+    };
     let request = format!(
-        "{method} {path} HTTP/1.1\r\nhost: {host}\r\nuser-agent: ha-agent (health check)\r\nconnection: close\r\n\r\n"
+        "{method} {path} HTTP/1.1\r\nhost: {host}\r\nuser-agent: ha-agent (health check)\r\nconnection: close\r\n{length}\r\n"
     );
     let lost = |e: std::io::Error| bad(&e.to_string());
     stream.write_all(request.as_bytes()).await.map_err(lost)?;
