@@ -4,8 +4,8 @@ use super::syntax::{COMMENT, REMEDY, expectation, text_pattern};
 use super::{Action, CheckPart};
 use crate::findings::{Ledger, LineId};
 use crate::haproxy::words::{Parsed, SEE_MANUAL, Words, invalid, unsupported};
+use crate::pattern::{PatternError, compile_pcre};
 use crate::value::{IntoToml as _, Table, TableExt as _, Value};
-use regex::Regex;
 
 /// Headers that are unlikely to affect the check's result.
 const IGNORED_HEADERS: [&str; 5] = [
@@ -28,6 +28,16 @@ pub(super) struct Request {
 }
 
 impl Request {
+    fn set_method(&mut self, method: &str) -> Parsed<()> {
+        // HAProxy sends the method as written, and a server may answer `get` and `GET` differently.
+        if method.is_empty() || !method.chars().all(|c| c.is_ascii_uppercase()) {
+            let remedy = "write a method such as GET, HEAD or OPTIONS";
+            return unsupported("the HTTP method must consist of upper-case letters", remedy);
+        }
+        self.method = Some(method.to_owned());
+        Ok(())
+    }
+
     fn set_path(&mut self, path: &str) -> Parsed<()> {
         if !path.starts_with('/') || !path.chars().all(|c| c.is_ascii_graphic()) {
             let remedy = "use a path, for example `option httpchk GET /`";
@@ -70,7 +80,7 @@ pub(super) fn read_option(words: &mut Words<'_>) -> Parsed<Action> {
     };
     match (words.optional(), words.optional()) {
         (Some(method), Some(path)) => {
-            request.method = Some(method.to_owned());
+            request.set_method(method)?;
             request.set_path(path)?;
         }
         (Some(path), None) => request.set_path(path)?,
@@ -102,7 +112,7 @@ pub(super) fn read_rule(words: &mut Words<'_>) -> Parsed<Action> {
         return match expectation(words)? {
             (not, kind @ ("status" | "rstatus"), value) => match statuses(kind, value, not) {
                 Ok(ranges) => Ok(Action::Status(ranges)),
-                Err(message) => unsupported(message, REMEDY),
+                Err(error) => unsupported(error.to_string(), REMEDY),
             },
             (true, ..) => unsupported("a negated match of the body is not supported", REMEDY),
             (_, kind, text) => text_pattern(kind, text).map(Action::Expect),
@@ -118,7 +128,7 @@ pub(super) fn read_rule(words: &mut Words<'_>) -> Parsed<Action> {
         }
         let word = words.value("send")?;
         match (word, words.value(word)?) {
-            ("meth", method) => request.method = Some(method.to_owned()),
+            ("meth", method) => request.set_method(method)?,
             ("uri", path) => request.set_path(path)?,
             ("uri-lf", path) if !path.contains('%') => request.set_path(path)?,
             ("ver", version) => check_version(version)?,
@@ -202,20 +212,27 @@ pub(super) fn part(rules: &[(LineId, &Action)], ledger: &mut Ledger) -> Option<C
     Some(part)
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum StatusError {
+    #[error("invalid list of HTTP status codes")]
+    List,
+    #[error(transparent)]
+    Pattern(#[from] PatternError),
+}
+
 /// The accepted statuses, as ranges.
-fn statuses(kind: &str, value: &str, not: bool) -> Result<Vec<Value>, &'static str> {
-    const INVALID: &str = "invalid list of HTTP status codes";
+fn statuses(kind: &str, value: &str, not: bool) -> Result<Vec<Value>, StatusError> {
     let mut passes: Vec<bool> = Vec::new();
     if kind == "rstatus" {
-        let pattern = Regex::new(value).map_err(|_| INVALID)?;
-        passes.extend((100..600).map(|code| pattern.is_match(&code.to_string()) != not));
+        let pattern = compile_pcre(value)?;
+        passes.extend((100..600).map(|code| pattern.is_match(code.to_string().as_bytes()) != not));
     } else {
         let range = |text: &str| {
             let (first, last) = text.split_once('-').unwrap_or((text, text));
             Some((first.parse::<u16>().ok()?, last.parse::<u16>().ok()?))
         };
         let ranges: Option<Vec<_>> = value.split(',').map(range).collect();
-        let ranges = ranges.ok_or(INVALID)?;
+        let ranges = ranges.ok_or(StatusError::List)?;
         let inside = |code: u16| ranges.iter().any(|(a, b)| (*a..=*b).contains(&code));
         passes.extend((100..600).map(|code| inside(code) != not));
     }
@@ -235,7 +252,7 @@ fn statuses(kind: &str, value: &str, not: bool) -> Result<Vec<Value>, &'static s
         }
     }
     let fits = (1..=super::PARTS_MAX).contains(&found.len());
-    fits.then_some(found).ok_or(INVALID)
+    fits.then_some(found).ok_or(StatusError::List)
 }
 
 #[cfg(test)]

@@ -1,11 +1,8 @@
 //! Parses what `tcp-check` and `http-check` rules have in common: `connect` and `expect`.
 
 use crate::haproxy::words::{Listed, NONE, ONE, Parsed, SEE_MANUAL, Words, invalid, unsupported};
-use regex::bytes::RegexBuilder;
+use crate::pattern;
 use std::net::IpAddr;
-
-/// The limit of `cluster.toml` on the size of a compiled regular expression.
-const PATTERN_MAX: usize = 1 << 20;
 
 pub(super) const REMEDY: &str = "simplify the check if it still detects the same failures, or run it as a `command` check (docs/checks.md)";
 
@@ -93,53 +90,15 @@ pub(super) fn expectation<'a>(words: &mut Words<'a>) -> Parsed<(bool, &'a str, &
 /// Converts a `string`, `string-lf` or `rstring` match to a regular expression.
 pub(super) fn text_pattern(kind: &str, text: &str) -> Parsed<String> {
     let found = match kind {
-        "string" => pattern(&regex::escape(text)),
-        "string-lf" if !text.contains('%') => pattern(&regex::escape(text)),
-        "rstring" => pattern(text),
+        "string" => pattern::from_string(text),
+        "string-lf" if !text.contains('%') => pattern::from_string(text),
+        "rstring" => pattern::from_rstring(text),
         "string-lf" | "binary-lf" | "rbinary" => {
-            return unsupported("unsupported `expect` match", REMEDY);
+            return unsupported(format!("`expect {kind}` is not supported"), REMEDY);
         }
         _ => return invalid("unknown `expect` match", SEE_MANUAL),
     };
-    found.map_or_else(
-        || unsupported("unsupported regular expression syntax", REMEDY),
-        Ok,
-    )
-}
-
-/// Returns the regular expression in a form that the agent accepts, if there is one. HAProxy treats
-/// a brace that is not a repetition as a literal, so such braces are escaped.
-fn pattern(text: &str) -> Option<String> {
-    let is_one = |text: &str| {
-        RegexBuilder::new(text)
-            .size_limit(PATTERN_MAX)
-            .build()
-            .is_ok()
-    };
-    // In PCRE, `$` also matches before a final newline.
-    let text = &match text.strip_suffix('$') {
-        Some(head) if !head.ends_with('\\') && !head.ends_with("\\n?") => format!("{head}\\n?$"),
-        _ => text.to_owned(),
-    };
-    if is_one(text) {
-        return Some(text.to_owned());
-    }
-    let mut plain = String::new();
-    let mut rest = text.as_str();
-    while let Some((before, tail)) = rest.split_once('{') {
-        let inside = tail.split_once('}').map_or("", |(inside, _)| inside);
-        let counts = inside.starts_with(|c: char| c.is_ascii_digit())
-            && inside.chars().all(|c| c.is_ascii_digit() || c == ',');
-        plain += before;
-        plain += if counts || before.ends_with('\\') {
-            "{"
-        } else {
-            "\\{"
-        };
-        rest = tail;
-    }
-    plain += rest;
-    is_one(&plain).then_some(plain)
+    found.or_else(|error| unsupported(error.to_string(), REMEDY))
 }
 
 /// Warns if a check appears to send a password, because every viewer can read it.

@@ -4,9 +4,9 @@ use super::syntax::{COMMENT, REMEDY, expectation, text_pattern, warn_about_secre
 use super::{Action, CheckPart, PARTS_MAX};
 use crate::findings::{Ledger, LineId};
 use crate::haproxy::words::{Parsed, SEE_MANUAL, Words, invalid, unsupported};
+use crate::pattern;
 use crate::value::{Table, TableExt as _};
 use ha_core::model::check::hex;
-use std::fmt::Write as _;
 
 /// Maximum bytes sent in one step.
 const SEND_MAX: usize = 4096;
@@ -39,11 +39,7 @@ fn expected(words: &mut Words<'_>) -> Parsed<String> {
             let Some(bytes) = hex::read(digits) else {
                 return invalid("the pattern is not hexadecimal", SEE_MANUAL);
             };
-            let mut pattern = "(?-u)".to_owned();
-            for byte in bytes {
-                let _ = write!(pattern, "\\x{byte:02x}");
-            }
-            Ok(pattern)
+            Ok(pattern::from_binary(&bytes))
         }
         (_, kind, text) => text_pattern(kind, text),
     }
