@@ -93,6 +93,8 @@ struct SourceLine {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ledger {
     pub outline: Outline,
+    /// What the user must complete before the result works.
+    pub warnings: Vec<String>,
     /// The addresses of the VRRP instances that are left out.
     pub left_out_addresses: Vec<(LineId, IpAddr)>,
     /// The section that is being converted, which a refused line of `defaults` counts against.

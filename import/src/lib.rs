@@ -84,6 +84,8 @@ pub struct ImportResult {
     pub agent: Vec<String>,
     /// Commands to run once the cluster is up.
     pub commands: Vec<String>,
+    /// What the user must complete before the result works.
+    pub warnings: Vec<String>,
 }
 
 /// Converts HAProxy and keepalived configuration files.
@@ -187,6 +189,9 @@ fn fits(file: &InputFile<'_>, ledger: &mut Ledger) -> bool {
 
 fn finish(mut draft: ClusterDraft, vips: &VipTable, ledger: Ledger) -> ImportResult {
     let left_out: Vec<SectionName> = ledger.outline.left_out().cloned().collect();
+    let warnings = ledger.warnings.clone();
+    let comments = warnings.iter().map(|text| format!("WARNING: {text}."));
+    draft.comments.extend(comments);
     let report = ledger.into_report();
     let refused = report
         .findings
@@ -225,5 +230,6 @@ fn finish(mut draft: ClusterDraft, vips: &VipTable, ledger: Ledger) -> ImportRes
         count: report.count,
         agent: report.agent,
         commands: report.commands,
+        warnings,
     }
 }

@@ -28,7 +28,8 @@ const OPERANDS: [(usize, &str); 2] = [
 /// Words that are shown after the operands.
 const SYNTAX: &str = "if unless or || ! { } src dst check backup ssl crt";
 
-fn contains(list: &str, word: &str) -> bool {
+/// Whether a list of words, separated by spaces, has `word`.
+pub(crate) fn contains(list: &str, word: &str) -> bool {
     list.split(' ').any(|known| known == word)
 }
 

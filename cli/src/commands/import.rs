@@ -27,6 +27,7 @@ struct Document<'a> {
     /// Commands to run once the cluster is up.
     #[serde(rename = "orders")]
     commands: &'a [String],
+    warnings: &'a [String],
     left_out: &'a [SectionName],
     /// The command that imports the sections that can be converted, if there are any.
     rerun: Option<&'a str>,
@@ -64,6 +65,7 @@ pub(super) fn run(ctx: &Context, args: &ImportArgs) -> Result<Exit, Failure> {
             findings: &imported.findings,
             agent: &imported.agent,
             commands: &imported.commands,
+            warnings: &imported.warnings,
             left_out: &imported.left_out,
             rerun: rerun.as_deref(),
         })?;

@@ -109,8 +109,11 @@ impl<'a> Importer<'a> {
     pub(super) fn without_passwords(&mut self, at: LineId, command: &[String]) -> Vec<String> {
         let arguments: Vec<String> = masked(command).into_iter().skip(1).collect();
         if !command.ends_with(&arguments) {
-            let remedy = format!("replace {PLACEHOLDER} in the action");
-            (self.ledger).advise(at, "the password is not imported", remedy);
+            let message = "an argument looks like a password, so it is not imported";
+            let remedy =
+                format!("replace {PLACEHOLDER} in the action with the value from this line");
+            self.ledger.advise(at, message, remedy);
+            self.actions.expect_placeholders();
         }
         arguments
     }

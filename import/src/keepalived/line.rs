@@ -20,7 +20,20 @@ pub(super) enum Outcome {
     NoEffect(&'static str),
 }
 
-pub(super) struct Refusal(String, String);
+pub(super) struct Refusal {
+    message: String,
+    remedy: String,
+    /// The block that lacks something.
+    lacking: Option<LineId>,
+}
+
+impl Refusal {
+    /// Makes this a note if a refused line of `block` may have provided what is missing.
+    pub(super) fn for_lack_in(self, block: impl Into<Option<LineId>>) -> Refusal {
+        let lacking = block.into();
+        Refusal { lacking, ..self }
+    }
+}
 
 pub(super) type Handled = Result<Outcome, Refusal>;
 
@@ -33,7 +46,11 @@ pub(super) fn replaced(message: impl Into<String>, remedy: impl Into<String>) ->
 }
 
 pub(super) fn refusal(message: impl Into<String>, remedy: impl Into<String>) -> Refusal {
-    Refusal(message.into(), remedy.into())
+    Refusal {
+        message: message.into(),
+        remedy: remedy.into(),
+        lacking: None,
+    }
 }
 
 /// Keywords, separated by white space, that have no effect whatever follows them, and the reason.
@@ -188,7 +205,12 @@ impl<'a> Importer<'a> {
                     self.ledger.advise(at, message, remedy);
                 }
                 Ok(Outcome::NoEffect(why)) => self.ledger.inert(at, why),
-                Err(Refusal(message, remedy)) => self.ledger.refuse(at, message, remedy),
+                Err(why) => match why.lacking {
+                    Some(block) => {
+                        (self.ledger).refuse_for_lack(at, block, &why.message, &why.remedy)
+                    }
+                    None => self.ledger.refuse(at, why.message, why.remedy),
+                },
             }
         }
     }

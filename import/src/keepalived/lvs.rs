@@ -100,6 +100,11 @@ impl<'a> Importer<'a> {
                     listeners.push(this.listener(line, address, udp)?);
                     Ok(Outcome::Converted)
                 });
+                if listeners.is_empty() {
+                    let remedy = "list each address and port that clients connect to";
+                    let why = refusal("the group has no usable address", remedy);
+                    return Err(why.for_lack_in(self.header("virtual_server_group", name)));
+                }
                 format!("lvs-group-{name}")
             }
             address => {
@@ -109,10 +114,6 @@ impl<'a> Importer<'a> {
                 name
             }
         };
-        if listeners.is_empty() {
-            let remedy = "list each address and port that clients connect to";
-            return Err(refusal("the group has no usable address", remedy));
-        }
         let mut service = Service {
             scheduler: "wlc",
             is_direct: false,
@@ -131,7 +132,9 @@ impl<'a> Importer<'a> {
         });
         if servers.is_empty() {
             let message = "the virtual server has no real servers";
-            return Err(refusal(message, "add a `real_server`, or remove the block"));
+            return Err(
+                refusal(message, "add a `real_server`, or remove the block").for_lack_in(line.at)
+            );
         }
         let name = name + if udp { "-udp" } else { "" };
         let name = self.backend_names.allocate(&name);

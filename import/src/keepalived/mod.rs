@@ -188,6 +188,11 @@ impl<'a> Importer<'a> {
         }
     }
 
+    /// The first line of a definition.
+    fn header(&self, keyword: &'a str, name: &'a str) -> Option<LineId> {
+        self.named.get(&(keyword, name))?.at
+    }
+
     /// Returns the block of a definition, which the caller must read.
     fn lookup(&mut self, keyword: &'a str, name: &'a str) -> Result<&'a [Entry], line::Refusal> {
         let Some(entry) = self.named.get(&(keyword, name)).copied() else {

@@ -3,6 +3,7 @@
 //! An action needs its other arguments, so a password must be recognisable by its option, its name
 //! or its place in a URL. A doubtful value is replaced.
 
+use crate::secrets::contains;
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
@@ -25,8 +26,13 @@ const OPTIONS: [(&str, &str); 11] = [
 /// These take a password in any program, unless the value has another evident meaning.
 const USUAL_OPTIONS: [&str; 4] = ["-p", "-P", "-w", "-a"];
 /// Programs in which the usual options mean something else.
-const SYSTEM_TOOLS: &str = "[ arping cp egrep grep ip ip6tables iptables ipvsadm killall logger \
-    ls lsof mkdir nc ncat netstat nmap pgrep ping pkill ps rsync ss sysctl systemctl tee test";
+const SYSTEM_TOOLS: &str = "[ arping check_disk check_dns check_load check_ping check_procs cp \
+    egrep grep ip ip6tables iptables ipvsadm killall logger ls lsof mkdir nc ncat netstat nmap \
+    pgrep ping pkill ps rsync ss sysctl systemctl tee test wget";
+/// Common values of the usual options. The names of databases are also common as passwords.
+const USUAL_VALUES: &str = "apache2 backup dnsmasq envoy fault haproxy http httpd https keepalived \
+    kube-apiserver localhost mysqld named nginx reload restart squid sshd start status stop tcp udp";
+const SWITCHES: &str = "false no none off on true yes";
 /// Words that can precede the program.
 const WRAPPERS: &str = "! do else env exec if nice nohup sudo then timeout until while";
 const NAME: &str = r"(?:pass(?:word|wd|phrase)?|pwd|\bpw|secret|token|(?:api|access|secret)[-_]?key|(?:\b|_)auth|authorization|cookie|community|credentials?)\d*";
@@ -50,6 +56,20 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
 static NAMED_OPTION: LazyLock<Option<Regex>> =
     LazyLock::new(|| Regex::new(&format!(r"(?i)^-[\w.-]*{NAME}$")).ok());
 
+/// A word whose value the shell takes from a variable or a command. An unquoted `(` ends a word.
+static REFERENCE: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r#"^(-\w|[\w-]+=)?"?\$([A-Z_]+|\(cat [\w/.-]+\))?"?$"#).ok());
+
+/// Whether a value is evidently an option, path, address, port, threshold or well-known word.
+fn is_harmless(value: &str) -> bool {
+    let is_number = |part: &str| part.is_empty() || part.parse::<u16>().is_ok();
+    value.starts_with(['-', '/'])
+        || value.starts_with("%{")
+        || value.split([',', '.', ':', '%']).all(is_number)
+        || value.parse::<std::net::IpAddr>().is_ok()
+        || contains(USUAL_VALUES, &value.to_ascii_lowercase())
+}
+
 /// Reads the words of one command in order.
 #[derive(Default)]
 struct Scanner<'a> {
@@ -57,6 +77,8 @@ struct Scanner<'a> {
     options: Vec<&'static str>,
     /// The program is one of [`SYSTEM_TOOLS`].
     is_tool: bool,
+    /// `options` is a guess from the name of a script such as `mysql_check.sh`.
+    is_guess: bool,
     /// The program has been read, and not only a wrapper.
     has_program: bool,
     previous: &'a str,
@@ -97,6 +119,9 @@ fn masked_line(text: &str) -> String {
 fn by_pattern(word: &str) -> String {
     PATTERNS.iter().fold(word.to_owned(), |word, pattern| {
         let replace = |found: &Captures<'_>| {
+            if contains(SWITCHES, &found[1]) || found[0].starts_with("mailto:") {
+                return found[0].to_owned();
+            }
             let (before, after) = found[0].rsplit_once(&found[1]).unwrap_or_default();
             format!("{before}{PLACEHOLDER}{after}")
         };
@@ -115,7 +140,7 @@ fn ends_with_option(word: &str, option: &str) -> bool {
 impl<'a> Scanner<'a> {
     fn recognise(&mut self, word: &str) {
         let name = word.rsplit('/').next().unwrap_or_default();
-        let is_in = |list: &str| list.split(' ').any(|known| known == name);
+        let is_in = |list: &str| contains(list, name);
         let is_operand = name.starts_with(|c: char| c == '-' || c.is_ascii_digit());
         if !self.has_program && !is_in(WRAPPERS) && !is_operand {
             (self.has_program, self.is_tool) = (true, is_in(SYSTEM_TOOLS));
@@ -125,6 +150,12 @@ impl<'a> Scanner<'a> {
         let known = OPTIONS
             .iter()
             .find(|(names, _)| !self.is_tool && is_named(names));
+        if known.is_some() {
+            let is_script = [".sh", ".py", ".pl", "chk", "_check"]
+                .iter()
+                .any(|end| name.ends_with(end));
+            self.is_guess = is_script && self.options.is_empty();
+        }
         for option in known.iter().flat_map(|(_, options)| options.split(' ')) {
             if !self.options.contains(&option) {
                 self.options.push(option);
@@ -133,6 +164,10 @@ impl<'a> Scanner<'a> {
     }
 
     fn quoted_word(&mut self, word: &'a str) -> String {
+        if REFERENCE.iter().any(|pattern| pattern.is_match(word)) {
+            self.previous = word;
+            return word.to_owned();
+        }
         let inside = |quote| Some((quote, word.strip_prefix(quote)?.strip_suffix(quote)?));
         match ['"', '\''].into_iter().find_map(inside) {
             Some((quote, word)) => format!("{quote}{}{quote}", self.word(word)),
@@ -158,21 +193,24 @@ impl<'a> Scanner<'a> {
 
     /// Where the password begins, if an option introduces one that extends to the end of `word`.
     fn password_start(&self, previous: &str, word: &str) -> Option<usize> {
+        let is_password = |value| !self.is_guess || !is_harmless(value);
         for option in &self.options {
-            if ends_with_option(previous, option) {
+            if ends_with_option(previous, option) && is_password(word) {
                 return Some(0);
             }
-            if option.len() == 2 && word.len() > 2 && word.starts_with(option) {
+            if option.len() == 2
+                && word.len() > 2
+                && word.starts_with(option)
+                && is_password(&word[2..])
+            {
                 return Some(2);
             }
         }
         let is_named = NAMED_OPTION.iter().any(|name| name.is_match(previous));
         let is_usual = !self.is_tool && USUAL_OPTIONS.contains(&previous);
-        let is_harmless = word.starts_with(['-', '/'])
-            || word.starts_with("%{")
-            || word.parse::<u16>().is_ok()
-            || word.parse::<std::net::IpAddr>().is_ok();
-        if (is_named && !previous.starts_with("--no-")) || (is_usual && !is_harmless) {
+        let is_switch =
+            previous.starts_with("--no-") || word.starts_with("--") || contains(SWITCHES, word);
+        if (is_named && !is_switch) || (is_usual && !is_harmless(word)) {
             return Some(0);
         }
         // `user:password`, and Samba's `user%password`
@@ -180,7 +218,9 @@ impl<'a> Scanner<'a> {
         let is_user = users.any(|option| previous == option || word.starts_with(option));
         let separator = word.find([':', '%']);
         separator
-            .filter(|_| is_user && !word.contains("://"))
+            .filter(|_| {
+                is_user && !word.contains("://") && (word.starts_with('-') || !is_harmless(word))
+            })
             .map(|at| at + 1)
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Importer;
 use super::line::{Line, Refusal, refusal};
+use super::passwords::PLACEHOLDER;
 use crate::findings::LineId;
 use crate::names::NameAllocator;
 use crate::value::IntoToml as _;
@@ -23,24 +24,49 @@ pub(super) struct Action {
     pub timeout: Option<Duration>,
 }
 
+struct Defined {
+    name: String,
+    /// The name that was asked for.
+    source: String,
+    action: Action,
+}
+
 #[derive(Default)]
 pub(super) struct Actions {
     names: NameAllocator,
-    defined: Vec<(String, Action)>,
+    defined: Vec<Defined>,
+    has_placeholders: bool,
 }
 
 impl Actions {
+    /// Records that a password was replaced in some command.
+    pub(super) fn expect_placeholders(&mut self) {
+        self.has_placeholders = true;
+    }
+
+    fn is_incomplete(&self, action: &Action) -> bool {
+        self.has_placeholders && action.command.iter().any(|word| word.contains(PLACEHOLDER))
+    }
+
     /// Returns the name of the action, which is based on `name` unless an equal one exists.
     pub(super) fn define(&mut self, name: &str, action: Action) -> Result<String, Refusal> {
-        if let Some((name, _)) = self.defined.iter().find(|(_, known)| *known == action) {
+        // Scripts with different names may differ in the values that were replaced.
+        let is_same = |known: &&Defined| {
+            known.action == action && (known.source == name || !self.is_incomplete(&action))
+        };
+        if let Some(Defined { name, .. }) = self.defined.iter().find(is_same) {
             return Ok(name.clone());
         }
         if self.defined.len() >= ACTIONS_MAX {
             let message = format!("the limit of {ACTIONS_MAX} actions is exceeded");
             return Err(refusal(message, "remove some scripts"));
         }
-        let name = self.names.allocate(name);
-        self.defined.push((name.clone(), action));
+        let (source, name) = (name.to_owned(), self.names.allocate(name));
+        self.defined.push(Defined {
+            name: name.clone(),
+            source,
+            action,
+        });
         Ok(name)
     }
 }
@@ -98,7 +124,7 @@ impl<'a> Importer<'a> {
 
     /// Lists the actions in the report, and names them at the top of `cluster.toml`.
     pub(super) fn write_actions(&mut self) {
-        for (name, action) in &self.actions.defined {
+        for Defined { name, action, .. } in &self.actions.defined {
             let keys = [
                 ("name", Some(name.as_str().into_toml())),
                 ("command", Some(action.command.clone().into_toml())),
@@ -111,6 +137,11 @@ impl<'a> Importer<'a> {
             self.draft.comments.push(format!(
                 "Each node's agent.toml needs the action {name} from the report of `ha-cli import`."
             ));
+            if self.actions.is_incomplete(action) {
+                self.ledger.warnings.push(format!(
+                    "action {name} does not work until you replace {PLACEHOLDER} with the value from keepalived.conf"
+                ));
+            }
         }
     }
 }

@@ -230,8 +230,9 @@ impl<'a> Importer<'a> {
             Ok(Outcome::Converted)
         });
         let message = format!("vrrp_script {name} has no usable `script`");
+        let why = refusal(message, "add one, or remove the line");
         let (command, at) =
-            command.ok_or_else(|| refusal(message, "add one, or remove the line"))?;
+            command.ok_or_else(|| why.for_lack_in(self.header("vrrp_script", name)))?;
         schedule.timeout = timeout.unwrap_or(schedule.inter);
         Ok(command.map(|command| Definition {
             subject: command.clone(),

@@ -128,6 +128,7 @@ impl<'a> Importer<'a> {
                 "the group has no instances",
                 "add them, or remove the block",
             )
+            .for_lack_in(line.at)
         };
         let first = members.first().ok_or_else(empty)?;
         self.vrrp.of_groups.insert(first, automation);
@@ -223,7 +224,7 @@ impl<'a> Importer<'a> {
         });
         let Some(first) = addresses.first().copied() else {
             let remedy = "add `virtual_ipaddress`, or remove the instance";
-            return Err(refusal("the instance has no usable address", remedy));
+            return Err(refusal("the instance has no usable address", remedy).for_lack_in(line.at));
         };
         let unit = self.vrrp.groups.get(name).copied().unwrap_or(name);
         if *self.vrrp.first.get_or_insert(unit) != unit {

@@ -417,3 +417,35 @@ fn a_configuration_without_an_address_is_refused() {
         &[main.as_str(), ""].map(|text| InputFile { name, text }),
     ));
 }
+
+#[test]
+fn a_refused_line_does_not_make_its_block_look_empty() {
+    for (text, line) in [
+        (instance("").replace("/24", "/99"), 6),
+        ("vrrp_instance v {\n}\n".to_owned(), 1),
+        (
+            "virtual_server 10.0.0.100 80 {\n real_server db 80 {\n }\n}\n".to_owned(),
+            2,
+        ),
+        (
+            "virtual_server_group g {\n fwmark 1\n}\nvirtual_server group g {\n}\n".to_owned(),
+            2,
+        ),
+        (
+            "vrrp_sync_group g {\n group {\n typo\n }\n}\n".to_owned() + &instance(""),
+            3,
+        ),
+        (tracked_script("/opt/check 'open"), 2),
+    ] {
+        let found = of(&text);
+        assert_eq!(found.count.refused, 1, "{:#?}", refused(&found));
+        assert_eq!(found.findings.last().unwrap().lines, [line], "{text}");
+    }
+}
+
+#[test]
+fn the_report_says_that_a_missing_program_fails_the_check() {
+    for command in ["/opt/check", "killall -0 nginx"] {
+        assert!(says(&of(&tracked_script(command)), "program is missing"));
+    }
+}

@@ -1,7 +1,7 @@
 //! Passwords stay out of the findings, and out of actions if they can be recognised.
 
 use super::import_haproxy;
-use super::keepalived::{instance, of, says, tracked_script};
+use super::keepalived::{actions, instance, of, says, tracked_script};
 
 #[test]
 fn a_recognisable_password_appears_nowhere() {
@@ -23,6 +23,7 @@ fn a_recognisable_password_appears_nowhere() {
         "sh -c 'true; echo AUTH geheim | nc host 6379'",
         "sh -c 'ldapwhoami -w \\\"sehr geheim\\\"'",
         "/opt/check -p geheim",
+        "/opt/mysql_check.sh -pgeheim",
         "/opt/check test -p geheim",
         "/opt/check '--db-password=sehr geheim'",
     ] {
@@ -33,6 +34,8 @@ fn a_recognisable_password_appears_nowhere() {
             let found = of(&text);
             assert!(!format!("{found:?}").contains("geheim"), "{found:?}");
             assert!(says(&found, "replace PASSWORD"), "{command}");
+            assert!(!found.warnings.is_empty(), "{command}");
+            assert!(found.cluster.contains("# WARNING: action "), "{command}");
         }
     }
 }
@@ -74,4 +77,32 @@ fn findings_show_no_payload_header_or_pattern() {
         let shown = format!("{:?}", import_haproxy("haproxy.cfg", &text).findings);
         assert!(!shown.contains("geheim"), "{shown}");
     }
+}
+
+#[test]
+fn harmless_arguments_are_copied() {
+    for command in [
+        "/opt/check.sh -p nginx -w 80% -a 10.0.0.1:80 -P 8080",
+        "/opt/check.sh -p haproxy",
+        "/opt/mysql_check.sh -p 3306",
+        "/opt/redis_check.sh -a 10.0.0.1",
+        "/opt/check --bypass yes --auth --verbose mailto:ops@example.com",
+        "mkdir -p state",
+        "check_procs -w 1: -a spooler",
+        "docker exec -u 0:0 db true",
+        "curl http://host/?auth=false",
+        "sh -c 'mysqladmin -p$(cat /etc/pw) ping'",
+        "sh -c '. /etc/db; redis-cli -a $PW ping'",
+    ] {
+        let found = of(&tracked_script(command));
+        assert_eq!(actions(&found).len(), 1, "{command}");
+        assert!(!format!("{found:?}").contains("PASSWORD"), "{command}");
+    }
+}
+
+#[test]
+fn scripts_that_differ_in_a_replaced_value_stay_separate() {
+    let script = |name| format!("vrrp_script {name} {{\n script \"/opt/check -p {name}\"\n}}\n");
+    let found = of(&(script("a") + &script("b") + &instance("track_script {\n a\n b\n }")));
+    assert_eq!((actions(&found).len(), found.warnings.len()), (2, 2));
 }

@@ -52,6 +52,9 @@ pub(super) fn print(imported: &ImportResult, no_nodes: bool) {
         lines.inert,
         lines.refused
     ));
+    for warning in &imported.warnings {
+        note(&format!("warning: {warning}"));
+    }
 }
 
 fn print_list<T>(title: &str, items: &[T], print_item: impl Fn(&T)) {
