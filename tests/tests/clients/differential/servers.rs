@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 
 use ha_tests::netns::Machine;
 use ha_tests::scenario::SOON;
-use ha_tests::sys;
+use ha_tests::{sys, wait};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
@@ -91,10 +91,13 @@ impl<'a> Servers<'a> {
         let (mut listeners, stopped) = (Vec::new(), Arc::new(AtomicBool::new(false)));
         for (host, port) in endpoints {
             let address = SocketAddr::from((Ipv4Addr::new(192, 0, 2, host), port));
-            let bound = sys::in_netns(machine.namespace(), || TcpListener::bind(address));
-            let listener = bound
-                .expect("the namespace exists")
-                .expect("the port is free");
+            // A child that another test has just forked may still hold the previous listener.
+            let listener = wait::until("the port to be free", SOON, || {
+                let bound = sys::in_netns(machine.namespace(), || TcpListener::bind(address));
+                bound
+                    .expect("the namespace exists")
+                    .map_err(|e| format!("{address}: {e}"))
+            });
             let (config, stopped) = (identity.config.clone(), stopped.clone());
             let thread = std::thread::spawn(move || {
                 for stream in listener
