@@ -54,6 +54,11 @@ fn rate(limit: &Table) -> Option<(&str, Duration)> {
     Some((count.trim(), parse_duration(period)?))
 }
 
+/// The section with a frontend's client counters. No name in `cluster.toml` contains `:`.
+fn limit_table(frontend: &str) -> String {
+    format!("{frontend}:limit")
+}
+
 impl ExportContext<'_> {
     /// Writes the sections that contain only a stick table of client counters.
     pub(super) fn limit_tables(&self, lines: &mut Lines) {
@@ -64,7 +69,7 @@ impl ExportContext<'_> {
             let name = frontend.text("name").unwrap_or_default();
             let period =
                 rate(limit).map_or_else(|| "10s".to_owned(), |(_, period)| format_duration(period));
-            lines.head(&format!("backend {name}.limit"));
+            lines.head(&format!("backend {}", limit_table(name)));
             let kind = stick::table_type(self.config);
             lines.line(format!(
                 "stick-table type {kind} size {LIMIT_TABLE_SIZE} expire {period} store conn_cur,conn_rate({period})"
@@ -230,7 +235,7 @@ fn access_rules(frontend: &Table, lines: &mut Lines) {
 }
 
 fn limits(name: &str, stage: &str, key: &str, limit: &Table, lines: &mut Lines) {
-    let table = format!("{name}.limit");
+    let table = limit_table(name);
     lines.line(format!("{stage} track-sc0 {key} table {table}"));
     if let Some((max, _)) = rate(limit) {
         lines.line(format!(

@@ -74,18 +74,24 @@ pub(super) fn section(config: &ClusterConfig, persistence: &Persistence) -> Stri
     format!("{name}{}", if is_taken { ":table" } else { "" })
 }
 
-fn has_ipv6(config: &ClusterConfig) -> bool {
+/// A PROXY header can name an IPv6 client even on an IPv4 address.
+fn has_ipv6_clients(config: &ClusterConfig) -> bool {
     config.virtual_ips.iter().any(|ip| ip.address.is_ipv6())
+        || config.frontends.iter().any(|f| !f.accept_proxy.is_empty())
 }
 
 /// HAProxy's type `ip` cannot store IPv6 addresses.
 pub(super) fn table_type(config: &ClusterConfig) -> &'static str {
-    if has_ipv6(config) { "ipv6" } else { "ip" }
+    if has_ipv6_clients(config) {
+        "ipv6"
+    } else {
+        "ip"
+    }
 }
 
 /// The sample that identifies a client. With one argument, `ipmask` fails for IPv6.
 pub(super) fn client_key(config: &ClusterConfig, v4: u8, v6: u8) -> String {
-    match (v4, v6, has_ipv6(config)) {
+    match (v4, v6, has_ipv6_clients(config)) {
         (32, 128, _) | (32, _, false) => "src".to_owned(),
         (_, _, false) => format!("src,ipmask({v4})"),
         (_, _, true) => format!("src,ipmask({v4},{v6})"),

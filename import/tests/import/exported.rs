@@ -197,3 +197,24 @@ fn edits_of_derived_lines_are_refused() {
     let edited = text.replace(" track ", " ssl track ");
     assert!(!refused(&import_haproxy("haproxy.cfg", &edited)).is_empty());
 }
+
+/// A service with a limit and sticky sessions.
+fn limited(frontend: &str, persistence: &str) -> String {
+    let keys = format!("limit = {{ sessions = 1 }}\n{frontend}\n[[backend]]");
+    service(&format!("persistence = {{ {persistence} }}\n{ONE}")).replace("[[backend]]", &keys)
+}
+
+#[test]
+fn tables_store_ipv6_clients_of_a_proxy() {
+    let text = round_trip(&limited("accept_proxy = '10.0.0.5'", "mask = 24"), &[]).haproxy;
+    assert_eq!(text.matches("stick-table type ipv6 ").count(), 2, "{text}");
+    for key in ["track-sc0 src,ipmask(32,64)", "stick on src,ipmask(24,"] {
+        assert!(text.contains(key), "{text}");
+    }
+}
+
+#[test]
+fn limit_table_takes_no_name_of_the_user() {
+    round_trip(&limited("", "").replace("'pool'", "'in.limit'"), &[]);
+    round_trip(&limited("", "table = 'in.limit'"), &[]);
+}
