@@ -6,6 +6,7 @@ use crate::pattern::{MatchSchedule, compiled};
 use crate::progress::{ProbePhase, ProbeProgress, with_timeout};
 use crate::tcp::connect;
 use crate::tls::{TlsRequest, TrustStores, open};
+use ha_core::base::network::host_without_port;
 use ha_core::model::check::{CheckResult, CheckStatus, HttpCheck, Probe, WITHIN_MAX};
 use response::Response;
 use std::net::SocketAddr;
@@ -19,9 +20,7 @@ pub(crate) async fn probe(asked: &Probe, check: &HttpCheck, stores: &TrustStores
             progress.enter(ProbePhase::Answer);
             return ask(stream, to, check).await;
         };
-        // SNI has no port.
-        let host = check.host.as_deref();
-        let host = host.map(|host| host.rsplit_once(':').map_or(host, |(name, _)| name));
+        let host = check.host.as_deref().map(host_without_port);
         let request = TlsRequest {
             sni: tls.sni.as_deref().or(host),
             verify: tls.verify,

@@ -3,6 +3,7 @@
 use super::servers::Instance;
 use super::writer::{Lines, bracketed, quoted};
 use crate::pattern::{Expect, PatternError, Subject, to_haproxy};
+use ha_core::base::network::host_without_port;
 use ha_core::model::check::{
     CheckClose, CheckKind, ConnectOptions, ExchangeStep, HttpCheck, VerifyHost, WITHIN_DEFAULT,
 };
@@ -68,10 +69,7 @@ impl Connection {
                 options.ssl.then_some((options.sni.as_deref(), false)),
             ),
             CheckKind::Http(check) => {
-                let host = check
-                    .host
-                    .as_deref()
-                    .map(|host| host.rsplit_once(':').map_or(host, |(name, _)| name));
+                let host = check.host.as_deref().map(host_without_port);
                 let tls = check
                     .tls
                     .as_ref()

@@ -119,9 +119,23 @@ pub fn mask(client: IpAddr, v4: u8, v6: u8) -> IpAddr {
     }
 }
 
+/// The name or address in the value of a `Host` header.
+pub fn host_without_port(host: &str) -> &str {
+    let bracketed = host.strip_prefix('[').and_then(|rest| rest.split_once(']'));
+    let parts = bracketed.or_else(|| host.rsplit_once(':'));
+    parts.map_or(host, |(name, _)| name)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_host_loses_its_port_and_brackets() {
+        let hosts = ["a.example", "a.example:443", "[::1]", "[::1]:443"];
+        let names = ["a.example", "a.example", "::1", "::1"];
+        assert_eq!(hosts.map(host_without_port), names);
+    }
 
     #[test]
     fn a_network_contains_addresses_with_its_prefix() {
