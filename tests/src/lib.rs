@@ -9,7 +9,7 @@
 //!
 //! [`netns`] creates the machines, [`cluster`] runs the product on them, [`client`] measures
 //! downtime, and [`observer`] detects split brain. [`scenario`] combines these for tests. [`site`]
-//! runs one agent on loopback for tests that need no root. `docs/testing.md` explains how to run
+//! runs one agent on loopback for tests that need no root. `docs/dev/testing.md` explains how to run
 //! the tests and benchmarks.
 
 pub mod acceptance;

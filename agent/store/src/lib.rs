@@ -1,4 +1,4 @@
-//! The durable Raft log, stored in sled 0.34 (see "Log store" in `docs/design.md`).
+//! The durable Raft log, stored in sled 0.34 (see "Log store" in `docs/dev/design.md`).
 //!
 //! ```text
 //!   write --apply_batch--> sled (memory, its files)      visible at once

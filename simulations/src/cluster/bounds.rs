@@ -1,4 +1,4 @@
-//! Checks the failover bounds of `docs/design.md`, with default timing and no other fault.
+//! Checks the failover bounds of `docs/dev/design.md`, with default timing and no other fault.
 
 use super::plan::Theme;
 use super::scheduler::{self, WORLD, world_now};

@@ -1,4 +1,4 @@
-//! At most one node owns the VIP, and the epoch grows with each new owner (`docs/design.md`).
+//! At most one node owns the VIP, and the epoch grows with each new owner (`docs/dev/design.md`).
 
 use ha_core::base::id::{Epoch, NodeId};
 

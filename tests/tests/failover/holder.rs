@@ -20,7 +20,7 @@ in_both_families!(
     lifetimes_alone_keep_two_from_answering,
 );
 
-/// `docs/design.md`, "Failover bounds": another node answers within a second.
+/// `docs/dev/design.md`, "Failover bounds": another node answers within a second.
 const PROMISED: Duration = Duration::from_secs(1);
 /// The time from the last refresh until the `valid_lft` fence removes the VIP.
 const LIFETIME: Duration = Duration::from_millis(1100);

@@ -74,7 +74,7 @@ fn no_fault_gives_two_owners_in_packet_mode() {
 }
 
 #[test]
-#[ignore = "a comparison for docs/testing.md"]
+#[ignore = "a comparison for docs/dev/testing.md"]
 fn keepalived_has_two_owners_in_the_same_faults() {
     require_root!("keepalived", "haproxy");
     let mut peer = Peer::start(2, Adverts::Default);

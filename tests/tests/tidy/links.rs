@@ -10,7 +10,7 @@ use super::{none, root};
 
 /// The pages at the top level and in `docs/`.
 fn pages() -> Vec<PathBuf> {
-    [root(), root().join("docs")]
+    [root(), root().join("docs"), root().join("docs/dev")]
         .iter()
         .flat_map(|dir| fs::read_dir(dir).unwrap())
         .map(|entry| entry.unwrap().path().canonicalize().unwrap())

@@ -2,7 +2,7 @@
 //!
 //! Lease grants cannot exclude a node that has no quorum, so the VIP's network segment does. Every
 //! owner, with or without quorum, needs a permit from its `Arbiter`. See "Serving without quorum"
-//! in `docs/design.md`.
+//! in `docs/dev/design.md`.
 
 mod arbiter;
 mod beacon;

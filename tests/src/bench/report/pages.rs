@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::{Plan, Result, Samples, Setup, figure};
 
-pub const PAGES: [&str; 2] = ["README.md", "docs/performance.md"];
+pub const PAGES: [&str; 2] = ["README.md", "docs/dev/performance.md"];
 const BEGIN: &str = "<!-- bench:";
 const END: &str = "<!-- /bench -->";
 

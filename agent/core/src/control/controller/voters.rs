@@ -14,7 +14,7 @@
 //! how few nodes are critical. Voter sets therefore have an odd size, a cluster of two has one
 //! voter, and no change is made without a gain.
 //!
-//! See "The last of three" in `docs/design.md`.
+//! See "The last of three" in `docs/dev/design.md`.
 
 use super::{Action, Controller};
 use crate::base::id::NodeId;
