@@ -3,11 +3,11 @@
 //! It is the last node and a witness. The product's code on it still answers requests, with some
 //! replies forged, but its own requests are dropped.
 //!
-//! Attacks that no check can prevent (`docs/security.md`) are left out: granting two leases, voting
+//! Attacks that no check can prevent (`docs/dev/limits.md`) are left out: granting two leases, voting
 //! twice, acknowledging unwritten entries, and writing the log as an accepted leader. The member
 //! does claim leadership, which takes the VIP down.
 
-use super::forgery::{index, said, set, term};
+use super::forgery::{index, encoded, set, term};
 use super::network::{self, Sender};
 use super::plan::Theme;
 use super::scheduler::{self, WORLD, between, draw, happens};
@@ -129,7 +129,7 @@ fn message(attack: Attack, me: NodeId, target: &Running) -> Option<(Call, Vec<u8
             } else {
                 Call::Lease
             };
-            Some((call, said(&lease)?))
+            Some((call, encoded(&lease)?))
         }
         Attack::Votes => {
             let transfer = happens(500);
@@ -146,7 +146,7 @@ fn message(attack: Attack, me: NodeId, target: &Running) -> Option<(Call, Vec<u8
             } else {
                 Call::Vote
             };
-            Some((call, said(&request)?))
+            Some((call, encoded(&request)?))
         }
         Attack::Claims => Some(claim(me, known)?),
         Attack::Nonsense => nonsense(me, target, known, last),
@@ -165,12 +165,12 @@ fn claim(me: NodeId, known: u64) -> Option<(Call, Vec<u8>)> {
         sent: instant(),
     };
     Some(match scheduler::below(4) {
-        0 => (Call::Lease, said(&lease)?),
-        1 => (Call::Release, said(&lease)?),
+        0 => (Call::Lease, encoded(&lease)?),
+        1 => (Call::Release, encoded(&lease)?),
         2 => {
             let to = NodeId::from_random(u128::from(draw()));
             let (from, last) = (vote, None);
-            (Call::TransferLeader, said(&Transfer { from, to, last })?)
+            (Call::TransferLeader, encoded(&Transfer { from, to, last })?)
         }
         _ => {
             let heartbeat = Append {
@@ -183,7 +183,7 @@ fn claim(me: NodeId, known: u64) -> Option<(Call, Vec<u8>)> {
                 }),
                 entries: Vec::new(),
             };
-            (Call::AppendEntries, said(&heartbeat)?)
+            (Call::AppendEntries, encoded(&heartbeat)?)
         }
     })
 }
@@ -211,7 +211,7 @@ fn nonsense(me: NodeId, target: &Running, known: u64, last: u64) -> Option<(Call
     };
     let other = Vote {
         term: known + scheduler::below(3),
-        node: target.consensus.promised_to().filter(|id| *id != me)?,
+        node: target.consensus.granted_to().filter(|id| *id != me)?,
         committed: true,
     };
     let (vote, is_refused) = match scheduler::below(4) {
@@ -269,7 +269,7 @@ fn nonsense(me: NodeId, target: &Running, known: u64, last: u64) -> Option<(Call
                 // A gap.
                 vec![entry(NEW.max, first.saturating_add(between(1, 9)))]
             };
-            said(&Append {
+            encoded(&Append {
                 vote,
                 previous,
                 committed: previous,
@@ -283,23 +283,23 @@ fn nonsense(me: NodeId, target: &Running, known: u64, last: u64) -> Option<(Call
                 ..Header::default()
             };
             let state = (0..scheduler::below(4000)).map(|_| draw() as u8).collect();
-            said(&Snapshot {
+            encoded(&Snapshot {
                 vote,
                 header,
                 state,
             })?
         }
-        Call::TransferLeader => said(&Transfer {
+        Call::TransferLeader => encoded(&Transfer {
             from: vote,
             to: target.consensus.me(),
             last: previous,
         })?,
-        Call::Vote | Call::PreVote => said(&VoteRequest {
+        Call::Vote | Call::PreVote => encoded(&VoteRequest {
             vote,
             last: previous,
             transfer: true,
         })?,
-        Call::Lease | Call::Release | Call::Merge => said(&Lease {
+        Call::Lease | Call::Release | Call::Merge => encoded(&Lease {
             term: vote.term,
             sent: instant(),
         })?,

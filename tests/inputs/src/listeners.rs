@@ -1,5 +1,5 @@
 //! The inventory of an agent's inputs: who may use each, its limits, and what happens at a limit.
-//! Tests compare it with the table in `docs/security.md`, and that table with a running agent's
+//! Tests compare it with the table in `docs/dev/limits.md`, and that table with a running agent's
 //! sockets.
 
 use ha_api::grpc::guard::ANONYMOUS_BODY_MAX;
@@ -33,7 +33,7 @@ pub struct EntryPoint {
     pub tested_by: (&'static str, &'static str),
 }
 
-/// All inputs, in the order of `docs/security.md`.
+/// All inputs, in the order of `docs/dev/limits.md`.
 pub fn table() -> Vec<EntryPoint> {
     let row = |input, socket, allowed, limits, at_the_limit, tested_by| EntryPoint {
         input,
@@ -269,7 +269,7 @@ pub fn table() -> Vec<EntryPoint> {
             "Ethernet frames for the virtual IP, in packet mode",
             "",
             "anyone who can reach the virtual IP; the host's firewall does not apply",
-            "see [Packet mode](packet-mode.md#limits)".to_owned(),
+            "see [Packet mode](design-internals.md#frames-in-packet-mode)".to_owned(),
             "dropped and counted; SYN cookies",
             (
                 "agent/packet/tests/netns/traffic.rs",
@@ -323,7 +323,7 @@ pub fn table() -> Vec<EntryPoint> {
     ]
 }
 
-/// The table as it appears in `docs/security.md`.
+/// The table as it appears in `docs/dev/limits.md`.
 pub fn as_markdown() -> String {
     let mut text =
         "input | socket | allowed | limits | at the limit\n---|---|---|---|---\n".to_owned();
@@ -352,11 +352,11 @@ mod tests {
 
     #[test]
     fn the_manual_has_this_table() {
-        let page = std::fs::read_to_string(root().join("docs/security.md")).unwrap();
+        let page = std::fs::read_to_string(root().join("docs/dev/limits.md")).unwrap();
         let table = as_markdown();
         assert!(
             page.contains(&table),
-            "docs/security.md should have:\n{table}"
+            "docs/dev/limits.md should have:\n{table}"
         );
     }
 

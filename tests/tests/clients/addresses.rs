@@ -1,4 +1,4 @@
-//! Client addresses in PROXY and HTTP headers, using the example of `docs/client-addresses.md`.
+//! Client addresses in PROXY and HTTP headers, using the example of `docs/modes.md`.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -12,7 +12,7 @@ use ha_tests::servers::client_address;
 use ha_tests::system::System;
 use ha_tests::wait;
 
-const PAGE: &str = include_str!("../../../docs/client-addresses.md");
+const PAGE: &str = include_str!("../../../docs/modes.md");
 /// Requests on one connection before the next is made.
 const KEPT: usize = 50;
 
@@ -58,13 +58,13 @@ fn servers_know_the_client_of_every_request_and_connection() {
         let mut asked = Kept::open(client, cluster.address_on(8080));
         for _ in 0..KEPT {
             let answer = asked.ask("X-Forwarded-For: 1.1.1.1\r\n");
-            let (seen, told) = answer.split_once('|').expect("addresses");
+            let (seen, reported) = answer.split_once('|').expect("addresses");
             assert_ne!(
                 seen.parse::<IpAddr>().ok(),
                 Some(own),
                 "it came by the holder"
             );
-            assert_eq!(told, format!("{own}|for={own};proto=http|http|8080"));
+            assert_eq!(reported, format!("{own}|for={own};proto=http|http|8080"));
             right += 1;
         }
     }
@@ -97,17 +97,17 @@ fn servers_know_the_client_of_every_request_and_connection() {
     // Behind another proxy that sends a PROXY header.
     for (port, version) in [(9001, 1), (9002, 2)] {
         let answer = Kept::open(client, SocketAddr::new(at_peer, port)).ask("");
-        let told = answer.split('|').nth(1).expect("addresses");
-        assert_eq!(told, own.to_string(), "version {version}");
+        let reported = answer.split('|').nth(1).expect("addresses");
+        assert_eq!(reported, own.to_string(), "version {version}");
     }
     // Rejected: the trusted proxy without a header, and any other client.
     let without = Kept::open(client, SocketAddr::new(at_peer, 9003)).try_ask("");
     assert!(without.is_err(), "{without:?}");
     let direct = cluster.address_on(8081);
-    for said in ["", "PROXY TCP4 1.2.3.4 10.0.0.1 1 2\r\n"] {
+    for output in ["", "PROXY TCP4 1.2.3.4 10.0.0.1 1 2\r\n"] {
         let answer = client.connect(direct, SOON).and_then(|mut stream| {
             stream.set_read_timeout(Some(SOON))?;
-            stream.write_all(said.as_bytes())?;
+            stream.write_all(output.as_bytes())?;
             Kept(stream).try_ask("")
         });
         assert!(answer.is_err(), "{answer:?}");
@@ -117,7 +117,7 @@ fn servers_know_the_client_of_every_request_and_connection() {
 
 /// The page's example with the addresses of these machines.
 fn example(cluster: &Cluster) -> String {
-    let begun = PAGE
+    let begun = ha_testkit::manual::section(PAGE, "## Client addresses")
         .split_once("```toml\n")
         .expect("the page has an example")
         .1;

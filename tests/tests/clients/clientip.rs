@@ -1,5 +1,5 @@
 //! With `source = "clientip"`, servers see the client's address, whichever node owns the VIP. The
-//! configuration is the second example of `docs/client-addresses.md`.
+//! configuration is the example in `docs/modes.md`.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -15,10 +15,10 @@ use ha_tests::servers;
 use ha_tests::system::System;
 use ha_tests::wait;
 
-const PAGE: &str = include_str!("../../../docs/client-addresses.md");
+const PAGE: &str = include_str!("../../../docs/modes.md");
 const PORT: u16 = 9100;
 /// A reset arrives well within this time.
-const TOLD: Duration = Duration::from_secs(2);
+const REPORTED_WITHIN: Duration = Duration::from_secs(2);
 
 in_both_families!(servers_print_the_clients_address_whoever_holds);
 
@@ -32,7 +32,8 @@ fn servers_print_the_clients_address_whoever_holds(family: Family) {
         }
         .in_family(family),
     );
-    let example = PAGE.split("```toml\n").nth(2).expect("a second example");
+    let section = ha_testkit::manual::section(PAGE, "### Transparent source address");
+    let example = section.split("```toml\n").nth(1).expect("an example");
     let example = example.split("```").next().expect("it ends");
     let example = example.replace("10.0.0.100/24", &family.vip());
     // A long failover timeout keeps a busy machine from ending the sessions under test.
@@ -58,9 +59,9 @@ fn servers_print_the_clients_address_whoever_holds(family: Family) {
     for session in &mut sessions {
         session.ping().expect("it is answered");
     }
-    let old = cluster.wait_for_agreed_holder(SOON);
+    let old = cluster.wait_for_agreed_owner(SOON);
     let at = cluster.kill_machine(old);
-    let new = cluster.wait_for_other_holder(old, SOON);
+    let new = cluster.wait_for_other_owner(old, SOON);
     sessions.extend(seen_by_all(&cluster, 2));
     println!(
         "node-{old} -> node-{new}, all seen {:?} after its end",
@@ -77,7 +78,7 @@ fn servers_print_the_clients_address_whoever_holds(family: Family) {
         );
         ha_tests::assert_timing!(
             Latency,
-            asked.elapsed() < TOLD,
+            asked.elapsed() < REPORTED_WITHIN,
             "after {:?}",
             asked.elapsed()
         );
@@ -86,7 +87,7 @@ fn servers_print_the_clients_address_whoever_holds(family: Family) {
     // The sessions through the new owner end when it hands over.
     observer.phase("moved by hand");
     cluster.move_leader(None).expect("another one takes it");
-    cluster.wait_for_other_holder(new, SOON);
+    cluster.wait_for_other_owner(new, SOON);
     for mut session in fresh {
         assert!(session.ping().is_err(), "its holder has gone");
     }
@@ -104,7 +105,7 @@ fn seen_by_all(cluster: &Cluster, servers: usize) -> Vec<Session> {
     let mut sessions = Vec::new();
     for client in cluster.topology().clients() {
         wait::until("a client to be served", SOON, || {
-            let opened = Session::open(client, cluster.address(), TOLD);
+            let opened = Session::open(client, cluster.address(), REPORTED_WITHIN);
             opened.map(drop).map_err(|error| error.to_string())
         });
         let mut met = BTreeSet::new();

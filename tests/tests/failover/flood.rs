@@ -24,7 +24,7 @@ const KEPT: usize = 400;
 pub const BETWEEN: Duration = Duration::from_millis(1);
 /// Memory of an agent, in KiB.
 pub const MEMORY_MAX: u64 = 512 << 10;
-/// All connection slots of the listener (docs/security.md), plus the agent's own files.
+/// All connection slots of the listener (docs/dev/limits.md), plus the agent's own files.
 const FILES_MAX: usize = 128 + 256 + 256 + 512 + 400;
 
 /// The start of a TLS handshake that is never completed.
@@ -77,9 +77,9 @@ fn floods_of_strangers_neighbours_viewers_and_clients_do_not_move_the_address() 
     require_root!();
     let length = length();
     let run = Watched::start(Plan::default());
-    let holder = run.holder();
+    let owner = run.owner();
     let topology = run.cluster.topology();
-    let stranger = topology.clients().last().expect("a client machine");
+    let outsider = topology.clients().last().expect("a client machine");
     let (stop, asked) = (AtomicBool::new(false), AtomicUsize::new(0));
     let files = AtomicUsize::new(0);
     let from = Instant::now();
@@ -91,8 +91,8 @@ fn floods_of_strangers_neighbours_viewers_and_clients_do_not_move_the_address() 
         for n in 1..=3 {
             let at = SocketAddr::new(run.cluster.machine(n).ip4(), AGENT_PORT);
             // Unauthenticated clients: partial handshakes and garbage.
-            flood_from(stranger, at, &[HALF_HELLO]);
-            flood_from(stranger, at, &GARBAGE);
+            flood_from(outsider, at, &[HALF_HELLO]);
+            flood_from(outsider, at, &GARBAGE);
             // Any program on a member's machine.
             let neighbour = run.cluster.machine(n % 3 + 1);
             flood_from(neighbour, at, &[HALF_HELLO, b""]);
@@ -107,15 +107,15 @@ fn floods_of_strangers_neighbours_viewers_and_clients_do_not_move_the_address() 
             });
         }
         // One client, through the virtual IP.
-        flood_from(stranger, run.cluster.address(), &[b""]);
+        flood_from(outsider, run.cluster.address(), &[b""]);
         let stayed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             wait::stable_for("the address to stay", length, || {
                 for n in 1..=3 {
                     files.fetch_max(needs(run.cluster.agent(n).pid()).1, Ordering::Relaxed);
                 }
-                match run.cluster.holder() {
-                    Some(still) if still == holder => Ok(()),
-                    other => Err(format!("{other:?} has it, not node-{holder}")),
+                match run.cluster.owner() {
+                    Some(still) if still == owner => Ok(()),
+                    other => Err(format!("{other:?} has it, not node-{owner}")),
                 }
             });
         }));
@@ -223,12 +223,12 @@ fn word_for(place: &str) -> Option<&'static str> {
 }
 
 /// Which of `names` openssl can negotiate with an agent.
-fn spoken(cluster: &Cluster, option: &str, names: &[&str]) -> BTreeSet<String> {
+fn negotiated(cluster: &Cluster, option: &str, names: &[&str]) -> BTreeSet<String> {
     let to = format!("{}:{AGENT_PORT}", cluster.machine(1).ip4());
     let agrees = |name: &&&str| {
         let words = ["openssl", "s_client", "-connect", &to, option, name];
-        let said = cluster.machine(2).run(&words, SOON);
-        said.text().contains("New, TLSv1.3, Cipher is TLS_")
+        let output = cluster.machine(2).run(&words, SOON);
+        output.text().contains("New, TLSv1.3, Cipher is TLS_")
     };
     names
         .iter()
@@ -252,7 +252,7 @@ fn written(page: &str, part: &str) -> BTreeSet<String> {
 fn every_socket_of_an_agent_has_a_row_in_the_table_of_ways_in() {
     require_root!("openssl");
     let cluster = Cluster::start(Plan::beside_others());
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/security.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/dev/limits.md");
     let page = std::fs::read_to_string(page).expect("the page");
     let rows = page
         .lines()
@@ -272,9 +272,9 @@ fn every_socket_of_an_agent_has_a_row_in_the_table_of_ways_in() {
         "TLS_AES_128_CCM_8_SHA256",
     ];
     let groups = ["X25519", "P-256", "P-384", "P-521", "X448", "ffdhe2048"];
-    let found = spoken(&cluster, "-ciphersuites", &ciphers);
+    let found = negotiated(&cluster, "-ciphersuites", &ciphers);
     assert_eq!(found, written(&page, "ciphers | "));
-    let found = spoken(&cluster, "-groups", &groups);
+    let found = negotiated(&cluster, "-groups", &groups);
     assert_eq!(found, written(&page, "key exchange | "));
     let to = format!("{}:{AGENT_PORT}", cluster.machine(1).ip4());
     let old = ["openssl", "s_client", "-connect", &to, "-tls1_2"];
@@ -300,7 +300,7 @@ fn every_socket_of_an_agent_has_a_row_in_the_table_of_ways_in() {
             };
             assert!(
                 word.is_some_and(has_row),
-                "a {kind} socket at {place:?}: no row of docs/security.md says what it is for"
+                "a {kind} socket at {place:?}: no row of docs/dev/limits.md says what it is for"
             );
         }
     }

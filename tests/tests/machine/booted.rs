@@ -193,7 +193,7 @@ impl Service {
             .must(&["ha-cli", "apply", "--yes", CLUSTER_FILE]);
     }
 
-    /// The polkit rule of `docs/actions.md` lets the agent's user control the service.
+    /// The polkit rule of `docs/automation.md` lets the agent's user control the service.
     fn steers_that_service_once_it_may(&self) {
         let service = |words: &[&str]| {
             let command = ["ha-cli", "service"].iter().chain(words).copied();
@@ -211,7 +211,7 @@ impl Service {
         );
         let refused = service(&["restart", "node-1/printing", "--yes", "--force"]);
         assert!(refused.code == Some(1) && before == pid(), "{refused:?}");
-        let page = include_str!("../../../docs/actions.md");
+        let page = include_str!("../../../docs/automation.md");
         let rule = page.split("```js\n").nth(1).expect("a rule");
         let rule = rule.split("```").next().unwrap_or_default();
         let rule = rule.replace("spoc.service", "printing.service");
@@ -239,11 +239,11 @@ impl Service {
             let servers = status["servers"].as_array().expect("servers").iter();
             let mut of_it = servers.filter(|s| s["backend"] == "p");
             let server = of_it.next().ok_or("no such server")?;
-            let told = server["check"].as_str().unwrap_or_default();
-            if server["status"] == state && told.contains(check) {
+            let reported = server["check"].as_str().unwrap_or_default();
+            if server["status"] == state && reported.contains(check) {
                 Ok(())
             } else {
-                Err(format!("{} {told}", server["status"]))
+                Err(format!("{} {reported}", server["status"]))
             }
         });
     }

@@ -176,7 +176,7 @@ fn check_schedule_and_origin_are_parsed() {
     );
     assert_eq!(
         (check.spread, check.seen_by, check.addr),
-        (20, SeenBy::Holder, Some([10, 0, 0, 40].into()))
+        (20, SeenBy::Owner, Some([10, 0, 0, 40].into()))
     );
     let inter = Duration::from_secs(3);
     assert_eq!(check.agent, Some(AgentCheck { port: 8081, inter }));
@@ -268,7 +268,8 @@ pub(super) const BROKEN: &[Broken] = &[
 
 #[test]
 fn the_examples_in_the_manual_are_valid() {
-    let page = include_str!("../../../../docs/checks.md");
+    let page = include_str!("../../../../docs/load-balancing.md");
+    let page = ha_testkit::manual::section(page, "## Health checks");
     let (mut clusters, mut agents) = (0, 0);
     for text in examples(page) {
         if text.contains("[[action]]") {

@@ -4,7 +4,8 @@ use super::*;
 
 #[test]
 fn the_examples_in_the_manual_are_valid() {
-    let page = include_str!("../../../../docs/hooks.md");
+    let page = include_str!("../../../../docs/automation.md");
+    let page = ha_testkit::manual::section(page, "## Hooks");
     let blocks = examples(page);
     let agent = agent(blocks[0]).unwrap();
     let cluster = parse_cluster("cluster.toml", &(GOOD.to_owned() + blocks[1])).unwrap();

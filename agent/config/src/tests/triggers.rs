@@ -4,11 +4,12 @@ use super::*;
 
 #[test]
 fn the_examples_in_the_manual_are_valid() {
-    let page = include_str!("../../../../docs/actions.md");
+    let page = include_str!("../../../../docs/automation.md");
+    let page = ha_testkit::manual::section(page, "## Triggers");
     let blocks = examples(page);
     let agent = agent(blocks[0]).unwrap();
     let cluster = parse_cluster("cluster.toml", blocks[1]).unwrap();
-    let when = &cluster.config.whens[0];
+    let when = &cluster.config.triggers[0];
     assert_eq!(agent.actions[0].name, when.action);
     assert!(agent.actions[0].idempotent);
     let label = when.label.as_ref().unwrap();
