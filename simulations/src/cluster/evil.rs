@@ -7,7 +7,7 @@
 //! twice, acknowledging unwritten entries, and writing the log as an accepted leader. The member
 //! does claim leadership, which takes the VIP down.
 
-use super::forgery::{index, encoded, set, term};
+use super::forgery::{encoded, index, set, term};
 use super::network::{self, Sender};
 use super::plan::Theme;
 use super::scheduler::{self, WORLD, between, draw, happens};
