@@ -4,6 +4,7 @@
 //! the test continues, so every safety assertion after it still runs. `tests/run` then repeats the
 //! recorded tests. Under plain `cargo test`, and on the last attempt, the macro is an `assert!`.
 
+pub mod generated;
 pub mod manual;
 pub mod turn;
 

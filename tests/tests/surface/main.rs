@@ -8,6 +8,7 @@ mod commands;
 mod config;
 mod http;
 mod json;
+mod reference;
 mod session;
 mod sources;
 

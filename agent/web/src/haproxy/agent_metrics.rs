@@ -216,12 +216,12 @@ fn samples(status: &pb::StatusReply, mut one: impl FnMut(&str, &str, &[(&str, &s
     for (name, help, value) in figures {
         one(name, help, &[], value);
     }
-    if let Some(endures) = &s.endures {
+    if let Some(tolerance) = &s.endures {
         one(
             "failure_tolerance",
             "Number of voters that can fail without causing an outage.",
             &[],
-            f64::from(endures.deaths),
+            f64::from(tolerance.deaths),
         );
     }
 }
@@ -264,6 +264,53 @@ pub(super) fn rejections(metrics: &mut Metrics<'_>, process: &pb::ProcessStats) 
 mod tests {
     use super::super::metrics::Filter;
     use super::*;
+    use ha_testkit::generated::{assert_current, table};
+
+    /// The output for a cluster that has a sample of every metric.
+    fn every_metric() -> String {
+        let mut status = crate::testing::direct_cluster();
+        status.conditions.push(Default::default());
+        status.endures = Some(Default::default());
+        let mut process = pb::ProcessStats::default();
+        process.packet_events.push(Default::default());
+        let filter = Filter::default();
+        let mut metrics = Metrics::new(&filter);
+        cluster(&mut metrics, &status);
+        rejections(&mut metrics, &process);
+        let text = metrics.finish();
+        // Each sentence in a string of this file is a help text.
+        let (source, _) = include_str!("agent_metrics.rs")
+            .split_once("#[cfg(test)]")
+            .unwrap();
+        for help in source
+            .split('"')
+            .filter(|part| part.ends_with('.') && !part.contains('{'))
+        {
+            assert!(
+                text.contains(help),
+                "this cluster has no sample for: {help}"
+            );
+        }
+        text
+    }
+
+    #[test]
+    fn the_reference_describes_every_metric() {
+        let row = |metric: &str| {
+            let mut lines = metric.lines();
+            let (name, help) = lines.next().unwrap().split_once(' ').unwrap();
+            let sample = lines.find(|line| !line.starts_with('#')).unwrap();
+            let labels = sample
+                .split(['{', ','])
+                .filter_map(|part| part.split_once('='));
+            let labels: Vec<_> = labels.map(|(label, _)| format!("`{label}`")).collect();
+            [format!("`{name}`"), labels.join(", "), help.to_owned()]
+        };
+        let mut rows: Vec<_> = every_metric().split("# HELP ").skip(1).map(row).collect();
+        rows.sort();
+        let table = table(["metric", "labels", "description"], &rows);
+        assert_current("docs/metrics.md", "metrics", &[("agent", table)]);
+    }
 
     #[test]
     fn the_shipped_alert_rules_use_only_exported_metrics() {

@@ -8,41 +8,54 @@ use serde::Serialize;
 /// A fault that lasts for a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum ConditionKind {
+    /// Critical: the queried node has no quorum, and reports nothing else because its data is
+    /// stale. It is a warning while a survivor serves, which also reports its servers and backends.
     QuorumLost,
-    /// No node owns the VIPs, or the owner knows that it cannot serve them.
+    /// Critical: no node owns the VIPs, or the owner has a known fault and no node can take over.
     VipDown,
-    /// The VIP has an owner, but the end-to-end probe fails.
+    /// Critical: the standby nodes' probes do not reach the VIP. It is a warning if only some fail,
+    /// or if none has seen the port open.
     VipUnreachable,
-    /// A backend has no server that accepts new clients.
+    /// Critical: no server of a backend accepts new clients. It is a warning if its clients spill
+    /// over within a group, or if no frontend uses it.
     BackendDown,
+    /// The leader cannot reach a node.
     NodeDown,
     /// A running node cannot own the VIPs.
     NodeIneligible,
+    /// One more failure would cause an outage.
     RedundancyLost,
+    /// A hook's rollout has stopped, or a node cannot update the file.
     HookFailed,
-    /// Direct mode cannot forward to a server that passes its checks.
+    /// Direct mode cannot use a server that passes its checks. If that applies to every usable
+    /// server, `backend-down` is reported too.
     DirectFailed,
+    /// A server is DOWN.
     ServerDown,
+    /// Notice: a rolling restart, drill or hook holds the maintenance lock.
     MaintenanceLock,
-    /// A node's Raft log is older than what the node has acknowledged.
+    /// A node is fenced, or has lost data that it acknowledged.
     NodeStale,
-    /// A node's disk is nearly full or cannot be written, or its files are damaged or gone.
+    /// A node's disk is nearly full, stalled or failing, or its files are damaged or gone.
     DiskFault,
+    /// A node's scheduled backup has failed.
     BackupFailed,
-    /// A notification channel cannot deliver.
+    /// A notification channel cannot deliver. The other channels report it.
     ChannelFailed,
-    /// With `on_quorum_loss = "serve"`, a node cannot rely on the network segment of the VIPs.
+    /// With `on_quorum_loss = "serve"`, a node hears no gateway or no beacons on the VIPs' segment,
+    /// or finds another machine answering for a VIP.
     SegmentFault,
     /// Some member may not know yet that `on_quorum_loss` was changed to `"stop"`.
     StopPending,
-    /// A node in packet mode drops frames because of a setting or a fault of its network adapter.
+    /// Packet mode drops frames with wrong checksums or an unknown VLAN tag, or Windows keeps no
+    /// lifetime for the address in native mode.
     AdapterFault,
     /// A path of a connectivity check fails.
     Connectivity,
     /// The copies of a consistency check differ.
     Consistency,
-    /// Anything else that needs attention. It is not announced, because it has events of its own or
-    /// describes the past.
+    /// Anything else that needs attention, such as an expiring certificate. It sends no alert,
+    /// because it has events of its own or describes the past.
     Advisory,
 }
 
