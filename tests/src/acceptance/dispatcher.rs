@@ -21,9 +21,12 @@ use crate::client::many;
 use crate::system::System as _;
 use site::{DEVICES, PARAGON, PHOENIX, Site, build};
 
-const PAGE: &str = include_str!("../../../docs/dispatcher-suite.md");
 /// Three failed checks, plus a margin.
 const NOTICED: Duration = Duration::from_secs(8);
+
+fn page() -> &'static str {
+    super::guide::application("Dispatcher Suite")
+}
 
 /// The guide, with the hooks of the Management Servers' profile, and the text of that profile.
 fn guide(site: &Site, page: &str, changes: &Changes) -> (Guide, String) {
@@ -38,7 +41,7 @@ fn guide(site: &Site, page: &str, changes: &Changes) -> (Guide, String) {
 pub(super) fn run(looks: &mut Looks) {
     let mut site = build(looks.suffers("something between decrypts"));
     let vip = site.cluster.plan.vip();
-    let (mut guide, management) = guide(&site, PAGE, &looks.changes);
+    let (mut guide, management) = guide(&site, page(), &looks.changes);
     let on = |port: u16| SocketAddr::new(vip, port);
 
     let needs_company = looks.suffers("a server that does not work alone");
@@ -93,23 +96,23 @@ pub(super) fn run(looks: &mut Looks) {
     maintenance(looks, &site);
     growth::look(looks, &mut site, &guide);
     growth::management(looks, &site, &guide, &management);
-    holder_dies(looks, &mut site, Duration::from_secs(2));
+    owner_dies(looks, &mut site, Duration::from_secs(2));
 }
 
-fn holder_dies(looks: &mut Looks, site: &mut Site, downtime_max: Duration) {
+fn owner_dies(looks: &mut Looks, site: &mut Site, downtime_max: Duration) {
     let all_at_once = looks.suffers("most machines die at once");
     looks.look(
         "holder dies",
         "the machine that holds the address loses power",
         || {
-            let holder = site.cluster.holder().ok_or("nobody holds")?;
+            let owner = site.cluster.owner().ok_or("nobody holds")?;
             if all_at_once {
-                let others = (1..=4).filter(|number| *number != holder);
+                let others = (1..=4).filter(|number| *number != owner);
                 others.take(2).for_each(|number| {
                     site.cluster.kill_machine(number);
                 });
             }
-            let began = site.cluster.kill_machine(holder);
+            let began = site.cluster.kill_machine(owner);
             let client = site.cluster.topology().client(1);
             let open = || {
                 client
@@ -234,12 +237,12 @@ fn failures(looks: &mut Looks, site: &mut Site) {
         }
         within(SOON, || all_up(&site.cluster, &[]))?;
         // Known devices keep their server, so only new ones are distributed.
-        let newcomers = (100..112)
+        let new_clients = (100..112)
             .map(|device| site.visit(device, 5022))
             .collect::<Result<std::collections::BTreeSet<_>, _>>()?;
-        (newcomers.len() == 3)
+        (new_clients.len() == 3)
             .then(|| "new devices come to all three".to_owned())
-            .ok_or_else(|| format!("new devices come to {newcomers:?} only"))
+            .ok_or_else(|| format!("new devices come to {new_clients:?} only"))
     });
     if half_back {
         site.stop_spooler(2, false);

@@ -14,7 +14,7 @@ use ha_tests::{guard, require_root, wait};
 use serde_json::Value;
 
 const BOUND: Duration = Duration::from_secs(60);
-const GUIDE: &str = include_str!("../../../docs/dispatcher-suite.md");
+const APPLICATIONS: &str = include_str!("../../../docs/applications.md");
 /// What setup asks for on a terminal.
 const ANSWERS: &str =
     "--set install_dir=/opt/paragon --set spoc_service=spoc --set proxy_service=ims-proxy";
@@ -99,7 +99,8 @@ impl Node {
 /// The guide's `setup` command for a node, for the test's network.
 fn from_guide(number: u8) -> String {
     let prompt = format!("node-{number}$ ");
-    let commands = GUIDE.lines().filter_map(|line| line.strip_prefix(&prompt));
+    let guide = ha_testkit::manual::section(APPLICATIONS, "## Dispatcher Suite");
+    let commands = guide.lines().filter_map(|line| line.strip_prefix(&prompt));
     let mut commands = commands.filter(|command| command.starts_with("ha-agent setup"));
     let command = commands.next().expect("the guide sets up each node");
     command.replace("10.0.0.", "10.79.0.")

@@ -60,7 +60,7 @@ fn build(looks: &Looks) -> (Site, Guide) {
     }
     let vip = cluster.plan.vip().to_string();
     let names = [1, 2].map(|n| tiers::name_server(cluster.machine(n), &vip));
-    let page = include_str!("../../../../docs/blueprint.md");
+    let page = super::guide::application("Blueprint");
     let mut guide = Guide::of(page, tiers::TIERS, &looks.changes);
     let installed = guide.install(&mut cluster, &[1, 2, 3]);
     installed.unwrap_or_else(|why| panic!("it cannot be installed as its page says: {why}"));
@@ -117,11 +117,11 @@ pub(super) fn run(looks: &mut Looks) {
             for device in 0..6 {
                 let device = many::address(device);
                 let by = visit(site.client(), device, site.on(443), true)?;
-                let told = site.cluster.cli(&["whereis", &device.to_string()])?;
+                let reported = site.cluster.cli(&["whereis", &device.to_string()])?;
                 // A Collector has the number of its node.
                 let collector = by.replace("node", "collector");
-                if !told.contains(&collector) {
-                    return Err(format!("{device} is at {by}, and `whereis` says {told}"));
+                if !reported.contains(&collector) {
+                    return Err(format!("{device} is at {by}, and `whereis` says {reported}"));
                 }
             }
             Ok("`whereis` names the Collector that answers, for each of 6".to_owned())

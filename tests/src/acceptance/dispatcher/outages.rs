@@ -26,7 +26,7 @@ const NODES: [u8; 3] = [1, 2, 3];
 pub fn run(filter: &str) {
     let mut site = build(false);
     // The table has the outages of the default, in which a node without quorum stops.
-    let page = super::PAGE.replace(" --on-quorum-loss serve", "");
+    let page = super::page().replace(" --on-quorum-loss serve", "");
     let (mut guide, _) = super::guide(&site, &page, &Changes(None));
     let installed = guide.install(&mut site.cluster, &NODES);
     installed.expect("the guide's installation");
@@ -58,7 +58,7 @@ fn is_healthy(site: &Site) -> Result<(), String> {
 }
 
 fn break_and_repair(site: &mut Site, alerts: &mut Alerts, fault: &Fault) {
-    let roles = Roles::around(site.cluster.wait_for_agreed_holder(SOON));
+    let roles = Roles::around(site.cluster.wait_for_agreed_owner(SOON));
     let observers = (fault.observers)(roles);
 
     alerts.forget();
@@ -98,7 +98,7 @@ fn reached(what: &str, began: Instant, mut check: impl FnMut() -> Result<(), Str
 
 /// Patches the VIP owner as the manual describes, with a reboot. Nothing may warn.
 fn planned_maintenance(site: &mut Site, alerts: &mut Alerts) {
-    let roles = Roles::around(site.cluster.wait_for_agreed_holder(SOON));
+    let roles = Roles::around(site.cluster.wait_for_agreed_owner(SOON));
     let (node, others) = (roles.owner, [roles.standby, roles.other]);
     let name = format!("node-{node}");
     let cli = |site: &Site, line: &str| {

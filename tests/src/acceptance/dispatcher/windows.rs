@@ -4,7 +4,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::site::{DEVICES, SPOC, Site};
-use super::{failures, holder_dies, maintenance, ports};
+use super::{failures, owner_dies, maintenance, ports};
 use crate::acceptance::simulated::visit;
 use crate::acceptance::{Changes, Look, Looks, SOON, all_up, within};
 use crate::cluster::{Cluster, Plan};
@@ -51,7 +51,7 @@ pub(super) fn windows(site: &Site, node: u8) -> &Windows {
 
 /// The guide's `ha-agent setup` commands for the first server and for the others.
 pub(super) fn setup_commands() -> [String; 2] {
-    let page = include_str!("../../../../docs/dispatcher-suite.md");
+    let page = super::page();
     let (_, block) = page.split_once("```powershell\n").expect("a block");
     let lines = block.lines().take_while(|line| *line != "```");
     let typed = lines.filter_map(|line| line.strip_prefix("ha-agent ")?.split('#').next());
@@ -127,7 +127,7 @@ fn other_clients(looks: &mut Looks, site: &Site) {
         "client on the owner",
         "a program on the VIP owner connects to the VIP",
         || {
-            let owner = site.cluster.machine(site.cluster.wait_for_holder(SOON));
+            let owner = site.cluster.machine(site.cluster.wait_for_owner(SOON));
             let IpAddr::V4(own) = owner.ip4() else {
                 return Err("the owner has no IPv4 address".to_owned());
             };
@@ -167,12 +167,12 @@ fn other_clients(looks: &mut Looks, site: &Site) {
 }
 
 fn owner_fails(looks: &mut Looks, site: &mut Site) {
-    let owner = site.cluster.wait_for_holder(SOON);
+    let owner = site.cluster.wait_for_owner(SOON);
     windows(site, owner).wait_until_service_is_saved();
     let devices = (300..300 + DEVICES).map(|device| Ok((device, site.visit(device, 5022)?)));
     let before: Result<Vec<(u32, String)>, String> = devices.collect();
     // Wine is too slow for a meaningful limit on the downtime.
-    holder_dies(looks, site, BOUND);
+    owner_dies(looks, site, BOUND);
     looks.look(
         "same server after the failover",
         "the devices of the other two servers return in reverse order, on another port",

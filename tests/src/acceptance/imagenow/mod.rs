@@ -18,8 +18,8 @@ use crate::servers::patient::{Fault, Patient};
 use crate::system::System as _;
 
 /// The reply to the probe of the installation guide.
-const WELL: &str = "answer 000000009SUCCESS000000008END_MARK";
-const ALSO_WELL: &str = "answer 000000009SUCCESS000000008END_MARK, by the second";
+const HEALTHY: &str = "answer 000000009SUCCESS000000008END_MARK";
+const ALSO_HEALTHY: &str = "answer 000000009SUCCESS000000008END_MARK, by the second";
 const SPARE: &str = "answer 000000009SUCCESS000000008END_MARK, by the spare one";
 const ILL: &str = "answer 000000009FAILURE000000008END_MARK";
 const MESH: &str = "\n[[mesh]]\nname = \"message-agents\"\nlabel = \"imagenow\"\nports = [7200]\n";
@@ -38,7 +38,7 @@ struct Site {
 }
 
 fn commit(client: &Machine, to: SocketAddr) -> Result<(), String> {
-    let told = client
+    let reported = client
         .connect(to, Duration::from_millis(500))
         .and_then(|mut stream| {
             stream.set_read_timeout(Some(Duration::from_secs(2)))?;
@@ -47,7 +47,7 @@ fn commit(client: &Machine, to: SocketAddr) -> Result<(), String> {
             stream.read_exact(&mut answer)?;
             Ok(answer)
         });
-    match told {
+    match reported {
         Ok(answer) if &answer == b"000000009SUCCESS" => Ok(()),
         Ok(other) => Err(String::from_utf8_lossy(&other).into_owned()),
         Err(error) => Err(error.to_string()),
@@ -59,14 +59,14 @@ fn build(looks: &Looks) -> (Site, Guide) {
     let mut cluster = machines(3, says.into());
     let start =
         |number: u8, port, how| Patient::start(cluster.machine(number), "imagenow", port, how);
-    let servers = [start(1, 6000, WELL), start(2, 6000, ALSO_WELL)];
+    let servers = [start(1, 6000, HEALTHY), start(2, 6000, ALSO_HEALTHY)];
     let spare = start(3, 6009, SPARE);
     let agent = |n: u8| {
         let name = format!("agent-{n}");
         servers::sample(cluster.machine(n), &name, "0.0.0.0", &[7200])
     };
     let agents = (1..=2).map(agent).collect();
-    let page = include_str!("../../../../docs/imagenow.md");
+    let page = super::guide::application("ImageNow");
     let mut guide = Guide::of(page, &[MESH, farm::FARM].concat(), &looks.changes);
     let installed = guide.install(&mut cluster, &[1, 2]);
     installed.unwrap_or_else(|why| panic!("it cannot be installed as its page says: {why}"));
@@ -102,7 +102,7 @@ pub(super) fn run(looks: &mut Looks) {
             })?;
             let client = site.cluster.topology().client(1);
             (0..20).try_for_each(|_| commit(client, to))?;
-            site.servers[0].suffer(Fault::Does(WELL));
+            site.servers[0].suffer(Fault::Does(HEALTHY));
             within(SOON, || all_up(&site.cluster, &[]))?;
             Ok(format!(
                 "it gets nobody after {} ms, and clients again when it is well",
@@ -110,7 +110,7 @@ pub(super) fn run(looks: &mut Looks) {
             ))
         },
     );
-    site.servers[0].suffer(Fault::Does(WELL));
+    site.servers[0].suffer(Fault::Does(HEALTHY));
     within(SOON, || all_up(&site.cluster, &[])).expect("all is well again");
     farm::look(looks, &mut site, &guide);
     looks.look(
@@ -119,9 +119,9 @@ pub(super) fn run(looks: &mut Looks) {
         || {
             site.agents.truncate(1);
             within(Duration::from_secs(40), || {
-                let told = site.cluster.cli(&["mesh"])?;
-                let is_seen = told.contains("7200: ");
-                if is_seen { Ok(()) } else { Err(told) }
+                let reported = site.cluster.cli(&["mesh"])?;
+                let is_seen = reported.contains("7200: ");
+                if is_seen { Ok(()) } else { Err(reported) }
             })?;
             let warned = within(SOON, || {
                 let status = site.cluster.cli(&["status"])?;
@@ -148,8 +148,8 @@ pub(super) fn run(looks: &mut Looks) {
         "transactions",
         "a server loses power while a client commits",
         || {
-            let holder = site.cluster.holder().ok_or("nobody holds")?;
-            site.cluster.kill_machine(holder);
+            let owner = site.cluster.owner().ok_or("nobody holds")?;
+            site.cluster.kill_machine(owner);
             let (client, mut longest) = (site.cluster.topology().client(1), Duration::ZERO);
             for _ in 0..50 {
                 let began = Instant::now();
@@ -171,7 +171,7 @@ pub(super) fn run(looks: &mut Looks) {
     );
     if same_database {
         for server in &mut site.servers {
-            server.suffer(Fault::Does(WELL));
+            server.suffer(Fault::Does(HEALTHY));
         }
     }
     looks.look(

@@ -9,14 +9,14 @@ const HTTP_PASSIVE: &str = r"answer HTTP/1.0 503 Passive\r\nContent-Length: 0\r\
 /// The ports and the behaviour of the simulated application, and the answers to setup's questions.
 fn application(guide: &str, node: usize) -> (&'static [u16], &'static str, String) {
     let (ports, behaviour, answers): (&[u16], _, _) = match (guide, node) {
-        ("dispatcher-suite", 1) => return (&[], "", format!("{ANSWERS} --set guid=guid-1")),
-        ("dispatcher-suite", _) => (&[], "", ANSWERS),
-        ("blueprint", _) => (&[443, 445], "silent", ""),
-        ("imagenow", _) => (&[6000], "answer SUCCESS", ""),
-        ("papercut", 1) => (&[9191], HTTP_OK, "--set health_key=k"),
-        ("papercut", _) => (&[9191], HTTP_PASSIVE, ""),
-        ("windows-print", _) => (&[445, 50000], "silent", ""),
-        ("other-applications", _) => (&[515], "silent", ""),
+        ("Dispatcher Suite", 1) => return (&[], "", format!("{ANSWERS} --set guid=guid-1")),
+        ("Dispatcher Suite", _) => (&[], "", ANSWERS),
+        ("Blueprint", _) => (&[443, 445], "silent", ""),
+        ("ImageNow", _) => (&[6000], "answer SUCCESS", ""),
+        ("PaperCut", 1) => (&[9191], HTTP_OK, "--set health_key=k"),
+        ("PaperCut", _) => (&[9191], HTTP_PASSIVE, ""),
+        ("Windows print servers", _) => (&[445, 50000], "silent", ""),
+        ("Other applications", _) => (&[515], "silent", ""),
         _ => panic!("simulate the application of the guide {guide}"),
     };
     (ports, behaviour, answers.to_owned())
@@ -32,22 +32,19 @@ fn every_guide_ends_with_the_status_ok() {
         std::fs::copy(own_program("patient"), node.0.path("/opt/download/patient"))
             .expect("a copy");
     }
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    let read =
-        |page: &str| std::fs::read_to_string(docs.join(page).with_extension("md")).expect(page);
-    let profiles = read("profiles");
-    let links = profiles.split("| [guide](").skip(1);
-    let mut guides: Vec<&str> = links.filter_map(|rest| rest.split('.').next()).collect();
+    let read = |title: &str| ha_testkit::manual::section(APPLICATIONS, &format!("## {title}"));
+    let links = read("Profiles").split("| [").skip(1);
+    let mut guides: Vec<&str> = links.filter_map(|rest| rest.split(']').next()).collect();
     guides.dedup();
     assert!(guides.len() >= 6, "{guides:?}");
     for guide in guides {
-        let members = &nodes[..follow(guide, &read(guide), &nodes)];
+        let members = &nodes[..follow(guide, read(guide), &nodes)];
         wait::until(&format!("the status OK after {guide}"), BOUND, || {
             is_checked(&nodes[0].json("ha-cli status"))?;
             let check = nodes[0].shell("ha-cli status --check");
             (check.code == Some(0)).then_some(()).ok_or(check.text())
         });
-        if guide == "papercut" {
+        if guide == "PaperCut" {
             nodes[0].must("ha-cli status | grep 'server-node-2.*passive'");
             nodes[1].must("systemctl stop 'application-*'");
             wait::until("a warning of the stopped passive server", BOUND, || {
@@ -56,7 +53,7 @@ fn every_guide_ends_with_the_status_ok() {
                     .ok()
             });
         }
-        if guide == "other-applications" {
+        if guide == "Other applications" {
             the_cli_follows_a_join(guide, &nodes);
         }
         for node in members.iter().rev() {
@@ -69,8 +66,8 @@ fn every_guide_ends_with_the_status_ok() {
 
 /// The first server is passive, and the third node does not run the application.
 fn the_vip_finds_the_active_server_without_a_proxy(nodes: &[Node]) {
-    start_application("papercut", &nodes[0], 2);
-    let answers = start_application("papercut", &nodes[1], 1);
+    start_application("PaperCut", &nodes[0], 2);
+    let answers = start_application("PaperCut", &nodes[1], 1);
     nodes[0].must(&format!("ha-agent setup --profile papercut --failover-only --virtual-ip 10.79.0.100/24 {answers} --yes"));
     for (node, flags, mode) in [(2, "--labels none", "none"), (1, "", "kernel")] {
         let (_, command) = nodes[0].invite();
