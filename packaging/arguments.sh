@@ -24,6 +24,13 @@ require_programs() {
     done
 }
 
+# Copies the manual into a directory. It keeps its layout, because messages and links cite docs/PAGE.md.
+install_manual() {
+    install -D -m 644 -t "$1" "$root"/{README,ARCHITECTURE,CONTRIBUTING,SECURITY}.md
+    install -D -m 644 -t "$1/docs" "$root"/docs/*.{md,png}
+    install -D -m 644 -t "$1/docs/dev" "$root"/docs/dev/*.md
+}
+
 # Sets $version to that of the workspace, unless --version was given.
 choose_version() {
     version=${version:-$(sed -n 's/^version = "\(.*\)"$/\1/p' "$root/Cargo.toml")}

@@ -18,6 +18,7 @@ install -D -m 644 "$here/ha-agent.service" "$tree/usr/lib/systemd/system/ha-agen
 install -D -m 644 "$here/ha-agent.sysusers" "$tree/usr/lib/sysusers.d/ha-agent.conf"
 install -m 644 "$here"/examples/*.toml "$tree/usr/share/doc/ha-agent/examples/"
 install -D -m 644 -t "$tree/usr/share/ha-agent/prometheus" "$here/prometheus/ha-agent.rules.yml"
+install_manual "$tree/usr/share/doc/ha-agent"
 cat "$root/LICENSE-MIT" "$root/LICENSE-APACHE" >"$tree/usr/share/doc/ha-agent/copyright"
 # The software bill of materials and third-party licences.
 "$here/sbom" "$tree/usr/share/doc/ha-agent"

@@ -137,6 +137,8 @@ fn the_msi_installs_upgrades_and_uninstalls_and_keeps_the_data() {
 
     let running = windows.pids("ha-agent.exe");
     msiexec("/i", &new).expect("upgraded");
+    let manual = windows.path(r"C:\Program Files\ha-agent\docs");
+    assert!(manual.join("troubleshooting.md").is_file());
     eventually("the upgraded service", || windows.cli(&["status"]));
     assert_ne!(windows.pids("ha-agent.exe"), running);
     eventually("node-2 to be back", is_member);
@@ -174,7 +176,7 @@ fn the_msi_installs_upgrades_and_uninstalls_and_keeps_the_data() {
     msiexec("/i", &old).expect("installed again");
     eventually("the node to run on its data", || windows.cli(&["status"]));
     eventually("node-2 to be back", is_member);
-    assert_eq!(cluster.wait_for_holder(ha_tests::wine::BOUND), 1);
+    assert_eq!(cluster.wait_for_owner(ha_tests::wine::BOUND), 1);
 
     // A separate test would have to build the packages again.
     run_hosted_script(cluster.machine(3), &packages);
