@@ -10,6 +10,7 @@ use crate::outline::{Outline, Selection};
 pub(crate) use crate::position::LineId;
 use crate::position::OutputTable;
 use crate::secrets::{SHOWN_MAX, redacted};
+use ha_core::base::text::abbreviated;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -22,7 +23,7 @@ const MESSAGE_MAX: usize = 600;
 pub(crate) const UNKNOWN: &str = "unknown keyword";
 pub(crate) const UNKNOWN_REMEDY: &str = "remove it if the service does not need it";
 pub(crate) const MAIL: &str =
-    "email alerts are not imported: add a `[[notify]]` channel (docs/notifications.md)";
+    "email alerts are not imported: add a `[[notify]]` channel (docs/monitoring.md)";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -307,9 +308,10 @@ impl Ledger {
             && status.notes.len() < FINDINGS_MAX
         {
             status.taken = true;
-            status
-                .notes
-                .insert((truncated(message.into()), truncated(remedy.into())));
+            status.notes.insert((
+                abbreviated(&message.into(), MESSAGE_MAX),
+                abbreviated(&remedy.into(), MESSAGE_MAX),
+            ));
         }
     }
 
@@ -373,9 +375,10 @@ impl Ledger {
         if let Some(status) = self.status(at)
             && status.refused.len() < FINDINGS_MAX
         {
-            status
-                .refused
-                .insert((truncated(message), truncated(remedy.into())));
+            status.refused.insert((
+                abbreviated(&message, MESSAGE_MAX),
+                abbreviated(&remedy.into(), MESSAGE_MAX),
+            ));
         }
     }
 
@@ -509,14 +512,6 @@ pub(crate) fn is_invisible(c: char) -> bool {
         && (c.is_whitespace()
             || ha_core::base::text::is_control(c)
             || matches!(c, '\u{ad}' | '\u{200b}'..='\u{200d}' | '\u{2060}'))
-}
-
-fn truncated(mut text: String) -> String {
-    if let Some((end, _)) = text.char_indices().nth(MESSAGE_MAX) {
-        text.truncate(end);
-        text += "...";
-    }
-    text
 }
 
 /// The leading keywords that identify a line.

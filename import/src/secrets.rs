@@ -3,6 +3,7 @@
 //! Any argument could be one. A line is therefore shown only as far as its words are known to be
 //! keywords, names or addresses.
 
+use ha_core::base::text::abbreviated;
 use std::net::IpAddr;
 
 /// Maximum characters shown of a line.
@@ -59,11 +60,7 @@ pub(crate) fn redacted(words: &[String]) -> String {
             break;
         }
     }
-    let text = shown.join(" ");
-    match text.char_indices().nth(SHOWN_MAX) {
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text,
-    }
+    abbreviated(&shown.join(" "), SHOWN_MAX)
 }
 
 #[cfg(test)]

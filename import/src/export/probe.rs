@@ -248,7 +248,7 @@ fn exchange(steps: &[ExchangeStep], notes: &mut Vec<String>) -> Dialogue {
                 rules.push(format!("tcp-check send {}", quoted(text)));
             }
             _ => {
-                let digits = ha_core::model::check::hex::encode(&step.send);
+                let digits = ha_core::base::hex::encode(&step.send);
                 rules.push(format!("tcp-check send-binary {digits}"));
             }
         }

@@ -15,7 +15,7 @@ const FULL_SERVER: &str = "clients that hash to a full server queue for that ser
 const PAGES: &str = "the agent uses its own short error pages";
 pub(super) const NAMES: &str = "only a descriptive label";
 pub(super) const HTTP: &str =
-    "tunes HAProxy's HTTP connection handling (for the agent's, see docs/client-addresses.md)";
+    "tunes HAProxy's HTTP connection handling (for the agent's, see docs/modes.md#client-addresses)";
 
 /// The finding for an HTTP-only keyword in a TCP proxy.
 pub(super) const IN_TCP: &str = "HAProxy also ignores this in mode tcp";

@@ -3,7 +3,7 @@
 use super::words::{ANY, Listed, NONE, Outcome, Parsed, SEE_MANUAL, SOME, Words, invalid};
 use crate::findings::Ledger;
 
-pub(super) const WEB_UI: &str = "the web UI replaces the stats page: run `ha-cli ui`, or set `web` in agent.toml (docs/web-ui.md)";
+pub(super) const WEB_UI: &str = "the web UI replaces the stats page: run `ha-cli ui`, or set `web` in agent.toml (docs/status.md#opening-the-web-ui)";
 
 const STATS: &[Listed] = &[
     ("admin", SOME, WEB_UI),
@@ -57,7 +57,7 @@ impl<'a> Page<'a> {
         }
         if let Some(port) = port.filter(|port| self.has_stats && *port > 0) {
             ledger.agent(format!(
-                "web = {{ listen = \"127.0.0.1:{port}\" }} # remote access needs a certificate: see docs/web-ui.md"
+                "web = {{ listen = \"127.0.0.1:{port}\" }} # remote access needs a certificate: see docs/monitoring.md"
             ));
         }
     }

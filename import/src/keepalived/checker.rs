@@ -4,7 +4,7 @@ use super::Importer;
 use super::line::{Handled, Ignored, Line, Outcome, Refusal, refusal, replaced};
 use super::parser::Entry;
 use crate::value::{IntoToml as _, Table, TableExt as _};
-use ha_core::model::check::hex;
+use ha_core::base::hex;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -127,7 +127,7 @@ impl<'a> Importer<'a> {
         if ["DNS_CHECK", "MISC_CHECK", "BFD_CHECK", "FILE_CHECK"].contains(&kind) {
             return Err(refusal(
                 "unsupported check type",
-                "see docs/checks.md for the supported types; a `command` check runs on the server's own node",
+                "see docs/load-balancing.md#health-checks for the supported types; a `command` check runs on the server's own node",
             ));
         }
         let (block, is_http) = (line.block(), kind.ends_with("_GET"));

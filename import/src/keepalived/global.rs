@@ -123,7 +123,7 @@ impl<'a> Importer<'a> {
             | "lvs_notify_fifo_script" => {
                 return Err(refusal(
                     "the agent does not write state changes to a FIFO",
-                    "use `on_gain` and `on_loss` (docs/floating-ip.md), or read `ha-cli events --follow --output json`",
+                    "use `on_gain` and `on_loss` (docs/modes.md#floating-ip), or read `ha-cli events --follow --output json`",
                 ));
             }
             "startup_script"

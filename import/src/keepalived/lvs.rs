@@ -71,7 +71,7 @@ fn method(line: &mut Line<'_>, is_direct: &mut bool) -> Handled {
 fn scripts_refusal() -> Refusal {
     refusal(
         "scripts that every host runs when a server goes up or down are not imported",
-        "use a `[[trigger]]`, which runs once in the cluster (docs/actions.md); if the script stops keepalived to move the address, give the virtual IP a `check` instead",
+        "use a `[[trigger]]`, which runs once in the cluster (docs/automation.md#triggers); if the script stops keepalived to move the address, give the virtual IP a `check` instead",
     )
 }
 
@@ -177,7 +177,7 @@ impl<'a> Importer<'a> {
         });
         changed(
             "servers will see the VIP owner's address instead of the client's",
-            "if they need the client's address, see docs/client-addresses.md",
+            "if they need the client's address, see docs/modes.md#client-addresses",
         )
     }
 
@@ -203,7 +203,7 @@ impl<'a> Importer<'a> {
             let message = format!(
                 "no instance has {address}: it becomes a virtual IP, whose ports without a frontend are refused"
             );
-            let remedy = "remove it from the host's own addresses, and see `local_ports` in docs/floating-ip.md";
+            let remedy = "remove it from the host's own addresses, and see `local_ports` in docs/modes.md#floating-ip";
             self.ledger.advise(line.at, message, remedy);
         }
         let too_many = || {

@@ -6,7 +6,8 @@
 mod reader;
 mod writer;
 
-use ha_core::model::check::{PATTERN_SIZE_MAX, hex};
+use ha_core::base::hex;
+use ha_core::model::check::PATTERN_SIZE_MAX;
 use regex::bytes::{Regex, RegexBuilder};
 use regex_syntax::hir::{Class, Hir, HirKind};
 

@@ -48,7 +48,7 @@ fn imported(protocol: Protocol, number: usize, pcre: &str) -> Result<Case, Strin
 
 /// Fails with the difference that the export reports for the pattern.
 fn exported(protocol: Protocol, number: usize, pattern: &str) -> Result<Case, String> {
-    ha_check::check_pattern(pattern)?;
+    ha_check::check_pattern(pattern).map_err(|error| error.to_string())?;
     let request = match protocol {
         Protocol::Http => format!("http = 80, path = '/{number}'"),
         Protocol::Tcp => {

@@ -34,6 +34,15 @@ const ALLOWED: &str = "
     agent/transport: ha-core ha-node ha-os ha-proto ha-trust socket2 tokio tonic
     agent/api: ha-check ha-config ha-core ha-journal ha-node ha-notify ha-os ha-profile ha-proto ha-record \
         ha-transport ha-trust ha-web openraft-rt-tokio tokio tonic
+    agent/host: ha-address ha-check ha-config ha-core ha-native ha-node ha-os ha-packet ha-proxy \
+        ha-segment ha-transport ha-trust openraft-rt-tokio socket2 tokio libc
+    agent/bootstrap: ha-api ha-config ha-core ha-host ha-node ha-os ha-proto ha-record ha-store ha-transport \
+        ha-trust tokio tonic
+    agent/migrate: ha-bootstrap ha-core ha-node ha-os ha-record ha-store ha-trust
+    agent/setup: ha-address ha-api ha-bootstrap ha-check ha-config ha-core ha-file-edit ha-host ha-native \
+        ha-os ha-packet ha-profile ha-proto ha-proxy ha-segment ha-transport ha-trust tokio tonic \
+        libc
+    agent/selftest: ha-check ha-core ha-native ha-os ha-packet ha-segment ha-setup socket2 tokio
     import: ha-config ha-core
     cli: ha-config ha-core ha-edit ha-import ha-os ha-profile ha-proto ha-tools ha-trust ha-version hyper tokio tonic
     simulations: ha-core ha-node ha-record openraft openraft-rt openraft-rt-tokio tokio";
@@ -195,7 +204,7 @@ fn crates_list_only_allowed_dependencies() {
 
 #[test]
 fn files_that_people_save_are_read_by_ha_os() {
-    let dirs = "cli/src/ import/src/ agent/config/src/ agent/src/commands agent/src/setup";
+    let dirs = "cli/src/ import/src/ agent/config/src/ agent/src/commands agent/setup/src/setup";
     let mut readers = sources();
     readers.retain(|(path, text)| {
         dirs.split(' ').any(|dir| path.starts_with(dir))

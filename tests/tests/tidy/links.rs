@@ -50,6 +50,11 @@ fn anchors(page: &Path) -> BTreeSet<String> {
     anchors
 }
 
+/// Whether a file exists and has the anchor, which may be empty.
+pub fn exists(file: &Path, anchor: &str) -> bool {
+    file.exists() && (anchor.is_empty() || anchors(file).contains(anchor))
+}
+
 #[test]
 fn every_link_has_a_target() {
     let (mut broken, mut checked) = (Vec::new(), 0);
@@ -60,7 +65,7 @@ fn every_link_has_a_target() {
                 "" => page.clone(),
                 file => page.with_file_name(file),
             };
-            if !target.exists() || !(anchor.is_empty() || anchors(&target).contains(anchor)) {
+            if !exists(&target, anchor) {
                 broken.push(format!("{}: broken link to {link}", page.display()));
             }
             checked += 1;

@@ -28,13 +28,13 @@ const PLATFORM_SELECTORS: &[&str] = &[
     "agent/packet/src/lib.rs",
     "agent/proxy/src/lib.rs",
     "agent/segment/src/lib.rs",
-    "agent/src/install.rs",
+    "agent/setup/src/install.rs",
     "agent/src/main.rs",
-    "agent/src/platform.rs",
-    "agent/src/preflight.rs",
-    "agent/src/preflight/windows.rs",
+    "agent/host/src/platform.rs",
+    "agent/setup/src/preflight.rs",
+    "agent/setup/src/preflight/windows.rs",
     "agent/src/service_manager.rs",
-    "agent/src/setup/platform.rs",
+    "agent/setup/src/setup/platform.rs",
     "agent/os/src/desktop.rs",
 ];
 
@@ -134,11 +134,12 @@ fn pages_cited_in_the_sources_exist() {
     for (path, text) in sources() {
         for word in text.split(|c: char| c.is_whitespace() || "`()[]\"',;".contains(c)) {
             let word = word.trim_end_matches(['.', ':']).trim_start_matches("../");
-            let is_page = word.ends_with(".md")
-                && word
+            let (page, anchor) = word.split_once('#').unwrap_or((word, ""));
+            let is_page = page.ends_with(".md")
+                && page
                     .chars()
                     .all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c));
-            if is_page && word.len() > 3 && !root().join(word).exists() {
+            if is_page && page.len() > 3 && !links::exists(&root().join(page), anchor) {
                 complaints.push(format!("{path} cites {word}, which does not exist"));
             }
         }

@@ -6,7 +6,7 @@ use crate::findings::{Ledger, LineId};
 use crate::haproxy::words::{Parsed, SEE_MANUAL, Words, invalid, unsupported};
 use crate::pattern;
 use crate::value::{Table, TableExt as _};
-use ha_core::model::check::hex;
+use ha_core::base::hex;
 
 /// Maximum bytes sent in one step.
 const SEND_MAX: usize = 4096;
