@@ -77,34 +77,70 @@ impl VipMode {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawAgent {
+    /// Node name, unique in the cluster. It cannot change after the node joins.
     name: Spanned<String>,
+    /// Absolute path for the cluster's data and the node's keys, on a local disk. It is created if
+    /// missing.
     data_dir: Spanned<std::path::PathBuf>,
+    /// `"ADDRESS:PORT"` for other nodes and remote `ha-cli`. It is advertised, so it cannot be a
+    /// wildcard address or port 0.
     listen: Spanned<String>,
+    /// IP address of the servers on this node. Default: that of `listen`.
     address: Option<Spanned<String>>,
+    /// Interface for all virtual IPs, or for each by name: `{ print = "eth0.20" }`. The agent
+    /// otherwise takes the most specific subnet that contains the VIP, or else the interface with
+    /// `address`. VLANs, bonds, bridges and macvlans work. Default: by subnet.
     interface: Option<Spanned<toml::Value>>,
+    /// Up to 8 IP addresses. The node can own the VIP only while one of them answers.
     gateway: Option<Spanned<toml::Value>>,
+    /// Response to an IP address conflict: `"defend"` or `"yield"`. Default: `"defend"`.
     on_conflict: Option<Spanned<String>>,
+    /// Alias of `on_conflict`.
     on_claim: Option<Spanned<String>>,
+    /// As VIP owner, refuse connections to failed nodes. Default: `false`.
     #[serde(default)]
     answer_for_dead: bool,
+    /// Take part in the VIP probe, and as VIP owner probe the other nodes' direct ports.
+    /// Default: `true`.
     probe_vip: Option<bool>,
+    /// How the node holds the VIP: `"kernel"`, `"packet"`, `"native"`, `"bind"` or `"none"`.
+    /// Default: `"kernel"`; on Windows `"packet"`.
     vip: Option<Spanned<String>>,
+    /// How Linux enforces the lease: `"auto"`, `"nftables"` or `"lifetime"`. Default: `"auto"`.
     fence: Option<Spanned<String>>,
+    /// A `"witness"` votes, but never owns a VIP or carries traffic. The role cannot change after
+    /// the node joins. Default: `"server"`.
     role: Option<Spanned<String>>,
+    /// Proxy threads, up to 256; more than 64 count as 64. 0 means one per core. Default: `0`.
     workers: Option<Spanned<u16>>,
+    /// Concurrent sessions, up to half of them UDP flows. Further connections are reset. 0 means
+    /// 3/8 of (open file limit − 256). Default: `0`.
     sessions_max: Option<Spanned<u32>>,
+    /// Loopback TCP and UDP port to which `vip = "kernel"` redirects clients. Default: `15000`.
     proxy_port: Option<Spanned<u16>>,
+    /// Absolute path of the socket for `ha-cli`. Windows derives a pipe name from it, or uses
+    /// `'\\.\pipe\NAME'` as it is. Default: `control.sock` in `/run/ha-agent`, or outside the
+    /// service in `data_dir`.
     socket: Option<Spanned<std::path::PathBuf>>,
+    /// Up to 8 HAProxy runtime sockets.
     runtime_socket: Option<Spanned<RawRuntimeSockets>>,
+    /// This node's own HTTP listener.
     web: Option<Spanned<RawWeb>>,
+    /// Scheduled backups.
     backup: Option<Spanned<RawBackup>>,
+    /// Destination of the session log. Default: local syslog; on Windows `sessions.log` in
+    /// `data_dir`.
     log: Option<Spanned<RawLog>>,
+    /// Up to 256 programs and services that the cluster may run here.
     #[serde(default)]
     action: Vec<RawAction>,
+    /// Up to 64 names by which `cluster.toml` selects this node.
     #[serde(default)]
     labels: Vec<Spanned<String>>,
+    /// Up to 64 values that hooks can write into files: `{ guid = "4d36e972" }`.
     #[serde(default)]
     facts: BTreeMap<String, Spanned<String>>,
+    /// Up to 64 files for hooks and consistency checks.
     #[serde(default)]
     file: Vec<RawFile>,
 }
@@ -200,31 +236,31 @@ impl AgentConfig {
     /// # Errors
     /// Returns every problem found.
     pub fn parse(file: &str, text: &str) -> Result<AgentConfig, Problems> {
-        let mut c = Checker::new(file, text);
+        let mut checker = Checker::new(file, text);
         if text.len() > AGENT_FILE_MAX {
-            c.file_problem(
+            checker.file_problem(
                 format!("{} bytes", text.len()),
                 format!("use at most {AGENT_FILE_MAX}"),
             );
-            return c.finish(None);
+            return checker.finish(None);
         }
         let raw: RawAgent = match toml::from_str(text) {
             Ok(raw) => raw,
             Err(e) => {
                 match misplaced_key(text, &e) {
-                    Some((at, key, table)) => c.problem(
+                    Some((at, key, table)) => checker.problem(
                         at,
                         key,
                         format!("`{key}` below a table header, which makes it part of that table"),
                         format!("move this line above the first table, {table}"),
                     ),
-                    None => c.syntax(&e),
+                    None => checker.syntax(&e),
                 }
-                return c.finish(None);
+                return checker.finish(None);
             }
         };
         if !is_name(raw.name.get_ref()) {
-            c.problem(
+            checker.problem(
                 raw.name.span().start,
                 "name",
                 format!("{:?}", raw.name.get_ref()),
@@ -232,7 +268,7 @@ impl AgentConfig {
             );
         }
         if !is_absolute(raw.data_dir.get_ref()) {
-            c.problem(
+            checker.problem(
                 raw.data_dir.span().start,
                 "data_dir",
                 format!("{:?}", raw.data_dir.get_ref()),
@@ -246,7 +282,7 @@ impl AgentConfig {
             .ok()
             .filter(|l| !l.ip().is_unspecified() && l.port() != 0);
         if listen.is_none() {
-            c.problem(
+            checker.problem(
                 raw.listen.span().start,
                 "listen",
                 format!("{:?}", raw.listen.get_ref()),
@@ -258,7 +294,7 @@ impl AgentConfig {
             Some(a) => {
                 let parsed = a.get_ref().parse::<IpAddr>().ok();
                 if parsed.is_none() {
-                    c.problem(
+                    checker.problem(
                         a.span().start,
                         "address",
                         format!("{:?}", a.get_ref()),
@@ -269,13 +305,13 @@ impl AgentConfig {
             }
         };
         let modes = platform::VIP_MODES;
-        let vip = c.choice("vip", raw.vip.as_ref(), modes, modes[0].1);
+        let vip = checker.choice("vip", raw.vip.as_ref(), modes, modes[0].1);
         let names = [
             ("on_conflict", &raw.on_conflict),
             ("on_claim", &raw.on_claim),
         ];
-        let on_conflict = c.aliased("", names);
-        let on_claim = c.choice(
+        let on_conflict = checker.aliased("", names);
+        let on_claim = checker.choice(
             &on_conflict.key,
             on_conflict.value,
             &[
@@ -284,8 +320,8 @@ impl AgentConfig {
             ],
             ConflictPolicy::default(),
         );
-        let gateways = c.gateways(raw.gateway.as_ref());
-        let fence = c.choice(
+        let gateways = parse_gateways(&mut checker, raw.gateway.as_ref());
+        let fence = checker.choice(
             "fence",
             raw.fence.as_ref(),
             &[
@@ -295,7 +331,7 @@ impl AgentConfig {
             ],
             FenceMode::default(),
         );
-        let role = c.choice(
+        let role = checker.choice(
             "role",
             raw.role.as_ref(),
             &[("server", Role::Server), ("witness", Role::Witness)],
@@ -306,7 +342,7 @@ impl AgentConfig {
             .as_ref()
             .map_or(0, |w| usize::from(*w.get_ref()));
         if workers > 256 {
-            c.problem(
+            checker.problem(
                 raw.workers.as_ref().map_or(0, |w| w.span().start),
                 "workers",
                 workers,
@@ -315,7 +351,7 @@ impl AgentConfig {
         }
         let proxy_port = raw.proxy_port.as_ref().map_or(PROXY_PORT, |p| *p.get_ref());
         if proxy_port == 0 {
-            c.problem(
+            checker.problem(
                 raw.proxy_port.as_ref().map_or(0, |p| p.span().start),
                 "proxy_port",
                 0,
@@ -323,20 +359,23 @@ impl AgentConfig {
             );
         }
         if let Some(socket) = raw.socket.as_ref().filter(|s| !is_absolute(s.get_ref())) {
-            c.problem(
+            checker.problem(
                 socket.span().start,
                 "socket",
                 format!("{:?}", socket.get_ref()),
                 path_remedy("/run/ha-agent/control.sock", "control.sock"),
             );
         }
-        let actions = c.actions(&raw.action);
-        let (belongings, files) = (c.node_labels(&raw), c.files(&raw.file));
-        let runtime_sockets = c.runtime_sockets(raw.runtime_socket.as_ref());
-        let web = c.web(raw.web.as_ref());
-        let backup = c.backup(raw.backup.as_ref(), raw.data_dir.get_ref());
-        let log = c.log_target(raw.log.as_ref(), raw.data_dir.get_ref());
-        let (interface, interfaces) = c.interfaces(raw.interface.as_ref());
+        let actions = action::parse_all(&mut checker, &raw.action);
+        let (node_labels, files) = (
+            parse_node_labels(&mut checker, &raw),
+            file::parse_all(&mut checker, &raw.file),
+        );
+        let runtime_sockets = runtime_socket::parse_all(&mut checker, raw.runtime_socket.as_ref());
+        let web = web::parse(&mut checker, raw.web.as_ref());
+        let backup = backup::parse(&mut checker, raw.backup.as_ref(), raw.data_dir.get_ref());
+        let log = log::parse(&mut checker, raw.log.as_ref(), raw.data_dir.get_ref());
+        let (interface, interfaces) = parse_interfaces(&mut checker, raw.interface.as_ref());
         let config = listen.zip(address).map(|(listen, address)| AgentConfig {
             name: raw.name.into_inner(),
             data_dir: raw.data_dir.into_inner(),
@@ -355,7 +394,7 @@ impl AgentConfig {
             proxy_port,
             runtime_sockets,
             actions,
-            node_labels: belongings,
+            node_labels,
             files,
             web,
             backup,
@@ -363,121 +402,122 @@ impl AgentConfig {
             socket: raw.socket.map(toml::Spanned::into_inner),
             sessions_max: raw.sessions_max.map_or(0, |s| s.into_inner() as usize),
         });
-        c.finish(config)
+        checker.finish(config)
     }
 }
 
-impl Checker<'_> {
-    /// Accepts one interface for all virtual IPs, or a table with one for each.
-    fn interfaces(
-        &mut self,
-        found: Option<&toml::Spanned<toml::Value>>,
-    ) -> (Option<String>, BTreeMap<String, String>) {
-        let Some(found) = found else {
+/// Accepts one interface for all virtual IPs, or a table with one for each.
+fn parse_interfaces(
+    checker: &mut Checker<'_>,
+    found: Option<&toml::Spanned<toml::Value>>,
+) -> (Option<String>, BTreeMap<String, String>) {
+    let Some(found) = found else {
+        return (None, BTreeMap::new());
+    };
+    let at = found.span().start;
+    let table = match found.get_ref() {
+        toml::Value::String(name) => return (parse_interface(checker, at, name), BTreeMap::new()),
+        toml::Value::Table(table) => table,
+        other => {
+            checker.problem(at, "interface", other, INTERFACE_REMEDY);
             return (None, BTreeMap::new());
-        };
-        let at = found.span().start;
-        let table = match found.get_ref() {
-            toml::Value::String(name) => return (self.interface(at, name), BTreeMap::new()),
-            toml::Value::Table(table) => table,
-            other => {
-                self.problem(at, "interface", other, INTERFACE_REMEDY);
-                return (None, BTreeMap::new());
-            }
-        };
-        let mut interfaces = BTreeMap::new();
-        for (virtual_ip, name) in table {
-            let Some(name) = name.as_str() else {
-                self.problem(at, "interface", name, INTERFACE_REMEDY);
-                continue;
-            };
-            let name = self.interface(at, name);
-            interfaces.extend(name.map(|name| (virtual_ip.clone(), name)));
         }
-        (None, interfaces)
+    };
+    let mut interfaces = BTreeMap::new();
+    for (virtual_ip, name) in table {
+        let Some(name) = name.as_str() else {
+            checker.problem(at, "interface", name, INTERFACE_REMEDY);
+            continue;
+        };
+        let name = parse_interface(checker, at, name);
+        interfaces.extend(name.map(|name| (virtual_ip.clone(), name)));
     }
+    (None, interfaces)
+}
 
-    /// Accepts an address or a list of addresses.
-    fn gateways(&mut self, found: Option<&toml::Spanned<toml::Value>>) -> Vec<IpAddr> {
-        let Some(found) = found else {
-            return Vec::new();
-        };
-        let all = match found.get_ref() {
-            toml::Value::Array(all) => all.as_slice(),
-            one => std::slice::from_ref(one),
-        };
-        let mut gateways = Vec::new();
-        for one in all {
-            match one.as_str().map(str::parse) {
-                Some(Ok(address)) => gateways.push(address),
-                _ => self.problem(
-                    found.span().start,
-                    "gateway",
-                    one,
-                    "write the address of a router on the virtual IP's segment, e.g. \"10.0.0.254\", or a list of them",
-                ),
-            }
-        }
-        if gateways.len() > GATEWAYS_MAX {
-            self.problem(
+/// Accepts an address or a list of addresses.
+fn parse_gateways(
+    checker: &mut Checker<'_>,
+    found: Option<&toml::Spanned<toml::Value>>,
+) -> Vec<IpAddr> {
+    let Some(found) = found else {
+        return Vec::new();
+    };
+    let all = match found.get_ref() {
+        toml::Value::Array(all) => all.as_slice(),
+        one => std::slice::from_ref(one),
+    };
+    let mut gateways = Vec::new();
+    for one in all {
+        match one.as_str().map(str::parse) {
+            Some(Ok(address)) => gateways.push(address),
+            _ => checker.problem(
                 found.span().start,
                 "gateway",
-                format!("{} addresses", gateways.len()),
-                format!("list at most {GATEWAYS_MAX}"),
+                one,
+                "write the address of a router on the virtual IP's segment, e.g. \"10.0.0.254\", or a list of them",
+            ),
+        }
+    }
+    if gateways.len() > GATEWAYS_MAX {
+        checker.problem(
+            found.span().start,
+            "gateway",
+            format!("{} addresses", gateways.len()),
+            format!("list at most {GATEWAYS_MAX}"),
+        );
+    }
+    gateways
+}
+
+fn parse_interface(checker: &mut Checker<'_>, at: usize, name: &str) -> Option<String> {
+    let fits = is_interface_name(name);
+    if !fits {
+        checker.problem(at, "interface", format!("{name:?}"), INTERFACE_REMEDY);
+    }
+    fits.then(|| name.to_owned())
+}
+
+fn parse_node_labels(checker: &mut Checker<'_>, raw: &RawAgent) -> NodeLabels {
+    for (key, found) in [
+        ("labels", raw.labels.len()),
+        ("facts", raw.facts.len()),
+        ("file", raw.file.len()),
+    ] {
+        if found > ENTRIES_MAX {
+            checker.problem(
+                0,
+                key,
+                format!("{found} entries"),
+                format!("use at most {ENTRIES_MAX}"),
             );
         }
-        gateways
     }
-
-    fn interface(&mut self, at: usize, name: &str) -> Option<String> {
-        let fits = is_interface_name(name);
-        if !fits {
-            self.problem(at, "interface", format!("{name:?}"), INTERFACE_REMEDY);
+    for (name, value) in &raw.facts {
+        let at = value.span().start;
+        let own = ["name", "address"].contains(&name.as_str());
+        if own || !is_name(name) {
+            let remedy = if own {
+                "remove it: every node publishes this fact automatically"
+            } else {
+                NAME_REMEDY
+            };
+            checker.problem(at, "facts", format!("{name:?}"), remedy);
         }
-        fits.then(|| name.to_owned())
+        if let Some(objection) = validation_error(value.get_ref()) {
+            let found = format!("a value of {name} that {objection}");
+            checker.problem(
+                at,
+                "facts",
+                found,
+                "keep the value to one line of printable text",
+            );
+        }
     }
-
-    fn node_labels(&mut self, raw: &RawAgent) -> NodeLabels {
-        for (key, found) in [
-            ("labels", raw.labels.len()),
-            ("facts", raw.facts.len()),
-            ("file", raw.file.len()),
-        ] {
-            if found > ENTRIES_MAX {
-                self.problem(
-                    0,
-                    key,
-                    format!("{found} entries"),
-                    format!("use at most {ENTRIES_MAX}"),
-                );
-            }
-        }
-        for (name, value) in &raw.facts {
-            let at = value.span().start;
-            let own = ["name", "address"].contains(&name.as_str());
-            if own || !is_name(name) {
-                let remedy = if own {
-                    "remove it: every node publishes this fact automatically"
-                } else {
-                    NAME_REMEDY
-                };
-                self.problem(at, "facts", format!("{name:?}"), remedy);
-            }
-            if let Some(objection) = validation_error(value.get_ref()) {
-                let found = format!("a value of {name} that {objection}");
-                self.problem(
-                    at,
-                    "facts",
-                    found,
-                    "keep the value to one line of printable text",
-                );
-            }
-        }
-        let plain = |(k, v): (&String, &Spanned<String>)| (k.clone(), v.get_ref().clone());
-        let labels = raw.labels.iter().map(|l| self.name("labels", l));
-        NodeLabels {
-            labels: labels.collect(),
-            facts: raw.facts.iter().map(plain).collect(),
-        }
+    let plain = |(k, v): (&String, &Spanned<String>)| (k.clone(), v.get_ref().clone());
+    let labels = raw.labels.iter().map(|l| checker.name("labels", l));
+    NodeLabels {
+        labels: labels.collect(),
+        facts: raw.facts.iter().map(plain).collect(),
     }
 }

@@ -26,7 +26,7 @@ pub use survivors::leaving_serve_problems;
 
 use crate::bounded_list::BoundedList;
 use crate::document::{Leaf, leaves};
-use crate::problems::{Checker, Problems, listed};
+use crate::problems::{Checker, Problems};
 use backend::{BACKENDS_MAX, RawBackend};
 use cluster::RawClusterTable;
 use consistency_check::{CONSISTENCY_CHECKS_MAX, RawConsistencyCheck};
@@ -63,7 +63,7 @@ pub struct ClusterFile {
     /// `None` if the file does not set it.
     pub timing: Option<Timing>,
     /// `failover_timeout`, or `None` if the file does not set it.
-    pub promise: Option<Duration>,
+    pub failover_timeout: Option<Duration>,
     /// Sentences about the keys that direct mode ignores or interprets differently.
     pub direct_notes: Vec<String>,
 }
@@ -71,30 +71,43 @@ pub struct ClusterFile {
 impl ClusterFile {
     /// The failover timeout that the file states, or that its `timing` implies.
     pub fn failover_timeout(&self) -> Option<Duration> {
-        self.promise.or(self.timing.map(Timing::promise))
+        self.failover_timeout.or(self.timing.map(Timing::failover_timeout))
     }
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawCluster {
+    /// Cluster-wide settings.
     cluster: Option<RawClusterTable>,
+    /// Up to 256 addresses that clients connect to.
     #[serde(default)]
     virtual_ip: BoundedList<RawVirtualIp, VIRTUAL_IPS_MAX>,
+    /// Up to 1024 sets of ports, with 4096 ports and ranges in total.
     #[serde(default)]
     frontend: BoundedList<RawFrontend, FRONTENDS_MAX>,
+    /// Up to 1024 pools, with 4096 servers (each `backup_server` counts) and 256 DNS names in
+    /// total. Direct mode allows 256 pools with 1024 servers.
     #[serde(default)]
     backend: BoundedList<RawBackend, BACKENDS_MAX>,
+    /// Up to 256 groups of backends, with 1024 members in total.
     #[serde(default)]
     group: BoundedList<RawGroup, GROUPS_MAX>,
+    /// Up to 64 managed configuration files.
     #[serde(default)]
     hook: BoundedList<RawHook, HOOKS_MAX>,
+    /// Up to 64 responses to events.
     trigger: Option<BoundedList<RawTrigger, TRIGGERS_MAX>>,
+    /// Alias of `trigger`.
     when: Option<BoundedList<RawTrigger, TRIGGERS_MAX>>,
+    /// Up to 32 connectivity checks.
     #[serde(default)]
     mesh: BoundedList<RawMesh, MESHES_MAX>,
+    /// Up to 32 checks for configuration drift.
     consistency_check: Option<BoundedList<RawConsistencyCheck, CONSISTENCY_CHECKS_MAX>>,
+    /// Alias of `consistency_check`.
     same: Option<BoundedList<RawConsistencyCheck, CONSISTENCY_CHECKS_MAX>>,
+    /// Up to 32 notification channels.
     #[serde(default)]
     notify: BoundedList<RawNotify, NOTIFIES_MAX>,
 }
@@ -104,26 +117,26 @@ pub(crate) struct RawCluster {
 /// # Errors
 /// Returns every problem found.
 pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
-    let mut c = Checker::new(file, text);
-    if !c.text_fits() {
-        return c.finish(None);
+    let mut checker = Checker::new(file, text);
+    if !text_fits(&mut checker) {
+        return checker.finish(None);
     }
     let raw: RawCluster = match toml::from_str(text) {
         Ok(raw) => raw,
         Err(e) => {
-            c.syntax(&e);
-            return c.finish(None);
+            checker.syntax(&e);
+            return checker.finish(None);
         }
     };
     let names = [("trigger", &raw.trigger), ("when", &raw.when)];
-    let triggers = c.aliased_at("", names, |list| {
+    let triggers = checker.aliased_at("", names, |list| {
         list.first().map_or(0, |t| t.name.span().start)
     });
     let names = [
         ("consistency_check", &raw.consistency_check),
         ("same", &raw.same),
     ];
-    let consistency = c.aliased_at("", names, |list| {
+    let consistency = checker.aliased_at("", names, |list| {
         list.first().map_or(0, |t| t.name.span().start)
     });
     let aliased_counts = [
@@ -134,68 +147,96 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
             CONSISTENCY_CHECKS_MAX,
         ),
     ];
-    if !c.counts_fit(&raw, aliased_counts) {
-        return c.finish(None);
+    if !counts_fit(&mut checker, &raw, aliased_counts) {
+        return checker.finish(None);
     }
-    c.unique("virtual_ip.name", raw.virtual_ip.iter().map(|v| &v.name));
-    c.unique("frontend.name", raw.frontend.iter().map(|f| &f.name));
-    c.unique("backend.name", raw.backend.iter().map(|b| &b.name));
-    c.unique("group.name", raw.group.iter().map(|g| &g.name));
-    c.unique("hook.name", raw.hook.iter().map(|h| &h.name));
-    c.unique(
+    checker.unique("virtual_ip.name", raw.virtual_ip.iter().map(|v| &v.name));
+    checker.unique("frontend.name", raw.frontend.iter().map(|f| &f.name));
+    checker.unique("backend.name", raw.backend.iter().map(|b| &b.name));
+    checker.unique("group.name", raw.group.iter().map(|g| &g.name));
+    checker.unique("hook.name", raw.hook.iter().map(|h| &h.name));
+    checker.unique(
         &format!("{}.name", triggers.key),
         triggers.tables().iter().map(|w| &w.name),
     );
-    c.unique("mesh.name", raw.mesh.iter().map(|m| &m.name));
-    c.unique(
+    checker.unique("mesh.name", raw.mesh.iter().map(|m| &m.name));
+    checker.unique(
         &format!("{}.name", consistency.key),
         consistency.tables().iter().map(|s| &s.name),
     );
-    c.unique("notify.name", raw.notify.iter().map(|n| &n.name));
-    let virtual_ips = c.virtual_ips(&raw.virtual_ip);
-    let mut backends: Vec<Backend> = raw.backend.iter().map(|b| c.backend(b)).collect();
+    checker.unique("notify.name", raw.notify.iter().map(|n| &n.name));
+    let virtual_ips = virtual_ip::parse_all(&mut checker, &raw.virtual_ip);
+    let mut backends: Vec<Backend> = raw
+        .backend
+        .iter()
+        .map(|b| backend::parse(&mut checker, b))
+        .collect();
     let known = KnownNames::of(&raw);
-    let frontends: Vec<Frontend> = raw.frontend.iter().map(|f| c.frontend(f, &known)).collect();
-    let groups: Vec<Group> = raw.group.iter().map(|g| c.group(g, &known)).collect();
-    let hooks = raw.hook.iter().map(|h| c.hook(h)).collect();
-    c.share_group_tables((&raw.group, &groups), (&raw.backend, &mut backends));
-    c.check_direct_member_use(&raw.frontend, &groups, &backends);
-    c.check_tracking(&raw.backend, &backends);
-    let trigger = |raw| c.trigger(&triggers.key, raw, &backends);
-    let whens = triggers.tables().iter().filter_map(trigger).collect();
-    c.check_port_overlap(&raw.frontend, &frontends);
-    c.check_local_ports(&raw.virtual_ip, &virtual_ips, &frontends);
-    let meshes = raw.mesh.iter().map(|m| c.mesh(m)).collect();
-    let sames = consistency
+    let frontends: Vec<Frontend> = raw
+        .frontend
+        .iter()
+        .map(|f| frontend::parse(&mut checker, f, &known))
+        .collect();
+    let groups: Vec<Group> = raw
+        .group
+        .iter()
+        .map(|g| group::parse(&mut checker, g, &known))
+        .collect();
+    let hooks = raw
+        .hook
+        .iter()
+        .map(|h| hook::parse(&mut checker, h))
+        .collect();
+    group::share_tables(
+        &mut checker,
+        (&raw.group, &groups),
+        (&raw.backend, &mut backends),
+    );
+    group::check_direct_member_use(&mut checker, &raw.frontend, &groups, &backends);
+    server::check_tracking(&mut checker, &raw.backend, &backends);
+    let trigger = |raw| trigger::parse(&mut checker, &triggers.key, raw, &backends);
+    let parsed_triggers = triggers.tables().iter().filter_map(trigger).collect();
+    frontend::check_port_overlap(&mut checker, &raw.frontend, &frontends);
+    virtual_ip::check_local_ports(&mut checker, &raw.virtual_ip, &virtual_ips, &frontends);
+    let meshes = raw
+        .mesh
+        .iter()
+        .map(|m| mesh::parse(&mut checker, m))
+        .collect();
+    let checks = consistency
         .tables()
         .iter()
-        .filter_map(|s| c.consistency_check(&consistency.key, s))
+        .filter_map(|s| consistency_check::parse(&mut checker, &consistency.key, s))
         .collect();
-    let notifies = raw.notify.iter().filter_map(|n| c.notify(n)).collect();
-    let (global, timing, promise) = c.global(raw.cluster.unwrap_or_default());
+    let notifies = raw
+        .notify
+        .iter()
+        .filter_map(|n| notify::parse(&mut checker, n))
+        .collect();
+    let (global, timing, failover_timeout) = cluster::parse(&mut checker, raw.cluster.unwrap_or_default());
     let config = ClusterConfig {
         virtual_ips,
         frontends,
         backends,
         groups,
         hooks,
-        whens,
+        triggers: parsed_triggers,
         meshes,
-        sames,
+        consistency_checks: checks,
         notifies,
         ..global
     };
-    c.check_http_mode(&raw.frontend, &raw.backend, &config);
-    c.check_fullconn(&raw.backend, &config);
-    c.check_active_passive(&raw.backend, &config);
-    c.check_client_source(&raw.backend, &config);
-    let direct_notes = c.check_direct((&raw.frontend, &raw.backend), &config);
-    c.check_survivors(&config);
-    c.check_storable(&config);
-    c.finish(Some(ClusterFile {
+    frontend::check_http_mode(&mut checker, &raw.frontend, &raw.backend, &config);
+    backend::check_fullconn(&mut checker, &raw.backend, &config);
+    backend::check_active_passive(&mut checker, &raw.backend, &config);
+    backend::check_client_source(&mut checker, &raw.backend, &config);
+    let direct_notes = direct::check(&mut checker, (&raw.frontend, &raw.backend), &config);
+    survivors::check(&mut checker, &config);
+    check_storable(&mut checker, &config);
+    checker.finish(Some(ClusterFile {
         config,
         timing,
-        promise,
+        failover_timeout,
         direct_notes,
     }))
 }
@@ -226,152 +267,139 @@ impl<'a> KnownNames<'a> {
         self.backends.contains(name)
     }
 
-    pub(crate) fn require_backend(&self, c: &mut Checker<'_>, key: &str, name: &Spanned<String>) {
-        c.require_known(key, name, &self.backends, "backend");
+    pub(crate) fn require_backend(
+        &self,
+        checker: &mut Checker<'_>,
+        key: &str,
+        name: &Spanned<String>,
+    ) {
+        checker.require_known(key, name, &self.backends, "backend");
     }
 }
 
-impl Checker<'_> {
-    /// Applies the Raft log's rules for text, so that `check` accepts only what `init` and `apply`
-    /// can store.
-    fn check_storable(&mut self, config: &ClusterConfig) {
-        let is_refused = |(_, c): &(usize, char)| is_control(*c) && !"\n\r\t".contains(*c);
-        if let Some((at, c)) = self.text.char_indices().find(is_refused) {
-            let found = format!("the invisible character U+{:04X}", u32::from(c));
-            self.problem(at, "the file", found, "remove it, or type the line again");
-        }
-        if self.has_problems() {
-            return;
-        }
-        if let Err(invalid) = validate_strings(config) {
-            let has_it = |l: &Leaf| validation_error(&l.value).as_ref() == Some(&invalid.why);
-            let candidates = leaves(self.text).into_iter().filter(has_it);
-            let leaf = candidates.max_by_key(|leaf| leaf.key == invalid.field);
-            let (at, key) = leaf.map_or((0, invalid.field), |leaf| (leaf.span.start, leaf.key));
-            let remedy = "a backslash needs single quotes around the value";
-            self.problem(at, &key, format!("a text that {}", invalid.why), remedy);
-        }
+/// Applies the Raft log's rules for text, so that `check` accepts only what `init` and `apply`
+/// can store.
+fn check_storable(checker: &mut Checker<'_>, config: &ClusterConfig) {
+    let is_refused = |(_, c): &(usize, char)| is_control(*c) && !"\n\r\t".contains(*c);
+    if let Some((at, c)) = checker.text().char_indices().find(is_refused) {
+        let found = format!("the invisible character U+{:04X}", u32::from(c));
+        checker.problem(at, "the file", found, "remove it, or type the line again");
     }
+    if checker.has_problems() {
+        return;
+    }
+    if let Err(invalid) = validate_strings(config) {
+        let has_it = |l: &Leaf| validation_error(&l.value).as_ref() == Some(&invalid.why);
+        let candidates = leaves(checker.text()).into_iter().filter(has_it);
+        let leaf = candidates.max_by_key(|leaf| leaf.key == invalid.field);
+        let (at, key) = leaf.map_or((0, invalid.field), |leaf| (leaf.span.start, leaf.key));
+        let remedy = "a backslash needs single quotes around the value";
+        checker.problem(at, &key, format!("a text that {}", invalid.why), remedy);
+    }
+}
 
-    /// Checks the size limits before the text is parsed.
-    fn text_fits(&mut self) -> bool {
-        let (size, max) = (self.text.len(), FILE_MAX);
-        if size > max {
-            let remedy =
-                format!("use at most {max}: every node stores the file and its recent versions");
-            self.file_problem(format!("{size} bytes"), remedy);
-            return false;
-        }
-        if self.text.trim().is_empty() {
-            let remedy =
-                "the file is empty; check whether the command that generates it has failed";
-            self.file_problem("nothing", remedy);
-            return false;
-        }
-        let delimiters = self.text.bytes().filter(|b| b"=,[{.".contains(b)).count();
-        if delimiters > DELIMITERS_MAX {
-            self.file_problem(
-                format!("{delimiters} values, tables and keys (each of = , [ {{ . counts)"),
-                format!(
-                    "use at most {DELIMITERS_MAX}; write consecutive ports as a range, e.g. \"5014-5019\""
-                ),
-            );
-        }
-        delimiters <= DELIMITERS_MAX
+/// Checks the size limits before the text is parsed.
+fn text_fits(checker: &mut Checker<'_>) -> bool {
+    let (size, max) = (checker.text().len(), FILE_MAX);
+    if size > max {
+        let remedy =
+            format!("use at most {max}: every node stores the file and its recent versions");
+        checker.file_problem(format!("{size} bytes"), remedy);
+        return false;
     }
+    if checker.text().trim().is_empty() {
+        let remedy = "the file is empty; check whether the command that generates it has failed";
+        checker.file_problem("nothing", remedy);
+        return false;
+    }
+    let delimiters = checker
+        .text()
+        .bytes()
+        .filter(|b| b"=,[{.".contains(b))
+        .count();
+    if delimiters > DELIMITERS_MAX {
+        checker.file_problem(
+            format!("{delimiters} values, tables and keys (each of = , [ {{ . counts)"),
+            format!(
+                "use at most {DELIMITERS_MAX}; write consecutive ports as a range, e.g. \"5014-5019\""
+            ),
+        );
+    }
+    delimiters <= DELIMITERS_MAX
+}
 
-    /// Checks the totals over the whole file before the tables are validated.
-    fn counts_fit(&mut self, raw: &RawCluster, aliased: [(&str, usize, usize); 2]) -> bool {
-        let listeners = raw.frontend.iter().map(|f| f.listeners.get_ref().found());
-        let pins = raw.backend.iter().flat_map(|b| b.pin.iter());
-        let pins = pins.map(|p| p.clients.get_ref().all().len());
-        let filtered = raw.frontend.iter().flat_map(|f| [&f.allow, &f.deny]);
-        let filtered = filtered.flatten().map(|g| g.get_ref().all().len());
-        let servers = raw.backend.iter().flat_map(|b| b.server.iter());
-        let addresses = servers.filter_map(|s| Some(s.address.as_ref()?.get_ref().as_str()));
-        let names: BTreeSet<&str> = addresses.filter(|a| a.parse::<IpAddr>().is_err()).collect();
-        let labelled = raw.backend.iter().flat_map(|b| b.server.iter());
-        let labelled = labelled.filter(|s| s.label.is_some()).count();
-        let members = raw.group.iter().map(|g| g.member.found());
-        let geo_networks = raw.group.iter().flat_map(|g| g.member.iter());
-        let geo_networks =
-            geo_networks.filter_map(|m| Some(m.clients.as_ref()?.get_ref().all().len()));
-        let counted = [
-            ("virtual_ip", raw.virtual_ip.found(), VIRTUAL_IPS_MAX),
-            (
-                "virtual_ip.local_ports",
-                raw.virtual_ip.iter().map(RawVirtualIp::listed_ports).sum(),
-                LISTENERS_MAX,
-            ),
-            ("frontend", raw.frontend.found(), FRONTENDS_MAX),
-            ("frontend.listeners", listeners.sum(), LISTENERS_MAX),
-            ("backend", raw.backend.found(), BACKENDS_MAX),
-            (
-                "backend.server",
-                raw.backend.iter().map(|b| b.server.found()).sum(),
-                SERVERS_MAX,
-            ),
-            (
-                "backend.pin",
-                raw.backend.iter().map(|b| b.pin.found()).sum(),
-                NETWORKS_MAX,
-            ),
-            ("backend.pin.clients", pins.sum(), NETWORKS_MAX),
-            (
-                "backend.server.address, as DNS names",
-                names.len(),
-                DNS_NAMES_MAX,
-            ),
-            ("group", raw.group.found(), GROUPS_MAX),
-            ("hook", raw.hook.found(), HOOKS_MAX),
-            ("backend.server.label", labelled, LABELLED_MAX),
-            ("mesh", raw.mesh.found(), MESHES_MAX),
-            (
-                "mesh.ports",
-                raw.mesh.iter().map(RawMesh::ports).sum(),
-                MESH_PORTS_MAX,
-            ),
-            ("group.member", members.sum(), BACKENDS_MAX),
-            ("group.member.clients", geo_networks.sum(), NETWORKS_MAX),
-            ("frontend.allow and deny", filtered.sum(), NETWORKS_MAX),
-            ("notify", raw.notify.found(), NOTIFIES_MAX),
-        ];
-        let mut fit = true;
-        for (key, found, max) in counted
-            .into_iter()
-            .chain(aliased)
-            .filter(|(_, n, max)| n > max)
-        {
-            self.problem(
-                0,
-                key,
-                format!("{found} in total"),
-                format!("use at most {max}"),
-            );
-            fit = false;
-        }
-        fit
+/// Checks the totals over the whole file before the tables are validated.
+fn counts_fit(
+    checker: &mut Checker<'_>,
+    raw: &RawCluster,
+    aliased: [(&str, usize, usize); 2],
+) -> bool {
+    let listeners = raw.frontend.iter().map(|f| f.listeners.get_ref().found());
+    let pins = raw.backend.iter().flat_map(|b| b.pin.iter());
+    let pins = pins.map(|p| p.clients.get_ref().all().len());
+    let filtered = raw.frontend.iter().flat_map(|f| [&f.allow, &f.deny]);
+    let filtered = filtered.flatten().map(|g| g.get_ref().all().len());
+    let servers = raw.backend.iter().flat_map(|b| b.server.iter());
+    let addresses = servers.filter_map(|s| Some(s.address.as_ref()?.get_ref().as_str()));
+    let names: BTreeSet<&str> = addresses.filter(|a| a.parse::<IpAddr>().is_err()).collect();
+    let labelled = raw.backend.iter().flat_map(|b| b.server.iter());
+    let labelled = labelled.filter(|s| s.label.is_some()).count();
+    let members = raw.group.iter().map(|g| g.member.found());
+    let geo_networks = raw.group.iter().flat_map(|g| g.member.iter());
+    let geo_networks = geo_networks.filter_map(|m| Some(m.clients.as_ref()?.get_ref().all().len()));
+    let counted = [
+        ("virtual_ip", raw.virtual_ip.found(), VIRTUAL_IPS_MAX),
+        (
+            "virtual_ip.local_ports",
+            raw.virtual_ip.iter().map(RawVirtualIp::listed_ports).sum(),
+            LISTENERS_MAX,
+        ),
+        ("frontend", raw.frontend.found(), FRONTENDS_MAX),
+        ("frontend.listeners", listeners.sum(), LISTENERS_MAX),
+        ("backend", raw.backend.found(), BACKENDS_MAX),
+        (
+            "backend.server",
+            raw.backend.iter().map(|b| b.server.found()).sum(),
+            SERVERS_MAX,
+        ),
+        (
+            "backend.pin",
+            raw.backend.iter().map(|b| b.pin.found()).sum(),
+            NETWORKS_MAX,
+        ),
+        ("backend.pin.clients", pins.sum(), NETWORKS_MAX),
+        (
+            "backend.server.address, as DNS names",
+            names.len(),
+            DNS_NAMES_MAX,
+        ),
+        ("group", raw.group.found(), GROUPS_MAX),
+        ("hook", raw.hook.found(), HOOKS_MAX),
+        ("backend.server.label", labelled, LABELLED_MAX),
+        ("mesh", raw.mesh.found(), MESHES_MAX),
+        (
+            "mesh.ports",
+            raw.mesh.iter().map(RawMesh::ports).sum(),
+            MESH_PORTS_MAX,
+        ),
+        ("group.member", members.sum(), BACKENDS_MAX),
+        ("group.member.clients", geo_networks.sum(), NETWORKS_MAX),
+        ("frontend.allow and deny", filtered.sum(), NETWORKS_MAX),
+        ("notify", raw.notify.found(), NOTIFIES_MAX),
+    ];
+    let mut fit = true;
+    for (key, found, max) in counted
+        .into_iter()
+        .chain(aliased)
+        .filter(|(_, n, max)| n > max)
+    {
+        checker.problem(
+            0,
+            key,
+            format!("{found} in total"),
+            format!("use at most {max}"),
+        );
+        fit = false;
     }
-
-    pub(crate) fn require_known(
-        &mut self,
-        key: &str,
-        name: &Spanned<String>,
-        known: &BTreeSet<&str>,
-        what: &str,
-    ) {
-        if !known.contains(name.get_ref().as_str()) {
-            let remedy = if known.is_empty() {
-                format!("add a [[{what}]] with that name")
-            } else {
-                format!("use one of: {}", listed(known.iter().copied()))
-            };
-            self.problem(
-                name.span().start,
-                key,
-                format!("{:?}, which is not a {what}", name.get_ref()),
-                remedy,
-            );
-        }
-    }
+    fit
 }

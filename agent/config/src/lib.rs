@@ -1,7 +1,7 @@
 //! Parses and validates `agent.toml` and `cluster.toml`.
 //!
 //! ```text
-//!   text --toml--> raw tables (with positions) --Checker--> model, or Problems
+//!   text --toml--> raw tables (with positions) --parse--> model, or Problems
 //! ```
 //!
 //! All problems of a file are reported at once, each with its line, key and remedy. The defaults

@@ -2,7 +2,7 @@
 
 use crate::mistakes::{self, BACKSLASH_REMEDY, has_escaped_path};
 use crate::units::{NOT_A_DURATION, NOT_A_SIZE, TOO_LONG};
-use ha_core::base::text::printable;
+use ha_core::base::text::{abbreviated, printable};
 use std::fmt;
 use toml::Spanned;
 
@@ -55,12 +55,13 @@ const MESSAGE_SHOWN: usize = 1000;
 /// No spelling is suggested for a longer key.
 const TYPO_MAX: usize = 40;
 
+/// Collects the problems that the parsers of the tables find in one file.
 pub(crate) struct Checker<'a> {
     file: &'a str,
-    pub(crate) text: &'a str,
+    text: &'a str,
     /// The offsets of the line ends, computed on first use.
     ends: Vec<usize>,
-    pub(crate) problems: Vec<Problem>,
+    problems: Vec<Problem>,
     more: usize,
 }
 
@@ -115,6 +116,44 @@ impl<'a> Checker<'a> {
         self.problem(0, "the file", found, remedy);
     }
 
+    /// Records an error of the TOML parser.
+    pub(crate) fn syntax(&mut self, e: &toml::de::Error) {
+        let at = e.span().map_or(0, |s| s.start);
+        let whole_line = self.line_text(at);
+        let key = whole_line.split('=').next().unwrap_or("");
+        let key = key.trim().trim_matches(['[', ']']);
+        let key = cut(if key.is_empty() { "syntax" } else { key }, KEY_SHOWN);
+        let message = cut(&e.message().replace('\n', " "), MESSAGE_SHOWN);
+        if let Some((found, remedy)) = mistakes::explain(whole_line, &message) {
+            return self.problem(at, &key, found, remedy);
+        }
+        let remedy = remedy_for(&message);
+        // The remedy lists the valid keys.
+        let found = message.split(", expected").next().unwrap_or(&message);
+        let found = found.replacen("unknown field", "unknown key", 1);
+        self.problem(at, &key, &found, remedy);
+    }
+
+    /// Runs `parse`, and replaces `from` with `to` in the keys of the problems that it records.
+    pub(crate) fn with_renamed_keys<T>(
+        &mut self,
+        from: &str,
+        to: &str,
+        parse: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let first = self.problems.len();
+        let value = parse(self);
+        for problem in &mut self.problems[first..] {
+            problem.key = problem.key.replacen(from, to, 1);
+        }
+        value
+    }
+
+    /// The content of the file.
+    pub(crate) const fn text(&self) -> &'a str {
+        self.text
+    }
+
     pub(crate) fn has_problems(&self) -> bool {
         !self.problems.is_empty()
     }
@@ -134,6 +173,10 @@ impl<'a> Checker<'a> {
         }
         let before = self.ends.partition_point(|end| *end < at);
         u32::try_from(before + 1).unwrap_or(u32::MAX)
+    }
+
+    pub(crate) fn into_problems(self) -> Vec<Problem> {
+        self.problems
     }
 
     pub(crate) fn finish<T>(mut self, value: Option<T>) -> Result<T, Problems> {
@@ -167,30 +210,7 @@ pub(crate) fn listed<'s>(names: impl ExactSizeIterator<Item = &'s str>) -> Strin
 
 /// Truncates a text to `max_chars` characters and escapes its control characters.
 fn cut(text: &str, max_chars: usize) -> String {
-    match text.char_indices().nth(max_chars) {
-        None => printable(text).into_owned(),
-        Some((end, _)) => format!("{}...", printable(&text[..end])),
-    }
-}
-
-impl Checker<'_> {
-    /// Records an error of the TOML parser.
-    pub(crate) fn syntax(&mut self, e: &toml::de::Error) {
-        let at = e.span().map_or(0, |s| s.start);
-        let whole_line = self.line_text(at);
-        let key = whole_line.split('=').next().unwrap_or("");
-        let key = key.trim().trim_matches(['[', ']']);
-        let key = cut(if key.is_empty() { "syntax" } else { key }, KEY_SHOWN);
-        let message = cut(&e.message().replace('\n', " "), MESSAGE_SHOWN);
-        if let Some((found, remedy)) = mistakes::explain(whole_line, &message) {
-            return self.problem(at, &key, found, remedy);
-        }
-        let remedy = remedy_for(&message);
-        // The remedy lists the valid keys.
-        let found = message.split(", expected").next().unwrap_or(&message);
-        let found = found.replacen("unknown field", "unknown key", 1);
-        self.problem(at, &key, &found, remedy);
-    }
+    printable(&abbreviated(text, max_chars)).into_owned()
 }
 
 /// Derives a remedy from the TOML parser's message.

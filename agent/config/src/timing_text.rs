@@ -30,7 +30,7 @@ pub fn with_timing(text: &str, settings: TimingSettings) -> String {
         Some(timeout) => ("promise", Some(timeout)),
         None => ("failover_timeout", cluster.failover_timeout),
     };
-    if timeout.map_or(settings.timing.promise(), |t| t.0) != settings.failover_timeout {
+    if timeout.map_or(settings.timing.failover_timeout(), |t| t.0) != settings.failover_timeout {
         text = with_cluster_key(&text, key, &format_duration(settings.failover_timeout))
             .unwrap_or(text);
     }
@@ -104,7 +104,7 @@ mod tests {
             let after = with_timing(&before, wanted);
             let [old, new] = [&before, &after].map(|text| parse_cluster("f", text).unwrap());
             assert_eq!(
-                (new.timing, new.promise),
+                (new.timing, new.failover_timeout),
                 (Some(Timing::Wan), timeout),
                 "{after}"
             );

@@ -23,7 +23,7 @@ pub const RETENTION_MAX_DAYS: u64 = 825;
 ///
 /// # Errors
 /// The text is not a duration, or exceeds 24 days.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     parse_within(text, TIMEOUT_MAX_DAYS)
 }
 

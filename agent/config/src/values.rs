@@ -1,7 +1,7 @@
 //! Value types and validation that several tables share.
 
 use crate::bounded_list::BoundedList;
-use crate::problems::Checker;
+use crate::problems::{Checker, listed};
 use crate::units::{ConfigDuration, parse_duration};
 use ha_core::base::network::{Network, ParseNetworkError};
 use ha_core::model::Rate;
@@ -278,6 +278,28 @@ impl Checker<'_> {
         raw: Option<&Spanned<RawNetworks>>,
     ) -> Vec<Network> {
         raw.map_or_else(Vec::new, |raw| self.networks(key, raw))
+    }
+
+    pub(crate) fn require_known(
+        &mut self,
+        key: &str,
+        name: &Spanned<String>,
+        known: &BTreeSet<&str>,
+        what: &str,
+    ) {
+        if !known.contains(name.get_ref().as_str()) {
+            let remedy = if known.is_empty() {
+                format!("add a [[{what}]] with that name")
+            } else {
+                format!("use one of: {}", listed(known.iter().copied()))
+            };
+            self.problem(
+                name.span().start,
+                key,
+                format!("{:?}, which is not a {what}", name.get_ref()),
+                remedy,
+            );
+        }
     }
 }
 

@@ -32,7 +32,7 @@ impl<'a> NodeNames<'a> {
     }
 
     pub fn of_cluster(facts: &'a Facts) -> Self {
-        let labels = facts.belongings.values().flat_map(|of| &of.labels);
+        let labels = facts.node_labels.values().flat_map(|of| &of.labels);
         NodeNames {
             nodes: facts.members.values().map(|m| m.name.as_str()).collect(),
             labels: labels.map(String::as_str).collect(),
@@ -67,67 +67,70 @@ pub fn cluster_warnings(file: &str, text: &str, known: &NodeNames<'_>) -> Vec<St
 }
 
 fn warnings<Raw: DeserializeOwned>(file: &str, text: &str, known: &NodeNames<'_>) -> Vec<String> {
-    let (mut c, leaves) = (Checker::new(file, text), leaves(text));
-    c.bare_durations::<Raw>(&leaves);
-    c.misread_strings(&leaves);
-    c.other_case(&leaves, LABEL_KEYS, &known.labels);
-    c.other_case(&leaves, NODE_KEYS, &known.nodes);
-    let found = c.finish(Some(())).err().unwrap_or_default();
+    let (mut checker, leaves) = (Checker::new(file, text), leaves(text));
+    warn_of_bare_durations::<Raw>(&mut checker, &leaves);
+    warn_of_misread_strings(&mut checker, &leaves);
+    warn_of_other_case(&mut checker, &leaves, LABEL_KEYS, &known.labels);
+    warn_of_other_case(&mut checker, &leaves, NODE_KEYS, &known.nodes);
+    let found = checker.finish(Some(())).err().unwrap_or_default();
     found.0.iter().map(ToString::to_string).collect()
 }
 
-impl Checker<'_> {
-    fn bare_durations<Raw: DeserializeOwned>(&mut self, leaves: &[Leaf]) {
-        // The parser's complaint about a probe shows whether its key is a duration, so that no list
-        // of such keys has to be maintained.
-        let is_duration = |probe: &str| {
-            toml::from_str::<Raw>(probe).is_err_and(|e| e.message().contains(NOT_A_DURATION))
+fn warn_of_bare_durations<Raw: DeserializeOwned>(checker: &mut Checker<'_>, leaves: &[Leaf]) {
+    // The parser's complaint about a probe shows whether its key is a duration, so that no list
+    // of such keys has to be maintained.
+    let is_duration = |probe: &str| {
+        toml::from_str::<Raw>(probe).is_err_and(|e| e.message().contains(NOT_A_DURATION))
+    };
+    let mut probed = BTreeMap::new();
+    for leaf in leaves {
+        let Ok(number @ 1..) = leaf.value.trim().parse::<u64>() else {
+            continue;
         };
-        let mut probed = BTreeMap::new();
-        for leaf in leaves {
-            let Ok(number @ 1..) = leaf.value.trim().parse::<u64>() else {
-                continue;
-            };
-            let known = probed.entry(&leaf.probe);
-            if *known.or_insert_with(|| is_duration(&leaf.probe)) {
-                let found = format!("{number} without a unit, which means milliseconds");
-                let remedy = format!("write \"{number}s\" for seconds, or \"{number}ms\"");
-                self.problem(leaf.span.start, &leaf.key, found, remedy);
-            }
+        let known = probed.entry(&leaf.probe);
+        if *known.or_insert_with(|| is_duration(&leaf.probe)) {
+            let found = format!("{number} without a unit, which means milliseconds");
+            let remedy = format!("write \"{number}s\" for seconds, or \"{number}ms\"");
+            checker.problem(leaf.span.start, &leaf.key, found, remedy);
         }
     }
+}
 
-    fn misread_strings(&mut self, leaves: &[Leaf]) {
-        for Leaf {
-            key, span, value, ..
-        } in leaves
-        {
-            let written = self.text.get(span.clone()).unwrap_or_default();
-            // A check's request and reply are full of intended escapes.
-            let is_data = key.starts_with("send") || key.starts_with("expect");
-            if written.starts_with('"') && !is_data && has_escaped_path(written) {
-                self.problem(span.start, key, written, BACKSLASH_REMEDY);
-            }
-            if written.contains("\r\n") && value.contains("\r\n") {
-                let found = "a multi-line string whose value includes the file's CRLF line endings";
-                let remedy = r"write the string on one line, with \n or \r\n where it needs them";
-                self.problem(span.start, key, found, remedy);
-            }
+fn warn_of_misread_strings(checker: &mut Checker<'_>, leaves: &[Leaf]) {
+    for Leaf {
+        key, span, value, ..
+    } in leaves
+    {
+        let written = checker.text().get(span.clone()).unwrap_or_default();
+        // A check's request and reply are full of intended escapes.
+        let is_data = key.starts_with("send") || key.starts_with("expect");
+        if written.starts_with('"') && !is_data && has_escaped_path(written) {
+            checker.problem(span.start, key, written, BACKSLASH_REMEDY);
+        }
+        if written.contains("\r\n") && value.contains("\r\n") {
+            let found = "a multi-line string whose value includes the file's CRLF line endings";
+            let remedy = r"write the string on one line, with \n or \r\n where it needs them";
+            checker.problem(span.start, key, found, remedy);
         }
     }
+}
 
-    /// Reports the first use of each spelling that differs only in case from a known or earlier one.
-    fn other_case(&mut self, leaves: &[Leaf], keys: &[&str], known: &BTreeSet<&str>) {
-        let folded = known.iter().map(|name| (name.to_ascii_lowercase(), *name));
-        let mut first: BTreeMap<String, &str> = folded.collect();
-        let mut seen: BTreeSet<&str> = known.iter().copied().collect();
-        for leaf in leaves.iter().filter(|l| keys.contains(&l.key.as_str())) {
-            let name = leaf.value.as_str();
-            let other = *first.entry(name.to_ascii_lowercase()).or_insert(name);
-            if seen.insert(name) && other != name {
-                let found = format!("{name:?}, which differs only in case from {other:?}");
-                self.problem(leaf.span.start, &leaf.key, found, CASE_REMEDY);
-            }
+/// Reports the first use of each spelling that differs only in case from a known or earlier one.
+fn warn_of_other_case(
+    checker: &mut Checker<'_>,
+    leaves: &[Leaf],
+    keys: &[&str],
+    known: &BTreeSet<&str>,
+) {
+    let folded = known.iter().map(|name| (name.to_ascii_lowercase(), *name));
+    let mut first: BTreeMap<String, &str> = folded.collect();
+    let mut seen: BTreeSet<&str> = known.iter().copied().collect();
+    for leaf in leaves.iter().filter(|l| keys.contains(&l.key.as_str())) {
+        let name = leaf.value.as_str();
+        let other = *first.entry(name.to_ascii_lowercase()).or_insert(name);
+        if seen.insert(name) && other != name {
+            let found = format!("{name:?}, which differs only in case from {other:?}");
+            checker.problem(leaf.span.start, &leaf.key, found, CASE_REMEDY);
         }
     }
 }

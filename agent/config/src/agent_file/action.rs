@@ -50,121 +50,129 @@ pub struct ServiceControl {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawAction {
+    /// Unique on the node.
     pub name: Spanned<String>,
+    /// List of an absolute path and its arguments. No shell is involved.
     pub command: Option<Spanned<Vec<String>>>,
+    /// In place of `command`: the Windows service or systemd unit to restart. `ha-cli service` can
+    /// then also start and stop it.
     pub service: Option<Spanned<String>>,
+    /// Maximum run time. Default: `"30s"`; for a service `"190s"`.
     pub timeout: Option<Spanned<ConfigDuration>>,
+    /// Account to run as. Linux only. Default: the agent's.
     pub user: Option<Spanned<String>>,
+    /// Absolute path of the working directory. Default: `/` or `System32`.
     pub directory: Option<Spanned<std::path::PathBuf>>,
+    /// Allow automatic retries. Default: `false`.
     #[serde(default)]
     pub idempotent: bool,
+    /// Allow `ha-cli run` for this `command`. Default: `false`.
     pub manual: Option<Spanned<bool>>,
+    /// Alias of `manual`.
     pub by_hand: Option<Spanned<bool>>,
 }
 
-impl Checker<'_> {
-    pub(crate) fn actions(&mut self, raw: &[RawAction]) -> Vec<ActionConfig> {
-        if raw.len() > ACTIONS_MAX {
-            let found = format!("{} actions", raw.len());
-            self.problem(0, "action", found, format!("use at most {ACTIONS_MAX}"));
-        }
-        let (mut names, mut services) = (BTreeSet::new(), BTreeSet::new());
-        let actions = raw.iter().take(ACTIONS_MAX);
-        let actions: Vec<ActionConfig> = actions
-            .map(|raw| {
-                let (at, name) = (raw.name.span().start, raw.name.get_ref());
-                if !is_name(name) {
-                    self.problem(at, "action.name", format!("{name:?}"), NAME_REMEDY);
-                } else if !names.insert(name) {
-                    let found = format!("{name:?} a second time");
-                    let remedy = "give each one a unique name";
-                    self.problem(at, "action.name", found, remedy);
-                }
-                let action = self.action(raw);
-                if let (Some(service), Some(at)) = (&action.service, &raw.service)
-                    && !services.insert(service.clone())
-                {
-                    let found = format!("{service:?} a second time");
-                    let remedy =
-                        "define one action for each service; several hooks and triggers can share it";
-                    self.problem(at.span().start, "action.service", found, remedy);
-                }
-                action
-            })
-            .collect();
-        let of_services = actions.iter().flat_map(service_actions).collect::<Vec<_>>();
-        actions.into_iter().chain(of_services).collect()
+pub(crate) fn parse_all(checker: &mut Checker<'_>, raw: &[RawAction]) -> Vec<ActionConfig> {
+    if raw.len() > ACTIONS_MAX {
+        let found = format!("{} actions", raw.len());
+        checker.problem(0, "action", found, format!("use at most {ACTIONS_MAX}"));
     }
+    let (mut names, mut services) = (BTreeSet::new(), BTreeSet::new());
+    let actions = raw.iter().take(ACTIONS_MAX);
+    let actions: Vec<ActionConfig> = actions
+        .map(|raw| {
+            let (at, name) = (raw.name.span().start, raw.name.get_ref());
+            if !is_name(name) {
+                checker.problem(at, "action.name", format!("{name:?}"), NAME_REMEDY);
+            } else if !names.insert(name) {
+                let found = format!("{name:?} a second time");
+                let remedy = "give each one a unique name";
+                checker.problem(at, "action.name", found, remedy);
+            }
+            let action = parse(checker, raw);
+            if let (Some(service), Some(at)) = (&action.service, &raw.service)
+                && !services.insert(service.clone())
+            {
+                let found = format!("{service:?} a second time");
+                let remedy =
+                    "define one action for each service; several hooks and triggers can share it";
+                checker.problem(at.span().start, "action.service", found, remedy);
+            }
+            action
+        })
+        .collect();
+    let of_services = actions.iter().flat_map(service_actions).collect::<Vec<_>>();
+    actions.into_iter().chain(of_services).collect()
+}
 
-    fn action(&mut self, raw: &RawAction) -> ActionConfig {
-        let command = self.program(raw);
-        let default = match raw.service {
-            Some(_) => SERVICE_TIMEOUT,
-            None => TIMEOUT,
-        };
-        if let Some(directory) = raw.directory.as_ref().filter(|d| !is_absolute(d.get_ref())) {
-            self.invalid("action.directory", directory, "write an absolute path");
-        }
-        if let Some(user) = raw.user.as_ref().filter(|_| WINDOWS) {
-            let remedy = "remove `user`: on Windows, actions run under the agent's account";
-            self.invalid("action.user", user, remedy);
-        }
-        let manual = self.aliased(
-            "action",
-            [("manual", &raw.manual), ("by_hand", &raw.by_hand)],
-        );
-        ActionConfig {
-            name: raw.name.get_ref().clone(),
-            command,
-            control: raw.service.as_ref().map(|service| ServiceControl {
-                service: service.get_ref().clone(),
-                verb: "restart",
-            }),
-            service: raw.service.as_ref().map(|s| s.get_ref().clone()),
-            user: raw.user.as_ref().map(|u| u.get_ref().clone()),
-            directory: raw.directory.as_ref().map(|d| d.get_ref().clone()),
-            timeout: self.positive("action.timeout", raw.timeout.as_ref(), default),
-            idempotent: raw.idempotent,
-            by_hand: manual.value.map_or(raw.service.is_some(), |m| *m.get_ref()),
-        }
+fn parse(checker: &mut Checker<'_>, raw: &RawAction) -> ActionConfig {
+    let command = parse_program(checker, raw);
+    let default = match raw.service {
+        Some(_) => SERVICE_TIMEOUT,
+        None => TIMEOUT,
+    };
+    if let Some(directory) = raw.directory.as_ref().filter(|d| !is_absolute(d.get_ref())) {
+        checker.invalid("action.directory", directory, "write an absolute path");
     }
+    if let Some(user) = raw.user.as_ref().filter(|_| WINDOWS) {
+        let remedy = "remove `user`: on Windows, actions run under the agent's account";
+        checker.invalid("action.user", user, remedy);
+    }
+    let manual = checker.aliased(
+        "action",
+        [("manual", &raw.manual), ("by_hand", &raw.by_hand)],
+    );
+    ActionConfig {
+        name: raw.name.get_ref().clone(),
+        command,
+        control: raw.service.as_ref().map(|service| ServiceControl {
+            service: service.get_ref().clone(),
+            verb: "restart",
+        }),
+        service: raw.service.as_ref().map(|s| s.get_ref().clone()),
+        user: raw.user.as_ref().map(|u| u.get_ref().clone()),
+        directory: raw.directory.as_ref().map(|d| d.get_ref().clone()),
+        timeout: checker.positive("action.timeout", raw.timeout.as_ref(), default),
+        idempotent: raw.idempotent,
+        by_hand: manual.value.map_or(raw.service.is_some(), |m| *m.get_ref()),
+    }
+}
 
-    /// Returns the configured command, which is empty for a service.
-    fn program(&mut self, raw: &RawAction) -> Vec<String> {
-        match (&raw.command, &raw.service) {
-            (Some(command), None) => {
-                let is_path = |program: &String| is_absolute(Path::new(program));
-                if !command.get_ref().first().is_some_and(is_path) {
-                    let remedy = if WINDOWS {
-                        r"write the absolute path of a program in single quotes, then its arguments: ['C:\Windows\System32\sc.exe', 'query', 'Spooler']"
-                    } else {
-                        "write the absolute path of a program, then its arguments: [\"/usr/bin/lpstat\", \"-r\"]"
-                    };
-                    self.invalid("action.command", command, remedy);
-                }
-                command.get_ref().clone()
+/// Returns the configured command, which is empty for a service.
+fn parse_program(checker: &mut Checker<'_>, raw: &RawAction) -> Vec<String> {
+    match (&raw.command, &raw.service) {
+        (Some(command), None) => {
+            let is_path = |program: &String| is_absolute(Path::new(program));
+            if !command.get_ref().first().is_some_and(is_path) {
+                let remedy = if WINDOWS {
+                    r"write the absolute path of a program in single quotes, then its arguments: ['C:\Windows\System32\sc.exe', 'query', 'Spooler']"
+                } else {
+                    "write the absolute path of a program, then its arguments: [\"/usr/bin/lpstat\", \"-r\"]"
+                };
+                checker.invalid("action.command", command, remedy);
             }
-            (None, Some(service)) => {
-                if !is_service_name(service.get_ref()) {
-                    self.invalid(
-                        "action.service",
-                        service,
-                        "write the name of a service as for `systemctl status` or `Get-Service`, e.g. \"spoc\"",
-                    );
-                }
-                Vec::new()
+            command.get_ref().clone()
+        }
+        (None, Some(service)) => {
+            if !is_service_name(service.get_ref()) {
+                checker.invalid(
+                    "action.service",
+                    service,
+                    "write the name of a service as for `systemctl status` or `Get-Service`, e.g. \"spoc\"",
+                );
             }
-            (Some(_), Some(service)) => {
-                let found = "both `command` and `service`".to_owned();
-                let remedy = "keep one of them";
-                self.problem(service.span().start, "action.service", found, remedy);
-                Vec::new()
-            }
-            (None, None) => {
-                let remedy = "add `command = [\"/path\", \"argument\"]`, or `service = \"spoc\"`";
-                self.problem(raw.name.span().start, "action", "nothing to run", remedy);
-                Vec::new()
-            }
+            Vec::new()
+        }
+        (Some(_), Some(service)) => {
+            let found = "both `command` and `service`".to_owned();
+            let remedy = "keep one of them";
+            checker.problem(service.span().start, "action.service", found, remedy);
+            Vec::new()
+        }
+        (None, None) => {
+            let remedy = "add `command = [\"/path\", \"argument\"]`, or `service = \"spoc\"`";
+            checker.problem(raw.name.span().start, "action", "nothing to run", remedy);
+            Vec::new()
         }
     }
 }

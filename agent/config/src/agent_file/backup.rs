@@ -27,62 +27,64 @@ pub struct BackupConfig {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawBackup {
+    /// Name of the secret that holds the passphrase.
     secret: Spanned<String>,
+    /// Absolute path. Default: `backups` in `data_dir`.
     directory: Option<Spanned<PathBuf>>,
+    /// Interval, from 1m. Default: `"1d"`.
     every: Option<Spanned<ConfigDuration>>,
+    /// Number of files to keep, 1 to 1000. Default: `14`.
     keep: Option<Spanned<u16>>,
 }
 
-impl Checker<'_> {
-    pub(crate) fn backup(
-        &mut self,
-        raw: Option<&Spanned<RawBackup>>,
-        data_dir: &Path,
-    ) -> Option<BackupConfig> {
-        let raw = raw?.get_ref();
-        let secret = raw.secret.get_ref();
-        if !is_name(secret) {
-            let found = format!("{secret:?}");
-            self.problem(raw.secret.span().start, "backup.secret", found, NAME_REMEDY);
-        }
-        let directory = match &raw.directory {
-            None => data_dir.join("backups"),
-            Some(directory) => {
-                let path = directory.get_ref();
-                if !is_absolute(path) {
-                    let remedy = path_remedy("/var/backups/ha-agent", "backups");
-                    let at = directory.span().start;
-                    self.problem(at, "backup.directory", format!("{path:?}"), remedy);
-                }
-                path.clone()
-            }
-        };
-        let every = raw.every.as_ref().map_or(DAY, |every| {
-            let found = every.get_ref().0;
-            if found < EVERY_MIN {
-                let remedy = "use 1m to 24d; 1d is recommended";
-                let at = every.span().start;
-                self.problem(at, "backup.every", format!("{found:?}"), remedy);
-            }
-            found
-        });
-        let keep = raw.keep.as_ref().map_or(KEEP, |keep| {
-            let found = *keep.get_ref();
-            if !(1..=KEEP_MAX).contains(&found) {
-                let remedy = format!("use 1 to {KEEP_MAX}");
-                self.problem(keep.span().start, "backup.keep", found, remedy);
-            }
-            found
-        });
-        Some(BackupConfig {
-            directory,
-            schedule: BackupSchedule {
-                every,
-                keep: usize::from(keep),
-            },
-            secret: secret.clone(),
-        })
+pub(crate) fn parse(
+    checker: &mut Checker<'_>,
+    raw: Option<&Spanned<RawBackup>>,
+    data_dir: &Path,
+) -> Option<BackupConfig> {
+    let raw = raw?.get_ref();
+    let secret = raw.secret.get_ref();
+    if !is_name(secret) {
+        let found = format!("{secret:?}");
+        checker.problem(raw.secret.span().start, "backup.secret", found, NAME_REMEDY);
     }
+    let directory = match &raw.directory {
+        None => data_dir.join("backups"),
+        Some(directory) => {
+            let path = directory.get_ref();
+            if !is_absolute(path) {
+                let remedy = path_remedy("/var/backups/ha-agent", "backups");
+                let at = directory.span().start;
+                checker.problem(at, "backup.directory", format!("{path:?}"), remedy);
+            }
+            path.clone()
+        }
+    };
+    let every = raw.every.as_ref().map_or(DAY, |every| {
+        let found = every.get_ref().0;
+        if found < EVERY_MIN {
+            let remedy = "use 1m to 24d; 1d is recommended";
+            let at = every.span().start;
+            checker.problem(at, "backup.every", format!("{found:?}"), remedy);
+        }
+        found
+    });
+    let keep = raw.keep.as_ref().map_or(KEEP, |keep| {
+        let found = *keep.get_ref();
+        if !(1..=KEEP_MAX).contains(&found) {
+            let remedy = format!("use 1 to {KEEP_MAX}");
+            checker.problem(keep.span().start, "backup.keep", found, remedy);
+        }
+        found
+    });
+    Some(BackupConfig {
+        directory,
+        schedule: BackupSchedule {
+            every,
+            keep: usize::from(keep),
+        },
+        secret: secret.clone(),
+    })
 }
 
 #[cfg(test)]

@@ -40,94 +40,108 @@ impl Default for LogConfig {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawLog {
+    /// Absolute path.
     pub file: Option<std::path::PathBuf>,
+    /// Size at which the file is renamed to `NAME.1`. Default: `"256M"`.
     pub size: Option<ByteSize>,
+    /// `"udp/ADDRESS:PORT"`, or on Linux a socket such as `"/dev/log"`.
     pub syslog: Option<String>,
+    /// Syslog facility. Default: `"local0"`.
     pub facility: Option<String>,
+    /// Log to the systemd journal. Default: `false`.
     pub journal: Option<bool>,
+    /// Program name, up to 32 characters. Default: `"haproxy"`.
     pub tag: Option<String>,
 }
 
-impl Checker<'_> {
-    pub(crate) fn log_target(
-        &mut self,
-        raw: Option<&Spanned<RawLog>>,
-        data_dir: &Path,
-    ) -> LogConfig {
-        let mut default = LogConfig::default();
-        if WINDOWS {
-            default.target = LogTarget::File {
-                path: data_dir.join("sessions.log"),
-                size: LOG_SIZE,
+pub(crate) fn parse(
+    checker: &mut Checker<'_>,
+    raw: Option<&Spanned<RawLog>>,
+    data_dir: &Path,
+) -> LogConfig {
+    let mut default = LogConfig::default();
+    if WINDOWS {
+        default.target = LogTarget::File {
+            path: data_dir.join("sessions.log"),
+            size: LOG_SIZE,
+        };
+    }
+    let Some(raw) = raw else { return default };
+    let (at, raw) = (raw.span().start, raw.get_ref());
+    let target = match (&raw.file, &raw.syslog, raw.journal) {
+        (Some(path), None, None | Some(false)) => parse_log_file(checker, at, path, raw.size),
+        (None, Some(text), None | Some(false)) if WINDOWS && !text.starts_with("udp/") => {
+            let found = format!("{text:?}, but Windows has no local syslog socket");
+            checker.problem(at, "log.syslog", found, WINDOWS_REMEDY);
+            default.target
+        }
+        (None, None, Some(true)) if WINDOWS => {
+            let found = "true, but Windows has no systemd journal";
+            checker.problem(at, "log.journal", found, WINDOWS_REMEDY);
+            default.target
+        }
+        (None, Some(text), None | Some(false)) => {
+            parse_syslog(checker, at, text, raw.facility.as_deref())
+        }
+        (None, None, Some(true)) => LogTarget::Journal,
+        (None, None, _) => default.target,
+        _ => {
+            let remedy = if WINDOWS {
+                WINDOWS_REMEDY
+            } else {
+                TARGET_REMEDY
             };
+            checker.problem(at, "log", "more than one destination", remedy);
+            default.target
         }
-        let Some(raw) = raw else { return default };
-        let (at, raw) = (raw.span().start, raw.get_ref());
-        let target = match (&raw.file, &raw.syslog, raw.journal) {
-            (Some(path), None, None | Some(false)) => self.log_file(at, path, raw.size),
-            (None, Some(text), None | Some(false)) if WINDOWS && !text.starts_with("udp/") => {
-                let found = format!("{text:?}, but Windows has no local syslog socket");
-                self.problem(at, "log.syslog", found, WINDOWS_REMEDY);
-                default.target
-            }
-            (None, None, Some(true)) if WINDOWS => {
-                let found = "true, but Windows has no systemd journal";
-                self.problem(at, "log.journal", found, WINDOWS_REMEDY);
-                default.target
-            }
-            (None, Some(text), None | Some(false)) => {
-                self.syslog(at, text, raw.facility.as_deref())
-            }
-            (None, None, Some(true)) => LogTarget::Journal,
-            (None, None, _) => default.target,
-            _ => {
-                let remedy = if WINDOWS {
-                    WINDOWS_REMEDY
-                } else {
-                    TARGET_REMEDY
-                };
-                self.problem(at, "log", "more than one destination", remedy);
-                default.target
-            }
-        };
-        let tag = raw.tag.clone().unwrap_or(default.tag);
-        let is_word = |c: char| c.is_ascii_graphic() && !"[]:".contains(c);
-        if !(1..=32).contains(&tag.len()) || !tag.chars().all(is_word) {
-            let remedy = "use a program name of at most 32 characters, e.g. \"haproxy\"";
-            self.problem(at, "log.tag", format!("{tag:?}"), remedy);
-        }
-        LogConfig { target, tag }
+    };
+    let tag = raw.tag.clone().unwrap_or(default.tag);
+    let is_word = |c: char| c.is_ascii_graphic() && !"[]:".contains(c);
+    if !(1..=32).contains(&tag.len()) || !tag.chars().all(is_word) {
+        let remedy = "use a program name of at most 32 characters, e.g. \"haproxy\"";
+        checker.problem(at, "log.tag", format!("{tag:?}"), remedy);
     }
+    LogConfig { target, tag }
+}
 
-    fn log_file(&mut self, at: usize, path: &PathBuf, size: Option<ByteSize>) -> LogTarget {
-        if !is_absolute(path) {
-            let remedy = path_remedy("/var/log/ha-agent/sessions.log", r"logs\sessions.log");
-            self.problem(at, "log.file", format!("{path:?}"), remedy);
-        }
-        LogTarget::File {
-            path: path.clone(),
-            size: size.map_or(LOG_SIZE, |size| size.0),
-        }
+fn parse_log_file(
+    checker: &mut Checker<'_>,
+    at: usize,
+    path: &PathBuf,
+    size: Option<ByteSize>,
+) -> LogTarget {
+    if !is_absolute(path) {
+        let remedy = path_remedy("/var/log/ha-agent/sessions.log", r"logs\sessions.log");
+        checker.problem(at, "log.file", format!("{path:?}"), remedy);
     }
+    LogTarget::File {
+        path: path.clone(),
+        size: size.map_or(LOG_SIZE, |size| size.0),
+    }
+}
 
-    fn syslog(&mut self, at: usize, text: &str, facility: Option<&str>) -> LogTarget {
-        let reached = match text.strip_prefix("udp/") {
-            Some(address) => address.parse().ok().map(SyslogAddress::Udp),
-            None => Some(SyslogAddress::Path(text.into())).filter(|_| text.starts_with('/')),
-        };
-        if reached.is_none() {
-            let remedy = "write the path of a socket (\"/dev/log\"), or an address and port (\"udp/10.0.0.5:514\")";
-            self.problem(at, "log.syslog", format!("{text:?}"), remedy);
-        }
-        let word = facility.unwrap_or("local0");
-        let number = FACILITIES.iter().position(|known| *known == word);
-        if number.is_none() {
-            let remedy = "use \"local0\" to \"local7\", \"daemon\", or another syslog facility";
-            self.problem(at, "log.facility", format!("{word:?}"), remedy);
-        }
-        LogTarget::Syslog {
-            at: reached.unwrap_or_else(|| SyslogAddress::Path("/dev/log".into())),
-            facility: number.unwrap_or_default() as u8,
-        }
+fn parse_syslog(
+    checker: &mut Checker<'_>,
+    at: usize,
+    text: &str,
+    facility: Option<&str>,
+) -> LogTarget {
+    let reached = match text.strip_prefix("udp/") {
+        Some(address) => address.parse().ok().map(SyslogAddress::Udp),
+        None => Some(SyslogAddress::Path(text.into())).filter(|_| text.starts_with('/')),
+    };
+    if reached.is_none() {
+        let remedy = "write the path of a socket (\"/dev/log\"), or an address and port (\"udp/10.0.0.5:514\")";
+        checker.problem(at, "log.syslog", format!("{text:?}"), remedy);
+    }
+    let word = facility.unwrap_or("local0");
+    let number = FACILITIES.iter().position(|known| *known == word);
+    if number.is_none() {
+        let remedy = "use \"local0\" to \"local7\", \"daemon\", or another syslog facility";
+        checker.problem(at, "log.facility", format!("{word:?}"), remedy);
+    }
+    LogTarget::Syslog {
+        at: reached.unwrap_or_else(|| SyslogAddress::Path("/dev/log".into())),
+        facility: number.unwrap_or_default() as u8,
     }
 }

@@ -37,62 +37,64 @@ pub enum RawRuntimeSockets {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawRuntimeSocket {
+    /// Socket, or on Windows a pipe such as `'\\.\pipe\haproxy'`.
     pub path: std::path::PathBuf,
+    /// `"user"` reads statistics without server addresses, `"operator"` also lists sessions, and
+    /// `"admin"` also changes servers. Default: `"operator"`.
     pub level: Option<String>,
+    /// Group that may use the socket.
     pub group: Option<String>,
 }
 
-impl Checker<'_> {
-    pub(crate) fn runtime_sockets(
-        &mut self,
-        found: Option<&Spanned<RawRuntimeSockets>>,
-    ) -> Vec<RuntimeSocket> {
-        let Some(found) = found else {
-            return Vec::new();
-        };
-        let at = found.span().start;
-        let all = match found.get_ref() {
-            RawRuntimeSockets::One(one) => std::slice::from_ref(one),
-            RawRuntimeSockets::Several(all) => all.as_slice(),
-        };
-        if all.len() > SOCKETS_MAX {
-            let found = format!("{} sockets", all.len());
-            self.problem(
+pub(crate) fn parse_all(
+    checker: &mut Checker<'_>,
+    found: Option<&Spanned<RawRuntimeSockets>>,
+) -> Vec<RuntimeSocket> {
+    let Some(found) = found else {
+        return Vec::new();
+    };
+    let at = found.span().start;
+    let all = match found.get_ref() {
+        RawRuntimeSockets::One(one) => std::slice::from_ref(one),
+        RawRuntimeSockets::Several(all) => all.as_slice(),
+    };
+    if all.len() > SOCKETS_MAX {
+        let found = format!("{} sockets", all.len());
+        checker.problem(
+            at,
+            "runtime_socket",
+            found,
+            format!("use at most {SOCKETS_MAX}"),
+        );
+    }
+    let mut sockets = Vec::new();
+    for raw in all.iter().take(SOCKETS_MAX) {
+        if !is_absolute(&raw.path) {
+            checker.problem(
                 at,
-                "runtime_socket",
-                found,
-                format!("use at most {SOCKETS_MAX}"),
+                "runtime_socket.path",
+                format!("{:?}", raw.path),
+                path_remedy("/run/ha-agent/haproxy.sock", "haproxy.sock"),
             );
         }
-        let mut sockets = Vec::new();
-        for raw in all.iter().take(SOCKETS_MAX) {
-            if !is_absolute(&raw.path) {
-                self.problem(
-                    at,
-                    "runtime_socket.path",
-                    format!("{:?}", raw.path),
-                    path_remedy("/run/ha-agent/haproxy.sock", "haproxy.sock"),
-                );
-            }
-            // HAProxy's own default.
-            let word = raw.level.as_deref().unwrap_or("operator");
-            let level = LEVELS.iter().find(|(known, _)| *known == word);
-            if level.is_none() {
-                self.problem(
-                    at,
-                    "runtime_socket.level",
-                    format!("{word:?}"),
-                    "use one of \"user\", \"operator\", \"admin\"",
-                );
-            }
-            sockets.extend(level.map(|(_, level)| RuntimeSocket {
-                path: raw.path.clone(),
-                level: *level,
-                group: raw.group.clone().unwrap_or_else(|| "ha-admin".to_owned()),
-            }));
+        // HAProxy's own default.
+        let word = raw.level.as_deref().unwrap_or("operator");
+        let level = LEVELS.iter().find(|(known, _)| *known == word);
+        if level.is_none() {
+            checker.problem(
+                at,
+                "runtime_socket.level",
+                format!("{word:?}"),
+                "use one of \"user\", \"operator\", \"admin\"",
+            );
         }
-        sockets
+        sockets.extend(level.map(|(_, level)| RuntimeSocket {
+            path: raw.path.clone(),
+            level: *level,
+            group: raw.group.clone().unwrap_or_else(|| "ha-admin".to_owned()),
+        }));
     }
+    sockets
 }
 
 #[cfg(test)]

@@ -26,68 +26,74 @@ pub struct WebConfig {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawWeb {
+    /// `"ADDRESS:PORT"`. Any address other than `127.0.0.1` needs a certificate and uses TLS 1.3.
     pub listen: Spanned<String>,
+    /// Names of virtual IPs on which their owner also serves this port, unless a frontend uses it.
+    /// Every node's certificate must cover them.
     pub virtual_ip: Option<Spanned<RawNames>>,
+    /// PEM certificate chain. Renewed files are loaded within a minute.
     pub certificate: Option<Spanned<std::path::PathBuf>>,
+    /// PEM private key. The agent's user must be able to read both files.
     pub key: Option<Spanned<std::path::PathBuf>>,
+    /// Networks that may read without TLS or a password, including the configuration without its
+    /// credentials. They cannot sign in, and the URL must have an IP address or unqualified host
+    /// name. Do not list the nodes if a frontend's range includes this port.
     pub plain: Option<Spanned<RawNetworks>>,
 }
 
-impl Checker<'_> {
-    pub(crate) fn web(&mut self, raw: Option<&Spanned<RawWeb>>) -> Option<WebConfig> {
-        let (at, raw) = (raw?.span().start, raw?.get_ref());
-        let listen = raw.listen.get_ref().parse::<SocketAddr>().ok();
-        let listen = listen.filter(|l| l.port() != 0);
-        if listen.is_none() {
-            let found = format!("{:?}", raw.listen.get_ref());
-            self.problem(raw.listen.span().start, "web.listen", found, LISTEN);
-        }
-        for (key, path) in [("web.certificate", &raw.certificate), ("web.key", &raw.key)] {
-            if let Some(path) = path.as_ref().filter(|p| !is_absolute(p.get_ref())) {
-                let found = format!("{:?}", path.get_ref());
-                let remedy = path_remedy("/etc/ha-agent/web.pem", "web.pem");
-                self.problem(path.span().start, key, found, remedy);
-            }
-        }
-        let papers = match (&raw.certificate, &raw.key) {
-            (Some(certificate), Some(key)) => {
-                Some((certificate.get_ref().clone(), key.get_ref().clone()))
-            }
-            (None, None) => None,
-            (Some(_), None) => {
-                self.problem(at, "web.key", "`certificate` without `key`", BOTH);
-                None
-            }
-            (None, Some(_)) => {
-                self.problem(at, "web.certificate", "`key` without `certificate`", BOTH);
-                None
-            }
-        };
-        let plain = raw.plain.as_ref();
-        let plain = plain.map_or_else(Vec::new, |plain| self.networks("web.plain", plain));
-        let virtual_ips = raw.virtual_ip.as_ref();
-        if let Some(names) = virtual_ips.filter(|_| raw.certificate.is_none()) {
-            let found = format!("{:?} without a certificate", names.get_ref().all());
-            let remedy = "add `certificate` and `key`; the certificate must cover the name or address that clients use for the virtual IP";
-            self.problem(names.span().start, "web.virtual_ip", found, remedy);
-        }
-        let virtual_ips = virtual_ips.map_or_else(Vec::new, |n| n.get_ref().all().to_vec());
-        let listen = listen?;
-        if raw.certificate.is_none() && raw.key.is_none() && !listen.ip().is_loopback() {
-            self.problem(
-                at,
-                "web",
-                format!("{listen} without a certificate"),
-                "remote access requires TLS: add certificate = \"/etc/ha-agent/web.pem\" and key = \"/etc/ha-agent/web.key\", or listen on 127.0.0.1 and use `ha-cli ui`, which needs neither",
-            );
-        }
-        Some(WebConfig {
-            listen,
-            virtual_ips,
-            tls_files: papers,
-            plain,
-        })
+pub(crate) fn parse(checker: &mut Checker<'_>, raw: Option<&Spanned<RawWeb>>) -> Option<WebConfig> {
+    let (at, raw) = (raw?.span().start, raw?.get_ref());
+    let listen = raw.listen.get_ref().parse::<SocketAddr>().ok();
+    let listen = listen.filter(|l| l.port() != 0);
+    if listen.is_none() {
+        let found = format!("{:?}", raw.listen.get_ref());
+        checker.problem(raw.listen.span().start, "web.listen", found, LISTEN);
     }
+    for (key, path) in [("web.certificate", &raw.certificate), ("web.key", &raw.key)] {
+        if let Some(path) = path.as_ref().filter(|p| !is_absolute(p.get_ref())) {
+            let found = format!("{:?}", path.get_ref());
+            let remedy = path_remedy("/etc/ha-agent/web.pem", "web.pem");
+            checker.problem(path.span().start, key, found, remedy);
+        }
+    }
+    let papers = match (&raw.certificate, &raw.key) {
+        (Some(certificate), Some(key)) => {
+            Some((certificate.get_ref().clone(), key.get_ref().clone()))
+        }
+        (None, None) => None,
+        (Some(_), None) => {
+            checker.problem(at, "web.key", "`certificate` without `key`", BOTH);
+            None
+        }
+        (None, Some(_)) => {
+            checker.problem(at, "web.certificate", "`key` without `certificate`", BOTH);
+            None
+        }
+    };
+    let plain = raw.plain.as_ref();
+    let plain = plain.map_or_else(Vec::new, |plain| checker.networks("web.plain", plain));
+    let virtual_ips = raw.virtual_ip.as_ref();
+    if let Some(names) = virtual_ips.filter(|_| raw.certificate.is_none()) {
+        let found = format!("{:?} without a certificate", names.get_ref().all());
+        let remedy = "add `certificate` and `key`; the certificate must cover the name or address that clients use for the virtual IP";
+        checker.problem(names.span().start, "web.virtual_ip", found, remedy);
+    }
+    let virtual_ips = virtual_ips.map_or_else(Vec::new, |n| n.get_ref().all().to_vec());
+    let listen = listen?;
+    if raw.certificate.is_none() && raw.key.is_none() && !listen.ip().is_loopback() {
+        checker.problem(
+            at,
+            "web",
+            format!("{listen} without a certificate"),
+            "remote access requires TLS: add certificate = \"/etc/ha-agent/web.pem\" and key = \"/etc/ha-agent/web.key\", or listen on 127.0.0.1 and use `ha-cli ui`, which needs neither",
+        );
+    }
+    Some(WebConfig {
+        listen,
+        virtual_ips,
+        tls_files: papers,
+        plain,
+    })
 }
 
 #[cfg(test)]

@@ -9,31 +9,32 @@ use toml::Spanned;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawCertificate {
+    /// The server's TLS port. Default: the lowest client port.
     pub port: Option<Spanned<u16>>,
+    /// Warn this many days before expiry. Default: `30`.
     pub days: Option<Spanned<u16>>,
+    /// `"allow"` accepts a name that only a `*.` entry covers. Default: `"warn"`.
     pub wildcard: Option<Spanned<String>>,
 }
 
-impl Checker<'_> {
-    pub(crate) fn certificate(&mut self, b: &RawBackend) -> Option<CertificateRule> {
-        let (raw, default) = (b.certificate.as_ref()?, CertificateRule::default());
-        if let Some(port) = raw.port.as_ref().filter(|p| *p.get_ref() == 0) {
-            let at = port.span().start;
-            self.problem(at, "backend.certificate.port", 0, "use 1 to 65535");
-        }
-        let days = raw.days.as_ref();
-        if let Some(days) = days.filter(|d| !(1..=CERTIFICATE_DAYS_MAX).contains(d.get_ref())) {
-            let (at, key) = (days.span().start, "backend.certificate.days");
-            self.problem(at, key, days.get_ref(), "use 1 to 398");
-        }
-        let words = [("warn", false), ("allow", true)];
-        let (key, wildcard) = ("backend.certificate.wildcard", raw.wildcard.as_ref());
-        Some(CertificateRule {
-            port: raw.port.as_ref().map(|p| *p.get_ref()),
-            days: days.map_or(default.days, |d| *d.get_ref()),
-            wildcard: self.choice(key, wildcard, &words, default.wildcard),
-        })
+pub(crate) fn parse(checker: &mut Checker<'_>, b: &RawBackend) -> Option<CertificateRule> {
+    let (raw, default) = (b.certificate.as_ref()?, CertificateRule::default());
+    if let Some(port) = raw.port.as_ref().filter(|p| *p.get_ref() == 0) {
+        let at = port.span().start;
+        checker.problem(at, "backend.certificate.port", 0, "use 1 to 65535");
     }
+    let days = raw.days.as_ref();
+    if let Some(days) = days.filter(|d| !(1..=CERTIFICATE_DAYS_MAX).contains(d.get_ref())) {
+        let (at, key) = (days.span().start, "backend.certificate.days");
+        checker.problem(at, key, days.get_ref(), "use 1 to 398");
+    }
+    let words = [("warn", false), ("allow", true)];
+    let (key, wildcard) = ("backend.certificate.wildcard", raw.wildcard.as_ref());
+    Some(CertificateRule {
+        port: raw.port.as_ref().map(|p| *p.get_ref()),
+        days: days.map_or(default.days, |d| *d.get_ref()),
+        wildcard: checker.choice(key, wildcard, &words, default.wildcard),
+    })
 }
 
 #[cfg(test)]

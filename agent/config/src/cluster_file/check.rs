@@ -1,12 +1,13 @@
 //! `[backend.check]`, and `check` of a server: the kind of health check and its schedule.
 
-use super::check_connect::RawVerifyHost;
+use super::check_connect::{self, RawVerifyHost};
 use crate::bounded_list::BoundedList;
 use crate::problems::Checker;
 use crate::units::ConfigDuration;
+use ha_core::base::hex;
 use ha_core::model::check::{
     CheckClose, CheckKind, ExchangeStep, HttpCheck, HttpsCheck, ProbeOrigin, WITHIN_DEFAULT,
-    WITHIN_MAX, hex,
+    WITHIN_MAX,
 };
 use ha_core::model::{AgentCheck, Check, SeenBy};
 use serde::Deserialize;
@@ -99,53 +100,102 @@ macro_rules! present {
 #[serde(deny_unknown_fields)]
 pub struct RawCheck {
     // Kinds.
+    /// Port that must accept a connection.
     pub tcp: Option<Spanned<u16>>,
+    /// Port that must answer `send` with `expect`.
     pub exchange: Option<Spanned<u16>>,
+    /// Port that must answer an HTTP request with `status` and `expect`.
     pub http: Option<Spanned<u16>>,
+    /// The same over TLS.
     pub https: Option<Spanned<u16>>,
+    /// Port that must complete a TLS handshake.
     pub tls: Option<Spanned<u16>>,
+    /// Port that must answer a TLS hello with a hello or an alert.
     pub tls_hello: Option<Spanned<u16>>,
+    /// Port that must answer `send` with `expect`. Without `expect`, it passes unless ICMP reports
+    /// the port closed within 300 ms.
     pub udp: Option<Spanned<u16>>,
+    /// With `true`, the machine must answer a ping.
     pub icmp: Option<Spanned<bool>>,
+    /// Windows service or systemd unit that must run on the server's `node`.
     pub service: Option<Spanned<String>>,
+    /// Action that must exit with 0 on the server's `node`.
     pub command: Option<Spanned<String>>,
+    /// Fixed result: `"up"` or `"down"`.
     pub always: Option<Spanned<String>>,
+    /// List of up to 16 concurrent checks that must all pass. Lists can be nested once.
     pub all: Option<Spanned<BoundedList<SpannedCheck, PARTS_MAX>>>,
+    /// Like `all`, but one must pass.
     pub any: Option<Spanned<BoundedList<SpannedCheck, PARTS_MAX>>>,
     // Options of the kinds.
+    /// How `tcp` closes: `"rst"` or `"fin"`. Default: `"rst"`.
     pub close: Option<Spanned<String>>,
+    /// For a longer `exchange`: a list of tables with `send`, `send_hex`, `expect` and `within`.
     pub steps: Option<Spanned<BoundedList<Spanned<RawStep>, PARTS_MAX>>>,
+    /// Text to send.
     pub send: Option<Spanned<String>>,
+    /// In place of `send`: bytes in hexadecimal.
     pub send_hex: Option<Spanned<String>>,
+    /// Regular expression that can match anywhere in the response, or in the first 64 KiB of an
+    /// HTTP body.
     pub expect: Option<Spanned<String>>,
+    /// Bytes that `exchange` searches, up to 65536. Default: `4096`.
     pub within: Option<Spanned<u32>>,
+    /// HTTP method. Default: `"GET"`.
     pub method: Option<Spanned<String>>,
+    /// HTTP path. Default: `"/"`.
     pub path: Option<Spanned<String>>,
+    /// HTTP `Host` header. Default: the address.
     pub host: Option<Spanned<String>>,
+    /// HTTP status, range, or a list of them. Default: `"200-399"`.
     pub status: Option<Spanned<RawStatuses>>,
+    /// Verify the certificate's chain, dates and name against the system CA trust store. An unknown
+    /// issuer reloads the store, at most once a minute. Default: `false`.
     pub verify: Option<Spanned<bool>>,
+    /// Server name in the TLS handshake. Default: `host`.
     pub sni: Option<Spanned<String>>,
+    /// If the certificate expires sooner, `tls` passes with a note in the status. Default: `14`.
     pub days: Option<Spanned<u16>>,
+    /// PROXY protocol header: `"off"`, `"v1"` or `"v2"`. Default: the backend's, on ports with
+    /// client traffic.
     pub send_proxy: Option<Spanned<String>>,
+    /// Run `exchange` inside TLS. Default: `false`.
     pub ssl: Option<Spanned<bool>>,
+    /// Verify against these CA or self-signed certificates, in PEM or DER. Every node needs the
+    /// file at this absolute path, and reloads it when it changes.
     pub ca_file: Option<Spanned<String>>,
+    /// Name that the certificate must have, or `false` for any. The common name counts only without
+    /// alternative names and name constraints. Default: `sni`, or the address.
     pub verifyhost: Option<Spanned<RawVerifyHost>>,
     // Schedule and origin.
+    /// Port of an additional agent check, on which the server reports its own state.
     pub agent: Option<Spanned<u16>>,
+    /// Interval of the agent check. Default: `"2s"`.
     pub agent_inter: Option<Spanned<ConfigDuration>>,
+    /// Interval while the server is fully up. Default: `"2s"`.
     #[serde(alias = "interval", alias = "probe_interval")]
     pub inter: Option<Spanned<ConfigDuration>>,
+    /// Interval while the state is changing. Default: `inter`.
     pub fastinter: Option<Spanned<ConfigDuration>>,
+    /// Interval while the server is fully down. Default: `inter`.
     #[serde(alias = "pass_detect_interval", alias = "passdetect_interval")]
     pub downinter: Option<Spanned<ConfigDuration>>,
+    /// Timeout of one check. Default: `inter`.
     #[serde(alias = "receive")]
     pub timeout: Option<Spanned<ConfigDuration>>,
+    /// Consecutive passes that mark the server up, 1 to 1000. Default: `2`.
     #[serde(alias = "pass_detect_count", alias = "passdetect_count")]
     pub rise: Option<Spanned<u16>>,
+    /// Consecutive failures that mark the server down, 1 to 1000. Default: `3`.
     #[serde(alias = "fail_detect_count", alias = "faildetect")]
     pub fall: Option<Spanned<u16>>,
+    /// Random variation of each interval, up to 50%. First checks are always 7 ms apart.
+    /// Default: `"0%"`.
     pub spread: Option<Spanned<String>>,
+    /// Whose results count: the server's `"node"`, the VIP owner (`"holder"`), or `"both"`.
+    /// Default: `"both"`.
     pub seen_by: Option<Spanned<String>>,
+    /// IP address to check. A part of `all` or `any` can have its own. Default: the server's.
     pub addr: Option<Spanned<String>>,
 }
 
@@ -208,518 +258,535 @@ pub(crate) struct CheckTarget<'a> {
     pub on_a_node: bool,
 }
 
-impl Checker<'_> {
-    pub(crate) fn check(&mut self, spanned: &SpannedCheck, servers: &[CheckTarget<'_>]) -> Check {
-        let raw = spanned.get_ref();
-        let default = Check::default();
-        let inter = self.positive("backend.check.inter", raw.inter.as_ref(), default.inter);
-        let kind = self.kind(spanned, 0);
-        let seen_by = self.seen_by(raw, &kind);
-        let check = Check {
-            kind,
-            inter,
-            fastinter: self.positive("backend.check.fastinter", raw.fastinter.as_ref(), inter),
-            downinter: self.positive("backend.check.downinter", raw.downinter.as_ref(), inter),
-            timeout: self.positive("backend.check.timeout", raw.timeout.as_ref(), inter),
-            rise: self.count("backend.check.rise", raw.rise.as_ref(), default.rise),
-            fall: self.count("backend.check.fall", raw.fall.as_ref(), default.fall),
-            spread: raw
-                .spread
-                .as_ref()
-                .map_or(default.spread, |s| self.spread(s)),
-            seen_by,
-            addr: raw.addr.as_ref().and_then(|a| self.addr(a)),
-            agent: self.agent(raw.agent.as_ref(), raw.agent_inter.as_ref()),
-        };
-        self.check_targets(spanned.span().start, &check, servers);
-        check
-    }
+pub(crate) fn parse(
+    checker: &mut Checker<'_>,
+    spanned: &SpannedCheck,
+    servers: &[CheckTarget<'_>],
+) -> Check {
+    let raw = spanned.get_ref();
+    let default = Check::default();
+    let inter = checker.positive("backend.check.inter", raw.inter.as_ref(), default.inter);
+    let kind = parse_kind(checker, spanned, 0);
+    let seen_by = parse_seen_by(checker, raw, &kind);
+    let check = Check {
+        kind,
+        inter,
+        fastinter: checker.positive("backend.check.fastinter", raw.fastinter.as_ref(), inter),
+        downinter: checker.positive("backend.check.downinter", raw.downinter.as_ref(), inter),
+        timeout: checker.positive("backend.check.timeout", raw.timeout.as_ref(), inter),
+        rise: parse_count(
+            checker,
+            "backend.check.rise",
+            raw.rise.as_ref(),
+            default.rise,
+        ),
+        fall: parse_count(
+            checker,
+            "backend.check.fall",
+            raw.fall.as_ref(),
+            default.fall,
+        ),
+        spread: raw
+            .spread
+            .as_ref()
+            .map_or(default.spread, |s| parse_spread(checker, s)),
+        seen_by,
+        addr: raw.addr.as_ref().and_then(|a| parse_addr(checker, a)),
+        agent: parse_agent(checker, raw.agent.as_ref(), raw.agent_inter.as_ref()),
+    };
+    check_targets(checker, spanned.span().start, &check, servers);
+    check
+}
 
-    fn seen_by(&mut self, raw: &RawCheck, kind: &CheckKind) -> SeenBy {
-        let words = [SeenBy::Both, SeenBy::Node, SeenBy::Holder].map(|s| (s.word(), s));
-        let found = raw.seen_by.as_ref();
-        let seen_by = self.choice("backend.check.seen_by", found, &words, SeenBy::default());
-        if let Some(found) = found
-            && seen_by == SeenBy::Holder
-            && let Some(leaf) = kind.leaves().into_iter().find(|k| k.needs_local_agent())
-        {
-            self.problem(
-                found.span().start,
-                "backend.check.seen_by",
-                format!(
-                    "\"holder\", but only the agent on the server's node can run the check {leaf}"
-                ),
-                "use \"both\" or \"node\"",
-            );
-        }
-        seen_by
+fn parse_seen_by(checker: &mut Checker<'_>, raw: &RawCheck, kind: &CheckKind) -> SeenBy {
+    let words = [SeenBy::Both, SeenBy::Node, SeenBy::Owner].map(|s| (s.word(), s));
+    let found = raw.seen_by.as_ref();
+    let seen_by = checker.choice("backend.check.seen_by", found, &words, SeenBy::default());
+    if let Some(found) = found
+        && seen_by == SeenBy::Owner
+        && let Some(leaf) = kind.leaves().into_iter().find(|k| k.needs_local_agent())
+    {
+        checker.problem(
+            found.span().start,
+            "backend.check.seen_by",
+            format!("\"holder\", but only the agent on the server's node can run the check {leaf}"),
+            "use \"both\" or \"node\"",
+        );
     }
+    seen_by
+}
 
-    /// Verifies that the check can run against each of `servers`.
-    fn check_targets(&mut self, at: usize, check: &Check, servers: &[CheckTarget<'_>]) {
-        let leaves = check.kind.leaves();
-        let no_port = leaves.iter().any(|k| k.has_a_port() && k.port().is_none());
-        if no_port && let Some(s) = servers.iter().find(|s| !s.has_port) {
-            self.problem(
-                at,
-                "backend.check",
-                format!("no port in the check or in server {}", s.name),
-                "add the port to the check, e.g. `tcp = 5022`",
-            );
-        }
-        let needs_agent = check.seen_by == SeenBy::Node
-            || check.kind.seen_from(ProbeOrigin::Holder).is_none()
-            || leaves.iter().any(|k| k.needs_local_agent());
-        if needs_agent && let Some(s) = servers.iter().find(|s| !s.on_a_node) {
-            self.problem(
-                at,
-                "backend.check",
-                format!(
-                    "{}, which needs an agent on the server's machine, but server {} is not on a node",
-                    check.kind, s.name
-                ),
-                "give the server a `node`, or use a network check",
-            );
-        }
+/// Verifies that the check can run against each of `servers`.
+fn check_targets(checker: &mut Checker<'_>, at: usize, check: &Check, servers: &[CheckTarget<'_>]) {
+    let leaves = check.kind.leaves();
+    let no_port = leaves.iter().any(|k| k.has_a_port() && k.port().is_none());
+    if no_port && let Some(s) = servers.iter().find(|s| !s.has_port) {
+        checker.problem(
+            at,
+            "backend.check",
+            format!("no port in the check or in server {}", s.name),
+            "add the port to the check, e.g. `tcp = 5022`",
+        );
     }
-
-    fn spread(&mut self, found: &Spanned<String>) -> u8 {
-        let percent = found.get_ref().strip_suffix('%');
-        let percent = percent.and_then(|p| p.parse::<u8>().ok());
-        percent.filter(|p| *p <= SPREAD_MAX).unwrap_or_else(|| {
-            self.invalid(
-                "backend.check.spread",
-                found,
-                "use \"0%\" to \"50%\", the random variation of the check interval",
-            );
-            0
-        })
-    }
-
-    pub(super) fn addr(&mut self, found: &Spanned<String>) -> Option<IpAddr> {
-        let address = found.get_ref().parse().ok();
-        if address.is_none() {
-            self.invalid(
-                "backend.check.addr",
-                found,
-                "write an IP address without a port, e.g. \"10.0.0.40\"",
-            );
-        }
-        address
-    }
-
-    fn agent(
-        &mut self,
-        port: Option<&Spanned<u16>>,
-        inter: Option<&Spanned<ConfigDuration>>,
-    ) -> Option<AgentCheck> {
-        let every = self.positive("backend.check.agent_inter", inter, Check::default().inter);
-        let Some(port) = port else {
-            if let Some(inter) = inter {
-                self.problem(
-                    inter.span().start,
-                    "backend.check.agent_inter",
-                    "an interval without `agent`",
-                    "add `agent = PORT`, the port on which the servers report their state",
-                );
-            }
-            return None;
-        };
-        let port = self.port("backend.check.agent", port);
-        Some(AgentCheck {
-            port: port.unwrap_or(1),
-            inter: every,
-        })
-    }
-
-    fn count(&mut self, key: &str, found: Option<&Spanned<u16>>, default: u16) -> u16 {
-        let Some(n) = found else { return default };
-        if !(1..=1000).contains(n.get_ref()) {
-            self.problem(n.span().start, key, n.get_ref(), "use 1 to 1000");
-        }
-        *n.get_ref()
-    }
-
-    /// Without a kind, the check is `tcp` to the server's own port.
-    fn kind(&mut self, spanned: &SpannedCheck, depth: usize) -> CheckKind {
-        let raw = spanned.get_ref();
-        let kinds = raw.kinds();
-        if let [(first, _), (second, at), ..] = kinds[..] {
-            self.problem(
-                at,
-                &key(second),
-                format!("a second kind of check in addition to {first}"),
-                format!("keep one, or write `all = [{{ {first} = .. }}, {{ {second} = .. }}]`"),
-            );
-        }
-        let name = kinds.first().map_or("tcp", |(name, _)| *name);
-        let allowed = KIND_KEYS.iter().find(|(kind, _)| *kind == name);
-        let allowed = allowed.map_or(&[][..], |(_, keys)| keys);
-        for (option, at) in raw.options() {
-            if !allowed.contains(&option) {
-                let remedy = match allowed {
-                    [] => format!("remove it: {name} checks have no options"),
-                    keys => format!("remove it: {name} checks accept {}", keys.join(", ")),
-                };
-                self.problem(
-                    at,
-                    &key(option),
-                    format!("a key that {name} checks do not support"),
-                    remedy,
-                );
-            }
-        }
-        if depth > 0
-            && let Some((time, at)) = raw.schedule().first()
-        {
-            self.problem(
-                *at,
-                &key(time),
-                "a schedule key inside a nested check",
-                "move it up, next to `all` or `any`",
-            );
-        }
-        let kind = self.kind_named(name, spanned, depth);
-        if let Some(addr) = raw.addr.as_ref().filter(|_| depth > 0)
-            && !kind.has_a_port()
-            && kind != CheckKind::Icmp
-        {
-            self.problem(
-                addr.span().start,
-                "backend.check.addr",
-                format!("`addr` in a nested {name} check"),
-                "set it in each network check that needs it, or move it to the outermost check",
-            );
-        }
-        self.with_connect_options(raw, kind, depth > 0)
-    }
-
-    fn kind_named(&mut self, name: &str, spanned: &SpannedCheck, depth: usize) -> CheckKind {
-        let raw = spanned.get_ref();
-        match name {
-            "exchange" => {
-                let port = self.check_port("exchange", raw.exchange.as_ref());
-                let steps = self.steps(spanned);
-                CheckKind::Exchange { port, steps }
-            }
-            "http" => CheckKind::Http(self.http(raw, false)),
-            "https" => CheckKind::Http(self.http(raw, true)),
-            "tls" => CheckKind::Tls {
-                port: self.check_port("tls", raw.tls.as_ref()),
-                sni: raw.sni.as_ref().map(|s| s.get_ref().clone()),
-                days: raw
-                    .days
-                    .as_ref()
-                    .map_or(CheckKind::DEFAULT_TLS_DAYS, |d| *d.get_ref()),
-            },
-            "tls_hello" => CheckKind::TlsHello {
-                port: self.check_port("tls_hello", raw.tls_hello.as_ref()),
-                sni: self.server_name("sni", raw.sni.as_ref()),
-            },
-            "udp" => {
-                let port = self.check_port("udp", raw.udp.as_ref());
-                let send = self.payload(raw.send.as_ref(), raw.send_hex.as_ref());
-                if send.is_empty() {
-                    self.problem(
-                        spanned.span().start,
-                        "backend.check.udp",
-                        "nothing to send",
-                        "add `send = \"..\"` or `send_hex = \"..\"`: a UDP server replies only to a request",
-                    );
-                }
-                let expect = self.pattern(raw.expect.as_ref());
-                CheckKind::Udp { port, send, expect }
-            }
-            "icmp" => {
-                if let Some(icmp) = raw.icmp.as_ref().filter(|i| !i.get_ref()) {
-                    let remedy = "write `icmp = true`, or remove the key";
-                    self.problem(icmp.span().start, "backend.check.icmp", "false", remedy);
-                }
-                CheckKind::Icmp
-            }
-            "service" => CheckKind::Service {
-                name: self.check_name("service", raw.service.as_ref()),
-            },
-            "command" => CheckKind::Command {
-                action: self.check_name("command", raw.command.as_ref()),
-            },
-            "always" => {
-                let words = [("up", true), ("down", false)];
-                let found = raw.always.as_ref();
-                CheckKind::Always {
-                    up: self.choice("backend.check.always", found, &words, true),
-                }
-            }
-            "all" => CheckKind::All(self.parts("all", raw.all.as_ref(), depth)),
-            "any" => CheckKind::Any(self.parts("any", raw.any.as_ref(), depth)),
-            _ => {
-                let closes = [CheckClose::Rst, CheckClose::Fin].map(|c| (c.word(), c));
-                let found = raw.close.as_ref();
-                CheckKind::Tcp {
-                    port: self.check_port("tcp", raw.tcp.as_ref()),
-                    close: self.choice(
-                        "backend.check.close",
-                        found,
-                        &closes,
-                        CheckClose::default(),
-                    ),
-                }
-            }
-        }
-    }
-
-    fn parts(
-        &mut self,
-        name: &str,
-        found: Option<&Spanned<BoundedList<SpannedCheck, PARTS_MAX>>>,
-        depth: usize,
-    ) -> Vec<CheckKind> {
-        let Some(found) = found else {
-            return Vec::new();
-        };
-        let (at, parts) = (found.span().start, found.get_ref());
-        if !(1..=PARTS_MAX).contains(&parts.found()) {
-            let remedy = format!("use 1 to {PARTS_MAX}, e.g. [{{ tcp = 5555 }}, {{ tcp = 5022 }}]");
-            self.problem(at, &key(name), format!("{} checks", parts.found()), remedy);
-        }
-        if depth >= NESTED_MAX {
-            let remedy = "nest only once: `all` of `any`, or `any` of `all`";
-            self.problem(at, &key(name), "a third level of nesting", remedy);
-            return Vec::new();
-        }
-        let parts = parts.iter();
-        parts.map(|part| self.kind(part, depth + 1)).collect()
-    }
-
-    fn http(&mut self, raw: &RawCheck, tls: bool) -> HttpCheck {
-        let default = HttpCheck::default();
-        let (name, port) = if tls {
-            ("https", raw.https.as_ref())
-        } else {
-            ("http", raw.http.as_ref())
-        };
-        let text = |found: &Option<Spanned<String>>| found.as_ref().map(|f| f.get_ref().clone());
-        if let Some(path) = &raw.path
-            && (!path.get_ref().starts_with('/') || !is_visible(path.get_ref()))
-        {
-            let remedy = "write a path such as \"/health\", without spaces";
-            self.invalid(&key("path"), path, remedy);
-        }
-        if let Some(method) = &raw.method
-            && !method.get_ref().chars().all(|c| c.is_ascii_uppercase())
-        {
-            let remedy = "write a method such as GET, HEAD or OPTIONS";
-            self.invalid(&key("method"), method, remedy);
-        }
-        let host = self.server_name("host", raw.host.as_ref());
-        let sni = self.server_name("sni", raw.sni.as_ref());
-        let status = raw.status.as_ref().map(|s| self.statuses(s));
-        HttpCheck {
-            port: self.check_port(name, port),
-            tls: tls.then(|| HttpsCheck {
-                verify: raw.verify.as_ref().is_some_and(|v| *v.get_ref()),
-                sni,
-            }),
-            method: text(&raw.method).unwrap_or(default.method),
-            path: text(&raw.path).unwrap_or(default.path),
-            host,
-            status: status.unwrap_or(default.status),
-            expect: self.pattern(raw.expect.as_ref()),
-        }
-    }
-
-    pub(super) fn server_name(
-        &mut self,
-        field: &str,
-        found: Option<&Spanned<String>>,
-    ) -> Option<String> {
-        let name = found?;
-        if name.get_ref().is_empty() || !is_visible(name.get_ref()) {
-            let remedy = "write a name such as \"print.example.org\"";
-            self.invalid(&key(field), name, remedy);
-        }
-        Some(name.get_ref().clone())
-    }
-
-    fn statuses(&mut self, found: &Spanned<RawStatuses>) -> Vec<(u16, u16)> {
-        let range = |status: &RawStatus| match status {
-            RawStatus::Number(n) => Some((*n, *n)),
-            RawStatus::Range(text) => {
-                let (from, to) = text.split_once('-').unwrap_or((text, text));
-                from.trim().parse().ok().zip(to.trim().parse().ok())
-            }
-        };
-        let ranges: Option<Vec<(u16, u16)>> = match found.get_ref() {
-            RawStatuses::One(status) => range(status).map(|r| vec![r]),
-            RawStatuses::Several(list) => list.iter().map(range).collect(),
-        };
-        let good = |(from, to): &(u16, u16)| 100 <= *from && from <= to && *to <= 599;
-        match ranges.filter(|r| (1..=PARTS_MAX).contains(&r.len()) && r.iter().all(good)) {
-            Some(ranges) => ranges,
-            None => {
-                self.problem(
-                    found.span().start,
-                    "backend.check.status",
-                    "an invalid HTTP status",
-                    "use 100 to 599: 200, \"200-399\", or a list such as [\"200-299\", 401]",
-                );
-                Vec::new()
-            }
-        }
-    }
-
-    fn steps(&mut self, spanned: &SpannedCheck) -> Vec<ExchangeStep> {
-        let raw = spanned.get_ref();
-        let single = raw.send.is_some() || raw.send_hex.is_some() || raw.expect.is_some();
-        match &raw.steps {
-            Some(steps) if single => {
-                self.problem(
-                    steps.span().start,
-                    "backend.check.steps",
-                    "`steps` together with `send` or `expect`",
-                    "move them into an additional step",
-                );
-                Vec::new()
-            }
-            Some(steps) if (1..=PARTS_MAX).contains(&steps.get_ref().found()) => {
-                let steps = steps.get_ref().iter();
-                steps
-                    .map(|s| self.step(s.span().start, s.get_ref()))
-                    .collect()
-            }
-            Some(steps) => {
-                let found = format!("{} steps", steps.get_ref().found());
-                let remedy = format!("use 1 to {PARTS_MAX}");
-                self.problem(steps.span().start, "backend.check.steps", found, remedy);
-                Vec::new()
-            }
-            None if single => vec![self.one_step(raw)],
-            None => {
-                self.problem(
-                    spanned.span().start,
-                    "backend.check.exchange",
-                    "nothing to send or expect",
-                    "add `steps`, or `expect = \"..\"` (with `send = \"..\"` if the server waits for a request)",
-                );
-                Vec::new()
-            }
-        }
-    }
-
-    fn one_step(&mut self, raw: &RawCheck) -> ExchangeStep {
-        ExchangeStep {
-            send: self.payload(raw.send.as_ref(), raw.send_hex.as_ref()),
-            expect: self.pattern(raw.expect.as_ref()),
-            within: self.within(raw.within.as_ref()),
-        }
-    }
-
-    fn step(&mut self, at: usize, raw: &RawStep) -> ExchangeStep {
-        let step = ExchangeStep {
-            send: self.payload(raw.send.as_ref(), raw.send_hex.as_ref()),
-            expect: self.pattern(raw.expect.as_ref()),
-            within: self.within(raw.within.as_ref()),
-        };
-        if step.send.is_empty() && step.expect.is_none() {
-            let remedy = "add `send`, `expect` or both";
-            self.problem(
-                at,
-                "backend.check.steps",
-                "a step that does nothing",
-                remedy,
-            );
-        }
-        step
-    }
-
-    fn within(&mut self, found: Option<&Spanned<u32>>) -> u32 {
-        let Some(found) = found else {
-            return WITHIN_DEFAULT;
-        };
-        let bytes = *found.get_ref();
-        if !(1..=WITHIN_MAX).contains(&bytes) {
-            let remedy = format!("use 1 to {WITHIN_MAX}, the number of response bytes to search");
-            self.problem(found.span().start, "backend.check.within", bytes, remedy);
-        }
-        bytes
-    }
-
-    fn payload(
-        &mut self,
-        text: Option<&Spanned<String>>,
-        digits: Option<&Spanned<String>>,
-    ) -> Vec<u8> {
-        let bytes = match (text, digits) {
-            (Some(_), Some(digits)) => {
-                let remedy = "keep one of `send` and `send_hex`";
-                let at = digits.span().start;
-                self.problem(
-                    at,
-                    "backend.check.send_hex",
-                    "both `send` and `send_hex`",
-                    remedy,
-                );
-                return Vec::new();
-            }
-            (Some(text), None) => text.get_ref().clone().into_bytes(),
-            (None, None) => return Vec::new(),
-            (None, Some(digits)) => match hex::read(digits.get_ref()) {
-                Some(bytes) => bytes,
-                None => {
-                    let remedy = "write two hexadecimal digits for each byte, e.g. \"00 ff 1a\"";
-                    self.invalid("backend.check.send_hex", digits, remedy);
-                    Vec::new()
-                }
-            },
-        };
-        if bytes.len() > SEND_MAX {
-            let at = text.or(digits).map_or(0, |t| t.span().start);
-            let remedy = format!("use at most {SEND_MAX}");
-            self.problem(
-                at,
-                "backend.check.send",
-                format!("{} bytes", bytes.len()),
-                remedy,
-            );
-        }
-        bytes
-    }
-
-    fn pattern(&mut self, found: Option<&Spanned<String>>) -> Option<String> {
-        let found = found?;
-        if let Err(why) = crate::validate::check_pattern(found.get_ref()) {
-            self.problem(
-                found.span().start,
-                "backend.check.expect",
-                format!("{:?}: {why}", found.get_ref()),
-                "write a regular expression that the response must match, e.g. \"SUCCESS\"",
-            );
-        }
-        Some(found.get_ref().clone())
-    }
-
-    fn check_name(&mut self, name: &str, found: Option<&Spanned<String>>) -> String {
-        let Some(found) = found else {
-            return String::new();
-        };
-        let text = found.get_ref();
-        let (is_valid, remedy) = match name {
-            // The name of a Windows service may contain spaces and any letters.
-            "service" => (
-                text.trim() == text && !text.contains(char::is_control),
-                "write its name as for `systemctl status` or `Get-Service`",
+    let needs_agent = check.seen_by == SeenBy::Node
+        || check.kind.seen_from(ProbeOrigin::Owner).is_none()
+        || leaves.iter().any(|k| k.needs_local_agent());
+    if needs_agent && let Some(s) = servers.iter().find(|s| !s.on_a_node) {
+        checker.problem(
+            at,
+            "backend.check",
+            format!(
+                "{}, which needs an agent on the server's machine, but server {} is not on a node",
+                check.kind, s.name
             ),
-            _ => (is_visible(text), "write its name, without spaces"),
-        };
-        if text.is_empty() || text.len() > 255 || !is_valid {
-            self.problem(found.span().start, &key(name), format!("{text:?}"), remedy);
-        }
-        text.clone()
+            "give the server a `node`, or use a network check",
+        );
     }
+}
 
-    fn check_port(&mut self, name: &str, found: Option<&Spanned<u16>>) -> Option<u16> {
-        self.port(&key(name), found?)
+fn parse_spread(checker: &mut Checker<'_>, found: &Spanned<String>) -> u8 {
+    let percent = found.get_ref().strip_suffix('%');
+    let percent = percent.and_then(|p| p.parse::<u8>().ok());
+    percent.filter(|p| *p <= SPREAD_MAX).unwrap_or_else(|| {
+        checker.invalid(
+            "backend.check.spread",
+            found,
+            "use \"0%\" to \"50%\", the random variation of the check interval",
+        );
+        0
+    })
+}
+
+pub(super) fn parse_addr(checker: &mut Checker<'_>, found: &Spanned<String>) -> Option<IpAddr> {
+    let address = found.get_ref().parse().ok();
+    if address.is_none() {
+        checker.invalid(
+            "backend.check.addr",
+            found,
+            "write an IP address without a port, e.g. \"10.0.0.40\"",
+        );
     }
+    address
+}
+
+fn parse_agent(
+    checker: &mut Checker<'_>,
+    port: Option<&Spanned<u16>>,
+    inter: Option<&Spanned<ConfigDuration>>,
+) -> Option<AgentCheck> {
+    let every = checker.positive("backend.check.agent_inter", inter, Check::default().inter);
+    let Some(port) = port else {
+        if let Some(inter) = inter {
+            checker.problem(
+                inter.span().start,
+                "backend.check.agent_inter",
+                "an interval without `agent`",
+                "add `agent = PORT`, the port on which the servers report their state",
+            );
+        }
+        return None;
+    };
+    let port = checker.port("backend.check.agent", port);
+    Some(AgentCheck {
+        port: port.unwrap_or(1),
+        inter: every,
+    })
+}
+
+fn parse_count(
+    checker: &mut Checker<'_>,
+    key: &str,
+    found: Option<&Spanned<u16>>,
+    default: u16,
+) -> u16 {
+    let Some(n) = found else { return default };
+    if !(1..=1000).contains(n.get_ref()) {
+        checker.problem(n.span().start, key, n.get_ref(), "use 1 to 1000");
+    }
+    *n.get_ref()
+}
+
+/// Without a kind, the check is `tcp` to the server's own port.
+fn parse_kind(checker: &mut Checker<'_>, spanned: &SpannedCheck, depth: usize) -> CheckKind {
+    let raw = spanned.get_ref();
+    let kinds = raw.kinds();
+    if let [(first, _), (second, at), ..] = kinds[..] {
+        checker.problem(
+            at,
+            &key(second),
+            format!("a second kind of check in addition to {first}"),
+            format!("keep one, or write `all = [{{ {first} = .. }}, {{ {second} = .. }}]`"),
+        );
+    }
+    let name = kinds.first().map_or("tcp", |(name, _)| *name);
+    let allowed = KIND_KEYS.iter().find(|(kind, _)| *kind == name);
+    let allowed = allowed.map_or(&[][..], |(_, keys)| keys);
+    for (option, at) in raw.options() {
+        if !allowed.contains(&option) {
+            let remedy = match allowed {
+                [] => format!("remove it: {name} checks have no options"),
+                keys => format!("remove it: {name} checks accept {}", keys.join(", ")),
+            };
+            checker.problem(
+                at,
+                &key(option),
+                format!("a key that {name} checks do not support"),
+                remedy,
+            );
+        }
+    }
+    if depth > 0
+        && let Some((time, at)) = raw.schedule().first()
+    {
+        checker.problem(
+            *at,
+            &key(time),
+            "a schedule key inside a nested check",
+            "move it up, next to `all` or `any`",
+        );
+    }
+    let kind = parse_kind_named(checker, name, spanned, depth);
+    if let Some(addr) = raw.addr.as_ref().filter(|_| depth > 0)
+        && !kind.has_a_port()
+        && kind != CheckKind::Icmp
+    {
+        checker.problem(
+            addr.span().start,
+            "backend.check.addr",
+            format!("`addr` in a nested {name} check"),
+            "set it in each network check that needs it, or move it to the outermost check",
+        );
+    }
+    check_connect::with_connect_options(checker, raw, kind, depth > 0)
+}
+
+fn parse_kind_named(
+    checker: &mut Checker<'_>,
+    name: &str,
+    spanned: &SpannedCheck,
+    depth: usize,
+) -> CheckKind {
+    let raw = spanned.get_ref();
+    match name {
+        "exchange" => {
+            let port = parse_port(checker, "exchange", raw.exchange.as_ref());
+            let steps = parse_steps(checker, spanned);
+            CheckKind::Exchange { port, steps }
+        }
+        "http" => CheckKind::Http(parse_http(checker, raw, false)),
+        "https" => CheckKind::Http(parse_http(checker, raw, true)),
+        "tls" => CheckKind::Tls {
+            port: parse_port(checker, "tls", raw.tls.as_ref()),
+            sni: raw.sni.as_ref().map(|s| s.get_ref().clone()),
+            days: raw
+                .days
+                .as_ref()
+                .map_or(CheckKind::DEFAULT_TLS_DAYS, |d| *d.get_ref()),
+        },
+        "tls_hello" => CheckKind::TlsHello {
+            port: parse_port(checker, "tls_hello", raw.tls_hello.as_ref()),
+            sni: parse_server_name(checker, "sni", raw.sni.as_ref()),
+        },
+        "udp" => {
+            let port = parse_port(checker, "udp", raw.udp.as_ref());
+            let send = parse_payload(checker, raw.send.as_ref(), raw.send_hex.as_ref());
+            if send.is_empty() {
+                checker.problem(
+                    spanned.span().start,
+                    "backend.check.udp",
+                    "nothing to send",
+                    "add `send = \"..\"` or `send_hex = \"..\"`: a UDP server replies only to a request",
+                );
+            }
+            let expect = parse_pattern(checker, raw.expect.as_ref());
+            CheckKind::Udp { port, send, expect }
+        }
+        "icmp" => {
+            if let Some(icmp) = raw.icmp.as_ref().filter(|i| !i.get_ref()) {
+                let remedy = "write `icmp = true`, or remove the key";
+                checker.problem(icmp.span().start, "backend.check.icmp", "false", remedy);
+            }
+            CheckKind::Icmp
+        }
+        "service" => CheckKind::Service {
+            name: parse_name(checker, "service", raw.service.as_ref()),
+        },
+        "command" => CheckKind::Command {
+            action: parse_name(checker, "command", raw.command.as_ref()),
+        },
+        "always" => {
+            let words = [("up", true), ("down", false)];
+            let found = raw.always.as_ref();
+            CheckKind::Always {
+                up: checker.choice("backend.check.always", found, &words, true),
+            }
+        }
+        "all" => CheckKind::All(parse_parts(checker, "all", raw.all.as_ref(), depth)),
+        "any" => CheckKind::Any(parse_parts(checker, "any", raw.any.as_ref(), depth)),
+        _ => {
+            let closes = [CheckClose::Rst, CheckClose::Fin].map(|c| (c.word(), c));
+            let found = raw.close.as_ref();
+            CheckKind::Tcp {
+                port: parse_port(checker, "tcp", raw.tcp.as_ref()),
+                close: checker.choice("backend.check.close", found, &closes, CheckClose::default()),
+            }
+        }
+    }
+}
+
+fn parse_parts(
+    checker: &mut Checker<'_>,
+    name: &str,
+    found: Option<&Spanned<BoundedList<SpannedCheck, PARTS_MAX>>>,
+    depth: usize,
+) -> Vec<CheckKind> {
+    let Some(found) = found else {
+        return Vec::new();
+    };
+    let (at, parts) = (found.span().start, found.get_ref());
+    if !(1..=PARTS_MAX).contains(&parts.found()) {
+        let remedy = format!("use 1 to {PARTS_MAX}, e.g. [{{ tcp = 5555 }}, {{ tcp = 5022 }}]");
+        checker.problem(at, &key(name), format!("{} checks", parts.found()), remedy);
+    }
+    if depth >= NESTED_MAX {
+        let remedy = "nest only once: `all` of `any`, or `any` of `all`";
+        checker.problem(at, &key(name), "a third level of nesting", remedy);
+        return Vec::new();
+    }
+    let parts = parts.iter();
+    parts
+        .map(|part| parse_kind(checker, part, depth + 1))
+        .collect()
+}
+
+fn parse_http(checker: &mut Checker<'_>, raw: &RawCheck, tls: bool) -> HttpCheck {
+    let default = HttpCheck::default();
+    let (name, port) = if tls {
+        ("https", raw.https.as_ref())
+    } else {
+        ("http", raw.http.as_ref())
+    };
+    let text = |found: &Option<Spanned<String>>| found.as_ref().map(|f| f.get_ref().clone());
+    if let Some(path) = &raw.path
+        && (!path.get_ref().starts_with('/') || !is_visible(path.get_ref()))
+    {
+        let remedy = "write a path such as \"/health\", without spaces";
+        checker.invalid(&key("path"), path, remedy);
+    }
+    if let Some(method) = &raw.method
+        && !method.get_ref().chars().all(|c| c.is_ascii_uppercase())
+    {
+        let remedy = "write a method such as GET, HEAD or OPTIONS";
+        checker.invalid(&key("method"), method, remedy);
+    }
+    let host = parse_server_name(checker, "host", raw.host.as_ref());
+    let sni = parse_server_name(checker, "sni", raw.sni.as_ref());
+    let status = raw.status.as_ref().map(|s| parse_statuses(checker, s));
+    HttpCheck {
+        port: parse_port(checker, name, port),
+        tls: tls.then(|| HttpsCheck {
+            verify: raw.verify.as_ref().is_some_and(|v| *v.get_ref()),
+            sni,
+        }),
+        method: text(&raw.method).unwrap_or(default.method),
+        path: text(&raw.path).unwrap_or(default.path),
+        host,
+        status: status.unwrap_or(default.status),
+        expect: parse_pattern(checker, raw.expect.as_ref()),
+    }
+}
+
+pub(super) fn parse_server_name(
+    checker: &mut Checker<'_>,
+    field: &str,
+    found: Option<&Spanned<String>>,
+) -> Option<String> {
+    let name = found?;
+    if name.get_ref().is_empty() || !is_visible(name.get_ref()) {
+        let remedy = "write a name such as \"print.example.org\"";
+        checker.invalid(&key(field), name, remedy);
+    }
+    Some(name.get_ref().clone())
+}
+
+fn parse_statuses(checker: &mut Checker<'_>, found: &Spanned<RawStatuses>) -> Vec<(u16, u16)> {
+    let range = |status: &RawStatus| match status {
+        RawStatus::Number(n) => Some((*n, *n)),
+        RawStatus::Range(text) => {
+            let (from, to) = text.split_once('-').unwrap_or((text, text));
+            from.trim().parse().ok().zip(to.trim().parse().ok())
+        }
+    };
+    let ranges: Option<Vec<(u16, u16)>> = match found.get_ref() {
+        RawStatuses::One(status) => range(status).map(|r| vec![r]),
+        RawStatuses::Several(list) => list.iter().map(range).collect(),
+    };
+    let good = |(from, to): &(u16, u16)| 100 <= *from && from <= to && *to <= 599;
+    match ranges.filter(|r| (1..=PARTS_MAX).contains(&r.len()) && r.iter().all(good)) {
+        Some(ranges) => ranges,
+        None => {
+            checker.problem(
+                found.span().start,
+                "backend.check.status",
+                "an invalid HTTP status",
+                "use 100 to 599: 200, \"200-399\", or a list such as [\"200-299\", 401]",
+            );
+            Vec::new()
+        }
+    }
+}
+
+fn parse_steps(checker: &mut Checker<'_>, spanned: &SpannedCheck) -> Vec<ExchangeStep> {
+    let raw = spanned.get_ref();
+    let single = raw.send.is_some() || raw.send_hex.is_some() || raw.expect.is_some();
+    match &raw.steps {
+        Some(steps) if single => {
+            checker.problem(
+                steps.span().start,
+                "backend.check.steps",
+                "`steps` together with `send` or `expect`",
+                "move them into an additional step",
+            );
+            Vec::new()
+        }
+        Some(steps) if (1..=PARTS_MAX).contains(&steps.get_ref().found()) => {
+            let steps = steps.get_ref().iter();
+            steps
+                .map(|s| parse_step(checker, s.span().start, s.get_ref()))
+                .collect()
+        }
+        Some(steps) => {
+            let found = format!("{} steps", steps.get_ref().found());
+            let remedy = format!("use 1 to {PARTS_MAX}");
+            checker.problem(steps.span().start, "backend.check.steps", found, remedy);
+            Vec::new()
+        }
+        None if single => vec![parse_one_step(checker, raw)],
+        None => {
+            checker.problem(
+                spanned.span().start,
+                "backend.check.exchange",
+                "nothing to send or expect",
+                "add `steps`, or `expect = \"..\"` (with `send = \"..\"` if the server waits for a request)",
+            );
+            Vec::new()
+        }
+    }
+}
+
+fn parse_one_step(checker: &mut Checker<'_>, raw: &RawCheck) -> ExchangeStep {
+    ExchangeStep {
+        send: parse_payload(checker, raw.send.as_ref(), raw.send_hex.as_ref()),
+        expect: parse_pattern(checker, raw.expect.as_ref()),
+        within: parse_within(checker, raw.within.as_ref()),
+    }
+}
+
+fn parse_step(checker: &mut Checker<'_>, at: usize, raw: &RawStep) -> ExchangeStep {
+    let step = ExchangeStep {
+        send: parse_payload(checker, raw.send.as_ref(), raw.send_hex.as_ref()),
+        expect: parse_pattern(checker, raw.expect.as_ref()),
+        within: parse_within(checker, raw.within.as_ref()),
+    };
+    if step.send.is_empty() && step.expect.is_none() {
+        let remedy = "add `send`, `expect` or both";
+        checker.problem(
+            at,
+            "backend.check.steps",
+            "a step that does nothing",
+            remedy,
+        );
+    }
+    step
+}
+
+fn parse_within(checker: &mut Checker<'_>, found: Option<&Spanned<u32>>) -> u32 {
+    let Some(found) = found else {
+        return WITHIN_DEFAULT;
+    };
+    let bytes = *found.get_ref();
+    if !(1..=WITHIN_MAX).contains(&bytes) {
+        let remedy = format!("use 1 to {WITHIN_MAX}, the number of response bytes to search");
+        checker.problem(found.span().start, "backend.check.within", bytes, remedy);
+    }
+    bytes
+}
+
+fn parse_payload(
+    checker: &mut Checker<'_>,
+    text: Option<&Spanned<String>>,
+    digits: Option<&Spanned<String>>,
+) -> Vec<u8> {
+    let bytes = match (text, digits) {
+        (Some(_), Some(digits)) => {
+            let remedy = "keep one of `send` and `send_hex`";
+            let at = digits.span().start;
+            checker.problem(
+                at,
+                "backend.check.send_hex",
+                "both `send` and `send_hex`",
+                remedy,
+            );
+            return Vec::new();
+        }
+        (Some(text), None) => text.get_ref().clone().into_bytes(),
+        (None, None) => return Vec::new(),
+        (None, Some(digits)) => match hex::read(digits.get_ref()) {
+            Some(bytes) => bytes,
+            None => {
+                let remedy = "write two hexadecimal digits for each byte, e.g. \"00 ff 1a\"";
+                checker.invalid("backend.check.send_hex", digits, remedy);
+                Vec::new()
+            }
+        },
+    };
+    if bytes.len() > SEND_MAX {
+        let at = text.or(digits).map_or(0, |t| t.span().start);
+        let remedy = format!("use at most {SEND_MAX}");
+        checker.problem(
+            at,
+            "backend.check.send",
+            format!("{} bytes", bytes.len()),
+            remedy,
+        );
+    }
+    bytes
+}
+
+fn parse_pattern(checker: &mut Checker<'_>, found: Option<&Spanned<String>>) -> Option<String> {
+    let found = found?;
+    if let Err(why) = crate::validate::check_pattern(found.get_ref()) {
+        checker.problem(
+            found.span().start,
+            "backend.check.expect",
+            format!("{:?}: {why}", found.get_ref()),
+            "write a regular expression that the response must match, e.g. \"SUCCESS\"",
+        );
+    }
+    Some(found.get_ref().clone())
+}
+
+fn parse_name(checker: &mut Checker<'_>, name: &str, found: Option<&Spanned<String>>) -> String {
+    let Some(found) = found else {
+        return String::new();
+    };
+    let text = found.get_ref();
+    let (is_valid, remedy) = match name {
+        // The name of a Windows service may contain spaces and any letters.
+        "service" => (
+            text.trim() == text && !text.contains(char::is_control),
+            "write its name as for `systemctl status` or `Get-Service`",
+        ),
+        _ => (is_visible(text), "write its name, without spaces"),
+    };
+    if text.is_empty() || text.len() > 255 || !is_valid {
+        checker.problem(found.span().start, &key(name), format!("{text:?}"), remedy);
+    }
+    text.clone()
+}
+
+fn parse_port(checker: &mut Checker<'_>, name: &str, found: Option<&Spanned<u16>>) -> Option<u16> {
+    checker.port(&key(name), found?)
 }
 
 fn key(name: &str) -> String {

@@ -1,6 +1,6 @@
 //! `[cluster]`: settings of the cluster as a whole.
 
-use super::history::RawHistory;
+use super::history::{self, RawHistory};
 use crate::problems::Checker;
 use crate::units::{ConfigDuration, LongDuration, RETENTION_MAX_DAYS};
 use crate::values::{Aliased, NAME_REMEDY, is_name};
@@ -20,156 +20,174 @@ const CERTIFICATE_LIFETIME_MAX: Duration = Duration::from_secs(RETENTION_MAX_DAY
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawClusterTable {
+    /// Display name. Default: `"cluster"`.
     pub name: Option<Spanned<String>>,
+    /// Set of timers: `"lan"`, `"fast"` or `"wan"`. A rolling restart completes a change.
+    /// Default: `"lan"`.
     pub timing: Option<Spanned<String>>,
+    /// How long the voters wait for a silent VIP owner, from the value of `timing` up to 10s. A
+    /// change needs no restart. Removing the key keeps the running value. Default: set by `timing`.
     pub failover_timeout: Option<Spanned<ConfigDuration>>,
+    /// Alias of `failover_timeout`.
     pub promise: Option<Spanned<ConfigDuration>>,
+    /// With `"auto"`, the VIPs return to the preferred node. With `"never"` or `"manual"`, they
+    /// stay until their owner fails or you move them. Default: `"never"`.
     pub failback: Option<Spanned<String>>,
+    /// Preferred node. Required with `failback = "auto"`, otherwise ignored.
     pub prefer: Option<Spanned<String>>,
+    /// How long the preferred node must be eligible before a failback. Default: `"60s"`.
     pub failback_after: Option<ConfigDuration>,
+    /// Total sticky sessions, 1 to 2000000. At the limit, the one closest to expiry is evicted.
+    /// Default: `100000`.
     pub sticky_sessions_max: Option<Spanned<u32>>,
+    /// Alias of `sticky_sessions_max`.
     pub bindings_max: Option<Spanned<u32>>,
+    /// Lifetime of node and user certificates, from 10s. Default: `"90d"`.
     pub certificate_lifetime: Option<Spanned<LongDuration>>,
+    /// A voter that is unreachable for this long, at least 10s, loses its vote until it returns. 0
+    /// disables this. Default: 1m; 0 with a witness.
     pub voter_timeout: Option<Spanned<ConfigDuration>>,
+    /// With `"serve"`, one node without quorum keeps serving. That excludes
+    /// `balance = "active-passive"`, `on_gain` and direct frontends. Default: `"stop"`.
     pub on_quorum_loss: Option<Spanned<String>>,
+    /// Connection history.
     pub history: Option<Spanned<RawHistory>>,
+    /// Alias of `history`.
     pub journal: Option<Spanned<RawHistory>>,
 }
 
-impl Checker<'_> {
-    pub(crate) fn global(
-        &mut self,
-        raw: RawClusterTable,
-    ) -> (ClusterConfig, Option<Timing>, Option<Duration>) {
-        let timing = raw.timing.as_ref().map(|_| {
-            self.choice(
-                "cluster.timing",
-                raw.timing.as_ref(),
-                &[
-                    ("lan", Timing::Lan),
-                    ("fast", Timing::Fast),
-                    ("wan", Timing::Wan),
-                ],
-                Timing::default(),
-            )
-        });
-        let names = [
-            ("failover_timeout", &raw.failover_timeout),
-            ("promise", &raw.promise),
-        ];
-        let Aliased { key, value } = self.aliased("cluster", names);
-        let promise = value.map(|p| (p.span().start, p.get_ref().0));
-        if let Some((at, p)) = promise
-            && (p < timing.unwrap_or_default().promise() || p > Duration::from_secs(10))
-        {
-            self.problem(
-                at,
+pub(crate) fn parse(
+    checker: &mut Checker<'_>,
+    raw: RawClusterTable,
+) -> (ClusterConfig, Option<Timing>, Option<Duration>) {
+    let timing = raw.timing.as_ref().map(|_| {
+        checker.choice(
+            "cluster.timing",
+            raw.timing.as_ref(),
+            &[
+                ("lan", Timing::Lan),
+                ("fast", Timing::Fast),
+                ("wan", Timing::Wan),
+            ],
+            Timing::default(),
+        )
+    });
+    let names = [
+        ("failover_timeout", &raw.failover_timeout),
+        ("promise", &raw.promise),
+    ];
+    let Aliased { key, value } = checker.aliased("cluster", names);
+    let failover_timeout = value.map(|p| (p.span().start, p.get_ref().0));
+    if let Some((at, p)) = failover_timeout
+        && (p < timing.unwrap_or_default().failover_timeout() || p > Timing::FAILOVER_TIMEOUT_MAX)
+    {
+        checker.problem(
+            at,
+            &key,
+            format!("{p:?}"),
+            format!("use {:?} to 10s", timing.unwrap_or_default().failover_timeout()),
+        );
+    }
+    let word = checker.choice(
+        "cluster.failback",
+        raw.failback.as_ref(),
+        &[("never", 0), ("auto", 1), ("manual", 2)],
+        0,
+    );
+    if let Some(prefer) = raw.prefer.as_ref().filter(|p| !is_name(p.get_ref())) {
+        checker.invalid("cluster.prefer", prefer, NAME_REMEDY);
+    }
+    let failback = match (word, raw.prefer) {
+        (1, Some(prefer)) => Failback::Auto {
+            prefer: prefer.into_inner(),
+            hold_down: raw.failback_after.map_or(FAILBACK_AFTER, |s| s.0),
+        },
+        (1, None) => {
+            checker.problem(
+                raw.failback.map_or(0, |f| f.span().start),
+                "cluster.failback",
+                "\"auto\" without `prefer`",
+                "add `prefer = \"NODE\"`",
+            );
+            Failback::Never
+        }
+        (2, _) => Failback::Manual,
+        _ => Failback::Never,
+    };
+    let names = [
+        ("sticky_sessions_max", &raw.sticky_sessions_max),
+        ("bindings_max", &raw.bindings_max),
+    ];
+    let Aliased { key, value } = checker.aliased("cluster", names);
+    let bindings_max = value.map_or(BINDINGS_MAX, |b| {
+        let n = *b.get_ref();
+        // Release 0.1 accepted more sticky sessions than fit in a snapshot. Its files stay
+        // valid.
+        const LIMIT_IN_0_1: u32 = 5_000_000;
+        if !(1..=LIMIT_IN_0_1).contains(&n) {
+            checker.problem(
+                b.span().start,
                 &key,
-                format!("{p:?}"),
-                format!("use {:?} to 10s", timing.unwrap_or_default().promise()),
+                n,
+                format!("use 1 to {BINDINGS_LIMIT}"),
             );
         }
-        let word = self.choice(
-            "cluster.failback",
-            raw.failback.as_ref(),
-            &[("never", 0), ("auto", 1), ("manual", 2)],
-            0,
-        );
-        if let Some(prefer) = raw.prefer.as_ref().filter(|p| !is_name(p.get_ref())) {
-            self.invalid("cluster.prefer", prefer, NAME_REMEDY);
-        }
-        let failback = match (word, raw.prefer) {
-            (1, Some(prefer)) => Failback::Auto {
-                prefer: prefer.into_inner(),
-                hold_down: raw.failback_after.map_or(FAILBACK_AFTER, |s| s.0),
-            },
-            (1, None) => {
-                self.problem(
-                    raw.failback.map_or(0, |f| f.span().start),
-                    "cluster.failback",
-                    "\"auto\" without `prefer`",
-                    "add `prefer = \"NODE\"`",
-                );
-                Failback::Never
-            }
-            (2, _) => Failback::Manual,
-            _ => Failback::Never,
-        };
-        let names = [
-            ("sticky_sessions_max", &raw.sticky_sessions_max),
-            ("bindings_max", &raw.bindings_max),
-        ];
-        let Aliased { key, value } = self.aliased("cluster", names);
-        let bindings_max = value.map_or(BINDINGS_MAX, |b| {
-            let n = *b.get_ref();
-            // Release 0.1 accepted more sticky sessions than fit in a snapshot. Its files stay
-            // valid.
-            const LIMIT_IN_0_1: u32 = 5_000_000;
-            if !(1..=LIMIT_IN_0_1).contains(&n) {
-                self.problem(
-                    b.span().start,
-                    &key,
-                    n,
-                    format!("use 1 to {BINDINGS_LIMIT}"),
-                );
-            }
-            n.min(BINDINGS_LIMIT)
-        });
-        let certificate_lifetime = raw
-            .certificate_lifetime
-            .map_or(CERTIFICATE_LIFETIME, |found| {
-                let (at, lifetime) = (found.span().start, found.into_inner().0);
-                if !(CERTIFICATE_LIFETIME_MIN..=CERTIFICATE_LIFETIME_MAX).contains(&lifetime) {
-                    self.problem(
-                        at,
-                        "cluster.certificate_lifetime",
-                        format!("{lifetime:?}"),
-                        "use 10s to 825d; 90d is recommended",
-                    );
-                }
-                lifetime
-            });
-        let voter_timeout = raw.voter_timeout.map(|found| {
-            let (at, timeout) = (found.span().start, found.into_inner().0);
-            if !timeout.is_zero() && timeout < VOTER_TIMEOUT_MIN {
-                self.problem(
+        n.min(BINDINGS_LIMIT)
+    });
+    let certificate_lifetime = raw
+        .certificate_lifetime
+        .map_or(CERTIFICATE_LIFETIME, |found| {
+            let (at, lifetime) = (found.span().start, found.into_inner().0);
+            if !(CERTIFICATE_LIFETIME_MIN..=CERTIFICATE_LIFETIME_MAX).contains(&lifetime) {
+                checker.problem(
                     at,
-                    "cluster.voter_timeout",
-                    format!("{timeout:?}"),
-                    "use at least 10s, so that a node keeps its vote through a restart; 1m is recommended, and 0 disables the timeout",
+                    "cluster.certificate_lifetime",
+                    format!("{lifetime:?}"),
+                    "use 10s to 825d; 90d is recommended",
                 );
             }
-            timeout
+            lifetime
         });
-        let name = raw.name.map_or_else(
-            || CLUSTER_NAME.to_owned(),
-            |name| {
-                if let Some(objection) = validation_error(name.get_ref()) {
-                    let found = format!("a name that {objection}");
-                    let remedy = "keep the name to one line of printable text, e.g. \"site\"";
-                    self.problem(name.span().start, "cluster.name", found, remedy);
-                }
-                name.into_inner()
-            },
-        );
-        let names = [("history", &raw.history), ("journal", &raw.journal)];
-        let history = self.aliased("cluster", names);
-        let on_quorum_loss = self.choice(
-            "cluster.on_quorum_loss",
-            raw.on_quorum_loss.as_ref(),
-            &[OnQuorumLoss::Stop, OnQuorumLoss::Serve].map(|o| (o.word(), o)),
-            OnQuorumLoss::default(),
-        );
-        let config = ClusterConfig {
-            name,
-            on_quorum_loss,
-            failback,
-            bindings_max,
-            certificate_lifetime,
-            voter_timeout,
-            journal: self.history(&history.key, history.value.map(Spanned::get_ref)),
-            ..ClusterConfig::default()
-        };
-        (config, timing, promise.map(|(_, p)| p))
-    }
+    let voter_timeout = raw.voter_timeout.map(|found| {
+        let (at, timeout) = (found.span().start, found.into_inner().0);
+        if !timeout.is_zero() && timeout < VOTER_TIMEOUT_MIN {
+            checker.problem(
+                at,
+                "cluster.voter_timeout",
+                format!("{timeout:?}"),
+                "use at least 10s, so that a node keeps its vote through a restart; 1m is recommended, and 0 disables the timeout",
+            );
+        }
+        timeout
+    });
+    let name = raw.name.map_or_else(
+        || CLUSTER_NAME.to_owned(),
+        |name| {
+            if let Some(objection) = validation_error(name.get_ref()) {
+                let found = format!("a name that {objection}");
+                let remedy = "keep the name to one line of printable text, e.g. \"site\"";
+                checker.problem(name.span().start, "cluster.name", found, remedy);
+            }
+            name.into_inner()
+        },
+    );
+    let names = [("history", &raw.history), ("journal", &raw.journal)];
+    let history = checker.aliased("cluster", names);
+    let on_quorum_loss = checker.choice(
+        "cluster.on_quorum_loss",
+        raw.on_quorum_loss.as_ref(),
+        &[OnQuorumLoss::Stop, OnQuorumLoss::Serve].map(|o| (o.word(), o)),
+        OnQuorumLoss::default(),
+    );
+    let config = ClusterConfig {
+        name,
+        on_quorum_loss,
+        failback,
+        bindings_max,
+        certificate_lifetime,
+        voter_timeout,
+        journal: history::parse(checker, &history.key, history.value.map(Spanned::get_ref)),
+        ..ClusterConfig::default()
+    };
+    (config, timing, failover_timeout.map(|(_, p)| p))
 }

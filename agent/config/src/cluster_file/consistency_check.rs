@@ -13,49 +13,52 @@ const EVERY_MIN: Duration = Duration::from_secs(1);
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawConsistencyCheck {
+    /// Unique name.
     pub name: Spanned<String>,
+    /// Action whose output is compared.
     action: Option<Spanned<String>>,
+    /// In place of `action`: the `[[file]]` to compare.
     file: Option<Spanned<String>>,
+    /// Label of the nodes to compare. If no node has it, the status stays OK.
     label: Spanned<String>,
+    /// Interval, from 1s. All nodes check at the same time. Default: `"1h"`.
     every: Option<Spanned<ConfigDuration>>,
 }
 
-impl Checker<'_> {
-    pub(crate) fn consistency_check(
-        &mut self,
-        table: &str,
-        raw: &RawConsistencyCheck,
-    ) -> Option<ConsistencyCheck> {
-        let key = |name: &str| format!("{table}.{name}");
-        let copy = match (&raw.action, &raw.file) {
-            (Some(action), None) => DigestSource::Action(self.name(&key("action"), action)),
-            (None, Some(file)) => DigestSource::File(self.name(&key("file"), file)),
-            _ => {
-                let remedy =
-                    "set either `action` (compares its output) or `file` to a name from agent.toml";
-                let at = raw.name.span().start;
-                self.problem(at, table, "both or neither of `action` and `file`", remedy);
-                return None;
-            }
-        };
-        let every = raw
-            .every
-            .as_ref()
-            .map_or(ConsistencyCheck::DEFAULT_EVERY, |e| e.get_ref().0);
-        if let Some(found) = raw.every.as_ref().filter(|_| every < EVERY_MIN) {
-            let at = found.span().start;
-            self.problem(
-                at,
-                &key("every"),
-                format!("{every:?}"),
-                "use at least \"1s\"",
-            );
+pub(crate) fn parse(
+    checker: &mut Checker<'_>,
+    table: &str,
+    raw: &RawConsistencyCheck,
+) -> Option<ConsistencyCheck> {
+    let key = |name: &str| format!("{table}.{name}");
+    let copy = match (&raw.action, &raw.file) {
+        (Some(action), None) => DigestSource::Action(checker.name(&key("action"), action)),
+        (None, Some(file)) => DigestSource::File(checker.name(&key("file"), file)),
+        _ => {
+            let remedy =
+                "set either `action` (compares its output) or `file` to a name from agent.toml";
+            let at = raw.name.span().start;
+            checker.problem(at, table, "both or neither of `action` and `file`", remedy);
+            return None;
         }
-        Some(ConsistencyCheck {
-            name: raw.name.get_ref().clone(),
-            copy,
-            label: self.name(&key("label"), &raw.label),
-            every,
-        })
+    };
+    let every = raw
+        .every
+        .as_ref()
+        .map_or(ConsistencyCheck::DEFAULT_EVERY, |e| e.get_ref().0);
+    if let Some(found) = raw.every.as_ref().filter(|_| every < EVERY_MIN) {
+        let at = found.span().start;
+        checker.problem(
+            at,
+            &key("every"),
+            format!("{every:?}"),
+            "use at least \"1s\"",
+        );
     }
+    Some(ConsistencyCheck {
+        name: raw.name.get_ref().clone(),
+        copy,
+        label: checker.name(&key("label"), &raw.label),
+        every,
+    })
 }

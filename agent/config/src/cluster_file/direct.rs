@@ -72,241 +72,269 @@ pub fn direct_owner_problem(file: &str, line: u32, node: &str, why: &str) -> Pro
     }
 }
 
-impl Checker<'_> {
-    /// Refuses what direct mode cannot do. Returns notes on the keys that it ignores.
-    pub(crate) fn check_direct(
-        &mut self,
-        (raw_frontends, raw_backends): (&[RawFrontend], &[RawBackend]),
-        config: &ClusterConfig,
-    ) -> Vec<String> {
-        let mut notes = Vec::new();
-        let mut users: BTreeMap<&str, Vec<&Frontend>> = BTreeMap::new();
-        let frontends = raw_frontends.iter().zip(&config.frontends);
-        for (raw, f) in frontends.filter(|(_, f)| f.is_direct()) {
-            self.direct_frontend(raw, f, config);
-            notes.extend(ignored_in_frontend(raw, f));
-            let known = users.len();
-            users.entry(&f.backend).or_default().push(f);
-            if known == DIRECT_BACKENDS_MAX && users.len() > known {
-                let found = format!("\"direct\" for more than {DIRECT_BACKENDS_MAX} backends");
-                let remedy = "use forward = \"proxy\", or let frontends share a backend";
-                self.problem(start(&raw.name), KEY, found, remedy);
-            }
+/// Refuses what direct mode cannot do. Returns notes on the keys that it ignores.
+pub(crate) fn check(
+    checker: &mut Checker<'_>,
+    (raw_frontends, raw_backends): (&[RawFrontend], &[RawBackend]),
+    config: &ClusterConfig,
+) -> Vec<String> {
+    let mut notes = Vec::new();
+    let mut users: BTreeMap<&str, Vec<&Frontend>> = BTreeMap::new();
+    let frontends = raw_frontends.iter().zip(&config.frontends);
+    for (raw, f) in frontends.filter(|(_, f)| f.is_direct()) {
+        check_frontend(checker, raw, f, config);
+        notes.extend(ignored_in_frontend(raw, f));
+        let known = users.len();
+        users.entry(&f.backend).or_default().push(f);
+        if known == DIRECT_BACKENDS_MAX && users.len() > known {
+            let found = format!("\"direct\" for more than {DIRECT_BACKENDS_MAX} backends");
+            let remedy = "use forward = \"proxy\", or let frontends share a backend";
+            checker.problem(start(&raw.name), KEY, found, remedy);
         }
-        let mut servers = 0;
-        for (raw, backend) in raw_backends.iter().zip(&config.backends) {
-            let Some(direct) = users.remove(backend.name.as_str()) else {
-                continue;
-            };
-            let known = servers;
-            servers += backend.servers.len();
-            if known <= DIRECT_SERVERS_MAX && servers > DIRECT_SERVERS_MAX {
-                let found =
-                    format!("more than {DIRECT_SERVERS_MAX} servers behind direct frontends");
-                let remedy = "remove servers, or use forward = \"proxy\" for some backends";
-                self.problem(start(&raw.name), "backend.server", found, remedy);
-            }
-            let used = DirectUse {
-                raw,
-                backend,
-                direct,
-                is_also_proxied: config.frontends_of(&backend.name).any(|f| !f.is_direct()),
-            };
-            self.direct_backend(&used);
-            self.direct_servers(&used);
-            notes.extend(used.notes());
-        }
-        notes
     }
-
-    fn direct_frontend(&mut self, raw: &RawFrontend, f: &Frontend, config: &ClusterConfig) {
-        let limit = raw.limit.as_ref();
-        let is_group = config.groups.iter().any(|g| g.name == f.backend);
-        for (key, at, what, why) in [
-            (
-                "mode",
-                raw.mode.as_ref().filter(|_| f.mode != Mode::Tcp).map(start),
-                "\"http\"",
-                NO_HEADER,
-            ),
-            (
-                "accept_proxy",
-                raw.accept_proxy.as_ref().map(start),
-                "PROXY headers",
-                "direct mode neither reads nor removes a header",
-            ),
-            (
-                "maxconn",
-                limit_at(raw.maxconn.as_ref()),
-                "a limit",
-                NO_COUNT,
-            ),
-            (
-                "limit.sessions",
-                limit_at(limit.and_then(|l| l.sessions.as_ref())),
-                "a limit",
-                NO_COUNT,
-            ),
-            (
-                "limit.rate",
-                limit.and_then(|l| l.rate.as_ref()).map(start),
-                "a limit",
-                NO_COUNT,
-            ),
-        ] {
-            if let Some(at) = at {
-                let found = format!("{what} with forward = \"direct\"");
-                let remedy = format!("{why}: remove the key, or use forward = \"proxy\"");
-                self.problem(at, &format!("frontend.{key}"), found, remedy);
-            }
+    let mut servers = 0;
+    for (raw, backend) in raw_backends.iter().zip(&config.backends) {
+        let Some(direct) = users.remove(backend.name.as_str()) else {
+            continue;
+        };
+        let known = servers;
+        servers += backend.servers.len();
+        if known <= DIRECT_SERVERS_MAX && servers > DIRECT_SERVERS_MAX {
+            let found = format!("more than {DIRECT_SERVERS_MAX} servers behind direct frontends");
+            let remedy = "remove servers, or use forward = \"proxy\" for some backends";
+            checker.problem(start(&raw.name), "backend.server", found, remedy);
         }
-        if is_group {
-            self.problem(
-                start(&raw.backend),
-                "frontend.backend",
-                format!("the group {} with forward = \"direct\"", f.backend),
-                "direct mode balances over one backend: name a backend, which can have servers with `backup = true`, or use forward = \"proxy\"",
+        let used = DirectUse {
+            raw,
+            backend,
+            direct,
+            is_also_proxied: config.frontends_of(&backend.name).any(|f| !f.is_direct()),
+        };
+        check_backend(checker, &used);
+        check_servers(checker, &used);
+        notes.extend(used.notes());
+    }
+    notes
+}
+
+fn check_frontend(
+    checker: &mut Checker<'_>,
+    raw: &RawFrontend,
+    f: &Frontend,
+    config: &ClusterConfig,
+) {
+    let limit = raw.limit.as_ref();
+    let is_group = config.groups.iter().any(|g| g.name == f.backend);
+    for (key, at, what, why) in [
+        (
+            "mode",
+            raw.mode.as_ref().filter(|_| f.mode != Mode::Tcp).map(start),
+            "\"http\"",
+            NO_HEADER,
+        ),
+        (
+            "accept_proxy",
+            raw.accept_proxy.as_ref().map(start),
+            "PROXY headers",
+            "direct mode neither reads nor removes a header",
+        ),
+        (
+            "maxconn",
+            limit_at(raw.maxconn.as_ref()),
+            "a limit",
+            NO_COUNT,
+        ),
+        (
+            "limit.sessions",
+            limit_at(limit.and_then(|l| l.sessions.as_ref())),
+            "a limit",
+            NO_COUNT,
+        ),
+        (
+            "limit.rate",
+            limit.and_then(|l| l.rate.as_ref()).map(start),
+            "a limit",
+            NO_COUNT,
+        ),
+    ] {
+        if let Some(at) = at {
+            let found = format!("{what} with forward = \"direct\"");
+            let remedy = format!("{why}: remove the key, or use forward = \"proxy\"");
+            checker.problem(at, &format!("frontend.{key}"), found, remedy);
+        }
+    }
+    if is_group {
+        checker.problem(
+            start(&raw.backend),
+            "frontend.backend",
+            format!("the group {} with forward = \"direct\"", f.backend),
+            "direct mode balances over one backend: name a backend, which can have servers with `backup = true`, or use forward = \"proxy\"",
+        );
+    }
+}
+
+/// Reports a key of a backend or server. `fix` is the remedy that keeps direct mode.
+fn refuse(
+    checker: &mut Checker<'_>,
+    used: &DirectUse<'_>,
+    at: usize,
+    key: &str,
+    what: &str,
+    fix: &str,
+) {
+    let frontend = &used.direct[0].name;
+    let found = format!("{what} behind the direct frontend {frontend}");
+    let remedy = match used.is_also_proxied {
+        true => format!("{fix}, or give the direct frontends a backend of their own"),
+        false => format!("{fix}, or use forward = \"proxy\""),
+    };
+    checker.problem(at, &format!("backend.{key}"), found, remedy);
+}
+
+fn check_backend(checker: &mut Checker<'_>, used: &DirectUse<'_>) {
+    let (raw, b) = (used.raw, used.backend);
+    let hashes = "direct mode selects the server by a hash of the client's address";
+    match (b.balance, &raw.balance, &raw.hash) {
+        (Balance::Hash(HashKey::Dst | HashKey::Both), _, Some(hash)) => {
+            let fix = format!("{hashes}: use hash = \"src\"");
+            refuse(checker, used, start(hash), "hash", "\"dst\"", &fix);
+        }
+        (Balance::LeastConn | Balance::First | Balance::ActivePassive, Some(word), _) => {
+            let fix = format!("{hashes}: use \"source\", with `backup = true` on standby servers");
+            let what = format!("{:?}", word.get_ref());
+            refuse(checker, used, start(word), "balance", &what, &fix);
+        }
+        _ => {}
+    }
+    let send_proxy = raw.send_proxy.as_ref();
+    // The clients that wait for a proxied frontend's `maxconn` use `queue_timeout`.
+    let queue_timeout = raw.queue_timeout.as_ref().filter(|_| !used.is_also_proxied);
+    for (key, at, what, why) in [
+        (
+            "send_proxy",
+            send_proxy
+                .filter(|_| b.send_proxy != SendProxy::Off)
+                .map(start),
+            "PROXY headers",
+            NO_HEADER,
+        ),
+        (
+            "observe",
+            raw.observe.as_ref().map(start),
+            "a passive check",
+            "the VIP owner does not see the servers' replies, so only `check` detects failures",
+        ),
+        (
+            "maxqueue",
+            limit_at(raw.maxqueue.as_ref()),
+            "a queue",
+            NO_COUNT,
+        ),
+        (
+            "queue_timeout",
+            queue_timeout.map(start),
+            "a queue",
+            NO_COUNT,
+        ),
+        (
+            "fullconn",
+            limit_at(raw.fullconn.as_ref()),
+            "a limit",
+            NO_COUNT,
+        ),
+    ] {
+        if let Some(at) = at {
+            refuse(
+                checker,
+                used,
+                at,
+                key,
+                what,
+                &format!("{why}: remove the key"),
             );
         }
     }
+}
 
-    /// Reports a key of a backend or server. `fix` is the remedy that keeps direct mode.
-    fn not_direct(&mut self, used: &DirectUse<'_>, at: usize, key: &str, what: &str, fix: &str) {
-        let frontend = &used.direct[0].name;
-        let found = format!("{what} behind the direct frontend {frontend}");
-        let remedy = match used.is_also_proxied {
-            true => format!("{fix}, or give the direct frontends a backend of their own"),
-            false => format!("{fix}, or use forward = \"proxy\""),
-        };
-        self.problem(at, &format!("backend.{key}"), found, remedy);
-    }
-
-    fn direct_backend(&mut self, used: &DirectUse<'_>) {
-        let (raw, b) = (used.raw, used.backend);
-        let hashes = "direct mode selects the server by a hash of the client's address";
-        match (b.balance, &raw.balance, &raw.hash) {
-            (Balance::Hash(HashKey::Dst | HashKey::Both), _, Some(hash)) => {
-                let fix = format!("{hashes}: use hash = \"src\"");
-                self.not_direct(used, start(hash), "hash", "\"dst\"", &fix);
-            }
-            (Balance::LeastConn | Balance::First | Balance::ActivePassive, Some(word), _) => {
-                let fix =
-                    format!("{hashes}: use \"source\", with `backup = true` on standby servers");
-                let what = format!("{:?}", word.get_ref());
-                self.not_direct(used, start(word), "balance", &what, &fix);
-            }
-            _ => {}
-        }
-        let send_proxy = raw.send_proxy.as_ref();
-        // The clients that wait for a proxied frontend's `maxconn` use `queue_timeout`.
-        let queue_timeout = raw.queue_timeout.as_ref().filter(|_| !used.is_also_proxied);
-        for (key, at, what, why) in [
+fn check_servers(checker: &mut Checker<'_>, used: &DirectUse<'_>) {
+    let all = &used.raw.default_server;
+    // Several servers can inherit one line of `default_server`.
+    let mut reported = BTreeSet::new();
+    let mut hosts: BTreeMap<(&str, String), &str> = BTreeMap::new();
+    for (raw, server) in used.raw.server.iter().zip(&used.backend.servers) {
+        for (key, limit) in [
             (
-                "send_proxy",
-                send_proxy
-                    .filter(|_| b.send_proxy != SendProxy::Off)
-                    .map(start),
-                "PROXY headers",
-                NO_HEADER,
+                "server.maxconn",
+                raw.maxconn.as_ref().or(all.maxconn.as_ref()),
             ),
             (
-                "observe",
-                raw.observe.as_ref().map(start),
-                "a passive check",
-                "the VIP owner does not see the servers' replies, so only `check` detects failures",
-            ),
-            (
-                "maxqueue",
-                limit_at(raw.maxqueue.as_ref()),
-                "a queue",
-                NO_COUNT,
-            ),
-            (
-                "queue_timeout",
-                queue_timeout.map(start),
-                "a queue",
-                NO_COUNT,
-            ),
-            (
-                "fullconn",
-                limit_at(raw.fullconn.as_ref()),
-                "a limit",
-                NO_COUNT,
+                "server.minconn",
+                raw.minconn.as_ref().or(all.minconn.as_ref()),
             ),
         ] {
-            if let Some(at) = at {
-                self.not_direct(used, at, key, what, &format!("{why}: remove the key"));
+            if let Some(at) = limit_at(limit).filter(|at| reported.insert(*at)) {
+                let fix = format!("{NO_COUNT}: remove the key");
+                refuse(checker, used, at, key, "a limit", &fix);
+            }
+        }
+        let port = raw.port.as_ref().or(all.port.as_ref());
+        if let Some(port) = port.filter(|port| reported.insert(start(port))) {
+            let fix = "remove `port`, and let the server listen on the frontend's ports";
+            require_same_port(
+                checker,
+                used,
+                (start(port), "server.port"),
+                *port.get_ref(),
+                fix,
+            );
+        }
+        let substitute = raw.backup_server.as_ref();
+        let substitute = substitute.and_then(|s| Some((s, s.get_ref().parse().ok()?)));
+        if let Some((text, address)) = substitute {
+            let (at, key) = (start(text), "server.backup_server");
+            let fix = "list that server as a [[backend.server]] with `backup = true`";
+            require_same_port(checker, used, (at, key), SocketAddr::port(&address), fix);
+        }
+        let address = server.address.map(|address| address.to_string());
+        let places = [
+            ("server.node", &raw.node, server.node.clone()),
+            ("server.label", &raw.label, server.label.clone()),
+            (
+                "server.address",
+                &raw.address,
+                address.or(server.dns_name.clone()),
+            ),
+        ];
+        for (key, written, place) in places {
+            let (Some(written), Some(place)) = (written, place) else {
+                continue;
+            };
+            if server.address.as_ref().is_some_and(IpAddr::is_loopback) {
+                let fix = "direct mode forwards to a MAC address: use `node`, or the server's address on the VIP's segment";
+                refuse(checker, used, start(written), key, &place, fix);
+            } else if let Some(first) = hosts.insert((key, place.clone()), &server.name) {
+                let what = format!("{place} for both {first} and {}", server.name);
+                let fix =
+                    "direct mode cannot tell two servers on one machine apart: keep one of them";
+                refuse(checker, used, start(written), key, &what, fix);
             }
         }
     }
+}
 
-    fn direct_servers(&mut self, used: &DirectUse<'_>) {
-        let all = &used.raw.default_server;
-        // Several servers can inherit one line of `default_server`.
-        let mut reported = BTreeSet::new();
-        let mut hosts: BTreeMap<(&str, String), &str> = BTreeMap::new();
-        for (raw, server) in used.raw.server.iter().zip(&used.backend.servers) {
-            for (key, limit) in [
-                (
-                    "server.maxconn",
-                    raw.maxconn.as_ref().or(all.maxconn.as_ref()),
-                ),
-                (
-                    "server.minconn",
-                    raw.minconn.as_ref().or(all.minconn.as_ref()),
-                ),
-            ] {
-                if let Some(at) = limit_at(limit).filter(|at| reported.insert(*at)) {
-                    let fix = format!("{NO_COUNT}: remove the key");
-                    self.not_direct(used, at, key, "a limit", &fix);
-                }
-            }
-            let port = raw.port.as_ref().or(all.port.as_ref());
-            if let Some(port) = port.filter(|port| reported.insert(start(port))) {
-                let fix = "remove `port`, and let the server listen on the frontend's ports";
-                self.same_port(used, (start(port), "server.port"), *port.get_ref(), fix);
-            }
-            let substitute = raw.backup_server.as_ref();
-            let substitute = substitute.and_then(|s| Some((s, s.get_ref().parse().ok()?)));
-            if let Some((text, address)) = substitute {
-                let (at, key) = (start(text), "server.backup_server");
-                let fix = "list that server as a [[backend.server]] with `backup = true`";
-                self.same_port(used, (at, key), SocketAddr::port(&address), fix);
-            }
-            let address = server.address.map(|address| address.to_string());
-            let places = [
-                ("server.node", &raw.node, server.node.clone()),
-                ("server.label", &raw.label, server.label.clone()),
-                (
-                    "server.address",
-                    &raw.address,
-                    address.or(server.dns_name.clone()),
-                ),
-            ];
-            for (key, written, place) in places {
-                let (Some(written), Some(place)) = (written, place) else {
-                    continue;
-                };
-                if server.address.as_ref().is_some_and(IpAddr::is_loopback) {
-                    let fix = "direct mode forwards to a MAC address: use `node`, or the server's address on the VIP's segment";
-                    self.not_direct(used, start(written), key, &place, fix);
-                } else if let Some(first) = hosts.insert((key, place.clone()), &server.name) {
-                    let what = format!("{place} for both {first} and {}", server.name);
-                    let fix = "direct mode cannot tell two servers on one machine apart: keep one of them";
-                    self.not_direct(used, start(written), key, &what, fix);
-                }
-            }
-        }
-    }
-
-    /// Reports a server port that differs from a port of the direct frontends.
-    fn same_port(&mut self, used: &DirectUse<'_>, (at, key): (usize, &str), port: u16, fix: &str) {
-        let mut listeners = used.direct.iter().flat_map(|f| &f.listeners);
-        if let Some(other) = listeners.find(|l| (l.first, l.last) != (port, port)) {
-            let what = format!("port {port} for the listener {other}");
-            let fix = format!("direct mode does not translate ports: {fix}");
-            self.not_direct(used, at, key, &what, &fix);
-        }
+/// Reports a server port that differs from a port of the direct frontends.
+fn require_same_port(
+    checker: &mut Checker<'_>,
+    used: &DirectUse<'_>,
+    (at, key): (usize, &str),
+    port: u16,
+    fix: &str,
+) {
+    let mut listeners = used.direct.iter().flat_map(|f| &f.listeners);
+    if let Some(other) = listeners.find(|l| (l.first, l.last) != (port, port)) {
+        let what = format!("port {port} for the listener {other}");
+        let fix = format!("direct mode does not translate ports: {fix}");
+        refuse(checker, used, at, key, &what, &fix);
     }
 }
 

@@ -16,43 +16,45 @@ const SIZE_MIN: u64 = 1 << 20;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawHistory {
+    /// How long entries are kept, from 1m. 0 disables the history and deletes it. Default: `"30d"`.
     pub retention: Option<Spanned<LongDuration>>,
+    /// Alias of `retention`.
     pub keep: Option<Spanned<LongDuration>>,
+    /// Disk space per node, from 1M. The oldest entries are deleted first. Default: `"256M"`.
     pub size: Option<Spanned<ByteSize>>,
+    /// Leading bits of an IPv4 client address to record. Default: `32`.
     pub mask: Option<Spanned<u8>>,
+    /// The same for IPv6. Default: `128`.
     pub mask6: Option<Spanned<u8>>,
 }
 
-impl Checker<'_> {
-    pub(crate) fn history(&mut self, table: &str, raw: Option<&RawHistory>) -> Journal {
-        let default = Journal::default();
-        let Some(raw) = raw else { return default };
-        let names = [("retention", &raw.retention), ("keep", &raw.keep)];
-        let Aliased { key, value } = self.aliased(table, names);
-        let keep = value.map_or(default.keep, |found| {
-            let LongDuration(keep) = *found.get_ref();
-            if !keep.is_zero() && keep < RETENTION_MIN {
-                let remedy = format!(
-                    "use 1m to {RETENTION_MAX_DAYS}d, or 0 to disable the connection history"
-                );
-                self.problem(found.span().start, &key, format!("{keep:?}"), remedy);
-            }
-            keep
-        });
-        let size = raw.size.as_ref().map_or(default.size, |found| {
-            let ByteSize(size) = *found.get_ref();
-            if size < SIZE_MIN {
-                let remedy = "use \"1M\" or more per node; \"256M\" is recommended";
-                self.problem(found.span().start, &format!("{table}.size"), size, remedy);
-            }
-            size
-        });
-        let (mask, mask6) = (raw.mask.as_ref(), raw.mask6.as_ref());
-        Journal {
-            keep,
-            size,
-            mask_v4: self.leading_bits(&format!("{table}.mask"), mask, 32, default.mask_v4),
-            mask_v6: self.leading_bits(&format!("{table}.mask6"), mask6, 128, default.mask_v6),
+pub(crate) fn parse(checker: &mut Checker<'_>, table: &str, raw: Option<&RawHistory>) -> Journal {
+    let default = Journal::default();
+    let Some(raw) = raw else { return default };
+    let names = [("retention", &raw.retention), ("keep", &raw.keep)];
+    let Aliased { key, value } = checker.aliased(table, names);
+    let keep = value.map_or(default.keep, |found| {
+        let LongDuration(keep) = *found.get_ref();
+        if !keep.is_zero() && keep < RETENTION_MIN {
+            let remedy =
+                format!("use 1m to {RETENTION_MAX_DAYS}d, or 0 to disable the connection history");
+            checker.problem(found.span().start, &key, format!("{keep:?}"), remedy);
         }
+        keep
+    });
+    let size = raw.size.as_ref().map_or(default.size, |found| {
+        let ByteSize(size) = *found.get_ref();
+        if size < SIZE_MIN {
+            let remedy = "use \"1M\" or more per node; \"256M\" is recommended";
+            checker.problem(found.span().start, &format!("{table}.size"), size, remedy);
+        }
+        size
+    });
+    let (mask, mask6) = (raw.mask.as_ref(), raw.mask6.as_ref());
+    Journal {
+        keep,
+        size,
+        mask_v4: checker.leading_bits(&format!("{table}.mask"), mask, 32, default.mask_v4),
+        mask_v6: checker.leading_bits(&format!("{table}.mask6"), mask6, 128, default.mask_v6),
     }
 }

@@ -11,23 +11,30 @@ pub(crate) const HOOKS_MAX: usize = 64;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawHook {
+    /// Unique name.
     pub name: Spanned<String>,
+    /// Label of the nodes to list in the file.
     pub of: Spanned<String>,
+    /// Label of the nodes that have the file.
     pub label: Spanned<String>,
+    /// A `[[file]]` in their `agent.toml`.
     pub file: Spanned<String>,
+    /// Action to run after a change, such as a restart.
     pub then: Option<Spanned<String>>,
+    /// Time allowed per node until its servers are up again. Default: `"5m"`.
     pub wait: Option<Spanned<ConfigDuration>>,
 }
 
-impl Checker<'_> {
-    pub(crate) fn hook(&mut self, raw: &RawHook) -> Hook {
-        Hook {
-            name: raw.name.get_ref().clone(),
-            of: self.name("hook.of", &raw.of),
-            label: self.name("hook.label", &raw.label),
-            file: self.name("hook.file", &raw.file),
-            then: raw.then.as_ref().map(|then| self.name("hook.then", then)),
-            wait: self.positive("hook.wait", raw.wait.as_ref(), Hook::default().wait),
-        }
+pub(crate) fn parse(checker: &mut Checker<'_>, raw: &RawHook) -> Hook {
+    Hook {
+        name: raw.name.get_ref().clone(),
+        of: checker.name("hook.of", &raw.of),
+        label: checker.name("hook.label", &raw.label),
+        file: checker.name("hook.file", &raw.file),
+        then: raw
+            .then
+            .as_ref()
+            .map(|then| checker.name("hook.then", then)),
+        wait: checker.positive("hook.wait", raw.wait.as_ref(), Hook::default().wait),
     }
 }

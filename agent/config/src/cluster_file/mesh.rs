@@ -18,9 +18,14 @@ const WITHIN_LIMIT: Duration = Duration::from_secs(2);
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawMesh {
+    /// Unique name.
     pub name: Spanned<String>,
+    /// Label of the nodes to check.
     label: Spanned<String>,
+    /// Up to 16 TCP ports at each node's `address`.
     ports: Spanned<RawMeshPorts>,
+    /// Connection timeout, 1ms to 2s. Use the longest round trip that the application tolerates.
+    /// Default: `"2s"`.
     within: Option<Spanned<ConfigDuration>>,
 }
 
@@ -44,35 +49,33 @@ enum RawMeshPorts {
     Several(Vec<u16>),
 }
 
-impl Checker<'_> {
-    pub(crate) fn mesh(&mut self, raw: &RawMesh) -> Mesh {
-        let mut ports = match raw.ports.get_ref() {
-            RawMeshPorts::One(port) => vec![*port],
-            RawMeshPorts::Several(ports) => ports.clone(),
-        };
-        ports.sort_unstable();
-        ports.dedup();
-        let at = raw.ports.span().start;
-        if ports.first().is_none_or(|first| *first == 0) || ports.len() > PORTS_MAX {
-            let remedy = format!("write 1 to {PORTS_MAX} ports between 1 and 65535");
-            self.problem(at, "mesh.ports", format!("{ports:?}"), remedy);
-        }
-        let within = raw
-            .within
-            .as_ref()
-            .map_or(Mesh::default().within, |w| w.get_ref().0);
-        if let Some(found) = &raw.within
-            && (within < Duration::from_millis(1) || within > WITHIN_LIMIT)
-        {
-            let at = found.span().start;
-            let remedy = "use \"1ms\" to \"2s\"";
-            self.problem(at, "mesh.within", format!("{within:?}"), remedy);
-        }
-        Mesh {
-            name: raw.name.get_ref().clone(),
-            label: self.name("mesh.label", &raw.label),
-            ports,
-            within,
-        }
+pub(crate) fn parse(checker: &mut Checker<'_>, raw: &RawMesh) -> Mesh {
+    let mut ports = match raw.ports.get_ref() {
+        RawMeshPorts::One(port) => vec![*port],
+        RawMeshPorts::Several(ports) => ports.clone(),
+    };
+    ports.sort_unstable();
+    ports.dedup();
+    let at = raw.ports.span().start;
+    if ports.first().is_none_or(|first| *first == 0) || ports.len() > PORTS_MAX {
+        let remedy = format!("write 1 to {PORTS_MAX} ports between 1 and 65535");
+        checker.problem(at, "mesh.ports", format!("{ports:?}"), remedy);
+    }
+    let within = raw
+        .within
+        .as_ref()
+        .map_or(Mesh::default().within, |w| w.get_ref().0);
+    if let Some(found) = &raw.within
+        && (within < Duration::from_millis(1) || within > WITHIN_LIMIT)
+    {
+        let at = found.span().start;
+        let remedy = "use \"1ms\" to \"2s\"";
+        checker.problem(at, "mesh.within", format!("{within:?}"), remedy);
+    }
+    Mesh {
+        name: raw.name.get_ref().clone(),
+        label: checker.name("mesh.label", &raw.label),
+        ports,
+        within,
     }
 }

@@ -21,251 +21,284 @@ const HOURS_REMEDY: &str =
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawNotify {
+    /// Unique name.
     pub name: Spanned<String>,
+    /// Email recipient, or a list.
     mail: Option<Spanned<RawNames>>,
+    /// HTTP or HTTPS URL that receives a JSON POST.
     webhook: Option<Spanned<String>>,
+    /// `"udp/HOST:PORT"`, `"tcp/HOST:PORT"` or `"tls/HOST:PORT"`.
     syslog: Option<Spanned<String>>,
+    /// Action to run. Define it on every node that can become the leader.
     action: Option<Spanned<String>>,
+    /// SMTP server as `"HOST:PORT"`. Required with `mail`.
     mailer: Option<Spanned<String>>,
+    /// Sender as `"address"` or `"Name <address>"`. Required with `mail`.
     from: Option<Spanned<String>>,
+    /// SMTP login, used with `secret`. Default: the `from` address.
     user: Option<Spanned<String>>,
+    /// Send only this event, or this list of events.
     events: Option<Spanned<RawNames>>,
+    /// Without `events`, the lowest severity to send: `"info"`, `"notice"`, `"warning"` or
+    /// `"crit"`. Default: `"warning"`.
     severity: Option<Spanned<String>>,
+    /// Messages per period of 1s to 1d; `"0"` means no limit. Later events wait and are combined
+    /// into one message. Default: `"10/1h"`.
     rate_limit: Option<Spanned<String>>,
+    /// Alias of `rate_limit`.
     at_most: Option<Spanned<String>>,
+    /// Events wait for this window, which can span midnight: `"07:00-18:00 Europe/Berlin"`.
+    /// Default: always.
     hours: Option<Spanned<String>>,
+    /// Name of the secret with the SMTP password, OAuth client secret, PagerDuty integration key,
+    /// value of `{secret}`, or webhook signing key.
     secret: Option<Spanned<String>>,
+    /// Body of a webhook: `"json"`, `"teams"`, `"slack"` or `"pagerduty"`. Default: `"json"`.
     format: Option<Spanned<String>>,
+    /// Up to 16 HTTP headers of a webhook: `{ NAME = "VALUE" }`.
     #[serde(default)]
     headers: RawHeaders,
+    /// `"http://HOST:PORT"` of a proxy for a webhook or the OAuth token request.
     proxy: Option<Spanned<String>>,
+    /// OAuth 2.0 login for SMTP.
     oauth: Option<RawOAuth>,
 }
 
-impl Checker<'_> {
-    pub(crate) fn notify(&mut self, raw: &RawNotify) -> Option<NotifyChannel> {
-        let name = raw.name.get_ref().clone();
-        let to = self.destination(raw)?;
-        let names = [("rate_limit", &raw.rate_limit), ("at_most", &raw.at_most)];
-        let rate_limit = self.aliased("notify", names);
-        let at_most = match rate_limit.value {
-            Some(found) => self.rate(&rate_limit.key, found),
-            None => Some(NotifyChannel::DEFAULT_RATE_LIMIT),
-        };
-        let hours = raw.hours.as_ref().and_then(|found| self.hours(found));
-        let secret = raw.secret.as_ref().map(|found| {
-            if !is_name(found.get_ref()) {
-                let remedy = "write the name of a secret, not its value; store the value with `ha-cli secret set NAME`";
-                self.problem(found.span().start, "notify.secret", "an invalid name", remedy);
-            }
-            found.get_ref().clone()
-        });
-        let notify = NotifyChannel {
-            name,
-            to,
-            wants: self.event_filter(raw),
-            at_most,
-            hours,
-            secret,
-            options: self.channel_options(raw),
-        };
-        Some(if notify.is_line_stream() {
-            self.syslog_channel(raw, notify)
-        } else {
-            notify
-        })
-    }
+pub(crate) fn parse(checker: &mut Checker<'_>, raw: &RawNotify) -> Option<NotifyChannel> {
+    let name = raw.name.get_ref().clone();
+    let to = parse_destination(checker, raw)?;
+    let names = [("rate_limit", &raw.rate_limit), ("at_most", &raw.at_most)];
+    let rate_limit = checker.aliased("notify", names);
+    let at_most = match rate_limit.value {
+        Some(found) => checker.rate(&rate_limit.key, found),
+        None => Some(NotifyChannel::DEFAULT_RATE_LIMIT),
+    };
+    let hours = raw
+        .hours
+        .as_ref()
+        .and_then(|found| parse_hours(checker, found));
+    let secret = raw.secret.as_ref().map(|found| {
+        if !is_name(found.get_ref()) {
+            let remedy = "write the name of a secret, not its value; store the value with `ha-cli secret set NAME`";
+            checker.problem(found.span().start, "notify.secret", "an invalid name", remedy);
+        }
+        found.get_ref().clone()
+    });
+    let notify = NotifyChannel {
+        name,
+        to,
+        wants: parse_event_filter(checker, raw),
+        at_most,
+        hours,
+        secret,
+        options: options::parse(checker, raw),
+    };
+    Some(if notify.is_line_stream() {
+        parse_syslog_channel(checker, raw, notify)
+    } else {
+        notify
+    })
+}
 
-    /// Rejects the keys that do not apply to syslog, which receives each event immediately.
-    fn syslog_channel(&mut self, raw: &RawNotify, notify: NotifyChannel) -> NotifyChannel {
-        for (key, found) in [
-            ("notify.rate_limit", &raw.rate_limit),
-            ("notify.at_most", &raw.at_most),
-            ("notify.hours", &raw.hours),
-            ("notify.secret", &raw.secret),
-        ] {
-            if let Some(found) = found {
-                let remedy = "remove it: syslog receives each event separately and immediately";
-                self.problem(
-                    found.span().start,
-                    key,
-                    "a key that syslog channels do not support",
-                    remedy,
-                );
-            }
-        }
-        NotifyChannel {
-            at_most: None,
-            hours: None,
-            ..notify
-        }
-    }
-
-    fn destination(&mut self, raw: &RawNotify) -> Option<Destination> {
-        let destinations = [
-            raw.mail.is_some(),
-            raw.webhook.is_some(),
-            raw.syslog.is_some(),
-            raw.action.is_some(),
-        ];
-        let at = raw.name.span().start;
-        let destinations = destinations.iter().filter(|w| **w).count();
-        if destinations != 1 {
-            let found = format!("{destinations} destinations in {:?}", raw.name.get_ref());
-            let remedy = "write exactly one of mail = [\"ops@example.org\"], webhook = \"https://..\", syslog = \"udp/10.0.0.5:514\", action = \"NAME\"";
-            self.problem(at, "notify", found, remedy);
-            return None;
-        }
-        if let Some(to) = &raw.mail {
-            return self.mail(raw, to);
-        }
-        for (key, found) in [
-            ("notify.mailer", &raw.mailer),
-            ("notify.from", &raw.from),
-            ("notify.user", &raw.user),
-        ] {
-            if let Some(found) = found {
-                let remedy =
-                    "remove it, or replace the destination with `mail = [\"ops@example.org\"]`";
-                self.problem(
-                    found.span().start,
-                    key,
-                    "an email key without `mail`",
-                    remedy,
-                );
-            }
-        }
-        if let Some(url) = &raw.webhook {
-            if !is_url(url.get_ref()) {
-                let remedy = "write an http:// or https:// URL without a password; put {secret} in place of a token: \"https://hooks.example.org/{secret}\" with secret = \"NAME\"";
-                // The problem omits the URL, which may contain a password.
-                self.problem(url.span().start, "notify.webhook", "an invalid URL", remedy);
-            }
-            if url.get_ref().contains("{secret}") && raw.secret.is_none() {
-                let remedy =
-                    "add `secret = \"NAME\"`, and store its value with `ha-cli secret set NAME`";
-                let at = url.span().start;
-                self.problem(at, "notify.webhook", "{secret} without a secret", remedy);
-            }
-            let url = url.get_ref().clone();
-            return Some(Destination::Webhook { url });
-        }
-        if let Some(found) = &raw.syslog {
-            return self.syslog_destination(found);
-        }
-        let action = raw.action.as_ref()?;
-        if !is_name(action.get_ref()) {
-            self.invalid("notify.action", action, NAME_REMEDY);
-        }
-        let name = action.get_ref().clone();
-        Some(Destination::Action { name })
-    }
-
-    fn mail(&mut self, raw: &RawNotify, to: &Spanned<RawNames>) -> Option<Destination> {
-        let at = to.span().start;
-        let all = to.get_ref().all();
-        let wrong = all.iter().find(|a| !is_address(a));
-        if all.is_empty() || all.len() > LISTED_MAX || wrong.is_some() {
-            let found = wrong.map_or(format!("{} addresses", all.len()), |w| format!("{w:?}"));
-            let remedy = format!("write 1 to {LISTED_MAX} addresses, e.g. [\"ops@example.org\"]");
-            self.problem(at, "notify.mail", found, remedy);
-        }
-        let mut needed = |key: &str, found: &Option<Spanned<String>>, good: bool, remedy: &str| {
-            if !good {
-                let (at, found) = match found {
-                    Some(found) => (found.span().start, format!("{:?}", found.get_ref())),
-                    None => (at, "none".to_owned()),
-                };
-                self.problem(at, key, found, remedy);
-            }
-            Some(found.as_ref()?.get_ref().clone())
-        };
-        let is = |found: &Option<Spanned<String>>, good: fn(&str) -> bool| {
-            found.as_ref().is_some_and(|f| good(f.get_ref()))
-        };
-        let remedy = "set the SMTP server and port: mailer = \"mail.example.org:587\"";
-        let mailer = needed(
-            "notify.mailer",
-            &raw.mailer,
-            is(&raw.mailer, is_host_port),
-            remedy,
-        );
-        let remedy =
-            "set a sender address that the SMTP server accepts: from = \"ha-agent@example.org\"";
-        let from = needed("notify.from", &raw.from, is(&raw.from, is_address), remedy);
-        if let Some(user) = raw.user.as_ref().filter(|_| raw.secret.is_none()) {
-            let remedy =
-                "add `secret = \"NAME\"`, and store the password with `ha-cli secret set NAME`";
-            self.problem(
-                user.span().start,
-                "notify.user",
-                "a user without a password",
+/// Rejects the keys that do not apply to syslog, which receives each event immediately.
+fn parse_syslog_channel(
+    checker: &mut Checker<'_>,
+    raw: &RawNotify,
+    notify: NotifyChannel,
+) -> NotifyChannel {
+    for (key, found) in [
+        ("notify.rate_limit", &raw.rate_limit),
+        ("notify.at_most", &raw.at_most),
+        ("notify.hours", &raw.hours),
+        ("notify.secret", &raw.secret),
+    ] {
+        if let Some(found) = found {
+            let remedy = "remove it: syslog receives each event separately and immediately";
+            checker.problem(
+                found.span().start,
+                key,
+                "a key that syslog channels do not support",
                 remedy,
             );
         }
-        Some(Destination::Mail {
-            to: all.to_vec(),
-            from: from?,
-            mailer: mailer?,
-            user: raw.user.as_ref().map(|u| u.get_ref().clone()),
-        })
     }
-
-    fn syslog_destination(&mut self, found: &Spanned<String>) -> Option<Destination> {
-        let text = found.get_ref().as_str();
-        let (word, at) = text.split_once('/').unwrap_or(("udp", text));
-        let over = Transport::ALL.into_iter().find(|t| t.word() == word);
-        let over = over.filter(|_| is_host_port(at));
-        if over.is_none() {
-            let remedy = "write the transport, host and port: \"udp/10.0.0.5:514\", \"tcp/..\" or \"tls/log.example.org:6514\"";
-            let at = found.span().start;
-            self.problem(at, "notify.syslog", format!("{text:?}"), remedy);
-        }
-        let at = at.to_owned();
-        over.map(|over| Destination::Syslog { over, at })
+    NotifyChannel {
+        at_most: None,
+        hours: None,
+        ..notify
     }
+}
 
-    fn event_filter(&mut self, raw: &RawNotify) -> EventFilter {
-        let severity = raw.severity.as_ref();
-        let words = Severity::ALL.map(|s| (s.word(), s));
-        let from = self.choice(
-            "notify.severity",
-            severity,
-            &words,
-            NotifyChannel::DEFAULT_SEVERITY,
-        );
-        let Some(events) = &raw.events else {
-            return EventFilter::From(from);
-        };
-        let (at, named) = (events.span().start, events.get_ref().all());
-        if let Some(severity) = severity {
+fn parse_destination(checker: &mut Checker<'_>, raw: &RawNotify) -> Option<Destination> {
+    let destinations = [
+        raw.mail.is_some(),
+        raw.webhook.is_some(),
+        raw.syslog.is_some(),
+        raw.action.is_some(),
+    ];
+    let at = raw.name.span().start;
+    let destinations = destinations.iter().filter(|w| **w).count();
+    if destinations != 1 {
+        let found = format!("{destinations} destinations in {:?}", raw.name.get_ref());
+        let remedy = "write exactly one of mail = [\"ops@example.org\"], webhook = \"https://..\", syslog = \"udp/10.0.0.5:514\", action = \"NAME\"";
+        checker.problem(at, "notify", found, remedy);
+        return None;
+    }
+    if let Some(to) = &raw.mail {
+        return parse_mail(checker, raw, to);
+    }
+    for (key, found) in [
+        ("notify.mailer", &raw.mailer),
+        ("notify.from", &raw.from),
+        ("notify.user", &raw.user),
+    ] {
+        if let Some(found) = found {
             let remedy =
-                "keep one of the two: `events` selects events by name, `severity` by level";
-            let at = severity.span().start;
-            self.problem(at, "notify.severity", "both severity and events", remedy);
-        }
-        let known: Vec<&str> = EVENT_NAMES.iter().map(|(word, _)| *word).collect();
-        let wrong = named.iter().find(|w| !known.contains(&w.as_str()));
-        if named.is_empty() || named.len() > LISTED_MAX || wrong.is_some() {
-            let found = wrong.map_or(format!("{} events", named.len()), |w| format!("{w:?}"));
-            self.problem(
-                at,
-                "notify.events",
-                found,
-                format!("use {}", known.join(", ")),
+                "remove it, or replace the destination with `mail = [\"ops@example.org\"]`";
+            checker.problem(
+                found.span().start,
+                key,
+                "an email key without `mail`",
+                remedy,
             );
         }
-        EventFilter::Events(named.to_vec())
     }
-
-    fn hours(&mut self, found: &Spanned<String>) -> Option<TimeWindow> {
-        let hours = read_hours(found.get_ref());
-        if hours.is_none() {
-            let (at, text) = (found.span().start, format!("{:?}", found.get_ref()));
-            self.problem(at, "notify.hours", text, HOURS_REMEDY);
+    if let Some(url) = &raw.webhook {
+        if !is_url(url.get_ref()) {
+            let remedy = "write an http:// or https:// URL without a password; put {secret} in place of a token: \"https://hooks.example.org/{secret}\" with secret = \"NAME\"";
+            // The problem omits the URL, which may contain a password.
+            checker.problem(url.span().start, "notify.webhook", "an invalid URL", remedy);
         }
-        hours
+        if url.get_ref().contains("{secret}") && raw.secret.is_none() {
+            let remedy =
+                "add `secret = \"NAME\"`, and store its value with `ha-cli secret set NAME`";
+            let at = url.span().start;
+            checker.problem(at, "notify.webhook", "{secret} without a secret", remedy);
+        }
+        let url = url.get_ref().clone();
+        return Some(Destination::Webhook { url });
     }
+    if let Some(found) = &raw.syslog {
+        return parse_syslog_destination(checker, found);
+    }
+    let action = raw.action.as_ref()?;
+    if !is_name(action.get_ref()) {
+        checker.invalid("notify.action", action, NAME_REMEDY);
+    }
+    let name = action.get_ref().clone();
+    Some(Destination::Action { name })
+}
+
+fn parse_mail(
+    checker: &mut Checker<'_>,
+    raw: &RawNotify,
+    to: &Spanned<RawNames>,
+) -> Option<Destination> {
+    let at = to.span().start;
+    let all = to.get_ref().all();
+    let wrong = all.iter().find(|a| !is_address(a));
+    if all.is_empty() || all.len() > LISTED_MAX || wrong.is_some() {
+        let found = wrong.map_or(format!("{} addresses", all.len()), |w| format!("{w:?}"));
+        let remedy = format!("write 1 to {LISTED_MAX} addresses, e.g. [\"ops@example.org\"]");
+        checker.problem(at, "notify.mail", found, remedy);
+    }
+    let mut needed = |key: &str, found: &Option<Spanned<String>>, good: bool, remedy: &str| {
+        if !good {
+            let (at, found) = match found {
+                Some(found) => (found.span().start, format!("{:?}", found.get_ref())),
+                None => (at, "none".to_owned()),
+            };
+            checker.problem(at, key, found, remedy);
+        }
+        Some(found.as_ref()?.get_ref().clone())
+    };
+    let is = |found: &Option<Spanned<String>>, good: fn(&str) -> bool| {
+        found.as_ref().is_some_and(|f| good(f.get_ref()))
+    };
+    let remedy = "set the SMTP server and port: mailer = \"mail.example.org:587\"";
+    let mailer = needed(
+        "notify.mailer",
+        &raw.mailer,
+        is(&raw.mailer, is_host_port),
+        remedy,
+    );
+    let remedy =
+        "set a sender address that the SMTP server accepts: from = \"ha-agent@example.org\"";
+    let from = needed("notify.from", &raw.from, is(&raw.from, is_address), remedy);
+    if let Some(user) = raw.user.as_ref().filter(|_| raw.secret.is_none()) {
+        let remedy =
+            "add `secret = \"NAME\"`, and store the password with `ha-cli secret set NAME`";
+        checker.problem(
+            user.span().start,
+            "notify.user",
+            "a user without a password",
+            remedy,
+        );
+    }
+    Some(Destination::Mail {
+        to: all.to_vec(),
+        from: from?,
+        mailer: mailer?,
+        user: raw.user.as_ref().map(|u| u.get_ref().clone()),
+    })
+}
+
+fn parse_syslog_destination(
+    checker: &mut Checker<'_>,
+    found: &Spanned<String>,
+) -> Option<Destination> {
+    let text = found.get_ref().as_str();
+    let (word, at) = text.split_once('/').unwrap_or(("udp", text));
+    let over = Transport::ALL.into_iter().find(|t| t.word() == word);
+    let over = over.filter(|_| is_host_port(at));
+    if over.is_none() {
+        let remedy = "write the transport, host and port: \"udp/10.0.0.5:514\", \"tcp/..\" or \"tls/log.example.org:6514\"";
+        let at = found.span().start;
+        checker.problem(at, "notify.syslog", format!("{text:?}"), remedy);
+    }
+    let at = at.to_owned();
+    over.map(|over| Destination::Syslog { over, at })
+}
+
+fn parse_event_filter(checker: &mut Checker<'_>, raw: &RawNotify) -> EventFilter {
+    let severity = raw.severity.as_ref();
+    let words = Severity::ALL.map(|s| (s.word(), s));
+    let from = checker.choice(
+        "notify.severity",
+        severity,
+        &words,
+        NotifyChannel::DEFAULT_SEVERITY,
+    );
+    let Some(events) = &raw.events else {
+        return EventFilter::From(from);
+    };
+    let (at, named) = (events.span().start, events.get_ref().all());
+    if let Some(severity) = severity {
+        let remedy = "keep one of the two: `events` selects events by name, `severity` by level";
+        let at = severity.span().start;
+        checker.problem(at, "notify.severity", "both severity and events", remedy);
+    }
+    let known: Vec<&str> = EVENT_NAMES.iter().map(|(word, _)| *word).collect();
+    let wrong = named.iter().find(|w| !known.contains(&w.as_str()));
+    if named.is_empty() || named.len() > LISTED_MAX || wrong.is_some() {
+        let found = wrong.map_or(format!("{} events", named.len()), |w| format!("{w:?}"));
+        checker.problem(
+            at,
+            "notify.events",
+            found,
+            format!("use {}", known.join(", ")),
+        );
+    }
+    EventFilter::Events(named.to_vec())
+}
+
+fn parse_hours(checker: &mut Checker<'_>, found: &Spanned<String>) -> Option<TimeWindow> {
+    let hours = read_hours(found.get_ref());
+    if hours.is_none() {
+        let (at, text) = (found.span().start, format!("{:?}", found.get_ref()));
+        checker.problem(at, "notify.hours", text, HOURS_REMEDY);
+    }
+    hours
 }
 
 /// Parses a range such as `07:00-18:00 Europe/Berlin`.

@@ -43,45 +43,50 @@ fn exclusions(config: &ClusterConfig) -> impl Iterator<Item = Exclusion<'_>> {
     [active_passive, on_gain, direct].into_iter().flatten()
 }
 
-impl Checker<'_> {
-    pub(crate) fn check_survivors(&mut self, config: &ClusterConfig) {
-        if config.on_quorum_loss == OnQuorumLoss::Serve {
-            self.refuse_exclusions(
-                config,
-                "together with `on_quorum_loss = \"serve\"`",
-                "set `on_quorum_loss = \"stop\"`",
-            );
-        }
+pub(crate) fn check(checker: &mut Checker<'_>, config: &ClusterConfig) {
+    if config.on_quorum_loss == OnQuorumLoss::Serve {
+        refuse_exclusions(
+            checker,
+            config,
+            "together with `on_quorum_loss = \"serve\"`",
+            "set `on_quorum_loss = \"stop\"`",
+        );
     }
+}
 
-    fn refuse_exclusions(&mut self, config: &ClusterConfig, when: &str, alternative: &str) {
-        for Exclusion {
-            table,
-            key,
-            value,
-            cause,
-            remedy,
-        } in exclusions(config)
-        {
-            let mut all = leaves(self.text).into_iter();
-            let leaf = all.find(|l| l.key == key && l.value == value);
-            self.problem(
-                leaf.map_or(0, |leaf| leaf.span.start),
-                &format!("{table}.{key}"),
-                format!("{value:?} {when}"),
-                format!("{cause}: {remedy}, or {alternative}"),
-            );
-        }
+fn refuse_exclusions(
+    checker: &mut Checker<'_>,
+    config: &ClusterConfig,
+    when: &str,
+    alternative: &str,
+) {
+    for Exclusion {
+        table,
+        key,
+        value,
+        cause,
+        remedy,
+    } in exclusions(config)
+    {
+        let mut all = leaves(checker.text()).into_iter();
+        let leaf = all.find(|l| l.key == key && l.value == value);
+        checker.problem(
+            leaf.map_or(0, |leaf| leaf.span.start),
+            &format!("{table}.{key}"),
+            format!("{value:?} {when}"),
+            format!("{cause}: {remedy}, or {alternative}"),
+        );
     }
 }
 
 /// The problems of `config` in a cluster where some member may still serve without quorum.
 pub fn leaving_serve_problems(file: &str, text: &str, config: &ClusterConfig) -> Vec<Problem> {
-    let mut c = Checker::new(file, text);
-    c.refuse_exclusions(
+    let mut checker = Checker::new(file, text);
+    refuse_exclusions(
+        &mut checker,
         config,
         "while a node may still serve without quorum",
         "first apply only `on_quorum_loss = \"stop\"`, and wait until every member has it (see `ha-cli status`)",
     );
-    c.problems
+    checker.into_problems()
 }

@@ -15,120 +15,133 @@ const SERVERS_LISTED_MAX: usize = 64;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawTrigger {
+    /// Unique name.
     pub name: Spanned<String>,
+    /// Run when one of these servers is down: `"BACKEND/SERVER"`, `"BACKEND/*"`, or a list.
     server: Option<Spanned<RawNames>>,
+    /// How long the server must be down. The timer restarts after a failover, so nothing runs for
+    /// servers that boot after a power cut. Default: `"2m"`.
     down_for: Option<Spanned<ConfigDuration>>,
+    /// In place of `server`, one or more events: `holder-changed` (failover), `server-down`,
+    /// `server-up`, `backend-down`, `node-joined`, `node-left`.
     on: Option<Spanned<RawNames>>,
+    /// Action to run.
     #[serde(rename = "do")]
     action: Spanned<String>,
+    /// Action to run when the `server` recovers, if `do` was started.
     undo: Option<Spanned<String>>,
+    /// Run only on a node with this label. Default: any node with the action.
     label: Option<Spanned<String>>,
+    /// Record an event without running anything. Default: `false`.
     #[serde(default)]
     dry_run: bool,
 }
 
-impl Checker<'_> {
-    pub(crate) fn trigger(
-        &mut self,
-        table: &str,
-        raw: &RawTrigger,
-        backends: &[Backend],
-    ) -> Option<Trigger> {
-        let key = |name: &str| format!("{table}.{name}");
-        let action = self.name(&key("do"), &raw.action);
-        let undo = raw.undo.as_ref().map(|undo| self.name(&key("undo"), undo));
-        let label = raw.label.as_ref().map(|l| self.name(&key("label"), l));
-        Some(Trigger {
-            name: raw.name.get_ref().clone(),
-            on: self.condition(table, raw, backends)?,
-            action,
-            undo,
-            label,
-            dry_run: raw.dry_run,
-        })
-    }
+pub(crate) fn parse(
+    checker: &mut Checker<'_>,
+    table: &str,
+    raw: &RawTrigger,
+    backends: &[Backend],
+) -> Option<Trigger> {
+    let key = |name: &str| format!("{table}.{name}");
+    let action = checker.name(&key("do"), &raw.action);
+    let undo = raw
+        .undo
+        .as_ref()
+        .map(|undo| checker.name(&key("undo"), undo));
+    let label = raw.label.as_ref().map(|l| checker.name(&key("label"), l));
+    Some(Trigger {
+        name: raw.name.get_ref().clone(),
+        on: parse_condition(checker, table, raw, backends)?,
+        action,
+        undo,
+        label,
+        dry_run: raw.dry_run,
+    })
+}
 
-    fn condition(
-        &mut self,
-        table: &str,
-        raw: &RawTrigger,
-        backends: &[Backend],
-    ) -> Option<TriggerCondition> {
-        let key = |name: &str| format!("{table}.{name}");
-        let at = raw.name.span().start;
-        match (&raw.server, &raw.on) {
-            (Some(servers), None) => {
-                let found = servers.get_ref().all().iter().take(SERVERS_LISTED_MAX);
-                let at = servers.span().start;
-                let named = found
-                    .filter_map(|name| self.trigger_server(&key("server"), at, name, backends));
-                Some(TriggerCondition::Down {
-                    servers: named.collect(),
-                    down_for: self.positive(
-                        &key("down_for"),
-                        raw.down_for.as_ref(),
-                        TriggerCondition::DEFAULT_DOWN_FOR,
-                    ),
-                })
-            }
-            (None, Some(words)) => {
-                for (name, found) in [
-                    ("down_for", raw.down_for.as_ref().map(Spanned::span)),
-                    ("undo", raw.undo.as_ref().map(Spanned::span)),
-                ] {
-                    if let Some(span) = found {
-                        let remedy = "remove it: an event has no duration or end; to use this key, replace `on` with `server = \"BACKEND/*\"`";
-                        self.problem(
-                            span.start,
-                            &key(name),
-                            "a key that does not apply with `on`",
-                            remedy,
-                        );
-                    }
-                }
-                let found = words.get_ref().all();
-                let wrong = found.iter().find(|w| !TRIGGER_EVENTS.contains(&w.as_str()));
-                if let Some(wrong) = wrong {
-                    let remedy = format!("use {}", TRIGGER_EVENTS.join(", "));
-                    self.problem(words.span().start, &key("on"), format!("{wrong:?}"), remedy);
-                }
-                let known = TRIGGER_EVENTS
-                    .iter()
-                    .filter(|o| found.iter().any(|f| f == *o));
-                Some(TriggerCondition::Events(
-                    known.map(|o| (*o).to_owned()).collect(),
-                ))
-            }
-            _ => {
-                let remedy = "set one condition: server = \"BACKEND/*\" with down_for, or on = \"holder-changed\"";
-                self.problem(at, table, "both or neither of `server` and `on`", remedy);
-                None
-            }
-        }
-    }
-
-    /// Resolves `BACKEND/SERVER` or `BACKEND/*`.
-    fn trigger_server(
-        &mut self,
-        key: &str,
-        at: usize,
-        name: &str,
-        backends: &[Backend],
-    ) -> Option<ServerName> {
-        let known = name.split_once('/').filter(|(backend, server)| {
-            let backend = backends.iter().find(|b| b.name == *backend);
-            backend.is_some_and(|b| {
-                let mut single = b.servers.iter().filter(|s| s.label.is_none());
-                *server == EVERY_SERVER || single.any(|s| s.name == *server)
+fn parse_condition(
+    checker: &mut Checker<'_>,
+    table: &str,
+    raw: &RawTrigger,
+    backends: &[Backend],
+) -> Option<TriggerCondition> {
+    let key = |name: &str| format!("{table}.{name}");
+    let at = raw.name.span().start;
+    match (&raw.server, &raw.on) {
+        (Some(servers), None) => {
+            let found = servers.get_ref().all().iter().take(SERVERS_LISTED_MAX);
+            let at = servers.span().start;
+            let named = found.filter_map(|name| {
+                parse_trigger_server(checker, &key("server"), at, name, backends)
+            });
+            Some(TriggerCondition::Down {
+                servers: named.collect(),
+                down_for: checker.positive(
+                    &key("down_for"),
+                    raw.down_for.as_ref(),
+                    TriggerCondition::DEFAULT_DOWN_FOR,
+                ),
             })
-        });
-        if known.is_none() {
-            let remedy = "write BACKEND/SERVER, or BACKEND/* for all servers, including those with a `label`";
-            self.problem(at, key, format!("{name:?}"), remedy);
         }
-        known.map(|(backend, server)| ServerName {
-            backend: backend.to_owned(),
-            server: server.to_owned(),
-        })
+        (None, Some(words)) => {
+            for (name, found) in [
+                ("down_for", raw.down_for.as_ref().map(Spanned::span)),
+                ("undo", raw.undo.as_ref().map(Spanned::span)),
+            ] {
+                if let Some(span) = found {
+                    let remedy = "remove it: an event has no duration or end; to use this key, replace `on` with `server = \"BACKEND/*\"`";
+                    checker.problem(
+                        span.start,
+                        &key(name),
+                        "a key that does not apply with `on`",
+                        remedy,
+                    );
+                }
+            }
+            let found = words.get_ref().all();
+            let wrong = found.iter().find(|w| !TRIGGER_EVENTS.contains(&w.as_str()));
+            if let Some(wrong) = wrong {
+                let remedy = format!("use {}", TRIGGER_EVENTS.join(", "));
+                checker.problem(words.span().start, &key("on"), format!("{wrong:?}"), remedy);
+            }
+            let known = TRIGGER_EVENTS
+                .iter()
+                .filter(|o| found.iter().any(|f| f == *o));
+            Some(TriggerCondition::Events(
+                known.map(|o| (*o).to_owned()).collect(),
+            ))
+        }
+        _ => {
+            let remedy = "set one condition: server = \"BACKEND/*\" with down_for, or on = \"holder-changed\"";
+            checker.problem(at, table, "both or neither of `server` and `on`", remedy);
+            None
+        }
     }
+}
+
+/// Resolves `BACKEND/SERVER` or `BACKEND/*`.
+fn parse_trigger_server(
+    checker: &mut Checker<'_>,
+    key: &str,
+    at: usize,
+    name: &str,
+    backends: &[Backend],
+) -> Option<ServerName> {
+    let known = name.split_once('/').filter(|(backend, server)| {
+        let backend = backends.iter().find(|b| b.name == *backend);
+        backend.is_some_and(|b| {
+            let mut single = b.servers.iter().filter(|s| s.label.is_none());
+            *server == EVERY_SERVER || single.any(|s| s.name == *server)
+        })
+    });
+    if known.is_none() {
+        let remedy =
+            "write BACKEND/SERVER, or BACKEND/* for all servers, including those with a `label`";
+        checker.problem(at, key, format!("{name:?}"), remedy);
+    }
+    known.map(|(backend, server)| ServerName {
+        backend: backend.to_owned(),
+        server: server.to_owned(),
+    })
 }

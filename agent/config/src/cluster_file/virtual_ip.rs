@@ -1,6 +1,6 @@
 //! `[[virtual_ip]]`: the addresses that move between nodes.
 
-use super::check::SpannedCheck;
+use super::check::{self, SpannedCheck};
 use super::frontend::{LISTENERS_MAX, PortMap, RawPorts, port_range};
 use crate::bounded_list::BoundedList;
 use crate::problems::Checker;
@@ -16,14 +16,27 @@ pub(crate) const VIRTUAL_IPS_MAX: usize = 256;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawVirtualIp {
+    /// Unique name.
     pub name: Spanned<String>,
+    /// Unique IPv4 or IPv6 address with its subnet's prefix length, which is otherwise 32 or 128.
+    /// It cannot be unspecified, multicast or link-local.
     pub address: Spanned<String>,
+    /// Ports, as in `listeners`, that reach programs on the VIP owner. `"all"` means every port
+    /// without a frontend, and other IP protocols.
     pub local_ports: Option<Spanned<RawLocalPorts>>,
+    /// Health check that each node runs against its own `address`, or `addr`. It has no default
+    /// port, `agent` or `seen_by`.
     pub check: Option<SpannedCheck>,
+    /// While the check fails on every node, `"keep"` leaves the VIPs up and `"release"` takes them
+    /// down. Default: `"keep"`.
     pub on_all_down: Option<Spanned<String>>,
+    /// Action that a node runs after it gains the address.
     pub on_gain: Option<Spanned<String>>,
+    /// Action that a node runs after it loses the address.
     pub on_loss: Option<Spanned<String>>,
+    /// After its `check` recovers, a node is the last choice for this long. Default: `0`.
     pub warmup: Option<Spanned<ConfigDuration>>,
+    /// As in a backend, counting eligible nodes. It needs `check`. Default: `0`.
     pub expected_up: Option<Spanned<u32>>,
 }
 
@@ -51,160 +64,162 @@ const LOCAL_PORTS: &str = "virtual_ip.local_ports";
 const PORTS_REMEDY: &str =
     "write \"all\", or list ports and ranges, e.g. [5432, \"6000-6010\", \"udp/53\"]";
 
-impl Checker<'_> {
-    fn floating(&mut self, raw: &RawVirtualIp) -> Floating {
-        let (key, found) = ("virtual_ip.on_all_down", raw.on_all_down.as_ref());
-        for (key, span) in [
-            (key, found.map(Spanned::span)),
-            ("virtual_ip.warmup", raw.warmup.as_ref().map(Spanned::span)),
-            (
-                "virtual_ip.expected_up",
-                raw.expected_up.as_ref().map(Spanned::span),
-            ),
-        ] {
-            if let (Some(span), None) = (span, &raw.check) {
-                let remedy = "add the `check` that the address follows, or remove the key";
-                self.problem(span.start, key, "a setting without `check`", remedy);
-            }
-        }
-        let words = [OnAllDown::Keep, OnAllDown::Release].map(|o| (o.word(), o));
-        let local_ports = raw.local_ports.as_ref().map(|p| self.local_ports(p));
-        Floating {
-            local_ports: local_ports.unwrap_or_default(),
-            check: raw.check.as_ref().map(|check| self.own_check(check)),
-            on_all_down: self.choice(key, found, &words, OnAllDown::default()),
-            on_gain: (raw.on_gain.as_ref()).map(|a| self.name("virtual_ip.on_gain", a)),
-            on_loss: (raw.on_loss.as_ref()).map(|a| self.name("virtual_ip.on_loss", a)),
-            warmup: raw
-                .warmup
-                .as_ref()
-                .map(|d| d.get_ref().0)
-                .unwrap_or_default(),
-            expected_up: raw.expected_up.as_ref().map_or(0, |n| *n.get_ref()),
+fn parse_floating(checker: &mut Checker<'_>, raw: &RawVirtualIp) -> Floating {
+    let (key, found) = ("virtual_ip.on_all_down", raw.on_all_down.as_ref());
+    for (key, span) in [
+        (key, found.map(Spanned::span)),
+        ("virtual_ip.warmup", raw.warmup.as_ref().map(Spanned::span)),
+        (
+            "virtual_ip.expected_up",
+            raw.expected_up.as_ref().map(Spanned::span),
+        ),
+    ] {
+        if let (Some(span), None) = (span, &raw.check) {
+            let remedy = "add the `check` that the address follows, or remove the key";
+            checker.problem(span.start, key, "a setting without `check`", remedy);
         }
     }
+    let words = [OnAllDown::Keep, OnAllDown::Release].map(|o| (o.word(), o));
+    let local_ports = raw
+        .local_ports
+        .as_ref()
+        .map(|p| parse_local_ports(checker, p));
+    Floating {
+        local_ports: local_ports.unwrap_or_default(),
+        check: raw
+            .check
+            .as_ref()
+            .map(|check| parse_own_check(checker, check)),
+        on_all_down: checker.choice(key, found, &words, OnAllDown::default()),
+        on_gain: (raw.on_gain.as_ref()).map(|a| checker.name("virtual_ip.on_gain", a)),
+        on_loss: (raw.on_loss.as_ref()).map(|a| checker.name("virtual_ip.on_loss", a)),
+        warmup: raw
+            .warmup
+            .as_ref()
+            .map(|d| d.get_ref().0)
+            .unwrap_or_default(),
+        expected_up: raw.expected_up.as_ref().map_or(0, |n| *n.get_ref()),
+    }
+}
 
-    fn local_ports(&mut self, found: &Spanned<RawLocalPorts>) -> LocalPorts {
-        let at = found.span().start;
-        let listed = match found.get_ref() {
-            RawLocalPorts::Word(word) if word == "all" => return LocalPorts::All,
-            RawLocalPorts::Word(word) => {
-                self.problem(at, LOCAL_PORTS, format!("{word:?}"), PORTS_REMEDY);
-                return LocalPorts::None;
+fn parse_local_ports(checker: &mut Checker<'_>, found: &Spanned<RawLocalPorts>) -> LocalPorts {
+    let at = found.span().start;
+    let listed = match found.get_ref() {
+        RawLocalPorts::Word(word) if word == "all" => return LocalPorts::All,
+        RawLocalPorts::Word(word) => {
+            checker.problem(at, LOCAL_PORTS, format!("{word:?}"), PORTS_REMEDY);
+            return LocalPorts::None;
+        }
+        RawLocalPorts::Listed(listed) if listed.is_empty() => return LocalPorts::None,
+        RawLocalPorts::Listed(listed) => listed,
+    };
+    let (mut ranges, mut taken) = (Vec::new(), PortMap::default());
+    for raw in listed.iter() {
+        match port_range(raw).map(|range| (range, taken.take(range, ()))) {
+            Ok((range, Ok(()))) => ranges.push(range),
+            Ok((range, Err((existing, ())))) => {
+                let found = format!("{range}, which overlaps {existing}");
+                checker.problem(at, LOCAL_PORTS, found, "list each port once");
             }
-            RawLocalPorts::Listed(listed) if listed.is_empty() => return LocalPorts::None,
-            RawLocalPorts::Listed(listed) => listed,
+            Err(found) => checker.problem(at, LOCAL_PORTS, found, PORTS_REMEDY),
+        }
+    }
+    ranges.sort_unstable();
+    LocalPorts::Listed(ranges)
+}
+
+/// Validates the check that each node runs against itself.
+fn parse_own_check(checker: &mut Checker<'_>, spanned: &SpannedCheck) -> Check {
+    // The parser of checks names the keys as those of a backend.
+    let check = checker.with_renamed_keys("backend.", "virtual_ip.", |checker| {
+        check::parse(checker, spanned, &[])
+    });
+    let leaves = check.kind.leaves();
+    if leaves.iter().any(|k| k.has_a_port() && k.port().is_none()) {
+        let remedy = "add the port to the check, e.g. `tcp = 5432`";
+        checker.problem(spanned.span().start, "virtual_ip.check", "no port", remedy);
+    }
+    for (key, at) in spanned.get_ref().schedule() {
+        if ["agent", "seen_by"].contains(&key) {
+            let (key, found) = (format!("virtual_ip.check.{key}"), "a key for servers");
+            checker.problem(at, &key, found, "remove it: each node checks only itself");
+        }
+    }
+    check
+}
+
+/// Reports a listed local port on which a frontend listens.
+pub(crate) fn check_local_ports(
+    checker: &mut Checker<'_>,
+    raw: &[RawVirtualIp],
+    virtual_ips: &[VirtualIp],
+    frontends: &[Frontend],
+) {
+    for vip in virtual_ips {
+        let LocalPorts::Listed(ranges) = &vip.floating.local_ports else {
+            continue;
         };
-        let (mut ranges, mut taken) = (Vec::new(), PortMap::default());
-        for raw in listed.iter() {
-            match port_range(raw).map(|range| (range, taken.take(range, ()))) {
-                Ok((range, Ok(()))) => ranges.push(range),
-                Ok((range, Err((existing, ())))) => {
-                    let found = format!("{range}, which overlaps {existing}");
-                    self.problem(at, LOCAL_PORTS, found, "list each port once");
-                }
-                Err(found) => self.problem(at, LOCAL_PORTS, found, PORTS_REMEDY),
-            }
+        let on_it = frontends
+            .iter()
+            .filter(|f| f.virtual_ips.contains(&vip.name));
+        let mut listeners = on_it.flat_map(|f| f.listeners.iter().map(move |l| (f, l)));
+        let clash = listeners.find(|(_, l)| ranges.iter().any(|r| r.overlaps(**l)));
+        let key = raw.iter().find(|r| *r.name.get_ref() == vip.name);
+        if let (Some((frontend, listener)), Some(key)) =
+            (clash, key.and_then(|r| r.local_ports.as_ref()))
+        {
+            checker.problem(
+                key.span().start,
+                LOCAL_PORTS,
+                format!("a port of {listener}, where frontend {} listens", frontend.name),
+                "remove the port from one of them, or write \"all\" for all ports without a frontend",
+            );
         }
-        ranges.sort_unstable();
-        LocalPorts::Listed(ranges)
     }
+}
 
-    /// Validates the check that each node runs against itself.
-    fn own_check(&mut self, spanned: &SpannedCheck) -> Check {
-        let first = self.problems.len();
-        let check = self.check(spanned, &[]);
-        // The parser of checks names the keys as those of a backend.
-        for problem in &mut self.problems[first..] {
-            problem.key = problem.key.replacen("backend.", "virtual_ip.", 1);
+pub(crate) fn parse_all(checker: &mut Checker<'_>, raw: &[RawVirtualIp]) -> Vec<VirtualIp> {
+    let mut found: Vec<VirtualIp> = Vec::new();
+    for v in raw {
+        let (at, text) = (v.address.span().start, v.address.get_ref());
+        let (address, prefix) = match text.split_once('/') {
+            Some((a, p)) => (a.parse::<IpAddr>().ok(), p.parse::<u8>().ok()),
+            None => (
+                text.parse::<IpAddr>().ok(),
+                Some(if text.contains(':') { 128 } else { 32 }),
+            ),
+        };
+        let ok = address.zip(prefix).filter(|(a, p)| {
+            *p <= if a.is_ipv4() { 32 } else { 128 } && !a.is_unspecified() && !a.is_multicast()
+        });
+        let Some((address, prefix)) = ok else {
+            checker.problem(
+                at,
+                "virtual_ip.address",
+                format!("{text:?}"),
+                "write an address with its prefix length, e.g. \"10.0.0.100/24\"",
+            );
+            continue;
+        };
+        if let Some(remedy) = unusable_ipv6(address) {
+            checker.problem(at, "virtual_ip.address", format!("{text:?}"), remedy);
         }
-        let leaves = check.kind.leaves();
-        if leaves.iter().any(|k| k.has_a_port() && k.port().is_none()) {
-            let remedy = "add the port to the check, e.g. `tcp = 5432`";
-            self.problem(spanned.span().start, "virtual_ip.check", "no port", remedy);
+        if let Some(existing) = found.iter().find(|o| o.address == address) {
+            checker.problem(
+                at,
+                "virtual_ip.address",
+                format!("{address}, which {} already uses", existing.name),
+                "give each virtual_ip a different address",
+            );
         }
-        for (key, at) in spanned.get_ref().schedule() {
-            if ["agent", "seen_by"].contains(&key) {
-                let (key, found) = (format!("virtual_ip.check.{key}"), "a key for servers");
-                self.problem(at, &key, found, "remove it: each node checks only itself");
-            }
-        }
-        check
+        found.push(VirtualIp {
+            name: v.name.get_ref().clone(),
+            address,
+            prefix,
+            floating: parse_floating(checker, v),
+        });
     }
-
-    /// Reports a listed local port on which a frontend listens.
-    pub(crate) fn check_local_ports(
-        &mut self,
-        raw: &[RawVirtualIp],
-        virtual_ips: &[VirtualIp],
-        frontends: &[Frontend],
-    ) {
-        for vip in virtual_ips {
-            let LocalPorts::Listed(ranges) = &vip.floating.local_ports else {
-                continue;
-            };
-            let on_it = frontends
-                .iter()
-                .filter(|f| f.virtual_ips.contains(&vip.name));
-            let mut listeners = on_it.flat_map(|f| f.listeners.iter().map(move |l| (f, l)));
-            let clash = listeners.find(|(_, l)| ranges.iter().any(|r| r.overlaps(**l)));
-            let key = raw.iter().find(|r| *r.name.get_ref() == vip.name);
-            if let (Some((frontend, listener)), Some(key)) =
-                (clash, key.and_then(|r| r.local_ports.as_ref()))
-            {
-                self.problem(
-                    key.span().start,
-                    LOCAL_PORTS,
-                    format!("a port of {listener}, where frontend {} listens", frontend.name),
-                    "remove the port from one of them, or write \"all\" for all ports without a frontend",
-                );
-            }
-        }
-    }
-
-    pub(crate) fn virtual_ips(&mut self, raw: &[RawVirtualIp]) -> Vec<VirtualIp> {
-        let mut found: Vec<VirtualIp> = Vec::new();
-        for v in raw {
-            let (at, text) = (v.address.span().start, v.address.get_ref());
-            let (address, prefix) = match text.split_once('/') {
-                Some((a, p)) => (a.parse::<IpAddr>().ok(), p.parse::<u8>().ok()),
-                None => (
-                    text.parse::<IpAddr>().ok(),
-                    Some(if text.contains(':') { 128 } else { 32 }),
-                ),
-            };
-            let ok = address.zip(prefix).filter(|(a, p)| {
-                *p <= if a.is_ipv4() { 32 } else { 128 } && !a.is_unspecified() && !a.is_multicast()
-            });
-            let Some((address, prefix)) = ok else {
-                self.problem(
-                    at,
-                    "virtual_ip.address",
-                    format!("{text:?}"),
-                    "write an address with its prefix length, e.g. \"10.0.0.100/24\"",
-                );
-                continue;
-            };
-            if let Some(remedy) = unusable_ipv6(address) {
-                self.problem(at, "virtual_ip.address", format!("{text:?}"), remedy);
-            }
-            if let Some(existing) = found.iter().find(|o| o.address == address) {
-                self.problem(
-                    at,
-                    "virtual_ip.address",
-                    format!("{address}, which {} already uses", existing.name),
-                    "give each virtual_ip a different address",
-                );
-            }
-            found.push(VirtualIp {
-                name: v.name.get_ref().clone(),
-                address,
-                prefix,
-                floating: self.floating(v),
-            });
-        }
-        found
-    }
+    found
 }
 
 /// Returns the remedy for an IPv6 address that cannot move between nodes.

@@ -26,129 +26,136 @@ pub(super) type RawHeaders = BTreeMap<String, Spanned<String>>;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawOAuth {
+    /// HTTPS URL of the token endpoint. HTTP is accepted only on loopback.
     token_url: Spanned<String>,
+    /// Application ID.
     client_id: Spanned<String>,
+    /// Scope of the token. Default: `"https://outlook.office365.com/.default"`.
     scope: Option<Spanned<String>>,
 }
 
-impl Checker<'_> {
-    pub(super) fn channel_options(&mut self, raw: &RawNotify) -> ChannelOptions {
-        self.misplaced_options(raw);
-        let words = WebhookFormat::ALL.map(|format| (format.word(), format));
-        let found = raw.format.as_ref();
-        let format = self.choice("notify.format", found, &words, WebhookFormat::default());
-        let lacks_key = format == WebhookFormat::PagerDuty && raw.secret.is_none();
-        if let Some(found) = found.filter(|_| lacks_key) {
-            let what = "\"pagerduty\" without a secret for the integration key";
-            self.problem(found.span().start, "notify.format", what, SECRET_REMEDY);
-        }
-        ChannelOptions {
-            format,
-            headers: self.webhook_headers(raw),
-            proxy: raw.proxy.as_ref().map(|found| self.http_proxy(found)),
-            oauth: raw.oauth.as_ref().map(|oauth| self.oauth(raw, oauth)),
+pub(super) fn parse(checker: &mut Checker<'_>, raw: &RawNotify) -> ChannelOptions {
+    refuse_misplaced(checker, raw);
+    let words = WebhookFormat::ALL.map(|format| (format.word(), format));
+    let found = raw.format.as_ref();
+    let format = checker.choice("notify.format", found, &words, WebhookFormat::default());
+    let lacks_key = format == WebhookFormat::PagerDuty && raw.secret.is_none();
+    if let Some(found) = found.filter(|_| lacks_key) {
+        let what = "\"pagerduty\" without a secret for the integration key";
+        checker.problem(found.span().start, "notify.format", what, SECRET_REMEDY);
+    }
+    ChannelOptions {
+        format,
+        headers: parse_webhook_headers(checker, raw),
+        proxy: raw
+            .proxy
+            .as_ref()
+            .map(|found| parse_http_proxy(checker, found)),
+        oauth: raw
+            .oauth
+            .as_ref()
+            .map(|oauth| parse_oauth(checker, raw, oauth)),
+    }
+}
+
+fn refuse_misplaced(checker: &mut Checker<'_>, raw: &RawNotify) {
+    let (is_webhook, is_mail) = (raw.webhook.is_some(), raw.mail.is_some());
+    let uses_http = is_webhook || raw.oauth.is_some();
+    let token_url = raw.oauth.as_ref().map(|oauth| &oauth.token_url);
+    let first_header = raw.headers.values().next();
+    for (key, found, applies, needs) in [
+        ("format", raw.format.as_ref(), is_webhook, "`webhook`"),
+        ("headers", first_header, is_webhook, "`webhook`"),
+        (
+            "proxy",
+            raw.proxy.as_ref(),
+            uses_http,
+            "`webhook` or `oauth`",
+        ),
+        ("oauth", token_url, is_mail, "`mail`"),
+    ] {
+        if let Some(found) = found.filter(|_| !applies) {
+            let (key, what) = (
+                format!("notify.{key}"),
+                format!("no {needs} in this channel"),
+            );
+            checker.problem(found.span().start, &key, what, "remove the key");
         }
     }
+}
 
-    fn misplaced_options(&mut self, raw: &RawNotify) {
-        let (is_webhook, is_mail) = (raw.webhook.is_some(), raw.mail.is_some());
-        let uses_http = is_webhook || raw.oauth.is_some();
-        let token_url = raw.oauth.as_ref().map(|oauth| &oauth.token_url);
-        let first_header = raw.headers.values().next();
-        for (key, found, applies, needs) in [
-            ("format", raw.format.as_ref(), is_webhook, "`webhook`"),
-            ("headers", first_header, is_webhook, "`webhook`"),
+/// Problems never quote a value, which may be a token.
+fn parse_webhook_headers(checker: &mut Checker<'_>, raw: &RawNotify) -> BTreeMap<String, String> {
+    let count_remedy = format!("use at most {HEADERS_MAX}");
+    let value_remedy = format!("write one line of at most {VALUE_MAX} ASCII characters");
+    let mut names = BTreeSet::new();
+    for (name, found) in &raw.headers {
+        let (lower, value) = (name.to_ascii_lowercase(), found.get_ref());
+        let is_plain = |b: u8| b == b' ' || b.is_ascii_graphic();
+        let has_secret = value.contains("{secret}");
+        let is_credential = CREDENTIALS.split(' ').any(|end| lower.ends_with(end));
+        let is_name = name.len() <= VALUE_MAX && name.parse::<http::HeaderName>().is_ok();
+        let (what, remedy): (&str, &str) = if !is_name {
+            ("an invalid name", "use letters, digits and hyphens")
+        } else if RESERVED.split(' ').any(|reserved| reserved == lower) {
+            ("a header that the agent controls", "remove it")
+        } else if !names.insert(lower) {
+            ("the same name twice", "keep one: names ignore case")
+        } else if names.len() > HEADERS_MAX {
+            ("too many headers", &count_remedy)
+        } else if value.len() > VALUE_MAX || !value.bytes().all(is_plain) {
+            ("an invalid value", &value_remedy)
+        } else if is_credential && !has_secret {
             (
-                "proxy",
-                raw.proxy.as_ref(),
-                uses_http,
-                "`webhook` or `oauth`",
-            ),
-            ("oauth", token_url, is_mail, "`mail`"),
-        ] {
-            if let Some(found) = found.filter(|_| !applies) {
-                let (key, what) = (
-                    format!("notify.{key}"),
-                    format!("no {needs} in this channel"),
-                );
-                self.problem(found.span().start, &key, what, "remove the key");
-            }
-        }
-    }
-
-    /// Problems never quote a value, which may be a token.
-    fn webhook_headers(&mut self, raw: &RawNotify) -> BTreeMap<String, String> {
-        let count_remedy = format!("use at most {HEADERS_MAX}");
-        let value_remedy = format!("write one line of at most {VALUE_MAX} ASCII characters");
-        let mut names = BTreeSet::new();
-        for (name, found) in &raw.headers {
-            let (lower, value) = (name.to_ascii_lowercase(), found.get_ref());
-            let is_plain = |b: u8| b == b' ' || b.is_ascii_graphic();
-            let has_secret = value.contains("{secret}");
-            let is_credential = CREDENTIALS.split(' ').any(|end| lower.ends_with(end));
-            let is_name = name.len() <= VALUE_MAX && name.parse::<http::HeaderName>().is_ok();
-            let (what, remedy): (&str, &str) = if !is_name {
-                ("an invalid name", "use letters, digits and hyphens")
-            } else if RESERVED.split(' ').any(|reserved| reserved == lower) {
-                ("a header that the agent controls", "remove it")
-            } else if !names.insert(lower) {
-                ("the same name twice", "keep one: names ignore case")
-            } else if names.len() > HEADERS_MAX {
-                ("too many headers", &count_remedy)
-            } else if value.len() > VALUE_MAX || !value.bytes().all(is_plain) {
-                ("an invalid value", &value_remedy)
-            } else if is_credential && !has_secret {
-                (
-                    "a credential that every viewer of the configuration could read",
-                    "write {secret} in its place, add `secret = \"NAME\"`, and store it with `ha-cli secret set NAME`",
-                )
-            } else if has_secret && raw.secret.is_none() {
-                ("{secret} without a secret", SECRET_REMEDY)
-            } else {
-                continue;
-            };
-            let what = format!("{what} ({name:?})");
-            self.problem(found.span().start, "notify.headers", what, remedy);
-        }
-        let each = raw.headers.iter();
-        each.map(|(name, value)| (name.clone(), value.get_ref().clone()))
-            .collect()
-    }
-
-    fn http_proxy(&mut self, found: &Spanned<String>) -> String {
-        let url = found.get_ref().trim_end_matches('/');
-        if !(url.strip_prefix("http://").is_some_and(is_host_port) && is_url(url)) {
-            let remedy = "write \"http://HOST:PORT\", without a user name or password";
-            // The problem omits the URL, which may contain a password.
-            self.problem(found.span().start, "notify.proxy", "an invalid URL", remedy);
-        }
-        url.to_owned()
-    }
-
-    fn oauth(&mut self, raw: &RawNotify, oauth: &RawOAuth) -> OAuthClient {
-        let (at, token_url) = (oauth.token_url.span().start, oauth.token_url.get_ref());
-        if !protects_secret(token_url) {
-            let remedy = "write an https:// URL, e.g. \"https://login.microsoftonline.com/TENANT/oauth2/v2.0/token\"";
-            self.problem(at, "notify.oauth.token_url", "an invalid URL", remedy);
-        }
-        if raw.secret.is_none() {
-            self.problem(at, "notify.oauth", "no client secret", SECRET_REMEDY);
-        }
-        let mut text = |key: &str, found: &Spanned<String>| {
-            let text = found.get_ref();
-            if text.is_empty() || text.len() > VALUE_MAX || text.contains(char::is_control) {
-                self.invalid(key, found, "copy the value from the app registration");
-            }
-            text.clone()
+                "a credential that every viewer of the configuration could read",
+                "write {secret} in its place, add `secret = \"NAME\"`, and store it with `ha-cli secret set NAME`",
+            )
+        } else if has_secret && raw.secret.is_none() {
+            ("{secret} without a secret", SECRET_REMEDY)
+        } else {
+            continue;
         };
-        OAuthClient {
-            token_url: token_url.clone(),
-            client_id: text("notify.oauth.client_id", &oauth.client_id),
-            scope: match &oauth.scope {
-                Some(scope) => text("notify.oauth.scope", scope),
-                None => DEFAULT_SCOPE.to_owned(),
-            },
+        let what = format!("{what} ({name:?})");
+        checker.problem(found.span().start, "notify.headers", what, remedy);
+    }
+    let each = raw.headers.iter();
+    each.map(|(name, value)| (name.clone(), value.get_ref().clone()))
+        .collect()
+}
+
+fn parse_http_proxy(checker: &mut Checker<'_>, found: &Spanned<String>) -> String {
+    let url = found.get_ref().trim_end_matches('/');
+    if !(url.strip_prefix("http://").is_some_and(is_host_port) && is_url(url)) {
+        let remedy = "write \"http://HOST:PORT\", without a user name or password";
+        // The problem omits the URL, which may contain a password.
+        checker.problem(found.span().start, "notify.proxy", "an invalid URL", remedy);
+    }
+    url.to_owned()
+}
+
+fn parse_oauth(checker: &mut Checker<'_>, raw: &RawNotify, oauth: &RawOAuth) -> OAuthClient {
+    let (at, token_url) = (oauth.token_url.span().start, oauth.token_url.get_ref());
+    if !protects_secret(token_url) {
+        let remedy = "write an https:// URL, e.g. \"https://login.microsoftonline.com/TENANT/oauth2/v2.0/token\"";
+        checker.problem(at, "notify.oauth.token_url", "an invalid URL", remedy);
+    }
+    if raw.secret.is_none() {
+        checker.problem(at, "notify.oauth", "no client secret", SECRET_REMEDY);
+    }
+    let mut text = |key: &str, found: &Spanned<String>| {
+        let text = found.get_ref();
+        if text.is_empty() || text.len() > VALUE_MAX || text.contains(char::is_control) {
+            checker.invalid(key, found, "copy the value from the app registration");
         }
+        text.clone()
+    };
+    OAuthClient {
+        token_url: token_url.clone(),
+        client_id: text("notify.oauth.client_id", &oauth.client_id),
+        scope: match &oauth.scope {
+            Some(scope) => text("notify.oauth.scope", scope),
+            None => DEFAULT_SCOPE.to_owned(),
+        },
     }
 }
 
