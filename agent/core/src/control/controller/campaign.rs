@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Turns per failover timeout. Each is long enough for a pre-vote, a vote and their disk flushes.
-const TURNS_PER_PROMISE: u32 = 6;
+const TURNS_PER_TIMEOUT: u32 = 6;
 /// Attempts per turn. The first can fail because a voter heard the leader slightly later.
 const ATTEMPTS_PER_TURN: u32 = 2;
 /// Failover timeouts after which only the library's timers apply. Any node that could win has won
@@ -92,8 +92,8 @@ fn last_grant(
 ) -> Option<(NodeId, Instant)> {
     let (leader, at) = heard?;
     let follows = raft.role == RaftRole::Follower && raft.leader == Some(leader);
-    let gave_up = now.saturating_since(at) > settings.promise * GIVE_UP_AFTER;
-    (follows && !gave_up).then(|| (leader, at + settings.promise))
+    let gave_up = now.saturating_since(at) > settings.failover_timeout * GIVE_UP_AFTER;
+    (follows && !gave_up).then(|| (leader, at + settings.failover_timeout))
 }
 
 /// Attempts are counted from the expiry of the grant.
@@ -103,7 +103,7 @@ fn attempt_number(now: Instant, over: Instant, settings: &ControllerSettings) ->
 
 /// In nanoseconds, at least one.
 fn attempt_interval(settings: &ControllerSettings) -> u128 {
-    (settings.promise / (TURNS_PER_PROMISE * ATTEMPTS_PER_TURN))
+    (settings.failover_timeout / (TURNS_PER_TIMEOUT * ATTEMPTS_PER_TURN))
         .as_nanos()
         .max(1)
 }

@@ -5,10 +5,7 @@
 //! when a quorum answers them reliably. It also resumes after the time that an election takes,
 //! because it may be the only node that can lead.
 
-use super::{Action, Controller};
-use crate::base::id::NodeId;
 use crate::base::time::Instant;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The least time that a leader gets to claim the VIP, and that the others get for an election.
@@ -33,42 +30,28 @@ impl CheckQuorum {
     pub const fn is_paused(&self) -> bool {
         self.paused
     }
-}
 
-impl Controller {
-    pub(super) fn check_quorum(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        let attempt = self.settings.promise.max(ATTEMPT_MIN);
-        let elapsed = now.saturating_since(self.quorum_check.since);
-        let was_paused = self.quorum_check.paused;
-        let paused = if !self.blocks_election(now) {
-            self.quorum_check.since = now;
+    /// Pauses or resumes the leader. Returns whether it is paused, if that has changed.
+    pub fn update(
+        &mut self,
+        now: Instant,
+        failover_timeout: Duration,
+        blocks_election: bool,
+    ) -> Option<bool> {
+        let attempt = failover_timeout.max(ATTEMPT_MIN);
+        let elapsed = now.saturating_since(self.since);
+        let paused = if !blocks_election {
+            self.since = now;
             false
-        } else if was_paused {
-            elapsed < self.settings.promise + attempt
+        } else if self.paused {
+            elapsed < failover_timeout + attempt
         } else {
             elapsed >= attempt
         };
-        if paused != was_paused {
-            self.quorum_check = CheckQuorum { paused, since: now };
-            self.next_lease = now;
-            // Pings do not update the reports, and a stale one must not select a successor.
-            self.reports.clear();
-            actions.push(Action::PauseReplication(paused.then_some(self.raft.term)));
+        if paused == self.paused {
+            return None;
         }
-    }
-
-    /// Whether this leader has neither the VIP nor stable links to a quorum, while the other voters
-    /// are enough to elect a leader without it.
-    fn blocks_election(&self, now: Instant) -> bool {
-        let (me, promise) = (self.settings.me, self.settings.promise);
-        self.holding.is_none()
-            && self.is_quorum(|node| node != me)
-            && !self.is_quorum(|node| node == me || self.links.is_stable(now, node, promise))
-    }
-
-    fn is_quorum(&self, counts: impl Fn(NodeId) -> bool) -> bool {
-        let is_majority =
-            |set: &BTreeSet<NodeId>| set.iter().filter(|n| counts(**n)).count() * 2 > set.len();
-        self.raft.voters.iter().all(is_majority)
+        *self = CheckQuorum { paused, since: now };
+        Some(paused)
     }
 }

@@ -8,17 +8,16 @@
 //! ```
 
 use super::age::HealthTimes;
-use super::{Action, CheckPurpose, Controller, NodeReport, ServersReport};
+use super::{Action, CheckPurpose, NodeReport};
 use crate::base::id::{NodeId, ServerId};
-use crate::base::time::Instant;
-use crate::base::time::scan_pause;
+use crate::base::time::{Instant, scan_pause};
 use crate::model::check::{
     CheckKind, CheckResult, CheckRun, CheckStatus, HealthReason, Probe, ProbeOrigin,
 };
 use crate::model::{AgentCheck, Check};
-use crate::state::Facts;
 use crate::state::command::{Command, HealthChange};
-use crate::state::placement::{self, Placement};
+use crate::state::placement::Placement;
+use crate::state::{Facts, placement};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -166,7 +165,7 @@ impl Checks {
         let before = facts.adjusted.get(&server).map(|a| a.agent.clone());
         let before = before.unwrap_or_default();
         let says = before.and(&result.text).filter(|_| result.passed())?;
-        (says != before).then_some(Command::AgentSaid { server, says })
+        (says != before).then_some(Command::AgentReported { server, says })
     }
 
     /// Checks these servers as soon as possible, because their node is reachable again.
@@ -464,7 +463,7 @@ impl CheckedServer {
     /// The deciding result and the node that observed it.
     fn why(&self, facts: &Facts) -> HealthReason {
         let itself = self.on.map_or(String::new(), |node| facts.node_name(node));
-        let holder = facts.holder.as_ref().map(|h| facts.node_name(h.node));
+        let owner = facts.owner.as_ref().map(|h| facts.node_name(h.node));
         match (&self.node, self.here.last()) {
             (NodeVerdict::Down(why), _) => why.clone(),
             (NodeVerdict::Up, None) => HealthReason {
@@ -474,7 +473,7 @@ impl CheckedServer {
             },
             (NodeVerdict::Nothing, None) => HealthReason::from_text("not checked yet"),
             (_, Some(last)) => HealthReason {
-                seen_by: holder.unwrap_or_default(),
+                seen_by: owner.unwrap_or_default(),
                 ..HealthReason::of(last, &self.here.check().kind)
             },
         }
@@ -502,7 +501,7 @@ impl CheckedServer {
             purpose,
         };
         if self.scheduled && self.here.next_deadline() <= now {
-            match place.and_then(|p| p.probe(ProbeOrigin::Holder)) {
+            match place.and_then(|p| p.probe(ProbeOrigin::Owner)) {
                 None => self.here.postpone(now),
                 Some(look) => {
                     self.here.begin(now);
@@ -535,8 +534,8 @@ fn checked_server(
     let passes = known.map(|h| h.up || h.warms);
     let seed = u64::from(place.id.0);
     let init = place.server.init_state;
-    let scheduled = check.seen_by.counts(ProbeOrigin::Holder)
-        && check.kind.seen_from(ProbeOrigin::Holder).is_some();
+    let scheduled = check.seen_by.counts(ProbeOrigin::Owner)
+        && check.kind.seen_from(ProbeOrigin::Owner).is_some();
     let passes_here = if scheduled { passes } else { Some(true) };
     CheckedServer {
         here: CheckRun::new(check, passes_here, init, first, seed),
@@ -569,92 +568,10 @@ fn agent_probe(place: &Placement<'_>, agent: AgentCheck) -> Option<Probe> {
     CheckKind::Agent { port: agent.port }.probe(place.address()?, None, agent.inter)
 }
 
-impl Controller {
-    /// Handles a node's report on its local servers, if it has changed.
-    pub(super) fn on_server_report(
-        &mut self,
-        now: Instant,
-        node: NodeId,
-        report: &NodeReport,
-        actions: &mut Vec<Action>,
-    ) {
-        let heard = self.server_reports.get(&node);
-        if !self.runs_checks() || heard.is_some_and(|said| said.is_of(report)) {
-            return;
-        }
-        let changes = self.checks.on_report(now, node, report, &self.facts);
-        if report.config_version == self.facts.config_version {
-            self.server_reports.insert(node, ServersReport::of(report));
-        }
-        propose_health(changes, actions);
-    }
-
-    /// Starts or suspends warm-ups after a change of the replicated state.
-    pub(super) fn follow_maintenance(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        let changes = self.checks.follow_maintenance(now, &self.facts);
-        propose_health(changes, actions);
-    }
-
-    /// Forgets the reports of nodes that became unreachable, so that their next report is handled
-    /// in full.
-    pub(super) fn on_nodes_unreachable(
-        &mut self,
-        now: Instant,
-        before: &BTreeSet<NodeId>,
-        actions: &mut Vec<Action>,
-    ) {
-        let fallen: BTreeSet<NodeId> = self.silent.difference(before).copied().collect();
-        self.server_reports.retain(|n, _| !fallen.contains(n));
-        let changes = self.checks.on_silent(now, &fallen, &self.facts);
-        propose_health(changes, actions);
-    }
-
-    pub(super) fn on_agent_check(
-        &mut self,
-        now: Instant,
-        server: ServerId,
-        result: &CheckResult,
-        actions: &mut Vec<Action>,
-    ) {
-        let command = self.checks.on_agent_check(now, server, result, &self.facts);
-        actions.extend(command.map(Action::Propose));
-    }
-
-    pub(super) fn on_checked(
-        &mut self,
-        now: Instant,
-        server: ServerId,
-        result: CheckResult,
-        actions: &mut Vec<Action>,
-    ) {
-        let change = self.checks.on_checked(now, server, result, &self.facts);
-        propose_health(change, actions);
-    }
-
-    /// A failed probe of a server on an unreachable node counts as a failed check. A successful
-    /// probe only clears the suspicion.
-    pub(super) fn on_suspect_probed(
-        &mut self,
-        now: Instant,
-        server: ServerId,
-        result: CheckResult,
-        actions: &mut Vec<Action>,
-    ) {
-        let place = placement::of(&self.facts, server);
-        let counts = place.is_some_and(|p| {
-            let silent = p.node_id().is_some_and(|n| self.silent.contains(&n));
-            silent && p.is_checked() && !self.facts.in_maintenance(server)
-        });
-        if counts && self.answers_for_vip() && !result.passed() {
-            let change = self
-                .checks
-                .on_suspect_failed(now, server, result, &self.facts);
-            propose_health(change, actions);
-        }
-    }
-}
-
-fn propose_health(changes: impl IntoIterator<Item = HealthChange>, actions: &mut Vec<Action>) {
+pub(super) fn propose_health(
+    changes: impl IntoIterator<Item = HealthChange>,
+    actions: &mut Vec<Action>,
+) {
     let changes: Vec<HealthChange> = changes.into_iter().collect();
     if !changes.is_empty() {
         actions.extend([Action::Refresh, Action::Propose(Command::Health(changes))]);

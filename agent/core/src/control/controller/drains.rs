@@ -1,14 +1,15 @@
 //! Ends drains that are empty or past their deadline. Only the VIP owner knows the sessions, so
 //! only it decides.
 
-use super::{Action, Controller, HandoverReason};
+use super::context::Context;
+use super::{Action, application, direct};
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, Timestamp, scan_pause};
+use crate::control::direct::Planner;
 use crate::model::AdminState;
 use crate::state::command::{AdminTarget, Command, DrainEnd};
 use crate::state::direct::DirectHost;
-use crate::state::placement;
-use crate::state::{AdminRecord, Facts};
+use crate::state::{AdminRecord, Facts, placement};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -35,48 +36,7 @@ struct DrainingOwner {
     must_leave: bool,
 }
 
-impl Controller {
-    pub(super) fn reconcile_drains(
-        &mut self,
-        now: Instant,
-        wall: Timestamp,
-        actions: &mut Vec<Action>,
-    ) {
-        let (facts, pause) = (&self.facts, scan_pause(self.facts.server_ids.len()));
-        if (facts.server_admin.is_empty() && facts.node_admin.is_empty())
-            || now < self.drains.next_scan
-        {
-            return;
-        }
-        self.drains.next_scan = now + pause * 16;
-        let direct = self.settled_direct_connections();
-        let node = self.settings.me;
-        let own = facts
-            .node_admin
-            .get(&node)
-            .filter(|_| self.is_draining_owner());
-        let overdue = own.filter(|drain| ended(drain, false, wall).is_some());
-        let to = overdue.and_then(|_| self.drain_successor());
-        let owner = own.map(|_| DrainingOwner {
-            node,
-            is_idle: self.local_connections() == Some(0),
-            must_leave: to.is_some(),
-        });
-        self.drains
-            .reconcile((now, wall), facts, &direct, owner, actions);
-        // Any other end leaves a state that causes the handover once it is committed.
-        if to.is_some() && overdue.is_some_and(|drain| drain.then == Some(AdminState::Ready)) {
-            self.start_handover(now, to, HandoverReason::Drained, actions);
-        }
-    }
-}
-
 impl Drains {
-    /// Discards the counts from an earlier term.
-    pub fn reset(&mut self) {
-        *self = Drains::default();
-    }
-
     /// Records the local proxy's sessions per server.
     pub fn on_sessions(&mut self, counts: BTreeMap<ServerId, u32>) {
         self.sessions = Some(counts);
@@ -149,6 +109,38 @@ impl Drains {
                 }));
             }
         }
+    }
+
+    /// Ends the drains that are due. Returns the node to which this owner must hand over now.
+    pub fn scan(
+        &mut self,
+        cx: &Context<'_>,
+        planner: &Planner,
+        now: Instant,
+        wall: Timestamp,
+        actions: &mut Vec<Action>,
+    ) -> Option<NodeId> {
+        let (facts, pause) = (&cx.facts, scan_pause(cx.facts.server_ids.len()));
+        if (facts.server_admin.is_empty() && facts.node_admin.is_empty()) || now < self.next_scan {
+            return None;
+        }
+        self.next_scan = now + pause * 16;
+        let direct = direct::settled_connections(cx, planner);
+        let node = cx.settings.me;
+        let own = facts
+            .node_admin
+            .get(&node)
+            .filter(|_| cx.is_draining_owner());
+        let overdue = own.filter(|drain| ended(drain, false, wall).is_some());
+        let to = overdue.and_then(|_| application::drain_successor(cx));
+        let owner = own.map(|_| DrainingOwner {
+            node,
+            is_idle: cx.local_connections() == Some(0),
+            must_leave: to.is_some(),
+        });
+        self.reconcile((now, wall), facts, &direct, owner, actions);
+        // Any other end leaves a state that causes the handover once it is committed.
+        to.filter(|_| overdue.is_some_and(|drain| drain.then == Some(AdminState::Ready)))
     }
 }
 

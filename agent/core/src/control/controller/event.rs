@@ -2,6 +2,7 @@
 
 use super::{HandoverReason, ObstacleKind};
 use crate::base::id::{NodeId, ServerId};
+use crate::base::text::truncate_chars;
 use crate::base::time::{Instant, Timestamp};
 use crate::base::version::VersionRange;
 use crate::control::direct::{DirectProbeResult, DirectReport};
@@ -87,7 +88,8 @@ pub struct NodeReport {
     /// The agent's version, or empty if it is not reported.
     pub agent_version: String,
     /// The record versions that its agent reads and writes.
-    pub speaks: VersionRange,
+    #[serde(rename = "speaks")]
+    pub record_versions: VersionRange,
     /// The check kinds that its agent supports.
     pub checks: BTreeSet<String>,
     /// Pauses of its machine.
@@ -97,7 +99,8 @@ pub struct NodeReport {
     /// Why its local servers cannot see client addresses (`source = "clientip"`), or empty.
     pub clientip: String,
     /// Its labels and the status of its hooks, actions and cross-checks.
-    pub said: NodeDetails,
+    #[serde(rename = "said")]
+    pub details: NodeDetails,
     /// A warning about its scheduled backups, or empty.
     pub backup: String,
     /// Why it cannot write its connection history or session log, or empty.
@@ -172,9 +175,7 @@ impl NodeReport {
             &mut self.disk,
             &mut self.adapter,
         ] {
-            if let Some((end, _)) = text.char_indices().nth(FIELD_MAX) {
-                text.truncate(end);
-            }
+            truncate_chars(text, FIELD_MAX);
         }
         let short = |kind: &String| kind.len() <= FIELD_MAX;
         self.checks = self
@@ -184,11 +185,9 @@ impl NodeReport {
             .take(FIELD_MAX)
             .collect();
         for text in self.down.values_mut().flat_map(HealthReason::texts) {
-            if let Some((end, _)) = text.char_indices().nth(FIELD_MAX) {
-                text.truncate(end);
-            }
+            truncate_chars(text, FIELD_MAX);
         }
-        self.said = self.said.bounded();
+        self.details = self.details.bounded();
         self.vip_probe = self.vip_probe.bounded();
         self.direct = self.direct.bounded();
         while self.unheard.len() > FIELD_MAX {
@@ -228,7 +227,7 @@ pub enum Event {
         number: u64,
     },
     /// This node granted another node's `Lease`.
-    Promised {
+    LeaseGranted {
         to: NodeId,
     },
     /// The leader of `term` sent `Release`. Only the recorded reason of a takeover depends on it.
@@ -286,7 +285,7 @@ impl Event {
             Event::LeaseAnswered { .. } => "lease answered",
             Event::ReleaseAnswered { .. } => "release answered",
             Event::Dropped { .. } => "dropped",
-            Event::Promised { .. } => "promised",
+            Event::LeaseGranted { .. } => "promised",
             Event::Released { .. } => "released",
             Event::Beacon { .. } => "beacon",
             Event::SegmentAnswered { .. } => "segment answered",

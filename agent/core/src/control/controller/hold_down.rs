@@ -225,9 +225,9 @@ mod tests {
         };
         report(&mut state, false, 1_010_000);
         let facts = report(&mut state, true, 1_020_000);
-        let mut new_holder = HoldDown::default();
-        assert_eq!(look(&mut new_holder, &facts, 25, true), (true, true));
-        assert_eq!(look(&mut new_holder, &facts, 79, true), (true, false));
-        assert_eq!(look(&mut new_holder, &facts, 80, true), (false, true));
+        let mut new_owner = HoldDown::default();
+        assert_eq!(look(&mut new_owner, &facts, 25, true), (true, true));
+        assert_eq!(look(&mut new_owner, &facts, 79, true), (true, false));
+        assert_eq!(look(&mut new_owner, &facts, 80, true), (false, true));
     }
 }

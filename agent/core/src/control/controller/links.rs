@@ -54,8 +54,8 @@ impl Links {
     }
 
     /// Whether `peer` answered a message sent within `promise` and missed none shortly before it.
-    pub fn is_stable(&self, now: Instant, peer: NodeId, promise: Duration) -> bool {
-        let is_recent = |sent| now.saturating_since(sent) < promise;
+    pub fn is_stable(&self, now: Instant, peer: NodeId, failover_timeout: Duration) -> bool {
+        let is_recent = |sent| now.saturating_since(sent) < failover_timeout;
         let link = self.0.get(&peer);
         link.is_some_and(|link| link.needed == 0 && link.answered.is_some_and(is_recent))
     }

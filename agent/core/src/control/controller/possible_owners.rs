@@ -4,7 +4,8 @@
 //! leader recognises it by its report. A node with `vip = "none"` also runs its controller as a
 //! witness, so it does not own the VIP even as the last resort.
 
-use super::{Controller, FaultTolerance, NodeReport};
+use super::context::Context;
+use super::{FaultTolerance, NodeReport, successor};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::control::vip_check::{ApplicationPhase, ObstacleKind, VipCheckState};
@@ -42,91 +43,80 @@ impl NodeReport {
     }
 }
 
-impl Controller {
-    /// Whether `node` is a server that has not reported an obstacle.
-    pub(super) fn is_possible_owner(&self, node: NodeId) -> bool {
-        let is_eligible = match node == self.settings.me {
-            true => self.own.eligible,
-            false => self.reports.get(&node).is_none_or(|r| r.eligible),
-        };
-        self.facts.is_server(node) && is_eligible
-    }
+fn has_servers_without_vip(cx: &Context<'_>) -> bool {
+    let mut members = cx.facts.members.keys().copied();
+    members.any(|n| cx.facts.is_server(n) && !cx.is_possible_owner(n))
+}
 
-    fn has_servers_without_vip(&self) -> bool {
-        let mut members = self.facts.members.keys().copied();
-        members.any(|n| self.facts.is_server(n) && !self.is_possible_owner(n))
+/// Lowers the tolerance of the quorum to that of the VIP, which needs one possible owner.
+pub(super) fn limit_to_owners(
+    cx: &Context<'_>,
+    mut tolerance: FaultTolerance,
+    is_live: impl Fn(NodeId) -> bool,
+) -> FaultTolerance {
+    let members = cx.facts.members.keys().copied();
+    // A passive application becomes active when the active one fails.
+    let all = || cx.reachable_reports().map(|(_, report)| report);
+    let is_passive = |n| {
+        cx.report_of(n)
+            .is_some_and(|r| r.is_passive(&cx.facts.config, all()))
+    };
+    let owners: Vec<NodeId> = members
+        .filter(|n| (cx.is_possible_owner(*n) || is_passive(*n)) && is_live(*n))
+        .collect();
+    match owners[..] {
+        [] => tolerance.critical.clear(),
+        // Otherwise the quorum already explains why this node is critical.
+        [owner] if tolerance.deaths > 0 || has_servers_without_vip(cx) => {
+            tolerance.critical.insert(owner);
+            tolerance.sole_owner = Some(owner);
+        }
+        _ => {}
     }
+    tolerance.deaths = tolerance.deaths.min(owners.len().saturating_sub(1));
+    if cx.facts.config.on_quorum_loss == OnQuorumLoss::Serve {
+        count_survivors(cx, &mut tolerance, &owners);
+    }
+    tolerance
+}
 
-    /// Lowers the tolerance of the quorum to that of the VIP, which needs one possible owner.
-    pub(super) fn limit_to_owners(
-        &self,
-        mut tolerance: FaultTolerance,
-        is_live: impl Fn(NodeId) -> bool,
-    ) -> FaultTolerance {
-        let members = self.facts.members.keys().copied();
-        // A passive application becomes active when the active one fails.
-        let all = || self.reachable_reports().map(|(_, report)| report);
-        let is_passive = |n| {
-            self.report_of(n)
-                .is_some_and(|r| r.is_passive(&self.facts.config, all()))
-        };
-        let owners: Vec<NodeId> = members
-            .filter(|n| (self.is_possible_owner(*n) || is_passive(*n)) && is_live(*n))
-            .collect();
-        match owners[..] {
-            [] => tolerance.critical.clear(),
-            // Otherwise the quorum already explains why this node is critical.
-            [owner] if tolerance.deaths > 0 || self.has_servers_without_vip() => {
-                tolerance.critical.insert(owner);
-                tolerance.sole_owner = Some(owner);
-            }
-            _ => {}
-        }
-        tolerance.deaths = tolerance.deaths.min(owners.len().saturating_sub(1));
-        if self.facts.config.on_quorum_loss == OnQuorumLoss::Serve {
-            self.count_survivors(&mut tolerance, &owners);
-        }
-        tolerance
+/// Raises the tolerance, because any of the `owners` with a working segment can serve alone.
+fn count_survivors(cx: &Context<'_>, tolerance: &mut FaultTolerance, owners: &[NodeId]) {
+    let reports = owners.iter().filter_map(|node| cx.report_of(*node));
+    let survivors = reports.filter(|r| r.segment_fault.is_none()).count();
+    if survivors > tolerance.deaths + 1 {
+        tolerance.without_quorum = survivors - 1 - tolerance.deaths;
+        tolerance.deaths = survivors - 1;
+        tolerance.critical.clear();
+    } else if let (1, [owner]) = (survivors, owners) {
+        tolerance.critical = BTreeSet::from([*owner]);
+        tolerance.sole_owner = Some(*owner);
     }
+}
 
-    /// Raises the tolerance, because any of the `owners` with a working segment can serve alone.
-    fn count_survivors(&self, tolerance: &mut FaultTolerance, owners: &[NodeId]) {
-        let reports = owners.iter().filter_map(|node| self.report_of(*node));
-        let survivors = reports.filter(|r| r.segment_fault.is_none()).count();
-        if survivors > tolerance.deaths + 1 {
-            tolerance.without_quorum = survivors - 1 - tolerance.deaths;
-            tolerance.deaths = survivors - 1;
-            tolerance.critical.clear();
-        } else if let (1, [owner]) = (survivors, owners) {
-            tolerance.critical = BTreeSet::from([*owner]);
-            tolerance.sole_owner = Some(*owner);
-        }
+/// Adds a learner that can own the VIP if no voter can. The VIP is down until then, so the
+/// learner need not be stable, and the fault tolerance need not rise.
+pub(super) fn voters_with_an_owner(
+    cx: &Context<'_>,
+    now: Instant,
+    current: &BTreeSet<NodeId>,
+    is_in_step: impl Fn(NodeId) -> bool,
+) -> Option<(BTreeSet<NodeId>, String)> {
+    // By then every running voter has sent its report.
+    let settled = now.saturating_since(cx.led_since) > cx.settings.failover_timeout;
+    if cx.own.eligible
+        || !settled
+        || !has_servers_without_vip(cx)
+        || successor::fallback(cx).is_some()
+    {
+        return None;
     }
-
-    /// Adds a learner that can own the VIP if no voter can. The VIP is down until then, so the
-    /// learner need not be stable, and the fault tolerance need not rise.
-    pub(super) fn voters_with_an_owner(
-        &self,
-        now: Instant,
-        current: &BTreeSet<NodeId>,
-        is_in_step: impl Fn(NodeId) -> bool,
-    ) -> Option<(BTreeSet<NodeId>, String)> {
-        // By then every running voter has sent its report.
-        let settled = now.saturating_since(self.led_since) > self.settings.promise;
-        if self.own.eligible
-            || !settled
-            || !self.has_servers_without_vip()
-            || self.fallback_successor().is_some()
-        {
-            return None;
-        }
-        let is_eligible = |n: &NodeId| self.reports.get(n).is_some_and(|r| r.eligible);
-        let learners = self.raft.learners.iter().copied().filter(is_eligible);
-        let owner = learners
-            .filter(|n| self.is_possible_owner(*n) && is_in_step(*n))
-            .min_by_key(|n| self.facts.admin_of(*n))?;
-        let name = self.facts.node_name(owner);
-        let why = format!("no other running voter than {name} can own the VIP");
-        Some((current | &BTreeSet::from([owner]), why))
-    }
+    let is_eligible = |n: &NodeId| cx.term.reports.get(n).is_some_and(|r| r.eligible);
+    let learners = cx.raft.learners.iter().copied().filter(is_eligible);
+    let owner = learners
+        .filter(|n| cx.is_possible_owner(*n) && is_in_step(*n))
+        .min_by_key(|n| cx.facts.admin_of(*n))?;
+    let name = cx.facts.node_name(owner);
+    let why = format!("no other running voter than {name} can own the VIP");
+    Some((current | &BTreeSet::from([owner]), why))
 }

@@ -10,7 +10,7 @@ pub struct ControllerSettings {
     pub me: NodeId,
     pub role: Role,
     /// How long a voter's lease grant lasts: the failover timeout.
-    pub promise: Duration,
+    pub failover_timeout: Duration,
     /// How long this node may own the VIP after sending a `Lease` that a quorum grants.
     pub lease: Duration,
     /// Interval between `Lease` messages while a reply is missing.
@@ -38,13 +38,13 @@ impl ControllerSettings {
     ///
     /// `lease * (1 + rho) + stop <= promise * (1 - rho)`: four fifths leave 20 % for clock drift
     /// and for stopping.
-    pub fn of(me: NodeId, role: Role, promise: Duration) -> Self {
-        let lease = Self::lease_of(promise);
+    pub fn of(me: NodeId, role: Role, failover_timeout: Duration) -> Self {
+        let lease = Self::lease_of(failover_timeout);
         let fifths = |many| Duration::from_millis(lease.as_millis() as u64 * many / 5);
         ControllerSettings {
             me,
             role,
-            promise,
+            failover_timeout,
             lease,
             lease_every: fifths(1),
             lease_answered_every: IDLE_RENEWAL_INTERVAL.clamp(fifths(1), fifths(2)),
@@ -63,7 +63,7 @@ impl ControllerSettings {
 
     pub(super) fn set_timers(&mut self, timers: Timers) {
         let shortest = Self::of(self.me, self.role, timers.shortest_grant);
-        self.promise = timers.grant;
+        self.failover_timeout = timers.grant;
         self.lease = shortest.lease;
         self.lease_every = shortest.lease_every;
         self.lease_answered_every = shortest.lease_answered_every;
@@ -93,16 +93,17 @@ pub const ACTIVATE_AFTER: Duration = Duration::from_secs(60);
 mod tests {
     use super::*;
 
-    fn renewed_every(promise_ms: u64) -> Duration {
-        let promise = Duration::from_millis(promise_ms);
-        ControllerSettings::of(NodeId::default(), Role::Server, promise).lease_answered_every
+    fn renewed_every(failover_timeout_ms: u64) -> Duration {
+        let failover_timeout = Duration::from_millis(failover_timeout_ms);
+        ControllerSettings::of(NodeId::default(), Role::Server, failover_timeout)
+            .lease_answered_every
     }
 
     #[test]
     fn one_second_lifetime_survives_two_late_renewals() {
         // The shortest failover timeout of `fence = "lifetime"`, and that of `wan`.
-        for promise in [1600, 2000] {
-            assert!(renewed_every(promise) * 3 < Duration::from_secs(1));
+        for failover_timeout in [1600, 2000] {
+            assert!(renewed_every(failover_timeout) * 3 < Duration::from_secs(1));
         }
     }
 

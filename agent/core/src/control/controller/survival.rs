@@ -1,6 +1,8 @@
-//! Connects the [`Arbiter`] to the controller, and serves as a survivor.
+//! Serves as a survivor while the [`Arbiter`] permits it, and exchanges the beacons.
 
-use super::{Action, Controller, DropReason};
+use super::inputs::Inputs;
+use super::ownership::Ownership;
+use super::{Action, DropReason};
 use crate::base::id::{Epoch, NodeId};
 use crate::base::network::Network;
 use crate::base::time::Instant;
@@ -17,9 +19,6 @@ use std::time::Duration;
 const SERVERS_MAX: usize = 32;
 /// The least time between two replies to beacons, however many arrive.
 const REPLY_GAP: Duration = Duration::from_millis(50);
-
-/// How long a leader that is cut off waits before it tries a node that reaches no gateway either.
-const BLIND_HANDOVER_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Survival {
@@ -53,32 +52,32 @@ struct Yielded {
 }
 
 impl Survival {
-    pub(super) const fn is_serving(&self) -> bool {
+    pub const fn is_serving(&self) -> bool {
         self.serving.is_some()
     }
 
-    pub(super) fn is_candidate(&self) -> bool {
+    pub fn is_candidate(&self) -> bool {
         self.role() == SegmentRole::Candidate
     }
 
     /// Whether this leader lacks only the segment's permit.
-    pub(super) fn awaits_segment(&self) -> bool {
+    pub fn awaits_segment(&self) -> bool {
         self.role() == SegmentRole::Ready
     }
 
-    pub(super) fn next_deadline(&self, limit: Instant) -> Instant {
+    pub fn next_deadline(&self, limit: Instant) -> Instant {
         let round = self.arbiter.as_ref().map(Arbiter::next_round);
         let renewal = self.serving.map(|serving| serving.next_renewal);
         round.into_iter().chain(renewal).fold(limit, Instant::min)
     }
 
-    pub(super) fn on_step(&mut self, now: Instant) {
+    pub fn on_step(&mut self, now: Instant) {
         if let Some(arbiter) = &mut self.arbiter {
             arbiter.on_step(now);
         }
     }
 
-    pub(super) fn on_answer(&mut self, now: Instant, round: Round, answer: SegmentAnswer) {
+    pub fn on_answer(&mut self, now: Instant, round: Round, answer: SegmentAnswer) {
         if let Some(arbiter) = &mut self.arbiter {
             arbiter.on_answer(now, round, answer);
         }
@@ -95,63 +94,52 @@ impl Survival {
         }
         self.serving.take().is_some()
     }
-}
 
-impl Controller {
-    /// Since when this node has answered for the VIPs as a survivor.
+    /// Whether this node takes part in the arbitration on the segment.
+    pub const fn is_possible(&self) -> bool {
+        self.arbiter.is_some()
+    }
+
+    pub fn is_cut_off(&self, now: Instant) -> bool {
+        self.arbiter.as_ref().is_some_and(|a| a.is_cut_off(now))
+    }
+
     pub fn serving_without_quorum(&self) -> Option<Instant> {
-        self.survival.serving.map(|serving| serving.since)
+        self.serving.map(|serving| serving.since)
     }
 
-    /// The other node that serves as a survivor, if this node hears one.
     pub fn heard_survivor(&self, now: Instant) -> Option<NodeId> {
-        self.survival.arbiter.as_ref()?.heard_survivor(now)
+        self.arbiter.as_ref()?.heard_survivor(now)
     }
 
-    /// What keeps, or would keep, this node from serving as a survivor.
     pub fn segment_fault(&self, now: Instant) -> Option<SegmentFault> {
-        self.survival.arbiter.as_ref()?.fault(now)
+        self.arbiter.as_ref()?.fault(now)
     }
 
-    /// Sets whether this node's log is [confirmed](crate::control::history::Confirmation).
     pub const fn confirm_log(&mut self, is_confirmed: bool) {
-        self.survival.is_unconfirmed = !is_confirmed;
-    }
-
-    pub(super) fn reaches_no_host(&self, node: NodeId) -> bool {
-        self.report_of(node)
-            .is_some_and(|r| r.segment_fault == Some(SegmentFault::NoHost))
-    }
-
-    /// Whether nothing answers this leader on the segment, and its successor is worth a try.
-    pub(super) fn is_worse_connected_than_successor(&self, now: Instant) -> bool {
-        self.survival
-            .arbiter
-            .as_ref()
-            .is_some_and(|a| a.is_cut_off(now))
-            && self.fallback_successor().is_some_and(|to| {
-                !self.reaches_no_host(to) || now > self.led_since + BLIND_HANDOVER_AFTER
-            })
+        self.is_unconfirmed = !is_confirmed;
     }
 
     /// Starts or ends the arbiter after a change of the replicated state.
-    pub(super) fn follow_survivor_phase(&mut self, now: Instant) {
-        let takes_part = self.facts.survivors_possible()
-            && self.settings.role == Role::Server
-            && !self.facts.config.virtual_ips.is_empty();
+    pub fn follow_phase(&mut self, inputs: &Inputs, ownership: &Ownership, now: Instant) {
+        let takes_part = inputs.facts.survivors_possible()
+            && inputs.settings.role == Role::Server
+            && !inputs.facts.config.virtual_ips.is_empty();
         // The stored timers lag behind the log while a node catches up.
-        let settings = self.facts.timing_settings(self.settings.promise);
+        let settings = inputs
+            .facts
+            .timing_settings(inputs.settings.failover_timeout);
         let timing = takes_part.then(|| SegmentTiming::of(settings.failover_timeout));
-        if timing != self.survival.arbiter.as_ref().map(|a| a.timing) {
-            self.survival.arbiter =
-                timing.map(|timing| Arbiter::new(now, timing, self.holding.is_some()));
+        if timing != self.arbiter.as_ref().map(|a| a.timing) {
+            self.arbiter =
+                timing.map(|timing| Arbiter::new(now, timing, ownership.holding().is_some()));
         }
     }
 
     /// A grant that crossed the VIPs' segment saves a probe.
-    pub(super) fn note_grant_on_segment(&mut self, from: NodeId, sent: Instant) {
-        let (facts, me) = (&self.facts, self.settings.me);
-        let Some(arbiter) = self.survival.arbiter.as_mut().filter(|_| from != me) else {
+    pub fn note_grant_on_segment(&mut self, inputs: &Inputs, from: NodeId, sent: Instant) {
+        let (facts, me) = (&inputs.facts, inputs.settings.me);
+        let Some(arbiter) = self.arbiter.as_mut().filter(|_| from != me) else {
             return;
         };
         let is_on_segment = |node| {
@@ -171,106 +159,139 @@ impl Controller {
     }
 
     /// Limits a quorum's lease to the segment's permit. A survivor becomes an ordinary owner here.
-    pub(super) fn limit_to_segment(&mut self, now: Instant, until: Instant) -> Option<Instant> {
-        if let Some(serving) = &mut self.survival.serving
+    pub fn limit_to_segment(
+        &mut self,
+        inputs: &Inputs,
+        ownership: &Ownership,
+        now: Instant,
+        until: Instant,
+        led_since: Instant,
+    ) -> Option<Instant> {
+        if let Some(serving) = &mut self.serving
             && until < serving.held_until
         {
             // A fence cannot be shortened, and the next leader relies on the grants to outlast it.
-            serving.next_renewal = now + self.settings.lease_every;
+            serving.next_renewal = now + inputs.settings.lease_every;
             return None;
         }
-        let is_alone = !self.other_members().any(|node| self.facts.is_server(node));
-        let is_last_resort = self.holding.is_none() && !self.own.eligible;
-        let permitted = match &mut self.survival.arbiter {
+        let is_alone = !inputs
+            .other_members()
+            .any(|node| inputs.facts.is_server(node));
+        let is_last_resort = ownership.holding().is_none() && !inputs.own.eligible;
+        let permitted = match &mut self.arbiter {
             // A survivor is eligible, and so serves better.
-            Some(arbiter) if is_last_resort && arbiter.may_have_survivor(now, self.led_since) => {
+            Some(arbiter) if is_last_resort && arbiter.may_have_survivor(now, led_since) => {
                 return None;
             }
             Some(arbiter) if is_alone => arbiter.permit_only_server(now)?,
             Some(arbiter) => arbiter.permit_leader(now)?,
             None => until,
         };
-        self.survival.end();
+        self.end();
         Some(until.min(permitted))
     }
 
-    /// Acquires, renews or releases the VIPs as a survivor, and begins the round that is due.
-    pub(super) fn reconcile_survival(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        if self.survival.arbiter.is_none() {
-            return self.stop_serving(DropReason::NotEligible, actions);
-        }
-        self.update_segment_role(now);
-        let rank = self
+    /// Acquires, renews or releases the VIPs as a survivor. Returns whether it acquired them.
+    pub fn reconcile(
+        &mut self,
+        inputs: &Inputs,
+        ownership: &mut Ownership,
+        now: Instant,
+        stays_leader: bool,
+        actions: &mut Vec<Action>,
+    ) -> bool {
+        let was_serving = self.is_serving();
+        self.update_segment_role(inputs, ownership, now, stays_leader);
+        let rank = inputs
             .other_members()
-            .filter(|n| *n > self.settings.me)
+            .filter(|n| *n > inputs.settings.me)
             .count();
-        let arbiter = self.survival.arbiter.as_mut();
+        let arbiter = self.arbiter.as_mut();
         match arbiter.and_then(|arbiter| arbiter.permit_survivor(now, rank as u32)) {
-            None => self.stop_serving(DropReason::LeaseRanOut, actions),
-            Some(_) if !self.may_survive() => self.stop_serving(DropReason::NotEligible, actions),
-            Some(until) => self.serve(now, until, actions),
+            None => self.stop_serving(ownership, DropReason::LeaseRanOut, actions),
+            Some(_) if !self.may_survive(inputs, ownership) => {
+                self.stop_serving(ownership, DropReason::NotEligible, actions)
+            }
+            Some(until) => self.serve(inputs, ownership, now, until, actions),
         }
-        self.update_segment_role(now);
-        self.begin_round(now, actions);
+        self.update_segment_role(inputs, ownership, now, stays_leader);
+        !was_serving && self.is_serving()
     }
 
-    fn may_survive(&self) -> bool {
-        self.facts.config.on_quorum_loss == OnQuorumLoss::Serve
-            && self.survival.superseded_at != Some(self.raft.committed)
-            && self.claim_permitted
-            && self.own.eligible
-            && self.facts.members.contains_key(&self.settings.me)
+    fn may_survive(&self, inputs: &Inputs, ownership: &Ownership) -> bool {
+        inputs.facts.config.on_quorum_loss == OnQuorumLoss::Serve
+            && self.superseded_at != Some(inputs.raft.committed)
+            && ownership.is_claim_permitted()
+            && inputs.own.eligible
+            && inputs.facts.members.contains_key(&inputs.settings.me)
     }
 
-    fn update_segment_role(&mut self, now: Instant) {
-        let may_survive = self.may_survive();
-        let stays_leader = self.leads() && self.handover.is_none();
-        if let Some(arbiter) = &mut self.survival.arbiter {
-            let role = match (self.holding, self.survival.serving) {
+    fn update_segment_role(
+        &mut self,
+        inputs: &Inputs,
+        ownership: &Ownership,
+        now: Instant,
+        stays_leader: bool,
+    ) {
+        let may_survive = self.may_survive(inputs, ownership);
+        if let Some(arbiter) = &mut self.arbiter {
+            let role = match (ownership.holding(), self.serving) {
                 (Some(_), _) => SegmentRole::Owner,
                 (None, Some(_)) => SegmentRole::Survivor,
                 (None, None) => arbiter.waiting_role(now, stays_leader, may_survive),
             };
-            arbiter.set_role(now, role, self.raft.committed);
+            arbiter.set_role(now, role, inputs.raft.committed);
         }
     }
 
-    fn serve(&mut self, now: Instant, permitted: Instant, actions: &mut Vec<Action>) {
-        let before = self.survival.serving;
+    fn serve(
+        &mut self,
+        inputs: &Inputs,
+        ownership: &mut Ownership,
+        now: Instant,
+        permitted: Instant,
+        actions: &mut Vec<Action>,
+    ) {
+        let before = self.serving;
         if before.is_some_and(|serving| now < serving.next_renewal) {
             return;
         }
         let (epoch, until) = (
-            Epoch(self.raft.term),
-            permitted.min(now + self.settings.lease),
+            Epoch(inputs.raft.term),
+            permitted.min(now + inputs.settings.lease),
         );
-        self.survival.serving = Some(Serving {
+        self.serving = Some(Serving {
             since: before.map_or(now, |serving| serving.since),
             held_until: until,
-            next_renewal: now + self.settings.lease_every,
+            next_renewal: now + inputs.settings.lease_every,
         });
         actions.push(Action::Hold { epoch, until });
         if before.is_none() {
-            (self.survival.yielded, self.has_held) = (None, true);
-            self.restart_checks(now);
-            self.on_server_report(now, self.settings.me, &self.own.clone(), actions);
+            self.yielded = None;
+            ownership.note_held_as_survivor();
+        }
+    }
+
+    pub fn stop_serving(
+        &mut self,
+        ownership: &mut Ownership,
+        why: DropReason,
+        actions: &mut Vec<Action>,
+    ) {
+        if self.end() {
+            ownership.drop_addresses(why, actions);
             actions.push(Action::Refresh);
         }
     }
 
-    fn stop_serving(&mut self, why: DropReason, actions: &mut Vec<Action>) {
-        if self.survival.end() {
-            self.drop_addresses(why, actions);
-            actions.push(Action::Refresh);
-        }
-    }
-
-    fn begin_round(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        let misses_members = match self.holding {
-            Some(_) => !self.silent.is_empty(),
-            None => self.has_lost_quorum(now),
-        };
-        let Some(arbiter) = &mut self.survival.arbiter else {
+    pub fn begin_round(
+        &mut self,
+        inputs: &Inputs,
+        now: Instant,
+        misses_members: bool,
+        actions: &mut Vec<Action>,
+    ) {
+        let Some(arbiter) = &mut self.arbiter else {
             return;
         };
         let within = arbiter.timing.round * 2 / 3;
@@ -278,16 +299,16 @@ impl Controller {
             return;
         };
         actions.extend(round.announced.map(|role| Action::SendBeacon {
-            beacon: self.beacon(BeaconKind::Role(role), now),
+            beacon: self.beacon(inputs, BeaconKind::Role(role), now),
             to_peers: !matches!(role, SegmentRole::Owner | SegmentRole::Standby),
         }));
         if let Some(topic) = round.topic {
-            let others = self
+            let others = inputs
                 .facts
                 .members
                 .values()
-                .filter(|m| m.id != self.settings.me);
-            let servers = placement::all(&self.facts)
+                .filter(|m| m.id != inputs.settings.me);
+            let servers = placement::all(&inputs.facts)
                 .take(SERVERS_MAX)
                 .filter(|p| p.node.is_none());
             let query = SegmentQuery {
@@ -301,19 +322,21 @@ impl Controller {
         }
     }
 
-    pub(super) fn on_beacon(
+    pub fn on_beacon(
         &mut self,
+        inputs: &Inputs,
+        ownership: &mut Ownership,
         now: Instant,
         other: VipBeacon,
         on_segment: Option<Instant>,
         actions: &mut Vec<Action>,
     ) {
-        let own = self.beacon(BeaconKind::Role(self.survival.role()), now);
-        if self.facts.trust.removed.contains_key(&other.node) {
+        let own = self.beacon(inputs, BeaconKind::Role(self.role()), now);
+        if inputs.facts.trust.removed.contains_key(&other.node) {
             if matches!(other.kind, BeaconKind::Role(_)) {
                 self.reply(
                     now,
-                    self.beacon(BeaconKind::Removed(other.node), now),
+                    self.beacon(inputs, BeaconKind::Removed(other.node), now),
                     actions,
                 );
             }
@@ -323,23 +346,23 @@ impl Controller {
             return;
         }
         if other.generation > own.generation {
-            self.survival.superseded_at = Some(self.raft.committed);
+            self.superseded_at = Some(inputs.raft.committed);
         }
-        if let Some(reason) = self.obsolescence(&own, &other) {
-            self.claim_permitted = false;
+        if let Some(reason) = self.obsolescence(inputs, ownership, &own, &other) {
+            ownership.permit_claim(false);
             return actions.push(Action::Fence(reason));
         }
-        let arbiter = self.survival.arbiter.as_mut();
+        let arbiter = self.arbiter.as_mut();
         match arbiter.map(|arbiter| arbiter.on_beacon(now, &own, &other, on_segment)) {
-            Some(Reaction::Yield) => self.yield_to(now, other, actions),
-            Some(Reaction::Announce) if now >= self.survival.next_announcement => {
-                self.survival.next_announcement = now + REPLY_GAP;
+            Some(Reaction::Yield) => self.yield_to(ownership, now, other, actions),
+            Some(Reaction::Announce) if now >= self.next_announcement => {
+                self.next_announcement = now + REPLY_GAP;
                 actions.push(Action::Announce);
             }
             Some(Reaction::Reply) => self.reply(now, own, actions),
             // The first release may have been lost.
             _ if other.kind == BeaconKind::Role(SegmentRole::Ready) => {
-                if let Some(release) = self.release_beacon(now) {
+                if let Some(release) = self.release_beacon(inputs, now) {
                     self.reply(now, release, actions);
                 }
             }
@@ -349,44 +372,60 @@ impl Controller {
 
     /// Only a survivor or an unconfirmed sole voter stops for a newer generation. A quorum may have
     /// removed the node that began it, which a beacon does not show.
-    fn obsolescence(&self, own: &VipBeacon, other: &VipBeacon) -> Option<StaleReason> {
+    fn obsolescence(
+        &self,
+        inputs: &Inputs,
+        ownership: &Ownership,
+        own: &VipBeacon,
+        other: &VipBeacon,
+    ) -> Option<StaleReason> {
         if other.generation > own.generation {
             let (generation, own) = (other.generation, own.generation);
-            return (self.survival.is_serving()
-                || (self.survival.is_unconfirmed && self.is_only_voter()))
-            .then_some(StaleReason::NewerGeneration { generation, own });
+            return (self.is_serving() || (self.is_unconfirmed && inputs.is_only_voter()))
+                .then_some(StaleReason::NewerGeneration { generation, own });
         }
         // A node that has applied its removal stops in order.
-        let is_unaware = self.facts.members.contains_key(&own.node);
-        (other.kind == BeaconKind::Removed(own.node) && is_unaware && self.holding.is_none()).then(
-            || StaleReason::Removed {
-                says: self.facts.node_name(other.node),
-            },
-        )
+        let is_unaware = inputs.facts.members.contains_key(&own.node);
+        (other.kind == BeaconKind::Removed(own.node) && is_unaware && ownership.holding().is_none())
+            .then(|| StaleReason::Removed {
+                says: inputs.facts.node_name(other.node),
+            })
     }
 
-    fn yield_to(&mut self, now: Instant, to: VipBeacon, actions: &mut Vec<Action>) {
+    fn yield_to(
+        &mut self,
+        ownership: &mut Ownership,
+        now: Instant,
+        to: VipBeacon,
+        actions: &mut Vec<Action>,
+    ) {
         let why = match to.kind {
             BeaconKind::Role(SegmentRole::Ready) => DropReason::Handover,
             _ => DropReason::NotEligible,
         };
-        self.stop_serving(why, actions);
-        self.release_vip(why, actions);
-        self.survival.yielded = Some(Yielded {
+        self.stop_serving(ownership, why, actions);
+        ownership.release(why, actions);
+        self.yielded = Some(Yielded {
             to,
             at: now,
-            pending_drop: Some(self.drops),
+            pending_drop: Some(ownership.last_drop()),
         });
     }
 
     /// Tells the successor once this node no longer answers.
-    pub(super) fn confirm_yield(&mut self, now: Instant, drop: u64, actions: &mut Vec<Action>) {
-        if let Some(yielded) = &mut self.survival.yielded
+    pub fn confirm_yield(
+        &mut self,
+        inputs: &Inputs,
+        now: Instant,
+        drop: u64,
+        actions: &mut Vec<Action>,
+    ) {
+        if let Some(yielded) = &mut self.yielded
             && yielded
                 .pending_drop
                 .take_if(|number| *number == drop)
                 .is_some()
-            && let Some(beacon) = self.release_beacon(now)
+            && let Some(beacon) = self.release_beacon(inputs, now)
         {
             actions.push(Action::SendBeacon {
                 beacon,
@@ -395,20 +434,20 @@ impl Controller {
         }
     }
 
-    fn release_beacon(&self, now: Instant) -> Option<VipBeacon> {
+    fn release_beacon(&self, inputs: &Inputs, now: Instant) -> Option<VipBeacon> {
         let Yielded {
             to,
             at,
             pending_drop,
-        } = self.survival.yielded?;
-        let is_recent = now < at + self.survival.arbiter.as_ref()?.timing.lease;
+        } = self.yielded?;
+        let is_recent = now < at + self.arbiter.as_ref()?.timing.lease;
         (pending_drop.is_none() && is_recent)
-            .then(|| self.beacon(BeaconKind::ReleasedTo(to.node), to.stamp))
+            .then(|| self.beacon(inputs, BeaconKind::ReleasedTo(to.node), to.stamp))
     }
 
     fn reply(&mut self, now: Instant, beacon: VipBeacon, actions: &mut Vec<Action>) {
-        if now >= self.survival.next_reply {
-            self.survival.next_reply = now + REPLY_GAP;
+        if now >= self.next_reply {
+            self.next_reply = now + REPLY_GAP;
             actions.push(Action::SendBeacon {
                 beacon,
                 to_peers: true,
@@ -416,25 +455,17 @@ impl Controller {
         }
     }
 
-    fn beacon(&self, kind: BeaconKind, stamp: Instant) -> VipBeacon {
+    fn beacon(&self, inputs: &Inputs, kind: BeaconKind, stamp: Instant) -> VipBeacon {
         VipBeacon {
-            node: self.settings.me,
+            node: inputs.settings.me,
             kind,
-            generation: self.facts.generation(),
+            generation: inputs.facts.generation(),
             log: match kind {
-                BeaconKind::Role(SegmentRole::Ready | SegmentRole::Owner) => self.raft.last_log,
-                _ => self.raft.committed,
+                BeaconKind::Role(SegmentRole::Ready | SegmentRole::Owner) => inputs.raft.last_log,
+                _ => inputs.raft.committed,
             },
-            is_confirmed: !self.survival.is_unconfirmed,
+            is_confirmed: !self.is_unconfirmed,
             stamp,
         }
-    }
-
-    pub(super) fn other_members(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.facts
-            .members
-            .keys()
-            .copied()
-            .filter(|node| *node != self.settings.me)
     }
 }

@@ -1,6 +1,7 @@
 //! Ends `on_quorum_loss = "serve"` once no member can act on it any more.
 
-use super::{Action, Controller};
+use super::Action;
+use super::context::Context;
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::state::SurvivorPhase;
@@ -19,45 +20,40 @@ pub(super) struct PhaseWatch {
     next_look: Instant,
 }
 
-impl Controller {
+impl PhaseWatch {
     /// On the leader, the members that could still serve without quorum although the configuration
     /// no longer allows it.
-    pub fn members_awaited_to_stop(&self) -> Vec<NodeId> {
-        let is_awaited = |node: &NodeId| match self.facts.survivors {
+    pub fn members_awaited_to_stop(&self, cx: &Context<'_>) -> Vec<NodeId> {
+        let is_awaited = |node: &NodeId| match cx.facts.survivors {
             SurvivorPhase::Off | SurvivorPhase::On => false,
-            SurvivorPhase::Leaving => self
+            SurvivorPhase::Leaving => cx
                 .report_of(*node)
-                .is_none_or(|r| r.config_version < self.facts.config_version),
-            SurvivorPhase::Flushing => {
-                self.raft.matched.get(node).copied() < self.survivor_phase.barrier
-            }
+                .is_none_or(|r| r.config_version < cx.facts.config_version),
+            SurvivorPhase::Flushing => cx.raft.matched.get(node).copied() < self.barrier,
         };
-        self.other_members().filter(is_awaited).collect()
+        cx.other_members().filter(is_awaited).collect()
     }
 
-    pub(super) fn advance_survivor_phase(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        let (config_version, from) = (self.facts.config_version, self.facts.survivors);
+    pub fn advance(&mut self, cx: &Context<'_>, now: Instant, actions: &mut Vec<Action>) {
+        let (config_version, from) = (cx.facts.config_version, cx.facts.survivors);
         if matches!(from, SurvivorPhase::Off | SurvivorPhase::On) {
             return;
         }
-        let (watch, subject) = (
-            &mut self.survivor_phase,
-            (self.raft.term, config_version, from),
-        );
-        if watch.subject != subject {
+        let subject = (cx.raft.term, config_version, from);
+        if self.subject != subject {
             // The Raft status may lag behind the entry that has just been applied.
-            *watch = PhaseWatch {
+            *self = PhaseWatch {
                 subject,
                 barrier: None,
                 next_look: now + INTERVAL,
             };
         }
-        if now < watch.next_look {
+        if now < self.next_look {
             return;
         }
-        watch.next_look = now + INTERVAL;
-        watch.barrier.get_or_insert(self.raft.last_log);
-        if self.members_awaited_to_stop().is_empty() {
+        self.next_look = now + INTERVAL;
+        self.barrier.get_or_insert(cx.raft.last_log);
+        if self.members_awaited_to_stop(cx).is_empty() {
             actions.push(Action::Propose(Command::EndSurvivorPhase {
                 config_version,
                 from,

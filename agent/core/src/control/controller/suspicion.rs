@@ -36,7 +36,7 @@ pub struct Suspicion {
 
 impl Suspicion {
     /// Records a `Lease` from `leader`.
-    pub fn on_promised(&mut self, now: Instant, leader: NodeId) {
+    pub fn on_granted(&mut self, now: Instant, leader: NodeId) {
         self.heard_leader = Some((leader, now));
     }
 
@@ -70,7 +70,7 @@ impl Suspicion {
         self.now = now;
         let falls_silent = |(heard, at): &(NodeId, Instant)| {
             leader.is_none_or(|l| l == *heard)
-                && now.saturating_since(*at) >= silence(settings.promise)
+                && now.saturating_since(*at) >= silence(settings.failover_timeout)
         };
         let old_leader = self
             .heard_leader
@@ -95,7 +95,8 @@ impl Suspicion {
                 continue;
             }
             self.probed.insert(id, now);
-            if let Some(probe) = place.quick_probe(PROBE_TIMEOUT.max(settings.promise / 4)) {
+            if let Some(probe) = place.quick_probe(PROBE_TIMEOUT.max(settings.failover_timeout / 4))
+            {
                 actions.push(Action::Probe {
                     server: id,
                     probe,
@@ -122,9 +123,9 @@ impl Suspicion {
     }
 
     /// The time of the next poll or probe.
-    pub fn next_deadline(&self, now: Instant, promise: Duration) -> Instant {
+    pub fn next_deadline(&self, now: Instant, failover_timeout: Duration) -> Instant {
         match self.heard_leader {
-            Some((_, at)) if at + silence(promise) > now => at + silence(promise),
+            Some((_, at)) if at + silence(failover_timeout) > now => at + silence(failover_timeout),
             _ if self.probed.is_empty() => now + POLL_INTERVAL,
             _ => now + PROBE_INTERVAL,
         }
@@ -132,6 +133,6 @@ impl Suspicion {
 }
 
 /// How long the leader must be silent before its servers are probed: half the failover timeout.
-fn silence(promise: Duration) -> Duration {
-    promise / 2
+fn silence(failover_timeout: Duration) -> Duration {
+    failover_timeout / 2
 }

@@ -11,13 +11,15 @@ mod vip_watch;
 mod voters;
 
 use super::*;
+use crate::base::id::Epoch;
 use crate::control::lease::Lease;
 use crate::model::{AdminState, Role, Timing};
 use crate::state::command::{AdminChange, AdminTarget, Command};
 use crate::testing::{at_ms as at, node as n, set_admin, state_with, three_members, vip_owner};
+use std::collections::BTreeMap;
 
 const LEASE: Duration = Duration::from_millis(240);
-const PROMISE: Duration = Duration::from_millis(300);
+const FAILOVER_TIMEOUT: Duration = Duration::from_millis(300);
 /// Interval between `Lease` messages, in milliseconds.
 const EVERY: u64 = 96;
 
@@ -30,10 +32,10 @@ struct Node {
 
 impl Node {
     fn new(role: Role) -> Self {
-        Node::promised(role, PROMISE)
+        Node::with_timeout(role, FAILOVER_TIMEOUT)
     }
-    fn promised(role: Role, promise: Duration) -> Self {
-        let settings = ControllerSettings::of(n(1), role, promise);
+    fn with_timeout(role: Role, failover_timeout: Duration) -> Self {
+        let settings = ControllerSettings::of(n(1), role, failover_timeout);
         let mut node = Node {
             c: Controller::new(settings, at(0)),
             now: 0,
@@ -42,8 +44,8 @@ impl Node {
                 ..NodeReport::default()
             }),
         };
-        node.tell(Event::Applied(three_members().facts));
-        node.tell(Event::Own(Arc::new(NodeReport::clone(&node.healthy))));
+        node.feed(Event::Applied(three_members().facts));
+        node.feed(Event::Own(Arc::new(NodeReport::clone(&node.healthy))));
         node
     }
     /// Puts these nodes into maintenance.
@@ -60,14 +62,14 @@ impl Node {
     fn applied(&mut self, command: Command) -> Vec<Action> {
         let mut state = state_with(self.c.facts());
         state.apply(&command.stamp(Timestamp(2), "alice")).unwrap();
-        self.tell(Event::Applied(state.facts))
+        self.feed(Event::Applied(state.facts))
     }
-    fn tell(&mut self, event: Event) -> Vec<Action> {
+    fn feed(&mut self, event: Event) -> Vec<Action> {
         self.c.step(at(self.now), Timestamp(self.now), event)
     }
     fn wait(&mut self, ms: u64) -> Vec<Action> {
         self.now += ms;
-        self.tell(Event::Tick)
+        self.feed(Event::Tick)
     }
     fn news(role: RaftRole, term: u64, applied_term: u64) -> RaftStatus {
         RaftStatus {
@@ -80,10 +82,10 @@ impl Node {
         }
     }
     fn lead(&mut self, term: u64) -> Vec<Action> {
-        self.tell(Event::Raft(Self::news(RaftRole::Leader, term, term)))
+        self.feed(Event::Raft(Self::news(RaftRole::Leader, term, term)))
     }
     fn answer(&mut self, from: u8, lease: Lease) -> Vec<Action> {
-        self.tell(Event::LeaseAnswered {
+        self.feed(Event::LeaseAnswered {
             from: n(from),
             lease,
             result: Ok(()),
@@ -103,20 +105,20 @@ impl Node {
     }
     fn move_leader(&mut self, to: u8, reason: HandoverReason) -> Vec<Action> {
         let to = Some(n(to));
-        self.tell(Event::MoveLeader { to, reason })
+        self.feed(Event::MoveLeader { to, reason })
     }
     fn release_answered(&mut self, from: u8, release: Lease) -> Vec<Action> {
         let from = n(from);
-        self.tell(Event::ReleaseAnswered { from, release })
+        self.feed(Event::ReleaseAnswered { from, release })
     }
     fn out(&self) -> bool {
         self.c.has_lost_quorum(at(self.now))
     }
     fn holding() -> Self {
-        Node::holding_under(PROMISE)
+        Node::holding_under(FAILOVER_TIMEOUT)
     }
-    fn holding_under(promise: Duration) -> Self {
-        let mut node = Node::promised(Role::Server, promise);
+    fn holding_under(failover_timeout: Duration) -> Self {
+        let mut node = Node::with_timeout(Role::Server, failover_timeout);
         let lease = sent(&node.lead(5)).unwrap();
         node.answer_all(&[1, 2], lease);
         assert!(node.c.holding().is_some());
@@ -185,10 +187,10 @@ fn vip_needs_a_quorum_of_grants() {
 #[test]
 fn vip_needs_an_applied_entry_of_the_term() {
     let mut node = Node::new(Role::Server);
-    let lease = sent(&node.tell(Event::Raft(Node::news(RaftRole::Leader, 5, 4)))).unwrap();
+    let lease = sent(&node.feed(Event::Raft(Node::news(RaftRole::Leader, 5, 4)))).unwrap();
     node.answer(1, lease);
     assert_eq!(held(&node.answer(2, lease)), None);
-    let applied = node.tell(Event::Raft(Node::news(RaftRole::Leader, 5, 5)));
+    let applied = node.feed(Event::Raft(Node::news(RaftRole::Leader, 5, 5)));
     assert!(held(&applied).is_some());
 }
 
@@ -217,7 +219,7 @@ fn vip_is_released_when_the_lease_expires() {
 fn vip_is_released_when_another_node_leads() {
     let mut node = Node::holding();
     assert_eq!(
-        dropped(&node.tell(Event::Raft(Node::news(RaftRole::Follower, 6, 5)))),
+        dropped(&node.feed(Event::Raft(Node::news(RaftRole::Follower, 6, 5)))),
         Some(DropReason::NotLeader)
     );
 }
@@ -227,7 +229,7 @@ fn stalled_log_causes_a_handover() {
     let mut node = Node::holding();
     let mut news = Node::news(RaftRole::Leader, 5, 5);
     (news.last_log, news.committed) = (10, 9);
-    node.tell(Event::Raft(news));
+    node.feed(Event::Raft(news));
     let mut held_for = 0;
     while node.c.handing_over_to().is_none() {
         let Some(lease) = sent(&node.wait(EVERY)) else {
@@ -252,7 +254,7 @@ fn abandoned_joint_membership_is_settled() {
         voters: vec![[n(1), n(2), n(3)].into(), [n(1), n(2)].into()],
         ..Node::news(RaftRole::Leader, 5, 5)
     };
-    assert!(!completed(&node.tell(Event::Raft(joint))));
+    assert!(!completed(&node.feed(Event::Raft(joint))));
     assert!(
         !completed(&node.wait(1999)),
         "it may be a change that is under way here"
@@ -266,7 +268,7 @@ fn abandoned_joint_membership_is_settled() {
         voters: vec![[n(1), n(2), n(3)].into(), [n(2), n(3)].into()],
         ..Node::news(RaftRole::Leader, 5, 5)
     };
-    node.tell(Event::Raft(without_it));
+    node.feed(Event::Raft(without_it));
     assert!(
         node.wait(2000)
             .contains(&Action::SettleMembership { forward: false }),
@@ -285,11 +287,14 @@ fn abandoned_joint_membership_is_settled() {
 #[test]
 fn lease_ends_before_the_grant_with_margin_for_drift() {
     for timing in [Timing::Lan, Timing::Fast, Timing::Wan] {
-        let settings = ControllerSettings::of(n(1), Role::Server, timing.promise());
-        let (lease, promise) = (settings.lease.as_secs_f64(), settings.promise.as_secs_f64());
+        let settings = ControllerSettings::of(n(1), Role::Server, timing.failover_timeout());
+        let (lease, failover_timeout) = (
+            settings.lease.as_secs_f64(),
+            settings.failover_timeout.as_secs_f64(),
+        );
         let (rho, stop) = (0.01, 0.020);
         assert!(
-            lease * (1.0 + rho) + stop <= promise * (1.0 - rho),
+            lease * (1.0 + rho) + stop <= failover_timeout * (1.0 - rho),
             "{timing:?}"
         );
         assert!(
@@ -320,12 +325,12 @@ fn only_the_vip_owner_proposes_agent_versions() {
     let report = |version: &str| NodeReport {
         eligible: true,
         agent_version: version.into(),
-        speaks: crate::base::version::CURRENT,
+        record_versions: crate::base::version::CURRENT,
         checks: crate::model::check::CheckKind::known_set(),
         ..NodeReport::default()
     };
     let answers = |node: &mut Node, lease| {
-        node.tell(Event::LeaseAnswered {
+        node.feed(Event::LeaseAnswered {
             from: n(2),
             lease,
             result: Ok(()),
@@ -354,7 +359,7 @@ fn lead(node: &mut Node, term: u64, voters: &[u8]) {
         voters: vec![voters.iter().map(|i| n(*i)).collect()],
         ..Node::news(RaftRole::Leader, term, term)
     };
-    let actions = node.tell(Event::Raft(news));
+    let actions = node.feed(Event::Raft(news));
     let asked = sent(&actions).or_else(|| sent(&node.wait(EVERY)));
     let lease = asked.expect("a lease is requested");
     node.answer_all(voters, lease);
@@ -401,7 +406,7 @@ fn tracks_when_the_quorum_was_lost() {
     let mut node = Node::new(Role::Server);
     node.wait(5000);
     assert_eq!((node.c.last_quorum_contact(), node.out()), (at(0), true));
-    node.tell(Event::Promised { to: n(2) });
+    node.feed(Event::LeaseGranted { to: n(2) });
     node.wait(600);
     assert_eq!(
         (node.c.last_quorum_contact(), node.out()),
@@ -447,7 +452,7 @@ fn routine_renewal_extends_the_lease_and_detects_unreachable_nodes() {
             until: lease.sent + LEASE,
         };
         assert_eq!(node.answer(2, lease), [lengthened]);
-        assert!(lease.sent < first.sent + PROMISE * 2, "found late");
+        assert!(lease.sent < first.sent + FAILOVER_TIMEOUT * 2, "found late");
     }
     assert_eq!(node.c.silent, BTreeSet::from([n(3)]));
 }
@@ -471,7 +476,7 @@ fn rounds(node: &mut Node, count: u32, replies: impl Fn(u32) -> bool) -> Vec<Act
             };
             if let Some((lease, result)) = reply.filter(|_| replies(round)) {
                 let (from, report) = (n(2), node.healthy.clone());
-                actions.extend(node.tell(Event::LeaseAnswered {
+                actions.extend(node.feed(Event::LeaseAnswered {
                     from,
                     lease,
                     result,
@@ -487,7 +492,7 @@ fn rounds(node: &mut Node, count: u32, replies: impl Fn(u32) -> bool) -> Vec<Act
 /// A new leader whose first entry is not committed yet.
 fn elected() -> Node {
     let mut node = Node::new(Role::Server);
-    node.tell(Event::Raft(Node::news(RaftRole::Leader, 5, 4)));
+    node.feed(Event::Raft(Node::news(RaftRole::Leader, 5, 4)));
     node
 }
 
@@ -519,7 +524,7 @@ fn a_slow_commit_over_a_stable_link_causes_no_pause() {
 #[test]
 fn a_leader_that_every_quorum_needs_does_not_pause() {
     let mut node = Node::new(Role::Server);
-    node.tell(Event::Raft(RaftStatus {
+    node.feed(Event::Raft(RaftStatus {
         voters: vec![[n(1), n(2)].into()],
         ..Node::news(RaftRole::Leader, 5, 5)
     }));

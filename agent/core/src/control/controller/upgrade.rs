@@ -55,7 +55,7 @@ impl Upgrade {
         }
         // The member records decide, as they do when the entry is applied. The reports only confirm
         // that those agents are running.
-        let common = newest_common(facts.members.values().map(|m| m.speaks));
+        let common = newest_common(facts.members.values().map(|m| m.record_versions));
         let heard = |m: &Member| report(m.id).is_some_and(|r| matches_record(m, r));
         let ready = common
             .filter(|v| *v > facts.active_version && facts.members.values().all(heard))
@@ -77,14 +77,14 @@ impl Upgrade {
         reported: &NodeReport,
     ) -> Option<Command> {
         let news = !reported.agent_version.is_empty() && !matches_record(member, reported);
-        if !news || !supports_active(facts.active_version, reported.speaks) {
+        if !news || !supports_active(facts.active_version, reported.record_versions) {
             self.described.remove(&member.id);
             return None;
         }
         let command = Command::Describe {
             node: member.id,
             agent_version: reported.agent_version.clone(),
-            speaks: reported.speaks,
+            record_versions: reported.record_versions,
             checks: reported.checks.clone(),
         };
         if let Some((asked, at)) = self.described.get(&member.id)
@@ -110,13 +110,17 @@ impl Upgrade {
     }
 }
 
-fn supports_active(active: RecordVersion, speaks: VersionRange) -> bool {
-    active == RecordVersion::default() || speaks.contains(active)
+fn supports_active(active: RecordVersion, record_versions: VersionRange) -> bool {
+    active == RecordVersion::default() || record_versions.contains(active)
 }
 
 fn matches_record(member: &Member, reported: &NodeReport) -> bool {
-    (&member.version, member.speaks, &member.checks)
-        == (&reported.agent_version, reported.speaks, &reported.checks)
+    (&member.version, member.record_versions, &member.checks)
+        == (
+            &reported.agent_version,
+            reported.record_versions,
+            &reported.checks,
+        )
 }
 
 #[cfg(test)]
@@ -129,7 +133,7 @@ mod tests {
 
     const HOLD_DOWN: Duration = Duration::from_secs(60);
 
-    fn speaks(max: u32) -> VersionRange {
+    fn record_versions(max: u32) -> VersionRange {
         VersionRange {
             min: RecordVersion(1),
             max: RecordVersion(max),
@@ -160,7 +164,7 @@ mod tests {
             for i in 1..=3 {
                 let mut m = member(i);
                 m.role = if i == 3 { Role::Witness } else { Role::Server };
-                leader.says(i, &m.version, m.speaks);
+                leader.says(i, &m.version, m.record_versions);
                 leader.apply(Command::AddMember(m));
             }
             leader
@@ -168,10 +172,10 @@ mod tests {
         fn apply(&mut self, command: Command) {
             apply_at(&mut self.state, Timestamp(1), command);
         }
-        fn says(&mut self, i: u8, version: &str, speaks: VersionRange) {
+        fn says(&mut self, i: u8, version: &str, record_versions: VersionRange) {
             let report = NodeReport {
                 agent_version: version.into(),
-                speaks,
+                record_versions,
                 checks: member(i).checks,
                 ..NodeReport::default()
             };
@@ -188,7 +192,7 @@ mod tests {
         }
         /// Replaces a node's agent and applies the resulting description.
         fn upgrade(&mut self, i: u8) {
-            self.says(i, "2", speaks(2));
+            self.says(i, "2", record_versions(2));
             for command in self.wait(0) {
                 self.apply(command);
             }
@@ -207,7 +211,7 @@ mod tests {
     #[test]
     fn replaced_agent_is_recorded_once() {
         let mut leader = Leader::new();
-        leader.says(2, "2", speaks(2));
+        leader.says(2, "2", record_versions(2));
         let described = leader.wait(0);
         assert!(
             matches!(described.as_slice(), [Command::Describe { node: n, .. }] if *n == node(2))
@@ -217,7 +221,7 @@ mod tests {
             leader.apply(command);
         }
         assert_eq!(leader.wait(100), []);
-        leader.says(2, "1", speaks(1));
+        leader.says(2, "1", record_versions(1));
         assert_eq!(leader.wait(0).len(), 1, "it went back");
     }
 
@@ -229,7 +233,7 @@ mod tests {
             max: RecordVersion(3),
         };
         leader.says(2, "3", newer);
-        leader.says(3, "", speaks(2));
+        leader.says(3, "", record_versions(2));
         assert_eq!(leader.wait(1000), []);
     }
 
@@ -259,10 +263,10 @@ mod tests {
         assert_eq!(leader.wait(1000), []);
         leader.reports.insert(node(3), silent);
         assert_eq!(leader.wait(0), []);
-        leader.says(2, "1", speaks(1));
+        leader.says(2, "1", record_versions(1));
         assert_eq!(leader.wait(59).len(), 1, "it is to be described");
         assert_eq!(leader.wait(5), []);
-        leader.says(2, "2", speaks(2));
+        leader.says(2, "2", record_versions(2));
         assert_eq!(leader.wait(0), []);
         assert!(activates(&leader.wait(60)));
         leader.upgrade.reset();

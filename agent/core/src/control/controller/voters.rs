@@ -16,7 +16,9 @@
 //!
 //! See "The last of three" in `docs/dev/design.md`.
 
-use super::{Action, Controller};
+use super::context::Context;
+use super::inputs::Inputs;
+use super::{Action, possible_owners};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::model::Role;
@@ -25,8 +27,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A node that lags by at most this many entries is caught up.
-const LAG_MAX: u64 = 64;
 /// Interval before the same change is requested again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -41,6 +41,8 @@ pub struct Voters {
     returning: BTreeSet<NodeId>,
     /// The last requested change.
     asked: Option<VoterChange>,
+    /// When this leader first saw the joint membership, or last tried to settle it.
+    joint_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -93,141 +95,34 @@ pub struct FaultTolerance {
     pub without_quorum: usize,
 }
 
-impl Controller {
-    /// The fault tolerance. `None` on a follower and without a quorum.
-    pub fn fault_tolerance(&self, now: Instant) -> Option<FaultTolerance> {
-        self.fault_tolerance_without(now, &BTreeSet::new())
-    }
+/// Why the voters cannot change now.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum VoterChangeRefusal {
+    #[error(
+        "the VIP owner's lease from before the timing change has not expired: try again in 10 seconds"
+    )]
+    LongerLease,
+    #[error("no quorum: only {} of {voters} voters are reachable and caught up. Bring back {} first", .voters - .missing.len(), .missing.join(", "))]
+    NoQuorum { voters: usize, missing: Vec<String> },
+}
 
-    /// The fault tolerance if the `reverted` nodes count as failed. They still grant leases, but
-    /// they store no changes and cannot be elected.
-    pub fn fault_tolerance_without(
-        &self,
-        now: Instant,
-        reverted: &BTreeSet<NodeId>,
-    ) -> Option<FaultTolerance> {
-        let sets = &self.raft.voters;
-        if !self.leads() || sets.is_empty() {
-            return None;
-        }
-        let mut found: Option<FaultTolerance> = None;
-        for set in sets {
-            let live: BTreeSet<NodeId> = set
-                .iter()
-                .copied()
-                .filter(|n| self.is_reachable(now, *n) && !reverted.contains(n))
-                .collect();
-            // A node that cannot write still grants leases, but takes no part in an election.
-            let full = live.iter().filter(|n| self.cannot_write(**n)).count();
-            let deaths = ToleranceScore::of(set.len(), live.len())?
-                .deaths
-                .saturating_sub(full);
-            let endurance = FaultTolerance {
-                deaths,
-                critical: if deaths == 0 { live } else { BTreeSet::new() },
-                alone: set.len() == 1,
-                ..FaultTolerance::default()
-            };
-            // A joint membership needs a quorum in both halves.
-            found = Some(match found {
-                None => endurance,
-                Some(other) => FaultTolerance {
-                    deaths: deaths.min(other.deaths),
-                    critical: &endurance.critical | &other.critical,
-                    alone: endurance.alone && other.alone,
-                    ..FaultTolerance::default()
-                },
-            });
-        }
-        let is_live = |n| self.is_reachable(now, n) && !reverted.contains(&n);
-        found.map(|found| self.limit_to_owners(found, is_live))
-    }
-
-    /// Checks that a change to `target` can commit and leaves a quorum. In each voter set involved,
-    /// a majority must answer a `Lease` and be caught up. A node's log position alone does not show
-    /// that it is alive.
-    ///
-    /// # Errors
-    /// A message that names the missing nodes, or says how long to wait.
-    pub fn may_change_to(
-        &self,
-        now: Instant,
-        target: &BTreeSet<NodeId>,
-        behind: LagPolicy,
-    ) -> Result<(), String> {
-        if self.holds_longer_lease(now) {
-            return Err("the VIP owner's lease from before the timing change has not expired: try again in 10 seconds".to_owned());
-        }
-        for set in self.raft.voters.iter().chain([target]) {
-            let missing: Vec<NodeId> = set
-                .iter()
-                .copied()
-                .filter(|n| {
-                    let lacks = behind == LagPolicy::IsMissing && !self.is_caught_up(*n);
-                    lacks || self.cannot_write(*n) || !self.is_reachable(now, *n)
-                })
-                .collect();
-            if (set.len() - missing.len()) * 2 <= set.len() {
-                let names: Vec<String> = missing.iter().map(|n| self.facts.node_name(*n)).collect();
-                return Err(format!(
-                    "no quorum: only {} of {} voters are reachable and caught up. Bring back {} first",
-                    set.len() - missing.len(),
-                    set.len(),
-                    names.join(", ")
-                ));
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether this node is the only voter and can move its vote to `node`.
-    pub(super) fn can_receive_vote(&self, now: Instant, node: NodeId) -> bool {
-        self.is_only_voter()
-            && self.raft.learners.contains(&node)
-            && self.facts.members.contains_key(&node)
-            && self.is_reachable(now, node)
-            && self.is_caught_up(node)
-    }
-
-    pub fn is_only_voter(&self) -> bool {
-        crate::control::history::is_sole_voter(&self.raft.voters, self.settings.me)
-    }
-
-    /// Whether `node` acknowledged a `Lease` sent within the failover timeout.
-    fn is_reachable(&self, now: Instant, node: NodeId) -> bool {
-        node == self.settings.me
-            || self
-                .hold
-                .heard(node)
-                .is_some_and(|at| now.saturating_since(at) < self.settings.promise)
-    }
-
-    fn is_caught_up(&self, node: NodeId) -> bool {
-        node == self.settings.me
-            || self
-                .raft
-                .matched
-                .get(&node)
-                .is_some_and(|m| *m > 0 && m + LAG_MAX >= self.raft.last_log)
-    }
-
-    /// Resets the state for a new term. Any current learner may be a demoted voter.
-    pub(super) fn reset_voters(&mut self) {
-        self.voters = Voters {
-            returning: self.raft.learners.clone(),
+impl Voters {
+    /// Starts a term. Any of the `learners` may be a demoted voter.
+    pub fn new(learners: BTreeSet<NodeId>) -> Self {
+        Voters {
+            returning: learners,
             ..Voters::default()
-        };
+        }
     }
 
     /// Changes the voters if that increases fault tolerance.
-    pub(super) fn reconcile_voters(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        self.watch_voters(now);
-        let [current] = self.raft.voters.as_slice() else {
+    pub fn reconcile(&mut self, cx: &Context<'_>, now: Instant, actions: &mut Vec<Action>) {
+        self.watch(cx, now);
+        let [current] = cx.raft.voters.as_slice() else {
             return;
         };
-        if let Some(asked) = self.voters.asked.take_if(|asked| asked.to == *current) {
-            let mut names: Vec<String> =
-                asked.to.iter().map(|n| self.facts.node_name(*n)).collect();
+        if let Some(asked) = self.asked.take_if(|asked| asked.to == *current) {
+            let mut names: Vec<String> = asked.to.iter().map(|n| cx.facts.node_name(*n)).collect();
             names.sort();
             let vote = if asked.to.len() == 1 {
                 "is now the only voter"
@@ -239,27 +134,25 @@ impl Controller {
                 text: format!("{} {vote}: {}", names.join(", "), asked.why),
             }));
         }
-        if self.raft.applied_term != self.raft.term || self.holds_longer_lease(now) {
+        if cx.raft.applied_term != cx.raft.term || cx.holds_longer_lease(now) {
             return;
         }
-        let is_in_step = |n| self.is_reachable(now, n) && self.is_caught_up(n);
-        let with_owner = self.voters_with_an_owner(now, current, is_in_step);
-        let Some((to, why)) = with_owner.or_else(|| self.better_voters(now, current)) else {
+        let is_in_step = |n| cx.is_reachable(now, n) && cx.is_caught_up(n);
+        let with_owner = possible_owners::voters_with_an_owner(cx, now, current, is_in_step);
+        let Some((to, why)) = with_owner.or_else(|| self.better_voters(cx, now, current)) else {
             return;
         };
-        let asked_before = self.voters.asked.as_ref().is_some_and(|asked| {
+        let asked_before = self.asked.as_ref().is_some_and(|asked| {
             asked.to == to && now.saturating_since(asked.at) <= RETRY_INTERVAL
         });
         if asked_before {
             return;
         }
         let from = current.clone();
-        let gone = from
-            .difference(&to)
-            .filter(|n| !self.is_reachable(now, **n));
+        let gone = from.difference(&to).filter(|n| !cx.is_reachable(now, **n));
         let gone: Vec<NodeId> = gone.copied().collect();
-        self.voters.returning.extend(gone);
-        self.voters.asked = Some(VoterChange {
+        self.returning.extend(gone);
+        self.asked = Some(VoterChange {
             to: to.clone(),
             at: now,
             why,
@@ -267,40 +160,39 @@ impl Controller {
         actions.push(Action::ChangeVoters { from, to });
     }
 
-    fn watch_voters(&mut self, now: Instant) {
-        let (known, silent) = (&mut self.voters.silent_since, &self.silent);
+    fn watch(&mut self, cx: &Context<'_>, now: Instant) {
+        let (known, silent) = (&mut self.silent_since, cx.silent);
         known.retain(|n, _| silent.contains(n));
         for n in silent {
             known.entry(*n).or_insert(now);
         }
-        let steady: BTreeSet<NodeId> = self
+        let steady: BTreeSet<NodeId> = cx
             .raft
             .learners
             .iter()
             .copied()
-            .filter(|n| self.is_reachable(now, *n) && self.is_caught_up(*n))
+            .filter(|n| cx.is_reachable(now, *n) && cx.is_caught_up(*n))
             .collect();
-        let known = &mut self.voters;
-        let unsteady = known.steady_since.keys().filter(|n| !steady.contains(n));
-        known.returning.extend(unsteady.copied());
-        known.steady_since.retain(|n, _| steady.contains(n));
+        let unsteady = self.steady_since.keys().filter(|n| !steady.contains(n));
+        self.returning.extend(unsteady.copied());
+        self.steady_since.retain(|n, _| steady.contains(n));
         for n in &steady {
-            known.steady_since.entry(*n).or_insert(now);
+            self.steady_since.entry(*n).or_insert(now);
         }
     }
 
     /// Whether `node` has been unreachable from here for `timeout`, and no reachable voter hears
     /// it.
-    fn is_gone(&self, now: Instant, node: NodeId, timeout: Duration) -> bool {
-        let voters = self.raft.voters.iter().flatten();
-        let mut others = voters.filter(|n| **n != node && **n != self.settings.me);
-        self.voters
-            .silent_since
+    fn is_gone(&self, cx: &Context<'_>, now: Instant, node: NodeId, timeout: Duration) -> bool {
+        let voters = cx.raft.voters.iter().flatten();
+        let mut others = voters.filter(|n| **n != node && **n != cx.settings.me);
+        self.silent_since
             .get(&node)
             .is_some_and(|since| now.saturating_since(*since) >= timeout)
             && others.all(|n| {
-                !self.is_reachable(now, *n)
-                    || self
+                !cx.is_reachable(now, *n)
+                    || cx
+                        .term
                         .reports
                         .get(n)
                         .is_some_and(|r| r.unheard.contains(&node))
@@ -309,54 +201,54 @@ impl Controller {
 
     /// Learners that may be promoted: reachable, caught up and, if returning, stable for long
     /// enough.
-    fn promotable(&self, now: Instant) -> impl Iterator<Item = NodeId> + '_ {
-        let known = &self.voters;
-        known.steady_since.iter().filter_map(move |(n, since)| {
-            let steady = !known.returning.contains(n)
-                || now.saturating_since(*since) >= self.settings.steady_for;
-            (steady && self.facts.members.contains_key(n)).then_some(*n)
+    fn promotable(&self, cx: &Context<'_>, now: Instant) -> impl Iterator<Item = NodeId> {
+        self.steady_since.iter().filter_map(move |(n, since)| {
+            let steady = !self.returning.contains(n)
+                || now.saturating_since(*since) >= cx.settings.steady_for;
+            (steady && cx.facts.members.contains_key(n)).then_some(*n)
         })
     }
 
     /// A voter set with a higher fault tolerance than `current`, and the reason for the change.
     fn better_voters(
         &self,
+        cx: &Context<'_>,
         now: Instant,
         current: &BTreeSet<NodeId>,
     ) -> Option<(BTreeSet<NodeId>, String)> {
-        let timeout = self.facts.voter_timeout();
-        let mut joiners: Vec<NodeId> = self.promotable(now).collect();
+        let timeout = cx.facts.voter_timeout();
+        let mut joiners: Vec<NodeId> = self.promotable(cx, now).collect();
         let came = |joined: &[NodeId]| {
-            let names: Vec<String> = joined.iter().map(|n| self.facts.node_name(*n)).collect();
+            let names: Vec<String> = joined.iter().map(|n| cx.facts.node_name(*n)).collect();
             format!("{} caught up", names.join(" and "))
         };
         if timeout.is_zero() {
             // Demotion is disabled, so every learner is promoted while there is room.
-            joiners.truncate(self.settings.voters_max.saturating_sub(current.len()));
+            joiners.truncate(cx.settings.voters_max.saturating_sub(current.len()));
             let to = current | &joiners.iter().copied().collect();
             // Two voters are less available than one, so the second waits for a third member,
             // unless the configuration asks for every node to vote.
             let awaits_third = to.len() == 2
-                && self.facts.members.len() > 2
-                && self.facts.config.voter_timeout.is_none();
+                && cx.facts.members.len() > 2
+                && cx.facts.config.voter_timeout.is_none();
             return (!joiners.is_empty() && !awaits_third).then(|| (to, came(&joiners)));
         }
-        joiners.sort_by_key(|n| !self.is_possible_owner(*n));
+        joiners.sort_by_key(|n| !cx.is_possible_owner(*n));
         let live: BTreeSet<NodeId> = current
             .iter()
             .copied()
-            .filter(|n| self.is_reachable(now, *n) && self.is_caught_up(*n))
+            .filter(|n| cx.is_reachable(now, *n) && cx.is_caught_up(*n))
             .collect();
         let current_score = ToleranceScore::of(current.len(), live.len())?;
         // A voter that has just returned may still count as timed out.
         let gone: BTreeSet<NodeId> = current
             .difference(&live)
             .copied()
-            .filter(|n| self.is_gone(now, *n, timeout))
+            .filter(|n| self.is_gone(cx, now, *n, timeout))
             .collect();
         let undecided = current.len() - live.len() - gone.len();
         // While any voter is unreachable but not yet timed out, no voter is demoted.
-        let may_shrink = undecided == 0 && self.may_be_sole_voter();
+        let may_shrink = undecided == 0 && may_be_sole_voter(cx);
         let mut pool: Vec<NodeId> = if may_shrink {
             live.clone()
         } else {
@@ -364,10 +256,10 @@ impl Controller {
         }
         .into_iter()
         .collect();
-        pool.sort_by_key(|n| (*n != self.settings.me, !self.is_possible_owner(*n)));
+        pool.sort_by_key(|n| (*n != cx.settings.me, !cx.is_possible_owner(*n)));
         let keep_at_least = if may_shrink { 1 } else { pool.len() };
         pool.extend(joiners.iter().filter(|n| !current.contains(n)));
-        let sizes = keep_at_least..=pool.len().min(self.settings.voters_max.max(keep_at_least));
+        let sizes = keep_at_least..=pool.len().min(cx.settings.voters_max.max(keep_at_least));
         let best = sizes.filter_map(|size| {
             let set: BTreeSet<NodeId> = pool[..size].iter().copied().collect();
             let dead = set
@@ -377,18 +269,14 @@ impl Controller {
             Some((ToleranceScore::of(size, size - dead)?, Reverse(size), set))
         });
         let (score, _, best) = best.max_by(|a, b| (a.0, a.1).cmp(&(b.0, b.1)))?;
-        if score <= current_score
-            || self
-                .may_change_to(now, &best, LagPolicy::IsMissing)
-                .is_err()
-        {
+        if score <= current_score || may_change_to(cx, now, &best, LagPolicy::IsMissing).is_err() {
             return None;
         }
         let joined: Vec<NodeId> = best.difference(current).copied().collect();
         let why = if let Some(dead) = gone.first() {
             format!(
                 "{} has been unreachable for {}",
-                self.facts.node_name(*dead),
+                cx.facts.node_name(*dead),
                 crate::base::time::format_duration(timeout)
             )
         } else if joined.is_empty() {
@@ -399,42 +287,10 @@ impl Controller {
         Some((best, why))
     }
 
-    /// Whether this node may become the only voter: it owns the VIP and can keep it.
-    fn may_be_sole_voter(&self) -> bool {
-        self.settings.role == Role::Server
-            && self.holding.is_some()
-            && self.own.eligible
-            && self.facts.may_lead(self.settings.me)
-    }
-
-    /// Members that neither the VIP owner nor a majority of each voter set can reach. Includes
-    /// unreachable learners, because demoting a voter needed such a majority. Empty on all other
-    /// nodes.
-    pub fn failed_nodes(&self) -> BTreeSet<NodeId> {
-        if self.holding().is_none() {
-            return BTreeSet::new();
-        }
-        let silent = self.unreachable();
-        let says_so = |node: &NodeId, silent_one: &NodeId| {
-            *node == self.me()
-                || !silent.contains(node)
-                    && self
-                        .report_of(*node)
-                        .is_some_and(|r| r.unheard.contains(silent_one))
-        };
-        let is_gone = |one: &&NodeId| {
-            self.raft.voters.iter().all(|set| {
-                let many = set.iter().filter(|n| says_so(n, one)).count();
-                !set.contains(*one) || many > set.len() / 2
-            })
-        };
-        silent.iter().filter(is_gone).copied().collect()
-    }
-
     /// This node's own changes leave the joint state within milliseconds. A change begun by an
     /// earlier leader would stay joint forever and block all further changes.
-    pub(super) fn settle_membership(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        if self.raft.voters.len() < 2 || self.raft.applied_term != self.raft.term {
+    pub fn settle_membership(&mut self, inputs: &Inputs, now: Instant, actions: &mut Vec<Action>) {
+        if inputs.raft.voters.len() < 2 || inputs.raft.applied_term != inputs.raft.term {
             self.joint_since = None;
             return;
         }
@@ -445,13 +301,121 @@ impl Controller {
         self.joint_since = Some(now);
         // The VIP owner must not be removed, so a change that removes this node is reverted. The
         // user was told that it failed and can repeat it.
-        let forward = self
+        let forward = inputs
             .raft
             .voters
             .last()
-            .is_some_and(|target| target.contains(&self.settings.me));
+            .is_some_and(|target| target.contains(&inputs.settings.me));
         actions.push(Action::SettleMembership { forward });
     }
+}
+
+/// The fault tolerance if the `reverted` nodes count as failed. They still grant leases, but
+/// they store no changes and cannot be elected.
+pub(super) fn fault_tolerance_without(
+    cx: &Context<'_>,
+    now: Instant,
+    reverted: &BTreeSet<NodeId>,
+) -> Option<FaultTolerance> {
+    let sets = &cx.raft.voters;
+    if !cx.leads() || sets.is_empty() {
+        return None;
+    }
+    let mut found: Option<FaultTolerance> = None;
+    for set in sets {
+        let live: BTreeSet<NodeId> = set
+            .iter()
+            .copied()
+            .filter(|n| cx.is_reachable(now, *n) && !reverted.contains(n))
+            .collect();
+        // A node that cannot write still grants leases, but takes no part in an election.
+        let full = live.iter().filter(|n| cx.cannot_write(**n)).count();
+        let deaths = ToleranceScore::of(set.len(), live.len())?
+            .deaths
+            .saturating_sub(full);
+        let fault_tolerance = FaultTolerance {
+            deaths,
+            critical: if deaths == 0 { live } else { BTreeSet::new() },
+            alone: set.len() == 1,
+            ..FaultTolerance::default()
+        };
+        // A joint membership needs a quorum in both halves.
+        found = Some(match found {
+            None => fault_tolerance,
+            Some(other) => FaultTolerance {
+                deaths: deaths.min(other.deaths),
+                critical: &fault_tolerance.critical | &other.critical,
+                alone: fault_tolerance.alone && other.alone,
+                ..FaultTolerance::default()
+            },
+        });
+    }
+    let is_live = |n| cx.is_reachable(now, n) && !reverted.contains(&n);
+    found.map(|found| possible_owners::limit_to_owners(cx, found, is_live))
+}
+
+/// Checks that a change to `target` can commit and leaves a quorum. In each voter set involved,
+/// a majority must answer a `Lease` and be caught up. A node's log position alone does not show
+/// that it is alive.
+pub(super) fn may_change_to(
+    cx: &Context<'_>,
+    now: Instant,
+    target: &BTreeSet<NodeId>,
+    behind: LagPolicy,
+) -> Result<(), VoterChangeRefusal> {
+    if cx.holds_longer_lease(now) {
+        return Err(VoterChangeRefusal::LongerLease);
+    }
+    for set in cx.raft.voters.iter().chain([target]) {
+        let missing: Vec<NodeId> = set
+            .iter()
+            .copied()
+            .filter(|n| {
+                let lacks = behind == LagPolicy::IsMissing && !cx.is_caught_up(*n);
+                lacks || cx.cannot_write(*n) || !cx.is_reachable(now, *n)
+            })
+            .collect();
+        if (set.len() - missing.len()) * 2 <= set.len() {
+            let names: Vec<String> = missing.iter().map(|n| cx.facts.node_name(*n)).collect();
+            return Err(VoterChangeRefusal::NoQuorum {
+                voters: set.len(),
+                missing: names,
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Whether this node may become the only voter: it owns the VIP and can keep it.
+fn may_be_sole_voter(cx: &Context<'_>) -> bool {
+    cx.settings.role == Role::Server
+        && cx.ownership.holding().is_some()
+        && cx.own.eligible
+        && cx.facts.may_lead(cx.settings.me)
+}
+
+/// Members that neither the VIP owner nor a majority of each voter set can reach. Includes
+/// unreachable learners, because demoting a voter needed such a majority. Empty on all other
+/// nodes.
+pub(super) fn failed_nodes(cx: &Context<'_>) -> BTreeSet<NodeId> {
+    if cx.ownership.holding().is_none() {
+        return BTreeSet::new();
+    }
+    let silent = cx.unreachable();
+    let says_so = |node: &NodeId, silent_one: &NodeId| {
+        *node == cx.settings.me
+            || !silent.contains(node)
+                && cx
+                    .report_of(*node)
+                    .is_some_and(|r| r.unheard.contains(silent_one))
+    };
+    let is_gone = |one: &&NodeId| {
+        cx.raft.voters.iter().all(|set| {
+            let many = set.iter().filter(|n| says_so(n, one)).count();
+            !set.contains(*one) || many > set.len() / 2
+        })
+    };
+    silent.iter().filter(is_gone).copied().collect()
 }
 
 /// A joint membership that lasts longer than this is settled.

@@ -75,11 +75,6 @@ fn deadlines(
 }
 
 impl Planner {
-    /// Discards the knowledge of an earlier term.
-    pub(crate) fn reset(&mut self) {
-        *self = Planner::default();
-    }
-
     /// Stops planning until the next routes, because the replicated state has changed.
     pub(crate) fn invalidate(&mut self) {
         self.outdated = self.backends.take().or(self.outdated.take());

@@ -124,7 +124,7 @@ fn any_counting_observer_takes_a_server_down() {
     for (seen_by, near_counts, far_counts) in [
         (SeenBy::Both, true, true),
         (SeenBy::Node, true, false),
-        (SeenBy::Holder, false, true),
+        (SeenBy::Owner, false, true),
     ] {
         let facts = on_a_node(tcp(seen_by), |_| {});
         let id = facts.server_id("b", "s1").unwrap();
@@ -181,7 +181,7 @@ fn owner_runs_only_network_checks() {
 
 #[test]
 fn recovered_server_stays_down_during_warmup() {
-    let check = tcp(SeenBy::Holder);
+    let check = tcp(SeenBy::Owner);
     let facts = on_a_node(check, |s| s.warmup = Duration::from_secs(10));
     let (mut checks, id) = taken_over(&facts);
     let mut state = state_with(&facts);
@@ -204,14 +204,14 @@ fn recovered_server_stays_down_during_warmup() {
     assert!(checks.next_due(at(1000)) <= at(32));
     let mut actions = Vec::new();
     checks.start_due(at(32), &facts, &mut actions);
-    let told = |a: &Action| matches!(a, Action::Propose(Command::Health(c)) if c[0].up);
-    assert!(actions.iter().any(told), "{actions:?}");
+    let is_health = |a: &Action| matches!(a, Action::Propose(Command::Health(c)) if c[0].up);
+    assert!(actions.iter().any(is_health), "{actions:?}");
 }
 
 /// A cluster whose server has a warm-up of a minute, is in maintenance from second 10 and is ready
 /// again at second 500.
 fn after_maintenance() -> (ClusterState, Checks, HealthTimes, ServerId) {
-    let mut facts = on_a_node(tcp(SeenBy::Holder), |s| s.warmup = Duration::from_secs(60));
+    let mut facts = on_a_node(tcp(SeenBy::Owner), |s| s.warmup = Duration::from_secs(60));
     Arc::make_mut(&mut facts).active_version = RecordVersion(2);
     let (mut checks, id) = taken_over(&facts);
     let (mut state, mut learned) = (state_with(&facts), HealthTimes::default());
@@ -287,7 +287,7 @@ fn a_server_that_fails_after_maintenance_is_reported_down() {
 #[test]
 fn new_owner_continues_the_warmup() {
     let mut state = ClusterState::default();
-    let mut config = (*on_a_node(tcp(SeenBy::Holder), |_| {}).config).clone();
+    let mut config = (*on_a_node(tcp(SeenBy::Owner), |_| {}).config).clone();
     config.backends[0].servers[0].warmup = Duration::from_secs(120);
     apply(&mut state, Command::AddMember(member(1)));
     let mut facts = apply(&mut state, configure(config));
@@ -343,7 +343,7 @@ fn agent_check_is_proposed_only_when_changed() {
     };
     assert_eq!(says("up"), None, "so it was");
     assert_eq!(says("who are you"), None);
-    let Some(Command::AgentSaid { server, says }) = says("75% drain") else {
+    let Some(Command::AgentReported { server, says }) = says("75% drain") else {
         panic!("something new")
     };
     assert_eq!((server, says.weight), (id, Some(75)));
@@ -402,7 +402,7 @@ fn results_are_discarded_when_a_server_moves() {
 /// As in HAProxy, the first failure after maintenance takes the server down.
 #[test]
 fn first_failure_after_maintenance_takes_a_server_down() {
-    let mut facts = Facts::clone(&on_a_node(tcp(SeenBy::Holder), |_| {}));
+    let mut facts = Facts::clone(&on_a_node(tcp(SeenBy::Owner), |_| {}));
     let (mut checks, id) = taken_over(&facts);
     checks.on_checked(at(1), id, CheckResult::connected(), &facts);
     let out = crate::state::AdminRecord {

@@ -15,8 +15,8 @@ fn failover_only(mut node: Node) -> Node {
             ..Floating::default()
         },
     }];
-    node.tell(Event::Applied(Arc::new(facts)));
-    node.tell(Event::Sessions(BTreeMap::new()));
+    node.feed(Event::Applied(Arc::new(facts)));
+    node.feed(Event::Sessions(BTreeMap::new()));
     node
 }
 
@@ -48,7 +48,7 @@ fn drain_past_deadline(
         expect: None,
     });
     while node.now < 3000 {
-        node.tell(Event::LocalConnections(connections));
+        node.feed(Event::LocalConnections(connections));
         assert_eq!(node.c.handing_over_to(), None);
         let actions = node.wait(EVERY);
         node.answer_all(&[1, 2, 3], sent(&actions).unwrap());
@@ -68,11 +68,11 @@ fn a_drain_moves_only_a_failover_only_vip_and_only_without_connections() {
         (failover_only(Node::holding()), Some(n(2))),
         (Node::holding(), None),
     ] {
-        node.tell(Event::LocalConnections(Some(0)));
+        node.feed(Event::LocalConnections(Some(0)));
         node.set(1, AdminState::Drain);
-        node.tell(Event::LocalConnections(Some(1)));
+        node.feed(Event::LocalConnections(Some(1)));
         assert_eq!(node.c.handing_over_to(), None);
-        node.tell(Event::LocalConnections(Some(0)));
+        node.feed(Event::LocalConnections(Some(0)));
         assert_eq!(node.c.handing_over_to(), to);
     }
 }
@@ -103,7 +103,7 @@ fn a_drain_waits_for_the_warm_up_of_its_successor() {
     let mut node = failover_only(Node::holding());
     node.healthy = warming();
     // A node that drains under the maintenance lock reports that too.
-    node.tell(Event::Own(warming()));
+    node.feed(Event::Own(warming()));
     assert!(drain_past_deadline(&mut node, Some(0), None).is_some());
 }
 
@@ -131,7 +131,7 @@ fn an_elected_node_that_is_warming_or_out_passes_the_vip_on_without_taking_it() 
     ] {
         let mut node = failover_only(Node::new(Role::Server));
         match admin {
-            AdminState::Ready => node.tell(Event::Own(warming())),
+            AdminState::Ready => node.feed(Event::Own(warming())),
             out => node.set(1, out),
         };
         let lease = sent(&node.lead(5)).unwrap();
@@ -140,7 +140,7 @@ fn an_elected_node_that_is_warming_or_out_passes_the_vip_on_without_taking_it() 
         node.healthy = healthy;
         node.answer(3, lease);
         assert_eq!(
-            (node.c.handing_over_to(), node.c.has_held),
+            (node.c.handing_over_to(), node.c.ownership.has_held()),
             (Some(n(3)), false),
             "{admin:?}"
         );
@@ -152,7 +152,7 @@ fn a_warming_node_serves_if_no_node_is_warm_and_then_keeps_the_vip() {
     for others in [warming(), Arc::default()] {
         let mut node = failover_only(Node::new(Role::Server));
         let warm = std::mem::replace(&mut node.healthy, others);
-        node.tell(Event::Own(warming()));
+        node.feed(Event::Own(warming()));
         let lease = sent(&node.lead(5)).unwrap();
         node.answer_all(&[1, 2, 3], lease);
         node.healthy = warm;
@@ -164,8 +164,8 @@ fn a_warming_node_serves_if_no_node_is_warm_and_then_keeps_the_vip() {
 #[test]
 fn a_warming_node_is_the_last_successor_but_accepts_a_handover() {
     let mut node = failover_only(Node::new(Role::Server));
-    node.tell(Event::Own(warming()));
-    node.tell(Event::Released { by: n(3), term: 4 });
+    node.feed(Event::Own(warming()));
+    node.feed(Event::Released { by: n(3), term: 4 });
     let lease = sent(&node.lead(5)).unwrap();
     node.answer_all(&[1, 3], lease);
     assert!(node.c.holding().is_some());

@@ -21,5 +21,5 @@ fn vip_needs_the_current_table_in_the_kernel() {
     assert!(node.c.holding().is_none());
     let mut report = NodeReport::clone(&node.healthy);
     report.direct.installed = 1;
-    assert!(held(&node.tell(Event::Own(Arc::new(report)))).is_some());
+    assert!(held(&node.feed(Event::Own(Arc::new(report)))).is_some());
 }

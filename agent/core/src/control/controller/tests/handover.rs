@@ -15,10 +15,10 @@ fn a_handover_drops_then_releases_then_transfers() {
     assert_eq!(released(&actions), None, "not before the VIP is released");
     assert_eq!(sent(&node.wait(60)), None, "no lease any more");
     assert!(
-        node.tell(Event::Dropped { number: number - 1 }).is_empty(),
+        node.feed(Event::Dropped { number: number - 1 }).is_empty(),
         "of another drop"
     );
-    let actions = node.tell(Event::Dropped { number });
+    let actions = node.feed(Event::Dropped { number });
     let release = released(&actions).expect("released");
     assert_eq!(transferred(&actions), None, "not before the others know");
     assert_eq!(
@@ -38,11 +38,13 @@ fn a_handover_drops_then_releases_then_transfers() {
 
 #[test]
 fn unconfirmed_drop_waits_for_the_grants_to_expire() {
-    for promise in [PROMISE, Duration::from_secs(10)] {
-        let mut node = Node::holding_under(promise);
+    for failover_timeout in [FAILOVER_TIMEOUT, Duration::from_secs(10)] {
+        let mut node = Node::holding_under(failover_timeout);
         let actions = node.move_leader(2, HandoverReason::Shutdown);
         assert_eq!(dropped(&actions), Some(DropReason::Handover));
-        let wait = promise.max(Duration::from_millis(2500)).as_millis() as u64;
+        let wait = failover_timeout
+            .max(Duration::from_millis(2500))
+            .as_millis() as u64;
         assert_eq!(released(&node.wait(wait - 1)), None, "it may still answer");
         assert!(released(&node.wait(1)).is_some());
     }
@@ -53,7 +55,7 @@ fn handover_does_not_wait_for_unreachable_nodes() {
     let mut node = Node::holding();
     let actions = node.move_leader(2, HandoverReason::Shutdown);
     let number = drop_number(&actions);
-    node.tell(Event::Dropped { number });
+    node.feed(Event::Dropped { number });
     assert_eq!(transferred(&node.wait(49)), None);
     assert_eq!(transferred(&node.wait(1)), Some(n(2)));
 }
@@ -84,7 +86,7 @@ fn witness_falls_back_to_a_drained_server() {
 fn ready_node_hands_over_to_a_drained_node_only_on_request() {
     let mut node = Node::holding();
     node.maintain(&[2, 3]);
-    node.tell(Event::MoveLeader {
+    node.feed(Event::MoveLeader {
         to: None,
         reason: HandoverReason::LogStuck,
     });
@@ -95,7 +97,7 @@ fn ready_node_hands_over_to_a_drained_node_only_on_request() {
     );
     let to = node.c.fallback_successor();
     assert_eq!(to, Some(n(2)));
-    node.tell(Event::MoveLeader {
+    node.feed(Event::MoveLeader {
         to,
         reason: HandoverReason::Shutdown,
     });
@@ -107,7 +109,7 @@ fn restarted_node_is_no_successor_until_it_grants_the_lease() {
     let mut node = Node::holding();
     assert_eq!(node.c.best_successor(), Some(n(2)));
     let lease = sent(&node.wait(EVERY)).unwrap();
-    node.tell(Event::LeaseAnswered {
+    node.feed(Event::LeaseAnswered {
         from: n(2),
         lease,
         result: Err(LeaseRefusal::JustStarted),
@@ -208,15 +210,13 @@ fn handover_event_names_reason_and_user() {
 fn requested_target_must_be_able_to_keep_the_vip() {
     let mut node = Node::holding();
     assert_eq!(node.c.may_take_over(n(2)), Ok(()));
-    assert!(
-        node.c
-            .may_take_over(n(3))
-            .is_err_and(|why| why.contains("is unreachable or has just started"))
-    );
+    assert!(node.c.may_take_over(n(3)).is_err_and(|why| {
+        why.to_string()
+            .contains("is unreachable or has just started")
+    }));
     node.set(2, AdminState::Maintenance);
     assert_eq!(
-        node.c.may_take_over(n(2)),
-        Err(
+        node.c.may_take_over(n(2)).map_err(|why| why.to_string()), Err(
             "node-2 is in maintenance (by alice) and would hand the VIP back immediately: run `ha-cli ready node-2` first"
                 .into()
         )
@@ -225,7 +225,7 @@ fn requested_target_must_be_able_to_keep_the_vip() {
     assert!(
         node.c
             .may_take_over(n(2))
-            .is_err_and(|why| why.starts_with("node-2 is drained (by alice)"))
+            .is_err_and(|why| why.to_string().starts_with("node-2 is drained (by alice)"))
     );
     node.set(1, AdminState::Drain);
     assert_eq!(
@@ -241,7 +241,7 @@ fn ineligible_owner_hands_over_if_there_is_a_successor() {
     for _ in 0..20 {
         node.renew(&[1, 2]);
     }
-    let actions = node.tell(Event::Own(
+    let actions = node.feed(Event::Own(
         NodeReport {
             eligible: false,
             why_not: "its proxy does not work".into(),
@@ -261,7 +261,7 @@ fn ineligible_owner_hands_over_if_there_is_a_successor() {
 fn new_leader_keeps_the_vip_until_it_may_hand_over() {
     let mut node = Node::holding();
     node.renew(&[1, 2]);
-    let actions = node.tell(Event::Own(Arc::default()));
+    let actions = node.feed(Event::Own(Arc::default()));
     assert_eq!((dropped(&actions), node.c.handing_over_to()), (None, None));
     assert!(node.c.holding().is_some());
 }
@@ -276,9 +276,9 @@ fn handover_is_aborted_if_the_target_leaves_before_the_transfer() {
         ..Node::news(RaftRole::Leader, 5, 5)
     };
     assert_eq!(node.c.handing_over_to(), Some(n(2)));
-    node.tell(Event::Raft(without.clone()));
+    node.feed(Event::Raft(without.clone()));
     assert_eq!(node.c.handing_over_to(), None);
-    assert_eq!(transferred(&node.tell(Event::Dropped { number })), None);
+    assert_eq!(transferred(&node.feed(Event::Dropped { number })), None);
     let lease = node.renew(&[1]);
     assert!(
         held(&node.answer(3, lease)).is_some(),
@@ -297,7 +297,7 @@ fn handover_is_aborted_if_the_target_leaves_before_the_transfer() {
         voters: vec![[n(1), n(2), n(3)].into(), [n(1), n(3)].into()],
         ..without
     };
-    node.tell(Event::Raft(leaving));
+    node.feed(Event::Raft(leaving));
     node.move_leader(2, HandoverReason::Operator("me".into()));
     assert_eq!(node.c.handing_over_to(), None, "nor is a departing voter");
 }
@@ -306,16 +306,16 @@ fn handover_is_aborted_if_the_target_leaves_before_the_transfer() {
 fn a_takeover_after_a_release_is_recorded_as_a_handover() {
     for (term, expected) in [(4, "handed over by node-2"), (3, "elected in term 5")] {
         let mut node = Node::new(Role::Server);
-        node.tell(Event::Raft(RaftStatus {
+        node.feed(Event::Raft(RaftStatus {
             leader: Some(n(2)),
             ..Node::news(RaftRole::Follower, 4, 4)
         }));
-        node.tell(Event::Released { by: n(2), term });
+        node.feed(Event::Released { by: n(2), term });
         let lease = sent(&node.lead(5)).unwrap();
         let mut actions = node.answer(1, lease);
         actions.extend(node.answer(2, lease));
         let reason = actions.iter().find_map(|a| match a {
-            Action::Propose(Command::Holder { reason, .. }) => Some(reason),
+            Action::Propose(Command::Owner { reason, .. }) => Some(reason),
             _ => None,
         });
         assert!(reason.unwrap().starts_with(expected), "{reason:?}");

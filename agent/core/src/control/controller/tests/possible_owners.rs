@@ -29,9 +29,9 @@ fn lead(why: &str, unable: &[u8], live: &[u8], ms: u64) -> (Node, Vec<Action>) {
     });
     let mut state = state_with(node.c.facts());
     apply(&mut state, Command::AddMember(member(4)));
-    node.tell(Event::Applied(state.facts));
-    node.tell(Event::Own(report(obstacle(1))));
-    let mut step = node.tell(Event::Raft(RaftStatus {
+    node.feed(Event::Applied(state.facts));
+    node.feed(Event::Own(report(obstacle(1))));
+    let mut step = node.feed(Event::Raft(RaftStatus {
         learners: set(&[4]),
         last_log: 1000,
         committed: 1000,
@@ -44,7 +44,7 @@ fn lead(why: &str, unable: &[u8], live: &[u8], ms: u64) -> (Node, Vec<Action>) {
         seen.append(&mut step);
         for (from, lease) in live.iter().filter_map(|from| Some((*from, lease?))) {
             let unheard = (1..=4).filter(|i| !live.contains(i)).map(n).collect();
-            seen.extend(node.tell(Event::LeaseAnswered {
+            seen.extend(node.feed(Event::LeaseAnswered {
                 from: n(from),
                 lease,
                 result: Ok(()),
@@ -112,9 +112,9 @@ fn fault_tolerance_counts_the_possible_owners() {
 fn survivors_raise_the_fault_tolerance() {
     let tolerance = |unable: &[u8], live: &[u8], segment_fault| {
         let (mut node, _) = lead(NEVER_OWNS_VIP, unable, live, 1000);
-        let config = &mut Arc::make_mut(&mut node.c.facts).config;
+        let config = &mut Arc::make_mut(&mut node.c.inputs.facts).config;
         Arc::make_mut(config).on_quorum_loss = crate::model::OnQuorumLoss::Serve;
-        Arc::make_mut(node.c.reports.get_mut(&n(2)).unwrap()).segment_fault = segment_fault;
+        Arc::make_mut(node.c.term.reports.get_mut(&n(2)).unwrap()).segment_fault = segment_fault;
         let found = node.c.fault_tolerance(at(node.now)).unwrap();
         (found.deaths, found.without_quorum, found.critical)
     };

@@ -71,7 +71,7 @@ fn run(node: &mut Node, ms: u64, others: &[Arc<NodeReport>; 2]) -> Vec<Action> {
         if let Some(lease) = sent(&actions) {
             actions.extend(node.answer(1, lease));
             for (from, report) in [n(2), n(3)].into_iter().zip(others) {
-                actions.extend(node.tell(Event::LeaseAnswered {
+                actions.extend(node.feed(Event::LeaseAnswered {
                     from,
                     lease,
                     result: Ok(()),
@@ -94,13 +94,13 @@ fn assert_keeps_vip(node: &mut Node, ms: u64, others: &[Arc<NodeReport>; 2]) {
 fn owner(own: Arc<NodeReport>, others: &[Arc<NodeReport>; 2]) -> Node {
     let mut node = Node::holding();
     run(&mut node, 1000, others);
-    node.tell(Event::Own(own));
+    node.feed(Event::Own(own));
     node
 }
 
 /// Reports a log whose entry after `committed` is pending.
 fn commit_up_to(node: &mut Node, committed: u64) {
-    node.tell(Event::Raft(RaftStatus {
+    node.feed(Event::Raft(RaftStatus {
         last_log: committed + 1,
         committed,
         ..Node::news(RaftRole::Leader, 5, 5)
@@ -142,7 +142,7 @@ fn with_an_obstacle_on_every_node_the_leader_keeps_or_takes_the_vip() {
     assert_keeps_vip(&mut owner(ineligible(), &others), 60_000, &others);
 
     let mut node = Node::new(Role::Server);
-    node.tell(Event::Own(ineligible()));
+    node.feed(Event::Own(ineligible()));
     node.lead(5);
     run(&mut node, EVERY, &others);
     assert_keeps_vip(&mut node, 60_000, &others);
@@ -163,13 +163,13 @@ fn a_stalled_log_keeps_the_vip_when_every_disk_is_stalled() {
     let mut node = Node::holding();
     commit_up_to(&mut node, 9);
     assert_keeps_vip(&mut node, 20_000, &working);
-    node.tell(Event::Own(bad_disk()));
+    node.feed(Event::Own(bad_disk()));
     // The owner notices first.
     assert_keeps_vip(&mut node, 2000, &working);
     assert_keeps_vip(&mut node, 90_000, &stalled);
 
     // The disks get the full time to catch up.
-    node.tell(Event::Own(healthy()));
+    node.feed(Event::Own(healthy()));
     assert_keeps_vip(&mut node, 25_000, &working);
     run(&mut node, 10_000, &working);
     assert_eq!(node.c.handing_over_to(), Some(n(2)));
@@ -208,7 +208,7 @@ fn an_owner_with_a_failed_log_exits_only_if_the_vip_can_return() {
 fn a_follower_with_a_failed_log_stays_for_the_lease_until_it_can_restart() {
     let mut node = Node::new(Role::Server);
     node.wait(5000);
-    node.tell(Event::Promised { to: n(2) });
+    node.feed(Event::LeaseGranted { to: n(2) });
     assert!(node.c.is_needed_without_log(at(node.now), false));
     assert!(!node.c.is_needed_without_log(at(node.now), true));
 }
@@ -245,7 +245,7 @@ fn a_witness_hands_over_although_the_servers_disks_seem_full() {
 #[test]
 fn no_change_of_voters_depends_on_a_node_that_cannot_write() {
     let mut node = owner(healthy(), &[healthy(), bad_disk()]);
-    node.tell(Event::Raft(RaftStatus {
+    node.feed(Event::Raft(RaftStatus {
         matched: [(n(2), 1), (n(3), 1)].into(),
         ..Node::news(RaftRole::Leader, 5, 5)
     }));
@@ -285,7 +285,7 @@ fn a_preferred_node_that_flaps_gets_no_failback() {
 fn no_failback_while_every_node_has_an_obstacle() {
     let (mut node, others) = (owner_with_failback(), [ineligible(), ineligible()]);
     run(&mut node, EVERY, &others);
-    node.tell(Event::Own(ineligible()));
+    node.feed(Event::Own(ineligible()));
     assert_keeps_vip(&mut node, 20_000, &others);
 }
 
@@ -312,7 +312,7 @@ fn owner_with_servers() -> Node {
 
 fn check_all(node: &mut Node, times: usize, result: &CheckResult) {
     for server in SERVERS.repeat(times) {
-        node.tell(Event::Checked {
+        node.feed(Event::Checked {
             server,
             purpose: CheckPurpose::Scheduled,
             result: result.clone(),
@@ -329,8 +329,8 @@ fn sporadic_failures_of_checks_and_connects_take_no_server_out() {
     let mut node = owner_with_servers();
     check_all(&mut node, 2, &CheckResult::timed_out());
     for server in SERVERS.repeat(10) {
-        node.tell(Event::ConnectFailed(server));
-        node.tell(Event::ConnectWorked(server));
+        node.feed(Event::ConnectFailed(server));
+        node.feed(Event::ConnectWorked(server));
     }
     assert_eq!(servers_up(&node), 3);
 }
@@ -341,7 +341,7 @@ fn when_every_server_fails_the_vip_stays_and_checks_bring_them_back() {
         let mut node = owner_with_servers();
         if is_observed {
             for server in SERVERS.repeat(6) {
-                node.tell(Event::ConnectFailed(server));
+                node.feed(Event::ConnectFailed(server));
             }
         } else {
             check_all(&mut node, 3, &CheckResult::timed_out());

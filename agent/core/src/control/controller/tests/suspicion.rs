@@ -29,7 +29,7 @@ fn holding(check: Option<Check>) -> Node {
     let mut config = config(vec![of(servers)]);
     config.backends[0].servers[2].port = Some(9100);
     let facts = apply_at(&mut state, Timestamp(2), configure(config));
-    node.tell(Event::Applied(facts));
+    node.feed(Event::Applied(facts));
     node
 }
 
@@ -48,7 +48,7 @@ fn silent(node: &mut Node, ms: u64, result: CheckResult) -> Vec<(u64, HealthChan
         let due = probes.iter().filter(|at| **at <= node.now).count();
         probes.retain(|at| *at > node.now);
         for _ in 0..due {
-            actions.extend(node.tell(Event::Checked {
+            actions.extend(node.feed(Event::Checked {
                 server: SERVER,
                 purpose: CheckPurpose::Suspicion,
                 result: result.clone(),
@@ -64,7 +64,7 @@ fn silent(node: &mut Node, ms: u64, result: CheckResult) -> Vec<(u64, HealthChan
                 Action::Propose(Command::Health(changes)) => {
                     let mut state = state_with(node.c.facts());
                     let command = Command::Health(changes.clone());
-                    node.tell(Event::Applied(apply_at(&mut state, Timestamp(3), command)));
+                    node.feed(Event::Applied(apply_at(&mut state, Timestamp(3), command)));
                     decided.extend(changes.into_iter().map(|c| (node.now - began, c)));
                 }
                 _ => {}
@@ -110,7 +110,7 @@ fn failed_probe_is_no_failed_check_if_the_node_is_reachable() {
     let mut node = holding(Some(readme_check()));
     for _ in 0..9 {
         node.renew(&[1, 2, 3]);
-        let late = node.tell(Event::Checked {
+        let late = node.feed(Event::Checked {
             server: SERVER,
             purpose: CheckPurpose::Suspicion,
             result: CheckResult::timed_out(),
@@ -123,7 +123,7 @@ fn failed_probe_is_no_failed_check_if_the_node_is_reachable() {
 fn servers_of_a_returning_node_are_checked_immediately() {
     let mut node = holding(Some(readme_check()));
     silent(&mut node, 3000, CheckResult::timed_out());
-    node.tell(Event::Checked {
+    node.feed(Event::Checked {
         server: SERVER,
         purpose: CheckPurpose::Scheduled,
         result: CheckResult::timed_out(),

@@ -19,7 +19,7 @@ fn report(timing: Timing, fence_minimum: Duration) -> Arc<NodeReport> {
 fn a_lease_is_no_longer_than_the_reported_grants_allow() {
     let lease_with = |voters, fence_minimum| {
         let mut node = Node::new(Role::Server);
-        node.tell(Event::Own(report(
+        node.feed(Event::Own(report(
             Timing::Wan,
             Duration::from_millis(fence_minimum),
         )));
@@ -35,12 +35,12 @@ fn a_lease_is_no_longer_than_the_reported_grants_allow() {
 
 #[test]
 fn new_members_vote_only_after_a_longer_lease_has_expired() {
-    let mut node = Node::promised(Role::Server, Timing::Wan.promise());
+    let mut node = Node::with_timeout(Role::Server, Timing::Wan.failover_timeout());
     let alone = RaftStatus {
         voters: vec![[n(1)].into()],
         ..Node::news(RaftRole::Leader, 5, 5)
     };
-    let lease = sent(&node.tell(Event::Raft(alone.clone()))).unwrap();
+    let lease = sent(&node.feed(Event::Raft(alone.clone()))).unwrap();
     let fence = held(&node.answer(1, lease)).unwrap();
     node.applied(Command::Retime {
         config: Default::default(),
@@ -52,8 +52,8 @@ fn new_members_vote_only_after_a_longer_lease_has_expired() {
         },
     });
     node.healthy = report(Timing::Lan, Duration::ZERO);
-    node.tell(Event::Own(node.healthy.clone()));
-    node.tell(Event::Raft(RaftStatus {
+    node.feed(Event::Own(node.healthy.clone()));
+    node.feed(Event::Raft(RaftStatus {
         learners: [n(2), n(3)].into(),
         matched: [(n(2), 1), (n(3), 1)].into(),
         ..alone
@@ -63,7 +63,7 @@ fn new_members_vote_only_after_a_longer_lease_has_expired() {
         let mut actions = node.wait(EVERY);
         let lease = sent(&actions).unwrap();
         actions.extend((1..=3).flat_map(|from| node.answer(from, lease)));
-        let is_covered = lease.sent + PROMISE >= fence;
+        let is_covered = lease.sent + FAILOVER_TIMEOUT >= fence;
         let by_user = node.c.may_change_to(lease.sent, &all, LagPolicy::IsMissing);
         let promotes = actions
             .iter()
@@ -80,7 +80,7 @@ fn renewals_slow_down_only_after_the_last_short_lease() {
     let mut node = Node::holding();
     let short = node.renew(&[1, 2]);
     node.healthy = report(Timing::Wan, Duration::ZERO);
-    node.tell(Event::Own(node.healthy.clone()));
+    node.feed(Event::Own(node.healthy.clone()));
     node.answer(3, short);
     node.renew(&[]);
     let long = node.renew(&[1, 2, 3]);
@@ -89,7 +89,7 @@ fn renewals_slow_down_only_after_the_last_short_lease() {
     assert_eq!(holding.until, long.sent + Duration::from_millis(1600));
 
     node.renew(&[1, 2, 3]);
-    node.tell(Event::Own(node.healthy.clone()));
+    node.feed(Event::Own(node.healthy.clone()));
     node.renew(&[1, 2, 3]);
     assert_eq!(sent(&node.wait(EVERY)), None);
 }

@@ -20,7 +20,7 @@ fn when_the_check_fails_everywhere_only_a_required_check_releases_the_vip() {
         let mut node = Node::holding();
         node.healthy = ineligible(why);
         node.renew(&[1, 2, 3]);
-        node.tell(Event::Own(ineligible(why)));
+        node.feed(Event::Own(ineligible(why)));
         for _ in 0..10 {
             node.renew(&[1, 2, 3]);
         }
@@ -33,7 +33,7 @@ fn a_new_leader_waits_for_the_other_reports_before_it_overrides_its_check() {
     for (why, owns) in [(FAILING, true), (BARRED, false), (PENDING, false)] {
         let mut node = Node::new(Role::Server);
         node.healthy = ineligible(why);
-        node.tell(Event::Own(ineligible(why)));
+        node.feed(Event::Own(ineligible(why)));
         let lease = sent(&node.lead(5)).unwrap();
         node.answer_all(&[1, 2], lease);
         assert_eq!(node.c.holding(), None, "{why}");
@@ -48,7 +48,7 @@ fn a_new_leader_waits_for_the_other_reports_before_it_overrides_its_check() {
 fn leader(role: Role, own: &str, others: &str) -> Node {
     let mut node = Node::new(role);
     node.healthy = ineligible(others);
-    node.tell(Event::Own(ineligible(own)));
+    node.feed(Event::Own(ineligible(own)));
     let mut step = node.lead(5);
     for _ in 0..10 {
         if let Some(lease) = sent(&step) {
@@ -118,7 +118,7 @@ fn a_stopping_leader_hands_over_although_the_check_fails_everywhere() {
 #[test]
 fn an_unconfirmed_drop_after_a_required_check_delays_the_release_until_the_lease_has_ended() {
     let mut node = Node::holding_under(Duration::from_secs(10));
-    node.tell(Event::Own(ineligible(BARRED)));
+    node.feed(Event::Own(ineligible(BARRED)));
     assert_eq!(node.c.handing_over_to(), Some(n(2)));
     assert_eq!(released(&node.wait(9_999)), None);
     assert!(released(&node.wait(1)).is_some());
@@ -139,11 +139,11 @@ fn a_report_from_before_the_check_was_configured_does_not_permit_a_takeover() {
             ..Floating::default()
         },
     }];
-    node.tell(Event::Applied(state.facts));
+    node.feed(Event::Applied(state.facts));
     let lease = sent(&node.lead(5)).unwrap();
     node.answer_all(&[1, 2], lease);
     assert_eq!(node.c.holding(), None);
-    node.tell(Event::Own(Arc::new(NodeReport {
+    node.feed(Event::Own(Arc::new(NodeReport {
         config_version: 7,
         ..NodeReport::clone(&node.healthy)
     })));

@@ -21,7 +21,7 @@ fn owner(ports: u16) -> Node {
             ..Floating::default()
         },
     }];
-    node.tell(Event::Applied(Arc::new(facts)));
+    node.feed(Event::Applied(Arc::new(facts)));
     node
 }
 
@@ -77,7 +77,7 @@ fn hands_over(node: &mut Node, seconds: u64, failures: &[(u16, ProbeFault)]) -> 
 /// A client connects to the owner's port once.
 fn connect(node: &mut Node, port: u16) {
     for served in [vec![(VIP, port).into()], Vec::new()] {
-        node.tell(Event::Own(report(VipObservation {
+        node.feed(Event::Own(report(VipObservation {
             served,
             ..VipObservation::default()
         })));
@@ -87,7 +87,7 @@ fn connect(node: &mut Node, port: u16) {
 /// Node 2 owns the VIP for one term, and hands it back.
 fn get_vip_back(node: &mut Node, cause: HandoverCause) {
     let term = node.c.raft().term;
-    node.tell(Event::Raft(Node::news(
+    node.feed(Event::Raft(Node::news(
         RaftRole::Follower,
         term + 1,
         term + 1,
@@ -179,8 +179,8 @@ fn a_port_that_was_never_open_does_not_prolong_the_hold_down() {
     for (fault, is_held_down) in [(ProbeFault::NeverOpen, false), (ProbeFault::NoAnswer, true)] {
         let mut node = owner(1);
         assert!(hands_over(&mut node, 10, &[LPD]));
-        node.tell(Event::Raft(Node::news(RaftRole::Follower, 6, 6)));
-        node.tell(Event::Own(report(standby(&node, &[(1, fault)]))));
+        node.feed(Event::Raft(Node::news(RaftRole::Follower, 6, 6)));
+        node.feed(Event::Own(report(standby(&node, &[(1, fault)]))));
         node.wait(3_600_000);
         assert_eq!(node.c.probe_context(at(node.now)).gave_up, is_held_down);
     }
@@ -243,7 +243,7 @@ fn an_owner_without_routes_tries_a_node_that_gave_up_for_another_fault() {
     for may_have_routes in [false, true] {
         let mut node = owner(0);
         let unrouted = standby(&node, &[(0, ProbeFault::NoReturnRoute)]);
-        node.tell(Event::Own(report(unrouted)));
+        node.feed(Event::Own(report(unrouted)));
         let seen = VipObservation {
             gave_up: true,
             may_have_routes,
@@ -285,7 +285,7 @@ fn a_node_that_is_still_unreachable_returns_the_vip() {
 fn a_closed_node_prefers_the_unrouted_owner_to_the_first_even_without_routes() {
     for own in [&[][..], &[(0, ProbeFault::NoReturnRoute)]] {
         let mut node = owner(0);
-        node.tell(Event::Own(report(standby(&node, own))));
+        node.feed(Event::Own(report(standby(&node, own))));
         let seen = [true, false].map(|may_have_routes| VipObservation {
             gave_up: true,
             wants_vip_back: true,
@@ -306,7 +306,7 @@ fn report_native(node: &mut Node, outage: Option<&str>, closed: &[u16]) {
     let native = own.native.get_or_insert_default();
     native.outage = outage.map(str::to_owned);
     native.closed = closed.iter().map(|port| (VIP, *port).into()).collect();
-    node.tell(Event::Own(report(own)));
+    node.feed(Event::Own(report(own)));
 }
 
 const SILENT_PORT: [(u16, ProbeFault); 1] = [(1, ProbeFault::NoAnswer)];
@@ -341,7 +341,7 @@ fn an_unused_port_in_a_range_may_be_silent_on_a_native_owner() {
         last: 9,
         ..PortRange::tcp(1)
     }]);
-    node.tell(Event::Applied(Arc::new(facts)));
+    node.feed(Event::Applied(Arc::new(facts)));
     report_native(&mut node, None, &[1]);
     assert!(!hands_over(&mut node, 5, &SILENT_PORT));
     assert_eq!(node.c.vip_verdict(), VipVerdict::Reachable);

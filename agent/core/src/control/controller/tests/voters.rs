@@ -37,7 +37,7 @@ impl Led {
             ..ClusterConfig::default()
         };
         apply(&mut state, configure(config));
-        node.tell(Event::Applied(state.facts));
+        node.feed(Event::Applied(state.facts));
         let news = RaftStatus {
             voters: vec![set(voters)],
             learners: set(learners),
@@ -56,16 +56,16 @@ impl Led {
         };
         // The learners joined after the election.
         let came = std::mem::take(&mut led.news.learners);
-        led.tell_news();
+        led.feed_news();
         led.news.learners = came;
-        led.tell_news();
+        led.feed_news();
         led.pass(80);
         led
     }
 
-    fn tell_news(&mut self) {
+    fn feed_news(&mut self) {
         let news = self.news.clone();
-        let actions = self.node.tell(Event::Raft(news));
+        let actions = self.node.feed(Event::Raft(news));
         self.note(actions);
     }
 
@@ -98,7 +98,7 @@ impl Led {
                     result: Ok(()),
                     report: report.into(),
                 };
-                let actions = self.node.tell(answered);
+                let actions = self.node.feed(answered);
                 self.note(actions);
             }
         }
@@ -110,7 +110,7 @@ impl Led {
         let all: BTreeSet<NodeId> = &self.news.voters[0] | &self.news.learners;
         self.news.learners = &all - &to;
         self.news.voters = vec![to];
-        self.tell_news();
+        self.feed_news();
     }
 
     fn dies(&mut self, node: u8) {
@@ -219,7 +219,7 @@ fn node_has_failed_when_a_majority_cannot_reach_it() {
     led.dies(2);
     led.dies(3);
     led.node
-        .tell(Event::Raft(Node::news(RaftRole::Follower, 9, 9)));
+        .feed(Event::Raft(Node::news(RaftRole::Follower, 9, 9)));
     assert_eq!(led.node.c.failed_nodes(), set(&[]), "not the VIP owner");
 }
 
@@ -240,7 +240,7 @@ fn ineligible_node_does_not_become_sole_voter() {
         let mut led = Led::of(&[1, 2, 3], &[]);
         match row {
             0 => drop(led.node.set(1, AdminState::Drain)),
-            1 => drop(led.node.tell(Event::Own(Arc::default()))),
+            1 => drop(led.node.feed(Event::Own(Arc::default()))),
             _ => drop(led.node.applied(Command::RemoveMember(n(1)))),
         }
         led.dies(3);
@@ -292,11 +292,11 @@ fn new_learner_is_promoted_once_caught_up() {
     led.news.learners = set(&[2, 3]);
     led.live = vec![1, 2];
     led.news.matched.insert(n(3), 10);
-    led.tell_news();
+    led.feed_news();
     led.pass(200);
     assert_eq!(led.asked, [], "far behind");
     led.news.matched.insert(n(3), 1000);
-    led.tell_news();
+    led.feed_news();
     led.pass(200);
     assert_eq!(led.asked, [], "it does not grant the lease yet");
     led.live.push(3);
@@ -317,14 +317,14 @@ fn change_without_a_quorum_names_the_missing_nodes() {
     led.dies(2);
     led.pass(400);
     assert_eq!(may(&led, &[1, 3]), Ok(()));
-    let refused = may(&led, &[1, 2]).unwrap_err();
+    let refused = may(&led, &[1, 2]).unwrap_err().to_string();
     assert!(
         refused.contains("1 of 2 voters") && refused.contains("Bring back node-2 first"),
         "{refused}"
     );
     led.news.matched.insert(n(3), 900);
-    led.tell_news();
-    let refused = may(&led, &[1, 3]).unwrap_err();
+    led.feed_news();
+    let refused = may(&led, &[1, 3]).unwrap_err().to_string();
     assert!(refused.contains("node-2, node-3"), "{refused}");
     let forgiven = |to: &[u8]| {
         let behind = LagPolicy::IsForgiven;
@@ -340,7 +340,7 @@ fn sole_voter_moves_its_vote_before_leadership() {
     assert_eq!(led.node.c.fallback_successor(), Some(n(2)));
     let actions = led.node.move_leader(2, HandoverReason::Shutdown);
     let number = drop_number(&actions);
-    let actions = led.node.tell(Event::Dropped { number });
+    let actions = led.node.feed(Event::Dropped { number });
     let released = actions.iter().find_map(|a| match a {
         Action::SendRelease { release, to } => Some((*release, to.clone())),
         _ => None,
@@ -352,7 +352,7 @@ fn sole_voter_moves_its_vote_before_leadership() {
     led.note(actions);
     assert_eq!(led.asked, [set(&[2])]);
     led.news.voters = vec![set(&[1]), set(&[2])];
-    led.tell_news();
+    led.feed_news();
     let settles = |led: &Led| {
         led.seen
             .contains(&Action::SettleMembership { forward: true })
@@ -369,7 +369,7 @@ fn sole_voter_moves_its_vote_before_leadership() {
     led.news.voters = vec![set(&[2])];
     led.news.learners = set(&[1]);
     let news = led.news.clone();
-    assert_eq!(transferred(&led.node.tell(Event::Raft(news))), Some(n(2)));
+    assert_eq!(transferred(&led.node.feed(Event::Raft(news))), Some(n(2)));
 }
 
 #[test]
@@ -378,7 +378,7 @@ fn failed_vote_move_keeps_the_vote_and_the_vip() {
     led.live = vec![1];
     let actions = led.node.move_leader(2, HandoverReason::Shutdown);
     let number = drop_number(&actions);
-    led.node.tell(Event::Dropped { number });
+    led.node.feed(Event::Dropped { number });
     led.pass(1000);
     assert_eq!(led.node.c.holding(), None);
     led.pass(400);
@@ -392,10 +392,10 @@ fn leader_that_loses_its_vote_is_not_current() {
     let is_current = |led: &Led| led.node.c.is_current(at(led.node.now));
     assert!(is_current(&led));
     led.news.voters = vec![set(&[1, 2, 3]), set(&[2])];
-    led.tell_news();
+    led.feed_news();
     assert!(!is_current(&led), "node-2 may have elected itself");
     led.news.voters = vec![set(&[2])];
-    led.tell_news();
+    led.feed_news();
     assert!(!is_current(&led));
 }
 
@@ -417,7 +417,7 @@ fn a_sole_voter_keeps_the_vip_until_the_link_to_its_successor_is_stable() {
     let mut led = sole_voter_with_lossy_learner();
     led.node.move_leader(2, reason());
     assert!(led.node.c.holding().is_some());
-    let refusal = led.node.c.may_take_over(n(2)).unwrap_err();
+    let refusal = led.node.c.may_take_over(n(2)).unwrap_err().to_string();
     assert!(refusal.contains("node-2 is unstable"), "{refusal}");
     led.pass(480);
     assert_eq!(led.node.c.may_take_over(n(2)), Ok(()));
@@ -428,7 +428,7 @@ fn a_sole_voter_keeps_the_vip_until_the_link_to_its_successor_is_stable() {
 #[test]
 fn a_sole_voter_that_shuts_down_hands_over_even_on_a_lossy_link() {
     let mut led = sole_voter_with_lossy_learner();
-    led.node.tell(Event::MoveLeader {
+    led.node.feed(Event::MoveLeader {
         to: led.node.c.fallback_successor(),
         reason: HandoverReason::Shutdown,
     });

@@ -3,7 +3,6 @@
 //! Every node tracks it from the routes that it publishes, so a new leader knows the time of the
 //! last change. Only the leader counts.
 
-use super::Controller;
 use crate::base::time::Instant;
 use crate::routing::view::{BackendView, Routes};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +11,7 @@ use std::time::Duration;
 
 /// A backend's state and outage counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Outages {
+pub struct BackendAvailability {
     pub up: bool,
     /// When the state last changed or was first seen.
     pub since: Instant,
@@ -21,9 +20,9 @@ pub struct Outages {
     pub down_for: Duration,
 }
 
-impl Outages {
-    const fn begin(up: bool, now: Instant) -> Outages {
-        Outages {
+impl BackendAvailability {
+    const fn begin(up: bool, now: Instant) -> BackendAvailability {
+        BackendAvailability {
             up,
             since: now,
             downs: 0,
@@ -32,8 +31,8 @@ impl Outages {
     }
 
     /// Returns the state after a transition.
-    fn toggled(self, now: Instant, counts: bool) -> Outages {
-        let mut next = Outages {
+    fn toggled(self, now: Instant, counts: bool) -> BackendAvailability {
+        let mut next = BackendAvailability {
             up: !self.up,
             since: now,
             ..self
@@ -47,40 +46,43 @@ impl Outages {
     }
 }
 
-impl Controller {
-    /// Records the routes that apply from `now`.
-    pub fn note_routes(&mut self, now: Instant, before: &Routes, after: &Routes) {
-        self.direct.note_routes(after);
-        let counts = self.leads();
+/// The availability of all backends.
+#[derive(Debug, Default)]
+pub(super) struct AvailabilityTracker {
+    backends: Arc<BTreeMap<String, BackendAvailability>>,
+}
+
+impl AvailabilityTracker {
+    /// Records the routes that apply from `now`. The counters change only with `counts`.
+    pub fn note_routes(&mut self, now: Instant, before: &Routes, after: &Routes, counts: bool) {
         let is_new = |(i, backend): &(usize, &Arc<BackendView>)| {
             let old = before.backends.get(*i);
             old.is_none_or(|old| !Arc::ptr_eq(old, backend))
         };
         for (_, backend) in after.backends.iter().enumerate().filter(is_new) {
             let up = !backend.places(|_| false).is_empty();
-            let next = match self.outages.get(&backend.name) {
+            let next = match self.backends.get(&backend.name) {
                 Some(known) if known.up == up => continue,
                 Some(known) => known.toggled(now, counts),
-                None => Outages::begin(up, now),
+                None => BackendAvailability::begin(up, now),
             };
-            Arc::make_mut(&mut self.outages).insert(backend.name.clone(), next);
+            Arc::make_mut(&mut self.backends).insert(backend.name.clone(), next);
         }
-        if self.outages.len() > after.backends.len() {
+        if self.backends.len() > after.backends.len() {
             let names: BTreeSet<&String> = after.backends.iter().map(|b| &b.name).collect();
-            Arc::make_mut(&mut self.outages).retain(|name, _| names.contains(name));
+            Arc::make_mut(&mut self.backends).retain(|name, _| names.contains(name));
         }
     }
 
-    /// The outages by backend name.
-    pub fn outages(&self) -> Arc<BTreeMap<String, Outages>> {
-        self.outages.clone()
+    pub fn by_backend(&self) -> Arc<BTreeMap<String, BackendAvailability>> {
+        self.backends.clone()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::controller::{ControllerSettings, RaftRole};
+    use crate::control::controller::{Controller, ControllerSettings, RaftRole};
     use crate::model::Role;
     use crate::state::overlay::Overlay;
     use crate::state::{ClusterState, Facts};
@@ -98,11 +100,11 @@ mod tests {
     }
 
     /// The backend after a sequence of server states, one second apart.
-    fn after(role: RaftRole, all: &[[bool; 2]]) -> Outages {
+    fn after(role: RaftRole, all: &[[bool; 2]]) -> BackendAvailability {
         let start = Instant::ZERO + S;
         let settings = ControllerSettings::of(node(1), Role::Server, S);
         let mut controller = Controller::new(settings, start);
-        controller.raft.role = role;
+        controller.inputs.raft.role = role;
         let (facts, mut routes) = (facts(), Arc::new(Routes::default()));
         for (i, up) in (0..).zip(all) {
             let ids = facts.server_ids.values().copied();
@@ -114,14 +116,14 @@ mod tests {
             controller.note_routes(start + S * i, &routes, &next);
             routes = next;
         }
-        controller.outages()["b"]
+        controller.availability()["b"]
     }
 
     #[test]
     fn backend_is_down_while_no_server_is_up() {
         let (up, half, down) = ([true, true], [true, false], [false, false]);
         let seen = after(RaftRole::Leader, &[up, half, down, down, half, up, down]);
-        let expected = Outages {
+        let expected = BackendAvailability {
             up: false,
             since: Instant::ZERO + S * 7,
             downs: 2,
@@ -135,7 +137,7 @@ mod tests {
     #[test]
     fn follower_tracks_the_last_change_but_counts_nothing() {
         let seen = after(RaftRole::Follower, &[[true; 2], [false; 2]]);
-        let expected = Outages::begin(false, Instant::ZERO + S * 2);
+        let expected = BackendAvailability::begin(false, Instant::ZERO + S * 2);
         assert_eq!(seen, expected);
     }
 }

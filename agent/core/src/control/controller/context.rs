@@ -1,0 +1,220 @@
+//! Read-only access to the state that the controller's parts share.
+
+use super::NodeReport;
+use super::inputs::Inputs;
+use super::leader_history::LeaderHistory;
+use super::ownership::Ownership;
+use super::survival::Survival;
+use super::suspicion::Suspicion;
+use super::term::Term;
+use crate::base::id::NodeId;
+use crate::base::time::Instant;
+use crate::control::survivor::SegmentFault;
+use crate::model::AdminState;
+use std::collections::BTreeSet;
+
+/// The [`Inputs`], and what the controller has concluded from them. A context lasts for one call.
+#[derive(Clone, Copy)]
+pub(super) struct Context<'a> {
+    pub inputs: &'a Inputs,
+    pub term: &'a Term,
+    pub ownership: &'a Ownership,
+    pub survival: &'a Survival,
+    pub leaders: &'a LeaderHistory,
+    pub suspicion: &'a Suspicion,
+    /// Nodes that were unreachable at the last step.
+    pub silent: &'a BTreeSet<NodeId>,
+    pub led_since: Instant,
+    pub quorum_seen: Instant,
+    pub log_moved: Instant,
+}
+
+/// Borrows a [`Context`] from a controller. Unlike a method, it leaves the other parts free to change.
+macro_rules! context_of {
+    ($controller:ident) => {
+        $crate::control::controller::context::Context {
+            inputs: &$controller.inputs,
+            term: &$controller.term,
+            ownership: &$controller.ownership,
+            survival: &$controller.survival,
+            leaders: &$controller.leaders,
+            suspicion: &$controller.suspicion,
+            silent: &$controller.silent,
+            led_since: $controller.leadership.led_since,
+            quorum_seen: $controller.leadership.quorum_seen,
+            log_moved: $controller.leadership.log_moved,
+        }
+    };
+}
+pub(super) use context_of;
+
+impl std::ops::Deref for Context<'_> {
+    type Target = Inputs;
+
+    fn deref(&self) -> &Inputs {
+        self.inputs
+    }
+}
+
+impl<'a> Context<'a> {
+    /// The report that a node sent with its last `Lease` reply in this term.
+    pub fn report_of(&self, node: NodeId) -> Option<&'a NodeReport> {
+        if node == self.settings.me {
+            Some(&self.inputs.own)
+        } else {
+            self.term.reports.get(&node).map(|report| &**report)
+        }
+    }
+
+    /// The members that the leader can reach, including itself, with their reports.
+    pub fn reachable_reports(self) -> impl Iterator<Item = (NodeId, &'a NodeReport)> {
+        let silent = self.unreachable();
+        let members = self.inputs.facts.members.keys().copied();
+        members
+            .filter(move |id| !silent.contains(id))
+            .filter_map(move |id| Some((id, self.report_of(id)?)))
+    }
+
+    /// Nodes that the leader cannot reach.
+    pub fn unreachable(&self) -> BTreeSet<NodeId> {
+        self.unreachable_nodes().collect()
+    }
+
+    /// When this node last had evidence of a quorum: its own lease, or a `Lease` from the leader.
+    pub fn last_quorum_contact(&self) -> Instant {
+        let heard = self.suspicion.heard_leader().map(|(_, at)| at);
+        heard.map_or(self.quorum_seen, |at| at.max(self.quorum_seen))
+    }
+
+    /// Whether this node's own check results decide where clients go.
+    pub fn runs_checks(&self) -> bool {
+        self.leads() || self.survival.is_serving()
+    }
+
+    pub const fn answers_for_vip(&self) -> bool {
+        self.ownership.holding().is_some() || self.survival.is_serving()
+    }
+
+    /// Nodes that have not acknowledged a `Lease` for one failover timeout. Learners are included
+    /// because they run servers. The previous leader counts as unreachable until it answers. A
+    /// survivor gets no reports, so it treats all other nodes as unreachable.
+    pub fn unreachable_nodes(&self) -> impl Iterator<Item = NodeId> {
+        let listens = self.leads() && !self.term.grants.is_released();
+        let newest = self
+            .term
+            .grants
+            .newest(&self.raft.voters)
+            .unwrap_or(self.led_since);
+        let members = &self.facts.members;
+        let learners = self
+            .raft
+            .learners
+            .iter()
+            .filter(|n| members.contains_key(n) && **n != self.settings.me);
+        self.other_voters()
+            .chain(learners.copied())
+            .filter(move |n| {
+                self.survival.is_serving()
+                    || listens
+                        && match self.term.grants.heard(*n) {
+                            Some(at) => {
+                                newest.saturating_since(at) >= self.settings.failover_timeout
+                            }
+                            None => {
+                                Some(*n) == self.leaders.previous()
+                                    || newest.saturating_since(self.led_since)
+                                        >= self.settings.failover_timeout
+                            }
+                        }
+            })
+    }
+
+    /// The connections to the local ports. They are counted only while the VIP owner is draining.
+    pub fn local_connections(&self) -> Option<u32> {
+        self.local_connections.filter(|_| self.is_draining_owner())
+    }
+
+    pub fn is_warming(&self, node: NodeId) -> bool {
+        self.report_of(node).is_some_and(NodeReport::is_warming)
+    }
+
+    pub fn is_draining_owner(&self) -> bool {
+        self.ownership.holding().is_some()
+            && self.application_admin(self.settings.me) == AdminState::Drain
+    }
+
+    pub fn cannot_write(&self, node: NodeId) -> bool {
+        self.report_of(node).is_some_and(|r| r.cannot_write)
+    }
+
+    /// Whether the voters' disks would prevent an election.
+    pub fn lacks_write_quorum(&self) -> bool {
+        self.lacks_write_quorum_if(!self.own.cannot_write)
+    }
+
+    pub fn lacks_write_quorum_if(&self, this_node_writes: bool) -> bool {
+        let fails = |node: &NodeId| match *node == self.settings.me {
+            true => !this_node_writes,
+            false => self.cannot_write(*node),
+        };
+        self.raft.voters.iter().any(|set| {
+            let writers = set.iter().filter(|n| !fails(n) && !self.silent.contains(n));
+            set.iter().any(fails) && writers.count() <= set.len() / 2
+        })
+    }
+
+    pub fn newest_lease(&self) -> Instant {
+        self.term
+            .grants
+            .newest(&self.raft.voters)
+            .unwrap_or(self.led_since)
+    }
+
+    /// Whether `node` is a server that has not reported an obstacle.
+    pub fn is_possible_owner(&self, node: NodeId) -> bool {
+        let is_eligible = match node == self.settings.me {
+            true => self.own.eligible,
+            false => self.term.reports.get(&node).is_none_or(|r| r.eligible),
+        };
+        self.facts.is_server(node) && is_eligible
+    }
+
+    pub fn reaches_no_host(&self, node: NodeId) -> bool {
+        self.report_of(node)
+            .is_some_and(|r| r.segment_fault == Some(SegmentFault::NoHost))
+    }
+
+    /// Whether the fence still has a lease from before the failover timeout fell. The voters must
+    /// not change meanwhile, because a new member never gave a grant that long.
+    pub fn holds_longer_lease(&self, now: Instant) -> bool {
+        let (Some(holding), Some(change)) = (self.ownership.holding(), self.facts.timing_change)
+        else {
+            return false;
+        };
+        // A caller may have read the clock before the last renewal.
+        let now = self
+            .term
+            .grants
+            .heard(self.settings.me)
+            .map_or(now, |sent| sent.max(now));
+        holding.until > now + change.timers.shortest_grant
+    }
+
+    /// Whether the others could not reach `node` when it last owned the VIP, within the hold-down.
+    pub fn gave_up_vip(&self, node: NodeId) -> bool {
+        self.term
+            .reports
+            .get(&node)
+            .is_some_and(|r| r.vip_probe.gave_up)
+    }
+
+    /// Whether `node` acknowledged a `Lease` sent within the failover timeout.
+    pub fn is_reachable(&self, now: Instant, node: NodeId) -> bool {
+        node == self.settings.me
+            || self
+                .term
+                .grants
+                .heard(node)
+                .is_some_and(|at| now.saturating_since(at) < self.settings.failover_timeout)
+    }
+}

@@ -1,0 +1,112 @@
+//! Decides when a leader hands over without a user's request.
+
+use super::context::Context;
+use super::{HandoverReason, application, successor};
+use crate::base::id::NodeId;
+use crate::base::time::Instant;
+use crate::control::survivor::SegmentFault;
+use crate::model::{AdminState, Failback, Role};
+use std::time::Duration;
+
+/// A new leader waits this long before it fails back to the preferred node.
+const FAILBACK_DELAY: Duration = Duration::from_secs(2);
+/// How long a leader that is cut off waits before it tries a node that reaches no gateway either.
+const BLIND_HANDOVER_AFTER: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(super) struct HandoverPolicy {
+    /// Since when the preferred node has been able to take over.
+    preferred_since: Option<Instant>,
+}
+
+impl HandoverPolicy {
+    pub fn decide(
+        &mut self,
+        cx: &Context<'_>,
+        now: Instant,
+    ) -> Option<(Option<NodeId>, HandoverReason)> {
+        let settled = now.saturating_since(cx.led_since) > cx.settings.failover_timeout * 2;
+        if log_is_stuck(cx, now) {
+            return Some((successor::fallback(cx), HandoverReason::LogStuck));
+        }
+        if settled
+            && now.saturating_since(cx.quorum_seen) > cx.settings.failover_timeout * 2
+            && successor::is_any_known(cx)
+        {
+            return Some((None, HandoverReason::NoLeaseQuorum));
+        }
+        if cx.raft.applied_term != cx.raft.term {
+            return None;
+        }
+        let wanted = if cx.own.never_owns_vip() {
+            HandoverReason::NotEligible(cx.own.why_not.clone())
+        } else if cx.settings.role == Role::Witness {
+            HandoverReason::Witness
+        } else if !cx.own.eligible
+            && (settled || cx.ownership.holding().is_none_or(|h| h.last_resort))
+        {
+            // A leader that has never been able to serve only prolongs the outage by waiting.
+            HandoverReason::NotEligible(cx.own.why_not.clone())
+        } else if is_worse_connected_than_successor(cx, now) {
+            HandoverReason::NotEligible(SegmentFault::NoHost.to_string())
+        } else if let Some(order) = cx
+            .facts
+            .node_admin
+            .get(&cx.settings.me)
+            .filter(|a| a.state == AdminState::Maintenance)
+        {
+            // A drained node can still forward, and moving the VIP would reset the sessions of all
+            // servers. Moving it to another node in maintenance gains nothing.
+            let to = successor::fallback(cx)
+                .filter(|to| cx.facts.admin_of(*to) < AdminState::Maintenance);
+            let (who, node) = (order.by.clone(), cx.facts.node_name(cx.settings.me));
+            return to.map(|to| (Some(to), HandoverReason::Administrative { who, node }));
+        } else if let Some((to, reason)) = application::handover(cx, now) {
+            return Some((Some(to), reason));
+        } else {
+            return self
+                .failback(cx, now)
+                .map(|to| (Some(to), HandoverReason::Failback));
+        };
+        let to = match successor::fallback(cx) {
+            None if settled => successor::better_last_resort(cx),
+            to => to,
+        };
+        to.map(|to| (Some(to), wanted))
+    }
+
+    fn failback(&mut self, cx: &Context<'_>, now: Instant) -> Option<NodeId> {
+        let Failback::Auto { prefer, hold_down } = &cx.facts.config.failback else {
+            return None;
+        };
+        let preferred = cx.facts.member_named(prefer)?.id;
+        if preferred == cx.settings.me
+            || cx.gave_up_vip(preferred)
+            || cx.is_warming(preferred)
+            || crate::control::drill::is_running(&cx.facts)
+            || !successor::all(cx).any(|n| n == preferred && cx.facts.may_lead(n))
+        {
+            self.preferred_since = None;
+            return None;
+        }
+        let since = *self.preferred_since.get_or_insert(now);
+        (now.saturating_since(since) >= *hold_down
+            && now.saturating_since(cx.led_since) > FAILBACK_DELAY)
+            .then_some(preferred)
+    }
+}
+
+/// Whether the log has stalled for so long that another leader should try. An owner without a
+/// successor keeps serving.
+pub(super) fn log_is_stuck(cx: &Context<'_>, now: Instant) -> bool {
+    cx.raft.committed < cx.raft.last_log
+        && now.saturating_since(cx.log_moved) > cx.settings.log_stall_max
+        && (cx.ownership.holding().is_none() || successor::fallback(cx).is_some())
+}
+
+/// Whether nothing answers this leader on the segment, and its successor is worth a try.
+fn is_worse_connected_than_successor(cx: &Context<'_>, now: Instant) -> bool {
+    cx.survival.is_cut_off(now)
+        && successor::fallback(cx)
+            .is_some_and(|to| !cx.reaches_no_host(to) || now > cx.led_since + BLIND_HANDOVER_AFTER)
+}

@@ -1,0 +1,93 @@
+//! What the driver has told the controller about this node and its Raft log.
+
+use super::{ControllerSettings, NodeReport, RaftRole, RaftStatus};
+use crate::base::id::NodeId;
+use crate::base::time::Instant;
+use crate::model::AdminState;
+use crate::state::Facts;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A node that lags by at most this many entries is caught up.
+const LAG_MAX: u64 = 64;
+
+/// The latest value of each input. An election resets none of them.
+#[derive(Debug)]
+pub(super) struct Inputs {
+    pub settings: ControllerSettings,
+    pub raft: RaftStatus,
+    pub facts: Arc<Facts>,
+    pub own: Arc<NodeReport>,
+    pub local_connections: Option<u32>,
+    /// Since when this node has been unable to write.
+    pub disk_failed_at: Option<Instant>,
+}
+
+impl Inputs {
+    pub fn new(settings: ControllerSettings) -> Self {
+        Inputs {
+            settings,
+            raft: RaftStatus::default(),
+            facts: Arc::default(),
+            own: Arc::default(),
+            local_connections: None,
+            disk_failed_at: None,
+        }
+    }
+
+    pub fn leads(&self) -> bool {
+        self.raft.role == RaftRole::Leader
+    }
+
+    /// A voter in both halves of a joint membership appears twice.
+    pub fn other_voters(&self) -> impl Iterator<Item = NodeId> {
+        self.raft
+            .voters
+            .iter()
+            .flatten()
+            .copied()
+            .filter(|n| *n != self.settings.me)
+    }
+
+    /// With frontends, a node that is out of service still forwards to the other servers.
+    pub fn application_admin(&self, node: NodeId) -> AdminState {
+        match self.facts.config.is_failover_only() {
+            true => self.facts.admin_of(node),
+            false => AdminState::Ready,
+        }
+    }
+
+    pub fn is_quorum(&self, counts: impl Fn(NodeId) -> bool) -> bool {
+        let is_majority =
+            |set: &BTreeSet<NodeId>| set.iter().filter(|n| counts(**n)).count() * 2 > set.len();
+        self.raft.voters.iter().all(is_majority)
+    }
+
+    pub fn other_members(&self) -> impl Iterator<Item = NodeId> {
+        self.facts
+            .members
+            .keys()
+            .copied()
+            .filter(|node| *node != self.settings.me)
+    }
+
+    pub fn is_only_voter(&self) -> bool {
+        crate::control::history::is_sole_voter(&self.raft.voters, self.settings.me)
+    }
+
+    pub fn is_caught_up(&self, node: NodeId) -> bool {
+        node == self.settings.me
+            || self
+                .raft
+                .matched
+                .get(&node)
+                .is_some_and(|m| *m > 0 && m + LAG_MAX >= self.raft.last_log)
+    }
+
+    pub fn set_report(&mut self, now: Instant, report: Arc<NodeReport>) {
+        self.disk_failed_at = report
+            .cannot_write
+            .then(|| self.disk_failed_at.unwrap_or(now));
+        self.own = report;
+    }
+}

@@ -1,0 +1,45 @@
+//! Remembers the previous leader and the last handover across elections.
+
+use crate::base::id::NodeId;
+use crate::base::time::Instant;
+
+#[derive(Debug, Default)]
+pub(super) struct LeaderHistory {
+    previous: Option<NodeId>,
+    /// The leader that last released the VIP, and its term, until a lease is granted again.
+    released_by: Option<(NodeId, u64)>,
+    last_handover: Option<(Instant, u64)>,
+}
+
+impl LeaderHistory {
+    /// The latest leader other than this node.
+    pub const fn previous(&self) -> Option<NodeId> {
+        self.previous
+    }
+
+    /// When this node last began a handover or learned of one, and the term that it ended.
+    pub const fn last_handover(&self) -> Option<(Instant, u64)> {
+        self.last_handover
+    }
+
+    pub fn has_released(&self, leader: NodeId, term: u64) -> bool {
+        self.released_by == Some((leader, term))
+    }
+
+    pub const fn on_other_leader(&mut self, leader: NodeId) {
+        self.previous = Some(leader);
+    }
+
+    pub const fn on_handover(&mut self, now: Instant, term: u64) {
+        self.last_handover = Some((now, term));
+    }
+
+    pub const fn on_released(&mut self, now: Instant, by: NodeId, term: u64) {
+        self.released_by = Some((by, term));
+        self.on_handover(now, term);
+    }
+
+    pub const fn on_lease_granted(&mut self) {
+        self.released_by = None;
+    }
+}

@@ -1,0 +1,287 @@
+//! Answers the questions that the driver and the API ask between steps.
+
+use super::context::context_of;
+use super::handover::Handover;
+use super::{
+    BackendAvailability, CheckCounts, CheckSnapshot, Controller, FaultTolerance, LagPolicy,
+    NodeReport, OwnerState, RaftStatus, TakeoverRefusal, VoterChangeRefusal, application, direct,
+    disks, successor, vip_watch, voters,
+};
+use crate::base::id::{NodeId, ServerId};
+use crate::base::time::Instant;
+use crate::control::survivor::SegmentFault;
+use crate::control::vip_probe::{ProbeContext, VipVerdict};
+use crate::state::Facts;
+use crate::state::overlay::Overlay;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A handover that takes longer is an outage.
+const HANDOVER_MAX: Duration = Duration::from_secs(2);
+
+impl Controller {
+    /// This node's ownership of the VIP, if any.
+    pub const fn holding(&self) -> Option<OwnerState> {
+        self.ownership.holding()
+    }
+
+    /// The last applied replicated state.
+    pub const fn facts(&self) -> &Arc<Facts> {
+        &self.inputs.facts
+    }
+
+    /// The last reported Raft status.
+    pub const fn raft(&self) -> &RaftStatus {
+        &self.inputs.raft
+    }
+
+    /// The local knowledge that the view adds to the replicated state.
+    pub fn overlay(&self) -> Overlay {
+        // A former leader must not keep showing the state of its own term.
+        let health = if context_of!(self).runs_checks() {
+            self.health.overlay()
+        } else {
+            Overlay::default()
+        };
+        Overlay {
+            suspects: self
+                .suspicion
+                .suspects(&self.inputs.facts, &self.unreachable()),
+            ..health
+        }
+    }
+
+    /// The status and last check result of a server, in HAProxy's format, and whether that check
+    /// failed without an answer.
+    pub fn check_status(&self, server: ServerId) -> Option<(String, String, bool)> {
+        let (status, last) = self.health.checks().words(server)?;
+        Some((status, last, self.health.checks().is_silent(server)))
+    }
+
+    /// This node's check counters and last result for a server.
+    pub fn check_snapshot(&self, server: ServerId) -> CheckSnapshot {
+        self.health.checks().snapshot(server)
+    }
+
+    /// The check counters alone. They are shared, because callers read them every second.
+    pub fn check_counts(&self) -> Arc<BTreeMap<ServerId, CheckCounts>> {
+        self.health.checks().counted()
+    }
+
+    pub const fn me(&self) -> NodeId {
+        self.inputs.settings.me
+    }
+
+    /// Whether the quorum has been missing for longer than an election or a handover takes.
+    pub fn has_lost_quorum(&self, now: Instant) -> bool {
+        now.saturating_since(self.last_quorum_contact()) > self.inputs.settings.failover_timeout * 2
+    }
+
+    /// The target of the handover in progress.
+    pub fn handing_over_to(&self) -> Option<NodeId> {
+        self.term.handover.as_ref().map(Handover::target)
+    }
+
+    /// When the last handover that this node knows of began, and whether it is still under way. It
+    /// is until the new owner is recorded and has heard from the other nodes.
+    pub fn last_handover(&self, now: Instant) -> Option<(Instant, bool)> {
+        let (at, term) = self.leaders.last_handover()?;
+        let owner = self
+            .inputs
+            .facts
+            .owner
+            .as_ref()
+            .map(|h| (Some(h.node), h.epoch.0));
+        let is_recorded = self.inputs.raft.term > term
+            && owner == Some((self.inputs.raft.leader, self.inputs.raft.term));
+        let mut others = self
+            .inputs
+            .other_voters()
+            .chain(self.inputs.raft.learners.iter().copied());
+        let has_heard = others.all(|n| self.term.grants.heard(n).is_some())
+            || now.saturating_since(self.leadership.led_since)
+                > self.inputs.settings.failover_timeout;
+        let is_over = is_recorded
+            && (!self.inputs.leads() || (self.ownership.holding().is_some() && has_heard));
+        Some((at, !is_over && now.saturating_since(at) < HANDOVER_MAX))
+    }
+
+    /// Whether to probe for an IP address conflict before answering for the VIPs. This applies if
+    /// no node has owned them yet, so that any answer is foreign. It also applies if this node has
+    /// just started as the only voter, because no other node's grant then rules out a second owner.
+    pub fn probes_for_conflict(&self) -> bool {
+        self.inputs.facts.owner.is_none() || self.ownership.holding().is_some_and(|h| h.alone)
+    }
+
+    /// Whether this node is the leader, has a quorum of lease grants at `now`, and has applied an
+    /// entry of its own term. No other node can then have been elected, so it knows every committed
+    /// entry.
+    ///
+    /// False for a leader that is losing its vote: a sole voter elects itself without a message,
+    /// and its own grant does not stop it. False during a handover, which ends all grants. A
+    /// witness can be current.
+    pub fn is_current(&self, now: Instant) -> bool {
+        let until = self.term.grants.until(&self.inputs.raft.voters);
+        self.inputs.leads()
+            && self.term.grants.term() == self.inputs.raft.term
+            && self.inputs.raft.applied_term == self.inputs.raft.term
+            && self.inputs.raft.votes_throughout(self.inputs.settings.me)
+            && self.term.handover.is_none()
+            && until.is_some_and(|until| until > now)
+    }
+
+    /// How long this node's lease grants last.
+    pub const fn failover_timeout(&self) -> Duration {
+        self.inputs.settings.failover_timeout
+    }
+
+    /// The fault tolerance. `None` on a follower and without a quorum.
+    pub fn fault_tolerance(&self, now: Instant) -> Option<FaultTolerance> {
+        self.fault_tolerance_without(now, &BTreeSet::new())
+    }
+
+    /// The report that a node sent with its last `Lease` reply in this term.
+    pub fn report_of(&self, node: NodeId) -> Option<&NodeReport> {
+        context_of!(self).report_of(node)
+    }
+
+    /// The members that the leader can reach, including itself, with their reports.
+    pub fn reachable_reports(&self) -> impl Iterator<Item = (NodeId, &NodeReport)> {
+        context_of!(self).reachable_reports()
+    }
+
+    /// Nodes that the leader cannot reach.
+    pub fn unreachable(&self) -> BTreeSet<NodeId> {
+        context_of!(self).unreachable()
+    }
+
+    /// When this node last had evidence of a quorum: its own lease, or a `Lease` from the leader.
+    pub fn last_quorum_contact(&self) -> Instant {
+        context_of!(self).last_quorum_contact()
+    }
+
+    /// The connections to the local ports.
+    pub fn local_connections(&self) -> Option<u32> {
+        context_of!(self).local_connections()
+    }
+
+    /// The node that would get the VIP from a draining owner.
+    pub fn drain_successor(&self) -> Option<NodeId> {
+        application::drain_successor(&context_of!(self))
+    }
+
+    /// The availability by backend name.
+    pub fn availability(&self) -> Arc<BTreeMap<String, BackendAvailability>> {
+        self.availability.by_backend()
+    }
+
+    /// On the leader, the TCP connections of each server behind a direct frontend.
+    pub fn direct_connections(&self) -> BTreeMap<ServerId, Option<u32>> {
+        direct::connections(&context_of!(self))
+    }
+
+    /// Like [`Controller::direct_connections`], but only counts that were taken under the current
+    /// routes.
+    pub fn settled_direct_connections(&self) -> BTreeMap<ServerId, Option<u32>> {
+        direct::settled_connections(&context_of!(self), &self.leadership.direct)
+    }
+
+    /// Whether an agent whose Raft log has failed should keep running, because it owns the VIP or
+    /// grants the lease.
+    pub fn is_needed_without_log(&self, now: Instant, can_restart: bool) -> bool {
+        disks::is_needed_without_log(&context_of!(self), now, can_restart)
+    }
+
+    /// The successor of a stopping leader.
+    pub fn successor_at_shutdown(&self) -> Option<NodeId> {
+        successor::at_shutdown(&context_of!(self))
+    }
+
+    /// The best ready successor.
+    pub fn best_successor(&self) -> Option<NodeId> {
+        successor::best(&context_of!(self))
+    }
+
+    /// The successor when the VIP cannot stay here.
+    pub fn fallback_successor(&self) -> Option<NodeId> {
+        successor::fallback(&context_of!(self))
+    }
+
+    /// Checks whether a user may move the VIP to `node`.
+    ///
+    /// # Errors
+    /// Why the VIP would not move or would not stay there, with the remedy.
+    pub fn may_take_over(&self, node: NodeId) -> Result<(), TakeoverRefusal> {
+        successor::may_take_over(&context_of!(self), node)
+    }
+
+    /// Since when this node has answered for the VIPs as a survivor.
+    pub fn serving_without_quorum(&self) -> Option<Instant> {
+        self.survival.serving_without_quorum()
+    }
+
+    /// The other node that serves as a survivor, if this node hears one.
+    pub fn heard_survivor(&self, now: Instant) -> Option<NodeId> {
+        self.survival.heard_survivor(now)
+    }
+
+    /// What keeps, or would keep, this node from serving as a survivor.
+    pub fn segment_fault(&self, now: Instant) -> Option<SegmentFault> {
+        self.survival.segment_fault(now)
+    }
+
+    /// On the leader, the members that could still serve without quorum although the configuration
+    /// no longer allows it.
+    pub fn members_awaited_to_stop(&self) -> Vec<NodeId> {
+        self.survivor_phase
+            .members_awaited_to_stop(&context_of!(self))
+    }
+
+    /// Whether clients can reach the VIP. A standby knows only its own probes.
+    pub fn vip_verdict(&self) -> VipVerdict {
+        self.vip_watch.verdict()
+    }
+
+    /// This node's input for a round of probes.
+    pub fn probe_context(&self, now: Instant) -> ProbeContext {
+        self.vip_watch.probe_context(&context_of!(self), now)
+    }
+
+    /// Whether the port would pass with a reset, if Windows Firewall let this node send one.
+    pub fn is_unused_in_range(&self, at: SocketAddr) -> bool {
+        vip_watch::is_unused_in_range(&context_of!(self), at)
+    }
+
+    /// The fault tolerance if the `reverted` nodes count as failed.
+    pub fn fault_tolerance_without(
+        &self,
+        now: Instant,
+        reverted: &BTreeSet<NodeId>,
+    ) -> Option<FaultTolerance> {
+        voters::fault_tolerance_without(&context_of!(self), now, reverted)
+    }
+
+    /// Checks that a change to `target` can commit and leaves a quorum.
+    ///
+    /// # Errors
+    /// Too many nodes are missing, or a timing change has yet to take effect.
+    pub fn may_change_to(
+        &self,
+        now: Instant,
+        target: &BTreeSet<NodeId>,
+        behind: LagPolicy,
+    ) -> Result<(), VoterChangeRefusal> {
+        voters::may_change_to(&context_of!(self), now, target, behind)
+    }
+
+    pub fn is_only_voter(&self) -> bool {
+        self.inputs.is_only_voter()
+    }
+
+    /// Members that neither the VIP owner nor a majority of each voter set can reach.
+    pub fn failed_nodes(&self) -> BTreeSet<NodeId> {
+        voters::failed_nodes(&context_of!(self))
+    }
+}

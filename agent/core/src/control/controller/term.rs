@@ -1,0 +1,38 @@
+//! The state that is valid for only one leadership term.
+
+use super::NodeReport;
+use super::check_quorum::CheckQuorum;
+use super::handover::Handover;
+use super::health_batch::HealthBatch;
+use super::links::Links;
+use crate::base::id::NodeId;
+use crate::base::time::Instant;
+use crate::control::lease::LeaseGrants;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The controller replaces this whole when the Raft term changes, and when this node becomes or
+/// ceases to be the leader. No grant, report or handover can therefore count in another term.
+#[derive(Debug)]
+pub(super) struct Term {
+    pub grants: LeaseGrants,
+    pub handover: Option<Handover>,
+    /// The report in each other node's last `Lease` reply.
+    pub reports: BTreeMap<NodeId, Arc<NodeReport>>,
+    pub links: Links,
+    pub health_batch: HealthBatch,
+    pub quorum_check: CheckQuorum,
+}
+
+impl Term {
+    pub fn new(number: u64, now: Instant) -> Self {
+        Term {
+            grants: LeaseGrants::new(number),
+            handover: None,
+            reports: BTreeMap::new(),
+            links: Links::default(),
+            health_batch: HealthBatch::default(),
+            quorum_check: CheckQuorum::new(now),
+        }
+    }
+}
