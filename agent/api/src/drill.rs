@@ -14,7 +14,7 @@ pub(crate) use cleanup::clean_up_abandoned_drills;
 use crate::admin::leadership::move_leader;
 use crate::context::Context;
 use crate::error::RequestError;
-use crate::member_client::{MemberClient, channel_pool};
+use crate::member_client::Members;
 use futures_util::future::join_all;
 use ha_core::base::id::{Epoch, NodeId};
 use ha_core::base::units::millis;
@@ -25,7 +25,6 @@ use ha_core::model::Member;
 use ha_core::state::events::typed::TypedEvent;
 use ha_node::environment::Boxed;
 use ha_proto::control as pb;
-use ha_transport::pool::ChannelPool;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -63,7 +62,7 @@ pub trait DrillHost: Send + Sync {
 pub struct Drills {
     cx: Arc<Context>,
     host: OnceLock<Arc<dyn DrillHost>>,
-    channels: OnceLock<ChannelPool>,
+    members: Members,
     /// The epoch of the last step that began here. The lock keeps steps from overlapping.
     last_step: Mutex<Option<u64>>,
 }
@@ -71,9 +70,9 @@ pub struct Drills {
 impl Drills {
     pub(crate) fn new(cx: Arc<Context>) -> Self {
         Drills {
+            members: Members::new(cx.clone()),
             cx,
             host: OnceLock::new(),
-            channels: OnceLock::new(),
             last_step: Mutex::default(),
         }
     }
@@ -106,8 +105,11 @@ impl Drills {
             let id = member.id;
             if id != cx.member.id {
                 let able = cx.driver.ask(move |c| c.may_take_over(id)).await;
-                let able = able.unwrap_or_else(|| Err("the leader is stopping".to_owned()));
-                node.cannot_own = able.err().unwrap_or_default();
+                node.cannot_own = match able {
+                    Some(Ok(())) => String::new(),
+                    Some(Err(why)) => why.to_string(),
+                    None => "the leader is stopping".to_owned(),
+                };
             }
             node.name = member.name;
             node
@@ -118,7 +120,7 @@ impl Drills {
             nodes,
             owner: epoch.map(|_| cx.member.name.clone()).unwrap_or_default(),
             epoch: epoch.unwrap_or_default(),
-            failover_timeout_ms: millis(cx.consensus.promise_length()),
+            failover_timeout_ms: millis(cx.consensus.grant_length()),
         })
     }
 
@@ -293,21 +295,12 @@ impl Drills {
         if member.id == self.cx.member.id {
             return self.drill_on_node(request).await.map_err(|e| e.text);
         }
-        let addresses = self.cx.consensus.raft_status().addresses;
-        let address = addresses.get(&member.id).ok_or("its address is unknown")?;
-        let channels = self.channels.get_or_init(|| channel_pool(&self.cx));
-        let client = MemberClient::new(channels, member.id, address);
-        let client = client.map_err(|status| status.message().to_owned())?;
         let within = match action {
             "check" => CHECK_WITHIN,
             _ => MEMBER_WITHIN,
         };
-        let reply = client.call_within("DrillOnNode", request, within).await;
-        // A transport error's own text means nothing to a user.
-        reply.map_err(|status| match std::error::Error::source(&status) {
-            Some(_) => "its agent is unreachable".to_owned(),
-            None => status.message().to_owned(),
-        })
+        let reply = self.members.call(member.id, "DrillOnNode", request, within);
+        reply.await.map_err(|error| error.to_string())
     }
 
     async fn ask_observer(
@@ -350,7 +343,7 @@ impl Drills {
             return Ok(());
         }
         let mut members = self.members();
-        members.retain(|member| member.speaks.max < FIRST_VERSION);
+        members.retain(|member| member.record_versions.max < FIRST_VERSION);
         let old = members
             .iter()
             .map(|m| format!("{} ({})", m.name, m.version));
@@ -417,10 +410,14 @@ impl Drills {
         }
         let status = cx.controller_status(cx.env.clock.now()).await?;
         let me = &cx.member.name;
-        let problem = if status.endurance.as_ref().is_none_or(|e| e.deaths == 0) {
+        let problem = if status
+            .fault_tolerance
+            .as_ref()
+            .is_none_or(|e| e.deaths == 0)
+        {
             format!("the fault tolerance is 0, so losing {me} would cause an outage")
         } else if status
-            .endurance
+            .fault_tolerance
             .as_ref()
             .is_some_and(|e| e.deaths == e.without_quorum)
         {

@@ -2,8 +2,11 @@
 
 use ha_core::state::command::Rejection;
 use ha_node::consensus::ProposeError;
+use ha_node::environment::{ForwardingError, ForwardingUnsupported};
 use ha_node::members::MembershipError;
 use ha_trust::TrustError;
+use ha_trust::password::PasswordError;
+use ha_trust::token::TokenError;
 
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -78,6 +81,30 @@ constructors! {
     deadline_exceeded DeadlineExceeded,
     unimplemented Unimplemented,
     internal Internal,
+}
+
+impl From<TokenError> for RequestError {
+    fn from(error: TokenError) -> Self {
+        RequestError::unauthenticated(error.to_string())
+    }
+}
+
+impl From<PasswordError> for RequestError {
+    fn from(error: PasswordError) -> Self {
+        RequestError::invalid_argument(error.to_string())
+    }
+}
+
+impl From<ForwardingUnsupported> for RequestError {
+    fn from(error: ForwardingUnsupported) -> Self {
+        RequestError::failed_precondition(error.to_string())
+    }
+}
+
+impl From<ForwardingError> for RequestError {
+    fn from(error: ForwardingError) -> Self {
+        RequestError::internal(error.to_string())
+    }
 }
 
 pub(crate) fn propose_error(e: &ProposeError) -> RequestError {

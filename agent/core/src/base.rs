@@ -1,10 +1,12 @@
 //! Identifiers, time, units, text and networks: the lowest layer.
 
 pub mod hash;
+pub mod hex;
 pub mod id;
 pub mod limiter;
 pub mod network;
 pub mod network_map;
+pub mod sync;
 pub mod text;
 pub mod time;
 pub mod units;

@@ -35,6 +35,14 @@ pub struct NewSecret {
     pub value: String,
 }
 
+impl NewSecret {
+    /// Whether an agent's note is about this secret. The API sends notes as text, which differs
+    /// between releases, so only the generated name can identify one.
+    pub(crate) fn is_named_in(&self, note: &str) -> bool {
+        note.split([' ', '`']).any(|word| word == self.name)
+    }
+}
+
 /// `None` for syslog and programs.
 fn kind_of(channel: &Item) -> Option<ChannelKind> {
     match channel.get("webhook") {

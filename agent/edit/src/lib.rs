@@ -77,7 +77,7 @@ pub struct Edited {
 impl Edited {
     /// The edit's notes and those of the agent, which cannot know that the new secret will be set.
     pub fn notes_with(&self, of_agent: &[String]) -> Vec<String> {
-        let applies = |note: &&String| self.secret.as_ref().is_none_or(|s| !note.contains(&s.name));
+        let applies = |note: &&String| self.secret.as_ref().is_none_or(|s| !s.is_named_in(note));
         self.notes
             .iter()
             .chain(of_agent.iter().filter(applies))

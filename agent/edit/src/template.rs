@@ -102,7 +102,7 @@ fn render(profile: Profile, input: &Filled) -> Result<DocumentMut> {
         };
         let value = setting
             .value(Some(&value))
-            .map_err(|why| Place::Field(setting.name).error(why))?;
+            .map_err(|why| Place::Field(setting.name).error(why.to_string()))?;
         given.push((setting.name.to_owned(), value));
     }
     let text = profile

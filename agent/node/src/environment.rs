@@ -224,13 +224,45 @@ pub trait Addresses: Send + Sync + 'static {
     ///
     /// # Errors
     /// Why the node can never forward or accept packets. The result never changes.
-    fn forwarding(&self) -> Result<Arc<dyn Forwarding>, String> {
-        Err("it does not manage addresses in the kernel".to_owned())
+    fn forwarding(&self) -> Result<Arc<dyn Forwarding>, ForwardingUnsupported> {
+        Err(ForwardingUnsupported::NoKernelAddresses)
     }
 }
 
+/// Why a node can never forward or accept packets. Each text is a clause about the node.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ForwardingUnsupported {
+    #[error("it is a witness")]
+    Witness,
+    #[error("it runs Windows, and only Linux can forward packets")]
+    Windows,
+    #[error(
+        "it has `vip = \"{0}\"` in agent.toml, and only `vip = \"kernel\"` can forward packets"
+    )]
+    VipMode(&'static str),
+    #[error("it does not manage addresses in the kernel")]
+    NoKernelAddresses,
+    /// The platform's description of what the machine lacks.
+    #[error("{0}")]
+    Platform(String),
+}
+
+/// Why a call of [`Forwarding`] failed.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ForwardingError {
+    #[error("the agent has too many requests for direct mode in its queue: try again")]
+    Busy,
+    #[error("a request for direct mode did not finish: see the agent's log")]
+    Aborted,
+    #[error("the node no longer belongs to the cluster")]
+    Retired,
+    /// The platform's description of a failed request to the kernel.
+    #[error("{0}")]
+    Kernel(String),
+}
+
 /// The kernel's part in direct mode. The rules outlive the agent, so that the local servers keep
-/// their connections. No method blocks, and each error is a sentence for the administrator.
+/// their connections. No method blocks.
 pub trait Forwarding: Send + Sync + 'static {
     /// A counter that rises while an install makes progress.
     fn progress(&self) -> u64 {
@@ -245,7 +277,7 @@ pub trait Forwarding: Send + Sync + 'static {
         &self,
         plan: Arc<DirectPlan>,
         sticky: Vec<StickyChange>,
-    ) -> Boxed<Result<(), String>>;
+    ) -> Boxed<Result<(), ForwardingError>>;
     /// This node's link for each virtual IP of the last plan.
     fn links(&self) -> Vec<Link>;
     /// Why the last plan is not in effect, for example after `nft flush ruleset`, until the
@@ -256,14 +288,14 @@ pub trait Forwarding: Send + Sync + 'static {
         None
     }
     /// The clients that the kernel has recorded and not yet forgotten.
-    fn seen_clients(&self) -> Boxed<Result<Vec<SeenClient>, String>>;
+    fn seen_clients(&self) -> Boxed<Result<Vec<SeenClient>, ForwardingError>>;
     /// The local connections on the direct ports of the last plan, including those in their
     /// handshake and excluding those that only wait for their timers.
-    fn connections(&self) -> Boxed<Result<Vec<DirectConnection>, String>>;
+    fn connections(&self) -> Boxed<Result<Vec<DirectConnection>, ForwardingError>>;
     /// Resets connections at both ends. Returns how many still existed.
-    fn reset(&self, connections: Vec<DirectConnection>) -> Boxed<Result<usize, String>>;
+    fn reset(&self, connections: Vec<DirectConnection>) -> Boxed<Result<usize, ForwardingError>>;
     /// By backend, why clients fail on this node's server although the rules are in effect.
-    fn faults(&self) -> Boxed<Result<BTreeMap<String, DirectFault>, String>> {
+    fn faults(&self) -> Boxed<Result<BTreeMap<String, DirectFault>, ForwardingError>> {
         Box::pin(std::future::ready(Ok(BTreeMap::new())))
     }
     /// Probes a server. Completes within about a second.
@@ -310,7 +342,7 @@ pub trait SelfCheck: Send + Sync + 'static {
         Stalls::default()
     }
     /// The node's labels and the state of its hooks and actions.
-    fn said(&self) -> NodeDetails {
+    fn details(&self) -> NodeDetails {
         NodeDetails::default()
     }
     /// Why packet mode drops frames, with the remedy.

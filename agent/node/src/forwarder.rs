@@ -19,7 +19,7 @@ mod tests;
 
 use crate::binder::LogBinder;
 use crate::consensus::machine::AppliedState;
-use crate::environment::{Clock, Forwarding};
+use crate::environment::{Clock, Forwarding, ForwardingError};
 use ha_core::base::id::NodeId;
 use ha_core::base::version::RecordVersion;
 use ha_core::control::direct::DirectReport;
@@ -171,10 +171,10 @@ impl Forwarder {
 
 /// Logs the error of a repeated call only when it changes.
 #[derive(Default)]
-struct ErrorLog(Option<String>);
+struct ErrorLog(Option<ForwardingError>);
 
 impl ErrorLog {
-    fn check<T>(&mut self, result: Result<T, String>, message: &str) -> Option<T> {
+    fn check<T>(&mut self, result: Result<T, ForwardingError>, message: &str) -> Option<T> {
         let error = result.as_ref().err();
         if let Some(error) = error.filter(|error| self.0.as_ref() != Some(error)) {
             tracing::warn!(%error, "{message}");

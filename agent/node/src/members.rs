@@ -5,7 +5,7 @@ use crate::consensus::{Consensus, ProposeError};
 use crate::driver::DriverHandle;
 use crate::environment::Clock;
 use ha_core::base::id::NodeId;
-use ha_core::control::controller::LagPolicy;
+use ha_core::control::controller::{LagPolicy, VoterChangeRefusal};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thiserror::Error;
@@ -28,7 +28,7 @@ pub enum MembershipError {
     Stopping,
     /// The change was not begun.
     #[error("the membership change would have no quorum: {0}")]
-    Undecidable(String),
+    Undecidable(VoterChangeRefusal),
     /// The change was begun and may still be committed.
     #[error(transparent)]
     Consensus(#[from] ProposeError),
@@ -84,7 +84,7 @@ impl<R: Runtime> Members<'_, R> {
     /// just died still looks live, and a change that needs it would block all other changes and the
     /// lease.
     async fn wait_for_fresh_replies(&self) {
-        self.clock.sleep(self.consensus.promise_length()).await;
+        self.clock.sleep(self.consensus.grant_length()).await;
     }
 
     /// Checks that the change can commit; see

@@ -147,7 +147,7 @@ impl<R: Runtime> Node<R> {
             on_applied,
         } = parts;
         let kernel = env.addresses.forwarding();
-        let forwarder = ForwarderLink::new(kernel.as_ref().err().cloned());
+        let forwarder = ForwarderLink::new(kernel.as_ref().err().map(ToString::to_string));
         let (publisher, handle, link) = (view.clone(), driver.clone(), forwarder.clone());
         let applied = move |bindings| {
             publisher.set_bindings(bindings);
@@ -245,7 +245,7 @@ impl<R: Runtime> Node<R> {
             timers: TimerKeeper::new(settings.consensus.stored, settings.timer_store.clone()),
             role: settings.consensus.role,
             agent_version: settings.agent_version.clone(),
-            speaks: settings.consensus.speaks,
+            record_versions: settings.consensus.record_versions,
             env: self.env.clone(),
             self_check: self.self_check.clone(),
             consensus: self.consensus.clone(),

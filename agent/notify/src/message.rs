@@ -1,6 +1,6 @@
 //! The content of a notification, and its plain text.
 
-use ha_core::base::text::printable;
+use ha_core::base::text::{abbreviated, printable};
 use ha_core::base::time::Timestamp;
 use ha_core::model::Severity;
 use std::collections::BTreeSet;
@@ -165,11 +165,7 @@ impl Message {
 
 /// Escapes control characters, and replaces what follows the first `chars` characters with `...`.
 pub(crate) fn one_line(text: &str, chars: usize) -> String {
-    let text = printable(text);
-    match text.char_indices().nth(chars) {
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text.into_owned(),
-    }
+    abbreviated(&printable(text), chars)
 }
 
 #[cfg(test)]

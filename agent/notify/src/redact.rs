@@ -6,6 +6,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use ha_core::base::hex;
+use ha_core::base::text::first_chars;
 use std::collections::HashSet;
 use std::ops::Range;
 use zeroize::Zeroizing;
@@ -26,7 +28,7 @@ type Decoded = Vec<(u8, Range<usize>)>;
 /// Replaces the secret in `text`. The receiver's `host` stays even if it resembles the secret,
 /// because a gap in a well-known name would reveal what the secret contains.
 pub(crate) fn redact(text: &str, secret: &str, host: &str) -> String {
-    let text = &text.chars().take(SEARCHED_MAX).collect::<String>();
+    let text = first_chars(text, SEARCHED_MAX);
     let views = decodings(text);
     let key = secret.strip_prefix(crate::webhook::KEY);
     let secret = key.unwrap_or(secret);
@@ -48,13 +50,13 @@ pub(crate) fn redact(text: &str, secret: &str, host: &str) -> String {
         let form: Zeroizing<Vec<u8>> = Zeroizing::new(form.iter().map(|(b, _)| *b).collect());
         mark(&views, &form, &mut hidden);
     }
-    mark(&views, hex(secret.as_bytes()).as_bytes(), &mut hidden);
+    mark(&views, hex_form(secret.as_bytes()).as_bytes(), &mut hidden);
     if let Some(key) = key
         .and_then(|key| STANDARD.decode(key).ok())
         .map(Zeroizing::new)
     {
         mark(&views, &key, &mut hidden);
-        mark(&views, hex(&key).as_bytes(), &mut hidden);
+        mark(&views, hex_form(&key).as_bytes(), &mut hidden);
     }
     if !secret.contains(host) {
         for (at, _) in text.match_indices(host) {
@@ -73,13 +75,8 @@ pub(crate) fn redact(text: &str, secret: &str, host: &str) -> String {
     result
 }
 
-fn hex(bytes: &[u8]) -> Zeroizing<String> {
-    let digits = bytes.iter().flat_map(|b| [b >> 4, b & 15]);
-    Zeroizing::new(
-        digits
-            .filter_map(|d| char::from_digit(d.into(), 16))
-            .collect(),
-    )
+fn hex_form(bytes: &[u8]) -> Zeroizing<String> {
+    Zeroizing::new(hex::encode(bytes))
 }
 
 /// Returns the base64 of the secret for each of the three alignments that it can have within a

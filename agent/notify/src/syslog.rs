@@ -84,8 +84,8 @@ async fn send_udp(
     let socket = UdpSocket::bind(own).await?;
     socket.connect(to).await?;
     for line in lines {
-        let end = (0..=DATAGRAM_MAX).rfind(|end| line.is_char_boundary(*end));
-        socket.send(&line.as_bytes()[..end.unwrap_or(0)]).await?;
+        let end = line.floor_char_boundary(DATAGRAM_MAX);
+        socket.send(&line.as_bytes()[..end]).await?;
     }
     Ok(())
 }

@@ -38,6 +38,24 @@ pub struct Setting {
     pub meaning: &'static str,
 }
 
+/// Why a setting has no usable value.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SettingError {
+    #[error("{name}: missing; set it to {meaning}, for example {name}={example}")]
+    Missing {
+        name: &'static str,
+        meaning: &'static str,
+        example: &'static str,
+    },
+    #[error("{name}: found {found:?}; use {expected}, for example {example}")]
+    Invalid {
+        name: &'static str,
+        found: String,
+        expected: &'static str,
+        example: &'static str,
+    },
+}
+
 impl Setting {
     /// Parses `name | kind | default or * | example | meaning`.
     pub(super) fn parse(line: &'static str) -> Option<Setting> {
@@ -73,12 +91,19 @@ impl Setting {
     ///
     /// # Errors
     /// The value is missing or invalid.
-    pub fn value(&self, given: Option<&str>) -> Result<String, String> {
+    pub fn value(&self, given: Option<&str>) -> Result<String, SettingError> {
+        let Setting {
+            name,
+            meaning,
+            example,
+            ..
+        } = *self;
         let Some(value) = given.or(self.default) else {
-            return Err(format!(
-                "{}: missing; set it to {}, for example {}={}",
-                self.name, self.meaning, self.name, self.example
-            ));
+            return Err(SettingError::Missing {
+                name,
+                meaning,
+                example,
+            });
         };
         let (valid, expected) = match self.kind {
             SettingKind::Address => (is_address(value), "an IP address with a prefix length"),
@@ -104,10 +129,12 @@ impl Setting {
         if valid {
             return Ok(value.to_owned());
         }
-        Err(format!(
-            "{}: found {value:?}; use {expected}, for example {}",
-            self.name, self.example
-        ))
+        Err(SettingError::Invalid {
+            name,
+            found: value.to_owned(),
+            expected,
+            example,
+        })
     }
 }
 
@@ -134,7 +161,7 @@ pub(super) fn values(
         let value = given.iter().find(|(name, _)| name == setting.name);
         match setting.value(value.map(|(_, value)| value.as_str())) {
             Ok(value) => values.push((*setting, value)),
-            Err(why) => problems.push(why),
+            Err(why) => problems.push(why.to_string()),
         }
     }
     if problems.is_empty() {

@@ -2,13 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test that caused it")]
 
+use ha_core::base::hex;
 use ha_core::base::version::{CURRENT, RecordVersion, VersionRange};
 use ha_record::entry::{Entry, Payload};
 use ha_record::samples::{Sample, all};
 use ha_record::vote::{LogId, Vote};
 use ha_record::*;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -18,19 +18,12 @@ fn golden(version: RecordVersion) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("golden/v{version}"))
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, b| {
-        write!(text, "{b:02x}").unwrap();
-        text
-    })
-}
-
 /// Returns the contents of each record's golden file: a line with the name and bytes of each
 /// sample.
 fn files(samples: &[Sample]) -> BTreeMap<&'static str, String> {
     let mut files = BTreeMap::<&'static str, String>::new();
     for sample in samples {
-        let line = format!("{} {}\n", sample.name, hex(&sample.bytes));
+        let line = format!("{} {}\n", sample.name, hex::encode(&sample.bytes));
         files.entry(sample.record).or_default().push_str(&line);
     }
     files

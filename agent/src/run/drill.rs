@@ -1,7 +1,6 @@
 //! This machine's part in a failover drill: it observes the other nodes, and suffers the faults.
 
 mod check;
-mod probe;
 mod watch;
 
 use ha_address::VirtualIps;
@@ -9,6 +8,7 @@ use ha_api::context::Context;
 use ha_api::drill::DrillHost;
 use ha_config::{AgentConfig, VipMode};
 use ha_core::base::id::Epoch;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
 use ha_core::base::units::millis;
 use ha_core::control::drill::suspension;
@@ -21,7 +21,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use watch::{Watch, lock};
+use watch::Watch;
 
 /// Set to 1, it declares that a supervisor which the agent cannot query restarts it.
 const SUPERVISED: &str = "HA_AGENT_SUPERVISED";
@@ -76,7 +76,7 @@ impl Host {
         let mut targets = Vec::new();
         for vip in &facts.config.virtual_ips {
             let mut ports = ports(&facts, &self.cx.member, vip);
-            ports.retain(|_, kind| super::vip_probe::probes_kind(self.mode, *kind));
+            ports.retain(|_, kind| super::probe_client::probes_kind(self.mode, *kind));
             if ports.is_empty() {
                 continue;
             }
@@ -122,7 +122,7 @@ impl DrillHost for Host {
     fn inspect(self: Arc<Self>, quick: bool) -> Boxed<pb::DrillNode> {
         Box::pin(async move {
             let restart = if quick { Ok(()) } else { check_restart().await };
-            let failover_timeout = self.cx.consensus.promise_length();
+            let failover_timeout = self.cx.consensus.grant_length();
             let length = suspension(failover_timeout, service::watchdog_timeout());
             let (resumed_epoch, suspension_error) = lock(&self.resumed).clone();
             pb::DrillNode {
@@ -131,7 +131,7 @@ impl DrillHost for Host {
                 cannot_observe: self.targets().err().unwrap_or_default(),
                 cannot_kill: restart.err().unwrap_or_default(),
                 suspension_ms: length.as_ref().map_or(0, |length| millis(*length)),
-                cannot_suspend: length.err().unwrap_or_default(),
+                cannot_suspend: length.err().map(|why| why.to_string()).unwrap_or_default(),
                 resumed_epoch,
                 suspension_error,
                 ..pb::DrillNode::default()
@@ -203,7 +203,7 @@ async fn check_restart() -> Result<(), String> {
     let asked = tokio::task::spawn_blocking(fault::check_restart);
     let why = match tokio::time::timeout(SERVICE_MANAGER_WITHIN, asked).await {
         Ok(Ok(Ok(()))) => return Ok(()),
-        Ok(Ok(Err(why))) => why,
+        Ok(Ok(Err(why))) => why.to_string(),
         _ => "the service manager did not answer".to_owned(),
     };
     Err(format!("nothing is known to restart the agent: {why}"))
@@ -220,10 +220,10 @@ fn run_helper(length: Duration) -> Result<(), String> {
     if ran.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&ran.stderr);
-    let said = said.lines().next().unwrap_or_default();
+    let stderr = String::from_utf8_lossy(&ran.stderr);
+    let stderr = stderr.lines().next().unwrap_or_default();
     Err(format!(
-        "`ha-agent suspend-parent` failed ({}): {said}",
+        "`ha-agent suspend-parent` failed ({}): {stderr}",
         ran.status
     ))
 }

@@ -7,7 +7,7 @@ use ha_trust::keyring::write_private;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const FILE: &str = "version.json";
 
@@ -24,25 +24,43 @@ struct DataVersion {
     format: Option<u32>,
 }
 
+/// Why this agent must not use a data directory.
+#[derive(Debug, thiserror::Error)]
+pub enum VersionError {
+    #[error(transparent)]
+    Unreadable(#[from] io::Error),
+    #[error(
+        "the cluster in {dir} uses record version {active}, but ha-agent {this} supports {supported}. Nothing was changed. Install ha-agent {last_agent}, which last ran here, or newer. A cluster cannot be downgraded: to run ha-agent {this}, join another cluster with an empty data_dir",
+        dir = .data_dir.display(),
+        this = env!("CARGO_PKG_VERSION")
+    )]
+    Unsupported {
+        data_dir: PathBuf,
+        active: RecordVersion,
+        supported: VersionRange,
+        last_agent: String,
+    },
+}
+
 /// Checks that this agent supports the directory's record version.
 ///
 /// # Errors
 /// Fails, with a remedy, if it does not or if the file is unreadable.
-pub fn check(data_dir: &Path) -> Result<(), String> {
+pub fn check(data_dir: &Path) -> Result<(), VersionError> {
     check_for(data_dir, CURRENT)
 }
 
-fn check_for(data_dir: &Path, supported: VersionRange) -> Result<(), String> {
-    let Some(last) = read(data_dir).map_err(|e| e.to_string())? else {
+fn check_for(data_dir: &Path, supported: VersionRange) -> Result<(), VersionError> {
+    let Some(last) = read(data_dir)? else {
         return Ok(());
     };
-    let (dir, this) = (data_dir.display(), env!("CARGO_PKG_VERSION"));
     match last.active.map(RecordVersion) {
-        Some(active) if !supported.contains(active) => Err(format!(
-            "the cluster in {dir} uses record version {active}, but ha-agent {this} supports {supported}. Nothing was changed. Install ha-agent {}, which last ran here, or newer. A cluster cannot be downgraded: to run ha-agent {this}, join another cluster with an empty \
-             data_dir",
-            last.version
-        )),
+        Some(active) if !supported.contains(active) => Err(VersionError::Unsupported {
+            data_dir: data_dir.to_owned(),
+            active,
+            supported,
+            last_agent: last.version,
+        }),
         _ => Ok(()),
     }
 }
@@ -133,7 +151,9 @@ mod tests {
             (supported(1, 1), "version 1."),
             (supported(3, 4), "versions 3 to 4."),
         ] {
-            let refused = check_for(dir.path(), too_old_or_new).unwrap_err();
+            let refused = check_for(dir.path(), too_old_or_new)
+                .unwrap_err()
+                .to_string();
             for part in [
                 "uses record version 2",
                 text,
@@ -157,6 +177,11 @@ mod tests {
     fn the_error_names_a_malformed_file() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(FILE), "{").unwrap();
-        assert!(check(dir.path()).unwrap_err().contains("version.json"));
+        assert!(
+            check(dir.path())
+                .unwrap_err()
+                .to_string()
+                .contains("version.json")
+        );
     }
 }

@@ -4,6 +4,7 @@ use crate::seal::SealKey;
 use crate::{TrustError, digest, random};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ha_core::base::hex;
 use ha_core::state::request::RequestId;
 use ha_core::state::trust::Digest;
 use std::fmt;
@@ -54,7 +55,7 @@ impl Token {
 
     /// The public ID by which the token is listed and revoked.
     pub fn id(&self) -> String {
-        self.id.iter().map(|b| format!("{b:02x}")).collect()
+        hex::encode(&self.id)
     }
 
     /// The digest of the secret, which is all that the cluster stores.
@@ -78,27 +79,48 @@ impl fmt::Debug for Token {
     }
 }
 
-impl FromStr for Token {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Token, String> {
-        let damaged = |what: &str| {
-            format!(
-                "invalid join token ({what}): copy the whole token that `ha-cli token create` printed, from {PREFIX} to the end"
-            )
+/// Why a text is not a join token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenError {
+    Prefix,
+    Encoding,
+    Length,
+    Checksum,
+}
+
+impl fmt::Display for TokenError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let cause = match self {
+            TokenError::Prefix => &format!("it does not begin with {PREFIX}"),
+            TokenError::Encoding => "invalid or missing character",
+            TokenError::Length => "wrong length",
+            TokenError::Checksum => "checksum mismatch",
         };
+        write!(
+            f,
+            "invalid join token ({cause}): copy the whole token that `ha-cli token create` printed, from {PREFIX} to the end"
+        )
+    }
+}
+
+impl std::error::Error for TokenError {}
+
+impl FromStr for Token {
+    type Err = TokenError;
+    fn from_str(text: &str) -> Result<Token, TokenError> {
         let letters = ha_os::text::trim_saved(text)
             .trim()
             .strip_prefix(PREFIX)
-            .ok_or_else(|| damaged(&format!("it does not begin with {PREFIX}")))?;
+            .ok_or(TokenError::Prefix)?;
         let bytes = URL_SAFE_NO_PAD
             .decode(letters)
-            .map_err(|_| damaged("invalid or missing character"))?;
+            .map_err(|_| TokenError::Encoding)?;
         let (text, check) = bytes
             .split_last_chunk::<CHECK>()
             .filter(|(text, _)| text.len() == FINGERPRINT + ID + SECRET)
-            .ok_or_else(|| damaged("wrong length"))?;
+            .ok_or(TokenError::Length)?;
         if crc32fast::hash(text).to_be_bytes() != *check {
-            return Err(damaged("checksum mismatch"));
+            return Err(TokenError::Checksum);
         }
         let mut token = Token {
             authority: Digest::default(),

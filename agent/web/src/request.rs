@@ -4,6 +4,7 @@ use crate::Client;
 use crate::form::Form;
 use crate::host::{Host, WebUser};
 use crate::view::Frame;
+use ha_core::base::hex;
 use ha_proto::control::{ConfigHistoryReply, ConfigHistoryRequest};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ impl PageRequest<'_> {
                 "cannot create a request id: the system's random number generator failed",
             )
         })?;
-        Ok(random[..16].iter().map(|b| format!("{b:02x}")).collect())
+        Ok(hex::encode(&random[..16]))
     }
 }
 

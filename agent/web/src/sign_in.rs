@@ -8,13 +8,14 @@
 //! ```
 
 use crate::host::{Host, WebUser};
+use ha_core::base::hex;
 use ha_core::base::limiter::{RateLimiter, limit_key};
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::sign_in_throttle::{ADDRESS_FAILURES_MAX, ADDRESS_WINDOW};
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tonic::Status;
 
@@ -63,12 +64,12 @@ impl SignIn {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Creates the secret of a single-use link. Returns `None` if no random bytes are available.
     pub fn link(&self, visitor: WebUser) -> Option<String> {
-        let secret = hex(&self.host.random()?);
+        let secret = hex::encode(&self.host.random()?);
         let until = self.host.now() + LINK_TTL;
         let entry = (until, visitor);
         insert_bounded(
@@ -94,7 +95,7 @@ impl SignIn {
             self.host.note_failure(from, "");
             return Err(SignInError::Invalid);
         };
-        let secret = hex(&self.host.random().ok_or(SignInError::Invalid)?);
+        let secret = hex::encode(&self.host.random().ok_or(SignInError::Invalid)?);
         let entry = (now + SESSION_TTL, visitor);
         let digest = self.session_digest(from, &secret);
         insert_bounded(&mut state.sessions, SESSIONS_MAX, digest, entry);
@@ -106,7 +107,7 @@ impl SignIn {
         let random = self.host.random().ok_or_else(|| {
             Status::internal("cannot sign in: the system's random number generator failed")
         })?;
-        let secret = hex(&random);
+        let secret = hex::encode(&random);
         self.host
             .sign_in(self.session_digest(from, &secret), from, name, password)
             .await?;
@@ -159,7 +160,7 @@ impl SignIn {
 
     /// Returns the session's CSRF token.
     pub fn token(&self, session: &str) -> String {
-        hex(&self.host.digest(format!("form {session}").as_bytes()))
+        hex::encode(&self.host.digest(format!("form {session}").as_bytes()))
     }
 
     fn session_digest(&self, from: IpAddr, secret: &str) -> Digest {
@@ -180,14 +181,6 @@ fn insert_bounded(all: &mut Entries, max: usize, digest: Digest, entry: (Instant
         }
     }
     all.insert(digest, entry);
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 #[cfg(test)]

@@ -5,9 +5,10 @@
 //! wrappers are in `rpc`.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ha_core::base::sync::lock;
 use ha_core::base::time;
 use ha_core::state::request::{AttemptFailure, RequestId, RequestRetry, RetryDecision};
 use ha_proto::control::Asked;
@@ -131,10 +132,7 @@ impl Cluster {
 
     /// The CA certificate that the last agent presented, in DER.
     pub fn peer_ca(&self) -> Option<Vec<u8>> {
-        self.peer_ca
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        lock(&self.peer_ca).clone()
     }
 
     /// Raises the timeout for a call that is known to be slow.
@@ -178,8 +176,8 @@ impl Cluster {
         };
         let id = asked
             .id
-            .parse()
-            .map_err(|e: String| Failure::new(Exit::Unexpected, e))?;
+            .parse::<RequestId>()
+            .map_err(|e| Failure::new(Exit::Unexpected, e.to_string()))?;
         let began = clock::now();
         let now = || time::Instant::from(began.elapsed());
         let mut asking = RequestRetry::new(id, now(), self.timeout * CHANGE_TIMEOUT_FACTOR);
@@ -355,7 +353,7 @@ async fn connect_tls(
         .peer_certificates()
         .and_then(|chain| chain.get(1))
         .map(|c| c.to_vec());
-    *peer_ca.lock().unwrap_or_else(PoisonError::into_inner) = authority;
+    *lock(&peer_ca) = authority;
     Ok(TokioIo::new(stream))
 }
 

@@ -15,7 +15,9 @@ use ha_core::control::history::{Beacon, SegmentProbe};
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery, VipBeacon};
 use ha_core::model::{Role, VirtualIp};
 use ha_core::routing::gate::Gate;
-use ha_node::environment::{Addresses, Boxed, Forwarding, InterceptedPorts, ReleaseReason};
+use ha_node::environment::{
+    Addresses, Boxed, Forwarding, ForwardingUnsupported, InterceptedPorts, ReleaseReason,
+};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -76,14 +78,14 @@ impl Segment {
             && self.gateway.replace(me) != Some(me)
     }
 
-    pub fn sees_another_holder(&self, me: usize) -> bool {
-        self.holders()
+    pub fn sees_another_owner(&self, me: usize) -> bool {
+        self.owners()
             .into_iter()
-            .any(|holder| self.connects(me, holder))
+            .any(|owner| self.connects(me, owner))
     }
 
     /// Nodes whose kernel answers now.
-    pub fn holders(&self) -> Vec<usize> {
+    pub fn owners(&self) -> Vec<usize> {
         let now = world_now();
         self.answers_until
             .iter()
@@ -128,7 +130,7 @@ impl VipControl {
     /// Checks that a user requested the handover.
     fn check_handover_reason(&self, universe: &Universe) {
         // Other themes have other valid reasons, such as a stalled log or a lost quorum.
-        if universe.theme != Theme::Draining || universe.holder() != Some(self.me) {
+        if universe.theme != Theme::Draining || universe.owner() != Some(self.me) {
             return;
         }
         let node = universe.id_of(self.me);
@@ -209,7 +211,7 @@ impl Addresses for VipControl {
             universe.with(|s| {
                 if s.segment.port(me) == Port::Dead && planted != Planted::ClaimsOnSilence {
                     SegmentProbe::Silent
-                } else if s.segment.sees_another_holder(me) && planted != Planted::YieldsToAnyMember
+                } else if s.segment.sees_another_owner(me) && planted != Planted::YieldsToAnyMember
                 {
                     SegmentProbe::Claimed
                 } else {
@@ -251,9 +253,10 @@ impl Addresses for VipControl {
         }
     }
 
-    fn forwarding(&self) -> Result<Arc<dyn Forwarding>, String> {
-        let unsupported = || "it does not manage addresses in the kernel".to_owned();
-        self.kernel.clone().ok_or_else(unsupported)
+    fn forwarding(&self) -> Result<Arc<dyn Forwarding>, ForwardingUnsupported> {
+        self.kernel
+            .clone()
+            .ok_or(ForwardingUnsupported::NoKernelAddresses)
     }
 
     fn fence(&self) -> String {

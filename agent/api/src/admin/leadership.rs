@@ -75,8 +75,8 @@ pub(crate) async fn move_leader(
         }
         let id = member.id;
         let able = cx.driver.ask(move |c| c.may_take_over(id)).await;
-        able.unwrap_or_else(|| Err("the agent is stopping".to_owned()))
-            .map_err(RequestError::failed_precondition)?;
+        able.ok_or_else(|| RequestError::failed_precondition("the agent is stopping"))?
+            .map_err(|why| RequestError::failed_precondition(why.to_string()))?;
         let leads = move_to(cx, id, &r.by).await?;
         if leads != id {
             let other = cx.consensus.facts().node_name(leads);

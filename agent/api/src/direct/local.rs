@@ -122,9 +122,8 @@ pub(crate) async fn sessions(
     cx: &Context,
     r: pb::DirectSessionsRequest,
 ) -> Result<pb::SessionsReply, RequestError> {
-    let kernel = cx.env.addresses.forwarding();
-    let kernel = kernel.map_err(RequestError::failed_precondition)?;
-    let connections = kernel.connections().await.map_err(RequestError::internal)?;
+    let kernel = cx.env.addresses.forwarding()?;
+    let connections = kernel.connections().await?;
     let facts = cx.consensus.facts();
     let routes = Routes::from_facts(&facts, &Overlay::default());
     let found = select((&facts, &routes), cx.member.id, &r, connections)?;
@@ -146,15 +145,14 @@ pub(crate) async fn end_sessions(
             "specify a session ID or a server",
         ));
     }
-    let kernel = cx.env.addresses.forwarding();
-    let kernel = kernel.map_err(RequestError::failed_precondition)?;
-    let connections = kernel.connections().await.map_err(RequestError::internal)?;
+    let kernel = cx.env.addresses.forwarding()?;
+    let connections = kernel.connections().await?;
     let facts = cx.consensus.facts();
     let routes = Routes::from_facts(&facts, &Overlay::default());
     let found = select((&facts, &routes), cx.member.id, &r, connections)?;
     let reset = kernel.reset(found.into_iter().map(|f| f.connection).collect());
     Ok(pb::EndSessionsReply {
-        ended: reset.await.map_err(RequestError::internal)? as u64,
+        ended: reset.await? as u64,
         missing: Vec::new(),
     })
 }

@@ -52,6 +52,26 @@ pub fn printable_lines(text: &str) -> Cow<'_, str> {
     escaped(text, wrong)
 }
 
+/// Returns the first `max` characters.
+pub fn first_chars(text: &str, max: usize) -> &str {
+    text.char_indices()
+        .nth(max)
+        .map_or(text, |(end, _)| &text[..end])
+}
+
+/// Keeps the first `max` characters.
+pub fn truncate_chars(text: &mut String, max: usize) {
+    text.truncate(first_chars(text, max).len());
+}
+
+/// Replaces whatever follows the first `max` characters with `...`.
+pub fn abbreviated(text: &str, max: usize) -> String {
+    match first_chars(text, max) {
+        kept if kept.len() < text.len() => format!("{kept}..."),
+        whole => whole.to_owned(),
+    }
+}
+
 fn escaped(text: &str, wrong: impl Fn(char) -> bool) -> Cow<'_, str> {
     let mut out = String::with_capacity(text.len() + 16);
     for c in text.chars() {
@@ -67,6 +87,17 @@ fn escaped(text: &str, wrong: impl Fn(char) -> bool) -> Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn truncation_counts_characters() {
+        for (max, kept, shown) in [(0, "", "..."), (2, "ä日", "ä日..."), (3, "ä日x", "ä日x")]
+        {
+            let mut text = "ä日x".to_owned();
+            assert_eq!(abbreviated(&text, max), shown);
+            truncate_chars(&mut text, max);
+            assert_eq!(text, kept);
+        }
+    }
 
     #[test]
     fn control_characters_are_rejected_and_escaped() {

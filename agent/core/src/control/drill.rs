@@ -104,6 +104,16 @@ pub fn cleanup<'a>(
     }
 }
 
+/// The service manager does not permit the shortest useful suspension.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the service's watchdog of {watchdog:?} would kill the agent during a suspension of {shortest:?}: raise WatchdogSec"
+)]
+pub struct WatchdogTooShort {
+    watchdog: Duration,
+    shortest: Duration,
+}
+
 /// How long to suspend an agent whose service manager kills it after `watchdog` without a report.
 ///
 /// # Errors
@@ -111,13 +121,13 @@ pub fn cleanup<'a>(
 pub fn suspension(
     failover_timeout: Duration,
     watchdog: Option<Duration>,
-) -> Result<Duration, String> {
+) -> Result<Duration, WatchdogTooShort> {
     let shortest = failover_timeout + ELECTION_MARGIN;
     let wanted = shortest.max(failover_timeout * 2).min(SUSPENSION_MAX);
     match watchdog {
-        Some(watchdog) if watchdog < shortest + WATCHDOG_MARGIN => Err(format!(
-            "the service's watchdog of {watchdog:?} would kill the agent during a suspension of {shortest:?}: raise WatchdogSec"
-        )),
+        Some(watchdog) if watchdog < shortest + WATCHDOG_MARGIN => {
+            Err(WatchdogTooShort { watchdog, shortest })
+        }
         Some(watchdog) => Ok(wanted.min(watchdog - WATCHDOG_MARGIN)),
         None => Ok(wanted),
     }
@@ -217,7 +227,7 @@ mod tests {
         assert_eq!(suspension(ms(2000), packaged), Ok(ms(4000)));
         assert_eq!(suspension(ms(5000), packaged), Ok(ms(7000)));
         assert_eq!(suspension(ms(10_000), None), Ok(SUSPENSION_MAX));
-        let refusal = suspension(ms(6000), packaged).unwrap_err();
+        let refusal = suspension(ms(6000), packaged).unwrap_err().to_string();
         assert!(refusal.contains("WatchdogSec"), "{refusal}");
     }
 

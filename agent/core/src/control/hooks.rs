@@ -10,6 +10,7 @@
 //! meanwhile. A failure stops the rollout until a user resumes it.
 
 use crate::base::id::NodeId;
+use crate::base::text::truncate_chars;
 use crate::base::time::{Instant, Timestamp};
 use crate::control::incidents::ActionReport;
 use crate::control::mesh::CrossCheckReport;
@@ -43,7 +44,8 @@ pub struct HookReport {
     /// Missing (`+`) and surplus (`-`) lines of the file. Empty if it is up to date.
     pub differs: String,
     /// Why the file cannot be managed, or empty.
-    pub trouble: String,
+    #[serde(rename = "trouble")]
+    pub problem: String,
 }
 
 impl HookReport {
@@ -56,10 +58,12 @@ impl HookReport {
 /// The labels, hooks, actions and cross-checks in a node's report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct NodeDetails {
-    pub belongings: NodeLabels,
+    #[serde(rename = "belongings")]
+    pub node_labels: NodeLabels,
     pub hooks: BTreeMap<String, HookReport>,
     pub runs: ActionReport,
-    pub among: CrossCheckReport,
+    #[serde(rename = "among")]
+    pub cross_checks: CrossCheckReport,
 }
 
 impl NodeDetails {
@@ -67,15 +71,15 @@ impl NodeDetails {
     #[must_use]
     pub fn bounded(mut self) -> Self {
         let short = |text: &String| text.len() <= TEXT_MAX;
-        let belongings = std::mem::take(&mut self.belongings);
-        self.belongings.labels = belongings.labels.into_iter().filter(short).collect();
-        let facts = belongings.facts.into_iter();
-        self.belongings.facts = facts.filter(|(k, v)| short(k) && short(v)).collect();
-        while self.belongings.labels.len() > NAMES_MAX {
-            self.belongings.labels.pop_last();
+        let node_labels = std::mem::take(&mut self.node_labels);
+        self.node_labels.labels = node_labels.labels.into_iter().filter(short).collect();
+        let facts = node_labels.facts.into_iter();
+        self.node_labels.facts = facts.filter(|(k, v)| short(k) && short(v)).collect();
+        while self.node_labels.labels.len() > NAMES_MAX {
+            self.node_labels.labels.pop_last();
         }
-        while self.belongings.facts.len() > NAMES_MAX {
-            self.belongings.facts.pop_last();
+        while self.node_labels.facts.len() > NAMES_MAX {
+            self.node_labels.facts.pop_last();
         }
         while self.hooks.len() > NAMES_MAX {
             self.hooks.pop_last();
@@ -85,15 +89,13 @@ impl NodeDetails {
             for text in [
                 &mut reported.failed,
                 &mut reported.differs,
-                &mut reported.trouble,
+                &mut reported.problem,
             ] {
-                if let Some((end, _)) = text.char_indices().nth(TEXT_MAX) {
-                    text.truncate(end);
-                }
+                truncate_chars(text, TEXT_MAX);
             }
         }
         self.runs = self.runs.bounded();
-        self.among = self.among.bounded();
+        self.cross_checks = self.cross_checks.bounded();
         self
     }
 }
@@ -106,7 +108,7 @@ pub fn listed_nodes<'a>(facts: &'a Facts, hook: &'a Hook) -> Vec<(&'a Member, &'
 /// The nodes that a recovery removed from a hook's list and that are expected to rejoin.
 pub fn awaited_nodes<'a>(facts: &'a Facts, hook: &Hook) -> Vec<&'a str> {
     let awaited = facts.awaited_members().into_iter();
-    let listed = awaited.filter(|(_, (_, former))| former.belongings.labels.contains(&hook.of));
+    let listed = awaited.filter(|(_, (_, former))| former.node_labels.labels.contains(&hook.of));
     listed.map(|(name, _)| name).collect()
 }
 
@@ -127,7 +129,7 @@ impl SettleTimer {
         let same = self.seen.take().filter(|(seen, _)| {
             seen.config.hooks == facts.config.hooks
                 && seen.members == facts.members
-                && seen.belongings == facts.belongings
+                && seen.node_labels == facts.node_labels
         });
         let since = same.map_or(now, |(_, since)| since);
         self.seen = Some((facts.clone(), since));
@@ -145,13 +147,13 @@ pub fn decide<'a>(
 ) -> Vec<Command> {
     let mut commands = Vec::new();
     for id in facts.members.keys() {
-        let known = facts.belongings.get(id);
+        let known = facts.node_labels.get(id);
         if let Some(reported) = reported(*id)
-            && known.unwrap_or(&NodeLabels::default()) != &reported.belongings
+            && known.unwrap_or(&NodeLabels::default()) != &reported.node_labels
         {
-            commands.push(Command::Belongs {
+            commands.push(Command::SetLabels {
                 node: *id,
-                belongings: reported.belongings.clone(),
+                node_labels: reported.node_labels.clone(),
             });
         }
     }

@@ -6,6 +6,7 @@
 //! ```
 
 use crate::base::id::NodeId;
+use crate::base::text::truncate_chars;
 use crate::model::{ConsistencyCheck, Member, Mesh, Severity};
 use crate::state::Facts;
 use crate::state::events::condition::{ConditionKind, ConditionNote};
@@ -53,7 +54,8 @@ pub struct BrokenPath {
 pub struct DigestReport {
     pub digest: Digest,
     /// Why there is no digest, or empty.
-    pub trouble: String,
+    #[serde(rename = "trouble")]
+    pub problem: String,
 }
 
 impl CrossCheckReport {
@@ -64,7 +66,7 @@ impl CrossCheckReport {
         self.meshes.retain(|name, _| short(name));
         self.copies.retain(|name, _| short(name));
         let copies = self.copies.values_mut();
-        copies.for_each(|copy| truncate(&mut copy.trouble));
+        copies.for_each(|copy| truncate_chars(&mut copy.problem, TEXT_MAX));
         while self.meshes.len() > ENTRIES_MAX {
             self.meshes.pop_last();
         }
@@ -75,18 +77,12 @@ impl CrossCheckReport {
             mesh.broken.truncate(ENTRIES_MAX);
             mesh.broken
                 .iter_mut()
-                .for_each(|path| truncate(&mut path.why));
+                .for_each(|path| truncate_chars(&mut path.why, TEXT_MAX));
             while mesh.reached.len() > ENTRIES_MAX {
                 mesh.reached.pop_last();
             }
         }
         self
-    }
-}
-
-fn truncate(text: &mut String) {
-    if let Some((end, _)) = text.char_indices().nth(TEXT_MAX) {
-        text.truncate(end);
     }
 }
 
@@ -152,11 +148,11 @@ pub fn digest_groups<'a>(
     let (mut equal, mut without) = (BTreeMap::<Digest, Vec<String>>::new(), Vec::new());
     for node in participants(facts, &same.label) {
         match reported(node.id).and_then(|s| s.copies.get(&same.name)) {
-            Some(copy) if copy.trouble.is_empty() => {
+            Some(copy) if copy.problem.is_empty() => {
                 let with = equal.entry(copy.digest).or_default();
                 with.push(node.name.clone());
             }
-            Some(copy) => without.push((node.name.clone(), copy.trouble.clone())),
+            Some(copy) => without.push((node.name.clone(), copy.problem.clone())),
             None => {}
         }
     }
@@ -225,7 +221,12 @@ pub fn new_events(facts: &Facts, kind: ConditionKind, found: &CheckProblems) -> 
 
 /// The names of all paths and consistency checks, including those of nodes in maintenance.
 fn subjects(facts: &Facts) -> BTreeSet<String> {
-    let mut all: BTreeSet<String> = facts.config.sames.iter().map(|s| s.name.clone()).collect();
+    let mut all: BTreeSet<String> = facts
+        .config
+        .consistency_checks
+        .iter()
+        .map(|s| s.name.clone())
+        .collect();
     for mesh in &facts.config.meshes {
         let nodes = with_label(facts, &mesh.label);
         for ((from, _), (to, _)) in nodes.iter().flat_map(|a| nodes.iter().map(move |b| (a, b))) {

@@ -3,8 +3,6 @@
 //! A [`CheckKind`] and a server's address make a [`Probe`]. A prober returns a [`CheckResult`],
 //! which updates the [`ServerHealth`]. Records store a kind as a name and a settings text.
 
-pub mod hex;
-
 mod agent_line;
 mod connect;
 mod health;
@@ -101,7 +99,8 @@ pub enum SeenBy {
     /// Only the server's own node.
     Node,
     /// Only the VIP owner.
-    Holder,
+    #[serde(rename = "Holder")]
+    Owner,
 }
 
 impl SeenBy {
@@ -109,7 +108,7 @@ impl SeenBy {
         match self {
             SeenBy::Both => "both",
             SeenBy::Node => "node",
-            SeenBy::Holder => "holder",
+            SeenBy::Owner => "holder",
         }
     }
 
@@ -117,7 +116,7 @@ impl SeenBy {
     pub const fn counts(self, side: ProbeOrigin) -> bool {
         match side {
             ProbeOrigin::Node => matches!(self, SeenBy::Both | SeenBy::Node),
-            ProbeOrigin::Holder => matches!(self, SeenBy::Both | SeenBy::Holder),
+            ProbeOrigin::Owner => matches!(self, SeenBy::Both | SeenBy::Owner),
         }
     }
 }
@@ -154,7 +153,8 @@ pub enum ProbeOrigin {
     /// The server's own node.
     Node,
     /// The VIP owner, over the network.
-    Holder,
+    #[serde(rename = "Holder")]
+    Owner,
 }
 
 /// One run of a check against one server.

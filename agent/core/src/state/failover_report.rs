@@ -2,7 +2,7 @@
 
 use super::Facts;
 use crate::base::id::{Epoch, NodeId};
-use crate::base::text::printable;
+use crate::base::text::{printable, truncate_chars};
 use crate::base::time::Timestamp;
 use crate::state::events::EventKind;
 use serde::Serialize;
@@ -44,7 +44,8 @@ pub struct FailoverReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum FailoverSubject {
     /// Another node took over the VIP, or the same node reacquired it.
-    Holder {
+    #[serde(rename = "Holder")]
+    Owner {
         from: String,
         to: String,
         /// The new owner's epoch.
@@ -106,8 +107,8 @@ pub struct FailoverReports {
 }
 
 impl FailoverSubject {
-    const fn is_of_holder(&self) -> bool {
-        matches!(self, FailoverSubject::Holder { .. })
+    const fn is_owner_change(&self) -> bool {
+        matches!(self, FailoverSubject::Owner { .. })
     }
 }
 
@@ -134,14 +135,14 @@ impl FailoverReports {
             return;
         }
         self.last += 1;
-        let kind = what.is_of_holder();
+        let kind = what.is_owner_change();
         self.kept.push_back(Arc::new(FailoverReport {
             number: self.last,
             at,
             what,
             course: None,
         }));
-        let same = |s: &Arc<FailoverReport>| s.what.is_of_holder() == kind;
+        let same = |s: &Arc<FailoverReport>| s.what.is_owner_change() == kind;
         if self.kept.iter().filter(|s| same(s)).count() > REPORTS_MAX
             && let Some(oldest) = self.kept.iter().position(same)
         {
@@ -158,7 +159,7 @@ impl FailoverReports {
 
     /// Changes of VIP owner, newest first.
     pub fn moves(&self) -> impl Iterator<Item = &Arc<FailoverReport>> {
-        self.kept.iter().rev().filter(|s| s.what.is_of_holder())
+        self.kept.iter().rev().filter(|s| s.what.is_owner_change())
     }
 
     /// How often the VIP moved to another node within [`FLAPPING_WINDOW`] before `at`, if more than
@@ -166,7 +167,7 @@ impl FailoverReports {
     pub fn recent_moves(&self, at: Timestamp) -> Option<usize> {
         let recent = |s: &&Arc<FailoverReport>| at.saturating_since(s.at) <= FLAPPING_WINDOW;
         let before = self.moves().skip_while(|s| s.at > at);
-        let elsewhere = |s: &&Arc<FailoverReport>| matches!(&s.what, FailoverSubject::Holder { from, to, .. } if from != to);
+        let elsewhere = |s: &&Arc<FailoverReport>| matches!(&s.what, FailoverSubject::Owner { from, to, .. } if from != to);
         let times = before.take_while(recent).filter(elsewhere).count();
         (times > 1).then_some(times)
     }
@@ -177,9 +178,7 @@ impl FailoverTimeline {
     fn bounded(&self) -> FailoverTimeline {
         let plain = |text: &String| {
             let mut text = printable(text).into_owned();
-            if let Some((end, _)) = text.char_indices().nth(LINE_MAX) {
-                text.truncate(end);
-            }
+            truncate_chars(&mut text, LINE_MAX);
             text
         };
         let line = |line: &TimelineEntry| TimelineEntry {
@@ -201,21 +200,21 @@ impl FailoverTimeline {
 
 impl Facts {
     /// Opens a failover report for a change of VIP owner. The first owner of a cluster gets none.
-    pub(super) fn holder_lost(&mut self, to: NodeId, epoch: Epoch, reason: &str, at: Timestamp) {
-        let Some(before) = &self.holder else {
+    pub(super) fn owner_lost(&mut self, to: NodeId, epoch: Epoch, reason: &str, at: Timestamp) {
+        let Some(before) = &self.owner else {
             return;
         };
-        let what = FailoverSubject::Holder {
+        let what = FailoverSubject::Owner {
             from: self.node_name(before.node),
             to: self.node_name(to),
             epoch,
             reason: reason.to_owned(),
         };
-        let reports = Arc::make_mut(&mut self.stories);
+        let reports = Arc::make_mut(&mut self.failovers);
         reports.begin(at, what);
         if reports.recent_moves(at).is_some() {
             let node = self.node_name(to);
-            self.event(at, EventKind::HolderUnsteady { node }, "");
+            self.event(at, EventKind::OwnerFlapping { node }, "");
         }
     }
 
@@ -225,6 +224,6 @@ impl Facts {
         };
         names.truncate(NAMES_MAX);
         let what = FailoverSubject::Servers { names, count, why };
-        Arc::make_mut(&mut self.stories).begin(at, what);
+        Arc::make_mut(&mut self.failovers).begin(at, what);
     }
 }

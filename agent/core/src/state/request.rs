@@ -40,13 +40,18 @@ impl fmt::Debug for RequestId {
     }
 }
 
+/// A text that is not a [`RequestId`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid request id {0:?}: expected 32 hexadecimal digits")]
+pub struct ParseRequestIdError(String);
+
 impl FromStr for RequestId {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = ParseRequestIdError;
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         let is_one = text.len() == 32 && text.bytes().all(|b| b.is_ascii_hexdigit());
         let bits = u128::from_str_radix(text, 16).ok().filter(|_| is_one);
         bits.map(|bits| RequestId(bits.to_be_bytes()))
-            .ok_or_else(|| format!("invalid request id {text:?}: expected 32 hexadecimal digits"))
+            .ok_or_else(|| ParseRequestIdError(text.to_owned()))
     }
 }
 

@@ -185,7 +185,12 @@ impl Installer<'_> {
             });
         }
         let has_rules = !wanted.plan.backends.is_empty();
-        let failure = self.errors.0.clone().filter(|_| self.was_used);
+        let failure = self
+            .errors
+            .0
+            .as_ref()
+            .map(ToString::to_string)
+            .filter(|_| self.was_used);
         let problem = failure.or_else(|| has_rules.then(|| kernel.problem())?);
         self.forwarder.link.omission.send_replace(kernel.omission());
         let links = has_rules.then(|| kernel.links());

@@ -48,13 +48,13 @@ struct KernelState {
     /// The table number and the number of sticky changes of each call.
     installs: Vec<(u64, usize)>,
     install_time: Duration,
-    install_error: Option<String>,
+    install_error: Option<ForwardingError>,
     progress: u64,
     problem: Option<String>,
     links: Vec<Link>,
     connections: Vec<DirectConnection>,
     count_time: Duration,
-    count_error: Option<String>,
+    count_error: Option<ForwardingError>,
     counts: usize,
     seen: Vec<SeenClient>,
     polls: usize,
@@ -75,7 +75,7 @@ impl Forwarding for Kernel {
         &self,
         plan: Arc<DirectPlan>,
         sticky: Vec<StickyChange>,
-    ) -> Boxed<Result<(), String>> {
+    ) -> Boxed<Result<(), ForwardingError>> {
         let mut state = self.0.lock().unwrap();
         state.installs.push((plan.number, sticky.len()));
         let result = state.install_error.clone().map_or(Ok(()), Err);
@@ -90,12 +90,12 @@ impl Forwarding for Kernel {
     fn problem(&self) -> Option<String> {
         self.0.lock().unwrap().problem.clone()
     }
-    fn seen_clients(&self) -> Boxed<Result<Vec<SeenClient>, String>> {
+    fn seen_clients(&self) -> Boxed<Result<Vec<SeenClient>, ForwardingError>> {
         let mut state = self.0.lock().unwrap();
         state.polls += 1;
         after(Duration::ZERO, Ok(state.seen.clone()))
     }
-    fn connections(&self) -> Boxed<Result<Vec<DirectConnection>, String>> {
+    fn connections(&self) -> Boxed<Result<Vec<DirectConnection>, ForwardingError>> {
         let mut state = self.0.lock().unwrap();
         state.counts += 1;
         let found = Ok(state.connections.clone());
@@ -104,7 +104,7 @@ impl Forwarding for Kernel {
             state.count_error.clone().map_or(found, Err),
         )
     }
-    fn reset(&self, connections: Vec<DirectConnection>) -> Boxed<Result<usize, String>> {
+    fn reset(&self, connections: Vec<DirectConnection>) -> Boxed<Result<usize, ForwardingError>> {
         let mut state = self.0.lock().unwrap();
         state.connections.retain(|c| !connections.contains(c));
         after(Duration::ZERO, Ok(connections.len()))
@@ -339,7 +339,7 @@ async fn an_install_without_progress_is_a_problem() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_install_is_repeated_and_matters_only_in_direct_mode() {
     let lab = Lab::start(without_direct_mode(), 0);
-    lab.kernel().install_error = Some("nft is missing".into());
+    lab.kernel().install_error = Some(ForwardingError::Kernel("nft is missing".into()));
     pass(60_000).await;
     assert_eq!(lab.why_not(), None);
     lab.apply(facts(1, Phase::Joining));
@@ -408,7 +408,7 @@ async fn only_the_connections_of_a_stopped_server_are_reset() {
     assert_eq!(lab.kernel().connections, [connection(631)]);
     assert_eq!(lab.report().connections, [(SERVER, 0)].into());
     assert_eq!(lab.kernel().counts, 6);
-    lab.kernel().count_error = Some("no sock_diag".into());
+    lab.kernel().count_error = Some(ForwardingError::Kernel("no sock_diag".into()));
     pass(250).await;
     assert_eq!((lab.report().connections, lab.why_not()), ([].into(), None));
 }

@@ -1,8 +1,9 @@
 //! Tests from a standby that the VIP owner answers on every port and transfers data intact.
 
-use super::probe::{greet, identify};
+use crate::run::probe_client::{ProbeError, greet, identify};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ha_api::context::Context;
+use ha_core::base::hex;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Instant;
 use ha_core::base::units::millis;
@@ -64,9 +65,9 @@ pub(super) async fn run(cx: &Context, targets: Vec<ProbeTarget>) -> pb::DrillChe
 }
 
 /// Tries twice, because a source port may meet the remains of a connection that a fault cut.
-async fn twice<T, F: Future<Output = Result<T, String>>>(
+async fn twice<T, F: Future<Output = Result<T, ProbeError>>>(
     attempt: impl Fn() -> F,
-) -> Result<T, String> {
+) -> Result<T, ProbeError> {
     match attempt().await {
         Ok(done) => Ok(done),
         Err(_) => attempt().await,
@@ -84,7 +85,7 @@ async fn test_port(cx: &Context, target: ProbeTarget, deadline: Instant) -> Resu
     loop {
         let answer = twice(|| identify(cx, target, STEP_TIMEOUT)).await;
         if answer.is_ok() || !may_be_starting || boot_now() > deadline {
-            return answer;
+            return answer.map_err(|error| error.to_string());
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
@@ -95,7 +96,8 @@ async fn transfer(
     target: ProbeTarget,
     done: &mut pb::DrillTransfer,
 ) -> Result<(), String> {
-    let (mut stream, node) = twice(|| greet(target, TRANSFER_REQUEST, STEP_TIMEOUT)).await?;
+    let greeted = twice(|| greet(target, TRANSFER_REQUEST, STEP_TIMEOUT)).await;
+    let (mut stream, node) = greeted.map_err(|error| error.to_string())?;
     done.answered_by = facts.node_name(node);
     let why = match tokio::time::timeout(TRANSFER_TIMEOUT, exchange(&mut stream, done)).await {
         Ok(Ok(())) => return Ok(()),
@@ -121,9 +123,9 @@ async fn exchange(stream: &mut TcpStream, done: &mut pb::DrillTransfer) -> io::R
         stream.write_all(&chunk).await?;
         tokio::task::yield_now().await;
     }
-    done.upload_sent = hex(hash.finish().as_ref());
+    done.upload_sent = hex::encode(hash.finish().as_ref());
     stream.read_exact(&mut digest).await?;
-    done.upload_received = hex(&digest);
+    done.upload_received = hex::encode(&digest);
     done.upload_ms = millis(boot_now().saturating_since(began));
 
     let (began, mut hash) = (boot_now(), Hash::new(&SHA256));
@@ -131,13 +133,9 @@ async fn exchange(stream: &mut TcpStream, done: &mut pb::DrillTransfer) -> io::R
         stream.read_exact(&mut chunk).await?;
         hash.update(&chunk);
     }
-    done.download_received = hex(hash.finish().as_ref());
+    done.download_received = hex::encode(hash.finish().as_ref());
     stream.read_exact(&mut digest).await?;
-    done.download_sent = hex(&digest);
+    done.download_sent = hex::encode(&digest);
     done.download_ms = millis(boot_now().saturating_since(began));
     Ok(())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -10,7 +10,7 @@ use crate::cluster::universe::{Universe, VIP};
 use ha_core::control::direct::{DirectProbe, DirectProbeError, DirectProbeResult};
 use ha_core::routing::direct::{DirectConnection, DirectPlan, SeenClient, StickyChange};
 use ha_core::state::direct::Link;
-use ha_node::environment::{Boxed, Forwarding};
+use ha_node::environment::{Boxed, Forwarding, ForwardingError};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -76,7 +76,7 @@ impl KernelControl {
     }
 
     /// The kernel's transaction.
-    fn commit(&self, plan: &Arc<DirectPlan>) -> Result<(), String> {
+    fn commit(&self, plan: &Arc<DirectPlan>) -> Result<(), ForwardingError> {
         let (universe, me, mut requested) = (self.universe(), self.me, self.requested());
         universe.with(|s| {
             let machine = &mut s.direct.machines[me];
@@ -84,7 +84,9 @@ impl KernelControl {
             let kernel = &mut machine.kernel;
             kernel.pending -= 1;
             kernel.error = fails.then(|| "the kernel refused the rules".to_owned());
-            kernel.error.clone().map_or(Ok(()), Err)?;
+            if let Some(error) = &kernel.error {
+                return Err(ForwardingError::Kernel(error.clone()));
+            }
             let is_first = !std::mem::replace(&mut requested.has_installed, true);
             if is_first {
                 kernel.sticky.clear();
@@ -153,7 +155,7 @@ impl Forwarding for KernelControl {
         &self,
         plan: Arc<DirectPlan>,
         sticky: Vec<StickyChange>,
-    ) -> Boxed<Result<(), String>> {
+    ) -> Boxed<Result<(), ForwardingError>> {
         let mut requested = self.requested();
         requested.has_backends = !plan.backends.is_empty();
         requested.sticky.extend(sticky);
@@ -185,7 +187,7 @@ impl Forwarding for KernelControl {
         self.with_kernel(|kernel| kernel.error.clone())
     }
 
-    fn seen_clients(&self) -> Boxed<Result<Vec<SeenClient>, String>> {
+    fn seen_clients(&self) -> Boxed<Result<Vec<SeenClient>, ForwardingError>> {
         let seen = self.with_kernel(Kernel::all_seen).into_iter();
         let seen = seen.map(|(client, server)| SeenClient {
             backend: BACKEND.into(),
@@ -195,7 +197,7 @@ impl Forwarding for KernelControl {
         Box::pin(std::future::ready(Ok(seen.collect())))
     }
 
-    fn connections(&self) -> Boxed<Result<Vec<DirectConnection>, String>> {
+    fn connections(&self) -> Boxed<Result<Vec<DirectConnection>, ForwardingError>> {
         let this = self.clone();
         Box::pin(async move {
             // A slow listing may show the sockets of its start or of its end.
@@ -211,7 +213,7 @@ impl Forwarding for KernelControl {
         })
     }
 
-    fn reset(&self, connections: Vec<DirectConnection>) -> Boxed<Result<usize, String>> {
+    fn reset(&self, connections: Vec<DirectConnection>) -> Boxed<Result<usize, ForwardingError>> {
         let this = self.clone();
         Box::pin(async move {
             scheduler::world_ms(between(1, 4)).await;

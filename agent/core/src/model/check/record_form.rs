@@ -2,7 +2,8 @@
 
 use super::kind::{CheckKind, ExchangeStep, HttpCheck, HttpsCheck, WITHIN_DEFAULT, WITHIN_MAX};
 use super::settings::{SettingsText, Value};
-use super::{CheckClose, ConnectOptions, hex};
+use super::{CheckClose, ConnectOptions};
+use crate::base::hex;
 
 /// Allows `all` of `any`, or `any` of `all`.
 const NESTED_MAX: usize = 2;

@@ -44,8 +44,8 @@ impl EventKind {
                 f(BoundedField::Text(server));
             }
             EventKind::BackendWentDown { backend } => f(BoundedField::Text(backend)),
-            EventKind::AgentSaid { server, said } => {
-                f(BoundedField::Text(said));
+            EventKind::AgentReported { server, state } => {
+                f(BoundedField::Text(state));
                 f(BoundedField::Text(server));
             }
             EventKind::Overridden {
@@ -63,7 +63,7 @@ impl EventKind {
                 f(BoundedField::Text(server));
                 f(BoundedField::Text(clients));
             }
-            EventKind::HolderChanged { node, reason, .. } => {
+            EventKind::OwnerChanged { node, reason, .. } => {
                 f(BoundedField::Text(reason));
                 f(BoundedField::Text(node));
             }
@@ -71,7 +71,7 @@ impl EventKind {
             | EventKind::MemberAdmitted { node, .. }
             | EventKind::MemberMoved { node, .. }
             | EventKind::Recovered { node, .. }
-            | EventKind::HolderUnsteady { node }
+            | EventKind::OwnerFlapping { node }
             | EventKind::MemberRemoved { node } => f(BoundedField::Text(node)),
             EventKind::MemberDescribed {
                 node,
@@ -151,10 +151,7 @@ fn cut(text: &mut String, over: &mut usize) {
     if *over == 0 || text.is_empty() {
         return;
     }
-    let end = (0..=text.len().saturating_sub(*over))
-        .rev()
-        .find(|at| text.is_char_boundary(*at))
-        .unwrap_or(0);
+    let end = text.floor_char_boundary(text.len().saturating_sub(*over));
     *over = over.saturating_sub(text.len() - end);
     text.truncate(end);
     text.push_str(" ...");

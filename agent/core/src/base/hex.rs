@@ -4,7 +4,9 @@ use std::fmt::Write as _;
 
 /// Encodes each byte as two lower-case digits.
 pub fn encode(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
+    // A buffer that grows would leave copies of a secret in freed memory.
+    let text = String::with_capacity(bytes.len() * 2);
+    bytes.iter().fold(text, |mut text, byte| {
         // Writing to a `String` cannot fail.
         let _ = write!(text, "{byte:02x}");
         text
