@@ -137,8 +137,8 @@ fn the_msi_installs_upgrades_and_uninstalls_and_keeps_the_data() {
 
     let running = windows.pids("ha-agent.exe");
     msiexec("/i", &new).expect("upgraded");
-    let manual = windows.path(r"C:\Program Files\ha-agent\docs");
-    assert!(manual.join("troubleshooting.md").is_file());
+    let manual = windows.path(r"C:\Program Files\ha-agent\docs\troubleshooting.md");
+    assert!(manual.is_file());
     eventually("the upgraded service", || windows.cli(&["status"]));
     assert_ne!(windows.pids("ha-agent.exe"), running);
     eventually("node-2 to be back", is_member);
@@ -164,6 +164,7 @@ fn the_msi_installs_upgrades_and_uninstalls_and_keeps_the_data() {
     msiexec("/x", &new).expect("uninstalled");
     assert_eq!(changes("reverted"), made);
     assert!(!windows.path(AGENT).exists() && !windows.path(CLI).exists());
+    assert!(!manual.exists());
     windows.wait_for_agent_to_end();
     eventually("the service to be gone", || {
         service_is(&windows, "STATE")
