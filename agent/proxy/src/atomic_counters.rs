@@ -266,7 +266,7 @@ mod tests {
     /// the CPU time of a whole session from `bench-proxy`.
     #[test]
     #[ignore = "prints how long it takes: run it in a release build"]
-    fn what_counting_a_session_takes() {
+    fn the_cost_of_counting_a_session() {
         const SESSIONS: u32 = 2_000_000;
         let all_counts: [AtomicCounters; 4] = Default::default();
         let [all, frontend, backend, server] = &all_counts;

@@ -7,13 +7,14 @@
 
 use crate::refusals::Refusals;
 use ha_core::base::hash::mix;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::model::{ClientLimit, Frequency, Rate};
 use ha_core::routing::proxy_stats::RefusalCount;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 const SHARDS: usize = 64;
 /// Maximum idle clients per frontend. This bounds the memory cost of one-time addresses.
@@ -209,11 +210,6 @@ impl ClientLimiter {
             }
         }
     }
-}
-
-/// Ignores poisoning: the data is consistent between updates.
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

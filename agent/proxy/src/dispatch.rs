@@ -8,25 +8,22 @@ use crate::entry::SessionEntry;
 use crate::events::ProxyEvent;
 use crate::listener_query::Attempt;
 use crate::pool::{Acquired, QueueTicket, Slot};
-use crate::stats::{RouteStats, ServerStats};
+use crate::records::SessionClose;
+use crate::stats::ServerStats;
 use crate::trace::SessionTrace;
 use crate::worker::Worker;
 use ha_core::base::id::ServerId;
-use ha_core::routing::balance::Loads;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::dispatch::{
-    AskAgent, COMMIT_WAIT, Dispatch, DispatchContext, Forward, QueueRequest, Step, StepResult,
+    AskAgent, BindingState, COMMIT_WAIT, Dispatch, Forward, QueueRequest, Step, StepResult,
 };
-use ha_core::routing::view::ServerView;
 use ha_core::routing::waiters::Queue;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// The protocol-specific parts of connecting a client to a server.
 pub(super) trait Connector {
@@ -62,10 +59,10 @@ pub(super) enum ConnectError {
 /// A session's server connection and slot. It lives outside the future, so that it is still
 /// available when the session is aborted.
 pub(super) struct ServerHold<S> {
-    pub(super) server: Option<S>,
-    pub(super) slot: Option<Slot>,
-    pub(super) stats: Option<Arc<ServerStats>>,
-    pub(super) trace: SessionTrace,
+    server: Option<S>,
+    slot: Option<Slot>,
+    stats: Option<Arc<ServerStats>>,
+    trace: SessionTrace,
 }
 
 impl<S> Default for ServerHold<S> {
@@ -76,6 +73,134 @@ impl<S> Default for ServerHold<S> {
             stats: None,
             trace: SessionTrace::default(),
         }
+    }
+}
+
+impl<S> ServerHold<S> {
+    /// Creates the hold for an HTTP request that needs a new server connection.
+    pub(super) fn for_request(worker: &Worker, entry: &SessionEntry) -> Self {
+        let asked = worker.now();
+        entry.history().note_server_change(entry.wall_time(asked));
+        ServerHold {
+            trace: SessionTrace::for_request(asked),
+            ..ServerHold::default()
+        }
+    }
+
+    pub(super) const fn server(&self) -> Option<&S> {
+        self.server.as_ref()
+    }
+
+    /// The connection and its server's stats, after a successful dispatch.
+    pub(super) fn connected(&mut self) -> Result<(&mut S, &Arc<ServerStats>), CloseReason> {
+        self.server
+            .as_mut()
+            .zip(self.stats.as_ref())
+            .ok_or(CloseReason::Internal)
+    }
+
+    /// Takes the connection and leaves the slot. The caller must close the connection first.
+    pub(super) const fn take_server(&mut self) -> Option<S> {
+        self.server.take()
+    }
+
+    /// Reverses [`ServerHold::take_server`].
+    pub(super) fn with_server(self, server: S) -> Self {
+        ServerHold {
+            server: Some(server),
+            ..self
+        }
+    }
+
+    pub(super) fn trace(&self) -> &SessionTrace {
+        &self.trace
+    }
+
+    /// Leaves the backend, and returns the trace for the request's log line.
+    pub(super) fn take_trace(&mut self) -> SessionTrace {
+        let mut trace = std::mem::take(&mut self.trace);
+        trace.rest();
+        trace
+    }
+
+    /// Frees the slot and leaves the backend between two HTTP requests.
+    pub(super) fn rest(&mut self, entry: &SessionEntry, server: ServerId) {
+        self.slot = None;
+        self.trace.rest();
+        entry.wait_for(Some(server));
+    }
+
+    /// Takes a slot for the next HTTP request. Returns `false` if none is free.
+    pub(super) fn resume(
+        &mut self,
+        worker: &Worker,
+        entry: &SessionEntry,
+        server: ServerId,
+    ) -> bool {
+        if self.slot.is_none()
+            && let Some(stats) = &self.stats
+            && let Acquired::Now(slot) = stats.pool().acquire(0)
+        {
+            self.slot = Some(slot);
+            entry.set_server(server);
+            self.trace.again(worker, entry);
+        }
+        self.slot.is_some()
+    }
+
+    /// Describes the end of this connection, for the history and the log.
+    pub(super) fn ending<'a>(
+        &'a self,
+        worker: &'a Worker,
+        entry: &'a SessionEntry,
+        reason: CloseReason,
+    ) -> SessionClose<'a> {
+        SessionClose::new(worker, entry, &self.trace, self.slot.is_some(), reason)
+    }
+
+    /// Closes before freeing the slot, or the server could briefly exceed its `maxconn`.
+    pub(super) fn close(&mut self) {
+        self.server = None;
+        self.slot = None;
+    }
+
+    /// Frees the slot, and resets a connection that is unused because the client was bound elsewhere.
+    fn release_server(&mut self, entry: &SessionEntry) {
+        if self.server.take().is_some() {
+            self.trace.disconnected();
+            entry.wait_for(entry.server());
+        }
+        self.slot = None;
+    }
+
+    /// Frees the slot. Ending the server's sessions then no longer affects this one.
+    pub(super) fn release_slot(&mut self, entry: &SessionEntry, server: ServerId) {
+        self.slot = None;
+        entry.wait_for(Some(server));
+    }
+
+    fn note_reached(&mut self, worker: &Worker) {
+        self.trace.connected(worker.now());
+        if let Some(stats) = &self.stats {
+            stats.count_connected();
+        }
+    }
+
+    /// Records that the server is alive, and reports it if the previous connect had failed.
+    pub(super) fn note_working(&self, worker: &Worker, server: ServerId) {
+        let Some(stats) = &self.stats else { return };
+        if stats.clear_failure() {
+            let report = worker.shared().events();
+            report.send(ProxyEvent::ConnectWorked { server });
+        }
+    }
+
+    /// Counts and reports a failed connect.
+    pub(super) fn note_failed(&self, worker: &Worker, server: ServerId) {
+        let Some(stats) = &self.stats else { return };
+        stats.count_connect_error();
+        let report = worker.shared().events();
+        report.send(ProxyEvent::ConnectFailed { server });
     }
 }
 
@@ -108,7 +233,7 @@ impl AwaitedBinding {
 
 /// Starts the dispatch of a new session.
 pub(super) fn begin(entry: &SessionEntry) -> Dispatch {
-    Dispatch::new(entry.protocol, entry.client().ip(), entry.local)
+    Dispatch::new(entry.protocol(), entry.client().ip(), entry.local())
 }
 
 /// Finds a server and connects to it. `happened` is the result of the previous step.
@@ -140,7 +265,7 @@ async fn run_steps<C: Connector>(
     // How long the last refusal waited for the server's agent.
     let mut waited = Duration::ZERO;
     loop {
-        happened = match next(worker, dispatch, happened) {
+        happened = match worker.next_step(dispatch, happened) {
             Step::Settle => {
                 if let Some(older) = pending.take() {
                     older.committed().await;
@@ -152,13 +277,15 @@ async fn run_steps<C: Connector>(
                 proposal,
                 remembered,
             } => {
-                let binding = worker.shared.binder.bind(key, proposal, remembered);
+                let binding = worker.shared().binder().bind(key, proposal, remembered);
                 let bound = binding.entry;
                 pending = Some(AwaitedBinding::of(binding));
                 StepResult::Bound(bound)
             }
             Step::Refresh(key, used) => {
-                pending = Some(AwaitedBinding::of(worker.shared.binder.refresh(key, used)));
+                pending = Some(AwaitedBinding::of(
+                    worker.shared().binder().refresh(key, used),
+                ));
                 StepResult::Refreshed
             }
             Step::Wait(request) => {
@@ -182,7 +309,7 @@ async fn run_steps<C: Connector>(
                     held.trace
                         .connects(worker, entry, stats, dispatch.is_balanced());
                 }
-                let query = worker.shared.listener_query.get();
+                let query = worker.shared().listener_query();
                 let mut result = tokio::select! {
                     biased;
                     // This comes first, because a purge does not see a session that is connecting.
@@ -191,12 +318,12 @@ async fn run_steps<C: Connector>(
                         note_outcome::<C>(worker, entry, held, &attempt, outcome)?
                     }
                     () = attempt.found_closed(query), if ask_agent != AskAgent::Never => {
-                        note_failed(worker, held, server);
+                        held.note_failed(worker, server);
                         StepResult::NotListening
                     }
                 };
                 if result != StepResult::Connected {
-                    release_slot(entry, held, server);
+                    held.release_slot(entry, server);
                 }
                 if result == StepResult::ConnectFailed && ask_agent == AskAgent::IfSlowOrRefused {
                     let refused = Instant::now();
@@ -211,7 +338,7 @@ async fn run_steps<C: Connector>(
                 result
             }
             Step::Pause(pause) => {
-                release_server(entry, held);
+                held.release_server(entry);
                 sleep(pause.saturating_sub(std::mem::take(&mut waited))).await;
                 StepResult::Paused
             }
@@ -226,7 +353,12 @@ async fn run_steps<C: Connector>(
                     StepResult::Uncommitted
                 }
             }
-            Step::Forward(forward) => return Ok(forward),
+            Step::Forward(forward) => {
+                if forward.binding == BindingState::Uncommitted {
+                    worker.shared().stats().count_uncommitted_binding();
+                }
+                return Ok(forward);
+            }
             Step::GiveUp(reason) => return Err(reason),
         }
     }
@@ -235,8 +367,8 @@ async fn run_steps<C: Connector>(
 /// Completes when the server that the session is connecting to may no longer get it.
 async fn server_changed(worker: &Worker, dispatch: &Dispatch) {
     loop {
-        let changed = worker.routes_changed.notified();
-        if !dispatch.still_connects(&worker.counted_view().view) {
+        let changed = worker.routes_changed();
+        if !dispatch.still_connects(worker.counted_view().view()) {
             return;
         }
         changed.await;
@@ -257,17 +389,16 @@ fn note_outcome<C: Connector>(
         Ok(connected) => {
             held.server = Some(connected);
             entry.set_server(server);
-            note_reached(worker, held);
+            held.note_reached(worker);
             if C::PROVES_LIVENESS {
-                note_working(worker, held, server);
+                held.note_working(worker, server);
             }
             Ok(StepResult::Connected)
         }
         Err(ConnectError::ClientGone) => Err(CloseReason::ClientGone),
         Err(ConnectError::Resources(error)) => {
             tracing::warn!(%address, %error, "failed to connect to server: this machine is out of resources");
-            let shared = &worker.shared;
-            shared.report.note_shed(shared.stats.sessions.load(Relaxed));
+            worker.shared().note_shed();
             Err(CloseReason::Resources)
         }
         Err(ConnectError::NoPort(error)) => {
@@ -275,129 +406,17 @@ fn note_outcome<C: Connector>(
             Ok(StepResult::NoPortLeft)
         }
         Err(ConnectError::Server(error)) => {
-            note_failed(worker, held, server);
+            held.note_failed(worker, server);
             tracing::debug!(client = %entry.client(), %address, %error, "connect failed");
             Ok(StepResult::ConnectFailed)
         }
         Err(ConnectError::TimedOut) => {
-            note_failed(worker, held, server);
-            held.trace.timed_out = true;
+            held.note_failed(worker, server);
+            held.trace.note_connect_timeout();
             tracing::debug!(client = %entry.client(), %address, "connect timed out");
             Ok(StepResult::ConnectTimedOut)
         }
     }
-}
-
-/// Frees the slot, and resets a connection that is unused because the client was bound elsewhere.
-fn release_server<S>(entry: &SessionEntry, held: &mut ServerHold<S>) {
-    if held.server.take().is_some() {
-        held.trace.disconnected();
-        entry.wait_for(entry.server());
-    }
-    held.slot = None;
-}
-
-/// Frees the slot. Ending the server's sessions then no longer affects this one.
-pub(super) fn release_slot<S>(entry: &SessionEntry, held: &mut ServerHold<S>, server: ServerId) {
-    held.slot = None;
-    entry.wait_for(Some(server));
-}
-
-fn next(worker: &Worker, dispatch: &mut Dispatch, happened: StepResult) -> Step {
-    let counted = worker.counted_view();
-    let mut loads = WorkerLoads {
-        worker,
-        stats: &counted.stats,
-    };
-    dispatch.step(
-        happened,
-        &mut DispatchContext {
-            view: &counted.view,
-            now: (worker.shared.clock.wall)(),
-            turns: &mut worker.turns.borrow_mut(),
-            loads: &mut loads,
-            pending: &*worker.shared.binder,
-        },
-    )
-}
-
-fn note_reached<S>(worker: &Worker, held: &mut ServerHold<S>) {
-    held.trace.connected((worker.shared.clock.now)());
-    if let Some(stats) = &held.stats {
-        stats.total.fetch_add(1, Relaxed);
-    }
-}
-
-/// Records that the server is alive, and reports it if the previous connect had failed.
-pub(super) fn note_working<S>(worker: &Worker, held: &ServerHold<S>, server: ServerId) {
-    let Some(stats) = &held.stats else { return };
-    if stats.failing.load(Relaxed) && stats.failing.swap(false, Relaxed) {
-        let report = &worker.shared.report;
-        report.send(ProxyEvent::ConnectWorked { server });
-    }
-}
-
-/// Counts and reports a failed connect.
-pub(super) fn note_failed<S>(worker: &Worker, held: &ServerHold<S>, server: ServerId) {
-    let Some(stats) = &held.stats else { return };
-    stats.connect_errors.fetch_add(1, Relaxed);
-    stats.failing.store(true, Relaxed);
-    let report = &worker.shared.report;
-    report.send(ProxyEvent::ConnectFailed { server });
-}
-
-struct WorkerLoads<'a> {
-    worker: &'a Worker,
-    stats: &'a Rc<RouteStats>,
-}
-
-impl Loads for WorkerLoads<'_> {
-    fn sessions(&self, server: &ServerView) -> u32 {
-        self.stats
-            .servers
-            .get(&server.id)
-            .map_or(0, |s| s.pool.used().saturating_add(s.pool.waiting()))
-    }
-
-    fn limit(&self, server: &ServerView) -> u32 {
-        let stats = self.stats.servers.get(&server.id);
-        // The session being dispatched counts towards its backend.
-        stats.map_or(server.maxconn, |s| s.pool.limit(1))
-    }
-
-    fn random(&mut self) -> u64 {
-        self.worker.random()
-    }
-}
-
-/// Maximum accepted sessions that wait for a frontend at its `maxconn`. Further ones are rejected.
-const FRONTEND_QUEUE: u32 = 1024;
-
-/// Takes a frontend slot, waiting up to the backend's queue timeout.
-pub(crate) async fn take_frontend_slot(
-    worker: &Worker,
-    entry: &SessionEntry,
-    client: &impl Connector,
-) -> Result<Slot, CloseReason> {
-    match entry.frontend.pool.acquire(FRONTEND_QUEUE) {
-        Acquired::Now(place) => Ok(place),
-        Acquired::Full => Err(CloseReason::QueueFull),
-        Acquired::Later(turn) => {
-            let bound = queue_timeout(worker, entry).ok_or(CloseReason::NoFrontend)?;
-            tokio::select! {
-                biased;
-                place = timeout(bound, turn) => place.map_err(|_| CloseReason::QueueTimeout),
-                () = client.gone() => Err(CloseReason::ClientGone),
-            }
-        }
-    }
-}
-
-fn queue_timeout(worker: &Worker, entry: &SessionEntry) -> Option<Duration> {
-    let routes = &worker.counted_view().view.routes;
-    let frontend = routes.frontend_at(entry.protocol, entry.local)?;
-    // The group member is not chosen yet, so use the longest timeout.
-    routes.behind(frontend).map(|b| b.queue_timeout).max()
 }
 
 /// Takes a server slot, queueing if necessary.
@@ -409,7 +428,7 @@ async fn slot<C: Connector>(
     request: QueueRequest,
     held: &mut ServerHold<C::Server>,
 ) -> Result<StepResult, CloseReason> {
-    release_server(entry, held);
+    held.release_server(entry);
     let slot = match acquire(worker, dispatch, &request)? {
         Acquired::Now(slot) => slot,
         Acquired::Full => return Ok(StepResult::QueueFull),
@@ -426,7 +445,7 @@ async fn slot<C: Connector>(
         }
     };
     let server = slot.server().ok_or(CloseReason::Internal)?;
-    held.stats = worker.counted_view().stats.servers.get(&server).cloned();
+    held.stats = worker.counted_view().server(server).cloned();
     if held.stats.is_none() {
         return Ok(StepResult::ServerChanged);
     }
@@ -441,17 +460,16 @@ fn acquire(
     request: &QueueRequest,
 ) -> Result<Acquired, CloseReason> {
     let counted = worker.counted_view();
-    let servers = &counted.stats.servers;
     match &request.queue {
         Queue::Server(server) => {
-            let stats = servers.get(server).ok_or(CloseReason::NoServer)?;
-            Ok(stats.pool.acquire(request.longest))
+            let stats = counted.server(*server).ok_or(CloseReason::NoServer)?;
+            Ok(stats.pool().acquire(request.longest))
         }
         Queue::Backend { except } => {
             let of_backend = dispatch.backend().into_iter().flat_map(|b| &b.servers);
             let pools: Vec<_> = of_backend
-                .filter_map(|s| servers.get(&s.id))
-                .map(|stats| &stats.pool)
+                .filter_map(|s| counted.server(s.id))
+                .map(|stats| stats.pool())
                 .collect();
             let queue = pools.first().ok_or(CloseReason::NoServer)?.wait_queue();
             Ok(queue.acquire_any(pools.into_iter(), except.clone()))
@@ -469,9 +487,9 @@ async fn wait_in_queue(
     let waited = sleep(request.within);
     tokio::pin!(waited);
     loop {
-        let changed = worker.routes_changed.notified();
-        let now = (worker.shared.clock.wall)();
-        if !dispatch.still_wants(&request.queue, &worker.counted_view().view, now) {
+        let changed = worker.routes_changed();
+        let now = worker.shared().wall_time();
+        if !dispatch.still_wants(&request.queue, worker.counted_view().view(), now) {
             // Yield, so that a session that rejoins the same queue at once cannot starve the
             // worker.
             tokio::task::yield_now().await;

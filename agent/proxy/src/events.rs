@@ -38,11 +38,11 @@ pub enum ProxyEvent {
 /// Logs the end of a session at debug level.
 pub(super) fn ended(entry: &SessionEntry, reason: CloseReason) {
     tracing::debug!(
-        protocol = entry.protocol.word(),
+        protocol = entry.protocol().word(),
         client = %entry.client(),
-        local = %entry.local,
-        frontend = %entry.frontend.name,
-        id = entry.id,
+        local = %entry.local(),
+        frontend = %entry.frontend().name(),
+        id = entry.id(),
         server = entry.server().map(|s| s.0),
         reason = ?reason,
         code = reason.code(),

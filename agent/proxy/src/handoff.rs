@@ -4,7 +4,6 @@
 //! in kernel mode a hash, and in packet mode the first to wake. A worker therefore compares itself
 //! with one other worker, and hands the connection over if that one has clearly fewer sessions.
 
-use crate::health::is_late;
 use crate::worker::{Handoff, Worker};
 use std::rc::Rc;
 use tokio::sync::mpsc::{self, Receiver, Sender};
@@ -36,11 +35,11 @@ pub(crate) async fn receive(worker: Rc<Worker>, mut queue: Receiver<Handoff>) {
 }
 
 fn less_loaded(worker: &Worker) -> Option<&Sender<Handoff>> {
-    let (tables, queues) = (&worker.shared.tables, &worker.handoffs);
+    let (tables, queues) = (worker.shared().tables(), worker.handoffs());
     let distance = 1 + (worker.random() as usize).checked_rem(queues.len() - 1)?;
-    let other = (worker.index + distance) % queues.len();
+    let other = (worker.index() + distance) % queues.len();
     let [own_load, other_load] =
-        [worker.index, other].map(|i| tables[i].tcp_len() + WAITING_MAX - queues[i].capacity());
+        [worker.index(), other].map(|i| tables[i].tcp_len() + WAITING_MAX - queues[i].capacity());
     let is_less = other_load + other_load / TOLERANCE < own_load;
-    (is_less && !is_late(&worker.shared, other)).then_some(&queues[other])
+    (is_less && !worker.shared().is_late(other)).then_some(&queues[other])
 }

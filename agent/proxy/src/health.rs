@@ -6,7 +6,6 @@
 
 use super::shared::Shared;
 use crate::platform::sockets as sys;
-use ha_core::base::time::Instant;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
@@ -16,8 +15,6 @@ use tokio::io::AsyncReadExt;
 
 /// A listener's response to the self-check. The worker's index follows.
 pub(super) const BANNER: &str = "ha-agent proxy worker ";
-/// A worker is late if its loop has not run for this long.
-const LATE: Duration = Duration::from_secs(1);
 /// Consecutive late readings that count as a failure.
 const MISSES: u32 = 3;
 /// Timeout of the network test.
@@ -40,13 +37,13 @@ impl ProxyHealth {
     /// See [`super::Proxy::self_check`].
     pub(super) async fn check(&self, shared: &Shared) -> Result<(), String> {
         if !self.listeners_answered.load(Relaxed) {
-            let shed = shared.report.shed();
+            let shed = shared.events().shed();
             // A shed connection is counted just after its reset, so recent shedding counts too.
             let is_full = |e: &io::Error| {
-                let report = &shared.report;
+                let report = shared.events();
                 sys::is_out_of_resources(e) || report.is_shedding() || report.shed() > shed
             };
-            match tokio::time::timeout(PROBE_TIMEOUT, self.probe_all(shared.tables.len())).await {
+            match tokio::time::timeout(PROBE_TIMEOUT, self.probe_all(shared.tables().len())).await {
                 Ok(Ok(())) => self.listeners_answered.store(true, Relaxed),
                 // A full proxy still serves its sessions. The test is repeated later.
                 Ok(Err((_, error))) if is_full(&error) => {}
@@ -90,14 +87,9 @@ impl ProxyHealth {
 }
 
 fn late_workers(shared: &Shared) -> Vec<usize> {
-    (0..shared.last_ticks.len())
-        .filter(|worker| is_late(shared, *worker))
+    (0..shared.tables().len())
+        .filter(|worker| shared.is_late(*worker))
         .collect()
-}
-
-pub(crate) fn is_late(shared: &Shared, worker: usize) -> bool {
-    let last = Instant(shared.last_ticks[worker].load(Relaxed));
-    (shared.clock.now)().saturating_since(last) > LATE
 }
 
 /// Returns the index of the worker that responds at `at`.

@@ -43,19 +43,19 @@ pub(crate) async fn keep_listening<L>(
     publish: watch::Sender<Arc<Listeners<L>>>,
     of: ListenerFactory<L>,
 ) {
-    let mut gate = shared.gate.subscribe();
+    let mut gate = shared.gate().subscribe();
     let mut routes = view.borrow_and_update().routes.clone();
     let mut all = addresses(&routes, of.protocol);
     let mut reported: BTreeMap<SocketAddr, Instant> = BTreeMap::new();
     loop {
-        let left = shared.gate.left((shared.clock.now)());
+        let left = shared.gate().left(shared.now());
         let none = BTreeSet::new();
         let wanted = if left.is_zero() { &none } else { &all };
         let missing = adjust(&publish, wanted, of.open, |address, error| {
             report_failure(&shared, &mut reported, address, error)
         });
         let pause = match (left.is_zero(), missing) {
-            (true, _) if shared.gate.is_shut() => LONG,
+            (true, _) if shared.gate().is_shut() => LONG,
             // The lease has lapsed but may be renewed, which sends no notification.
             (true, _) => RETRY,
             (false, true) => RETRY.min(left),
@@ -144,7 +144,7 @@ pub(crate) async fn follow<L, Task: Future<Output = ()> + 'static>(
     mut common: watch::Receiver<Arc<Listeners<L>>>,
     serve: impl Fn(Arc<L>, SocketAddr) -> Task,
 ) {
-    let workers = worker.shared.tables.len();
+    let workers = worker.shared().tables().len();
     let mut loops: BTreeMap<SocketAddr, (Arc<L>, AbortHandle)> = BTreeMap::new();
     loop {
         let open = common.borrow_and_update().clone();
@@ -156,7 +156,7 @@ pub(crate) async fn follow<L, Task: Future<Output = ()> + 'static>(
             stays
         });
         for (address, listener) in open.iter() {
-            let is_own = usize::from(address.port()) % workers == worker.index;
+            let is_own = usize::from(address.port()) % workers == worker.index();
             if is_own && !loops.contains_key(address) {
                 let task = spawn_local(serve(listener.clone(), *address)).abort_handle();
                 loops.insert(*address, (listener.clone(), task));
@@ -186,7 +186,7 @@ fn report_failure(
     reported.retain(|_, at| now - *at < REPORT_INTERVAL);
     reported.insert(address, now);
     tracing::warn!(%address, %error, "failed to listen; retrying");
-    shared.report.send(ProxyEvent::BindFailed {
+    shared.events().send(ProxyEvent::BindFailed {
         address,
         error: error.to_string(),
     });

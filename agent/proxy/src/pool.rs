@@ -15,12 +15,13 @@
 
 use super::atomic_counters::Peak;
 use ha_core::base::id::ServerId;
+use ha_core::base::sync::lock;
 use ha_core::routing::balance::slots;
 use ha_core::routing::waiters::{Queue, Waiters};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 use tokio::sync::oneshot;
 
@@ -144,7 +145,7 @@ impl WaitQueue {
     }
 
     fn waiters(&self) -> MutexGuard<'_, Waiters<oneshot::Sender<Slot>>> {
-        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiters)
     }
 }
 

@@ -1,6 +1,7 @@
 //! What the workers share about VIP probes: their sources, and whether they may have to wait.
 
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,13 +12,19 @@ use std::time::Duration;
 /// How long the proxy counts as overloaded after connections had to wait.
 const OVERLOADED_FOR: Duration = Duration::from_secs(5);
 
+/// A removed member may probe once more before it notices its removal.
+const FORMER_MEMBER_FOR: Duration = Duration::from_secs(10);
+
+/// Concurrent inspections. Further connections from the probes' ports are reset.
+const INSPECTIONS_MAX: usize = 512;
+
 #[derive(Debug, Default)]
 pub(crate) struct Probes {
     /// When each member last connected from a probe's port.
-    pub(crate) sources: Mutex<BTreeMap<IpAddr, Instant>>,
+    sources: Mutex<BTreeMap<IpAddr, Instant>>,
     /// This node, which a drill's probes ask for.
-    pub(crate) node: OnceLock<NodeId>,
-    pub(crate) inspections: Arc<AtomicUsize>,
+    node: OnceLock<NodeId>,
+    inspections: Arc<AtomicUsize>,
     /// Listeners that leave connections in the backlog because of `maxconn`.
     paused: Arc<AtomicUsize>,
     /// In nanoseconds of boot time.
@@ -28,7 +35,7 @@ pub(crate) struct Probes {
 pub(crate) struct Counted(Arc<AtomicUsize>);
 
 impl Counted {
-    pub(crate) fn new(count: &Arc<AtomicUsize>) -> Counted {
+    fn new(count: &Arc<AtomicUsize>) -> Counted {
         count.fetch_add(1, Relaxed);
         Counted(count.clone())
     }
@@ -54,5 +61,34 @@ impl Probes {
 
     pub(crate) fn is_overloaded(&self, now: Instant) -> bool {
         self.paused.load(Relaxed) > 0 || now.0 < self.overloaded_until.load(Relaxed)
+    }
+
+    /// Whether `ip` is a member, or was one at its recent connection from a probe's port.
+    pub(crate) fn is_source(
+        &self,
+        ip: IpAddr,
+        is_member: impl FnOnce() -> bool,
+        now: Instant,
+    ) -> bool {
+        let mut sources = lock(&self.sources);
+        sources.retain(|_, at| now.saturating_since(*at) < FORMER_MEMBER_FOR);
+        if is_member() {
+            sources.insert(ip, now);
+        }
+        sources.contains_key(&ip)
+    }
+
+    /// Counts an inspection until the result is dropped. Returns `None` at the limit.
+    pub(crate) fn begin_inspection(&self) -> Option<Counted> {
+        (self.inspections.load(Relaxed) < INSPECTIONS_MAX).then(|| Counted::new(&self.inspections))
+    }
+
+    /// Only the first call counts.
+    pub(crate) fn set_node(&self, node: NodeId) {
+        self.node.get_or_init(|| node);
+    }
+
+    pub(crate) fn node(&self) -> NodeId {
+        self.node.get().copied().unwrap_or_default()
     }
 }

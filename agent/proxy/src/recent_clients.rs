@@ -2,12 +2,13 @@
 //! and the ports that clients reach, so that it can check the standbys' probes.
 
 use ha_core::base::hash::mix;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::vip_probe::{ClientPath, SERVED_FOR};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 const NETWORKS_MAX: usize = 64;
@@ -60,14 +61,14 @@ impl RecentClients {
 
     /// Forgets idle ports and lists the others.
     pub(crate) fn ports(&self, now: Instant) -> Vec<SocketAddr> {
-        let mut ports = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ports = lock(&self.ports);
         ports.retain(|_, at| now.saturating_since(*at) < SERVED_FOR);
         ports.keys().copied().collect()
     }
 
     /// Forgets idle networks and lists the others.
     pub(crate) fn list(&self, now: Instant) -> Vec<ClientPath> {
-        let mut networks = self.networks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut networks = lock(&self.networks);
         let kept_for = match networks.len() < NETWORKS_MAX {
             true => KEPT_FOR,
             false => KEPT_IF_FULL,

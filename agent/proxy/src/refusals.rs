@@ -1,9 +1,10 @@
 //! Counts the connections that a frontend rejects, and limits how often they are logged.
 
+use ha_core::base::sync::lock;
 use ha_core::routing::proxy_stats::RefusalCount;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// Minimum time between two warnings, per frontend and reason.
@@ -38,7 +39,7 @@ impl Refusals {
 
     /// Ignores poisoning: the data is consistent between updates.
     fn last(&self) -> MutexGuard<'_, Option<(IpAddr, Instant)>> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.last)
     }
 }
 

@@ -1,9 +1,10 @@
 //! The spare file descriptors with which the workers reset clients once no others are left.
 
 use crate::platform::sockets::{ReserveFd, ReserveOutcome};
+use ha_core::base::sync::lock;
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// Using a spare frees it for a moment, in which another thread can take it. If that happens to all
 /// of them, clients wait in the backlog until a descriptor is closed.
@@ -53,7 +54,7 @@ impl Reserves {
     }
 
     fn lock(&self) -> MutexGuard<'_, [ReserveFd; SPARES]> {
-        self.spares.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.spares)
     }
 }
 

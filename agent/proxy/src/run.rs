@@ -1,4 +1,4 @@
-//! The main loop of a worker, which is a thread with its own runtime.
+//! Starts, runs and stops the workers. Each is a thread with its own runtime.
 //!
 //! ```text
 //!   view      --> follow_view: look up counters, end the sessions of servers that are cut off
@@ -6,12 +6,13 @@
 //!   listeners --> accept loops, UDP receivers --> sessions
 //! ```
 
-use super::entry::SessionEntry;
+use super::events::ProxyEvent;
 use super::handoff;
+use super::health::ProxyHealth;
 use super::listen::{self, ListenerFactory, Listeners};
-use super::outbox::Outbox;
+use super::outbox::{Outbox, OutboxReader, outboxes};
 use super::platform::{sockets as sys, udp_sockets};
-use super::records;
+use super::settings::{ListenMode, ProxyError};
 use super::shared::Shared;
 use super::tcp::accept::{self, ListenerKind};
 use super::udp::receive::{Receiver, SocketRole};
@@ -26,48 +27,138 @@ use ha_core::routing::session_log::LogLine;
 use ha_core::routing::view::View;
 use ha_packet::Datagrams;
 use std::net::{TcpListener, UdpSocket};
-use std::pin::pin;
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, PoisonError, mpsc as std_mpsc};
+use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{LocalSet, spawn_local};
 
-/// The longest interval between gate checks while the worker has sessions.
-const TICK: Duration = Duration::from_millis(5);
-/// The tick interval of a worker without sessions.
-const IDLE_TICK: Duration = Duration::from_millis(500);
-/// Shorter than the time after which a connect counts as slow.
-const SPARE_TIMER_DELAY: Duration = Duration::from_millis(50);
+/// How long [`WorkerThreads::join`] waits in total.
+const SHUTDOWN: Duration = Duration::from_secs(2);
+
+/// The streams of session records, for the threads that write them.
+#[derive(Debug)]
+pub struct SessionFeeds {
+    /// Connection history entries, if the history is enabled.
+    pub journal: OutboxReader<JournalEntry>,
+    /// Session log lines of frontends with `log`.
+    pub log: OutboxReader<LogLine>,
+}
+
+pub(super) struct WorkerThreads {
+    threads: Vec<JoinHandle<()>>,
+    /// The lock only makes the proxy shareable. It is never contended.
+    ended: Mutex<std_mpsc::Receiver<usize>>,
+}
+
+impl WorkerThreads {
+    /// Starts one worker for each session table, and adds its listeners to `health`.
+    pub(super) fn start(
+        shared: &Arc<Shared>,
+        mode: &ListenMode,
+        view: &watch::Receiver<Arc<View>>,
+        health: &mut ProxyHealth,
+    ) -> Result<(WorkerThreads, SessionFeeds), ProxyError> {
+        let workers = shared.tables().len();
+        let (binds, tcp, udp) = (
+            matches!(mode, ListenMode::Bind),
+            watch::Sender::default(),
+            watch::Sender::default(),
+        );
+        let (ended_here, ended) = std_mpsc::channel();
+        let ((journals, journal), (logs, log)) = (outboxes(workers), outboxes(workers));
+        let stop_on_error = shared.stop_token().clone().drop_guard();
+        let mut threads = Vec::new();
+        let packets = shared.packets().into_iter();
+        let mut queues = packets.flat_map(|clients| clients.datagram_queues(workers));
+        let (handoffs, handoff_receivers) = handoff::queues(workers);
+        let channels = journals.into_iter().zip(logs).zip(handoff_receivers);
+        for (index, ((journal, log), handoff_receiver)) in channels.enumerate() {
+            let own = WorkerListeners::open(mode)?;
+            health.add_listeners(own.addresses());
+            let start = WorkerInit {
+                index,
+                shared: shared.clone(),
+                view: view.clone(),
+                own,
+                datagrams: queues.next(),
+                handoffs: handoffs.clone(),
+                handoff_receiver,
+                journal,
+                log,
+                tcp: SharedListeners::of(&tcp, binds && index == 0),
+                udp: SharedListeners::of(&udp, binds && index == 0),
+            };
+            let ended = ended_here.clone();
+            let thread = std::thread::Builder::new()
+                .name(format!("proxy-{index}"))
+                .spawn(move || run_worker(start, &ended))?;
+            threads.push(thread);
+        }
+        stop_on_error.disarm();
+        let ended = Mutex::new(ended);
+        Ok((
+            WorkerThreads { threads, ended },
+            SessionFeeds { journal, log },
+        ))
+    }
+
+    /// Waits for the workers, after the caller has cancelled the stop token.
+    pub(super) fn join(&mut self) {
+        let mut left = self.threads.len();
+        let ended = self.ended.get_mut().unwrap_or_else(PoisonError::into_inner);
+        while left > 0 && ended.recv_timeout(SHUTDOWN / left as u32).is_ok() {
+            left -= 1;
+        }
+        if left > 0 {
+            tracing::error!(workers = left, "proxy workers did not stop in time");
+            return;
+        }
+        for thread in self.threads.drain(..) {
+            // The worker has announced its exit, and any panic was already logged.
+            let _ = thread.join();
+        }
+    }
+}
+
+fn run_worker(start: WorkerInit, ended: &std_mpsc::Sender<usize>) {
+    let (index, shared) = (start.index, start.shared.clone());
+    let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(start)));
+    if !shared.stop_token().is_cancelled() {
+        tracing::error!(worker = index, ?result, "proxy worker exited unexpectedly");
+        shared
+            .events()
+            .send(ProxyEvent::WorkerEnded { worker: index });
+    }
+    // The receiver is gone if the proxy was dropped instead of shut down.
+    let _ = ended.send(index);
+}
 
 /// The arguments of a worker thread.
-pub(super) struct WorkerInit {
-    pub(super) index: usize,
-    pub(super) shared: Arc<Shared>,
-    pub(super) view: watch::Receiver<Arc<View>>,
-    pub(super) own: WorkerListeners,
+struct WorkerInit {
+    index: usize,
+    shared: Arc<Shared>,
+    view: watch::Receiver<Arc<View>>,
+    own: WorkerListeners,
     /// This worker's share of the datagrams, in packet mode.
-    pub(super) datagrams: Option<Datagrams>,
-    pub(super) handoffs: Vec<mpsc::Sender<Handoff>>,
-    pub(super) handoff_receiver: mpsc::Receiver<Handoff>,
-    pub(super) journal: Outbox<JournalEntry>,
-    pub(super) log: Outbox<LogLine>,
-    pub(super) tcp: SharedListeners<TcpListener>,
-    pub(super) udp: SharedListeners<UdpSocket>,
+    datagrams: Option<Datagrams>,
+    handoffs: Vec<mpsc::Sender<Handoff>>,
+    handoff_receiver: mpsc::Receiver<Handoff>,
+    journal: Outbox<JournalEntry>,
+    log: Outbox<LogLine>,
+    tcp: SharedListeners<TcpListener>,
+    udp: SharedListeners<UdpSocket>,
 }
 
 /// The `bind` mode listeners of all workers.
-pub(super) struct SharedListeners<L> {
+struct SharedListeners<L> {
     open: watch::Receiver<Arc<Listeners<L>>>,
     /// Set on the worker that opens and closes them.
     publisher: Option<watch::Sender<Arc<Listeners<L>>>>,
 }
 
 impl<L> SharedListeners<L> {
-    pub(super) fn of(
-        all: &watch::Sender<Arc<Listeners<L>>>,
-        publisher: bool,
-    ) -> SharedListeners<L> {
+    fn of(all: &watch::Sender<Arc<Listeners<L>>>, publisher: bool) -> SharedListeners<L> {
         SharedListeners {
             open: all.subscribe(),
             publisher: publisher.then(|| all.clone()),
@@ -76,12 +167,12 @@ impl<L> SharedListeners<L> {
 }
 
 /// Runs a worker until the proxy stops.
-pub(super) fn run(start: WorkerInit) -> std::io::Result<()> {
+fn run(start: WorkerInit) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let local = LocalSet::new();
-    let stop = start.shared.stop.clone();
+    let stop = start.shared.stop_token().clone();
     let ended = runtime.block_on(local.run_until(async {
         let outboxes = (start.journal, start.log);
         let worker = Worker::new(
@@ -94,15 +185,8 @@ pub(super) fn run(start: WorkerInit) -> std::io::Result<()> {
         let receiver = Receiver::new(UdpWorker::new(worker.clone())?);
         let receiving = handoff::receive(worker.clone(), start.handoff_receiver);
         let mut essential = vec![spawn_local(receiving)];
-        for (listener, arrival) in start.own.listeners {
-            let accepting = accept::accept_loop(worker.clone(), listener, arrival);
-            essential.push(spawn_local(accepting));
-        }
-        for socket in start.own.datagrams {
-            let receiving = receiver.clone().run(socket, SocketRole::Anywhere);
-            essential.push(spawn_local(receiving));
-        }
-        if let Some(clients) = worker.shared.packets.clone() {
+        essential.extend(start.own.serve(&worker, &receiver));
+        if let Some(clients) = worker.shared().packets().cloned() {
             let accepting = accept::accept_packet_clients(worker.clone(), clients);
             essential.push(spawn_local(accepting));
         }
@@ -124,7 +208,7 @@ pub(super) fn run(start: WorkerInit) -> std::io::Result<()> {
                 protocol: Protocol::Tcp,
                 open: sys::listen,
             };
-            let (shared, view) = (worker.shared.clone(), start.view.clone());
+            let (shared, view) = (worker.shared().clone(), start.view.clone());
             let keeping = listen::keep_listening(shared, view, publish, opens);
             essential.push(spawn_local(keeping));
         }
@@ -133,7 +217,7 @@ pub(super) fn run(start: WorkerInit) -> std::io::Result<()> {
                 protocol: Protocol::Udp,
                 open: udp_sockets::bind,
             };
-            let (shared, view) = (worker.shared.clone(), start.view.clone());
+            let (shared, view) = (worker.shared().clone(), start.view.clone());
             let keeping = listen::keep_listening(shared, view, publish, opens);
             essential.push(spawn_local(keeping));
         }
@@ -142,11 +226,11 @@ pub(super) fn run(start: WorkerInit) -> std::io::Result<()> {
         tokio::select! {
             biased;
             () = stop.cancelled() => {}
-            () = tick(&worker) => {}
+            () = worker.tick() => {}
             () = follow_view(&worker, start.view.clone()) => {}
             _ = select_all(essential) => {}
         }
-        worker.table.cut(|_| Some(CloseReason::Shutdown));
+        worker.end_sessions(CloseReason::Shutdown);
         Ok(())
     }));
     // Dropping the tasks resets their remaining sessions.
@@ -160,45 +244,4 @@ async fn follow_view(worker: &Worker, mut view: watch::Receiver<Arc<View>>) {
     }
     // The publisher is gone. The last view stays in use.
     std::future::pending().await
-}
-
-async fn tick(worker: &Worker) {
-    let shared = &worker.shared;
-    let mut gate = shared.gate.subscribe();
-    let mut closings = shared.gate.closings();
-    // Registering a timer earlier than all others wakes the runtime with a system call. Right after
-    // a tick, each connect's timers would do that. This timer is always earlier, and never expires.
-    let mut earliest = pin!(tokio::time::sleep(IDLE_TICK));
-    loop {
-        worker.update_coarse();
-        shared.last_ticks[worker.index].store((shared.clock.now)().0, Relaxed);
-        let busy = worker.table.len() > 0;
-        let left = shared.gate.left((shared.clock.now)());
-        let closed = std::mem::replace(&mut closings, shared.gate.closings()) != closings;
-        if (left.is_zero() && busy) || closed {
-            worker.table.cut(|_| Some(CloseReason::LeaseEnded));
-        }
-        let on_progress = |entry: &SessionEntry| records::record_progress(worker, entry);
-        worker
-            .sweep
-            .turn(&worker.table, worker.coarse(), &on_progress);
-        worker.journal.settle(worker.coarse(), busy);
-        worker.log.settle(worker.coarse(), busy);
-        shared.report.settle();
-        let pause = match busy {
-            true if left.is_zero() => TICK,
-            true => left.min(TICK),
-            // Without sessions, the end of the lease needs no prompt action.
-            false => IDLE_TICK,
-        };
-        let after_next_tick = tokio::time::Instant::now() + pause + SPARE_TIMER_DELAY;
-        earliest.as_mut().reset(after_next_tick);
-        tokio::select! {
-            biased;
-            changed = gate.changed() => if changed.is_err() { return },
-            () = worker.first_session.notified(), if !busy => {}
-            () = tokio::time::sleep(pause) => {}
-            () = &mut earliest => {}
-        }
-    }
 }

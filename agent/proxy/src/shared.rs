@@ -1,41 +1,175 @@
 //! The state that the workers of a proxy share.
 
 use super::binder::Binder;
-use super::events::EventSender;
+use super::capacity::Capacity;
+use super::events::{EventSender, ProxyEvent};
 use super::gate::WatchedGate;
 use super::listener_query::ListenerQuery;
 use super::probe_state::Probes;
 use super::recent_clients::RecentClients;
 use super::reserves::Reserves;
-use super::settings::Clock;
+use super::settings::{Clock, ListenMode, ProxySettings};
 use super::stats::Stats;
 use super::table::Table;
+use ha_core::base::time::{Instant, Timestamp};
+use ha_core::model::Protocol;
+use ha_core::routing::proxy_stats::ProxyCounters;
 use ha_packet::Clients;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
+
+/// A worker is late if its loop has not run for this long.
+const LATE: Duration = Duration::from_secs(1);
 
 pub(super) struct Shared {
     /// The kernel redirects clients to the proxy, so no exclusive bind protects the address.
-    pub(super) intercepts: bool,
+    intercepts: bool,
     /// The source of clients in packet mode.
-    pub(super) packets: Option<Clients>,
-    pub(super) clock: Clock,
-    pub(super) gate: Arc<WatchedGate>,
-    pub(super) binder: Arc<dyn Binder>,
-    pub(super) listener_query: OnceLock<ListenerQuery>,
-    pub(super) stats: Stats,
-    pub(super) probes: Probes,
-    pub(super) recent_clients: RecentClients,
-    pub(super) report: EventSender,
-    pub(super) stop: CancellationToken,
-    pub(super) sessions_max: u64,
-    /// How many of the sessions may be UDP flows.
-    pub(super) flows_max: u64,
-    pub(super) pipes_open: Arc<AtomicUsize>,
-    pub(super) pipes_max: usize,
-    pub(super) reserves: Reserves,
-    pub(super) tables: Vec<Arc<Table>>,
+    packets: Option<Clients>,
+    clock: Clock,
+    gate: Arc<WatchedGate>,
+    binder: Arc<dyn Binder>,
+    listener_query: OnceLock<ListenerQuery>,
+    stats: Stats,
+    probes: Probes,
+    recent_clients: RecentClients,
+    events: EventSender,
+    stop_token: CancellationToken,
+    capacity: Capacity,
+    reserves: Reserves,
+    tables: Vec<Arc<Table>>,
     /// When each worker's loop last ran, in nanoseconds of boot time.
-    pub(super) last_ticks: Vec<AtomicU64>,
+    last_ticks: Vec<AtomicU64>,
+}
+
+impl Shared {
+    pub(super) fn new(
+        settings: &ProxySettings,
+        workers: usize,
+        gate: Arc<WatchedGate>,
+        binder: Arc<dyn Binder>,
+        clock: Clock,
+        events: mpsc::Sender<ProxyEvent>,
+    ) -> Shared {
+        Shared {
+            capacity: Capacity::new(gate.counter(), settings.sessions_max as u64),
+            intercepts: matches!(settings.listen_mode, ListenMode::Transparent { .. }),
+            packets: match &settings.listen_mode {
+                ListenMode::Packet(clients) => Some(clients.clone()),
+                ListenMode::Transparent { .. } | ListenMode::Bind | ListenMode::Off => None,
+            },
+            clock,
+            stats: Stats::default(),
+            listener_query: Default::default(),
+            probes: Default::default(),
+            recent_clients: Default::default(),
+            gate,
+            binder,
+            events: EventSender::new(events, clock),
+            stop_token: CancellationToken::new(),
+            reserves: Reserves::open(),
+            tables: (0..workers).map(|_| Arc::default()).collect(),
+            last_ticks: (0..workers).map(|_| Default::default()).collect(),
+        }
+    }
+
+    pub(super) fn now(&self) -> Instant {
+        (self.clock.now)()
+    }
+
+    pub(super) fn wall_time(&self) -> Timestamp {
+        (self.clock.wall)()
+    }
+
+    /// Reserves capacity for a session and returns the number of other sessions, or counts it as
+    /// shed. Call this before applying `limit`, so that shedding does not count against the client.
+    pub(super) fn reserve(&self, protocol: Protocol) -> Option<u64> {
+        self.capacity
+            .reserve(protocol)
+            .inspect_err(|others| self.events.note_shed(*others))
+            .ok()
+    }
+
+    /// Counts a connection that is reset for lack of descriptors or memory.
+    pub(super) fn note_shed(&self) {
+        self.events.note_shed(self.capacity.sessions());
+    }
+
+    /// Records that a worker's loop is running.
+    pub(super) fn note_tick(&self, worker: usize) {
+        self.last_ticks[worker].store(self.now().0, Relaxed);
+    }
+
+    pub(super) fn is_late(&self, worker: usize) -> bool {
+        let last = Instant(self.last_ticks[worker].load(Relaxed));
+        self.now().saturating_since(last) > LATE
+    }
+
+    pub(super) fn counters(&self) -> ProxyCounters {
+        ProxyCounters {
+            shed: self.events.shed(),
+            workers: self.tables.len() as u32,
+            ..self.stats.counters(&self.capacity, self.now())
+        }
+    }
+
+    /// Only the first call counts.
+    pub(super) fn set_listener_query(&self, query: ListenerQuery) {
+        self.listener_query.get_or_init(|| query);
+    }
+
+    pub(super) fn listener_query(&self) -> Option<&ListenerQuery> {
+        self.listener_query.get()
+    }
+
+    pub(super) fn packets(&self) -> Option<&Clients> {
+        self.packets.as_ref()
+    }
+
+    pub(super) fn binder(&self) -> &dyn Binder {
+        &*self.binder
+    }
+
+    pub(super) fn intercepts(&self) -> bool {
+        self.intercepts
+    }
+
+    pub(super) fn gate(&self) -> &Arc<WatchedGate> {
+        &self.gate
+    }
+
+    pub(super) fn stats(&self) -> &Stats {
+        &self.stats
+    }
+
+    pub(super) fn capacity(&self) -> &Capacity {
+        &self.capacity
+    }
+
+    pub(super) fn probes(&self) -> &Probes {
+        &self.probes
+    }
+
+    pub(super) fn recent_clients(&self) -> &RecentClients {
+        &self.recent_clients
+    }
+
+    pub(super) fn events(&self) -> &EventSender {
+        &self.events
+    }
+
+    pub(super) fn reserves(&self) -> &Reserves {
+        &self.reserves
+    }
+
+    pub(super) fn tables(&self) -> &[Arc<Table>] {
+        &self.tables
+    }
+
+    pub(super) fn stop_token(&self) -> &CancellationToken {
+        &self.stop_token
+    }
 }

@@ -5,78 +5,77 @@
 //! workers share no cache line while they forward data.
 
 use super::atomic_counters::{AtomicCounters, Peak};
-use super::client_limits::ClientLimiter;
+use super::capacity::Capacity;
+use super::client_limits::{ClientLimiter, ClientPermit, LimitExceeded};
 use super::pool::{Pool, WaitQueue};
 use super::refusals::Refusals;
 use ha_core::base::hash::mix;
 use ha_core::base::id::ServerId;
-use ha_core::base::time::Instant;
-use ha_core::model::SessionLog;
+use ha_core::base::sync::lock;
+use ha_core::base::time::{Instant, Timestamp};
+use ha_core::model::{ClientLimit, Protocol, SessionLog};
 use ha_core::routing::balance::open_to_new_clients;
-use ha_core::routing::counters::SumCounter;
+use ha_core::routing::counters::{SumCounter, TimingPhase};
 use ha_core::routing::proxy_stats::{
     BackendCounters, FrontendCounters, ProxyCounters, ServerCounters,
 };
-use ha_core::routing::view::Routes;
+use ha_core::routing::view::{FrontendView, Routes, View};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 #[derive(Debug)]
 pub(super) struct ServerStats {
-    pub(super) pool: Arc<Pool>,
-    pub(super) backend: Arc<BackendStats>,
+    pool: Arc<Pool>,
+    backend: Arc<BackendStats>,
     /// `BACKEND/SERVER`, as in logs and the connection history.
-    pub(super) path: Arc<str>,
-    pub(super) counts: AtomicCounters,
+    path: Arc<str>,
+    counts: AtomicCounters,
     /// Sessions that connected.
-    pub(super) total: AtomicU64,
-    pub(super) connect_errors: AtomicU64,
+    total: AtomicU64,
+    connect_errors: AtomicU64,
     /// Whether the newest connect failed.
-    pub(super) failing: AtomicBool,
+    failing: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct BackendStats {
-    pub(super) name: Arc<str>,
+    name: Arc<str>,
     /// The queue for the backend's servers.
-    pub(super) wait_queue: Arc<WaitQueue>,
-    pub(super) counts: AtomicCounters,
+    wait_queue: Arc<WaitQueue>,
+    counts: AtomicCounters,
     now: AtomicU32,
     peak: Peak,
 }
 
 /// Counts a session in a backend until it is dropped.
 #[derive(Debug)]
-pub(super) struct BackendGuard(pub(super) Arc<BackendStats>);
+pub(super) struct BackendGuard(Arc<BackendStats>);
 
 #[derive(Debug)]
 pub(super) struct FrontendStats {
-    pub(super) name: Arc<str>,
+    name: Arc<str>,
     /// The session log format and the sample percentage.
     log: [AtomicU8; 2],
-    pub(super) pool: Arc<Pool>,
-    pub(super) counts: AtomicCounters,
-    pub(super) clients: Arc<ClientLimiter>,
-    pub(super) denied: Refusals,
+    pool: Arc<Pool>,
+    counts: AtomicCounters,
+    clients: Arc<ClientLimiter>,
+    denied: Refusals,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Stats {
     known: Mutex<StatsRegistry>,
-    /// Shared with the gate.
-    pub(super) sessions: Arc<AtomicU64>,
-    /// The peak number of sessions.
-    pub(super) peak: Peak,
     /// The sum over all frontends.
-    pub(super) counts: AtomicCounters,
-    pub(super) bindings_uncommitted: AtomicU64,
-    pub(super) refused: AtomicU64,
-    pub(super) flows: AtomicU64,
-    pub(super) dropped: AtomicU64,
+    counts: AtomicCounters,
+    bindings_uncommitted: AtomicU64,
+    refused: AtomicU64,
+    dropped: AtomicU64,
     /// Whether the connection history is enabled.
-    pub(super) journal: AtomicBool,
+    journal: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -88,23 +87,81 @@ struct StatsRegistry {
 
 /// The stats of one [`Routes`], looked up once when a worker first sees it.
 #[derive(Debug, Default)]
-pub(super) struct RouteStats {
-    pub(super) servers: BTreeMap<ServerId, Arc<ServerStats>>,
-    pub(super) backends: BTreeMap<String, Arc<BackendStats>>,
-    pub(super) frontends: BTreeMap<String, Arc<FrontendStats>>,
+struct RouteStats {
+    servers: BTreeMap<ServerId, Arc<ServerStats>>,
+    backends: BTreeMap<String, Arc<BackendStats>>,
+    frontends: BTreeMap<String, Arc<FrontendStats>>,
+}
+
+/// A view and the stats of everything in it.
+pub(super) struct CountedView {
+    view: Arc<View>,
+    stats: Rc<RouteStats>,
+}
+
+impl CountedView {
+    /// Reuses the lookups of `previous` if the routes are the same.
+    pub(super) fn new(view: Arc<View>, all: &Stats, previous: Option<&CountedView>) -> CountedView {
+        let stats = match previous.filter(|old| Arc::ptr_eq(&view.routes, &old.view.routes)) {
+            Some(old) => old.stats.clone(),
+            None => Rc::new(all.of_routes(&view.routes)),
+        };
+        CountedView { view, stats }
+    }
+
+    pub(super) fn view(&self) -> &View {
+        &self.view
+    }
+
+    pub(super) fn server(&self, id: ServerId) -> Option<&Arc<ServerStats>> {
+        self.stats.servers.get(&id)
+    }
+
+    pub(super) fn backend(&self, name: &str) -> Option<&Arc<BackendStats>> {
+        self.stats.backends.get(name)
+    }
+
+    pub(super) fn frontend_at(
+        &self,
+        protocol: Protocol,
+        local: SocketAddr,
+    ) -> Option<(&Arc<FrontendStats>, &FrontendView)> {
+        let frontend = self.view.routes.frontend_at(protocol, local)?;
+        Some((self.stats.frontends.get(&frontend.spec.name)?, frontend))
+    }
 }
 
 impl Stats {
-    /// `sessions` is the gate's session counter.
-    pub(super) fn new(sessions: Arc<AtomicU64>) -> Self {
-        Stats {
-            sessions,
-            ..Stats::default()
-        }
+    /// Counts a new session, in total and in its frontend.
+    pub(super) fn count_session(&self, frontend: &FrontendStats, now: Instant, at: Timestamp) {
+        self.counts.session(now, at);
+        frontend.counts.session(now, at);
+    }
+
+    pub(super) fn sessions_started(&self) -> u64 {
+        self.counts.sum(SumCounter::Sessions)
+    }
+
+    /// Counts connections or datagrams that no frontend accepts.
+    pub(super) fn count_refused(&self, count: u64) {
+        self.refused.fetch_add(count, Relaxed);
+    }
+
+    /// Counts datagrams that a flow could not forward.
+    pub(super) fn count_dropped(&self, count: u64) {
+        self.dropped.fetch_add(count, Relaxed);
+    }
+
+    pub(super) fn count_uncommitted_binding(&self) {
+        self.bindings_uncommitted.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn is_history_enabled(&self) -> bool {
+        self.journal.load(Relaxed)
     }
 
     /// Finds or creates the stats of everything in `routes`, and updates the pools' limits.
-    pub(super) fn of_routes(&self, routes: &Routes) -> RouteStats {
+    fn of_routes(&self, routes: &Routes) -> RouteStats {
         self.journal.store(routes.journal, Relaxed);
         let mut known = self.known();
         let frontends = routes.frontends.iter().map(|f| {
@@ -182,12 +239,12 @@ impl Stats {
     }
 
     /// The counters at `now`. The caller fills in the fields that are kept elsewhere.
-    pub(super) fn counters(&self, now: Instant) -> ProxyCounters {
+    pub(super) fn counters(&self, capacity: &Capacity, now: Instant) -> ProxyCounters {
         let known = self.known();
         let servers = known.servers.iter().map(|(id, s)| (*id, s.counters(now)));
         let backends = known.backends.values();
         let frontends = known.frontends.values();
-        let mut numbers = self.counts.numbers(&self.peak, &Peak::default());
+        let mut numbers = self.counts.numbers(capacity.peak(), &Peak::default());
         for f in known.frontends.values() {
             for sum in [SumCounter::BytesIn, SumCounter::BytesOut] {
                 numbers.sums[sum as usize] += f.counts.sum(sum);
@@ -201,22 +258,20 @@ impl Stats {
             backends: backends
                 .map(|b| (b.name.to_string(), b.counters(now)))
                 .collect(),
-            sessions: self.sessions.load(Relaxed),
             total: numbers.sum(SumCounter::Sessions),
             numbers,
             rate: self.counts.rate(now),
             bindings_uncommitted: self.bindings_uncommitted.load(Relaxed),
             refused: self.refused.load(Relaxed),
-            flows: self.flows.load(Relaxed),
             dropped: self.dropped.load(Relaxed),
-            ..ProxyCounters::default()
+            ..capacity.counters()
         }
     }
 
     /// Resets all peaks to the current values.
-    pub(super) fn reset_peaks(&self) {
+    pub(super) fn reset_peaks(&self, capacity: &Capacity) {
         let known = self.known();
-        self.peak.reset(self.sessions.load(Relaxed) as u32);
+        capacity.peak().reset(capacity.sessions() as u32);
         self.counts.reset_peaks();
         let pools = known.servers.values().map(|s| (&s.counts, &s.pool));
         let frontends = known.frontends.values().map(|f| (&f.counts, &f.pool));
@@ -232,7 +287,7 @@ impl Stats {
     }
 
     fn known(&self) -> MutexGuard<'_, StatsRegistry> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.known)
     }
 }
 
@@ -264,6 +319,63 @@ impl ServerStats {
             request_rate: self.counts.request_rate(now),
         }
     }
+
+    pub(super) fn pool(&self) -> &Arc<Pool> {
+        &self.pool
+    }
+
+    pub(super) fn backend(&self) -> &Arc<BackendStats> {
+        &self.backend
+    }
+
+    pub(super) fn path(&self) -> Arc<str> {
+        self.path.clone()
+    }
+
+    /// Every server counter is also added to the backend.
+    fn both(&self) -> [&AtomicCounters; 2] {
+        [&self.counts, &self.backend.counts]
+    }
+
+    pub(super) fn add(&self, what: SumCounter, amount: u64) {
+        for counts in self.both() {
+            counts.add(what, amount);
+        }
+    }
+
+    pub(super) fn note_timing(&self, phase: TimingPhase, took: Duration) {
+        for counts in self.both() {
+            counts.took(phase, took);
+        }
+    }
+
+    /// Counts a connect attempt, or the reuse of a connection.
+    pub(super) fn count_session(&self, now: Instant, at: Timestamp) {
+        self.counts.session(now, at);
+        self.backend.counts.note_last(at);
+    }
+
+    pub(super) fn count_response(&self, class: SumCounter, took: Duration, now: Instant) {
+        for counts in self.both() {
+            counts.request(now);
+            counts.one(class);
+            counts.took(TimingPhase::Response, took);
+        }
+    }
+
+    pub(super) fn count_connected(&self) {
+        self.total.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn count_connect_error(&self) {
+        self.connect_errors.fetch_add(1, Relaxed);
+        self.failing.store(true, Relaxed);
+    }
+
+    /// Records that the server is alive. Returns whether the previous connect had failed.
+    pub(super) fn clear_failure(&self) -> bool {
+        self.failing.load(Relaxed) && self.failing.swap(false, Relaxed)
+    }
 }
 
 impl BackendStats {
@@ -288,6 +400,14 @@ impl BackendStats {
     pub(super) fn now(&self) -> u32 {
         self.now.load(Relaxed)
     }
+
+    pub(super) fn name(&self) -> &Arc<str> {
+        &self.name
+    }
+
+    pub(super) fn counts(&self) -> &AtomicCounters {
+        &self.counts
+    }
 }
 
 impl BackendGuard {
@@ -295,6 +415,10 @@ impl BackendGuard {
         backend.peak.note(backend.now.fetch_add(1, Relaxed) + 1);
         backend.counts.arrival(now);
         BackendGuard(backend)
+    }
+
+    pub(super) const fn backend(&self) -> &Arc<BackendStats> {
+        &self.0
     }
 }
 
@@ -305,6 +429,29 @@ impl Drop for BackendGuard {
 }
 
 impl FrontendStats {
+    pub(super) fn name(&self) -> &Arc<str> {
+        &self.name
+    }
+
+    pub(super) fn pool(&self) -> &Arc<Pool> {
+        &self.pool
+    }
+
+    pub(super) fn counts(&self) -> &AtomicCounters {
+        &self.counts
+    }
+
+    /// Counts a session against its client's `limit`. Returns `None` if no limit applies.
+    pub(super) fn permit(
+        &self,
+        client: IpAddr,
+        limit: ClientLimit,
+        capacity: &Capacity,
+        now: Instant,
+    ) -> Result<Option<ClientPermit>, LimitExceeded> {
+        ClientPermit::of(&self.clients, limit, client, capacity.sessions_max(), now)
+    }
+
     /// Counts a client that `deny` or `allow` rejected.
     pub(super) fn note_denied(&self, client: IpAddr) {
         if let Some(all) = self.denied.note(client) {

@@ -5,7 +5,6 @@ use super::entry::{SessionEntry, Side};
 use super::table::Table;
 use super::timer_wheel::{HORIZON, TICK, TimerEntry, TimerWheel};
 use std::cell::{Cell, RefCell};
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 /// Maximum sessions checked per sweep.
@@ -35,50 +34,43 @@ impl Sweep {
             self.settled_at.set(now);
             let active = self.unflushed.take();
             for entry in active.iter().filter_map(Weak::upgrade) {
-                entry.unflushed.store(false, Relaxed);
-                entry.flush_bytes();
+                entry.flush_scheduled();
             }
         }
     }
 
     /// Starts the timer checks of a session that has got its server.
-    pub(super) fn watch(&self, entry: &SessionEntry, index: usize, now: u32) {
-        self.check_within(entry, index, FIRST_CHECK.min(entry.shortest_timeout()), now);
-    }
-
-    /// Records a half-close towards a side, which may shorten its timeout.
-    pub(super) fn half_closed(&self, entry: &SessionEntry, index: usize, towards: Side, now: u32) {
-        if let Some(left) = entry.half_closed(towards, now) {
-            self.check_no_later(entry, index, left, now);
-        }
+    pub(super) fn watch(&self, entry: &SessionEntry, now: u32) {
+        self.check_within(
+            entry,
+            FIRST_CHECK.min(entry.timers().shortest_timeout()),
+            now,
+        );
     }
 
     /// Counts bytes received from a side.
     pub(super) fn count(&self, entry: &Arc<SessionEntry>, from: Side, bytes: usize, now: u32) {
-        entry.count(from, bytes, now);
-        if !entry.unflushed.load(Relaxed) {
-            entry.unflushed.store(true, Relaxed);
+        if entry.count(from, bytes, now) {
             self.unflushed.borrow_mut().push(Arc::downgrade(entry));
         }
     }
 
     /// Ensures a timer check within `left` milliseconds. Cheap to repeat: it reschedules only if
     /// the next check would be later.
-    pub(super) fn check_no_later(&self, entry: &SessionEntry, index: usize, left: u32, now: u32) {
+    pub(super) fn check_no_later(&self, entry: &SessionEntry, left: u32, now: u32) {
         let due = now.wrapping_add(left.min(HORIZON));
-        if entry.next_check().wrapping_sub(due) as i32 > 0 {
-            self.check_within(entry, index, left, now);
+        if entry.timers().next_check().wrapping_sub(due) as i32 > 0 {
+            self.check_within(entry, left, now);
         }
     }
 
-    fn check_within(&self, entry: &SessionEntry, index: usize, left: u32, now: u32) {
+    fn check_within(&self, entry: &SessionEntry, left: u32, now: u32) {
         let due = now.wrapping_add(left.min(HORIZON));
-        entry.schedule_check(due);
+        entry.timers().schedule_check(due);
         self.wheel.borrow_mut().put(TimerEntry {
-            // The index fits, because there are fewer sessions than descriptors.
-            index: index as u32,
+            index: entry.index(),
             due,
-            id: entry.id,
+            id: entry.id(),
         });
     }
 }

@@ -5,11 +5,12 @@
 
 use super::entry::SessionEntry;
 use super::timer_wheel::TimerEntry;
+use ha_core::base::sync::lock;
 use ha_core::model::Protocol;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::proxy_stats::{SessionFilter, SessionInfo};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::task::AbortHandle;
 
 /// Entries that a listing scans before it releases the lock.
@@ -38,29 +39,26 @@ impl Table {
         self.tcp_len.load(Relaxed)
     }
 
-    /// Adds a session. `spawn` gets its index and starts its task, which must not run before this
-    /// returns.
-    pub(super) fn insert(
-        &self,
-        entry: Arc<SessionEntry>,
-        spawn: impl FnOnce(usize) -> AbortHandle,
-    ) {
+    /// Adds a session. `spawn` starts its task, which must not run before this returns.
+    pub(super) fn insert(&self, entry: Arc<SessionEntry>, spawn: impl FnOnce() -> AbortHandle) {
         let mut slots = self.slots();
         let index = slots.free.pop().unwrap_or_else(|| {
             slots.live.push(None);
             slots.live.len() - 1
         });
-        if entry.protocol == Protocol::Tcp {
+        if entry.protocol() == Protocol::Tcp {
             self.tcp_len.fetch_add(1, Relaxed);
         }
-        slots.live[index] = Some((entry, spawn(index)));
+        entry.set_index(index);
+        slots.live[index] = Some((entry, spawn()));
         self.len.fetch_add(1, Relaxed);
     }
 
-    pub(super) fn remove(&self, index: usize) {
+    pub(super) fn remove(&self, entry: &SessionEntry) {
+        let index = entry.index() as usize;
         let mut slots = self.slots();
         if let Some((entry, _)) = slots.live.get_mut(index).and_then(Option::take) {
-            if entry.protocol == Protocol::Tcp {
+            if entry.protocol() == Protocol::Tcp {
                 self.tcp_len.fetch_sub(1, Relaxed);
             }
             slots.free.push(index);
@@ -100,7 +98,7 @@ impl Table {
         let slots = self.slots();
         let find = |timer: &TimerEntry| {
             let (entry, task) = slots.live.get(timer.index as usize)?.as_ref()?;
-            let is_current = entry.id == timer.id && entry.is_scheduled_for(timer.due);
+            let is_current = entry.id() == timer.id && entry.timers().next_check() == timer.due;
             let (index, id) = is_current.then_some((timer.index, timer.id))?;
             match entry.check_timers(now) {
                 Ok((after, is_progress_due)) => {
@@ -108,7 +106,7 @@ impl Table {
                         on_progress(entry);
                     }
                     let due = now.wrapping_add(after);
-                    entry.schedule_check(due);
+                    entry.timers().schedule_check(due);
                     Some(TimerEntry { index, due, id })
                 }
                 Err(reason) => {
@@ -155,6 +153,6 @@ impl Table {
     }
 
     fn slots(&self) -> MutexGuard<'_, Slots> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.slots)
     }
 }

@@ -18,9 +18,9 @@ enum Source {
 
 impl VipListener {
     pub(crate) fn open(shared: &Shared, at: SocketAddr) -> io::Result<VipListener> {
-        let source = match &shared.packets {
+        let source = match shared.packets() {
             Some(clients) => Source::Packet(clients.listen(at)?),
-            None if shared.intercepts => kernel(sys::listen_transparent(at)?)?,
+            None if shared.intercepts() => kernel(sys::listen_transparent(at)?)?,
             None => kernel(sys::listen(at)?)?,
         };
         Ok(VipListener(source))

@@ -2,26 +2,33 @@
 //!
 //! Workers share only [`Shared`] and the handoff queues. `run` has the worker's main loop.
 
+use super::cutoff;
+use super::entry::{SessionEntry, Side, SocketWatch};
 use super::outbox::Outbox;
 use super::shared::Shared;
-use super::stats::RouteStats;
+use super::stats::{CountedView, FrontendStats, ServerStats};
 use super::sweep::Sweep;
 use super::table::Table;
 use crate::platform::splice::Pipes;
 use crate::tcp::stream::Accepted;
 use ha_core::base::hash::mix;
-use ha_core::model::{OnDown, Protocol};
-use ha_core::routing::balance::RoundRobinStates;
+use ha_core::base::time::Instant;
+use ha_core::model::Protocol;
+use ha_core::routing::balance::{Loads, RoundRobinStates};
 use ha_core::routing::close::CloseReason;
+use ha_core::routing::dispatch::{Dispatch, DispatchContext, Forward, Step, StepResult};
 use ha_core::routing::journal::JournalEntry;
 use ha_core::routing::session_log::LogLine;
-use ha_core::routing::view::{CutReason, Routes, View};
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use ha_core::routing::view::{ServerView, View};
+use std::cell::{Cell, RefCell, RefMut};
+use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, mpsc, watch};
+use tokio::task::AbortHandle;
 
 /// The size of the worker's buffer, and so of the largest read, in bytes.
 pub(super) const BUFFER: usize = 64 * 1024;
@@ -29,36 +36,39 @@ pub(super) const BUFFER: usize = 64 * 1024;
 /// Minimum milliseconds between a worker's warnings about peers outside `accept_proxy`.
 const UNTRUSTED_WARNING_INTERVAL: u32 = 10_000;
 
+/// The longest interval between gate checks while the worker has sessions.
+const TICK: Duration = Duration::from_millis(5);
+
+/// The tick interval of a worker without sessions.
+const IDLE_TICK: Duration = Duration::from_millis(500);
+
+/// Shorter than the time after which a connect counts as slow.
+const SPARE_TIMER_DELAY: Duration = Duration::from_millis(50);
+
 /// Owns an accepted connection, and admits it on the given worker.
 pub(crate) type Handoff = Box<dyn FnOnce(&Rc<Worker>) + Send>;
 
-/// A view and the stats of everything in it.
-pub(super) struct CountedView {
-    pub(super) view: Arc<View>,
-    pub(super) stats: Rc<RouteStats>,
-}
-
 /// The state of one worker. Never leaves its thread.
 pub(super) struct Worker {
-    pub(super) index: usize,
-    pub(super) shared: Arc<Shared>,
-    pub(super) table: Arc<Table>,
+    index: usize,
+    shared: Arc<Shared>,
+    table: Arc<Table>,
     /// The handoff queues of all workers, by index.
-    pub(super) handoffs: Vec<mpsc::Sender<Handoff>>,
-    pub(super) sweep: Sweep,
-    pub(super) buffer: RefCell<Box<[u8]>>,
-    pub(super) pipes: Pipes,
+    handoffs: Vec<mpsc::Sender<Handoff>>,
+    sweep: Sweep,
+    buffer: RefCell<Box<[u8]>>,
+    pipes: Pipes,
     /// Fires when servers or frontends have changed.
-    pub(super) routes_changed: Notify,
+    routes_changed: Notify,
     /// Fires when an idle worker gets a session.
-    pub(super) first_session: Notify,
+    first_session: Notify,
     /// Connection history entries.
-    pub(super) journal: Outbox<JournalEntry>,
+    journal: Outbox<JournalEntry>,
     /// Lines of the session log.
-    pub(super) log: Outbox<LogLine>,
+    log: Outbox<LogLine>,
     view: RefCell<watch::Receiver<Arc<View>>>,
     counted: RefCell<Rc<CountedView>>,
-    pub(super) turns: RefCell<RoundRobinStates>,
+    turns: RefCell<RoundRobinStates>,
     random: Cell<u64>,
     sessions_begun: Cell<u64>,
     started: tokio::time::Instant,
@@ -76,22 +86,22 @@ impl Worker {
         handoffs: Vec<mpsc::Sender<Handoff>>,
     ) -> Rc<Worker> {
         let first = view.borrow_and_update().clone();
-        let stats = Rc::new(shared.stats.of_routes(&first.routes));
+        let counted = CountedView::new(first, shared.stats(), None);
         Rc::new(Worker {
             index,
-            table: shared.tables[index].clone(),
+            table: shared.tables()[index].clone(),
             handoffs,
             sweep: Sweep::default(),
             buffer: RefCell::new(vec![0; BUFFER].into_boxed_slice()),
-            pipes: Pipes::new(shared.pipes_open.clone(), shared.pipes_max),
+            pipes: shared.capacity().pipe_pool(),
             routes_changed: Notify::new(),
             first_session: Notify::new(),
             journal,
             log,
             view: RefCell::new(view),
-            counted: RefCell::new(Rc::new(CountedView { view: first, stats })),
+            counted: RefCell::new(Rc::new(counted)),
             turns: RefCell::new(RoundRobinStates::of_worker(index)),
-            random: Cell::new(mix((shared.clock.wall)().0 ^ (index as u64) << 56)),
+            random: Cell::new(mix(shared.wall_time().0 ^ (index as u64) << 56)),
             sessions_begun: Cell::new(0),
             started: tokio::time::Instant::now(),
             coarse: Cell::new(0),
@@ -111,95 +121,22 @@ impl Worker {
     fn refresh(&self) {
         let view = self.view.borrow_mut().borrow_and_update().clone();
         let old = self.counted.borrow().clone();
-        let changed = !Arc::ptr_eq(&view.routes, &old.view.routes);
-        let stats = if changed {
-            Rc::new(self.shared.stats.of_routes(&view.routes))
-        } else {
-            old.stats.clone()
-        };
-        let (routes, before) = (view.routes.clone(), old.view.routes.clone());
-        self.counted.replace(Rc::new(CountedView { view, stats }));
+        let (routes, before) = (view.routes.clone(), old.view().routes.clone());
+        let counted = Rc::new(CountedView::new(view, self.shared.stats(), Some(&old)));
+        self.counted.replace(counted.clone());
         drop(old);
-        if changed {
-            self.shared.stats.forget_all_but(&routes);
+        if !Arc::ptr_eq(&routes, &before) {
+            self.shared.stats().forget_all_but(&routes);
             self.turns
                 .borrow_mut()
                 .keep_only(|name| routes.has_balancer(name));
-            self.cut_servers(&routes);
-            self.cut_inactive_servers(&routes, &before);
-            self.cut_direct_ports(&routes, &before);
+            cutoff::apply(&self.table, &counted, &before);
             self.routes_changed.notify_waiters();
         }
     }
 
-    /// Ends the sessions on ports that have switched to direct mode, whose packets no longer reach
-    /// the proxy.
-    fn cut_direct_ports(&self, routes: &Routes, before: &Routes) {
-        let mut frontends = routes.frontends.iter();
-        if frontends.any(|f| f.spec.is_direct() && !before.frontends.contains(f)) {
-            self.table.cut(|entry| {
-                let is_direct = |routes: &Routes| {
-                    let frontend = routes.frontend_at(entry.protocol, entry.local);
-                    frontend.is_some_and(|f| f.spec.is_direct())
-                };
-                (is_direct(routes) && !is_direct(before)).then_some(CloseReason::NoFrontend)
-            });
-        }
-    }
-
-    /// Ends the sessions that would keep a second server of an active/passive backend in use.
-    fn cut_inactive_servers(&self, routes: &Routes, before: &Routes) {
-        let inactive: BTreeSet<_> = routes.inactive_servers(before).collect();
-        if !inactive.is_empty() {
-            self.table.cut(|entry| {
-                let is_inactive = inactive.contains(&entry.held_server()?);
-                is_inactive.then_some(CloseReason::ServerInactive)
-            });
-        }
-    }
-
-    fn cut_servers(&self, routes: &Routes) {
-        let counted = self.counted.borrow().clone();
-        let in_use = |id| {
-            counted
-                .stats
-                .servers
-                .get(&id)
-                .is_some_and(|s| s.pool.used() > 0)
-        };
-        let servers = routes.backends.iter().flat_map(|b| {
-            let purges = b.on_down == OnDown::Purge;
-            b.servers.iter().map(move |s| (s, purges && !s.up))
-        });
-        let cut: BTreeMap<_, _> = servers
-            .filter_map(|(s, dead)| {
-                let all = s.cut.map(|cut| (cut, true));
-                Some((s.id, all.or(dead.then_some((CutReason::Down, false)))?))
-            })
-            .filter(|(id, _)| in_use(*id))
-            .collect();
-        if cut.is_empty() {
-            return;
-        }
-        self.table.cut(|entry| {
-            // A session that has not connected yet is dispatched again instead.
-            let (cut, all) = cut.get(&entry.held_server()?)?;
-            // TCP sessions survive, but a UDP flow ends so that its next datagram gets another
-            // server.
-            if !all && entry.protocol == Protocol::Tcp {
-                return None;
-            }
-            Some(match cut {
-                CutReason::Down => CloseReason::ServerDown,
-                CutReason::Maintenance => CloseReason::Maintenance,
-                CutReason::Drained => CloseReason::Drained,
-                CutReason::ActiveUp => CloseReason::ActiveServerUp,
-            })
-        });
-    }
-
     /// Returns a session ID that is unique within this proxy.
-    pub(super) fn next_session(&self) -> u64 {
+    fn next_session(&self) -> u64 {
         self.sessions_begun.set(self.sessions_begun.get() + 1);
         // The worker index is in the high bits. The ID stays exact when parsed as a double.
         (self.index as u64 + 1) << 45 | self.sessions_begun.get()
@@ -217,15 +154,17 @@ impl Worker {
         self.coarse.get()
     }
 
-    pub(super) fn update_coarse(&self) {
+    fn update_coarse(&self) {
         // The value wraps after 49 days, so all differences use wrapping arithmetic.
         self.coarse.set(self.started.elapsed().as_millis() as u32);
     }
 
     /// Warns, with a rate limit, about a peer that is not in the frontend's `accept_proxy`.
     pub(super) fn warn_untrusted_peer(&self, frontend: &str, client: IpAddr) {
-        let (now, told) = (self.coarse(), self.untrusted_warned_at.get());
-        if told.is_none_or(|told| now.wrapping_sub(told) >= UNTRUSTED_WARNING_INTERVAL) {
+        let (now, warned_at) = (self.coarse(), self.untrusted_warned_at.get());
+        if warned_at
+            .is_none_or(|warned_at| now.wrapping_sub(warned_at) >= UNTRUSTED_WARNING_INTERVAL)
+        {
             self.untrusted_warned_at.set(Some(now));
             tracing::warn!(%frontend, %client, "rejected connections from an address outside `accept_proxy`");
         }
@@ -234,13 +173,221 @@ impl Worker {
     /// Prepares to abort a client's connection. Closing it sends a reset, or nothing if the lease
     /// has expired. Packet mode needs no help with that: it checks the lease before every frame.
     pub(super) fn prepare_abort(&self, client: &impl Accepted) {
-        if self.shared.intercepts && self.shared.gate.has_lapsed((self.shared.clock.now)()) {
+        if self.shared.intercepts() && self.shared.gate().has_lapsed(self.shared.now()) {
             client.silent_on_close();
         }
     }
 
     /// Whether this node may serve right now.
     pub(super) fn may_serve(&self) -> bool {
-        self.shared.gate.is_open((self.shared.clock.now)())
+        self.shared.gate().is_open(self.shared.now())
+    }
+
+    pub(super) fn now(&self) -> Instant {
+        self.shared.now()
+    }
+
+    pub(super) fn index(&self) -> usize {
+        self.index
+    }
+
+    pub(super) fn shared(&self) -> &Arc<Shared> {
+        &self.shared
+    }
+
+    pub(super) fn handoffs(&self) -> &[mpsc::Sender<Handoff>] {
+        &self.handoffs
+    }
+
+    pub(super) fn pipes(&self) -> &Pipes {
+        &self.pipes
+    }
+
+    /// Lends the buffer that all sessions share. The caller must not keep it across an await.
+    pub(super) fn buffer(&self) -> RefMut<'_, Box<[u8]>> {
+        self.buffer.borrow_mut()
+    }
+
+    /// Completes at the next change of servers or frontends.
+    pub(super) fn routes_changed(&self) -> Notified<'_> {
+        self.routes_changed.notified()
+    }
+
+    /// Advances a dispatch with this worker's view and load-balancing state.
+    pub(super) fn next_step(&self, dispatch: &mut Dispatch, happened: StepResult) -> Step {
+        let counted = self.counted_view();
+        let mut context = DispatchContext {
+            view: counted.view(),
+            now: self.shared.wall_time(),
+            turns: &mut self.turns.borrow_mut(),
+            loads: &mut WorkerLoads {
+                worker: self,
+                counted: &counted,
+            },
+            pending: self.shared.binder(),
+        };
+        dispatch.step(happened, &mut context)
+    }
+
+    /// Counts a new session, which the caller passes to [`Worker::add_session`] without yielding.
+    pub(super) fn new_entry(
+        &self,
+        protocol: Protocol,
+        client: SocketAddr,
+        local: SocketAddr,
+        frontend: &Arc<FrontendStats>,
+        now: Instant,
+    ) -> Arc<SessionEntry> {
+        if self.table.len() == 0 {
+            self.update_coarse();
+            self.first_session.notify_one();
+        }
+        let (id, started) = (self.next_session(), self.shared.wall_time());
+        self.shared.stats().count_session(frontend, now, started);
+        let entry = SessionEntry::new(
+            id,
+            protocol,
+            client,
+            local,
+            frontend.clone(),
+            (now, started),
+        );
+        Arc::new(entry)
+    }
+
+    /// Adds a session to the table. `spawn` starts its task.
+    pub(super) fn add_session(
+        &self,
+        entry: Arc<SessionEntry>,
+        spawn: impl FnOnce() -> AbortHandle,
+    ) {
+        self.table.insert(entry, spawn);
+    }
+
+    /// Call this before the sockets close, because timer checks use their descriptors.
+    pub(super) fn remove_session(&self, entry: &SessionEntry) {
+        self.table.remove(entry);
+        entry.flush_bytes();
+    }
+
+    pub(super) fn end_sessions(&self, reason: CloseReason) {
+        self.table.cut(|_| Some(reason));
+    }
+
+    /// Starts the timers of a session that has got its server.
+    pub(super) fn attach_server(
+        &self,
+        entry: &SessionEntry,
+        server: Arc<ServerStats>,
+        forward: &Forward,
+        sockets: [SocketWatch; 2],
+    ) {
+        entry.attach_server(server, forward, sockets, self.coarse());
+        self.sweep.watch(entry, self.coarse());
+    }
+
+    /// Restarts the idle timer of one side with a new timeout.
+    pub(super) fn start_timer(&self, entry: &SessionEntry, side: Side, timeout: Duration) {
+        let left = entry.timers().start(side, timeout, self.coarse());
+        if left > 0 {
+            self.sweep.check_no_later(entry, left, self.coarse());
+        }
+    }
+
+    /// Records a half-close towards a side, which may shorten its timeout.
+    pub(super) fn note_half_close(&self, entry: &SessionEntry, towards: Side) {
+        if let Some(left) = entry.timers().half_closed(towards, self.coarse()) {
+            self.sweep.check_no_later(entry, left, self.coarse());
+        }
+    }
+
+    pub(super) fn note_received(&self, entry: &Arc<SessionEntry>, from: Side, bytes: usize) {
+        self.sweep.count(entry, from, bytes, self.coarse());
+    }
+
+    pub(super) fn note_sent(&self, entry: &SessionEntry, to: Side) {
+        entry.timers().touch(to, self.coarse());
+    }
+
+    /// Builds and writes an entry of the connection history, if the history is enabled.
+    pub(super) fn write_history(&self, build: impl FnOnce() -> JournalEntry) {
+        if self.shared.stats().is_history_enabled() {
+            self.journal.put(build(), self.coarse());
+        }
+    }
+
+    pub(super) fn write_log(&self, line: LogLine) {
+        self.log.put(line, self.coarse());
+    }
+
+    /// Writes a progress entry, so that a long session is in the history even if this machine fails.
+    fn record_progress(&self, entry: &SessionEntry) {
+        // An HTTP session may have no server between requests.
+        if entry.server().is_some() {
+            self.write_history(|| entry.progress_record());
+        }
+    }
+
+    /// Enforces the lease, checks timers and flushes counters, for as long as the gate exists.
+    pub(super) async fn tick(&self) {
+        let shared = &self.shared;
+        let mut gate = shared.gate().subscribe();
+        let mut closings = shared.gate().closings();
+        // Registering a timer earlier than all others wakes the runtime with a system call. Right after
+        // a tick, each connect's timers would do that. This timer is always earlier, and never expires.
+        let mut earliest = pin!(tokio::time::sleep(IDLE_TICK));
+        loop {
+            self.update_coarse();
+            shared.note_tick(self.index);
+            let busy = self.table.len() > 0;
+            let left = shared.gate().left(shared.now());
+            let closed = std::mem::replace(&mut closings, shared.gate().closings()) != closings;
+            if (left.is_zero() && busy) || closed {
+                self.end_sessions(CloseReason::LeaseEnded);
+            }
+            let on_progress = |entry: &SessionEntry| self.record_progress(entry);
+            self.sweep.turn(&self.table, self.coarse(), &on_progress);
+            self.journal.settle(self.coarse(), busy);
+            self.log.settle(self.coarse(), busy);
+            shared.events().settle();
+            let pause = match busy {
+                true if left.is_zero() => TICK,
+                true => left.min(TICK),
+                // Without sessions, the end of the lease needs no prompt action.
+                false => IDLE_TICK,
+            };
+            let after_next_tick = tokio::time::Instant::now() + pause + SPARE_TIMER_DELAY;
+            earliest.as_mut().reset(after_next_tick);
+            tokio::select! {
+                biased;
+                changed = gate.changed() => if changed.is_err() { return },
+                () = self.first_session.notified(), if !busy => {}
+                () = tokio::time::sleep(pause) => {}
+                () = &mut earliest => {}
+            }
+        }
+    }
+}
+
+struct WorkerLoads<'a> {
+    worker: &'a Worker,
+    counted: &'a CountedView,
+}
+
+impl Loads for WorkerLoads<'_> {
+    fn sessions(&self, server: &ServerView) -> u32 {
+        self.counted
+            .server(server.id)
+            .map_or(0, |s| s.pool().used().saturating_add(s.pool().waiting()))
+    }
+
+    fn limit(&self, server: &ServerView) -> u32 {
+        let stats = self.counted.server(server.id);
+        // The session being dispatched counts towards its backend.
+        stats.map_or(server.maxconn, |s| s.pool().limit(1))
+    }
+
+    fn random(&mut self) -> u64 {
+        self.worker.random()
     }
 }

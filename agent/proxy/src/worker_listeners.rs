@@ -2,18 +2,22 @@
 
 use super::platform::{sockets as sys, udp_sockets};
 use super::settings::{ListenMode, ProxyError};
-use super::tcp::accept::ListenerKind;
+use super::tcp::accept::{self, ListenerKind};
+use super::udp::receive::{Receiver, SocketRole};
+use super::worker::Worker;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::rc::Rc;
 use std::sync::Arc;
+use tokio::task::{JoinHandle, spawn_local};
 
 #[derive(Default)]
 pub(super) struct WorkerListeners {
-    pub(super) listeners: Vec<(Arc<TcpListener>, ListenerKind)>,
+    listeners: Vec<(Arc<TcpListener>, ListenerKind)>,
     /// The addresses of the IPv4 listeners, for the self-check.
-    pub(super) at: Vec<SocketAddr>,
+    at: Vec<SocketAddr>,
     /// Transparent UDP sockets, which receive datagrams to any address.
-    pub(super) datagrams: Vec<Arc<UdpSocket>>,
+    datagrams: Vec<Arc<UdpSocket>>,
 }
 
 impl WorkerListeners {
@@ -37,6 +41,24 @@ impl WorkerListeners {
             }
             opened => opened.map(|()| own),
         }
+    }
+
+    pub(super) fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.at.iter().copied()
+    }
+
+    /// Starts a task for each socket.
+    pub(super) fn serve(self, worker: &Rc<Worker>, receiver: &Receiver) -> Vec<JoinHandle<()>> {
+        let mut tasks = Vec::new();
+        for (listener, arrival) in self.listeners {
+            let accepting = accept::accept_loop(worker.clone(), listener, arrival);
+            tasks.push(spawn_local(accepting));
+        }
+        for socket in self.datagrams {
+            let receiving = receiver.clone().run(socket, SocketRole::Anywhere);
+            tasks.push(spawn_local(receiving));
+        }
+        tasks
     }
 
     fn open_transparent(&mut self, address: SocketAddr) -> Result<(), ProxyError> {

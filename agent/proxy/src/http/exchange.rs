@@ -9,7 +9,6 @@ use super::session::HttpSession;
 use super::socket::Socket;
 use super::timers::Phase;
 use crate::entry::Side;
-use crate::trace::count_response_error;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::counters::SumCounter;
 use http::Method;
@@ -35,7 +34,7 @@ pub(super) async fn exchange(
     mut request: Request,
     input: &mut Vec<u8>,
 ) -> Result<Next, CloseReason> {
-    let timers = &session.timers;
+    let timers = session.timers();
     let record = ExchangeGuard::of(session, &request, timers.asked());
     let error_page = |reason, page: ErrorPage, request: &Request| {
         record.refuse(reason, page);
@@ -51,21 +50,25 @@ pub(super) async fn exchange(
             },
         )
     };
-    let (unsent, next) = if let Err(page) = request.prepare(&session.forwarded_headers) {
-        timers.entry.frontend.counts.one(SumCounter::RequestErrors);
+    let (unsent, next) = if let Err(page) = request.prepare(session.forwarded_headers()) {
+        timers
+            .entry()
+            .frontend()
+            .counts()
+            .one(SumCounter::RequestErrors);
         error_page(CloseReason::BadRequest, page, &request)
     } else {
         match forward(session, client, &request, &record, input).await {
             Ok(relayed) if relayed.upgraded => {
-                session.upgraded.set(true);
+                session.note_upgrade();
                 (
                     Vec::new(),
                     Next::Tunnel([relayed.unsent, relayed.surplus].concat()),
                 )
             }
             Ok(relayed) => {
-                if let Some(server) = session.server.borrow_mut().as_mut() {
-                    server.closes |= !relayed.keep_server;
+                if !relayed.keep_server {
+                    session.close_server_after_response();
                 }
                 if relayed.upload_complete {
                     record.request_delivered();
@@ -122,7 +125,7 @@ async fn forward(
     record: &ExchangeGuard,
     input: &mut Vec<u8>,
 ) -> Result<Relayed, CloseReason> {
-    let timers = &session.timers;
+    let timers = session.timers();
     batch_writes().await;
     loop {
         let reused = session.connect(request.is_replayable()).await?;
@@ -136,14 +139,14 @@ async fn forward(
             Err(reason) if timers.phase() == Phase::Requesting => reason,
             responded => return responded,
         };
-        tracing::debug!(client = %timers.entry.client(), ?reason, "no response was received");
+        tracing::debug!(client = %timers.entry().client(), ?reason, "no response was received");
         timers.stop_timers();
-        let server = session.server.take();
+        let server = session.take_server();
         match reason {
             CloseReason::ServerAbort if reused && request.is_replayable() => continue,
             CloseReason::ServerAbort | CloseReason::BadAnswer => {
-                if let Some(stats) = server.as_ref().and_then(|s| s.trace().server()) {
-                    count_response_error(stats);
+                if let Some(server) = &server {
+                    server.trace().count_response_error();
                 }
             }
             _ => timers.note_failure(reason),

@@ -2,7 +2,6 @@
 
 use super::pages::{ErrorPage, class_of, page_of};
 use super::request::Request;
-use super::server::ServerConnection;
 use super::session::HttpSession;
 use crate::entry::Side;
 use crate::records;
@@ -54,11 +53,11 @@ impl ExchangeGuard {
         request: &Request,
         head: Duration,
     ) -> ExchangeGuard {
-        let timers = &session.timers;
-        let asked = (timers.worker.shared.clock.now)();
-        timers.entry.frontend.counts.request(asked);
-        let read = tracing::enabled!(target: "crate::requests", tracing::Level::DEBUG);
-        let log = timers.entry.frontend.log_of(timers.entry.id);
+        let timers = session.timers();
+        let asked = timers.worker().now();
+        timers.entry().frontend().counts().request(asked);
+        let read = tracing::enabled!(target: "ha_proxy::requests", tracing::Level::DEBUG);
+        let log = timers.entry().frontend().log_of(timers.entry().id());
         let line = (read || log != SessionLog::Off).then(|| {
             Box::new(RequestLog {
                 method: request.method.clone(),
@@ -66,8 +65,8 @@ impl ExchangeGuard {
                 version: request.version,
                 log,
                 head,
-                begun: timers.worker.coarse(),
-                bytes_before: timers.entry.bytes(Side::Server),
+                begun: timers.worker().coarse(),
+                bytes_before: timers.entry().bytes(Side::Server),
             })
         });
         ExchangeGuard {
@@ -102,8 +101,8 @@ impl ExchangeGuard {
     pub(super) fn note_answer(&self, status: StatusCode, head_size: u64) {
         self.note(status);
         self.size.set(head_size);
-        let clock = self.session.timers.worker.shared.clock;
-        self.answered.set(Some((clock.now)()));
+        self.answered
+            .set(Some(self.session.timers().worker().now()));
     }
 
     /// Counts forwarded response bytes.
@@ -123,11 +122,10 @@ impl ExchangeGuard {
 
     /// Updates the frontend, backend and server counters.
     fn count(&self) {
-        let (timers, class) = (&self.session.timers, class_of(self.status.get().as_u16()));
-        let (entry, now) = (&timers.entry, (timers.worker.shared.clock.now)());
-        entry.frontend.counts.one(class);
-        let (server, lost) = (self.session.server.borrow(), timers.lost.borrow());
-        let trace = server.as_ref().map_or(&*lost, ServerConnection::trace);
+        let (timers, class) = (self.session.timers(), class_of(self.status.get().as_u16()));
+        let (entry, now) = (timers.entry(), timers.worker().now());
+        entry.frontend().counts().one(class);
+        let trace = self.session.trace();
         match (self.answered.get(), self.refused.get()) {
             (Some(answered), _) => {
                 trace.answered(class, answered - self.asked, now);
@@ -142,12 +140,11 @@ impl ExchangeGuard {
 
     /// Why the response ended.
     fn reason(&self) -> CloseReason {
-        let timers = &self.session.timers;
+        let timers = self.session.timers();
         if self.complete.get() {
             return CloseReason::Finished;
         }
-        let broken = timers.entry.cut().or(timers.broken());
-        broken.unwrap_or(CloseReason::ClientAbort)
+        timers.failure().unwrap_or(CloseReason::ClientAbort)
     }
 
     /// The fields that only `httplog` has.
@@ -166,39 +163,37 @@ impl ExchangeGuard {
         let Some(line) = self.line.as_ref().filter(|l| l.log != SessionLog::Off) else {
             return;
         };
-        let timers = &self.session.timers;
+        let timers = self.session.timers();
         let mut http = self.http_part(line);
-        if self.session.upgraded.get() {
+        if self.session.is_upgraded() {
             // The line is written when the session ends.
-            timers.upgraded_by.replace(Some(Box::new(http)));
+            self.session.keep_upgrade_request(http);
             return;
         }
-        let (server, lost) = (self.session.server.borrow(), timers.lost.borrow());
+        let trace = self.session.trace();
         let (refused, nowhere) = (self.refused.get(), SessionTrace::default());
         // An invalid request reached no server, even if the previous request did.
         let invalid = refused.is_some_and(|(reason, _)| reason == CloseReason::BadRequest);
-        let server = server.as_ref().filter(|_| !invalid);
-        let lost = if invalid { &nowhere } else { &*lost };
-        let end = records::SessionClose {
-            worker: &timers.worker,
-            entry: &timers.entry,
-            trace: server.map_or(lost, ServerConnection::trace),
-            holds: server.is_some_and(|s| s.busy),
-            reason: refused.map_or_else(|| self.reason(), |(reason, _)| reason),
-            now: (timers.worker.shared.clock.now)(),
-        };
+        let end = records::SessionClose::new(
+            timers.worker(),
+            timers.entry(),
+            if invalid { &nowhere } else { &trace },
+            !invalid && self.session.is_server_busy(),
+            refused.map_or_else(|| self.reason(), |(reason, _)| reason),
+        );
         let common = end.line();
         // The response time starts once the server is connected.
         let before = common.queue.unwrap_or_default() + common.connect.unwrap_or_default();
         http.response = http.response.map(|took| took.saturating_sub(before));
         let waits = common.connect.is_some() && self.answered.get().is_none();
-        end.write(LogLine {
-            began: timers.entry.started
-                + (self.asked - timers.entry.began).saturating_sub(line.head),
-            total: (end.now - self.asked) + line.head,
+        let began = timers.entry().began();
+        let first_byte = began + (self.asked - began).saturating_sub(line.head);
+        timers.worker().write_log(LogLine {
+            began: timers.entry().wall_time(first_byte),
+            total: (end.now() - self.asked) + line.head,
             bytes: refused.map_or(self.size.get(), |(_, page)| page.size()),
             state: if waits {
-                end.reason.state(Phase::Answer)
+                end.reason().state(Phase::Answer)
             } else {
                 common.state
             },
@@ -216,39 +211,29 @@ impl ExchangeGuard {
 impl Drop for ExchangeGuard {
     fn drop(&mut self) {
         let session = &self.session;
-        let (timers, complete) = (&session.timers, self.complete.get());
+        let (timers, complete) = (session.timers(), self.complete.get());
         self.note_last_page();
         if let Some(line) = &self.line {
             tracing::debug!(
-                target: "crate::requests",
-                client = %timers.entry.client(),
-                frontend = %timers.entry.frontend.name,
-                server = timers.entry.server().map(|s| s.0),
+                target: "ha_proxy::requests",
+                client = %timers.entry().client(),
+                frontend = %timers.entry().frontend().name(),
+                server = timers.entry().server().map(|s| s.0),
                 method = %line.method,
                 uri = %line.uri,
                 status = self.status.get().as_u16(),
                 complete,
-                bytes = timers.entry.bytes(Side::Server) - line.bytes_before,
-                ms = timers.worker.coarse().wrapping_sub(line.begun),
+                bytes = timers.entry().bytes(Side::Server) - line.bytes_before,
+                ms = timers.worker().coarse().wrapping_sub(line.begun),
                 "request"
             );
         }
         self.log();
-        if session.upgraded.get() {
+        if session.is_upgraded() {
             return;
         }
         self.count();
-        let mut server = session.server.borrow_mut();
-        let stays = server.as_mut().is_some_and(|server| {
-            if complete && self.delivered.get() {
-                server.rest();
-            }
-            !(server.busy || server.closes)
-        });
-        // Dropping the connection must wait until the borrow has ended.
-        let gone = server.take_if(|_| !stays);
-        drop(server);
-        drop(gone);
+        session.end_exchange(complete && self.delivered.get());
         // An aborted exchange ends the session, which still needs to know the phase.
         if complete {
             timers.answered();

@@ -35,23 +35,23 @@ pub fn passed_on(bytes: &[u8], forwardfor: ForwardFor, ends: ProxiedAddresses) -
 mod tests {
     use super::*;
 
-    fn passed(said: &str) -> Vec<String> {
+    fn passed(sent: &str) -> Vec<String> {
         let ends = ProxiedAddresses {
             source: ([192, 0, 2, 7], 1).into(),
             destination: ([10, 0, 0, 100], 8080).into(),
         };
-        let passed = passed_on(said.as_bytes(), ForwardFor::Keep, ends);
+        let passed = passed_on(sent.as_bytes(), ForwardFor::Keep, ends);
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
         passed.into_iter().map(text).collect()
     }
 
     #[test]
     fn each_request_reaches_the_server_whole_and_by_itself() {
-        let said = "GET /a HTTP/1.1\r\nHost: print\r\n\r\n\
+        let sent = "GET /a HTTP/1.1\r\nHost: print\r\n\r\n\
              POST /b HTTP/1.1\r\nHost: print\r\nContent-Length: 3\r\n\r\nabc\
              POST /c HTTP/1.1\r\nHost: print\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nde\r\n1\r\nf\r\n0\r\n\r\n\
              GET /d HTTP/1.1\r\nHost: print\r\n\r\n";
-        let found = passed(said);
+        let found = passed(sent);
         assert_eq!(found[0], "GET /a HTTP/1.1\r\nhost: print\r\n\r\n");
         assert!(found[1].ends_with("\r\n\r\nabc"), "{found:?}");
         assert!(found[2].ends_with("0\r\n\r\n"), "{found:?}");

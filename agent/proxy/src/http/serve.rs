@@ -37,7 +37,6 @@ pub(crate) enum HttpOutcome {
 
 /// A session that continues in TCP mode.
 pub(crate) struct Upgraded {
-    pub(crate) server: Stream,
     pub(crate) held: ServerHold<Stream>,
     /// The bytes from the client and from the server that have yet to be forwarded.
     pub(crate) buffered: [Vec<u8>; 2],
@@ -47,8 +46,8 @@ pub(crate) struct Upgraded {
 
 /// Whether the client is in its frontend's `forwardfor_except`.
 fn is_excepted(timers: &HttpTimers) -> bool {
-    let (entry, counted) = (&timers.entry, timers.worker.counted_view());
-    let frontend = counted.view.routes.frontend_at(entry.protocol, entry.local);
+    let (entry, counted) = (timers.entry(), timers.worker().counted_view());
+    let frontend = entry.frontend_in(&counted.view().routes);
     let mut networks = frontend.into_iter().flat_map(|f| &f.spec.forwardfor_except);
     networks.any(|network| network.contains(entry.client().ip()))
 }
@@ -64,7 +63,7 @@ pub(crate) async fn serve(
     } else {
         mode.forwardfor
     };
-    let Some(forwarded_headers) = ForwardedHeaders::of(forwardfor, timers.entry.ends()) else {
+    let Some(forwarded_headers) = ForwardedHeaders::of(forwardfor, timers.entry().ends()) else {
         return HttpOutcome::Ended(CloseReason::Internal, CloseMode::Reset);
     };
     let session = HttpSession::new(timers.clone(), client.clone(), forwarded_headers);
@@ -72,7 +71,7 @@ pub(crate) async fn serve(
     // The box keeps this large future out of the sessions of TCP mode.
     let mut requests = Box::pin(serve_requests(&session, &client, mode.request_timeout));
     let result = poll_fn(|cx| {
-        if !timers.worker.may_serve() {
+        if !timers.worker().may_serve() {
             timers.note_failure(CloseReason::LeaseEnded);
             return Poll::Ready(Err(CloseReason::LeaseEnded));
         }
@@ -91,7 +90,7 @@ async fn serve_requests(
     client: &Socket<'_>,
     request_timeout: Duration,
 ) -> Result<HttpOutcome, CloseReason> {
-    let timers = &session.timers;
+    let timers = session.timers();
     let mut input = Vec::new();
     let (reason, linger) = loop {
         let within = if request_timeout.is_zero() {
@@ -144,11 +143,10 @@ async fn serve_requests(
                 );
             }
             Next::Tunnel(from_server) => {
-                let parts = session.server.take().and_then(ServerConnection::into_parts);
-                let (server, held) = parts.ok_or(CloseReason::Internal)?;
-                let (buffered, by) = ([input, from_server], timers.upgraded_by.take());
+                let held = session.take_server().and_then(ServerConnection::into_hold);
+                let held = held.ok_or(CloseReason::Internal)?;
+                let (buffered, by) = ([input, from_server], session.take_upgrade_request());
                 return Ok(HttpOutcome::Upgraded(Box::new(Upgraded {
-                    server,
                     held,
                     buffered,
                     by,
@@ -156,7 +154,7 @@ async fn serve_requests(
             }
         }
     };
-    session.server.replace(None);
+    drop(session.take_server());
     match close(client, linger).await {
         Ok(()) => Ok(HttpOutcome::Ended(reason, CloseMode::Close)),
         Err(CloseReason::ClientTimeout) => Err(CloseReason::ClientTimeout),

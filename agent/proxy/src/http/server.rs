@@ -2,34 +2,29 @@
 
 use super::timers::HttpTimers;
 use crate::dispatch::ServerHold;
-use crate::entry::{Side, SocketWatch};
-use crate::pool::Acquired;
-use crate::records;
-use crate::tcp::connect::{find, send_proxy_header};
+use crate::tcp::connect::{attach, find};
 use crate::tcp::stream::Stream;
 use crate::trace::SessionTrace;
 use ha_core::base::id::ServerId;
 use ha_core::routing::close::CloseReason;
-use ha_core::routing::dispatch::BindingState;
 use ha_core::routing::view::ClientKind;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::rc::Rc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
 /// Dropping the connection closes the socket and then frees the slot.
 pub(super) struct ServerConnection {
     /// `None` after an upgrade.
-    pub(super) socket: Option<Rc<Stream>>,
+    socket: Option<Rc<Stream>>,
     held: ServerHold<Stream>,
     id: ServerId,
     /// The server's address and port in the routes when the connection was made.
     chosen: (Option<IpAddr>, Option<u16>),
     /// The connection is closed after the current response.
-    pub(super) closes: bool,
+    closes: bool,
     /// A request is in progress, so an abort must reach the server as a reset.
-    pub(super) busy: bool,
+    busy: bool,
     timers: Rc<HttpTimers>,
 }
 
@@ -39,37 +34,20 @@ impl ServerConnection {
         timers: &Rc<HttpTimers>,
         client: &Stream,
     ) -> Result<ServerConnection, CloseReason> {
-        let (worker, entry) = (&timers.worker, &timers.entry);
-        let mut held = ServerHold::default();
-        let asked = (worker.shared.clock.now)();
-        held.trace.asked = Some(asked);
-        entry.note_server_change(records::wall(entry, asked));
+        let (worker, entry) = (timers.worker(), timers.entry());
+        let mut held = ServerHold::for_request(worker, entry);
         let found = find(worker, entry, client, &mut held).await;
-        let forward = found.inspect_err(|_| timers.lose(&mut held.trace))?;
-        let (Some(mut stream), Some(stats)) = (held.server.take(), held.stats.clone()) else {
-            return Err(CloseReason::Internal);
-        };
-        if forward.binding == BindingState::Uncommitted {
-            let counted = &worker.shared.stats.bindings_uncommitted;
-            counted.fetch_add(1, Relaxed);
-        }
-        send_proxy_header(entry, &forward, &mut stream).await?;
-        let ends = [
-            SocketWatch::new(client.handle(), forward.client_keepalive),
-            SocketWatch::new(stream.handle(), forward.server_keepalive),
-        ];
-        let now = worker.coarse();
-        entry.attach_server(stats, &forward, ends, now);
+        let forward = found.inspect_err(|_| timers.keep_trace(held.take_trace()))?;
+        attach(worker, entry, client, &mut held, &forward).await?;
+        let stream = held.take_server().ok_or(CloseReason::Internal)?;
         timers.set_timeouts(forward.client_timeout, forward.server_timeout);
-        worker.sweep.watch(entry, timers.number, now);
         // The timers start when the request is sent.
-        entry.stop(Side::Client);
-        entry.stop(Side::Server);
+        timers.stop_timers();
         // Headers and body are separate writes, which Nagle's algorithm would delay.
         let undelayed = stream.set_nodelay();
         undelayed.map_err(|_| CloseReason::ServerAbort)?;
         let counted = worker.counted_view();
-        let server = counted.view.routes.server(forward.server);
+        let server = counted.view().routes.server(forward.server);
         Ok(ServerConnection {
             chosen: server.map(|(_, s)| (s.address, s.port)).unwrap_or_default(),
             socket: Some(Rc::new(stream)),
@@ -99,20 +77,22 @@ impl ServerConnection {
             false => socket.peek_now(&mut [0]),
         });
         let alive = matches!(peeked, Some(Err(e)) if e.kind() == ErrorKind::WouldBlock);
-        alive && self.is_still_eligible() && self.take_slot()
+        let (worker, entry) = (self.timers.worker(), self.timers.entry());
+        alive && self.is_still_eligible() && self.held.resume(worker, entry, self.id)
     }
 
     /// Applies the rules for a new connection: the client is bound to this server or to none, and
     /// the server accepts it.
     fn is_still_eligible(&self) -> bool {
-        let (worker, entry) = (&self.timers.worker, &self.timers.entry);
-        let view = &worker.counted_view().view;
+        let (worker, entry) = (self.timers.worker(), self.timers.entry());
+        let counted = worker.counted_view();
+        let view = counted.view();
         let is_superseded = view.routes.is_superseded(self.id, self.chosen);
         let Some((_, server)) = view.routes.server(self.id).filter(|_| !is_superseded) else {
             return false;
         };
-        let now = (worker.shared.clock.wall)();
-        let frontend = view.routes.frontend_at(entry.protocol, entry.local);
+        let now = worker.shared().wall_time();
+        let frontend = entry.frontend_in(&view.routes);
         let bound =
             frontend.and_then(|f| view.routes.bound(f, &view.stick, entry.client().ip(), now));
         let bound = bound.and_then(|(b, i)| b.servers.get(i)).map(|s| s.id);
@@ -122,36 +102,38 @@ impl ServerConnection {
         }
     }
 
-    fn take_slot(&mut self) -> bool {
-        if self.held.slot.is_none()
-            && let Some(stats) = &self.held.stats
-            && let Acquired::Now(slot) = stats.pool.acquire(0)
-        {
-            self.held.slot = Some(slot);
-            self.timers.entry.set_server(self.id);
-            let (worker, entry) = (&self.timers.worker, &self.timers.entry);
-            self.held.trace.again(worker, entry);
+    /// Returns the socket, and whether it is closed after the response.
+    pub(super) fn begin_request(&mut self) -> Option<(Rc<Stream>, bool)> {
+        self.busy = true;
+        Some((self.socket.clone()?, self.closes))
+    }
+
+    pub(super) const fn close_after_response(&mut self) {
+        self.closes = true;
+    }
+
+    /// Returns whether the connection can be kept. A complete exchange frees the slot: if the
+    /// server's sessions are ended now, this session survives and its next request goes elsewhere.
+    pub(super) fn end_exchange(&mut self, is_complete: bool) -> bool {
+        if is_complete {
+            self.busy = false;
+            self.held.rest(self.timers.entry(), self.id);
         }
-        self.held.slot.is_some()
+        !(self.busy || self.closes)
     }
 
-    /// Frees the slot after a response. If the server's sessions are ended now, this session
-    /// survives and its next request goes elsewhere.
-    pub(super) fn rest(&mut self) {
-        self.busy = false;
-        self.held.slot = None;
-        self.held.trace.rest();
-        self.timers.entry.wait_for(Some(self.id));
+    pub(super) const fn is_busy(&self) -> bool {
+        self.busy
     }
 
-    pub(super) const fn trace(&self) -> &SessionTrace {
-        &self.held.trace
+    pub(super) fn trace(&self) -> &SessionTrace {
+        self.held.trace()
     }
 
     /// Gives up the socket and the slot after an upgrade.
-    pub(super) fn into_parts(mut self) -> Option<(Stream, ServerHold<Stream>)> {
+    pub(super) fn into_hold(mut self) -> Option<ServerHold<Stream>> {
         let stream = Rc::try_unwrap(self.socket.take()?).ok()?;
-        Some((stream, std::mem::take(&mut self.held)))
+        Some(std::mem::take(&mut self.held).with_server(stream))
     }
 }
 
@@ -163,18 +145,10 @@ impl Drop for ServerConnection {
         if !self.busy {
             socket.fin_on_close();
         }
-        let (worker, entry) = (&self.timers.worker, &self.timers.entry);
-        let broken = entry.cut().or(self.timers.broken());
-        records::SessionClose {
-            worker,
-            entry,
-            trace: &self.held.trace,
-            holds: self.held.slot.is_some(),
-            reason: broken.unwrap_or(CloseReason::Finished),
-            now: (worker.shared.clock.now)(),
-        }
-        .to_journal();
-        self.timers.lose(&mut self.held.trace);
+        let (worker, entry) = (self.timers.worker(), self.timers.entry());
+        let reason = self.timers.failure().unwrap_or(CloseReason::Finished);
+        self.held.ending(worker, entry, reason).to_journal();
+        self.timers.keep_trace(self.held.take_trace());
         entry.detach_server();
         // Close before freeing the slot, or the server could briefly exceed its `maxconn`.
         drop(socket);

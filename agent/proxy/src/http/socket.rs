@@ -80,10 +80,8 @@ impl<'a> Socket<'a> {
                 }
                 Ok(0) => return Ok(0),
                 Ok(length) => {
-                    let worker = &self.timers.worker;
-                    worker
-                        .sweep
-                        .count(&self.timers.entry, self.side, length, worker.coarse());
+                    let worker = self.timers.worker();
+                    worker.note_received(self.timers.entry(), self.side, length);
                     return Ok(length);
                 }
             }
@@ -142,14 +140,14 @@ impl<'a> Socket<'a> {
     ) -> Result<(), CloseReason> {
         let timers = self.timers;
         while !bytes.is_empty() {
-            if !timers.worker.may_serve() {
+            if !timers.worker().may_serve() {
                 return Err(CloseReason::LeaseEnded);
             }
             match try_write(self.stream, bytes) {
                 Ok(length) => {
                     self.delays_acks.set(true);
                     bytes = &bytes[length..];
-                    timers.entry.touch(self.side, timers.worker.coarse());
+                    timers.worker().note_sent(timers.entry(), self.side);
                 }
                 Err(e) if e.kind() == ErrorKind::WouldBlock => {
                     timers.set_blocked(self.side, true);

@@ -15,8 +15,7 @@ use crate::trace::SessionTrace;
 use crate::worker::Worker;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::counters::SumCounter;
-use ha_core::routing::session_log::HttpLogFields;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,10 +32,8 @@ pub(crate) enum Phase {
 
 /// The phase and timers of one HTTP session.
 pub(crate) struct HttpTimers {
-    pub(super) worker: Rc<Worker>,
-    pub(super) entry: Arc<SessionEntry>,
-    /// The session's index in the worker's table.
-    pub(super) number: usize,
+    worker: Rc<Worker>,
+    entry: Arc<SessionEntry>,
     phase: Cell<Phase>,
     /// Part of the next request has arrived.
     request_started: Cell<bool>,
@@ -51,23 +48,19 @@ pub(crate) struct HttpTimers {
     /// The session has had at least one request.
     any: Cell<bool>,
     /// The trace of a server connection that was closed or never established.
-    pub(super) lost: RefCell<SessionTrace>,
-    /// The request that upgraded the connection to another protocol.
-    pub(super) upgraded_by: RefCell<Option<Box<HttpLogFields>>>,
+    lost: RefCell<SessionTrace>,
 }
 
 impl HttpTimers {
     pub(crate) fn new(
         worker: Rc<Worker>,
         entry: Arc<SessionEntry>,
-        number: usize,
         client_timeout: Duration,
     ) -> Rc<HttpTimers> {
         let since = worker.coarse();
         Rc::new(HttpTimers {
             worker,
             entry,
-            number,
             phase: Cell::new(Phase::AwaitingRequest),
             request_started: Cell::new(false),
             blocked: Cell::new(false),
@@ -77,15 +70,24 @@ impl HttpTimers {
             request_started_at: Cell::new(since),
             any: Cell::new(false),
             lost: RefCell::default(),
-            upgraded_by: RefCell::default(),
         })
     }
 
+    pub(super) fn worker(&self) -> &Worker {
+        &self.worker
+    }
+
+    pub(super) fn entry(&self) -> &Arc<SessionEntry> {
+        &self.entry
+    }
+
     /// Keeps the trace of a closed or failed server connection for the request's log line.
-    pub(super) fn lose(&self, trace: &mut SessionTrace) {
-        let mut trace = std::mem::take(trace);
-        trace.rest();
+    pub(super) fn keep_trace(&self, trace: SessionTrace) {
         self.lost.replace(trace);
+    }
+
+    pub(super) fn kept_trace(&self) -> Ref<'_, SessionTrace> {
+        self.lost.borrow()
     }
 
     pub(super) fn phase(&self) -> Phase {
@@ -127,7 +129,7 @@ impl HttpTimers {
     /// Records the end of the session. `status_sent` is the status of the final error page.
     pub(crate) fn end(&self, end: records::SessionClose<'_>, status_sent: Option<u16>) {
         // Each server connection has already written its own history entry.
-        if !self.entry.was_recorded() {
+        if !self.entry.history().has_end() {
             end.to_journal();
         }
         // Complete requests are already logged. Only an incomplete one can remain.
@@ -135,11 +137,11 @@ impl HttpTimers {
         if awaited && (self.request_started.get() || !self.any.get()) {
             let status = end.without_request(status_sent);
             if let Some(status) = status.filter(|_| self.request_started.get()) {
-                let counts = &self.entry.frontend.counts;
-                counts.request(end.now);
+                let counts = self.entry.frontend().counts();
+                counts.request(end.now());
                 counts.one(class_of(status));
                 // Otherwise the session's end counts the error.
-                if !end.reason.is_request_error() {
+                if !end.reason().is_request_error() {
                     counts.one(SumCounter::RequestErrors);
                 }
             }
@@ -156,7 +158,7 @@ impl HttpTimers {
     /// Stops the client's timer until the response starts.
     pub(super) fn end_upload(&self) {
         if self.phase.get() == Phase::Requesting {
-            self.entry.stop(Side::Client);
+            self.entry.timers().stop(Side::Client);
         }
     }
 
@@ -165,7 +167,7 @@ impl HttpTimers {
         if side == Side::Client {
             self.blocked.set(blocked);
             match self.phase.get() {
-                Phase::AwaitingRequest if !blocked => self.entry.stop(side),
+                Phase::AwaitingRequest if !blocked => self.entry.timers().stop(side),
                 Phase::AwaitingRequest | Phase::Requesting if blocked => {
                     self.runs(side, self.client_timeout.get())
                 }
@@ -193,17 +195,12 @@ impl HttpTimers {
     }
 
     pub(super) fn stop_timers(&self) {
-        self.entry.stop(Side::Client);
-        self.entry.stop(Side::Server);
+        self.entry.timers().stop(Side::Client);
+        self.entry.timers().stop(Side::Server);
     }
 
     fn runs(&self, side: Side, timeout: Duration) {
-        let now = self.worker.coarse();
-        let left = self.entry.run(side, timeout, now);
-        if left > 0 {
-            let (sweep, number) = (&self.worker.sweep, self.number);
-            sweep.check_no_later(&self.entry, number, left, now);
-        }
+        self.worker.start_timer(&self.entry, side, timeout);
     }
 
     /// Records why the session must end. The first reason is kept.
@@ -211,8 +208,9 @@ impl HttpTimers {
         self.broken.set(self.broken.get().or(Some(reason)));
     }
 
-    pub(super) fn broken(&self) -> Option<CloseReason> {
-        self.broken.get()
+    /// Why the session was aborted, or else its first failure.
+    pub(super) fn failure(&self) -> Option<CloseReason> {
+        self.entry.cut().or(self.broken.get())
     }
 
     /// Sends an error page if the client has received no part of a response. Returns its status if

@@ -85,7 +85,7 @@ fn two() -> [Arc<Pool>; 2] {
 }
 
 #[test]
-fn a_freed_slot_of_any_server_serves_the_oldest_that_may_use_it() {
+fn any_freed_slot_serves_the_oldest_eligible_waiter() {
     for (first_freed, second_freed) in [(0, 1), (1, 0)] {
         let pools = two();
         let wait_queue = pools[0].wait_queue().clone();

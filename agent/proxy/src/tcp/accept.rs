@@ -16,15 +16,15 @@
 //! `bind` mode, a frontend at its `maxconn` leaves new connections in the kernel's backlog. In
 //! the other modes all frontends share a listener, so they wait in the proxy; see `session`.
 
-use super::session::{self, Admission};
+use super::session;
 use super::stream::{Accepted, Stream};
 use super::vip_probe;
-use crate::client_limits::ClientPermit;
 use crate::handoff;
 use crate::health::BANNER;
 use crate::platform::handle;
 use crate::platform::sockets::{self as sys, ReserveOutcome};
 use crate::pool::{Acquired, Slot};
+use crate::resources::Resources;
 use crate::worker::Worker;
 use ha_core::control::vip_probe::ClientPath;
 use ha_core::model::{Mode, Protocol};
@@ -35,7 +35,6 @@ use std::iter;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Connections accepted before yielding to other tasks.
@@ -81,14 +80,13 @@ pub(crate) async fn accept_loop(
         }
         for accepted in 1..=BATCH {
             if accepted == BATCH {
-                let shared = &worker.shared;
-                shared.probes.note_backlog((shared.clock.now)());
+                worker.shared().probes().note_backlog(worker.now());
             }
             let place = place(&worker, kind).await;
             match sys::accept(&listener) {
-                Ok((stream, _)) if !worker.shared.reserves.refill() => {
+                Ok((stream, _)) if !worker.shared().reserves().refill() => {
                     shed(&worker, stream);
-                    worker.shared.reserves.refill();
+                    worker.shared().reserves().refill();
                 }
                 Ok((stream, client)) => {
                     admit_socket(&worker, stream, client, kind, place, delays_acks);
@@ -122,7 +120,8 @@ pub(crate) async fn accept_loop(
 /// Whether the first ACK to some clients of the listener can wait for the response. That needs
 /// HTTP mode, which knows whether the client has more to send. A PROXY header may come by itself.
 fn serves_http(worker: &Worker, kind: ListenerKind) -> bool {
-    let routes = &worker.counted_view().view.routes;
+    let counted = worker.counted_view();
+    let routes = &counted.view().routes;
     let is_http =
         |f: &FrontendView| matches!(f.spec.mode, Mode::Http(_)) && f.spec.accept_proxy.is_empty();
     match kind {
@@ -139,8 +138,7 @@ pub(crate) async fn accept_packet_clients(worker: Rc<Worker>, clients: Clients) 
         let waiting = iter::once(first).chain(iter::from_fn(|| clients.try_accept()));
         for (accepted, connection) in (1..=BATCH).zip(waiting) {
             if accepted == BATCH {
-                let shared = &worker.shared;
-                shared.probes.note_backlog((shared.clock.now)());
+                worker.shared().probes().note_backlog(worker.now());
             }
             let (client, local) = (connection.peer_addr(), connection.local_addr());
             admit(&worker, Stream::Packet(connection), client, local, None);
@@ -157,19 +155,13 @@ async fn place(worker: &Worker, kind: ListenerKind) -> Option<Slot> {
     };
     let acquired = {
         let counted = worker.counted_view();
-        let routes = &counted.view.routes;
-        let frontend = routes.frontend_at(Protocol::Tcp, address)?;
-        counted
-            .stats
-            .frontends
-            .get(&frontend.spec.name)?
-            .pool
-            .acquire(0)
+        let (frontend, _) = counted.frontend_at(Protocol::Tcp, address)?;
+        frontend.pool().acquire(0)
     };
     match acquired {
         Acquired::Now(slot) => Some(slot),
         Acquired::Later(turn) => {
-            let _paused = worker.shared.probes.pause();
+            let _paused = worker.shared().probes().pause();
             Some(turn.await)
         }
         Acquired::Full => None,
@@ -225,23 +217,19 @@ fn admit_client(
     local: SocketAddr,
     place: Option<Slot>,
 ) {
-    let shared = &worker.shared;
+    let shared = worker.shared();
     let canonical = |a: SocketAddr| SocketAddr::new(a.ip().to_canonical(), a.port());
     let (client, local) = (canonical(client), canonical(local));
     let counted = worker.counted_view();
-    let frontend = counted
-        .view
-        .routes
-        .frontend_at(Protocol::Tcp, local)
-        .and_then(|f| Some((counted.stats.frontends.get(&f.spec.name)?, f)));
+    let frontend = counted.frontend_at(Protocol::Tcp, local);
     let Some((frontend, view)) = frontend.filter(|_| worker.may_serve()) else {
-        shared.stats.refused.fetch_add(1, Relaxed);
+        shared.stats().count_refused(1);
         return worker.prepare_abort(&stream);
     };
     let spec = &view.spec;
     let expects_proxy_header = !spec.accept_proxy.is_empty();
     if expects_proxy_header && !spec.accept_proxy.iter().any(|n| n.contains(client.ip())) {
-        shared.stats.refused.fetch_add(1, Relaxed);
+        shared.stats().count_refused(1);
         worker.warn_untrusted_peer(&spec.name, client.ip());
         return worker.prepare_abort(&stream);
     }
@@ -250,57 +238,46 @@ fn admit_client(
         frontend.note_denied(client.ip());
         return worker.prepare_abort(&stream);
     }
-    // Check capacity first, so that a shed connection does not count against its client.
-    let sessions = shared.stats.sessions.fetch_add(1, Relaxed);
-    let leave = || shared.stats.sessions.fetch_sub(1, Relaxed);
-    if sessions >= shared.sessions_max {
-        leave();
-        return shared.report.note_shed(sessions);
-    }
-    shared.stats.peak.note(sessions as u32 + 1);
+    let Some(others) = shared.reserve(Protocol::Tcp) else {
+        return;
+    };
+    shared.capacity().peak().note(others as u32 + 1);
     let counts = (!expects_proxy_header).then_some(client.ip());
-    let now = (shared.clock.now)();
-    let of_client = counts
-        .map(|of| ClientPermit::of(&frontend.clients, spec.limit, of, shared.sessions_max, now));
-    let Ok(of_client) = of_client.unwrap_or(Ok(None)) else {
-        leave();
+    let now = shared.now();
+    let permit = counts.map(|of| frontend.permit(of, spec.limit, shared.capacity(), now));
+    let Ok(permit) = permit.unwrap_or(Ok(None)) else {
+        shared.capacity().release(Protocol::Tcp);
         return worker.prepare_abort(&stream);
     };
     let path = ClientPath {
         vip: local.ip(),
         client: client.ip(),
     };
-    shared.recent_clients.note(path, now);
+    shared.recent_clients().note(path, now);
     // A program on this machine or on another member proves nothing about the clients' path.
-    if path.client != path.vip && !counted.view.routes.members.contains(&path.client) {
-        shared.recent_clients.note_port(local, now);
+    if path.client != path.vip && !counted.view().routes.members.contains(&path.client) {
+        shared.recent_clients().note_port(local, now);
     }
-    let admitted = Admission {
-        frontend: frontend.clone(),
-        place,
-        counted: of_client,
-        announced: expects_proxy_header.then_some(spec.limit),
-        mode: spec.mode,
-        client_timeout: spec.client_timeout,
-        now,
+    let Ok(stream) = stream.into_stream() else {
+        drop((permit, place));
+        shared.capacity().release(Protocol::Tcp);
+        return shared.events().note_shed(others);
     };
-    if !session::start(worker, stream, client, local, admitted) {
-        leave();
-        shared.report.note_shed(sessions);
-    }
+    let entry = worker.new_entry(Protocol::Tcp, client, local, frontend, now);
+    session::start(worker, entry, stream, view, Resources::new(place, permit));
 }
 
 /// Responds to a self-check with this worker's index.
 fn answer_self_check(worker: &Worker, mut stream: TcpStream) {
     // A new connection has room for one line. An error only means that the checker has gone.
-    let _ = stream.write_all(format!("{BANNER}{}\n", worker.index).as_bytes());
+    let _ = stream.write_all(format!("{BANNER}{}\n", worker.index()).as_bytes());
     sys::fin_on_close(&stream);
 }
 
 /// Resets the next connection for lack of descriptors, or pauses. Returns `None` if no connection
 /// is waiting.
 async fn shed_one(worker: &Worker, listener: &TcpListener) -> Option<()> {
-    let reserves = &worker.shared.reserves;
+    let reserves = worker.shared().reserves();
     match reserves.spend(listener, |stream| shed(worker, stream)) {
         ReserveOutcome::Reset => {}
         ReserveOutcome::BacklogEmpty => return None,
@@ -311,7 +288,6 @@ async fn shed_one(worker: &Worker, listener: &TcpListener) -> Option<()> {
 
 /// Counts a connection for which no descriptor is left, and then closes it.
 fn shed(worker: &Worker, stream: TcpStream) {
-    let shared = &worker.shared;
-    shared.report.note_shed(shared.stats.sessions.load(Relaxed));
+    worker.shared().note_shed();
     worker.prepare_abort(&stream);
 }

@@ -2,7 +2,7 @@
 
 use super::stream::Stream;
 use crate::dispatch::{self, ConnectError, Connector, ServerHold, find_server};
-use crate::entry::SessionEntry;
+use crate::entry::{SessionEntry, SocketWatch};
 use crate::platform::sockets as sys;
 use crate::worker::Worker;
 use ha_core::model::proxy_header;
@@ -52,8 +52,26 @@ pub(crate) async fn find(
     .await
 }
 
+/// Prepares the connection from [`find`] for the client's data, and starts the idle timers.
+pub(crate) async fn attach(
+    worker: &Worker,
+    entry: &SessionEntry,
+    client: &Stream,
+    held: &mut ServerHold<Stream>,
+    forward: &Forward,
+) -> Result<(), CloseReason> {
+    let (server, stats) = held.connected()?;
+    send_proxy_header(entry, forward, server).await?;
+    let sockets = [
+        SocketWatch::new(client.handle(), forward.client_keepalive),
+        SocketWatch::new(server.handle(), forward.server_keepalive),
+    ];
+    worker.attach_server(entry, stats.clone(), forward, sockets);
+    Ok(())
+}
+
 /// Sends the PROXY header, if the backend has `send_proxy`.
-pub(crate) async fn send_proxy_header(
+async fn send_proxy_header(
     entry: &SessionEntry,
     forward: &Forward,
     server: &mut Stream,

@@ -103,7 +103,7 @@ impl Nagle {
 /// Relays until the session ends, starting with the bytes already read from each side.
 pub(super) async fn relay(
     worker: &Worker,
-    (entry, place): (&Arc<SessionEntry>, usize),
+    entry: &Arc<SessionEntry>,
     client: &mut Stream,
     server: &mut Stream,
     [by_client, by_server]: [Vec<u8>; 2],
@@ -136,9 +136,7 @@ pub(super) async fn relay(
             } else if this.fin_follows {
                 to.finish_writing();
             }
-            worker
-                .sweep
-                .half_closed(entry, place, this.to(), worker.coarse());
+            worker.note_half_close(entry, this.to());
         }
         // No bytes have completed the server's handshake, and the server may have to speak first.
         if inward.nagle == Nagle::OnAtFirst {
@@ -167,7 +165,7 @@ pub(super) async fn relay(
         .into_iter()
         .flatten()
     {
-        worker.pipes.give_back(pipe);
+        worker.pipes().give_back(pipe);
     }
     ended
 }
@@ -334,7 +332,7 @@ impl Direction {
             match read {
                 Ok(0) => self.note_end(from, verify_eof),
                 Ok(n) => {
-                    worker.sweep.count(entry, self.from, n, worker.coarse());
+                    worker.note_received(entry, self.from, n);
                     self.learn(n);
                 }
                 Err(lost) => return Poll::Ready(Err(lost)),
@@ -363,7 +361,7 @@ impl Direction {
             while pipe.held() > 0 {
                 ready!(to.poll_write_ready(cx))?;
                 match to.try_io(Interest::WRITABLE, || pipe.drain(to)) {
-                    Ok(_) => entry.touch(to_side, worker.coarse()),
+                    Ok(_) => worker.note_sent(entry, to_side),
                     Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
                     Err(e) => return Poll::Ready(Err(e)),
                 }
@@ -372,11 +370,11 @@ impl Direction {
         if !self.splicing
             && let Some(pipe) = self.pipe.take()
         {
-            worker.pipes.give_back(pipe);
+            worker.pipes().give_back(pipe);
         }
         while self.sent < self.pending.len() {
             self.sent += ready!(Pin::new(&mut *to).poll_write(cx, &self.pending[self.sent..]))?;
-            entry.touch(to_side, worker.coarse());
+            worker.note_sent(entry, to_side);
         }
         if self.sent > 0 {
             (self.pending, self.sent) = (Vec::new(), 0);
@@ -394,7 +392,7 @@ impl Direction {
         to: &mut Stream,
         verify_eof: bool,
     ) -> Poll<Result<usize, BrokenSide>> {
-        let mut buffer = worker.buffer.borrow_mut();
+        let mut buffer = worker.buffer();
         let mut read = ReadBuf::new(&mut buffer);
         if ready!(Pin::new(&mut *from).poll_read(cx, &mut read)).is_err() {
             return Poll::Ready(Err(BrokenSide {
@@ -428,7 +426,7 @@ impl Direction {
             match written {
                 Poll::Ready(Ok(n)) => {
                     sent += n;
-                    entry.touch(self.to(), worker.coarse());
+                    worker.note_sent(entry, self.to());
                 }
                 Poll::Ready(Err(_)) => {
                     return Poll::Ready(Err(BrokenSide {
@@ -476,7 +474,7 @@ impl Direction {
     /// Whether the next read is spliced. Takes a pipe if one is needed.
     fn uses_pipe(&mut self, worker: &Worker) -> bool {
         if self.splicing && self.pipe.is_none() {
-            self.pipe = worker.pipes.take();
+            self.pipe = worker.pipes().take();
             // Without a pipe, copy until the next streak of large reads.
             self.splicing = self.pipe.is_some();
             self.may_hide_reset |= self.splicing;

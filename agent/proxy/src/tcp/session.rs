@@ -8,42 +8,31 @@
 //! A session is aborted by dropping its task. All clean-up is in [`Session`]'s `Drop`, so no exit
 //! path can miss a counter, a slot or the reset.
 
-use super::connect::{find, send_proxy_header};
+use super::connect::{attach, find};
 use super::delivery::{ABORT_GRACE, DeliveryError, delivered};
 use super::proxy_protocol;
 use super::relay::{CloseMode, relay};
 use super::state::is_draining;
-use super::stream::{Accepted, Stream};
-use crate::client_limits::ClientPermit;
-use crate::dispatch::{ServerHold, take_frontend_slot};
-use crate::entry::{SessionEntry, SocketWatch};
-use crate::events;
+use super::stream::Stream;
+use crate::entry::SessionEntry;
 use crate::http::{self, HttpOutcome, HttpTimers, Upgraded};
-use crate::pool::Slot;
-use crate::records;
-use crate::stats::FrontendStats;
+use crate::resources::Resources;
 use crate::worker::Worker;
-use ha_core::base::time::Instant;
-use ha_core::model::{ClientLimit, HttpMode, Mode, Protocol};
+use ha_core::model::{ClientLimit, HttpMode, Mode};
 use ha_core::routing::close::CloseReason;
-use ha_core::routing::counters::SumCounter;
-use ha_core::routing::dispatch::BindingState;
 use ha_core::routing::session_log::HttpLogFields;
-use std::net::SocketAddr;
+use ha_core::routing::view::FrontendView;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::task::spawn_local;
 
 /// A session and the resources that it owns.
-pub(super) struct Session {
-    pub(super) worker: Rc<Worker>,
-    pub(super) entry: Arc<SessionEntry>,
-    pub(super) client: Rc<Stream>,
-    held: ServerHold<Stream>,
-    place: Option<Slot>,
-    counted: Option<ClientPermit>,
+struct Session {
+    worker: Rc<Worker>,
+    entry: Arc<SessionEntry>,
+    client: Rc<Stream>,
+    resources: Resources<Stream>,
     /// Set if a PROXY header is expected: the limit to apply to the client that it names.
     announced: Option<ClientLimit>,
     mode: Mode,
@@ -54,79 +43,35 @@ pub(super) struct Session {
     upgraded_by: Option<Box<HttpLogFields>>,
     /// The status of the error page that ended an HTTP session.
     error_page: Option<u16>,
-    number: usize,
     outcome: (CloseReason, CloseMode),
 }
 
-/// The frontend settings and permits of an admitted connection.
-pub(super) struct Admission {
-    pub(super) frontend: Arc<FrontendStats>,
-    pub(super) place: Option<Slot>,
-    pub(super) counted: Option<ClientPermit>,
-    pub(super) announced: Option<ClientLimit>,
-    pub(super) mode: Mode,
-    pub(super) client_timeout: Duration,
-    pub(super) now: Instant,
-}
-
-/// Starts a session. Returns `false` and closes the connection if that fails.
+/// Starts the session of an admitted connection.
 pub(super) fn start(
     worker: &Rc<Worker>,
-    stream: impl Accepted,
-    client: SocketAddr,
-    local: SocketAddr,
-    admitted: Admission,
-) -> bool {
-    let Admission {
-        frontend,
-        place,
-        counted,
-        announced,
-        mode,
-        client_timeout,
-        now,
-    } = admitted;
-    let Ok(stream) = stream.into_stream() else {
-        return false;
-    };
-    let shared = &worker.shared;
-    if worker.table.len() == 0 {
-        worker.update_coarse();
-        worker.first_session.notify_one();
-    }
-    let (id, started) = (worker.next_session(), (shared.clock.wall)());
-    shared.stats.counts.session(now, started);
-    frontend.counts.session(now, started);
-    let entry = Arc::new(SessionEntry::new(
-        id,
-        Protocol::Tcp,
-        client,
-        local,
-        frontend,
-        (now, started),
-    ));
-    worker.table.insert(entry.clone(), |number| {
-        let outcome = (CloseReason::Shutdown, CloseMode::Reset);
+    entry: Arc<SessionEntry>,
+    client: Stream,
+    frontend: &FrontendView,
+    resources: Resources<Stream>,
+) {
+    let spec = &frontend.spec;
+    worker.add_session(entry.clone(), || {
         let mut session = Session {
             worker: worker.clone(),
             entry,
-            client: Rc::new(stream),
-            held: ServerHold::default(),
-            place,
-            counted,
-            announced,
-            mode,
-            client_timeout,
+            client: Rc::new(client),
+            resources,
+            announced: (!spec.accept_proxy.is_empty()).then_some(spec.limit),
+            mode: spec.mode,
+            client_timeout: spec.client_timeout,
             requests: None,
             upgraded_by: None,
             error_page: None,
-            number,
-            outcome,
+            outcome: (CloseReason::Shutdown, CloseMode::Reset),
         };
         // An `async fn` that takes the session by value would store it twice.
         spawn_local(async move { session.run().await }).abort_handle()
     });
-    true
 }
 
 impl Session {
@@ -139,9 +84,9 @@ impl Session {
 
     async fn serve(&mut self) -> Result<(CloseReason, CloseMode), CloseReason> {
         self.read_proxy_header().await?;
-        if self.place.is_none() {
-            self.place = Some(take_frontend_slot(&self.worker, &self.entry, &*self.client).await?);
-        }
+        self.resources
+            .take_frontend_slot(&self.worker, &self.entry, &*self.client)
+            .await?;
         match self.mode {
             Mode::Tcp => self.serve_tcp().await,
             Mode::Http(mode) => self.serve_requests(mode).await,
@@ -150,22 +95,9 @@ impl Session {
 
     /// Serves a session in TCP mode.
     async fn serve_tcp(&mut self) -> Result<(CloseReason, CloseMode), CloseReason> {
-        let forward = find(&self.worker, &self.entry, &self.client, &mut self.held).await?;
-        let (Some(server), Some(stats)) = (&mut self.held.server, &self.held.stats) else {
-            return Err(CloseReason::Internal);
-        };
-        if forward.binding == BindingState::Uncommitted {
-            let counted = &self.worker.shared.stats.bindings_uncommitted;
-            counted.fetch_add(1, Relaxed);
-        }
-        send_proxy_header(&self.entry, &forward, server).await?;
-        let ends = [
-            SocketWatch::new(self.client.handle(), forward.client_keepalive),
-            SocketWatch::new(server.handle(), forward.server_keepalive),
-        ];
-        let now = self.worker.coarse();
-        self.entry.attach_server(stats.clone(), &forward, ends, now);
-        self.worker.sweep.watch(&self.entry, self.number, now);
+        let held = self.resources.held_mut();
+        let forward = find(&self.worker, &self.entry, &self.client, held).await?;
+        attach(&self.worker, &self.entry, &self.client, held, &forward).await?;
         self.relay([Vec::new(), Vec::new()]).await
     }
 
@@ -174,20 +106,14 @@ impl Session {
         mode: HttpMode,
     ) -> Result<(CloseReason, CloseMode), CloseReason> {
         let (worker, entry) = (self.worker.clone(), self.entry.clone());
-        let timers = HttpTimers::new(worker, entry, self.number, self.client_timeout);
+        let timers = HttpTimers::new(worker, entry, self.client_timeout);
         self.requests = Some(timers.clone());
         match http::serve(timers, self.client.clone(), mode).await {
             HttpOutcome::Ended(reason, ending) => Ok(self.deliver_responses(reason, ending).await),
             HttpOutcome::Upgraded(upgraded) => {
-                let Upgraded {
-                    server,
-                    held,
-                    buffered,
-                    by,
-                } = *upgraded;
+                let Upgraded { held, buffered, by } = *upgraded;
                 (self.requests, self.upgraded_by) = (None, by);
-                self.held = held;
-                self.held.server = Some(server);
+                *self.resources.held_mut() = held;
                 self.relay(buffered).await
             }
         }
@@ -241,9 +167,9 @@ impl Session {
         }
         self.worker.prepare_abort(&*self.client);
         let Some(server) = self
-            .held
-            .server
-            .as_ref()
+            .resources
+            .held()
+            .server()
             .filter(|_| ending == CloseMode::Reset)
         else {
             return;
@@ -260,11 +186,10 @@ impl Session {
         &mut self,
         buffered: [Vec<u8>; 2],
     ) -> Result<(CloseReason, CloseMode), CloseReason> {
-        let entry = (&self.entry, self.number);
         // No other reference to the client's socket remains.
         let client = Rc::get_mut(&mut self.client).ok_or(CloseReason::Internal)?;
-        let server = self.held.server.as_mut().ok_or(CloseReason::Internal)?;
-        Ok(relay(&self.worker, entry, client, server, buffered).await)
+        let (server, _) = self.resources.held_mut().connected()?;
+        Ok(relay(&self.worker, &self.entry, client, server, buffered).await)
     }
 
     /// Reads the PROXY header if one is expected, and applies the access rules to its client.
@@ -280,20 +205,17 @@ impl Session {
         if let Some(ends) = found {
             self.entry.announce(ends);
         }
-        let (client, clients) = (self.entry.client().ip(), &self.entry.frontend.clients);
+        let (client, frontend) = (self.entry.client().ip(), self.entry.frontend());
         let counted = self.worker.counted_view();
-        let view = counted
-            .view
-            .routes
-            .frontend_at(Protocol::Tcp, self.entry.local);
+        let view = self.entry.frontend_in(&counted.view().routes);
         if !view.is_some_and(|view| view.access.admit(client)) {
-            self.entry.frontend.note_denied(client);
+            frontend.note_denied(client);
             return Err(CloseReason::NoFrontend);
         }
-        let shared = &self.worker.shared;
-        let (most, now) = (shared.sessions_max, (shared.clock.now)());
-        let counted = ClientPermit::of(clients, limit, client, most, now);
-        self.counted = counted.map_err(|_| CloseReason::TooManyOfClient)?;
+        let shared = self.worker.shared();
+        let permit = frontend.permit(client, limit, shared.capacity(), shared.now());
+        self.resources
+            .set_permit(permit.map_err(|_| CloseReason::TooManyOfClient)?);
         Ok(())
     }
 }
@@ -309,35 +231,13 @@ impl Drop for Session {
         }
         self.prepare_close(reason, ending);
         let requests = self.requests.take();
-        // Leave the table before the sockets close, because timer checks use their descriptors.
-        self.worker.table.remove(self.number);
-        self.entry.flush_bytes();
-        let shared = &self.worker.shared;
-        let now = (shared.clock.now)();
-        let end = records::SessionClose {
-            worker: &self.worker,
-            entry: &self.entry,
-            trace: &self.held.trace,
-            holds: self.held.slot.is_some(),
-            reason,
-            now,
-        };
-        match requests {
-            Some(requests) => requests.end(end, self.error_page),
-            None => {
-                end.to_journal();
-                end.to_log(self.upgraded_by.take());
-            }
-        }
-        // Close before freeing the slot, or the server could briefly exceed its `maxconn`.
-        drop(self.held.server.take());
-        drop((self.held.slot.take(), self.place.take()));
-        drop(self.counted.take());
-        self.held.trace.ended(reason, &self.entry, now);
-        if reason.is_request_error() {
-            self.entry.frontend.counts.one(SumCounter::RequestErrors);
-        }
-        shared.stats.sessions.fetch_sub(1, Relaxed);
-        events::ended(&self.entry, reason);
+        self.resources
+            .release(&self.worker, &self.entry, reason, |end| match requests {
+                Some(requests) => requests.end(end, self.error_page),
+                None => {
+                    end.to_journal();
+                    end.to_log(self.upgraded_by.take());
+                }
+            });
     }
 }

@@ -5,7 +5,6 @@
 
 use super::drill_transfer;
 use super::stream::{Accepted, Stream};
-use crate::probe_state::Counted;
 use crate::worker::Worker;
 use ha_core::control::drill::{IDENTIFY_REQUEST, TRANSFER_REQUEST, TRANSFER_TIMEOUT};
 use ha_core::control::vip_probe::{
@@ -15,8 +14,6 @@ use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::PoisonError;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -29,24 +26,15 @@ const REQUESTS: [&[u8; 16]; 4] = [
     IDENTIFY_REQUEST,
     TRANSFER_REQUEST,
 ];
-/// A removed member may probe once more before it notices its removal.
-const FORMER_MEMBER_FOR: Duration = Duration::from_secs(10);
-/// Concurrent inspections. Further connections from the probes' ports are reset.
-const INSPECTIONS_MAX: usize = 512;
 
 /// Whether a connection from `client` may be a probe.
 pub(super) fn is_candidate(worker: &Worker, client: SocketAddr) -> bool {
     if !SOURCE_PORTS.contains(&client.port()) {
         return false;
     }
-    let (ip, now) = (client.ip().to_canonical(), (worker.shared.clock.now)());
-    let sources = worker.shared.probes.sources.lock();
-    let mut sources = sources.unwrap_or_else(PoisonError::into_inner);
-    sources.retain(|_, at| now.saturating_since(*at) < FORMER_MEMBER_FOR);
-    if worker.counted_view().view.routes.members.contains(&ip) {
-        sources.insert(ip, now);
-    }
-    sources.contains_key(&ip)
+    let (ip, now) = (client.ip().to_canonical(), worker.now());
+    let is_member = || worker.counted_view().view().routes.members.contains(&ip);
+    worker.shared().probes().is_source(ip, is_member, now)
 }
 
 /// Answers a probe, or passes any other connection to `admit`.
@@ -55,12 +43,10 @@ pub(super) fn inspect(
     stream: impl Accepted,
     admit: impl FnOnce(&Rc<Worker>, Stream) + 'static,
 ) {
-    let inspections = &worker.shared.probes.inspections;
-    if inspections.load(Relaxed) >= INSPECTIONS_MAX {
+    let Some(counted) = worker.shared().probes().begin_inspection() else {
         return worker.prepare_abort(&stream);
-    }
-    let counted = Counted::new(inspections);
-    let lease_ended = worker.shared.gate.next_close();
+    };
+    let lease_ended = worker.shared().gate().next_close();
     tokio::task::spawn_local(async move {
         let _counted = counted;
         let Ok(mut stream) = stream.into_stream() else {
@@ -103,7 +89,7 @@ async fn answer(worker: &Worker, stream: &mut Stream) -> io::Result<()> {
     stream.read_exact(&mut request).await?;
     may_serve()?;
     if [IDENTIFY_REQUEST, TRANSFER_REQUEST].contains(&&request) {
-        let node = worker.shared.probes.node.get().copied().unwrap_or_default();
+        let node = worker.shared().probes().node();
         let greeting = [*GREETING, node.0.into_bytes()];
         stream.write_all(greeting.as_flattened()).await?;
     } else {

@@ -16,25 +16,22 @@ use super::datagram::Envelope;
 use super::reply::ReplyPath;
 use super::state::UdpWorker;
 use crate::client_limits::ClientPermit;
-use crate::dispatch::{self, ConnectError, Connector, find_server, take_frontend_slot};
+use crate::dispatch::{self, ConnectError, Connector, find_server};
 use crate::entry::{SessionEntry, Side, SocketWatch};
-use crate::events;
 use crate::platform::datagrams::{self, AT_ONCE};
 use crate::platform::handle::{self, Registered};
 use crate::platform::sockets as sys;
 use crate::platform::udp_sockets;
-use crate::pool::Slot;
-use crate::records;
+use crate::resources::Resources;
 use crate::tcp::state::StreamHandle;
 use ha_core::base::id::ServerId;
 use ha_core::routing::close::CloseReason;
-use ha_core::routing::dispatch::{BindingState, StepResult};
-use std::cell::{Cell, RefCell};
+use ha_core::routing::dispatch::StepResult;
+use std::cell::RefCell;
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::io::Interest;
 use tokio::sync::Notify;
@@ -49,10 +46,8 @@ type ServerSocket = Rc<Registered<UdpSocket>>;
 
 /// The part of a flow that the receiver uses.
 pub(super) struct Flow {
-    pub(super) entry: Arc<SessionEntry>,
-    /// The flow's index in the worker's table.
-    pub(super) number: Cell<usize>,
-    pub(super) reply_path: RefCell<ReplyPath>,
+    entry: Arc<SessionEntry>,
+    reply_path: RefCell<ReplyPath>,
     upstream: RefCell<Upstream>,
     /// Fires when sending has found that the server's port is closed.
     refused: Notify,
@@ -67,12 +62,10 @@ struct Upstream {
 
 /// A flow's task and the resources that it owns.
 pub(super) struct FlowTask {
-    pub(super) udp: Rc<UdpWorker>,
-    pub(super) flow: Rc<Flow>,
-    pub(super) held: dispatch::ServerHold<ServerSocket>,
-    pub(super) place: Option<Slot>,
-    pub(super) counted: Option<ClientPermit>,
-    pub(super) outcome: CloseReason,
+    udp: Rc<UdpWorker>,
+    flow: Rc<Flow>,
+    resources: Resources<ServerSocket>,
+    outcome: CloseReason,
 }
 
 impl Flow {
@@ -83,11 +76,10 @@ impl Flow {
     ) -> Rc<Flow> {
         Rc::new(Flow {
             entry,
-            number: Cell::new(0),
             reply_path: RefCell::new(reply_path),
             upstream: RefCell::new(Upstream {
                 server: None,
-                held: FlowBuffer::new(&udp.held),
+                held: udp.new_buffer(),
                 unproven: true,
             }),
             refused: Notify::new(),
@@ -96,19 +88,33 @@ impl Flow {
 
     /// Forwards the client's datagrams, or buffers them until there is a server.
     pub(super) fn take(&self, udp: &UdpWorker, datagrams: &[&[u8]]) {
-        let (worker, bytes) = (&udp.worker, datagrams.iter().map(|d| d.len()).sum());
-        let now = worker.coarse();
-        worker.sweep.count(&self.entry, Side::Client, bytes, now);
-        self.entry.touch(Side::Server, now);
+        let (worker, bytes) = (udp.worker(), datagrams.iter().map(|d| d.len()).sum());
+        worker.note_received(&self.entry, Side::Client, bytes);
+        worker.note_sent(&self.entry, Side::Server);
         let dropped = self.upstream.borrow_mut().take(datagrams, &self.refused);
         if dropped > 0 {
-            worker.shared.stats.dropped.fetch_add(dropped, Relaxed);
+            worker.shared().stats().count_dropped(dropped);
         }
     }
 
     /// Takes the datagrams that no server has accepted.
     fn left(&self) -> FlowBuffer {
         std::mem::take(&mut self.upstream.borrow_mut().held)
+    }
+
+    pub(super) fn is_aborted(&self) -> bool {
+        self.entry.cut().is_some()
+    }
+
+    pub(super) fn reply_path(&self) -> ReplyPath {
+        self.reply_path.borrow().clone()
+    }
+
+    /// Follows the client's router, which may change during a flow in packet mode.
+    pub(super) fn update_reply_path(&self, latest: &ReplyPath) {
+        if let ReplyPath::Packet(_) = latest {
+            self.reply_path.replace(latest.clone());
+        }
     }
 }
 
@@ -203,6 +209,15 @@ enum FlowEnd {
 }
 
 impl FlowTask {
+    pub(super) fn new(udp: Rc<UdpWorker>, flow: Rc<Flow>, permit: Option<ClientPermit>) -> Self {
+        FlowTask {
+            udp,
+            flow,
+            resources: Resources::new(None, permit),
+            outcome: CloseReason::Shutdown,
+        }
+    }
+
     /// Runs the flow. Returns the undelivered datagrams if they should start a new flow.
     pub(super) async fn run(mut self) -> Option<FlowBuffer> {
         self.outcome = match self.serve().await {
@@ -215,50 +230,44 @@ impl FlowTask {
 
     async fn serve(&mut self) -> Result<CloseReason, CloseReason> {
         let (udp, flow) = (self.udp.clone(), self.flow.clone());
-        let (worker, entry) = (&udp.worker, &flow.entry);
-        self.place = Some(take_frontend_slot(worker, entry, &UdpConnector).await?);
+        let (worker, entry) = (udp.worker(), &flow.entry);
+        self.resources
+            .take_frontend_slot(worker, entry, &UdpConnector)
+            .await?;
         let mut dispatch = dispatch::begin(entry);
         let mut happened = StepResult::Arrived;
         let forward = loop {
-            let held = &mut self.held;
+            let held = self.resources.held_mut();
             let forward =
                 find_server(worker, entry, &UdpConnector, &mut dispatch, held, happened).await?;
-            let Some(server) = self.held.server.clone() else {
-                return Err(CloseReason::Internal);
-            };
-            if forward.binding == BindingState::Uncommitted {
-                let counted = &worker.shared.stats.bindings_uncommitted;
-                counted.fetch_add(1, Relaxed);
-            }
+            let server = held.server().cloned().ok_or(CloseReason::Internal)?;
             self.open(&server);
             match self.prove(&server, forward.server).await {
                 Ok(()) => break forward,
                 Err(FlowEnd::LeaseEnded) => return Err(CloseReason::LeaseEnded),
                 Err(FlowEnd::Refused) => {
                     self.close();
-                    dispatch::release_slot(entry, &mut self.held, forward.server);
-                    dispatch::note_failed(worker, &self.held, forward.server);
+                    self.resources
+                        .held_mut()
+                        .release_slot(entry, forward.server);
+                    self.resources.held().note_failed(worker, forward.server);
                     tracing::debug!(client = %entry.client(), server = forward.server.0, "the server's port is closed");
                     happened = StepResult::ConnectFailed;
                 }
             }
         };
-        let (Some(server), Some(stats)) = (self.held.server.clone(), self.held.stats.clone())
-        else {
-            return Err(CloseReason::Internal);
-        };
+        let (server, stats) = self.resources.held_mut().connected()?;
+        let server = server.clone();
         let watched =
             || SocketWatch::new(StreamHandle::of_socket(server.get_ref()), Duration::ZERO);
-        let now = worker.coarse();
-        entry.attach_server(stats, &forward, [watched(), watched()], now);
-        worker.sweep.watch(entry, flow.number.get(), now);
+        worker.attach_server(entry, stats.clone(), &forward, [watched(), watched()]);
         loop {
             match self.relay_replies(&server).await {
-                Ok(true) => dispatch::note_working(worker, &self.held, forward.server),
+                Ok(true) => self.resources.held().note_working(worker, forward.server),
                 Ok(false) => {}
                 Err(FlowEnd::LeaseEnded) => return Err(CloseReason::LeaseEnded),
                 Err(FlowEnd::Refused) => {
-                    dispatch::note_failed(worker, &self.held, forward.server);
+                    self.resources.held().note_failed(worker, forward.server);
                     return Err(CloseReason::ServerAbort);
                 }
             }
@@ -273,8 +282,8 @@ impl FlowTask {
             let (dropped, rest) = send(server.get_ref(), &waited);
             (dropped, !rest.is_empty())
         };
-        let stats = &self.udp.worker.shared.stats;
-        stats.dropped.fetch_add(dropped, Relaxed);
+        let stats = self.udp.worker().shared().stats();
+        stats.count_dropped(dropped);
         upstream.server = Some(server.clone());
         if refused {
             upstream.server = None;
@@ -285,7 +294,7 @@ impl FlowTask {
     /// Detaches the server, so that datagrams are buffered again.
     fn close(&mut self) {
         self.flow.upstream.borrow_mut().server = None;
-        self.held.server = None;
+        drop(self.resources.held_mut().take_server());
     }
 
     /// Waits until the server replies, or [`SETTLED`] passes without an error.
@@ -300,7 +309,7 @@ impl FlowTask {
             () = sleep(SETTLED) => false,
         };
         if proven {
-            dispatch::note_working(&self.udp.worker, &self.held, id);
+            self.resources.held().note_working(self.udp.worker(), id);
         }
         let mut upstream = self.flow.upstream.borrow_mut();
         upstream.unproven = false;
@@ -333,22 +342,22 @@ impl FlowTask {
 
     /// Forwards one batch of replies and returns its size.
     fn forward_batch(&self, server: &UdpSocket) -> Result<usize, FlowEnd> {
-        let (worker, entry) = (&self.udp.worker, &self.flow.entry);
-        let mut inbox = self.udp.inbox.borrow_mut();
+        let (worker, entry) = (self.udp.worker(), &self.flow.entry);
+        let mut inbox = self.udp.inbox();
         let count = match inbox.receive(server) {
             Ok(count) => count,
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Ok(0),
             Err(_) => return Err(FlowEnd::Refused),
         };
         let datagrams: Vec<&[u8]> = inbox.datagrams().map(|d| d.bytes).collect();
-        let (bytes, now) = (datagrams.iter().map(|d| d.len()).sum(), worker.coarse());
-        worker.sweep.count(entry, Side::Server, bytes, now);
-        entry.touch(Side::Client, now);
+        let bytes = datagrams.iter().map(|d| d.len()).sum();
+        worker.note_received(entry, Side::Server, bytes);
+        worker.note_sent(entry, Side::Client);
         let envelope = Envelope {
-            from: entry.local,
+            from: entry.local(),
             to: entry.client(),
         };
-        let (reply_sockets, path) = (&self.udp.reply_sockets, self.flow.reply_path.borrow());
+        let (reply_sockets, path) = (self.udp.reply_sockets(), self.flow.reply_path.borrow());
         let answered = reply_sockets.answer(worker, &path, envelope, &datagrams);
         answered.map_err(|_| FlowEnd::LeaseEnded)?;
         Ok(count)
@@ -358,29 +367,11 @@ impl FlowTask {
 impl Drop for FlowTask {
     fn drop(&mut self) {
         let reason = self.flow.entry.cut().unwrap_or(self.outcome);
-        let (worker, entry) = (&self.udp.worker, &self.flow.entry);
-        // Leave the table before the socket closes, because timer checks use its descriptor.
-        worker.table.remove(self.flow.number.get());
-        entry.flush_bytes();
-        let now = (worker.shared.clock.now)();
-        let end = records::SessionClose {
-            worker,
-            entry,
-            trace: &self.held.trace,
-            holds: self.held.slot.is_some(),
-            reason,
-            now,
-        };
-        end.to_journal();
-        end.to_log(None);
-        self.flow.upstream.borrow_mut().server = None;
-        drop(self.held.server.take());
-        drop((self.held.slot.take(), self.place.take()));
-        drop(self.counted.take());
-        self.held.trace.ended(reason, entry, now);
-        let stats = &worker.shared.stats;
-        stats.flows.fetch_sub(1, Relaxed);
-        stats.sessions.fetch_sub(1, Relaxed);
-        events::ended(entry, reason);
+        let (worker, entry) = (self.udp.worker(), &self.flow.entry);
+        self.resources.release(worker, entry, reason, |end| {
+            end.to_journal();
+            end.to_log(None);
+            self.flow.upstream.borrow_mut().server = None;
+        });
     }
 }

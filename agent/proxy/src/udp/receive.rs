@@ -14,13 +14,9 @@ use super::datagram::Datagram;
 use super::flow::{Flow, FlowTask};
 use super::reply::ReplyPath;
 use super::state::UdpWorker;
-use crate::client_limits::ClientPermit;
-use crate::dispatch;
-use crate::entry::SessionEntry;
 use crate::platform::datagrams::AT_ONCE;
 use crate::platform::handle;
 use ha_core::model::Protocol;
-use ha_core::routing::close::CloseReason;
 use ha_packet::Datagrams;
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -29,7 +25,6 @@ use std::iter;
 use std::net::{SocketAddr, UdpSocket};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::task::spawn_local;
 
@@ -134,7 +129,7 @@ impl Receiver {
             let waiting = iter::once(first).chain(iter::from_fn(|| queue.try_recv()));
             for datagram in waiting.take(ROUNDS * AT_ONCE) {
                 let (client, local) = (datagram.client, datagram.local);
-                if self.udp.worker.may_serve() {
+                if self.udp.worker().may_serve() {
                     let reply_path = ReplyPath::Packet(datagram.hop);
                     self.route(FlowKey { client, local }, &[&datagram.payload], &reply_path);
                 } else {
@@ -153,7 +148,7 @@ impl Receiver {
         role: SocketRole,
         reply_path: &ReplyPath,
     ) -> io::Result<usize> {
-        let mut inbox = self.udp.inbox.borrow_mut();
+        let mut inbox = self.udp.inbox();
         let count = match inbox.receive(socket) {
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Ok(0),
             count => count?,
@@ -170,7 +165,7 @@ impl Receiver {
         };
         let all: Vec<(Option<FlowKey>, &[u8])> =
             inbox.datagrams().map(|d| (ends(&d), d.bytes)).collect();
-        let may_serve = self.udp.worker.may_serve();
+        let may_serve = self.udp.worker().may_serve();
         for same in all.chunk_by(|(a, _), (b, _)| a == b) {
             let datagrams: Vec<&[u8]> = same.iter().map(|(_, bytes)| *bytes).collect();
             let ends = same.first().and_then(|(ends, _)| *ends);
@@ -185,33 +180,32 @@ impl Receiver {
     fn route(&self, ends: FlowKey, datagrams: &[&[u8]], reply_path: &ReplyPath) {
         let known = self.flows.borrow().get(&ends).cloned();
         // An aborted flow counts as gone.
-        let flow = known.filter(|f| f.entry.cut().is_none());
+        let flow = known.filter(|f| !f.is_aborted());
         if let Some(flow) = flow.or_else(|| self.begin(ends, datagrams.len(), reply_path)) {
-            // A client's router may change during a flow.
-            if let ReplyPath::Packet(_) = reply_path {
-                flow.reply_path.replace(reply_path.clone());
-            }
+            flow.update_reply_path(reply_path);
             flow.take(&self.udp, datagrams);
         }
     }
 
     fn refuse(&self, datagrams: usize) {
-        let refused = &self.udp.worker.shared.stats.refused;
-        refused.fetch_add(datagrams as u64, Relaxed);
+        self.udp
+            .worker()
+            .shared()
+            .stats()
+            .count_refused(datagrams as u64);
     }
 
     /// Starts a flow, or counts the rejection and returns `None`.
     fn begin(&self, ends: FlowKey, datagrams: usize, reply_path: &ReplyPath) -> Option<Rc<Flow>> {
-        let worker = &self.udp.worker;
-        let (shared, FlowKey { client, local }) = (&worker.shared, ends);
+        let worker = self.udp.worker();
+        let (shared, FlowKey { client, local }) = (worker.shared(), ends);
         let counted = worker.counted_view();
-        let routes = &counted.view.routes;
+        let routes = &counted.view().routes;
         // A datagram from a listener's address is one of the proxy's own replies, and would loop.
         let is_ours = client.port() == 0 || routes.frontend_at(Protocol::Udp, client).is_some();
-        let frontend = routes
+        let frontend = counted
             .frontend_at(Protocol::Udp, local)
-            .filter(|_| !is_ours)
-            .and_then(|f| Some((counted.stats.frontends.get(&f.spec.name)?, f)));
+            .filter(|_| !is_ours);
         let Some((frontend, view)) = frontend else {
             self.refuse(datagrams);
             return None;
@@ -220,36 +214,14 @@ impl Receiver {
             frontend.note_denied(client.ip());
             return None;
         }
-        let limit = view.spec.limit;
-        let (most, now) = (shared.sessions_max, (shared.clock.now)());
-        // Check capacity first, so that a shed flow does not count against its client.
-        let sessions = shared.stats.sessions.fetch_add(1, Relaxed);
-        let flows = shared.stats.flows.fetch_add(1, Relaxed);
-        let leave = || {
-            shared.stats.flows.fetch_sub(1, Relaxed);
-            shared.stats.sessions.fetch_sub(1, Relaxed);
-        };
-        if sessions >= most || flows >= shared.flows_max {
-            leave();
-            shared.report.note_shed(sessions);
-            return None;
-        }
-        let of_client = ClientPermit::of(&frontend.clients, limit, client.ip(), most, now);
-        let Ok(of_client) = of_client else {
-            leave();
+        let (capacity, now) = (shared.capacity(), shared.now());
+        let others = shared.reserve(Protocol::Udp)?;
+        let Ok(permit) = frontend.permit(client.ip(), view.spec.limit, capacity, now) else {
+            capacity.release(Protocol::Udp);
             return None;
         };
-        if worker.table.len() == 0 {
-            worker.update_coarse();
-            worker.first_session.notify_one();
-        }
-        let (id, started) = (worker.next_session(), (shared.clock.wall)());
-        shared.stats.peak.note(sessions as u32 + 1);
-        shared.stats.counts.session(now, started);
-        frontend.counts.session(now, started);
-        let began = (now, started);
-        let entry = SessionEntry::new(id, Protocol::Udp, client, local, frontend.clone(), began);
-        let entry = Arc::new(entry);
+        capacity.peak().note(others as u32 + 1);
+        let entry = worker.new_entry(Protocol::Udp, client, local, frontend, now);
         let flow = Flow::new(&self.udp, entry.clone(), reply_path.clone());
         self.flows.borrow_mut().insert(ends, flow.clone());
         let listed = FlowGuard {
@@ -257,20 +229,12 @@ impl Receiver {
             ends,
             flow: flow.clone(),
         };
-        let running = FlowTask {
-            udp: self.udp.clone(),
-            flow: flow.clone(),
-            held: dispatch::ServerHold::default(),
-            place: None,
-            counted: of_client,
-            outcome: CloseReason::Shutdown,
-        };
+        let running = FlowTask::new(self.udp.clone(), flow.clone(), permit);
         let receiver = self.clone();
-        worker.table.insert(entry, |number| {
-            flow.number.set(number);
+        worker.add_session(entry, || {
             let life = async move {
                 let left = running.run().await;
-                let reply_path = listed.flow.reply_path.borrow().clone();
+                let reply_path = listed.flow.reply_path();
                 drop(listed);
                 if let Some(left) = left {
                     receiver.route(ends, &left.all(), &reply_path);

@@ -9,7 +9,6 @@ use ha_packet::Hop;
 use std::io;
 use std::net::UdpSocket;
 use std::sync::Weak;
-use std::sync::atomic::Ordering::Relaxed;
 
 /// A worker's raw sockets for replies to intercepted flows.
 pub(super) struct ReplySockets {
@@ -69,7 +68,7 @@ impl ReplySockets {
                 // next.
                 Some(_) => {
                     rest = rest.get(1..).unwrap_or_default();
-                    worker.shared.stats.dropped.fetch_add(1, Relaxed);
+                    worker.shared().stats().count_dropped(1);
                 }
             }
         }
@@ -89,7 +88,7 @@ impl ReplySockets {
                 Some(socket) => datagrams::send_to(&socket, envelope.to, datagrams),
                 None => closed(),
             },
-            ReplyPath::Packet(hop) => match (&worker.shared.packets, datagrams.first()) {
+            ReplyPath::Packet(hop) => match (worker.shared().packets(), datagrams.first()) {
                 (Some(clients), Some(bytes)) => {
                     let error = clients
                         .send_datagram(envelope.from, envelope.to, *hop, bytes)
