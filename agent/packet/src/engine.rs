@@ -12,6 +12,7 @@ use crate::backlog::Backlog;
 use ha_segment::beacons::{BEACON_AGE_MAX, BeaconLimit};
 use ha_segment::frames::{self, AddressClaim, Mac};
 use ha_tcp::Hop;
+use ha_tcp::wire::UdpPacket;
 use ipv4::{Header, ICMP, TCP, UDP, checksum, number};
 use packets::{MTU_MIN, Message, UDP_HEADER};
 use reassembly::Reassembly;
@@ -322,16 +323,15 @@ impl Engine {
             UDP if message.len() >= UDP_HEADER => {
                 // Segmentation offload has joined several datagrams, and their size is unknown.
                 let is_joined = !arrival.is_reassembled && packet.len() > usize::from(hop.mtu);
-                let message = message.get(..usize::from(number(message, 4)));
-                let message = message.filter(|m| m.len() >= UDP_HEADER && !is_joined);
-                let message = message.ok_or(Dropped::Malformed)?;
-                if number(message, 6) != 0 {
-                    verify(message)?;
+                let udp = UdpPacket::new_checked(message).ok().filter(|_| !is_joined);
+                let udp = udp.ok_or(Dropped::Malformed)?;
+                if udp.checksum() != 0 {
+                    verify(&message[..udp.len().into()])?;
                 }
-                let client = SocketAddrV4::new(header.from, number(message, 0));
-                let local = SocketAddrV4::new(header.to, number(message, 2));
+                let client = SocketAddrV4::new(header.from, udp.src_port());
+                let local = SocketAddrV4::new(header.to, udp.dst_port());
                 if has(&service.udp, local.port()) {
-                    let payload = &message[UDP_HEADER..];
+                    let payload = udp.payload();
                     act(Action::Udp {
                         hop,
                         client,

@@ -21,6 +21,7 @@ mod stack;
 mod tests;
 
 pub use connection::{Connection, Handle, SendQueue};
+pub use smoltcp::wire;
 pub use stack::Stack;
 
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 //! IPv4 headers and the Internet checksum (RFC 791, RFC 1071).
 
+use ha_tcp::wire::Ipv4Packet;
 use std::net::Ipv4Addr;
 
 pub(crate) const ICMP: u8 = 1;
@@ -8,7 +9,6 @@ pub(crate) const UDP: u8 = 17;
 /// The length of a header without options.
 pub(crate) const HEADER: usize = 20;
 pub(crate) const PAYLOAD_MAX: usize = u16::MAX as usize - HEADER;
-const MORE_FRAGMENTS: u16 = 0x2000;
 const TTL: u8 = 64;
 
 /// The fields of a header that matter here.
@@ -26,18 +26,19 @@ pub(crate) struct Header {
 impl Header {
     /// Returns the header and its length. Checks neither the checksum nor the total length.
     pub(crate) fn read(packet: &[u8]) -> Option<(Header, usize)> {
-        let h: &[u8; HEADER] = packet.first_chunk()?;
-        let length = usize::from(h[0] & 0xf) * 4;
-        let fragment = u16::from_be_bytes([h[6], h[7]]);
+        // `new_checked` would reject the shortened packets that ICMP errors quote, and the large
+        // sends whose total length is zero.
+        let ip = Ipv4Packet::new_unchecked(packet.get(..HEADER)?);
+        let length = usize::from(ip.header_len());
         let header = Header {
-            from: Ipv4Addr::new(h[12], h[13], h[14], h[15]),
-            to: Ipv4Addr::new(h[16], h[17], h[18], h[19]),
-            protocol: h[9],
-            id: u16::from_be_bytes([h[4], h[5]]),
-            offset: usize::from(fragment & 0x1fff) * 8,
-            more: fragment & MORE_FRAGMENTS != 0,
+            from: ip.src_addr(),
+            to: ip.dst_addr(),
+            protocol: ip.next_header().into(),
+            id: ip.ident(),
+            offset: ip.frag_offset().into(),
+            more: ip.more_frags(),
         };
-        (h[0] >> 4 == 4 && (HEADER..=packet.len()).contains(&length)).then_some((header, length))
+        (ip.version() == 4 && (HEADER..=packet.len()).contains(&length)).then_some((header, length))
     }
 
     pub(crate) fn is_fragment(&self) -> bool {
@@ -47,16 +48,20 @@ impl Header {
     /// Builds a packet whose payload is `parts`, of at most [`PAYLOAD_MAX`] bytes together.
     pub(crate) fn packet(&self, parts: &[&[u8]]) -> Vec<u8> {
         let length = HEADER + parts.iter().map(|part| part.len()).sum::<usize>();
-        let fragment = (self.offset / 8) as u16 | if self.more { MORE_FRAGMENTS } else { 0 };
+        let mut ip = Ipv4Packet::new_unchecked([0; HEADER]);
+        ip.set_version(4);
+        ip.set_header_len(HEADER as u8);
+        ip.set_total_len(length as u16);
+        ip.set_ident(self.id);
+        ip.set_more_frags(self.more);
+        ip.set_frag_offset(self.offset as u16);
+        ip.set_hop_limit(TTL);
+        ip.set_next_header(self.protocol.into());
+        ip.set_src_addr(self.from);
+        ip.set_dst_addr(self.to);
+        ip.fill_checksum();
         let mut packet = Vec::with_capacity(length);
-        for word in [0x4500, length as u16, self.id, fragment] {
-            packet.extend(word.to_be_bytes());
-        }
-        packet.extend([TTL, self.protocol, 0, 0]);
-        packet.extend(self.from.octets());
-        packet.extend(self.to.octets());
-        let sum = checksum(&[&packet]);
-        packet[10..12].copy_from_slice(&sum);
+        packet.extend(ip.into_inner());
         for part in parts {
             packet.extend_from_slice(part);
         }

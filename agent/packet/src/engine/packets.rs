@@ -1,6 +1,7 @@
 //! Builds outgoing UDP and ICMP packets, and fragments them to fit the path.
 
 use super::ipv4::{HEADER, Header, PAYLOAD_MAX, UDP};
+use ha_tcp::wire::UdpPacket;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
@@ -25,20 +26,18 @@ impl Message {
     /// Returns `None` if the payload does not fit into an IPv4 packet.
     pub(crate) fn udp(from: SocketAddrV4, to: SocketAddrV4, payload: &[u8]) -> Option<Message> {
         let length = Some(UDP_HEADER + payload.len()).filter(|length| *length <= PAYLOAD_MAX)?;
-        let header = [from.port(), to.port(), length as u16, 0].map(u16::to_be_bytes);
-        let mut message = Message {
-            from: *from.ip(),
-            to: *to.ip(),
+        let mut udp = UdpPacket::new_unchecked([&[0; UDP_HEADER], payload].concat());
+        udp.set_src_port(from.port());
+        udp.set_dst_port(to.port());
+        udp.set_len(length as u16);
+        let (from, to) = (*from.ip(), *to.ip());
+        udp.fill_checksum(&from.into(), &to.into());
+        Some(Message {
+            from,
+            to,
             protocol: UDP,
-            bytes: [header.as_flattened(), payload].concat(),
-        };
-        let sum = match message.header(0).transport_checksum(&message.bytes) {
-            // Zero would mean that there is no checksum.
-            [0, 0] => [0xff; 2],
-            sum => sum,
-        };
-        message.bytes[6..8].copy_from_slice(&sum);
-        Some(message)
+            bytes: udp.into_inner(),
+        })
     }
 
     fn header(&self, id: u16) -> Header {
