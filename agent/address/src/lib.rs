@@ -17,7 +17,9 @@ pub mod linux;
 mod types;
 
 pub use bind::BindAddresses;
-pub use ha_segment::{DirectKernel, ReleaseReason, Traffic, VirtualIps, validate};
+pub use ha_segment::{
+    DirectError, DirectKernel, DirectUnsupported, ReleaseReason, Traffic, VirtualIps, validate,
+};
 #[cfg(target_os = "linux")]
 pub use linux as platform;
 pub use types::*;

@@ -12,6 +12,7 @@ mod agent;
 mod certificate;
 mod combined;
 mod command;
+mod error;
 mod exchange;
 mod http;
 #[cfg(target_os = "linux")]
@@ -37,7 +38,8 @@ pub use windows::find_service;
 
 pub use certificate::FetchError;
 pub use command::{Action, ActionOutput, OUTPUT_MAX};
-pub use pattern::{check as check_pattern, is_found as pattern_is_found};
+pub use error::{ActionError, ServiceNameError};
+pub use pattern::{PatternError, check as check_pattern, is_found as pattern_is_found};
 
 use ha_core::model::check::{CheckKind, CheckResult, CheckStatus, Probe};
 use std::collections::BTreeMap;
@@ -89,7 +91,7 @@ impl CheckContext {
         action: &str,
         variables: &[(&str, String)],
         within: Duration,
-    ) -> Result<(), String> {
+    ) -> Result<(), ActionError> {
         let done = self
             .run_with_output(action, variables, within)
             .await?
@@ -97,7 +99,10 @@ impl CheckContext {
         if done.status == CheckStatus::ProcOk {
             return Ok(());
         }
-        Err(format!("action {action}: {done}"))
+        Err(ActionError::Failed {
+            action: action.to_owned(),
+            result: done,
+        })
     }
 
     /// Runs an action and returns its output, whether or not it succeeds.
@@ -109,10 +114,10 @@ impl CheckContext {
         action: &str,
         variables: &[(&str, String)],
         within: Duration,
-    ) -> Result<ActionOutput, String> {
+    ) -> Result<ActionOutput, ActionError> {
         match self.actions.get(action) {
             Some(slot) => Ok(command::run(slot, variables, within).await),
-            None => Err(unknown(action)),
+            None => Err(ActionError::Undefined(action.to_owned())),
         }
     }
 }
@@ -121,12 +126,8 @@ impl CheckContext {
 ///
 /// # Errors
 /// This platform's service manager does not accept the name.
-pub fn service_command(service: &str, verb: &str) -> Result<Vec<String>, String> {
+pub fn service_command(service: &str, verb: &str) -> Result<Vec<String>, ServiceNameError> {
     platform::service_command(service, verb)
-}
-
-fn unknown(action: &str) -> String {
-    format!("action {action} is not defined in agent.toml")
 }
 
 /// Probes one server. It finishes soon after [`Probe::within`], whatever the server does.
@@ -152,7 +153,8 @@ pub fn probe(
             CheckKind::Service { name } => context.services.probe(name, within).await,
             CheckKind::Command { action } => match context.actions.get(action) {
                 Some(action) => command::probe(action, &probe).await,
-                None => CheckResult::of(CheckStatus::ProcErr).with_text(&unknown(action)),
+                None => CheckResult::of(CheckStatus::ProcErr)
+                    .with_text(&ActionError::Undefined(action.clone()).to_string()),
             },
             CheckKind::Always { up: true } => CheckResult::connected(),
             CheckKind::Always { up: false } => CheckResult::refused(),

@@ -7,18 +7,28 @@ use regex::bytes::{Regex, RegexBuilder};
 /// The largest compiled expression, in bytes.
 const SIZE_MAX: usize = ha_core::model::check::PATTERN_SIZE_MAX;
 
-/// Validates an expression. The error is a single line.
-pub fn check(pattern: &str) -> Result<(), String> {
+/// Why an expression is invalid. The message is a single line.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PatternError {
+    #[error("the expression is too large")]
+    TooLarge,
+    /// The parser's description of the mistake.
+    #[error("{0}")]
+    Syntax(String),
+}
+
+/// Validates an expression.
+pub fn check(pattern: &str) -> Result<(), PatternError> {
     compile(pattern).map(drop)
 }
 
 /// Whether the expression matches a response. Fails like [`check`].
-pub fn is_found(pattern: &str, answer: &[u8]) -> Result<bool, String> {
+pub fn is_found(pattern: &str, answer: &[u8]) -> Result<bool, PatternError> {
     compile(pattern).map(|pattern| pattern.is_match(answer))
 }
 
 pub(crate) fn compiled(pattern: &str) -> Result<Regex, CheckResult> {
-    compile(pattern).map_err(|e| CheckResult::of(CheckStatus::SockErr).with_text(&e))
+    compile(pattern).map_err(|e| CheckResult::of(CheckStatus::SockErr).with_text(&e.to_string()))
 }
 
 /// Decides when to rescan a response that arrives in pieces: after each piece at first, then
@@ -43,21 +53,23 @@ impl MatchSchedule {
     }
 }
 
-fn compile(pattern: &str) -> Result<Regex, String> {
+fn compile(pattern: &str) -> Result<Regex, PatternError> {
     // The expression may match anywhere, including after a newline.
     let built = RegexBuilder::new(pattern)
         .size_limit(SIZE_MAX)
         .dfa_size_limit(SIZE_MAX)
         .build();
     built.map_err(|e| match e {
-        regex::Error::CompiledTooBig(_) => "the expression is too large".to_owned(),
-        other => other
-            .to_string()
-            .lines()
-            .last()
-            .unwrap_or("invalid regular expression")
-            .trim_start_matches("error: ")
-            .to_owned(),
+        regex::Error::CompiledTooBig(_) => PatternError::TooLarge,
+        other => PatternError::Syntax(
+            other
+                .to_string()
+                .lines()
+                .last()
+                .unwrap_or("invalid regular expression")
+                .trim_start_matches("error: ")
+                .to_owned(),
+        ),
     })
 }
 
@@ -68,9 +80,9 @@ mod tests {
     #[test]
     fn an_invalid_expression_gives_a_one_line_error() {
         assert_eq!(check("SUCCESS|OK"), Ok(()));
-        assert_eq!(check("(").unwrap_err(), "unclosed group");
+        assert_eq!(check("(").unwrap_err().to_string(), "unclosed group");
         assert_eq!(
-            check("(a{1000}){1000}").unwrap_err(),
+            check("(a{1000}){1000}").unwrap_err().to_string(),
             "the expression is too large"
         );
     }

@@ -4,6 +4,7 @@
 
 #[cfg(target_os = "linux")]
 mod linux;
+mod restart_error;
 #[cfg(windows)]
 mod windows;
 
@@ -13,6 +14,7 @@ use linux as platform;
 use windows as platform;
 
 pub use platform::{check_restart, helper_command, kill_self, suspend_parent};
+pub use restart_error::RestartError;
 
 use std::io;
 

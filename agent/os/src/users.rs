@@ -8,6 +8,7 @@ mod linux;
 #[cfg(windows)]
 mod windows;
 
+use ha_core::base::sync::lock;
 #[cfg(target_os = "linux")]
 use linux as platform;
 #[cfg(windows)]
@@ -19,7 +20,7 @@ pub use platform::{Account, UserId, account, current};
 pub use windows::is_elevated;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -34,7 +35,7 @@ struct Lookup {
 /// The lookups in progress. Callers share them, so a hung directory costs one thread per user.
 fn lookups() -> MutexGuard<'static, BTreeMap<UserId, Lookup>> {
     static LOOKUPS: Mutex<BTreeMap<UserId, Lookup>> = Mutex::new(BTreeMap::new());
-    LOOKUPS.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&LOOKUPS)
 }
 
 /// The user's name, or the id if the user is unknown or the lookup takes more than a second.

@@ -6,6 +6,7 @@
 //! - `adapters` and `neighbours` read the system's tables, and `Watcher` reports their changes.
 //! - `open` returns a `Capture` and a `Transmitter` for all ARP frames and the packets to the VIPs.
 
+use std::io;
 use std::time::Duration;
 
 /// The longest wait for a frame, after which a reader checks whether it should stop.
@@ -68,16 +69,16 @@ pub(crate) struct Sent {
     pub(crate) sent: usize,
     pub(crate) failed: usize,
     /// The cause of the last failure.
-    pub(crate) error: Option<String>,
+    pub(crate) error: Option<io::Error>,
 }
 
 impl Sent {
-    pub(crate) fn record(&mut self, result: Result<usize, impl ToString>) {
+    pub(crate) fn record(&mut self, result: io::Result<usize>) {
         match result {
             Ok(count) => self.sent += count,
             Err(error) => {
                 self.failed += 1;
-                self.error = Some(error.to_string());
+                self.error = Some(error);
             }
         }
     }

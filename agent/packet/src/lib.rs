@@ -25,6 +25,7 @@ mod device;
 mod drops;
 mod egress;
 mod engine;
+mod error;
 mod fence;
 pub mod host;
 mod link;
@@ -57,6 +58,7 @@ pub use counters::Counters;
 pub use device::Driver;
 #[cfg(any(test, feature = "testing"))]
 pub use engine::testing;
+pub use error::{DeviceError, DriverError, LinkFailure};
 pub use ha_tcp::{self as tcp, Connection, Handle, Hop, SendQueue};
 pub use preflight::{AdapterFacts, Facts, preflight};
 pub use probe::find_host;

@@ -5,14 +5,17 @@ use crate::backlog::Backlog;
 use crate::counters::Totals;
 use crate::device::Batch;
 use crate::engine::{self, ARP, Frame, IPV4};
+use crate::error::{DeviceError, LinkFailure};
 use crate::fence::Fence;
 use crate::neighbours::Neighbours;
 use crate::platform::{self, Capture, Transmitter};
-use crate::sync::{lock, spawn};
+use crate::sync::spawn;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_segment::frames::{self, Mac};
 use ha_segment::{Nic, echo};
 use ha_tcp::Hop;
+use std::io;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{SyncSender, TrySendError};
@@ -51,7 +54,7 @@ pub(crate) struct Link {
     /// Locked during a send, so frames leave in order while other threads fill `queue`.
     sender: Mutex<Sender>,
     listeners: Mutex<Vec<SyncSender<Heard>>>,
-    failure: OnceLock<String>,
+    failure: OnceLock<Arc<LinkFailure>>,
     is_closed: AtomicBool,
 }
 
@@ -67,7 +70,7 @@ impl Link {
         number: u16,
         adapter: &Adapter,
         vips: &[Ipv4Addr],
-    ) -> Result<(Arc<Link>, Capture), String> {
+    ) -> Result<(Arc<Link>, Capture), DeviceError> {
         let mac = adapter.mac.unwrap_or_default();
         let (capture, transmitter) = platform::open(adapter, mac, vips)?;
         let link = Link {
@@ -98,7 +101,7 @@ impl Link {
     pub(crate) fn start(self: &Arc<Self>, capture: Capture, sink: impl Sink) {
         let link = self.clone();
         if let Err(error) = spawn("ha-packet", move || link.read(capture, &sink)) {
-            self.fail(format!("cannot start a thread: {error}"));
+            self.fail(LinkFailure::Thread(error));
         }
     }
 
@@ -111,7 +114,7 @@ impl Link {
                 capture.receive(&mut |frame| {
                     if !self.is_closed() {
                         has_frames = true;
-                        self.tell_listeners(frame, &mut backlog);
+                        self.notify_listeners(frame, &mut backlog);
                         sink.frame(self.own, frame);
                     }
                 })?;
@@ -121,14 +124,14 @@ impl Link {
             }
             Ok(())
         });
-        let panicked = |_| Err("the reader thread panicked".to_owned());
+        let panicked = |_| Err(LinkFailure::Panicked);
         if let Err(error) = std::panic::catch_unwind(read).unwrap_or_else(panicked) {
             self.fail(error);
             sink.link_failed();
         }
     }
 
-    fn tell_listeners(&self, Frame { bytes, age, .. }: Frame<'_>, backlog: &mut Backlog) {
+    fn notify_listeners(&self, Frame { bytes, age, .. }: Frame<'_>, backlog: &mut Backlog) {
         const LENGTH_MAX: usize = 128;
         let frame = engine::without_priority_tag(&bytes[..bytes.len().min(LENGTH_MAX)]);
         if matches!(engine::ethernet(&frame), Some((_, _, ARP)))
@@ -179,11 +182,11 @@ impl Link {
         self.is_closed.load(Relaxed)
     }
 
-    fn fail(&self, why: String) {
-        self.failure.get_or_init(|| why);
+    fn fail(&self, why: LinkFailure) {
+        self.failure.get_or_init(|| Arc::new(why));
     }
 
-    pub(crate) fn failure(&self) -> Option<&String> {
+    pub(crate) fn failure(&self) -> Option<&Arc<LinkFailure>> {
         self.failure.get()
     }
 
@@ -220,7 +223,7 @@ impl Link {
             let now = ha_os::boot_now();
             let since = *sender.failing_since.get_or_insert(now);
             if now.saturating_since(since) > SEND_FAILURE_MAX {
-                self.fail(format!("cannot send: {error}"));
+                self.fail(LinkFailure::Send(error));
             }
         }
     }
@@ -231,7 +234,7 @@ impl Link {
     }
 
     /// Sends a frame whose sender is not a VIP, and which therefore needs no lease.
-    pub(crate) fn send_unfenced(&self, frame: &[u8]) -> Result<(), String> {
+    pub(crate) fn send_unfenced(&self, frame: &[u8]) -> io::Result<()> {
         debug_assert!(
             frames::read_arp(frame)
                 .is_none_or(|from| self.vips.iter().all(|vip| *vip != from.address))

@@ -14,10 +14,11 @@ pub(crate) use socket::{Capture, Transmitter, open};
 
 use crate::adapter::Adapter;
 use crate::device::Driver;
+use crate::error::DriverError;
 use crate::settings::AdapterSettings;
 
 /// The privileges that are missing show when an adapter is opened.
-pub(crate) fn driver() -> Result<Driver, String> {
+pub(crate) fn driver() -> Result<Driver, DriverError> {
     Ok(Driver {
         description: "AF_PACKET".to_owned(),
         admin_only: None,

@@ -10,11 +10,12 @@ pub use tally::{Inbound, Neighbour, Outbound};
 use crate::adapter::{self, Adapter};
 use crate::counters::Totals;
 use crate::engine::Frame;
+use crate::error::DeviceError;
 use crate::fence::Fence;
 use crate::link::{Link, Sink};
 use crate::platform;
-use crate::sync::lock;
 use ha_core::base::network::Network;
+use ha_core::base::sync::lock;
 use ha_os::boot_now;
 use ha_segment::frames::{self, Mac};
 use ha_segment::{VipSettings, format_mac};
@@ -45,12 +46,34 @@ pub struct Target {
     adapters: Vec<Adapter>,
 }
 
+/// Why an address cannot serve as the spare address.
+#[derive(Debug, thiserror::Error)]
+pub enum TargetError {
+    #[error(transparent)]
+    Device(#[from] DeviceError),
+    #[error("no Ethernet adapter{} is in the subnet of {spare}", named(.interface.as_deref()))]
+    NoAdapter {
+        spare: Ipv4Addr,
+        interface: Option<String>,
+    },
+    #[error("{0} is in use by this machine")]
+    Local(Ipv4Addr),
+    #[error("{spare} is the network or broadcast address of {subnet}")]
+    NotAHost { spare: Ipv4Addr, subnet: Network },
+    #[error("{0} is this machine's gateway")]
+    Gateway(Ipv4Addr),
+}
+
+fn named(interface: Option<&str>) -> String {
+    interface.map_or_else(String::new, |name| format!(" named {name:?}"))
+}
+
 impl Target {
     /// Sends nothing.
     ///
     /// # Errors
     /// The address is not a host address in the subnet of an Ethernet adapter, or this machine has it.
-    pub fn find(spare: Ipv4Addr, interface: Option<&str>) -> Result<Target, String> {
+    pub fn find(spare: Ipv4Addr, interface: Option<&str>) -> Result<Target, TargetError> {
         let adapters = platform::adapters()?;
         let is_named =
             |a: &&Adapter| interface.is_none_or(|name| a.name.eq_ignore_ascii_case(name));
@@ -64,12 +87,8 @@ impl Target {
             .filter(|(_, _, subnet)| subnet.contains(spare.into()))
             .min_by_key(|(_, _, subnet)| Reverse(subnet.prefix));
         let Some((adapter, IpAddr::V4(own), subnet)) = best else {
-            let named = interface
-                .map(|name| format!(" named {name:?}"))
-                .unwrap_or_default();
-            return Err(format!(
-                "no Ethernet adapter{named} is in the subnet of {spare}"
-            ));
+            let interface = interface.map(str::to_owned);
+            return Err(TargetError::NoAdapter { spare, interface });
         };
         let target = Target {
             spare,
@@ -80,13 +99,11 @@ impl Target {
         };
         let hosts = u32::MAX.checked_shr(subnet.prefix.into()).unwrap_or(0);
         if target.is_local(spare.into()) {
-            Err(format!("{spare} is in use by this machine"))
+            Err(TargetError::Local(spare))
         } else if [0, hosts].contains(&(spare.to_bits() & hosts)) {
-            Err(format!(
-                "{spare} is the network or broadcast address of {subnet}"
-            ))
+            Err(TargetError::NotAHost { spare, subnet })
         } else if target.gateway() == Some(spare) {
-            Err(format!("{spare} is this machine's gateway"))
+            Err(TargetError::Gateway(spare))
         } else {
             Ok(target)
         }
@@ -161,7 +178,7 @@ impl Reader {
         adapter: &Adapter,
         to: Ipv4Addr,
         each: impl Fn(Frame<'_>) + Send + 'static,
-    ) -> Result<Reader, String> {
+    ) -> Result<Reader, DeviceError> {
         let (link, capture) = Link::open(0, adapter, &[to])?;
         link.start(capture, Callback(each));
         Ok(Reader(link))
@@ -185,7 +202,7 @@ pub struct Meter {
 impl Meter {
     /// # Errors
     /// The adapter cannot be opened.
-    pub fn open(target: &Target, peer: Option<Ipv4Addr>) -> Result<Meter, String> {
+    pub fn open(target: &Target, peer: Option<Ipv4Addr>) -> Result<Meter, DeviceError> {
         let mac = target.adapter.mac.unwrap_or_default();
         let tally = Arc::new(Mutex::new(Tally::new(target.spare, mac, peer)));
         let shared = tally.clone();
@@ -210,7 +227,7 @@ impl Meter {
         frame: &[u8],
         attempts: u32,
         answer: fn(&Tally) -> Option<T>,
-    ) -> Result<Option<T>, String> {
+    ) -> Result<Option<T>, DeviceError> {
         const POLLS: u32 = 10;
         let link = &self.inbound.0;
         for _ in 0..attempts {
@@ -223,7 +240,10 @@ impl Meter {
                 }
             }
         }
-        link.failure().cloned().map_or(Ok(None), Err)
+        link.failure()
+            .cloned()
+            .map(DeviceError::Failed)
+            .map_or(Ok(None), Err)
     }
 
     /// Finds out within 7 s who uses the spare address. An agent on this machine may not answer on
@@ -231,7 +251,7 @@ impl Meter {
     ///
     /// # Errors
     /// The adapter has failed.
-    pub fn find_user(&self) -> Result<Option<Mac>, String> {
+    pub fn find_user(&self) -> Result<Option<Mac>, DeviceError> {
         let request = frames::arp_request(self.mac(), self.target.own, self.target.spare);
         self.ask(&request, 14, |tally| tally.user)
     }
@@ -240,7 +260,7 @@ impl Meter {
     ///
     /// # Errors
     /// The adapter has failed.
-    pub fn resolve(&self, host: Ipv4Addr) -> Result<Option<Neighbour>, String> {
+    pub fn resolve(&self, host: Ipv4Addr) -> Result<Option<Neighbour>, DeviceError> {
         lock(&self.tally).await_reply(host);
         let request = frames::arp_request(self.mac(), self.target.own, host);
         self.ask(&request, 4, |tally| tally.reply)
@@ -294,7 +314,7 @@ impl Meter {
     ///
     /// # Errors
     /// The adapter cannot be opened.
-    pub fn watch_replies(&self, peer: Ipv4Addr, via: Mac) -> Result<(), String> {
+    pub fn watch_replies(&self, peer: Ipv4Addr, via: Mac) -> Result<(), DeviceError> {
         // The capture filter selects frames by their destination.
         let adapter = Adapter {
             mac: Some(via),

@@ -4,11 +4,12 @@
 use crate::adapter::{self, Adapter, Plan};
 use crate::drops::DropWatch;
 use crate::engine::{Service, Setup};
+use crate::error::DeviceError;
 use crate::link::Link;
 use crate::plane::Plane;
 use crate::platform::{self, Watcher};
 use crate::probe::{self, Target};
-use crate::sync::lock;
+use ha_core::base::sync::lock;
 use ha_os::boot_now;
 use ha_segment::probe::VIP_PROBE;
 use ha_segment::{Intercept, Vip, VipEvent, format_mac};
@@ -90,7 +91,7 @@ impl Monitor {
         let (vips, intercepts) = &*wanted.unwrap_or_default();
         let listed = ha_segment::validate(vips, intercepts)
             .map_err(|error| format!("cannot configure the virtual IPs: {error}"))
-            .and_then(|()| platform::adapters());
+            .and_then(|()| platform::adapters().map_err(|error| error.to_string()));
         let adapters = match listed {
             Ok(adapters) => Arc::<[Adapter]>::from(adapters),
             Err(obstacle) => return publish(status, Some(obstacle)),
@@ -100,8 +101,10 @@ impl Monitor {
         let setup = self.setup(&plan, intercepts, &adapters);
         self.plane.configure(setup);
         let failure = platform::driver()
+            .map_err(DeviceError::Driver)
             .and_then(|_| self.open(&plan, vips))
-            .err();
+            .err()
+            .map(|error| error.to_string());
         self.report_carriers(&plan, &adapters);
         let is_configured = is_wanted && plan.is_complete;
         let is_open = is_configured && failure.is_none();
@@ -155,7 +158,7 @@ impl Monitor {
     }
 
     /// Opens the adapters that are new, have changed or have failed. Returns the first problem.
-    fn open(&mut self, plan: &Plan, configured: &[Vip]) -> Result<(), String> {
+    fn open(&mut self, plan: &Plan, configured: &[Vip]) -> Result<(), DeviceError> {
         let before = self.plane.egress.links();
         let (mut links, mut problems) = (Vec::new(), Vec::new());
         let mut captures = Vec::new();
@@ -170,11 +173,18 @@ impl Monitor {
                         continue;
                     }
                     Some(error) if is_recent => {
-                        problems.push(format!("interface {name} has failed: {error}; the agent keeps trying to open it"));
+                        problems.push(DeviceError::Reopening {
+                            interface: name.clone(),
+                            failure: error.clone(),
+                        });
                         links.push(link.clone());
                         continue;
                     }
-                    Some(error) => tracing::warn!(interface = name, error, "interface failed"),
+                    Some(error) => tracing::warn!(
+                        interface = name,
+                        error = error.to_string(),
+                        "interface failed"
+                    ),
                 }
             }
             match Link::open(number, adapter, vips) {

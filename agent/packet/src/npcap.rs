@@ -1,30 +1,23 @@
 //! The parts of the Npcap device that make no system calls.
 
+use crate::error::{DriverError, NPCAP_VERSION_MIN};
 use ha_segment::frames::Mac;
 use std::borrow::Cow;
 use std::net::Ipv4Addr;
 
-/// Earlier versions can crash Windows when frames are injected.
-const VERSION_MIN: (u32, u32) = (1, 87);
 /// The size of a `pcap_pkthdr`: a timestamp of 8 bytes and two lengths.
 const HEADER: usize = 16;
-
-/// Completes the description of a problem with what to install.
-pub(crate) fn advice(problem: &str) -> String {
-    let (major, minor) = VERSION_MIN;
-    format!(
-        "{problem}: install Npcap {major}.{minor} or later from https://npcap.com with the option \"Restrict Npcap driver's access to Administrators only\"; the agent needs no restart. For failover without balancing, vip = \"native\" needs no Npcap (see docs/windows.md)"
-    )
-}
 
 /// Checks a text such as `Npcap version 1.87, based on libpcap version 1.10.6`.
 ///
 /// Its form has changed by accident before. A text without a version passes, because every release
 /// that is too old names its version, and an upgrade of Npcap must not disable every node.
-pub(crate) fn check_version(text: &str) -> Result<(), String> {
+pub(crate) fn check_version(text: &str) -> Result<(), DriverError> {
     let lower = text.to_ascii_lowercase();
     if lower.starts_with("winpcap") {
-        return Err(advice(&format!("wpcap.dll is not Npcap but {text:?}")));
+        return Err(DriverError::WinPcap {
+            version: text.to_owned(),
+        });
     }
     let version_of = |name| {
         let rest = lower.split_once(name)?.1.split("libpcap").next()?;
@@ -35,8 +28,8 @@ pub(crate) fn check_version(text: &str) -> Result<(), String> {
         })
     };
     match version_of("npcap").or_else(|| version_of("packet.dll")) {
-        Some((major, minor)) if (major, minor) < VERSION_MIN => {
-            Err(advice(&format!("Npcap {major}.{minor:02} is too old")))
+        Some((major, minor)) if (major, minor) < NPCAP_VERSION_MIN => {
+            Err(DriverError::TooOld { major, minor })
         }
         _ => Ok(()),
     }
@@ -114,7 +107,10 @@ mod tests {
             ("Npcap version 0.9997", "too old"),
             ("WinPcap version 4.1.3", "is not Npcap"),
         ] {
-            let found = check_version(text).err().unwrap_or_default();
+            let found = check_version(text)
+                .err()
+                .map(|e| e.to_string())
+                .unwrap_or_default();
             assert!(found.contains(problem), "{text}: {found}");
             assert_eq!(found.contains("install Npcap 1.87"), !problem.is_empty());
         }

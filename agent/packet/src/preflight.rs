@@ -1,6 +1,7 @@
 //! Collects the facts from which preflight decides whether this machine can use packet mode.
 
 use crate::device::Driver;
+use crate::error::DriverError;
 use crate::link::Link;
 use crate::settings::AdapterSettings;
 use crate::{adapter, platform, probe};
@@ -11,7 +12,7 @@ use std::net::IpAddr;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     /// The capture driver, or what to install or grant.
-    pub driver: Result<Driver, String>,
+    pub driver: Result<Driver, DriverError>,
     /// The adapters of the VIPs, or the default adapter if there are no VIPs.
     pub adapters: Vec<AdapterFacts>,
     /// Why the node would decline to own the VIPs, apart from the driver. Each has its remedy.
@@ -46,12 +47,12 @@ pub fn preflight(settings: &VipSettings, vips: &[Vip]) -> Facts {
             let plan = adapter::plan(settings, vips, &adapters);
             (plan.adapters, plan.obstacles)
         }
-        Err(error) => (Vec::new(), vec![error]),
+        Err(error) => (Vec::new(), vec![error.to_string()]),
     };
     let mut adapters = Vec::new();
     for (adapter, vips) in plan {
         if driver.is_ok() {
-            obstacles.extend(Link::open(0, &adapter, &vips).err());
+            obstacles.extend(Link::open(0, &adapter, &vips).err().map(|e| e.to_string()));
         }
         let settings = platform::settings(&adapter);
         adapters.push(AdapterFacts {

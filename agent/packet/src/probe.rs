@@ -3,6 +3,7 @@
 use crate::adapter::{self, Adapter};
 use crate::egress::Egress;
 use crate::engine::Frame;
+use crate::error::DeviceError;
 use crate::link::{Heard, Link, Sink};
 use crate::platform;
 use ha_core::control::history::SegmentProbe;
@@ -147,7 +148,7 @@ pub(crate) fn remote_users(
     open: &[Arc<Link>],
     sources: &[Source],
     wait: Duration,
-) -> Result<BTreeMap<IpAddr, Mac>, String> {
+) -> Result<BTreeMap<IpAddr, Mac>, DeviceError> {
     let adapters = platform::adapters()?;
     let (mut temporary, mut targets) = (Temporary(Vec::new()), Vec::new());
     for vip in vips.iter().filter(|vip| vip.address.is_ipv4()) {
@@ -166,7 +167,7 @@ pub(crate) fn remote_users(
         };
         targets.push((link, vip.address));
     }
-    answers(&targets, &adapters, sources, wait).map_err(|error| error.to_string())
+    answers(&targets, &adapters, sources, wait).map_err(DeviceError::Io)
 }
 
 /// Whether one of `hosts` answers within `wait`.
@@ -205,7 +206,7 @@ pub(crate) fn conflicts(
     settings: &VipSettings,
     vips: &[Vip],
     open: &[Arc<Link>],
-) -> (Vec<(IpAddr, AddressInUse)>, Option<String>) {
+) -> (Vec<(IpAddr, AddressInUse)>, Option<DeviceError>) {
     let adapters = platform::adapters().unwrap_or_default();
     let local = |vip: &Vip| {
         let used = adapter::local_use(settings, vip.address, &adapters)?;

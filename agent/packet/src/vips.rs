@@ -6,7 +6,7 @@ use crate::monitor::{self, FirstUse, Status};
 use crate::ownership::Ownership;
 use crate::plane::Plane;
 use crate::probe;
-use crate::sync::lock;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::history::SegmentProbe;
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
@@ -184,7 +184,11 @@ impl VirtualIps for PacketVips {
         let links = self.plane.egress.links();
         for link in links.iter().filter(|link| !link.vips.is_empty()) {
             if let Err(error) = link.send_unfenced(&frames::beacon(link.own.mac, payload)) {
-                tracing::debug!(interface = link.name, error, "cannot send a beacon");
+                tracing::debug!(
+                    interface = link.name,
+                    error = error.to_string(),
+                    "cannot send a beacon"
+                );
             }
         }
     }

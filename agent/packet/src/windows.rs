@@ -13,6 +13,7 @@ pub(crate) use routes::routes;
 
 use crate::adapter::Adapter;
 use crate::device::Driver;
+use crate::error::DriverError;
 use crate::settings::AdapterSettings;
 use windows_registry::LOCAL_MACHINE;
 
@@ -21,7 +22,7 @@ const NPCAP_KEY: &str = r"SYSTEM\CurrentControlSet\Services\npcap\Parameters";
 const ADAPTERS_KEY: &str =
     r"SYSTEM\CurrentControlSet\Control\Class\{4d36e972-e325-11ce-bfc1-08002be10318}";
 
-pub(crate) fn driver() -> Result<Driver, String> {
+pub(crate) fn driver() -> Result<Driver, DriverError> {
     let description = library::get()?.version.clone();
     let parameters = LOCAL_MACHINE.open(NPCAP_KEY).ok();
     Ok(Driver {

@@ -1,6 +1,7 @@
 //! The traits that each `vip` mode implements.
 
 use crate::conflict::ConflictTracker;
+use crate::direct_error::{DirectError, DirectUnsupported};
 use crate::frames::Mac;
 use crate::query::QueryError;
 use crate::types::{AddressInUse, ArpAnswer, Intercept, Vip};
@@ -95,8 +96,8 @@ pub trait VirtualIps: Send + Sync + 'static {
     ///
     /// # Errors
     /// Why this node can never forward or accept packets. The result never changes.
-    fn direct(&self) -> Result<Arc<dyn DirectKernel>, String> {
-        Err("its `vip` mode does not manage addresses in the Linux kernel".to_owned())
+    fn direct(&self) -> Result<Arc<dyn DirectKernel>, DirectUnsupported> {
+        Err(DirectUnsupported::VipMode)
     }
 }
 
@@ -114,7 +115,7 @@ pub trait DirectKernel: Send + Sync + 'static {
     /// After an error, both are kept and tried again every second and at the next call.
     ///
     /// Connections on ports that the node no longer accepts are reset first.
-    fn install(&self, plan: Arc<DirectPlan>, sticky: Vec<StickyChange>) -> Result<(), String>;
+    fn install(&self, plan: Arc<DirectPlan>, sticky: Vec<StickyChange>) -> Result<(), DirectError>;
     /// This node's link for each virtual IP of the last plan.
     fn links(&self) -> Vec<Link>;
     /// Why the last plan is not in effect, while it cannot be restored.
@@ -124,14 +125,14 @@ pub trait DirectKernel: Send + Sync + 'static {
         None
     }
     /// The clients that the kernel has recorded and not yet forgotten.
-    fn seen_clients(&self) -> Result<Vec<SeenClient>, String>;
+    fn seen_clients(&self) -> Result<Vec<SeenClient>, DirectError>;
     /// The local connections on the direct ports of the last plan, including those in their
     /// handshake and excluding those that only wait for their timers.
-    fn connections(&self) -> Result<Vec<DirectConnection>, String>;
+    fn connections(&self) -> Result<Vec<DirectConnection>, DirectError>;
     /// Resets connections at both ends. Returns how many still existed.
-    fn reset(&self, connections: &[DirectConnection]) -> Result<usize, String>;
+    fn reset(&self, connections: &[DirectConnection]) -> Result<usize, DirectError>;
     /// By backend, why clients fail on this node's server although the rules are in effect.
-    fn faults(&self) -> Result<BTreeMap<String, DirectFault>, String>;
+    fn faults(&self) -> Result<BTreeMap<String, DirectFault>, DirectError>;
     /// Probes a server. Returns within about a second.
     fn probe(&self, probe: &DirectProbe) -> DirectProbeResult;
 }

@@ -6,6 +6,7 @@
 pub mod announce;
 pub mod beacons;
 pub mod conflict;
+mod direct_error;
 pub mod echo;
 pub mod frames;
 pub mod gateway;
@@ -19,6 +20,7 @@ pub mod tickle;
 pub mod types;
 mod validate;
 
+pub use direct_error::{DirectError, DirectUnsupported, InstallError};
 pub use interface::{DirectKernel, ReleaseReason, Traffic, VirtualIps};
 pub use io::{FrameIo, Nic};
 pub use types::*;

@@ -1,14 +1,14 @@
 //! Runs the actions that `agent.toml` defines on this machine.
 
-use super::belonging::InterventionRequired;
+use super::membership_check::InterventionRequired;
 use crate::BoxError;
-use crate::environment::Node;
 use ha_check::{Action, CheckContext};
 use ha_config::ActionConfig;
 use ha_core::base::id::NodeId;
 use ha_core::control::incidents::{ActionRun, ActionRunner};
 use ha_core::routing::view::View;
 use ha_core::state::incidents::{ActionOffer, RunOutcome, RunResult};
+use ha_host::environment::Node;
 use ha_node::environment::{Boxed, Clock, Environment};
 use ha_node::incidents::{ActionRuns, Actions, are_in_use, lead};
 use ha_os::process::can_switch_user;
@@ -154,7 +154,7 @@ impl Actions for LocalActions {
                 // The node no longer defines an action that it offered.
                 Err(why) => RunResult {
                     how: RunOutcome::NotBegun,
-                    text: why,
+                    text: why.to_string(),
                 },
                 Ok(ran) => {
                     let how = if ran.result.passed() {

@@ -28,7 +28,7 @@ const BROKEN_EVERY: Duration = Duration::from_secs(3);
 const AGAIN: Duration = Duration::from_secs(1);
 const AT_A_TIME: usize = 8;
 /// Delay before a failed read is retried.
-const AFTER_TROUBLE: Duration = Duration::from_secs(10);
+const RETRY_AFTER_ERROR: Duration = Duration::from_secs(10);
 /// Only an upper limit: each action has its own timeout.
 const RUNS_WITHIN: Duration = Duration::from_secs(3600);
 
@@ -36,18 +36,18 @@ const RUNS_WITHIN: Duration = Duration::from_secs(3600);
 pub async fn check_connectivity(cx: Arc<Context>, details: SharedDetails) {
     loop {
         let facts = cx.consensus.facts();
-        let mut said = BTreeMap::new();
+        let mut reported = BTreeMap::new();
         for mesh in &facts.config.meshes {
             let paths = mesh::probe_targets(&facts, mesh, cx.member.id);
             if !paths.is_empty() {
-                said.insert(
+                reported.insert(
                     mesh.name.clone(),
                     probe_paths(&cx, paths, mesh.within).await,
                 );
             }
         }
-        let is_broken = said.values().any(|mesh| !mesh.broken.is_empty());
-        details.set_connectivity(said);
+        let is_broken = reported.values().any(|mesh| !mesh.broken.is_empty());
+        details.set_connectivity(reported);
         let every = if is_broken { BROKEN_EVERY } else { PROBE_EVERY };
         cx.env.clock.rest(every).await;
     }
@@ -81,19 +81,19 @@ async fn probe_paths(
             )
         })
         .collect();
-    let mut said = MeshReport::default();
+    let mut reported = MeshReport::default();
     let mut looks = stream::iter(looks).buffered(AT_A_TIME);
     while let Some((to, port, broken)) = looks.next().await {
-        said.reached.insert(to);
+        reported.reached.insert(to);
         if let Some(why) = broken {
-            said.broken.push(BrokenPath { to, port, why });
+            reported.broken.push(BrokenPath { to, port, why });
         }
     }
-    let broken = said.broken.iter().map(|way| way.to);
+    let broken = reported.broken.iter().map(|way| way.to);
     for to in broken {
-        said.reached.remove(&to);
+        reported.reached.remove(&to);
     }
-    said
+    reported
 }
 
 /// Reads this node's copies periodically. All nodes read at the same wall-clock time, so that a
@@ -114,7 +114,7 @@ pub async fn check_consistency(
     loop {
         cx.env.clock.rest(COPIES_EVERY).await;
         let (facts, me) = (cx.consensus.facts(), cx.member.id);
-        let mine = facts.config.sames.iter();
+        let mine = facts.config.consistency_checks.iter();
         let mine = mine.filter(|same| has_label(&facts, me, &same.label));
         let mine: Vec<ConsistencyCheck> = mine.cloned().collect();
         latest.retain(|_, (same, ..)| mine.contains(same));
@@ -122,9 +122,9 @@ pub async fn check_consistency(
             let (now, wall) = (cx.env.clock.now(), cx.env.clock.wall());
             let turn = u128::from(wall.0) / same.every.as_millis().max(1);
             let is_fresh =
-                |(_, last, at, said): &(ConsistencyCheck, u128, Instant, DigestReport)| {
-                    let tries_again =
-                        !said.trouble.is_empty() && now.saturating_since(*at) >= AFTER_TROUBLE;
+                |(_, last, at, reported): &(ConsistencyCheck, u128, Instant, DigestReport)| {
+                    let tries_again = !reported.problem.is_empty()
+                        && now.saturating_since(*at) >= RETRY_AFTER_ERROR;
                     *last == turn && !tries_again
                 };
             let is_wanted = checks.take_request(&same.name);
@@ -132,22 +132,23 @@ pub async fn check_consistency(
                 continue;
             }
             let copy = read_copy(&cx, &files, &same.copy).await;
-            let said = match &copy {
+            let reported = match &copy {
                 Ok(content) => DigestReport {
                     digest: ha_trust::digest(content),
-                    trouble: String::new(),
+                    problem: String::new(),
                 },
-                Err(trouble) => DigestReport {
-                    trouble: trouble.clone(),
+                Err(problem) => DigestReport {
+                    problem: problem.clone(),
                     ..DigestReport::default()
                 },
             };
             checks.store_copy(&same.name, copy);
-            latest.insert(same.name.clone(), (same, turn, now, said));
+            latest.insert(same.name.clone(), (same, turn, now, reported));
         }
-        let said = latest.iter();
+        let reported = latest.iter();
         details.set_copies(
-            said.map(|(name, (.., s))| (name.clone(), s.clone()))
+            reported
+                .map(|(name, (.., s))| (name.clone(), s.clone()))
                 .collect(),
         );
     }
@@ -174,7 +175,8 @@ async fn read_copy(
             reading.await.map_err(|error| error.to_string())?
         }
         DigestSource::Action(name) => {
-            let ran = cx.actions.run_with_output(name, &[], RUNS_WITHIN).await?;
+            let ran = cx.actions.run_with_output(name, &[], RUNS_WITHIN).await;
+            let ran = ran.map_err(|error| error.to_string())?;
             let took = Duration::ZERO;
             let result = CheckResult { took, ..ran.result };
             match result {

@@ -59,6 +59,7 @@ fn only_the_parent_is_suspended_and_only_a_service_is_killed() {
     assert!(
         fault::check_restart()
             .unwrap_err()
+            .to_string()
             .contains("Windows service")
     );
 }

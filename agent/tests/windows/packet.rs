@@ -3,7 +3,7 @@
 use ha_address::{Vip, VipSettings};
 
 #[test]
-fn preflight_says_how_to_install_npcap_and_reads_the_adapters() {
+fn preflight_explains_installing_npcap_and_reads_the_adapters() {
     let loopback = [127, 0, 0, 1].into();
     let vip = Vip {
         name: "print".to_owned(),
@@ -19,7 +19,7 @@ fn preflight_says_how_to_install_npcap_and_reads_the_adapters() {
     );
     // Wine has a wpcap.dll in System32, which must not be used.
     if !ha_os::windows::system_dir().join("Npcap").exists() {
-        let problem = facts.driver.unwrap_err();
+        let problem = facts.driver.unwrap_err().to_string();
         assert!(problem.contains("install Npcap 1.87 or later"), "{problem}");
     }
 }

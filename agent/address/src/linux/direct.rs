@@ -28,17 +28,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ha_core::base::id::ServerId;
 use ha_core::base::network::Network;
+use ha_core::base::sync::lock;
 use ha_core::control::direct::{DirectFault, DirectProbe, DirectProbeResult};
 use ha_core::model::PortRange;
 use ha_core::routing::direct::{
     BackendPlan, DirectConnection, DirectListener, DirectPlan, SeenClient, StickyChange,
 };
 use ha_core::state::direct::{Destination, Link};
+use ha_segment::{DirectError, InstallError};
 
 use super::netlink::Netlink;
 use super::nftables::clients;
@@ -110,10 +112,6 @@ struct Installer {
     is_stamping: bool,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn open_sockets() -> Result<(Netlink, Netlink), VipError> {
     let open =
         |protocol, what| Netlink::open(protocol as isize, TIMEOUT).map_err(VipError::kernel(what));
@@ -179,13 +177,17 @@ impl Direct {
             if let Err(problem) = self.reconcile(&mut installer, &plan)
                 && !shared.is_stopping()
             {
-                shared.report_failure(problem);
+                shared.report_failure(problem.to_string());
             }
         }
         lock(&self.installer).drop_guard();
     }
 
-    fn reconcile(&self, installer: &mut Installer, whole: &Arc<DirectPlan>) -> Result<(), String> {
+    fn reconcile(
+        &self,
+        installer: &mut Installer,
+        whole: &Arc<DirectPlan>,
+    ) -> Result<(), DirectError> {
         let substitute = installer.fallback.substitute(whole);
         let mut plan = substitute.clone().unwrap_or_else(|| whole.clone());
         let is_retry = substitute.is_none() && installer.fallback.problem().is_some();
@@ -193,7 +195,7 @@ impl Direct {
         let mut outcome =
             self.install_repeatedly(installer, &plan, if is_retry { 1 } else { tries });
         if substitute.is_none() {
-            match outcome.clone() {
+            match outcome.as_ref().map_err(DirectError::to_string) {
                 Ok(_) => installer.fallback.on_installed(whole),
                 Err(problem) => {
                     if let Some(reduced) = installer.fallback.reduce(whole, &problem) {
@@ -211,7 +213,7 @@ impl Direct {
         let mut status = lock(&self.status);
         status.plan = plan;
         status.omitted_backends = installer.fallback.faults();
-        status.problem = outcome.as_ref().err().cloned();
+        status.problem = outcome.as_ref().err().map(DirectError::to_string);
         status.omission = installer.fallback.problem().map(str::to_owned);
         if let Ok(site) = &outcome {
             status.links = site.links();
@@ -225,8 +227,8 @@ impl Direct {
         installer: &mut Installer,
         plan: &Arc<DirectPlan>,
         tries: usize,
-    ) -> Result<Site, String> {
-        let mut outcome = Err(VipError::Stopped.to_string());
+    ) -> Result<Site, DirectError> {
+        let mut outcome = Err(VipError::Stopped.into());
         for attempt in 0..tries {
             if attempt > 0 {
                 self.shared.tables.change(|o| o.check = true);
@@ -241,7 +243,7 @@ impl Direct {
                 Err(error) => tracing::debug!(%error, "cannot install the rules of direct mode"),
             }
         }
-        outcome.map_err(|e| format!("cannot install the rules of direct mode: {e}"))
+        outcome.map_err(DirectError::Install)
     }
 }
 
@@ -256,7 +258,7 @@ impl Installer {
         self.guard.cover(&mut self.netfilter, &BTreeSet::new());
     }
 
-    fn apply(&mut self, shared: &Shared, plan: &Arc<DirectPlan>) -> Result<Site, String> {
+    fn apply(&mut self, shared: &Shared, plan: &Arc<DirectPlan>) -> Result<Site, InstallError> {
         let (direct, served) = (DirectPorts::of(&plan.backends), delivery::served(plan));
         self.is_stamping = false;
         let site = Site::read(&mut self.route, &shared.plan(), direct.vips())?;
@@ -274,19 +276,16 @@ impl Installer {
         let delivered =
             self.delivery
                 .apply(&self.nft, &mut self.netfilter, plan, &site, proxy_port);
-        let was_damaged = delivered.map_err(|e| e.to_string())?;
+        let was_damaged = delivered?;
         self.is_stamping = true;
         self.guard.cover(&mut self.netfilter, &vips);
         let serves_ipv4 = self.served.vips().any(|vip| vip.is_ipv4());
         adjust_ufw(&mut self.netfilter, serves_ipv4);
         open_ports(shared, direct);
         let was_damaged = self.steering.detect_damage(&mut self.netfilter, &site) || was_damaged;
-        let steered = self
-            .steering
-            .apply(&self.nft, &mut self.netfilter, plan, &site);
-        steered.map_err(|e| e.to_string())?;
-        routed
-            .map_err(|e| format!("cannot change the routing rules or the addresses of lo: {e}"))?;
+        self.steering
+            .apply(&self.nft, &mut self.netfilter, plan, &site)?;
+        routed.map_err(InstallError::Routes)?;
         if was_damaged {
             let what = "nftables rules of direct mode".to_owned();
             shared.emit(VipEvent::Restored { what });
@@ -323,7 +322,7 @@ fn reset_unserved(before: &DirectPorts, now: &DirectPorts) -> io::Result<()> {
 }
 
 impl DirectKernel for Direct {
-    fn install(&self, plan: Arc<DirectPlan>, sticky: Vec<StickyChange>) -> Result<(), String> {
+    fn install(&self, plan: Arc<DirectPlan>, sticky: Vec<StickyChange>) -> Result<(), DirectError> {
         let mut guard = lock(&self.installer);
         let installer = &mut *guard;
         let was_idle = installer.plan_to_check().is_none();
@@ -369,28 +368,26 @@ impl DirectKernel for Direct {
         lock(&self.status).omission.clone()
     }
 
-    fn seen_clients(&self) -> Result<Vec<SeenClient>, String> {
+    fn seen_clients(&self) -> Result<Vec<SeenClient>, DirectError> {
         let plan = lock(&self.status).plan.clone();
-        steering::seen_clients(&mut lock(&self.reader), &plan).map_err(|e| {
-            format!("cannot read the recent clients of direct mode from nftables: {e}")
-        })
+        steering::seen_clients(&mut lock(&self.reader), &plan).map_err(DirectError::SeenClients)
     }
 
-    fn connections(&self) -> Result<Vec<DirectConnection>, String> {
+    fn connections(&self) -> Result<Vec<DirectConnection>, DirectError> {
         let ports = DirectPorts::of(&lock(&self.status).plan.backends);
-        sockets::connections(&ports.to_vec()).map_err(|e| e.to_string())
+        sockets::connections(&ports.to_vec()).map_err(DirectError::Kernel)
     }
 
-    fn reset(&self, connections: &[DirectConnection]) -> Result<usize, String> {
-        sockets::reset(connections).map_err(|e| e.to_string())
+    fn reset(&self, connections: &[DirectConnection]) -> Result<usize, DirectError> {
+        sockets::reset(connections).map_err(DirectError::Kernel)
     }
 
-    fn faults(&self) -> Result<BTreeMap<String, DirectFault>, String> {
+    fn faults(&self) -> Result<BTreeMap<String, DirectFault>, DirectError> {
         let plan = lock(&self.status).plan.clone();
         let families = FAMILIES.each_ref().map(|family| family.number);
         let clients = clients::read(&mut lock(&self.reader), delivery::TABLE, families);
         let find = |clients: Vec<_>| lock(&self.faults).find(&plan, &self.shared.plan(), &clients);
-        let mut faults = clients.and_then(find).map_err(|e| e.to_string())?;
+        let mut faults = clients.and_then(find).map_err(DirectError::Kernel)?;
         let omitted = lock(&self.status).omitted_backends.clone().into_iter();
         faults.extend(omitted.map(|(backend, why)| (backend, DirectFault::Major(why))));
         Ok(faults)

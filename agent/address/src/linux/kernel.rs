@@ -5,12 +5,14 @@ use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ha_core::base::sync::lock;
 use ha_core::control::vip_probe::ClientPath;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
+use ha_segment::DirectUnsupported;
 use tokio::sync::mpsc::Sender;
 
 use super::address::host::HostAddresses;
@@ -143,7 +145,7 @@ impl Kernel {
     /// # Errors
     /// The kernel did not answer.
     pub fn local_port_clients(&self) -> std::io::Result<Vec<ClientPath>> {
-        let mut reader = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reader = lock(&self.reader);
         let mut clients = nftables::clients::read(&mut reader, INTERCEPT, [NFPROTO_INET; 2])?;
         clients.sort();
         clients.dedup_by_key(|path| (path.vip, path.network()));
@@ -333,10 +335,10 @@ impl Kernel {
     ///
     /// # Errors
     /// The fence does not use nftables.
-    pub fn direct(&self) -> Result<Arc<dyn DirectKernel>, String> {
+    pub fn direct(&self) -> Result<Arc<dyn DirectKernel>, DirectUnsupported> {
         match &self.direct {
             Some(direct) => Ok(direct.clone()),
-            None => Err("it runs without the nftables fence".to_owned()),
+            None => Err(DirectUnsupported::NoFence),
         }
     }
 

@@ -15,6 +15,7 @@ use crate::types::{
     VipSettings, format_mac,
 };
 use crate::{ReleaseReason, Traffic, VirtualIps};
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::history::SegmentProbe;
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
@@ -28,7 +29,7 @@ use ha_segment::probe::{CONFIG_PROBE, VIP_PROBE};
 use ha_segment::query::QueryError;
 use std::net::IpAddr;
 use std::sync::mpsc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
@@ -139,10 +140,6 @@ impl VipManager {
             );
         }
     }
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Runs the blocking operations on a separate thread.
@@ -429,7 +426,7 @@ impl VirtualIps for VipManager {
         self.kernel.clientip_problem()
     }
 
-    fn direct(&self) -> Result<Arc<dyn crate::DirectKernel>, String> {
+    fn direct(&self) -> Result<Arc<dyn crate::DirectKernel>, crate::DirectUnsupported> {
         self.kernel.direct()
     }
 

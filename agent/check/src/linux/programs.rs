@@ -2,6 +2,7 @@
 
 use super::services::is_unit_name;
 use crate::ActionOutput;
+use crate::error::ServiceNameError;
 use std::process::Command;
 use std::time::Duration;
 
@@ -15,11 +16,9 @@ pub(crate) fn decode(output: &[u8]) -> String {
 }
 
 /// `systemctl` waits for the operation to finish and prints the reason for a failure.
-pub(crate) fn service_command(service: &str, verb: &str) -> Result<Vec<String>, String> {
+pub(crate) fn service_command(service: &str, verb: &str) -> Result<Vec<String>, ServiceNameError> {
     if !is_unit_name(service) {
-        return Err(format!(
-            "{service:?} is not a systemd unit name, and this node runs Linux: write the name as for `systemctl status`"
-        ));
+        return Err(ServiceNameError::Systemd(service.to_owned()));
     }
     let words = ["systemctl", "--no-ask-password", verb, "--", service];
     Ok(words.map(str::to_owned).into())

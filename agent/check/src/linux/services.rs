@@ -6,9 +6,10 @@
 //! ```
 
 use futures_util::StreamExt as _;
+use ha_core::base::sync::lock;
 use ha_core::model::check::{CheckResult, CheckStatus};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -69,7 +70,7 @@ struct UnitInfo {
 
 impl UnitCache {
     fn units(&self) -> MutexGuard<'_, Units> {
-        self.units.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.units)
     }
 
     /// The cached result, unless it has expired.
@@ -189,7 +190,7 @@ impl Services {
         let signal_task = tokio::spawn(read_signals(news, self.known.clone())).abort_handle();
         let connection = bus.clone();
         // If a concurrent probe connected first, this closes its connection.
-        *self.bus.lock().unwrap_or_else(PoisonError::into_inner) = Some(Bus {
+        *lock(&self.bus) = Some(Bus {
             connection,
             signal_task,
         });
@@ -197,13 +198,13 @@ impl Services {
     }
 
     fn kept(&self) -> Option<Connection> {
-        let bus = self.bus.lock().unwrap_or_else(PoisonError::into_inner);
+        let bus = lock(&self.bus);
         bus.as_ref().map(|bus| bus.connection.clone())
     }
 
     /// Drops the connection, so that the next query reconnects.
     fn forget(&self) {
-        *self.bus.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *lock(&self.bus) = None;
         self.known.forget(None);
     }
 }
@@ -292,7 +293,9 @@ mod tests {
             found.text.ends_with("their own check: MSSQL$A b"),
             "{found}"
         );
-        let refused = crate::service_command("MSSQL$A b", "stop").unwrap_err();
+        let refused = crate::service_command("MSSQL$A b", "stop")
+            .unwrap_err()
+            .to_string();
         assert!(refused.contains("this node runs Linux"), "{refused}");
     }
 

@@ -6,6 +6,7 @@
 use super::scm::{self, Service};
 use super::threads;
 use crate::ActionOutput;
+use crate::error::ServiceNameError;
 use crate::service_steps::{Controlled as _, Failure, Steps, cannot};
 use ha_core::model::check::{CheckResult, CheckStatus};
 use std::time::Duration;
@@ -20,11 +21,9 @@ const PROGRAM: &str = "Service Control Manager";
 const REPORT_GRACE: Duration = Duration::from_millis(500);
 static OPERATIONS: Semaphore = Semaphore::const_new(16);
 
-pub(crate) fn service_command(service: &str, verb: &str) -> Result<Vec<String>, String> {
+pub(crate) fn service_command(service: &str, verb: &str) -> Result<Vec<String>, ServiceNameError> {
     if service.contains('\\') {
-        return Err(format!(
-            "{service:?} is not a Windows service name: `Get-Service` lists the names"
-        ));
+        return Err(ServiceNameError::Windows(service.to_owned()));
     }
     Ok([PROGRAM, verb, service].map(str::to_owned).into())
 }

@@ -1,11 +1,15 @@
 //! Safe wrappers for the Service Control Manager. Every call may block.
+//!
+//! The `windows-service` crate cannot list dependents or wait for a change. It also omits the
+//! process ID of a starting service, by which the agent recognises its own service.
 
 use crate::service_steps::{Controlled, State};
+use ha_core::base::sync::lock;
 use ha_os::windows::wide;
 use std::ffi::c_void;
 use std::io;
 use std::ptr::{null, null_mut};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use windows_sys::Win32::Foundation::{
     ERROR_ACCESS_DENIED, ERROR_INVALID_NAME, ERROR_MORE_DATA, ERROR_SERVICE_ALREADY_RUNNING,
     ERROR_SERVICE_CANNOT_ACCEPT_CTRL, ERROR_SERVICE_DOES_NOT_EXIST, ERROR_SERVICE_NEVER_STARTED,
@@ -52,7 +56,7 @@ impl Drop for Handle {
 fn manager() -> io::Result<Handle> {
     // Under wine, connections that open at the same time do not recognise each other's handles.
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn = lock(&ONE_AT_A_TIME);
     // SAFETY: null selects the active database of this machine.
     Handle::new(unsafe { OpenSCManagerW(null(), null(), SC_MANAGER_CONNECT) })
 }

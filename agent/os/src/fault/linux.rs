@@ -1,6 +1,7 @@
 //! SIGSTOP, SIGCONT and SIGKILL, and the restart policy of the systemd unit.
 
 use super::not_the_parent;
+use super::restart_error::RestartError;
 use crate::service;
 use rustix::process::{self, Signal};
 use std::io;
@@ -48,23 +49,23 @@ pub fn kill_self() -> ! {
 ///
 /// # Errors
 /// Why it does not, or why that is not known.
-pub fn check_restart() -> Result<(), String> {
+pub fn check_restart() -> Result<(), RestartError> {
     if !service::is_supervised() {
-        return Err("the agent does not run as a systemd service".to_owned());
+        return Err(RestartError::NotAService { manager: "systemd" });
     }
     let shown = service::show("MainPID,Restart");
-    let shown = shown.map_err(|e| format!("cannot read the unit's restart policy: {e}"))?;
+    let shown = shown.map_err(RestartError::ReadPolicy)?;
     restarts(&shown, std::process::id())
 }
 
-fn restarts(shown: &str, pid: u32) -> Result<(), String> {
+fn restarts(shown: &str, pid: u32) -> Result<(), RestartError> {
     let value = |key| shown.lines().find_map(|line| line.strip_prefix(key));
     if value("MainPID=") != Some(&pid.to_string()) {
-        return Err("the agent is not the main process of ha-agent.service".to_owned());
+        return Err(RestartError::NotMainProcess);
     }
     match value("Restart=").unwrap_or("no") {
         policy if RESTARTING.contains(&policy) => Ok(()),
-        policy => Err(format!("ha-agent.service has Restart={policy}")),
+        policy => Err(RestartError::Policy(policy.to_owned())),
     }
 }
 
@@ -74,7 +75,7 @@ mod tests {
 
     #[test]
     fn only_the_main_process_of_a_restarting_unit_may_be_killed() {
-        assert_eq!(restarts("Restart=always\nMainPID=7\n", 7), Ok(()));
+        assert!(restarts("Restart=always\nMainPID=7\n", 7).is_ok());
         for shown in [
             "Restart=always\nMainPID=70\n",
             "Restart=no\nMainPID=7\n",

@@ -1,6 +1,7 @@
 //! Process suspension and termination, and the recovery actions of the service.
 
 use super::not_the_parent;
+use super::restart_error::RestartError;
 use crate::service;
 use crate::windows::owned;
 use std::io;
@@ -93,13 +94,13 @@ pub fn kill_self() -> ! {
 ///
 /// # Errors
 /// Why it does not, or why that is not known.
-pub fn check_restart() -> Result<(), String> {
+pub fn check_restart() -> Result<(), RestartError> {
     if !service::is_supervised() {
-        return Err("the agent does not run as a Windows service".to_owned());
+        return Err(RestartError::NotAService { manager: "Windows" });
     }
     match service::restarts_after_failure() {
         Ok(true) => Ok(()),
-        Ok(false) => Err("the service ha-agent is disabled, or one of its recovery actions is not a restart (`sc qfailure ha-agent`)".to_owned()),
-        Err(error) => Err(error.to_string()),
+        Ok(false) => Err(RestartError::RecoveryActions),
+        Err(error) => Err(RestartError::ReadRecoveryActions(error)),
     }
 }

@@ -2,6 +2,7 @@
 
 use super::host;
 use crate::adapter::Adapter;
+use crate::error::DeviceError;
 use ha_segment::frames::Mac;
 use socket2::{Domain, Socket, Type};
 use std::ffi::CStr;
@@ -17,12 +18,11 @@ enum Entry {
     Address(String, (IpAddr, u8)),
 }
 
-pub(crate) fn adapters() -> Result<Vec<Adapter>, String> {
-    let failed = |error| format!("cannot list the network interfaces: {error}");
-    let socket = host::control_socket().map_err(failed)?;
+pub(crate) fn adapters() -> Result<Vec<Adapter>, DeviceError> {
+    let socket = host::control_socket().map_err(DeviceError::List)?;
     let mut adapters: Vec<Adapter> = Vec::new();
     // The interfaces precede the addresses.
-    for entry in entries().map_err(failed)? {
+    for entry in entries().map_err(DeviceError::List)? {
         match entry {
             Entry::Interface(adapter) => {
                 let path = format!("/proc/sys/net/ipv4/conf/{}/forwarding", adapter.name);

@@ -7,6 +7,7 @@ use super::host::Host;
 use crate::adapter::Adapter;
 use crate::device::{self, Batch, CAPTURE_BUFFER, READ_TIMEOUT, Sent};
 use crate::engine::{ETHERNET, Frame};
+use crate::error::{DeviceError, LinkFailure};
 use ha_segment::frames::{self, Mac};
 use libc::{c_int, iovec, mmsghdr, sockaddr_ll};
 use socket2::{Domain, Socket, Type};
@@ -27,7 +28,7 @@ pub(crate) fn open(
     adapter: &Adapter,
     mac: Mac,
     vips: &[Ipv4Addr],
-) -> Result<(Capture, Transmitter), String> {
+) -> Result<(Capture, Transmitter), DeviceError> {
     let open = || -> io::Result<_> {
         let index = adapter.id.parse().map_err(io::Error::other)?;
         let socket = Arc::new(packet_socket(index, vips)?);
@@ -48,8 +49,13 @@ pub(crate) fn open(
         ))
     };
     open().map_err(|error| match error.kind() {
-        io::ErrorKind::PermissionDenied => format!("cannot open interface {} for packet mode: run the agent as root, or grant it CAP_NET_RAW and CAP_NET_ADMIN", adapter.name),
-        _ => format!("cannot open interface {}: {error}", adapter.name),
+        io::ErrorKind::PermissionDenied => DeviceError::PermissionDenied {
+            interface: adapter.name.clone(),
+        },
+        _ => DeviceError::Open {
+            interface: adapter.name.clone(),
+            error,
+        },
     })
 }
 
@@ -100,7 +106,7 @@ pub(crate) struct Capture {
 
 impl Capture {
     /// Waits for frames, and passes on those that are ready.
-    pub(crate) fn receive(&mut self, each: &mut dyn FnMut(Frame<'_>)) -> Result<(), String> {
+    pub(crate) fn receive(&mut self, each: &mut dyn FnMut(Frame<'_>)) -> Result<(), LinkFailure> {
         // SAFETY: all zeros are valid for these C structures.
         let (mut headers, mut vectors, mut sources): (
             [mmsghdr; BATCH],
@@ -131,7 +137,7 @@ impl Capture {
                 use io::ErrorKind::{Interrupted, NetworkDown, WouldBlock};
                 // The socket works again when its interface comes up.
                 let is_passing = matches!(error.kind(), WouldBlock | Interrupted | NetworkDown);
-                return is_passing.then_some(()).ok_or_else(|| error.to_string());
+                return is_passing.then_some(()).ok_or(LinkFailure::Receive(error));
             }
         };
         let now = ha_os::wall_now().0;

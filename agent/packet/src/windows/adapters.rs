@@ -2,6 +2,7 @@
 
 use super::library::{is_wine, text};
 use crate::adapter::Adapter;
+use crate::error::DeviceError;
 use std::ffi::c_void;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -18,7 +19,7 @@ use windows_sys::Win32::Networking::WinSock::{
     AF_INET, AF_INET6, AF_UNSPEC, SOCKADDR_IN, SOCKADDR_IN6, SOCKET_ADDRESS,
 };
 
-pub(crate) fn adapters() -> Result<Vec<Adapter>, String> {
+pub(crate) fn adapters() -> Result<Vec<Adapter>, DeviceError> {
     let flags = GAA_FLAG_SKIP_ANYCAST | GAA_FLAG_SKIP_MULTICAST | GAA_FLAG_SKIP_DNS_SERVER;
     let (mut size, mut code) = (16 * 1024, ERROR_BUFFER_OVERFLOW);
     // The list can grow between two calls.
@@ -40,7 +41,7 @@ pub(crate) fn adapters() -> Result<Vec<Adapter>, String> {
         }
     }
     let error = io::Error::from_raw_os_error(code.cast_signed());
-    Err(format!("cannot list the network interfaces: {error}"))
+    Err(DeviceError::List(error))
 }
 
 /// # Safety

@@ -1,7 +1,8 @@
 //! Loads Npcap's wpcap.dll at run time.
 
+use crate::error::DriverError;
 use crate::npcap;
-use crate::sync::lock;
+use ha_core::base::sync::lock;
 use ha_os::windows::{system_dir, wide};
 use std::ffi::{CStr, c_char, c_int, c_long, c_uint, c_void};
 use std::io;
@@ -64,7 +65,7 @@ pub(super) struct Library {
 }
 
 /// Returns the library, or what to install. A failure is not cached.
-pub(super) fn get() -> Result<&'static Library, String> {
+pub(super) fn get() -> Result<&'static Library, DriverError> {
     static LOADED: Mutex<Option<&'static Library>> = Mutex::new(None);
     let mut loaded = lock(&LOADED);
     match *loaded {
@@ -73,31 +74,29 @@ pub(super) fn get() -> Result<&'static Library, String> {
     }
 }
 
-fn load() -> Result<Library, String> {
+fn load() -> Result<Library, DriverError> {
     let path = system_dir().join("Npcap").join("wpcap.dll");
-    let shown = path.display();
     if !path.exists() {
-        let problem = format!("Npcap is not installed ({shown} does not exist)");
-        return Err(npcap::advice(&problem));
+        return Err(DriverError::NotInstalled { path });
     }
     // These flags keep the current directory and PATH out of the search for Packet.dll.
     let flags = LOAD_LIBRARY_SEARCH_DLL_LOAD_DIR | LOAD_LIBRARY_SEARCH_SYSTEM32;
     // SAFETY: the name is terminated, and only administrators can write to that directory.
     let module = unsafe { LoadLibraryExW(wide(&path).as_ptr(), std::ptr::null_mut(), flags) };
     if module.is_null() {
-        let error = io::Error::last_os_error();
-        return Err(npcap::advice(&format!("cannot load {shown} ({error})")));
+        let code = io::Error::last_os_error().raw_os_error().unwrap_or(0);
+        return Err(DriverError::Load { path, code });
     }
     // The installer cannot replace a library that stays loaded.
     // SAFETY: after an error, nothing refers to the module.
     resolve(module).inspect_err(|_| _ = unsafe { FreeLibrary(module) })
 }
 
-fn resolve(module: HMODULE) -> Result<Library, String> {
+fn resolve(module: HMODULE) -> Result<Library, DriverError> {
     macro_rules! required {
         ($name:literal) => {
-            symbol(module, $name).ok_or_else(|| {
-                npcap::advice(&format!("wpcap.dll lacks {}", $name.to_string_lossy()))
+            symbol(module, $name).ok_or_else(|| DriverError::MissingFunction {
+                name: $name.to_string_lossy().into_owned(),
             })?
         };
     }

@@ -8,8 +8,9 @@ use super::library::{self, Library, PacketHeader, Pcap, Program, SendQueue, text
 use crate::adapter::Adapter;
 use crate::device::{self, Batch, CAPTURE_BUFFER, READ_TIMEOUT, Sent};
 use crate::engine::Frame;
+use crate::error::{DeviceError, LinkFailure};
 use crate::npcap;
-use crate::sync::lock;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_segment::frames::Mac;
 use std::ffi::{CString, c_int, c_void};
@@ -34,15 +35,16 @@ pub(crate) fn open(
     adapter: &Adapter,
     mac: Mac,
     vips: &[Ipv4Addr],
-) -> Result<(Capture, Transmitter), String> {
+) -> Result<(Capture, Transmitter), DeviceError> {
     /// Packet.dll changes its list of adapters without a lock.
     static OPENING: Mutex<()> = Mutex::new(());
     let library = library::get()?;
     let _opening = lock(&OPENING);
     let device = format!(r"\Device\NPF_{}", adapter.id);
     let open = |filter: &str, buffer| {
-        Handle::open(library, &device, filter, buffer).map_err(|error| {
-            format!("cannot open interface {} with Npcap ({error}): run the agent as a service or as an administrator, and check that `sc query npcap` shows RUNNING", adapter.name)
+        Handle::open(library, &device, filter, buffer).map_err(|error| DeviceError::OpenWithNpcap {
+            interface: adapter.name.clone(),
+            error,
         })
     };
     let transmitter = Transmitter {
@@ -70,8 +72,8 @@ impl Handle {
         device: &str,
         filter: &str,
         buffer: usize,
-    ) -> Result<Handle, String> {
-        let terminated = |text| CString::new(text).map_err(|error| error.to_string());
+    ) -> io::Result<Handle> {
+        let terminated = |text| CString::new(text).map_err(io::Error::other);
         let (device, filter) = (terminated(device)?, terminated(filter)?);
         let mut error = [0; ERROR_BUFFER];
         // SAFETY: the strings are terminated, the error buffer has `PCAP_ERRBUF_SIZE` bytes, and
@@ -79,7 +81,7 @@ impl Handle {
         unsafe {
             let pcap = (library.create)(device.as_ptr(), error.as_mut_ptr());
             if pcap.is_null() {
-                return Err(text(error.as_ptr()));
+                return Err(io::Error::other(text(error.as_ptr())));
             }
             let handle = Handle { library, pcap };
             handle.check((library.set_snaplen)(pcap, SNAPSHOT))?;
@@ -89,7 +91,7 @@ impl Handle {
             handle.check((library.set_tstamp_type)(pcap, SYSTEM_TIME))?;
             handle.check((library.activate)(pcap))?;
             if (library.setnonblock)(pcap, 1, error.as_mut_ptr()) < 0 {
-                return Err(text(error.as_ptr()));
+                return Err(io::Error::other(text(error.as_ptr())));
             }
             let mut program = Program {
                 length: 0,
@@ -105,11 +107,12 @@ impl Handle {
     }
 
     /// Negative results are errors. Positive ones are counts or warnings.
-    fn check(&self, result: c_int) -> Result<c_int, String> {
+    fn check(&self, result: c_int) -> io::Result<c_int> {
         if result >= 0 {
             return Ok(result);
         }
-        Err(format!("error {result}: {}", self.last_error()))
+        let message = format!("error {result}: {}", self.last_error());
+        Err(io::Error::other(message))
     }
 
     fn last_error(&self) -> String {
@@ -161,7 +164,7 @@ type Each<'a> = &'a mut dyn FnMut(Frame<'_>);
 
 impl Capture {
     /// Waits for frames, and passes on those that are ready.
-    pub(crate) fn receive(&mut self, each: Each<'_>) -> Result<(), String> {
+    pub(crate) fn receive(&mut self, each: Each<'_>) -> Result<(), LinkFailure> {
         // A read clears the event even if it leaves frames, so only an empty read permits a wait.
         if self.read(each)? > 0 {
             return Ok(());
@@ -171,13 +174,13 @@ impl Capture {
         // SAFETY: the handle is open, and it owns the event.
         if unsafe { WaitForSingleObject((library.getevent)(pcap), timeout_ms) } == WAIT_FAILED {
             let error = io::Error::last_os_error();
-            return Err(format!("cannot wait for frames: {error}"));
+            return Err(LinkFailure::Wait(error));
         }
         self.read(each).map(drop)
     }
 
     /// Returns the number of frames, without waiting.
-    fn read(&mut self, each: Each<'_>) -> Result<c_int, String> {
+    fn read(&mut self, each: Each<'_>) -> Result<c_int, LinkFailure> {
         let Handle { library, pcap } = self.handle;
         let mut untag: Each<'_> = &mut |frame| {
             let bytes = &npcap::without_own_tag(frame.bytes, |id| self.vlan.is(id));
@@ -186,7 +189,7 @@ impl Capture {
         let user = (&raw mut untag).cast();
         // SAFETY: the handle is open, and `user` points to an `Each` during the call.
         let result = unsafe { (library.dispatch)(pcap, BATCH as c_int, deliver, user) };
-        self.handle.check(result)
+        self.handle.check(result).map_err(LinkFailure::Receive)
     }
 }
 
@@ -257,7 +260,7 @@ impl Transmitter {
             result.sent += sent;
             if sent < frames.len() {
                 result.failed += frames.len() - sent;
-                result.error = Some(self.handle.last_error());
+                result.error = Some(io::Error::other(self.handle.last_error()));
             }
         }
         result

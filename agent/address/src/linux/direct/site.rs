@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use ha_core::base::network::Network;
 use ha_core::state::direct::{Link, Mac};
+use ha_segment::InstallError;
 
 use crate::linux::address::plan::VipPlan;
 use crate::linux::netlink::addresses::{self, KernelAddress};
@@ -47,19 +48,17 @@ impl Site {
         route: &mut Netlink,
         placed: &VipPlan,
         vips: impl Iterator<Item = IpAddr>,
-    ) -> Result<Site, String> {
-        let links = links::list(route).map_err(|e| format!("cannot list the interfaces: {e}"))?;
-        let mut own =
-            addresses::list(route).map_err(|e| format!("cannot list the addresses: {e}"))?;
+    ) -> Result<Site, InstallError> {
+        let links = links::list(route).map_err(InstallError::ListInterfaces)?;
+        let mut own = addresses::list(route).map_err(InstallError::ListAddresses)?;
         own.retain(|a| placed.find(a.address).is_none());
         let segment = |vip| {
             let index = placed.find(vip).map(|p| p.index);
             let link = links.iter().find(|l| Some(l.index) == index);
-            let link = link.ok_or_else(|| {
-                format!("the virtual IP {vip} has no interface on this node; check `interface` in agent.toml")
-            })?;
-            let mac = link.mac.ok_or_else(|| {
-                format!("interface {} of the virtual IP {vip} is not an Ethernet interface, which direct mode needs", link.name)
+            let link = link.ok_or(InstallError::NoInterface(vip))?;
+            let mac = link.mac.ok_or_else(|| InstallError::NotEthernet {
+                interface: link.name.clone(),
+                vip,
             })?;
             let segment = Segment {
                 index: link.index,
@@ -73,7 +72,7 @@ impl Site {
             Ok((vip, segment))
         };
         Ok(Site {
-            segments: vips.map(segment).collect::<Result<_, String>>()?,
+            segments: vips.map(segment).collect::<Result<_, InstallError>>()?,
             addresses: own.iter().map(|a| a.address).collect(),
         })
     }
