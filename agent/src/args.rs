@@ -110,7 +110,7 @@ pub enum AgentCommand {
     /// Set up this server: write agent.toml, create or join a cluster, and start the service.
     ///
     /// Shows its plan and asks first. It can be repeated, and undoes its changes if it fails.
-    Setup(Box<ha_agent::setup::Options>),
+    Setup(Box<ha_setup::setup::Options>),
     /// Create a new cluster on this node.
     #[command(after_help = examples(INIT_EXAMPLES))]
     Init {
@@ -197,7 +197,7 @@ pub enum AgentCommand {
     /// processors busy for 1 s, and transfers up to 16 MiB each way on this machine and 64 MiB with
     /// the peer. In native mode, it adds and removes the address several times.
     #[command(after_help = SELFTEST_EXAMPLES)]
-    Selftest(ha_agent::selftest::Options),
+    Selftest(ha_selftest::Options),
     /// Run the agent until it receives SIGTERM, SIGINT or SIGHUP, or Ctrl+C on Windows.
     Run {
         /// Run as the Windows service. Only the Service Control Manager passes this.
@@ -299,7 +299,7 @@ pub struct RestoreArgs {
     #[arg(long)]
     pub id: Option<NodeId>,
     /// Change the cluster's timing to lan, fast or wan.
-    #[arg(long, value_parser = ha_agent::setup::parse_timing)]
+    #[arg(long, value_parser = ha_setup::setup::parse_timing)]
     pub timing: Option<Timing>,
     /// Do not run the preflight checks.
     #[arg(long)]

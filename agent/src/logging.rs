@@ -4,12 +4,10 @@
 //! Without the queue, a stalled reader would block every thread that logs, including the lease
 //! thread. If the queue is full, lines are dropped and their number is logged later.
 
-mod rotating_file;
-
 use ha_core::base::text::printable;
+use ha_journal::{RotatingFile, Rotation};
 use ha_os::service::stderr_is_journal;
 use ha_web::this_agent::RecordedLog;
-use rotating_file::RotatingFile;
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -33,6 +31,7 @@ const IDLE: Duration = Duration::from_millis(100);
 
 /// The size in bytes at which the service's log file is rotated.
 const FILE_MAX: u64 = 10 << 20;
+const ROTATION: Rotation = Rotation::BestEffort(4);
 
 /// The filter if `HA_LOG` is not set. Libraries warn once per bad connection, which would let any
 /// client flood the log; the listener counts and reports those failures itself.
@@ -94,7 +93,7 @@ fn service_subscriber(
     impl tracing::Subscriber + Send + Sync + 'static,
     [LogQueue; 2],
 )> {
-    let file = RecordedLog(RotatingFile::new(file, FILE_MAX));
+    let file = RecordedLog(RotatingFile::new(file, FILE_MAX, ROTATION));
     let lines = LogQueue::named(file, "the log file was not written")?;
     let events = LogQueue::named(ByPriority(event_log), "the Event Log was not written")?;
     let to_file = tracing_subscriber::fmt::layer()
@@ -346,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stalled_reader_blocks_nobody_and_dropped_lines_are_reported() {
+    fn a_stalled_reader_does_not_block_and_drops_are_reported() {
         let reader = StalledWriter::default();
         let lines = LogQueue::to(reader.clone()).unwrap();
         // The writer holds the first line while the queue fills up.
@@ -372,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_logs_everything_to_its_file_even_while_the_event_log_hangs() {
+    fn file_logging_continues_while_the_event_log_hangs() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("ha-agent.log");
         // Each entry blocks its writer until it is received.

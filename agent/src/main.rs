@@ -7,8 +7,8 @@ mod commands;
 
 use args::{AgentCommand, Args, Output};
 use commands::{AlreadyReported, Incomplete, PreflightFailure, stop_on_signal};
-use ha_agent::run::belonging::InterventionRequired;
 use ha_agent::run::fenced::Fenced;
+use ha_agent::run::membership_check::InterventionRequired;
 use ha_agent::{BoxError, logging, service_manager};
 use ha_core::base::text::printable_lines;
 use ha_transport::threads;

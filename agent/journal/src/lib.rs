@@ -14,10 +14,12 @@
 mod block;
 mod files;
 mod log;
+mod rotating_file;
 mod search;
 mod writer;
 
 pub use log::{LogTarget, SessionLog, SyslogAddress, SyslogTag};
+pub use rotating_file::{RotatingFile, Rotation};
 pub use search::{
     EntryPosition, JournalFilter, JournalMatch, Page, file_of, read_content, read_file, search,
 };

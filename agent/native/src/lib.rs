@@ -23,7 +23,8 @@ pub mod watchdog;
 mod windows;
 
 pub use ha_packet::host::Adapter;
-pub use lifetime::{EXPIRY_DELAY_MAX, FAILOVER_TIMEOUT_MIN};
+pub use lifetime::{EXPIRY_DELAY_MAX, FAILOVER_TIMEOUT_MIN, lifetime_of};
+pub use owner::RENEWAL_GAIN;
 pub use plan::{Placed, Plan, preflight};
 pub use stack::{AddressEntry, AddressState, Binding, Detection, IpStack};
 pub use vips::NativeVips;

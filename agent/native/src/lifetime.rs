@@ -20,8 +20,13 @@ pub(crate) fn is_too_long(end: Instant, until: Instant) -> bool {
 
 /// The longest lifetime in whole seconds that a lease allows, if it allows any.
 pub(crate) fn seconds(now: Instant, until: Instant) -> Option<u32> {
-    let left = until.saturating_since(now + BEFORE_LEASE_END).as_secs();
+    let left = lifetime_of(until.saturating_since(now)).as_secs();
     u32::try_from(left).ok().filter(|left| *left > 0)
+}
+
+/// The lifetime of an address whose lease has this much time left.
+pub const fn lifetime_of(lease: Duration) -> Duration {
+    Duration::from_secs(lease.saturating_sub(BEFORE_LEASE_END).as_secs())
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::io;
 use std::time::Duration;
 
 /// Each renewal notifies the programs that watch addresses, so it must gain this much time.
-const RENEWAL_GAIN: Duration = Duration::from_millis(400);
+pub const RENEWAL_GAIN: Duration = Duration::from_millis(400);
 /// The wait before a duplicate address is added again.
 const DUPLICATE_RETRY: Duration = Duration::from_secs(1);
 

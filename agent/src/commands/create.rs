@@ -3,15 +3,15 @@
 use super::super::args::Output;
 use super::{cluster_of, print_result, read_agent, start_command};
 use ha_agent::BoxError;
-use ha_agent::bootstrap::preview::{self, PreviewError};
-use ha_agent::bootstrap::{self, JoinOutcome};
-use ha_agent::identity::Identity;
-use ha_agent::preflight::{self, Finding, PreflightContext, PreflightStage, Verdict};
+use ha_bootstrap::JoinOutcome;
+use ha_bootstrap::identity::Identity;
+use ha_bootstrap::preview::{self, PreviewError};
 use ha_config::VipMode;
 use ha_core::base::id::NodeId;
 use ha_core::base::text::printable;
 use ha_core::model::node_address::REMEDY as OWN_REMEDY;
 use ha_core::model::{Timing, TimingSettings};
+use ha_setup::preflight::{self, Finding, PreflightContext, PreflightStage, Verdict};
 use ha_trust::token::Token;
 use std::path::{Path, PathBuf};
 
@@ -70,21 +70,21 @@ pub(super) async fn init(
         text = ha_config::with_timing(&text, settings);
     }
     let parsed = cluster_of(&agent, &name, &text)?;
-    let promise = Some(
+    let timeout = Some(
         parsed
-            .promise
-            .unwrap_or_else(|| parsed.timing.unwrap_or_default().promise()),
+            .failover_timeout
+            .unwrap_or_else(|| parsed.timing.unwrap_or_default().failover_timeout()),
     );
     let context = PreflightContext {
         config: &agent,
         cluster: Some(&parsed.config),
-        promise,
+        failover_timeout: timeout,
         member: None,
         authority: None,
         stage: PreflightStage::Creating,
     };
     require_preflight(&context, skip_preflight).await?;
-    let identity = bootstrap::create(&agent, parsed, text, id).await?;
+    let identity = ha_bootstrap::create(&agent, parsed, text, id).await?;
     let message = format!(
         "created cluster {}; this node is {} ({})\nnext: {}",
         identity.cluster_id,
@@ -116,7 +116,7 @@ pub(super) async fn join(
         &PreflightContext {
             config: &agent,
             cluster: None,
-            promise: None,
+            failover_timeout: None,
             member: Some(address),
             authority: Some(token.authority),
             stage: PreflightStage::Joining,
@@ -132,7 +132,7 @@ pub(super) async fn join(
         identity,
         cluster,
         notes,
-    } = bootstrap::join(&agent, address, &token, id, check).await?;
+    } = ha_bootstrap::join(&agent, address, &token, id, check).await?;
     let message = format!(
         "{} ({}) joined cluster {cluster}\n{}next: {}",
         agent.name,
@@ -150,7 +150,7 @@ pub(super) async fn join(
 
 /// A leader before 0.4.0 cannot be asked. The running node then reports what it cannot serve.
 async fn require_native_support(address: &str, token: &Token, name: &str) -> Result<(), BoxError> {
-    let obstacles = match preview::ask(address, token, name, bootstrap::JOIN_TIMEOUT).await {
+    let obstacles = match preview::ask(address, token, name, ha_bootstrap::JOIN_TIMEOUT).await {
         Err(PreviewError::Unsupported) => Vec::new(),
         preview => preview?.native_obstacles,
     };

@@ -4,16 +4,15 @@ use super::super::args::{ExportArgs, Output, RecoverArgs, RejoinArgs, RestoreArg
 use super::create::{format_notes, require_preflight};
 use super::{print_result, read_agent, start_command};
 use ha_agent::BoxError;
-use ha_agent::bootstrap::preview::{self, PreviewError};
-use ha_agent::bootstrap::recover::StoppedNode;
-use ha_agent::bootstrap::{self, JoinOutcome, staging};
-use ha_agent::identity::Identity;
-use ha_agent::migrate;
-use ha_agent::preflight::{PreflightContext, PreflightStage};
+use ha_bootstrap::identity::Identity;
+use ha_bootstrap::preview::{self, PreviewError};
+use ha_bootstrap::recover::StoppedNode;
+use ha_bootstrap::{JoinOutcome, staging};
 use ha_config::AgentConfig;
 use ha_core::base::text::printable;
 use ha_core::model::ClusterConfig;
 use ha_os::wall_now;
+use ha_setup::preflight::{PreflightContext, PreflightStage};
 use ha_trust::passphrase;
 use ha_trust::token::Token;
 use std::collections::BTreeSet;
@@ -24,12 +23,12 @@ use std::time::Duration;
 fn replacement_checks<'a>(
     config: &'a AgentConfig,
     cluster: &'a ClusterConfig,
-    promise: Duration,
+    failover_timeout: Duration,
 ) -> PreflightContext<'a> {
     PreflightContext {
         config,
         cluster: Some(cluster),
-        promise: Some(promise),
+        failover_timeout: Some(failover_timeout),
         member: None,
         authority: None,
         stage: PreflightStage::Creating,
@@ -48,16 +47,16 @@ pub async fn restore(args: RestoreArgs, output: Output) -> Result<(), BoxError> 
     let agent = read_agent(&config)?;
     Identity::check_unclaimed(&agent.data_dir)?;
     let encrypted = std::fs::read(&file).map_err(|e| format!("{}: {e}", file.display()))?;
-    let describe = |e: String| format!("{}: {e}", file.display());
+    let describe = |e| format!("{}: {e}", file.display());
     let passphrase = passphrase::ask(passphrase_file.as_deref(), false)?;
-    let backup = migrate::open_backup(&passphrase, &encrypted).map_err(describe)?;
-    let promise = backup.timing().with(timing, None).failover_timeout;
-    let context = replacement_checks(&agent, &backup.facts.config, promise);
+    let backup = ha_migrate::open_backup(&passphrase, &encrypted).map_err(describe)?;
+    let failover_timeout = backup.timing().with(timing, None).failover_timeout;
+    let context = replacement_checks(&agent, &backup.facts.config, failover_timeout);
     require_preflight(&context, skip_preflight).await?;
     let cluster = backup.facts.config.name.clone();
     let operators: Vec<String> = backup.facts.trust.users.keys().cloned().collect();
     let hours = wall_now().saturating_since(backup.made).as_secs() / 3600;
-    let identity = bootstrap::restore(&agent, backup, id, timing).await?;
+    let identity = ha_bootstrap::restore(&agent, backup, id, timing).await?;
     let users = if operators.is_empty() {
         "It contains no users".to_owned()
     } else {
@@ -84,7 +83,7 @@ pub async fn restore(args: RestoreArgs, output: Output) -> Result<(), BoxError> 
 pub fn export(args: &ExportArgs, output: Output) -> Result<(), BoxError> {
     let agent = read_agent(&args.config)?;
     staging::finish(&agent.data_dir)?;
-    migrate::upgrade_data_dir(&agent.data_dir)?;
+    ha_migrate::upgrade_data_dir(&agent.data_dir)?;
     let stopped = StoppedNode::open(&agent)?;
     if args.file.exists() {
         return Err(format!(
@@ -94,7 +93,7 @@ pub fn export(args: &ExportArgs, output: Output) -> Result<(), BoxError> {
         .into());
     }
     let passphrase = passphrase::ask(args.passphrase_file.as_deref(), true)?;
-    let bindings = bootstrap::export::export(&stopped, &args.file, &passphrase)?;
+    let bindings = ha_bootstrap::export::export(&stopped, &args.file, &passphrase)?;
     let end = stopped.disk.end();
     let message = format!(
         "wrote {} from the data of {}, with {bindings} sticky sessions: {end}. Later changes on other nodes are not included",
@@ -128,7 +127,7 @@ pub async fn recover(args: RecoverArgs, output: Output) -> Result<(), BoxError> 
         print_result(output, &message, &serde_json::json!({ "kept": kept }));
         return Ok(());
     }
-    migrate::upgrade_data_dir(&agent.data_dir)?;
+    ha_migrate::upgrade_data_dir(&agent.data_dir)?;
     let stopped = StoppedNode::open(&agent)?;
     stopped.check_recoverable(&agent)?;
     let (disk, others) = (&stopped.disk, stopped.others());
@@ -146,8 +145,8 @@ pub async fn recover(args: RecoverArgs, output: Output) -> Result<(), BoxError> 
         eprintln!("{} at {} is unreachable: {why}", peer.name, peer.listen);
     }
     confirm(&others, switched_off)?;
-    let promise = stopped.timing().failover_timeout;
-    let context = replacement_checks(&agent, &disk.state.facts.config, promise);
+    let failover_timeout = stopped.timing().failover_timeout;
+    let context = replacement_checks(&agent, &disk.state.facts.config, failover_timeout);
     require_preflight(&context, skip_preflight).await?;
     let cluster = disk.state.facts.config.name.clone();
     let done = stopped.recover(&agent, id).await?;
@@ -228,7 +227,7 @@ async fn lost_labels(
     address: &str,
     token: &Token,
 ) -> Result<Option<String>, PreviewError> {
-    let old = preview::ask(address, token, &agent.name, bootstrap::JOIN_TIMEOUT)
+    let old = preview::ask(address, token, &agent.name, ha_bootstrap::JOIN_TIMEOUT)
         .await?
         .predecessor;
     Ok(old.and_then(|old| {
@@ -251,13 +250,13 @@ pub async fn rejoin(args: RejoinArgs, output: Output) -> Result<(), BoxError> {
     } = args;
     let agent = read_agent(&config)?;
     staging::finish(&agent.data_dir)?;
-    bootstrap::check_stopped(&agent.data_dir)?;
+    ha_bootstrap::check_stopped(&agent.data_dir)?;
     let token = token.ok_or("a join token is required: run `ha-cli token create` on any member, and pass the token with --token or HA_TOKEN")?;
     let token: Token = token.parse()?;
     let context = PreflightContext {
         config: &agent,
         cluster: None,
-        promise: None,
+        failover_timeout: None,
         member: Some(&address),
         authority: Some(token.authority),
         stage: PreflightStage::Joining,
@@ -271,7 +270,7 @@ pub async fn rejoin(args: RejoinArgs, output: Output) -> Result<(), BoxError> {
         Err(why @ PreviewError::Unsupported) => eprintln!("warning: cannot ask {address} for this node's labels ({why}): the node loses the servers of any label that agent.toml lacks"),
         Err(why) => return Err(why.into()),
     }
-    let done = bootstrap::rejoin(&agent, &address, &token, id).await?;
+    let done = ha_bootstrap::rejoin(&agent, &address, &token, id).await?;
     let JoinOutcome {
         identity,
         cluster,

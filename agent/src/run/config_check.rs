@@ -1,8 +1,8 @@
 //! Runs the preflight checks for a configuration that the leader is about to propose.
 
-use crate::preflight::{self, PreflightContext, PreflightStage, Verdict};
-use crate::vip::VipManager;
 use ha_api::Consensus;
+use ha_host::vip::VipManager;
+use ha_setup::preflight::{self, PreflightContext, PreflightStage, Verdict};
 
 use ha_api::node_checks::ConfigChecker;
 use ha_api::node_checks::survivors::{self, SegmentHosts};
@@ -42,7 +42,7 @@ impl ConfigChecker for Checker {
         active: Arc<ClusterConfig>,
         new: Arc<ClusterConfig>,
     ) -> Boxed<Vec<ConfigFinding>> {
-        let (config, promise) = (self.config.clone(), Some(self.consensus.promise_length()));
+        let (config, failover_timeout) = (self.config.clone(), Some(self.consensus.grant_length()));
         let facts = self.consensus.facts();
         Box::pin(async move {
             let config = config.lock_owned().await;
@@ -50,7 +50,7 @@ impl ConfigChecker for Checker {
                 let context = |cluster| PreflightContext {
                     config: &config,
                     cluster: Some(cluster),
-                    promise,
+                    failover_timeout,
                     member: None,
                     authority: None,
                     stage: PreflightStage::Applying,

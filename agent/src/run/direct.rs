@@ -1,10 +1,10 @@
 //! Watches over a node in direct mode. It does nothing while no frontend is direct.
 
-use crate::preflight::{self, Finding, PreflightContext, PreflightStage, Verdict};
 use ha_api::context::Context;
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
 use ha_core::state::Facts;
+use ha_setup::preflight::{self, Finding, PreflightContext, PreflightStage, Verdict};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +45,7 @@ fn warnings(config: &AgentConfig, facts: &Facts, me: NodeId) -> Vec<Finding> {
     let context = PreflightContext {
         config,
         cluster: Some(&facts.config),
-        promise: None,
+        failover_timeout: None,
         member: None,
         authority: None,
         stage: PreflightStage::Starting,

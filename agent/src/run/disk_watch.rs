@@ -1,14 +1,15 @@
 //! Watches the data directory: its free space, the Raft log's flushes, and the files that the next
 //! start needs. A thread of its own does the reading, because the disk may hang.
 
-use crate::identity::Identity;
+use ha_bootstrap::identity::Identity;
+use ha_core::base::sync::lock;
 use ha_node::environment::DiskHealth;
 use ha_os::fs::free_space;
 use ha_store::StoreMonitor;
 use ha_trust::store::TrustStore;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use std::{fs, io};
 
@@ -59,7 +60,7 @@ impl DiskWatch {
     }
 
     pub(super) fn health(&self) -> DiskHealth {
-        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = lock(&self.found);
         let (Found { low, damage }, dir) = (found.clone(), self.dir.display());
         let is_below = |bytes| low.is_some_and(|free| free < bytes);
         let (failure, is_stalled) = (
@@ -139,7 +140,7 @@ fn run(watch: &Weak<DiskWatch>) {
             found.damage =
                 watch.damage(found.damage.is_some() || round.is_multiple_of(SNAPSHOT_EVERY));
         }
-        *watch.found.lock().unwrap_or_else(PoisonError::into_inner) = found.clone();
+        *lock(&watch.found) = found.clone();
         watch
             .has_passed_trial
             .store(watch.passes_trial(found.low), Relaxed);

@@ -5,9 +5,9 @@
 use super::local_stream::LocalStream;
 use super::serve::socket_path;
 use crate::BoxError;
-use crate::bootstrap::recover::StoppedNode;
 use ha_api::context::peers::FENCED_REPORT_EVERY;
 use ha_api::membership::meet::START_WITHIN;
+use ha_bootstrap::recover::StoppedNode;
 use ha_config::AgentConfig;
 use ha_os::wall_now;
 use ha_proto::control::{StatusReply, StatusRequest};

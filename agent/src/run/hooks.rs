@@ -3,6 +3,7 @@
 
 use ha_api::context::Context;
 use ha_config::{AgentConfig, FileConfig};
+use ha_core::base::sync::lock;
 use ha_core::control::hooks::{self, HookReport, INSPECT_INTERVAL, NodeDetails};
 use ha_core::control::mesh::{DigestReport, MeshReport};
 use ha_core::model::Hook;
@@ -13,7 +14,7 @@ use ha_file_edit::{EditResult, NodeEntry, file};
 use ha_trust::keyring::write_private;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The file that lists, by hook, the entries that this agent manages.
 const MANAGED_FILE: &str = "hooks.json";
@@ -23,31 +24,31 @@ const MANAGED_FILE: &str = "hooks.json";
 pub struct SharedDetails(Arc<Mutex<NodeDetails>>);
 
 impl SharedDetails {
-    pub fn new(belongings: NodeLabels) -> SharedDetails {
+    pub fn new(node_labels: NodeLabels) -> SharedDetails {
         SharedDetails(Arc::new(Mutex::new(NodeDetails {
-            belongings,
+            node_labels,
             ..NodeDetails::default()
         })))
     }
 
     pub fn read(&self) -> NodeDetails {
-        self.said().clone()
+        self.details().clone()
     }
 
     fn set_hooks(&self, hooks: BTreeMap<String, HookReport>) {
-        self.said().hooks = hooks;
+        self.details().hooks = hooks;
     }
 
     pub(super) fn set_connectivity(&self, meshes: BTreeMap<String, MeshReport>) {
-        self.said().among.meshes = meshes;
+        self.details().cross_checks.meshes = meshes;
     }
 
     pub(super) fn set_copies(&self, copies: BTreeMap<String, DigestReport>) {
-        self.said().among.copies = copies;
+        self.details().cross_checks.copies = copies;
     }
 
-    fn said(&self) -> MutexGuard<'_, NodeDetails> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn details(&self) -> MutexGuard<'_, NodeDetails> {
+        lock(&self.0)
     }
 }
 
@@ -121,21 +122,21 @@ impl ManagedFiles {
                 mine.into_iter().map(diff).collect::<Vec<_>>()
             });
             let Ok(found) = looking.await else { continue };
-            let said = found.into_iter().map(|(name, found)| {
+            let reported = found.into_iter().map(|(name, found)| {
                 let (turn, failed) = done.get(&name).cloned().unwrap_or_default();
-                let (differs, trouble) = match found {
+                let (differs, problem) = match found {
                     Ok(differs) => (differs, String::new()),
-                    Err(trouble) => (String::new(), trouble),
+                    Err(problem) => (String::new(), problem),
                 };
-                let said = HookReport {
+                let reported = HookReport {
                     turn,
                     failed,
                     differs,
-                    trouble,
+                    problem,
                 };
-                (name, said)
+                (name, reported)
             });
-            this.details.set_hooks(said.collect());
+            this.details.set_hooks(reported.collect());
         }
     }
 

@@ -2,8 +2,8 @@
 
 use super::disk_watch::DiskWatch;
 use super::hooks::SharedDetails;
+use super::services::Services;
 use super::stalls::SharedStalls;
-use crate::vip::VipManager;
 use ha_api::backup::BackupStatus;
 use ha_api::journal::LocalJournal;
 use ha_core::base::id::{Epoch, ServerId};
@@ -11,6 +11,7 @@ use ha_core::control::controller::Stalls;
 use ha_core::control::hooks::NodeDetails;
 use ha_core::control::vip_probe::VipObservation;
 use ha_core::state::trust::Credentials;
+use ha_host::vip::VipManager;
 use ha_node::environment::{Boxed, DiskHealth, SelfCheck};
 use ha_node::incidents::ActionRuns;
 use ha_proxy::Proxy;
@@ -21,16 +22,37 @@ use tokio::sync::watch;
 
 /// Collects this machine's health for the node's report.
 pub struct HostCheck {
-    pub(super) journal: Arc<LocalJournal>,
-    pub(super) disk: Arc<DiskWatch>,
-    pub(super) stalls: SharedStalls,
-    pub(super) proxy: Arc<Proxy>,
-    pub(super) vips: VipManager,
-    pub(super) trust: Arc<TrustStore>,
-    pub(super) details: SharedDetails,
-    pub(super) action_runs: Arc<ActionRuns>,
-    pub(super) backups: BackupStatus,
-    pub(super) vip_probe: watch::Receiver<VipObservation>,
+    journal: Arc<LocalJournal>,
+    disk: Arc<DiskWatch>,
+    stalls: SharedStalls,
+    proxy: Arc<Proxy>,
+    vips: VipManager,
+    trust: Arc<TrustStore>,
+    details: SharedDetails,
+    action_runs: Arc<ActionRuns>,
+    backups: BackupStatus,
+    vip_probe: watch::Receiver<VipObservation>,
+}
+
+impl HostCheck {
+    pub(super) fn new(
+        services: &Services,
+        disk: Arc<DiskWatch>,
+        stalls: SharedStalls,
+    ) -> HostCheck {
+        HostCheck {
+            disk,
+            stalls,
+            journal: services.journal.clone(),
+            proxy: services.proxy.clone(),
+            vips: services.vips.clone(),
+            trust: services.trust.clone(),
+            details: services.details.clone(),
+            action_runs: services.action_runs.clone(),
+            backups: services.backups.clone(),
+            vip_probe: services.probe_results.subscribe(),
+        }
+    }
 }
 
 impl SelfCheck for HostCheck {
@@ -93,7 +115,7 @@ impl SelfCheck for HostCheck {
         self.stalls.get()
     }
 
-    fn said(&self) -> NodeDetails {
+    fn details(&self) -> NodeDetails {
         NodeDetails {
             runs: self.action_runs.report(),
             ..self.details.read()
@@ -101,7 +123,7 @@ impl SelfCheck for HostCheck {
     }
 
     fn unwritten(&self) -> String {
-        self.journal.trouble()
+        self.journal.problem()
     }
 
     fn adapter_fault(&self) -> Option<String> {

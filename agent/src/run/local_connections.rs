@@ -1,12 +1,12 @@
 //! Counts the connections to the local ports while this node drains in a failover-only cluster.
 //! The controller moves the VIP when there are none.
 
-use crate::platform::connections_to;
 use ha_api::context::Context;
 use ha_core::control::controller::Event;
 use ha_core::model::{AdminState, PortRange};
 use ha_core::routing::view::View;
 use ha_core::state::Facts;
+use ha_host::platform::connections_to;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,7 @@ fn draining_ports(cx: &Context, facts: &Facts) -> Option<Vec<(IpAddr, Vec<PortRa
     let me = cx.member.id;
     let is_draining = facts.config.is_failover_only()
         && facts.admin_of(me) == AdminState::Drain
-        && facts.holder.as_ref()?.node == me;
+        && facts.owner.as_ref()?.node == me;
     // With `"all"`, the browser that shows the drain would otherwise keep it from ending.
     let web_ui = facts
         .trust

@@ -3,7 +3,6 @@
 
 use super::web::{self, base_url};
 use crate::BoxError;
-use crate::environment::Node;
 use futures_util::FutureExt as _;
 use ha_api::grpc::control::ControlService;
 use ha_api::grpc::guard::Guard;
@@ -14,6 +13,7 @@ use ha_api::grpc::web_ui::WebUiHandle;
 use ha_api::permissions::{Caller, authenticate};
 use ha_api::{Api, Consensus};
 use ha_config::{AgentConfig, RuntimeSocket};
+use ha_host::environment::Node;
 use ha_node::environment::{Boxed, Environment};
 use ha_os::ipc::Listener;
 use ha_os::machine::port_owner;
@@ -57,7 +57,7 @@ pub async fn bind(
     trust: Arc<TrustStore>,
     consensus: Consensus,
 ) -> Result<ApiListener, BoxError> {
-    let listener = match crate::platform::listen(config.listen).await {
+    let listener = match ha_host::platform::listen(config.listen).await {
         Ok(listener) => listener,
         Err(e) => return Err(cannot_listen("listen", config.listen, &e).await.into()),
     };

@@ -5,6 +5,7 @@
 
 use ha_api::Consensus;
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::controller::{Controller, Stalls};
 use ha_core::state::Facts;
@@ -15,7 +16,7 @@ use ha_os::process::{Priority, set_thread_priority};
 use ha_os::{awake_now, boot_now, wall_now};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const EVERY: Duration = Duration::from_millis(100);
@@ -105,12 +106,12 @@ impl SharedStalls {
     }
 
     pub fn get(&self) -> Stalls {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.0)
     }
 }
 
 fn add(seen: &Mutex<Stalls>, stall: Stall) {
-    let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut seen = lock(seen);
     *seen = Stalls {
         count: seen.count.saturating_add(1),
         last_at: wall_now(),
@@ -192,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pause_is_a_stall_from_half_a_second_and_says_whether_the_machine_was_suspended() {
+    fn a_stall_begins_at_half_a_second_and_reports_suspension() {
         let at = |ms| Instant::from(Duration::from_millis(ms));
         let start = Beat {
             boot: at(9000),

@@ -1,9 +1,9 @@
 //! Repeats the preflight checks at start-up and logs their warnings.
 
-use crate::preflight::{self, PreflightContext, PreflightStage, Verdict};
 use ha_api::Consensus;
 use ha_config::AgentConfig;
 use ha_node::environment::Environment;
+use ha_setup::preflight::{self, PreflightContext, PreflightStage, Verdict};
 use std::time::Duration;
 
 /// Delay after start-up, which gives the other members time to start.
@@ -34,7 +34,7 @@ fn starting<'a>(config: &'a AgentConfig, member: Option<&'a str>) -> PreflightCo
     PreflightContext {
         config,
         cluster: None,
-        promise: None,
+        failover_timeout: None,
         member,
         authority: None,
         stage: PreflightStage::Starting,

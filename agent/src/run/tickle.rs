@@ -4,9 +4,11 @@
 //! The task only observes the gate and reads the session tables, so it delays neither the lease nor
 //! a new connection.
 
+use super::services::Services;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use ha_address::VirtualIps;
+use ha_api::Api;
 use ha_api::context::Context;
 use ha_api::tickle::Tickles;
 use ha_core::base::hash::mix;
@@ -38,12 +40,12 @@ const LAPSED_POLL: Duration = Duration::from_millis(100);
 
 /// The task of a node in kernel mode or packet mode.
 pub struct Tickler {
-    pub(super) cx: Arc<Context>,
-    pub(super) tickles: Arc<Tickles>,
-    pub(super) proxy: Arc<Proxy>,
-    pub(super) addresses: Arc<dyn VirtualIps>,
+    cx: Arc<Context>,
+    tickles: Arc<Tickles>,
+    proxy: Arc<Proxy>,
+    addresses: Arc<dyn VirtualIps>,
     /// Notified after the first gratuitous ARP of a takeover.
-    pub(super) announced: Arc<Notify>,
+    announced: Arc<Notify>,
 }
 
 /// The state of one period as VIP owner.
@@ -64,6 +66,16 @@ struct Period {
 }
 
 impl Tickler {
+    pub(super) fn new(services: &Services, api: &Api) -> Tickler {
+        Tickler {
+            cx: api.cx.clone(),
+            tickles: api.tickles.clone(),
+            addresses: services.vips.addresses(),
+            proxy: services.proxy.clone(),
+            announced: services.announced.clone(),
+        }
+    }
+
     pub async fn run(self) {
         let gate = self.proxy.gate();
         let mut gate_changes = gate.subscribe();

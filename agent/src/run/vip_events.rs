@@ -1,6 +1,6 @@
 //! Logs the events of the VIP manager, and reports IP address conflicts to the cluster.
 
-use crate::vip::VipManager;
+use super::services::Services;
 use ha_address::{ConflictPolicy, VipEvent, format_mac};
 use ha_api::Consensus;
 use ha_api::status::warnings::CONFLICT_EVENT;
@@ -9,6 +9,8 @@ use ha_core::control::controller::Event;
 use ha_core::control::recorder::ObservationKind;
 use ha_core::control::survivor::{BeaconKind, SegmentRole};
 use ha_core::state::command::{Command, StampedCommand};
+use ha_host::environment::Node;
+use ha_host::vip::VipManager;
 use ha_node::driver::DriverHandle;
 use ha_node::environment::Environment;
 use ha_segment::frames::AddressClaim;
@@ -28,16 +30,27 @@ const LATE_WARNING_EVERY: Duration = Duration::from_secs(10);
 
 /// Handles the events of the VIP manager.
 pub struct VipEventHandler {
-    pub(super) env: Environment,
-    pub(super) consensus: Consensus,
-    pub(super) driver: DriverHandle,
-    pub(super) on_claim: ConflictPolicy,
-    pub(super) vips: VipManager,
+    env: Environment,
+    consensus: Consensus,
+    driver: DriverHandle,
+    on_claim: ConflictPolicy,
+    vips: VipManager,
     /// Starts the tickle ACKs.
-    pub(super) announced: Arc<Notify>,
+    announced: Arc<Notify>,
 }
 
 impl VipEventHandler {
+    pub(super) fn new(services: &Services, node: &Node) -> VipEventHandler {
+        VipEventHandler {
+            env: services.lease_env.clone(),
+            consensus: node.consensus.clone(),
+            driver: node.driver.clone(),
+            on_claim: services.config.on_claim,
+            vips: services.vips.clone(),
+            announced: services.announced.clone(),
+        }
+    }
+
     /// Runs until the channel closes.
     pub async fn run(self, mut events: mpsc::Receiver<VipEvent>) {
         let mut claimed = BTreeMap::new();

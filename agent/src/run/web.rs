@@ -10,6 +10,7 @@ use crate::BoxError;
 use ha_api::grpc::web_ui::WebUi;
 use ha_api::web_access::WebAccess;
 use ha_config::{AgentConfig, WebConfig};
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_os::boot_now;
 use ha_os::text::{self, ReadError};
@@ -18,7 +19,7 @@ use ha_trust::tls::{self, ServerConfig, TlsAcceptor};
 use ha_web::{ByteStream, ConnectionCounts, ListenerOptions, TlsHandshake, serve};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -85,8 +86,8 @@ async fn opened(web: &WebConfig) -> Result<(TcpListener, ListenerOptions), BoxEr
         Some((certificate, key)) => Some(secure(TlsFiles::read(certificate, key)?)),
         None => None,
     };
-    super::local_address::wait_as_service("web.listen", web.listen).await;
-    let listener = match crate::platform::listen(web.listen).await {
+    ha_host::local_address::wait_as_service("web.listen", web.listen).await;
+    let listener = match ha_host::platform::listen(web.listen).await {
         Ok(listener) => listener,
         Err(e) => return Err(cannot_listen("web.listen", web.listen, &e).await.into()),
     };
@@ -128,7 +129,7 @@ impl TlsFiles {
     }
 
     fn current(&self, now: Instant) -> Arc<ServerConfig> {
-        let mut read_last = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut read_last = lock(&self.read);
         if now.saturating_since(read_last.0) >= READ_AGAIN {
             read_last.0 = now;
             match read(&self.certificate, &self.key) {

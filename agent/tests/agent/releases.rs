@@ -119,7 +119,7 @@ fn cluster_resumes(fixture: &Fixture, order: [u8; 3], users: &[&str]) {
 
 /// Waits until a new leader's log is on all `nodes`, and checks that their states are identical.
 fn converged(fixture: &Fixture, nodes: &[u8], before: &Facts) -> ClusterState {
-    let epoch = |facts: &Facts| facts.holder.as_ref().map(|holder| holder.epoch);
+    let epoch = |facts: &Facts| facts.owner.as_ref().map(|owner| owner.epoch);
     let disks = wait_for("equal Raft logs", || {
         let disks: Vec<_> = nodes
             .iter()

@@ -256,7 +256,7 @@ async fn this_machine_answers_a_ping() {
 }
 
 #[tokio::test]
-async fn a_batch_file_gets_its_arguments_as_data_and_the_environment_of_windows() {
+async fn a_batch_file_gets_literal_arguments_and_the_system_environment() {
     let directory = tempfile::tempdir().unwrap();
     let script = "@echo off\r\necho %1\r\necho [%HA_SERVER%]\r\n\
         if defined SystemRoot if defined PATHEXT exit /b 3\r\n";

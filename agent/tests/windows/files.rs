@@ -147,7 +147,7 @@ fn moved_files_and_hard_links_are_detected() {
 }
 
 #[test]
-fn a_data_directory_is_private_and_one_that_others_can_write_is_refused() {
+fn a_data_directory_is_private_and_a_shared_one_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let base = dir.path().join("ha-agent");
     let data = base.join("data");

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 #[test]
-fn each_path_has_one_pipe_whatever_its_spelling() {
+fn all_spellings_of_a_path_share_one_pipe() {
     let name = |path: &str| ipc::pipe_name(Path::new(path));
     let usual = name(r"C:\ProgramData\ha-agent\control.sock");
     assert_eq!(usual, r"\\.\pipe\ha-agent-75ec2cbf219e68a0");
@@ -35,7 +35,7 @@ async fn a_pipe_has_one_listener_and_is_absent_without_it() {
 }
 
 #[tokio::test]
-async fn concurrent_clients_are_identified_and_a_silent_one_delays_nobody() {
+async fn concurrent_clients_are_identified_despite_a_silent_one() {
     const CLIENTS: u8 = 8;
     const SIZE: usize = 200_000;
     let dir = tempfile::tempdir().unwrap();

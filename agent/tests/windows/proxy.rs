@@ -269,11 +269,11 @@ async fn udp_flows_continue_after_a_reply_to_a_closed_client() {
     let frontend = udp_frontend(front.ip(), &[front.port()]);
     let lab = Lab::start(2, routes(frontend, backend_of(server.at))).await;
     // On Windows, the reply to this client makes the listener's next receive fail.
-    let gone = speaks_from(localhost, front).await;
+    let gone = sends_from(localhost, front).await;
     gone.send(b"gone").await.unwrap();
     drop(gone);
     until("it has a flow", || lab.proxy.counters().flows == 1).await;
-    let client = speaks_from(localhost, front).await;
+    let client = sends_from(localhost, front).await;
     assert_eq!(asks(&client, "").await, "a");
     for n in 0..40 {
         client.send(n.to_string().as_bytes()).await.unwrap();

@@ -1,9 +1,9 @@
 //! The parts of the Windows service that need no installed service, and the preflight facts.
 
-use ha_agent::preflight::{self, PreflightContext, PreflightStage, Verdict};
 use ha_config::AgentConfig;
 use ha_core::model::Role;
 use ha_os::service::{self, EventLog};
+use ha_setup::preflight::{self, PreflightContext, PreflightStage, Verdict};
 use socket2::{Domain, Socket, Type};
 use std::path::Path;
 
@@ -18,7 +18,7 @@ fn config(data_dir: &Path, rest: &str) -> AgentConfig {
 #[tokio::test]
 async fn the_listen_port_cannot_be_taken_over() {
     let any = "127.0.0.1:0".parse().unwrap();
-    let listener = ha_agent::platform::listen(any).await.unwrap();
+    let listener = ha_host::platform::listen(any).await.unwrap();
     let at = listener.local_addr().unwrap();
     let other = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     other.set_reuse_address(true).unwrap();
@@ -32,7 +32,7 @@ async fn the_listen_port_cannot_be_taken_over() {
 
 #[test]
 fn a_server_can_own_the_virtual_ip_by_default() {
-    let role = |rest| ha_agent::vip::election_role(&config(Path::new(r"C:\data"), rest));
+    let role = |rest| ha_host::vip::election_role(&config(Path::new(r"C:\data"), rest));
     assert_eq!(
         [role(""), role("vip = \"bind\""), role("vip = \"none\"")],
         [Role::Server, Role::Server, Role::Witness]
@@ -62,7 +62,7 @@ async fn preflight_reads_this_machine() {
     let findings = preflight::run_all(&PreflightContext {
         config: &config(dir.path(), ""),
         cluster: None,
-        promise: None,
+        failover_timeout: None,
         member: None,
         authority: None,
         stage: PreflightStage::Manual,
@@ -92,7 +92,7 @@ async fn the_start_warns_about_an_action_that_would_be_refused() {
     let context = PreflightContext {
         config: &config(data.path(), &action),
         cluster: None,
-        promise: None,
+        failover_timeout: None,
         member: None,
         authority: None,
         stage: PreflightStage::Starting,

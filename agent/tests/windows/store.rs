@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use crate::files::while_scanned;
-use ha_agent::bootstrap::staging;
+use ha_bootstrap::staging;
 use ha_config::AgentConfig;
 use ha_core::base::time::Timestamp;
 use ha_core::routing::session_log::LogLine;

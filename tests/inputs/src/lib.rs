@@ -167,7 +167,7 @@ fn backup_file(bytes: &[u8]) {
     if let (Some(0..64), Some(0..4)) = (number(10), number(14)) {
         let _ = passphrase::decrypt("a passphrase", bytes);
     }
-    let _ = ha_agent::migrate::decode_backup(bytes);
+    let _ = ha_migrate::decode_backup(bytes);
 }
 
 /// A header survives a round trip, and its length does not depend on the bytes after it.
@@ -181,9 +181,9 @@ fn proxy_header(bytes: &[u8]) {
         HeaderParse::Complete { length, ends }
     );
     assert_eq!(read(&bytes[..length - 1]), HeaderParse::Incomplete);
-    let Some(told) = ends else { return };
+    let Some(reported) = ends else { return };
     for version in [SendProxy::V1, SendProxy::V2] {
-        let header = for_client(version, told);
+        let header = for_client(version, reported);
         let length = header.len();
         assert_eq!(read(&header), HeaderParse::Complete { length, ends });
     }
@@ -219,7 +219,7 @@ fn proxy_headers() -> Vec<Vec<u8>> {
 }
 
 /// Valid inputs for each target: the seed corpus.
-pub fn samples() -> Result<Vec<(&'static str, Vec<u8>)>, ha_agent::BoxError> {
+pub fn samples() -> Result<Vec<(&'static str, Vec<u8>)>, tower::BoxError> {
     use ha_core::base::id::NodeId;
     use ha_core::model::check::CheckKind;
     use ha_core::model::{CERTIFICATE_LIFETIME, Member, Role, Timing};
@@ -243,7 +243,7 @@ pub fn samples() -> Result<Vec<(&'static str, Vec<u8>)>, ha_agent::BoxError> {
         address: [10, 0, 0, 1].into(),
         role: Role::Server,
         version: "1".into(),
-        speaks: CURRENT,
+        record_versions: CURRENT,
         checks: CheckKind::known_set(),
     };
     let first = Member {
@@ -351,7 +351,7 @@ pub fn samples() -> Result<Vec<(&'static str, Vec<u8>)>, ha_agent::BoxError> {
     let backup = Backup {
         made: now,
         version: "1".into(),
-        promise_ms: 300,
+        failover_timeout_ms: 300,
         seal: [7; 32],
         facts: (*state.facts).clone(),
         bindings: state.stick.clone(),

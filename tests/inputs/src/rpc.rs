@@ -5,7 +5,6 @@
 //! ```
 
 use futures_util::FutureExt as _;
-use ha_agent::BoxError;
 use ha_api::grpc::guard::{ANONYMOUS_BODY_MAX, Guard};
 use ha_api::grpc::methods::{TABLE, permission_for};
 use ha_api::permissions::{Caller, GuardContext, Principal, authorize};
@@ -23,6 +22,7 @@ use http_body_util::{BodyExt as _, Full};
 use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};
 use tonic::body::Body;
+use tower::BoxError;
 use tower::{Layer as _, Service as _};
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000);
@@ -108,9 +108,9 @@ pub(super) fn rpc(bytes: &[u8]) {
             "{caller:?} got past the guard to {}",
             request.uri()
         );
-        let stranger = caller == Caller::Anonymous;
+        let outsider = caller == Caller::Anonymous;
         if let Ok(body) = request.into_body().collect().await {
-            assert!(!stranger || body.to_bytes().len() <= ANONYMOUS_BODY_MAX);
+            assert!(!outsider || body.to_bytes().len() <= ANONYMOUS_BODY_MAX);
         }
         Ok::<_, Infallible>(http::Response::new(Body::default()))
     });

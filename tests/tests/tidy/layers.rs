@@ -85,7 +85,7 @@ fn top_level_imports(dir: &str, prefix: &str) -> Imports {
         else {
             continue;
         };
-        if !path.contains("test") {
+        if !path[dir.len()..].contains("test") {
             let used = product_code(&text).flat_map(|line| names_after(line, prefix));
             let others = used.filter(|used| *used != name).map(str::to_owned);
             imports.entry(name.to_owned()).or_default().extend(others);

@@ -85,7 +85,10 @@ pub(crate) fn parse(
             at,
             &key,
             format!("{p:?}"),
-            format!("use {:?} to 10s", timing.unwrap_or_default().failover_timeout()),
+            format!(
+                "use {:?} to 10s",
+                timing.unwrap_or_default().failover_timeout()
+            ),
         );
     }
     let word = checker.choice(

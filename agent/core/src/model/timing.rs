@@ -16,6 +16,9 @@ pub enum Timing {
 }
 
 impl Timing {
+    /// The longest `failover_timeout` that cluster.toml accepts.
+    pub const FAILOVER_TIMEOUT_MAX: Duration = Duration::from_secs(10);
+
     /// The Raft library's heartbeat interval; it checks its timers five times as often. Followers
     /// learn that the leader is alive from its more frequent `Lease` messages, and ignore their
     /// election timer while their lease grant lasts.
@@ -38,7 +41,7 @@ impl Timing {
     }
 
     /// The default duration of a lease grant (`failover_timeout`).
-    pub const fn promise(self) -> Duration {
+    pub const fn failover_timeout(self) -> Duration {
         self.election().1
     }
 
@@ -72,8 +75,8 @@ impl TimingSettings {
         let timing = timing.unwrap_or(self.timing);
         let implied = match self.failover_timeout {
             same if timing == self.timing => same,
-            usual if usual == self.timing.promise() => timing.promise(),
-            raised => raised.max(timing.promise()),
+            usual if usual == self.timing.failover_timeout() => timing.failover_timeout(),
+            raised => raised.max(timing.failover_timeout()),
         };
         // A node stores whole milliseconds, and must read back the value that the log has.
         let millis = failover_timeout.unwrap_or(implied).as_millis();
@@ -88,7 +91,7 @@ impl From<Timing> for TimingSettings {
     fn from(timing: Timing) -> Self {
         TimingSettings {
             timing,
-            failover_timeout: timing.promise(),
+            failover_timeout: timing.failover_timeout(),
         }
     }
 }

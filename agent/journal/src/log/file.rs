@@ -1,11 +1,11 @@
 //! A size-limited log file that is reopened when a tool such as logrotate moves it.
 
 use super::SyslogTag;
+use crate::rotating_file::{RotatingFile, Rotation};
 use ha_core::base::time::Timestamp;
 use ha_core::routing::session_log::{LogLine, stamp};
-use std::fs::File;
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 /// The interval between checks for external rotation.
@@ -13,11 +13,7 @@ const ROTATION_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(super) struct LogFile {
-    path: PathBuf,
-    /// In bytes; 0 means unlimited.
-    max_size: u64,
-    file: File,
-    size: u64,
+    file: RotatingFile,
     last_checked: Timestamp,
     /// The disk had less than the reserve free at the last check.
     lacks_room: bool,
@@ -25,13 +21,10 @@ pub(super) struct LogFile {
 
 impl LogFile {
     pub(super) fn open(path: &Path, max_size: u64) -> io::Result<LogFile> {
-        let file = File::options().append(true).create(true).open(path)?;
-        let size = file.metadata()?.len();
+        let mut file = RotatingFile::new(path, max_size, Rotation::Strict);
+        file.refresh()?;
         Ok(LogFile {
-            path: path.to_owned(),
-            max_size,
             file,
-            size,
             last_checked: Timestamp(0),
             lacks_room: false,
         })
@@ -54,12 +47,7 @@ impl LogFile {
         if self.lacks_room {
             return Err(crate::writer::below_reserve(crate::RESERVE));
         }
-        if self.max_size > 0 && self.size > 0 && self.size + text.len() as u64 > self.max_size {
-            self.rotate()?;
-        }
-        self.file.write_all(text.as_bytes())?;
-        self.size += text.len() as u64;
-        Ok(())
+        self.file.write_all(text.as_bytes())
     }
 
     /// Detects whether the file was moved or truncated, and whether the disk has room.
@@ -69,30 +57,14 @@ impl LogFile {
         {
             return Ok(());
         }
-        if ha_os::fs::is_same_file(&self.file, &self.path)? {
-            self.size = self.file.metadata()?.len();
-        } else {
-            *self = LogFile::open(&self.path, self.max_size)?;
-        }
+        let is_regular = self.file.refresh()?.metadata()?.is_file();
         self.last_checked = now;
         let free = self
-            .path
+            .file
+            .path()
             .parent()
             .and_then(|dir| ha_os::fs::free_space(dir).ok());
-        self.lacks_room =
-            self.file.metadata()?.is_file() && free.is_some_and(|free| free < crate::RESERVE);
-        Ok(())
-    }
-
-    /// Renames the file to `NAME.1`, replacing the previous one.
-    fn rotate(&mut self) -> io::Result<()> {
-        let mut aside = self.path.clone().into_os_string();
-        aside.push(".1");
-        ha_os::fs::rename(&self.path, Path::new(&aside))?;
-        *self = LogFile {
-            last_checked: self.last_checked,
-            ..LogFile::open(&self.path, self.max_size)?
-        };
+        self.lacks_room = is_regular && free.is_some_and(|free| free < crate::RESERVE);
         Ok(())
     }
 }

@@ -1,11 +1,12 @@
 //! Records who answers for the virtual IPs during one step of a drill, by TCP and by ARP.
 
-use super::probe::identify;
+use crate::run::probe_client::identify;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use ha_address::{ArpAnswer, VirtualIps, format_mac};
 use ha_api::context::Context;
 use ha_core::base::id::Epoch;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::base::units::millis;
 use ha_core::control::drill::{self, Timeline};
@@ -15,7 +16,7 @@ use ha_proto::control as pb;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::MissedTickBehavior;
 
@@ -32,10 +33,6 @@ const BASELINE_MIN: Duration = Duration::from_millis(200);
 const BASELINE_MAX: Duration = Duration::from_secs(2);
 /// Each watched address needs a thread.
 const ADDRESSES_MAX: usize = 16;
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 pub(super) struct Watch {
     /// The epoch of the owner before the step.
@@ -195,7 +192,7 @@ impl Watch {
 
     fn has_taken_over(&self) -> bool {
         let facts = self.cx.consensus.facts();
-        let owner = facts.holder.as_ref();
+        let owner = facts.owner.as_ref();
         owner.is_some_and(|owner| {
             owner.node == self.cx.member.id
                 && owner.epoch > self.epoch

@@ -118,7 +118,7 @@ impl WebListeners for ClusterWeb {
             let check = move || {
                 let (_turn, facts) = (turn, self.consensus.facts());
                 let port = facts.trust.enabled_web_ui()?.port;
-                Some(crate::preflight::web_firewall(
+                Some(ha_setup::preflight::web_firewall(
                     &self.config,
                     &facts.config,
                     port,

@@ -1,7 +1,6 @@
 //! Unpacks a release's archive and runs the current agent on it.
 
 use ha_agent::BoxError;
-use ha_agent::migrate;
 use ha_node::recovery::StoredState;
 use ha_record::backup::Backup;
 use ha_store::SledStore;
@@ -80,12 +79,12 @@ impl Fixture {
     }
 
     pub fn backup(&self) -> Backup {
-        migrate::open_backup(PASSPHRASE, &fs::read(self.path("backup")).unwrap()).unwrap()
+        ha_migrate::open_backup(PASSPHRASE, &fs::read(self.path("backup")).unwrap()).unwrap()
     }
 
     /// Migrates a stopped node if necessary and applies its whole log.
     pub fn open(&self, node: u8) -> StoredState {
-        migrate::upgrade_data_dir(&self.data_dir(node)).unwrap();
+        ha_migrate::upgrade_data_dir(&self.data_dir(node)).unwrap();
         self.read(node).unwrap()
     }
 

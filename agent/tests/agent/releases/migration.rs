@@ -1,11 +1,11 @@
 //! Properties of the migration from 0.1.
 
 use crate::releases::fixture::{Fixture, PASSPHRASE, files};
-use ha_agent::bootstrap::staging;
-use ha_agent::identity::Identity;
-use ha_agent::migrate::{open_backup, upgrade_data_dir};
+use ha_bootstrap::identity::Identity;
+use ha_bootstrap::staging;
 use ha_core::base::version::CURRENT;
 use ha_core::model::ClusterConfig;
+use ha_migrate::{open_backup, upgrade_data_dir};
 use ha_node::log_store::{Batch, LogStore, Meta};
 use ha_record::decode;
 use ha_record::entry::{Entry, Payload};
@@ -170,7 +170,7 @@ fn wrong_passphrase_and_truncated_backup_are_refused() {
     let file = fs::read(Fixture::v0_1().path("backup")).unwrap();
     for (passphrase, file) in [("another passphrase", &file[..]), (PASSPHRASE, &file[..20])] {
         assert_eq!(
-            open_backup(passphrase, file).unwrap_err(),
+            open_backup(passphrase, file).unwrap_err().to_string(),
             "wrong passphrase or corrupt backup file"
         );
     }

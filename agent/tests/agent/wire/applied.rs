@@ -84,7 +84,7 @@ fn a_virtual_ip_that_is_a_members_address_is_skipped_and_reported() {
 }
 
 #[test]
-fn the_half_close_default_of_0_2_0_stays_in_the_log_and_out_of_the_routes() {
+fn the_old_half_close_default_is_stored_but_not_applied() {
     let issuer = Cluster::new();
     let only = cluster_of(1, &issuer).remove(0);
     let server = "server = [{ name = 's', address = '192.0.2.1' }]";

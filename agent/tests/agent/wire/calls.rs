@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use ha_agent::environment;
+use ha_host::environment;
 use ha_node::environment::{Call, CallError, CallTarget, MESSAGE_MAX};
 use ha_os::wall_now;
 use ha_proto::consensus::Envelope;

@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 
 use crate::wire::certificates::{Cluster, id};
-use crate::wire::nodes::{Running, SOON, cluster, holder};
+use crate::wire::nodes::{Running, SOON, cluster, owner};
 use crate::wire::threads::kept_throughout;
 
 /// Long enough for twenty leases to run out.
@@ -77,7 +77,7 @@ fn viewers_that_send_diffs_all_the_time_do_not_delay_the_lease() {
     let files = Arc::new([largest, zeroes, fewer, lines]);
 
     let nodes = cluster(&Cluster::new());
-    let holds = holder(&nodes).expect("a VIP owner");
+    let holds = owner(&nodes).expect("a VIP owner");
     let from = boot_now();
     let (answered, refused) = (AtomicUsize::new(0), AtomicUsize::new(0));
     let test = control().expect("threads");
@@ -130,7 +130,7 @@ pub fn connect(nodes: &[Running], from: usize, to: usize) -> ControlClient<Chann
 #[test]
 fn control_characters_in_requests_are_rejected() {
     let nodes = cluster(&Cluster::new());
-    let holds = holder(&nodes).expect("a VIP owner");
+    let holds = owner(&nodes).expect("a VIP owner");
     let test = control().expect("threads");
     test.block_on(async {
         let mut client = connect(&nodes, (holds + 1) % 3, holds);

@@ -20,7 +20,7 @@ use tonic::{Code, Status, Streaming};
 
 use crate::wire::calls::loopback;
 use crate::wire::certificates::{Cluster, SERVER, WITHIN, id};
-use crate::wire::nodes::{Running, cluster, holder, member, stamped};
+use crate::wire::nodes::{Running, cluster, member, owner, stamped};
 
 /// More than the limit of outstanding requests per peer.
 const MANY: usize = 300;
@@ -37,7 +37,7 @@ async fn unanswered_requests_do_not_block_or_mix_up_replies() {
     for round in 0..3 {
         let silent = (0..MANY).map(|_| ask(b"silence".to_vec(), short));
         let silent = futures_util::future::join_all(silent);
-        let spoken = async {
+        let exchange = async {
             let mut answered = 0;
             for n in 0..20_u8 {
                 // The stream may have been reset because of the unanswered requests.
@@ -48,7 +48,7 @@ async fn unanswered_requests_do_not_block_or_mix_up_replies() {
             }
             answered
         };
-        let (silent, answered) = tokio::join!(silent, spoken);
+        let (silent, answered) = tokio::join!(silent, exchange);
         assert!(silent.iter().all(Result::is_err));
         assert!(answered > 0, "round {round}");
         assert_eq!(ask(vec![round], WITHIN).await, Ok(vec![4, round]));
@@ -104,7 +104,7 @@ fn probe() -> Vec<u8> {
 fn an_open_stream_refuses_removed_members_and_oversized_messages() {
     let issuer = Cluster::new();
     let nodes = cluster(&issuer);
-    let leads = holder(&nodes).expect("a VIP owner");
+    let leads = owner(&nodes).expect("a VIP owner");
     let consensus = nodes[leads].node.consensus.clone();
     nodes[0].others.block_on(async {
         let to = leads as u128 + 1;
@@ -127,5 +127,5 @@ fn an_open_stream_refuses_removed_members_and_oversized_messages() {
         let much = much.expect_err("the message is too large");
         assert_eq!(much.code(), Code::ResourceExhausted, "{much}");
     });
-    assert_eq!(holder(&nodes), Some(leads), "the VIP has not moved");
+    assert_eq!(owner(&nodes), Some(leads), "the VIP has not moved");
 }

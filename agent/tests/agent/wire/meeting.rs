@@ -14,7 +14,7 @@ use ha_trust::tls;
 use tonic::Code;
 
 use crate::wire::certificates::{Cluster, WITHIN, id};
-use crate::wire::nodes::{Running, cluster, holder, member, until};
+use crate::wire::nodes::{Running, cluster, member, owner, until};
 
 fn known(generation: u64) -> ClusterLineage {
     ClusterLineage {
@@ -50,7 +50,7 @@ fn met(
 fn meet_requires_a_node_certificate_and_reports_removal() {
     let issuer = Cluster::new();
     let nodes = cluster(&issuer);
-    let leads = holder(&nodes).expect("a VIP owner");
+    let leads = owner(&nodes).expect("a VIP owner");
     let config = Arc::new(tls::client_by_fingerprint(None).expect("settings"));
     let at = nodes[leads].at.to_string();
     let refused = nodes[0].others.block_on(async {
@@ -85,19 +85,19 @@ fn meet_requires_a_node_certificate_and_reports_removal() {
     assert_eq!(met(&nodes, leads, &fourth, id(9), 1), here(true));
     // A removed node cannot fence the cluster with a newer generation.
     assert_eq!(met(&nodes, leads, &fourth, id(9), 7), here(true));
-    assert!(holder(&nodes).is_some());
+    assert!(owner(&nodes).is_some());
 }
 
 #[test]
-fn a_member_is_dialled_at_a_new_address_once_the_old_one_is_silent() {
+fn a_new_address_is_dialled_once_the_old_one_is_silent() {
     let issuer = Cluster::new();
     let mut nodes = cluster(&issuer);
-    let leads = holder(&nodes).expect("a VIP owner");
+    let leads = owner(&nodes).expect("a VIP owner");
     let moves = (leads + 1) % nodes.len();
     let consensus = nodes[leads].node.consensus.clone();
     let (who, trust) = (id(moves as u128 + 1), nodes[moves].trust.clone());
     let (leader, threads) = ([place(&nodes[leads])], nodes[leads].others.handle().clone());
-    let said = |listen: SocketAddr| {
+    let reported = |listen: SocketAddr| {
         let question = ha_proto::consensus::MeetRequest {
             listen: listen.to_string(),
             address: listen.ip().to_string(),
@@ -107,14 +107,14 @@ fn a_member_is_dialled_at_a_new_address_once_the_old_one_is_silent() {
     };
     let elsewhere = SocketAddr::from(([127, 0, 0, 7], 7400));
     let original = nodes[moves].at;
-    said(elsewhere);
+    reported(elsewhere);
     assert_eq!(
         consensus.raft_status().addresses[&who],
         original.to_string(),
         "a clone is refused"
     );
     drop(nodes.remove(moves));
-    said(elsewhere);
+    reported(elsewhere);
     assert_eq!(
         consensus.raft_status().addresses[&who],
         elsewhere.to_string()
@@ -122,6 +122,6 @@ fn a_member_is_dialled_at_a_new_address_once_the_old_one_is_silent() {
     let logged = || consensus.facts().members[&who].listen;
     until("the log to have it", || logged() == elsewhere);
     // The node is not at that address, so only its own announcement can correct it.
-    said(original);
+    reported(original);
     until("the log to have it again", || logged() == original);
 }

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ha_agent::environment::{self, Node};
 use ha_agent::run::data_plane::ProxyDataPlane;
 use ha_agent::run::serve::serve;
 use ha_api::Api;
@@ -22,6 +21,7 @@ use ha_core::routing::view::View;
 use ha_core::state::command::{Command, StampedCommand};
 use ha_core::state::stick::{StickEntry, StickKey};
 use ha_core::state::trust::Credentials;
+use ha_host::environment::{self, Node};
 use ha_node::binder::LogBinder;
 use ha_node::bootstrap::create_cluster;
 use ha_node::consensus::{ConsensusSettings, SNAPSHOT_EVERY};
@@ -160,7 +160,7 @@ pub fn member(node: u128, listen: SocketAddr) -> Member {
         address: listen.ip(),
         role: Role::Server,
         version: String::new(),
-        speaks: CURRENT,
+        record_versions: CURRENT,
         checks: CheckKind::known_set(),
     }
 }
@@ -181,17 +181,17 @@ fn proxy(parts: &NodeParts<openraft_rt_tokio::TokioRuntime>) -> Arc<Proxy> {
 }
 
 fn settings(node: u128, listen: SocketAddr) -> NodeSettings {
-    let (me, role, promise) = (id(node), Role::Server, Timing::Lan.promise());
+    let (me, role, failover_timeout) = (id(node), Role::Server, Timing::Lan.failover_timeout());
     NodeSettings {
         consensus: ConsensusSettings {
             me,
             role,
-            stored: StoredTimers::initial(Timing::Lan, promise),
+            stored: StoredTimers::initial(Timing::Lan, failover_timeout),
             bootstrapping: node == 1,
-            speaks: CURRENT,
+            record_versions: CURRENT,
             snapshot_every: SNAPSHOT_EVERY,
         },
-        controller: ControllerSettings::of(me, role, promise),
+        controller: ControllerSettings::of(me, role, failover_timeout),
         timer_store: Arc::new(|_| unreachable!("no test here changes the timing")),
         cluster: None,
         listen,
@@ -335,12 +335,12 @@ pub fn cluster_of(size: u128, issuer: &Cluster) -> Vec<Running> {
     until("all nodes to vote and one to own the VIP", || {
         let status = consensus.raft_status();
         let vote = (1..=size).all(|n| status.votes_throughout(id(n)));
-        vote && status.voters.len() == 1 && holder(&nodes).is_some()
+        vote && status.voters.len() == 1 && owner(&nodes).is_some()
     });
     nodes
 }
 
-pub fn holder(nodes: &[Running]) -> Option<usize> {
+pub fn owner(nodes: &[Running]) -> Option<usize> {
     nodes.iter().position(|n| n.addresses.holds())
 }
 

@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 
 use crate::wire::certificates::{Cluster, id};
 use crate::wire::diffs::{connect, with_access};
-use crate::wire::nodes::{Running, SOON, cluster, holder, member, stamped, until};
+use crate::wire::nodes::{Running, SOON, cluster, member, owner, stamped, until};
 
 type Client = ControlClient<Channel>;
 
@@ -37,8 +37,8 @@ async fn with_retries<T>(mut ask: impl AsyncFnMut() -> Result<T, Code>) -> Resul
 
 /// Waits for a VIP owner and returns its index.
 fn who_holds(nodes: &[Running]) -> usize {
-    until("a VIP owner", || holder(nodes).is_some());
-    holder(nodes).expect("a VIP owner")
+    until("a VIP owner", || owner(nodes).is_some());
+    owner(nodes).expect("a VIP owner")
 }
 
 fn attempt(request: u128, age_ms: u64) -> Option<Asked> {
@@ -92,7 +92,7 @@ async fn another_under_its_name(leader: &Running, id: NodeId, name: &str) {
 }
 
 #[test]
-fn a_late_retry_does_not_remove_a_new_node_of_the_same_name() {
+fn a_late_retry_spares_a_new_node_of_the_same_name() {
     let nodes = cluster(&Cluster::new());
     let holds = who_holds(&nodes);
     let (goes, asks) = ((holds + 1) % 3, (holds + 2) % 3);
@@ -257,7 +257,7 @@ fn a_retried_move_does_not_move_the_new_leader() {
         });
         let leads = leads.expect("one of them");
         until("the new leader to own the VIP", || {
-            holder(&nodes) == Some(leads)
+            owner(&nodes) == Some(leads)
         });
         let term = nodes[leads].node.consensus.raft_status().term;
 
@@ -281,6 +281,6 @@ fn a_retried_move_does_not_move_the_new_leader() {
             term,
             "no election took place"
         );
-        assert_eq!(holder(&nodes), Some(leads));
+        assert_eq!(owner(&nodes), Some(leads));
     });
 }

@@ -19,7 +19,7 @@ use tonic::Code;
 
 use crate::wire::certificates::{Cluster, id};
 use crate::wire::diffs::with_access;
-use crate::wire::nodes::{Asked, SOON, cluster, holder, until};
+use crate::wire::nodes::{Asked, SOON, cluster, owner, until};
 
 /// More than ten leases.
 const OCCUPIED: Duration = Duration::from_secs(3);
@@ -76,9 +76,9 @@ impl Drop for Ends {
 }
 
 #[test]
-fn the_lease_is_kept_while_every_other_thread_of_every_node_is_occupied() {
+fn the_lease_survives_while_all_other_threads_are_busy() {
     let nodes = cluster(&Cluster::new());
-    let holds = holder(&nodes).expect("a VIP owner");
+    let holds = owner(&nodes).expect("a VIP owner");
     let at = CallTarget {
         node: id(holds as u128 + 1),
         at: nodes[holds].at.to_string(),
@@ -139,7 +139,7 @@ async fn ask_what_waits(as_member: &Arc<TrustStore>, at: &CallTarget) {
 
 /// Asserts that the lease was always renewed within half its length and never released.
 pub fn kept_throughout(asked: &[(Instant, Asked)], from: Instant, to: Instant) {
-    let lease = ControllerSettings::of(id(1), Role::Server, Timing::Lan.promise()).lease;
+    let lease = ControllerSettings::of(id(1), Role::Server, Timing::Lan.failover_timeout()).lease;
     let (mut before, mut until, mut longest) = (from, None, Duration::ZERO);
     for &(at, asked) in asked.iter().take_while(|(at, _)| *at <= to) {
         let Asked::Hold { until: next } = asked else {

@@ -1,0 +1,244 @@
+//! Joins a cluster through any of its members.
+
+use crate::error::BootstrapError;
+use crate::error::UnfitSegment;
+use crate::identity::Identity;
+use crate::{JOIN_TIMEOUT, member, new_id};
+use ha_api::node_checks::survivors::SegmentHosts;
+use ha_config::AgentConfig;
+use ha_core::base::id::NodeId;
+use ha_core::base::text::printable;
+use ha_core::model::Timing;
+use ha_os::boot_now;
+use ha_proto::control as pb;
+use ha_proto::control::control_client::ControlClient;
+use ha_store::SledStore;
+use ha_transport::channels::{self, IdlePolicy};
+use ha_trust::authority::{SealKey, request, requested_key};
+use ha_trust::identity::{CertificateClaims, Subject};
+use ha_trust::keyring::Keyring;
+use ha_trust::store::TrustStore;
+use ha_trust::tls::{self, cause};
+use ha_trust::token::Token;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::Code;
+
+pub(crate) const JOIN_RETRY: Duration = Duration::from_millis(250);
+
+/// Decides whether this machine may join a cluster with `on_quorum_loss = "serve"`.
+pub type SegmentCheck = fn(&AgentConfig, &SegmentHosts) -> Result<(), UnfitSegment>;
+
+/// Joins through the member at `address`. Nothing is sent until it presents the token's CA.
+///
+/// # Errors
+/// The member refuses or is unreachable.
+pub async fn join(
+    config: &AgentConfig,
+    address: &str,
+    token: &Token,
+    id: Option<NodeId>,
+    check: Option<SegmentCheck>,
+) -> Result<JoinOutcome, BootstrapError> {
+    crate::claim(config)?;
+    join_as(config, address, token, id, JoinMode::New, check).await
+}
+
+/// Like [`join`], but takes the place of the member with this node's name.
+///
+/// # Errors
+/// Also fails if that member is running, or if the cluster has no quorum without it.
+pub async fn replace(
+    config: &AgentConfig,
+    address: &str,
+    token: &Token,
+    check: Option<SegmentCheck>,
+) -> Result<JoinOutcome, BootstrapError> {
+    crate::claim(config)?;
+    join_as(config, address, token, None, JoinMode::Member, check).await
+}
+
+pub struct JoinOutcome {
+    pub identity: Identity,
+    /// The cluster's name.
+    pub cluster: String,
+    /// Messages from the cluster for the administrator.
+    pub notes: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum JoinMode {
+    /// A node that the cluster does not know.
+    New,
+    /// Replaces the member with the same name.
+    Member,
+}
+
+/// Sends the join request and writes the new node into the empty data directory of `config`.
+pub(crate) async fn join_as(
+    config: &AgentConfig,
+    address: &str,
+    token: &Token,
+    id: Option<NodeId>,
+    mode: JoinMode,
+    check: Option<SegmentCheck>,
+) -> Result<JoinOutcome, BootstrapError> {
+    let (key, signing_request) = request()?;
+    let me = id.unwrap_or_else(new_id);
+    let member = member(config, me);
+    let mut request = pb::JoinRequest {
+        id: me.to_string(),
+        name: member.name,
+        listen: member.listen.to_string(),
+        address: member.address.to_string(),
+        role: member.role.word().to_owned(),
+        version: member.version,
+        token: token.to_string(),
+        request: signing_request.clone(),
+        checks: member.checks.into_iter().collect(),
+        speaks_min: member.record_versions.min.0,
+        speaks_max: member.record_versions.max.0,
+        rejoin: matches!(mode, JoinMode::Member),
+        probe_first: check.is_some(),
+        preview: false,
+    };
+    let deadline = boot_now() + JOIN_TIMEOUT;
+    let reply = loop {
+        match send_join(address, token, &request).await {
+            Ok(pb::JoinReply {
+                segment: Some(hosts),
+                ..
+            }) if request.probe_first => {
+                let hosts =
+                    SegmentHosts::decode(&hosts).ok_or_else(|| BootstrapError::MalformedReply {
+                        address: address.to_owned(),
+                    })?;
+                if let Some(check) = check {
+                    check(config, &hosts)?;
+                }
+                request.probe_first = false;
+            }
+            Ok(reply) => break reply,
+            Err(JoinError::Final(why) | JoinError::Invalid(why)) => {
+                return Err(BootstrapError::JoinRefused(why));
+            }
+            Err(JoinError::Retry(why)) if boot_now() >= deadline => {
+                return Err(BootstrapError::JoinTimedOut(why));
+            }
+            Err(JoinError::Retry(why)) => {
+                eprintln!("waiting: {}", printable(&why));
+                tokio::time::sleep(JOIN_RETRY).await;
+            }
+        }
+    };
+    let timing = Timing::from_word(&reply.timing).ok_or_else(|| BootstrapError::UnknownTiming {
+        address: address.to_owned(),
+        timing: reply.timing.clone(),
+    })?;
+    let cluster_id = reply
+        .cluster_id
+        .parse()
+        .map_err(BootstrapError::ClusterId)?;
+    let identity = Identity {
+        generation: reply.cluster_generation.max(1),
+        ..Identity::new(
+            me,
+            cluster_id,
+            new_id(),
+            timing,
+            Duration::from_millis(reply.promise_ms),
+        )
+    };
+    let bad_reply = |what| BootstrapError::BadCredentials {
+        address: address.to_owned(),
+        what,
+        name: config.name.clone(),
+    };
+    let claims = CertificateClaims::of(&reply.certificate)?;
+    if claims.subject != Subject::Node(me)
+        || claims.cluster != cluster_id
+        || claims.key != requested_key(&signing_request)?
+    {
+        return Err(bad_reply("a certificate for another node"));
+    }
+    let seal = SealKey(
+        reply
+            .seal
+            .try_into()
+            .map_err(|_| bad_reply("an invalid seal key"))?,
+    );
+    Keyring {
+        generation: reply.generation,
+        authorities: reply.authorities,
+        crosses: Vec::new(),
+        certificate: reply.certificate,
+        key: key.serialize_der().into(),
+        seal,
+    }
+    .save(&config.data_dir)?;
+    TrustStore::open(&config.data_dir)?;
+    // Create the log before the identity, so that a missing log always means a lost log.
+    drop(SledStore::create(&config.data_dir, identity.store)?);
+    identity.save(&config.data_dir)?;
+    let notes = reply.notes.iter().map(|n| printable(n).into_owned());
+    Ok(JoinOutcome {
+        identity,
+        cluster: reply.cluster,
+        notes: notes.collect(),
+    })
+}
+
+pub(crate) enum JoinError {
+    /// The member does not accept the form of the request.
+    Invalid(String),
+    /// A retry may succeed.
+    Retry(String),
+    Final(String),
+}
+
+pub(crate) async fn send_join(
+    address: &str,
+    token: &Token,
+    request: &pb::JoinRequest,
+) -> Result<pb::JoinReply, JoinError> {
+    let config = Arc::new(
+        tls::client_by_fingerprint(Some(token.authority))
+            .map_err(|e| JoinError::Final(e.to_string()))?,
+    );
+    let channel = channels::channel(
+        address,
+        None,
+        Arc::new(move || config.clone()),
+        IdlePolicy::KeepAlive,
+    )
+    .map_err(|e| JoinError::Final(format!("{address} is not a valid HOST:PORT: {}", cause(&e))))?;
+    let reply = tokio::time::timeout(
+        JOIN_TIMEOUT,
+        ControlClient::new(channel).join(request.clone()),
+    )
+    .await;
+    let reply = reply.map_err(|_| {
+        JoinError::Retry(format!("{address} did not answer within {JOIN_TIMEOUT:?}"))
+    })?;
+    reply
+        .map(tonic::Response::into_inner)
+        .map_err(|s| match s.code() {
+            // The TLS handshake failed, so the token was not sent.
+            _ if tls::is_other_cluster(&s) => JoinError::Final(format!(
+                "{address} is not the cluster of this token: {}",
+                tls::OTHER_CLUSTER
+            )),
+            _ if std::error::Error::source(&s).is_some() => JoinError::Retry(format!(
+                "no agent answers at {address}: {}. Use the `listen` address of a running member",
+                cause(&s)
+            )),
+            // There is no leader at the moment, or another node is joining.
+            Code::Unavailable | Code::FailedPrecondition | Code::DeadlineExceeded => {
+                JoinError::Retry(format!("{address} is not ready: {}", s.message()))
+            }
+            Code::InvalidArgument => {
+                JoinError::Invalid(format!("{address} refused: {}", s.message()))
+            }
+            _ => JoinError::Final(format!("{address} refused: {}", s.message())),
+        })
+}

@@ -1,0 +1,54 @@
+//! Rejoins a cluster with a new node ID, after this node's data was lost, replaced or superseded.
+
+use crate::error::BootstrapError;
+use crate::identity::{Identity, IdentityError};
+use crate::join::{JoinMode, JoinOutcome, join_as};
+use crate::staging;
+use ha_config::AgentConfig;
+use ha_core::base::id::NodeId;
+use ha_os::wall_now;
+use ha_trust::token::Token;
+use std::path::{Path, PathBuf};
+
+pub struct RejoinOutcome {
+    pub joined: JoinOutcome,
+    /// The directory with the previous data.
+    pub kept: PathBuf,
+}
+
+/// Replaces the member with this node's name and moves the previous data aside. Nothing changes
+/// until the cluster has agreed.
+///
+/// # Errors
+/// An agent is running here, the member refuses, or a write fails.
+pub async fn rejoin(
+    config: &AgentConfig,
+    address: &str,
+    token: &Token,
+    id: Option<NodeId>,
+) -> Result<RejoinOutcome, BootstrapError> {
+    check_stopped(&config.data_dir)?;
+    Identity::make_directory(&config.data_dir)?;
+    let staged = AgentConfig {
+        data_dir: staging::stage(&config.data_dir)?,
+        ..config.clone()
+    };
+    let joined = join_as(&staged, address, token, id, JoinMode::Member, None).await?;
+    let kept = staging::commit(&config.data_dir, wall_now())?;
+    Ok(RejoinOutcome { joined, kept })
+}
+
+/// Checks that no agent is using `data_dir`, which may be empty or damaged.
+///
+/// # Errors
+/// An agent is running, or the directory is unreadable.
+pub fn check_stopped(data_dir: &Path) -> Result<(), BootstrapError> {
+    match Identity::load(data_dir) {
+        Ok(_) | Err(IdentityError::Damaged { .. } | IdentityError::Missing(_)) => {}
+        Err(other) => return Err(other.into()),
+    }
+    if ha_store::is_in_use(data_dir) {
+        return Err(BootstrapError::StillRunning(data_dir.to_owned()));
+    }
+    Ok(())
+}

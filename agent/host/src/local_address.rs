@@ -1,0 +1,33 @@
+//! Waits for an address of this machine. At boot, a service can start before the network is ready.
+
+use std::io::ErrorKind;
+use std::net::{SocketAddr, UdpSocket};
+use std::time::Duration;
+
+/// Both service managers allow 90 s for the whole start.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(250);
+
+fn is_missing(mut at: SocketAddr) -> bool {
+    at.set_port(0);
+    UdpSocket::bind(at).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+}
+
+/// Returns `false` if this machine still lacks the IP address of `at` after a minute.
+pub async fn wait(at: SocketAddr) -> bool {
+    let appeared = async {
+        while is_missing(at) {
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    tokio::time::timeout(WAIT_MAX, appeared).await.is_ok()
+}
+
+/// Waits for the address that `key` names in `agent.toml`; the bind reports a failure. An agent in
+/// a console does not wait, so that a mistake shows at once.
+pub async fn wait_as_service(key: &str, at: SocketAddr) {
+    if ha_os::service::is_supervised() && is_missing(at) {
+        tracing::info!(target: "ha_agent::run::local_address", key, address = %at.ip(), "this machine does not have the address yet; waiting up to {WAIT_MAX:?}");
+        wait(at).await;
+    }
+}

@@ -1,0 +1,120 @@
+//! The check for `on_quorum_loss = "serve"`, with which every VIP owner probes its segment.
+
+use super::{CheckOutcome, Finding, PreflightContext, PreflightStage, Verdict, finding};
+use ha_api::node_checks::survivors::SegmentHosts;
+use ha_bootstrap::UnfitSegment;
+use ha_config::{AgentConfig, VipMode};
+use ha_core::control::survivor::{QueryTopic, SegmentQuery};
+use ha_host::platform;
+use ha_host::vip;
+use ha_segment::query::QueryError;
+use std::time::Duration;
+
+const NAME: &str = "segment";
+const SETTING: &str = "on_quorum_loss = \"serve\"";
+/// As long as a running node waits with the default timing.
+const WITHIN: Duration = Duration::from_millis(200);
+
+/// For a machine that does not know the members.
+pub(super) fn check(context: &PreflightContext) -> Option<Finding> {
+    // The running agent reports this fault itself.
+    let cluster = context
+        .cluster
+        .filter(|_| context.stage != PreflightStage::Starting)?;
+    probe(
+        context.config,
+        &SegmentHosts::of(cluster, None)?,
+        context.denied(),
+    )
+}
+
+/// What is wrong with the segment after a change of the configuration, and was not before.
+pub fn introduced(
+    config: &AgentConfig,
+    old: Option<SegmentHosts>,
+    new: Option<SegmentHosts>,
+) -> Vec<Finding> {
+    let vips = |hosts: &Option<SegmentHosts>| hosts.as_ref().map(|h| h.virtual_ips.clone());
+    if vips(&old) == vips(&new) {
+        return Vec::new();
+    }
+    let check = |hosts: Option<SegmentHosts>| {
+        Vec::from_iter(hosts.and_then(|hosts| probe(config, &hosts, Verdict::Failed)))
+    };
+    super::change::only_new(check(new), || check(old))
+}
+
+/// Prints a warning, or returns the reason why this machine must not join.
+pub fn before_join(config: &AgentConfig, hosts: &SegmentHosts) -> Result<(), UnfitSegment> {
+    match probe(config, hosts, Verdict::Failed) {
+        Some(Finding {
+            verdict: Verdict::Failed,
+            found,
+            remedy,
+            ..
+        }) => {
+            return Err(UnfitSegment { found, remedy });
+        }
+        Some(warning) if warning.verdict == Verdict::Warning => eprintln!("{warning}"),
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Blocks for up to a second. `None`: this node owns no VIP.
+fn probe(config: &AgentConfig, hosts: &SegmentHosts, denied: Verdict) -> Option<Finding> {
+    let (settings, vips) = (
+        vip::settings(config),
+        vip::vips(&config.interfaces, &hosts.virtual_ips),
+    );
+    let first = vips.first()?.address;
+    let query = SegmentQuery {
+        members: hosts.members.clone(),
+        servers: hosts.servers.clone(),
+        members_count: false,
+        topic: QueryTopic::Hosts,
+        within: WITHIN,
+    };
+    let found = match config.vip_mode() {
+        VipMode::None | VipMode::Native => return None,
+        VipMode::Bind => {
+            let found = format!(
+                "a node with vip = \"bind\" cannot probe the network, which {SETTING} needs"
+            );
+            let remedy = "choose another `vip` mode in agent.toml, or set on_quorum_loss = \"stop\"; a running cluster must apply that first, with all nodes running";
+            return Some(finding(NAME, CheckOutcome::failed(found, remedy)));
+        }
+        VipMode::Packet if ha_packet::preflight(&settings, &[]).driver.is_err() => return None,
+        VipMode::Packet => ha_packet::find_host(&settings, &vips, &query),
+        VipMode::Kernel => platform::find_host(&settings, &vips, &query),
+    };
+    let set_gateway = "set `gateway` in agent.toml to a router or another host on that segment that is always on; the node then owns the VIP only while that host answers";
+    let outcome = match found {
+        Ok(Some(host)) if host.is_gateway => CheckOutcome::ok(format!(
+            "the gateway {} answers on the segment of {first}",
+            host.address
+        )),
+        Ok(Some(host)) => CheckOutcome::warning(
+            format!(
+                "no gateway answers on the segment of {first}, so the last node serves only while another host, such as {}, is on",
+                host.address
+            ),
+            set_gateway,
+        ),
+        Ok(None) => CheckOutcome::failed(
+            format!(
+                "no host outside the cluster answers on the segment of {first}, which {SETTING} needs"
+            ),
+            format!("check the network connection, or {set_gateway}"),
+        ),
+        Err(error @ QueryError::NotOnOneInterface) => CheckOutcome::failed(
+            format!("{error}, which {SETTING} needs"),
+            "correct the virtual IPs or `interface` in agent.toml, or set on_quorum_loss = \"stop\"; a running cluster must apply that first, with all nodes running",
+        ),
+        Err(error @ QueryError::Io(_)) => {
+            let remedy = "check that the interface is up, and run the command as root or as an administrator";
+            CheckOutcome(denied, error.to_string(), remedy.to_owned())
+        }
+    };
+    Some(finding(NAME, outcome))
+}

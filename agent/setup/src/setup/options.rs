@@ -1,0 +1,126 @@
+//! The command line of `ha-agent setup`. The doc comments become the help and the man page.
+
+use super::error::OptionError;
+use ha_config::VipMode;
+use ha_core::model::Timing;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+/// The port of `listen`, unless the user names another.
+pub(super) const CLUSTER_PORT: u16 = 7400;
+
+const VIP_MODES: [VipMode; 4] = [
+    VipMode::Kernel,
+    VipMode::Packet,
+    VipMode::Native,
+    VipMode::None,
+];
+
+const EXAMPLES: &str = "Examples:
+  ha-agent setup --profile paragon --virtual-ip 10.0.0.100/24        # on the first server
+  ha-cli token create                                                # prints the next line
+  ha-agent setup --join 10.0.0.1:7400 --token TOKEN --profile paragon  # on each other server";
+
+// No `Debug`, which would print the token.
+#[derive(clap::Args, Default)]
+#[command(after_help = EXAMPLES)]
+pub struct Options {
+    /// The application's profile; see `ha-cli profile list`.
+    #[arg(long, conflicts_with = "cluster")]
+    pub(super) profile: Option<String>,
+    /// Create a cluster with this virtual IP and prefix length, such as 10.0.0.100/24.
+    #[arg(long, value_name = "IP/LENGTH", conflicts_with_all = ["join", "cluster"])]
+    pub(super) virtual_ip: Option<String>,
+    /// Whether the last running server keeps serving when the new cluster has lost quorum
+    /// [default: stop].
+    #[arg(long, value_name = "POLICY", value_parser = ["stop", "serve"], conflicts_with_all = ["join", "cluster"])]
+    pub(super) on_quorum_loss: Option<String>,
+    /// Create a cluster from your own cluster.toml instead of a profile.
+    #[arg(long, value_name = "FILE", conflicts_with = "join")]
+    pub(super) cluster: Option<PathBuf>,
+    /// The new cluster's timing: lan, fast, or wan for several sites and for virtual machines that
+    /// pause [default: the value in the --cluster file, else lan on Linux and wan on Windows].
+    #[arg(long, value_parser = parse_timing, conflicts_with = "join")]
+    pub(super) timing: Option<Timing>,
+    /// Join the cluster of the member that has this `listen` address. A node with the name of a
+    /// lost member replaces it, with its labels, role and servers.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(super) join: Option<String>,
+    /// With --yes, allow this node to replace the unreachable member that has its name.
+    #[arg(long, requires = "join")]
+    pub(super) replace: bool,
+    /// A join token from `ha-cli token create`.
+    #[arg(long, env = "HA_TOKEN", hide_env_values = true)]
+    pub(super) token: Option<String>,
+    /// This node's role, which must match the token's [default: server].
+    #[arg(long, requires = "join", value_parser = ["server", "witness"])]
+    pub(super) role: Option<String>,
+    /// How this node serves the virtual IP. On Windows, `packet` balances and needs Npcap, and
+    /// `native` (experimental) implies --failover-only and needs no driver. With `none` the node
+    /// never owns the address [default: kernel on Linux; packet on Windows, or native in a
+    /// failover-only cluster].
+    #[arg(long, visible_alias = "vip", value_name = "MODE", value_parser = VIP_MODES.map(VipMode::word))]
+    pub(super) vip_mode: Option<String>,
+    /// Do not balance: the VIP owner serves all clients, and the other servers stand by.
+    #[arg(long, conflicts_with_all = ["join", "cluster"])]
+    pub(super) failover_only: bool,
+    /// What this server runs, as labels separated by commas, or `none` for a node that only
+    /// balances [default: the profile's application; see `ha-cli profile show`].
+    #[arg(long, value_name = "LABELS", value_delimiter = ',')]
+    pub(super) labels: Option<Vec<String>>,
+    /// Set a setting of the profile or of a label. Can be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = ha_profile::assignment)]
+    pub(super) set: Vec<(String, String)>,
+    /// This node's name [default: the host name].
+    #[arg(long)]
+    pub(super) name: Option<String>,
+    /// The address at which other nodes reach this one [default: the address that leads to the
+    /// virtual IP or the member, and port 7400].
+    #[arg(long, value_name = "IP[:PORT]", value_parser = listen_address)]
+    pub(super) listen: Option<SocketAddr>,
+    /// Serve the new cluster's web UI to these addresses and networks, separated by commas, and
+    /// print a first sign-in [default: ask; `none` with --yes or without a terminal].
+    #[arg(long, value_name = "NETWORKS", num_args = 1.., conflicts_with = "join")]
+    pub(super) web_allow: Option<Vec<String>>,
+    /// The web UI's HTTPS port [default: 8404].
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..), conflicts_with = "join")]
+    pub(super) web_port: Option<u16>,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    pub(super) yes: bool,
+    /// Show the plan and the files, and change nothing.
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Do not run the preflight checks.
+    #[arg(long)]
+    pub(super) skip_preflight: bool,
+    /// Do not open any port in Windows Firewall, firewalld or ufw.
+    #[arg(long)]
+    pub(super) skip_firewall: bool,
+    /// On Windows, disable receive segment coalescing (RSC) on the adapter of the virtual IP. This
+    /// restarts the adapter, which interrupts its traffic for a few seconds.
+    #[arg(long)]
+    pub(super) disable_rsc: bool,
+}
+
+impl Options {
+    pub(super) fn vip_mode(&self) -> Option<VipMode> {
+        let word = self.vip_mode.as_deref()?;
+        VIP_MODES.into_iter().find(|mode| mode.word() == word)
+    }
+}
+
+pub(super) fn listen_address(text: &str) -> Result<SocketAddr, OptionError> {
+    let with_default_port = |ip: IpAddr| SocketAddr::new(ip, CLUSTER_PORT);
+    let parsed = text
+        .parse()
+        .map(with_default_port)
+        .or_else(|_| text.parse());
+    let usable = |at: &SocketAddr| !at.ip().is_unspecified() && at.port() != 0;
+    parsed.ok().filter(usable).ok_or(OptionError::InvalidListen)
+}
+
+/// Parses the value of a `--timing` option.
+pub fn parse_timing(word: &str) -> Result<Timing, OptionError> {
+    Timing::from_word(word).ok_or(OptionError::UnknownTiming)
+}
