@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_looked_up_and_a_path_is_not() {
+    fn a_name_is_resolved_and_a_path_is_not() {
         assert!(path_of("alice").ends_with("ha-cli/alice.json"));
         assert_eq!(path_of("./alice.json"), PathBuf::from("./alice.json"));
     }

@@ -94,6 +94,10 @@ impl Failure {
         }
     }
 
+    pub fn usage(error: impl ToString) -> Self {
+        Failure::new(Exit::Usage, error.to_string())
+    }
+
     pub fn unexpected(error: impl ToString) -> Self {
         Failure::new(Exit::Unexpected, error.to_string())
     }
@@ -107,6 +111,15 @@ impl Failure {
     pub fn remedy(mut self, remedy: impl Into<String>) -> Self {
         self.remedy = remedy.into();
         self
+    }
+}
+
+impl From<Failure> for ha_tools::CallError {
+    fn from(failure: Failure) -> Self {
+        ha_tools::CallError {
+            is_transient: failure.is_transient(),
+            message: failure.message,
+        }
     }
 }
 

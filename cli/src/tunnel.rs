@@ -8,10 +8,11 @@
 //! cookie. Requests with another `Host` header are refused, which prevents DNS rebinding.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ha_core::base::sync::lock;
 use ha_core::state::trust::Digest;
 use ha_proto::control::{PageHeader, PagePiece, PageRequest};
 use http::header::{
@@ -88,7 +89,7 @@ impl Gate {
     }
 
     fn secrets(&self) -> MutexGuard<'_, Secrets> {
-        self.secrets.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.secrets)
     }
 
     fn admit(&self, head: &Parts) -> Admission {
@@ -198,15 +199,10 @@ async fn answer(
         session,
     };
     // Share the address order, so that every request tries the last working agent first.
-    let of = |cluster: &Mutex<Cluster>| {
-        cluster
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
-    };
+    let of = |cluster: &Mutex<Cluster>| lock(cluster).clone();
     let mut asks = of(&cluster);
     let answered = asks.page(asked).await;
-    *cluster.lock().unwrap_or_else(PoisonError::into_inner) = asks;
+    *lock(&cluster) = asks;
     let mut pieces = match answered {
         Ok(pieces) => pieces,
         Err(failure) => return Ok(text_response(StatusCode::BAD_GATEWAY, &failure.to_string())),

@@ -56,7 +56,7 @@ mod tests {
     use crate::control::{JournalSession, SessionInfo};
 
     #[test]
-    fn the_last_connection_of_each_backend_counts_even_if_it_is_still_open() {
+    fn each_backends_last_connection_counts_even_while_open() {
         let (mut past, mut open) = (JournalReply::default(), SessionsReply::default());
         for (server, began_ms) in [("a/2", 300), ("", 150), ("b/1", 120), ("a/1", 100)] {
             past.sessions.push(JournalSession {

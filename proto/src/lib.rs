@@ -18,6 +18,7 @@ mod stale;
 mod verdict;
 mod web_ui;
 
+pub use application::ApplicationState;
 pub use direct::open_sessions;
 pub use endpoints::{ListForm, listed, unsigned};
 pub use joining::{JoinProgress, JoinStage};

@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_was_taken_out_separately_does_not_return_with_the_node() {
+    fn a_separately_disabled_server_does_not_return_with_its_node() {
         let mut status = cluster();
         (status.nodes[0].admin, status.servers[1].own_admin) = ("maint".into(), "maint".into());
         for (was_patched, requests) in [(false, 1), (true, 2)] {

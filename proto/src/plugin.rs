@@ -55,7 +55,7 @@ fn summary(status: &StatusReply) -> String {
     let of = |(_, up, all): (_, u64, Option<u64>)| format!("{up} of {}", all.unwrap_or(up));
     let owner = match status.holder.as_str() {
         "" => "no virtual IP".to_owned(),
-        holder => format!("VIP owner {holder}"),
+        vip_owner => format!("VIP owner {vip_owner}"),
     };
     format!("{owner}, {} nodes, {} servers up", of(nodes), of(servers))
 }

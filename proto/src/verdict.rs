@@ -1,6 +1,6 @@
 //! Derives the overall health that monitoring and the web UI report.
 
-use crate::control::StatusReply;
+use crate::control::{Condition, StatusReply};
 
 /// The health of the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,36 +24,65 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// Evaluates a status. Quorum loss comes first, because the rest of the status may then be
-    /// stale.
+    /// Evaluates a status.
     pub fn of(status: &StatusReply) -> Verdict {
-        if !status.knows_owner() {
-            return Verdict {
-                service: Service::CutOff,
-                findings: vec![status.cut_off.clone()],
-            };
-        }
-        if status.is_stale() {
-            // Only the survivor knows the state of the servers.
-            return Verdict {
-                service: Service::Degraded,
-                findings: vec![status.cut_off.clone()],
-            };
-        }
-        let no_service = outages(status);
-        if !no_service.is_empty() {
-            return Verdict {
-                service: Service::None,
-                findings: no_service,
-            };
-        }
-        let findings = degraded(status);
-        let service = if findings.is_empty() {
-            Service::Well
-        } else {
-            Service::Degraded
-        };
+        let (service, findings) = evaluate(status);
+        let findings = findings.into_iter().map(|f| f.text).collect();
         Verdict { service, findings }
+    }
+
+    /// Like [`Verdict::of`], without the findings that the status also has as conditions.
+    pub fn without_conditions(status: &StatusReply) -> Verdict {
+        let (service, findings) = evaluate(status);
+        let others = findings.into_iter().filter(|f| !f.is_condition);
+        let findings = others.map(|f| f.text).collect();
+        Verdict { service, findings }
+    }
+}
+
+struct Finding {
+    text: String,
+    /// A condition reports the same fault.
+    is_condition: bool,
+}
+
+impl Finding {
+    fn condition(condition: &Condition) -> Finding {
+        Finding {
+            text: condition.text.clone(),
+            is_condition: true,
+        }
+    }
+
+    fn other(text: String) -> Finding {
+        Finding {
+            text,
+            is_condition: false,
+        }
+    }
+}
+
+/// Quorum loss comes first, because the rest of the status may then be stale.
+fn evaluate(status: &StatusReply) -> (Service, Vec<Finding>) {
+    let quorum_loss = || Finding {
+        text: status.cut_off.clone(),
+        is_condition: has_quorum_condition(status),
+    };
+    if !status.knows_owner() {
+        return (Service::CutOff, vec![quorum_loss()]);
+    }
+    if status.is_stale() {
+        // Only the survivor knows the state of the servers.
+        return (Service::Degraded, vec![quorum_loss()]);
+    }
+    let no_service = outages(status);
+    if !no_service.is_empty() {
+        return (Service::None, no_service);
+    }
+    let findings = degraded(status);
+    match findings.is_empty() {
+        true => (Service::Well, findings),
+        false => (Service::Degraded, findings),
     }
 }
 
@@ -68,20 +97,20 @@ impl StatusReply {
 }
 
 /// Lists the outages.
-fn outages(status: &StatusReply) -> Vec<String> {
+fn outages(status: &StatusReply) -> Vec<Finding> {
     let critical = status.conditions.iter().filter(|c| c.severity == "crit");
-    let mut found: Vec<String> = critical.map(|c| c.text.clone()).collect();
+    let mut found: Vec<_> = critical.map(Finding::condition).collect();
     if status.holder.is_empty() && !status.virtual_ips.is_empty() {
         if !has_condition(status, "vip-down", "") {
             // Agents without conditions usually have the cause among the warnings.
-            found.push("no node owns the virtual IPs".to_owned());
-            add_new(&mut found, status.other_warnings());
+            found.push(Finding::other("no node owns the virtual IPs".to_owned()));
+            add_warnings(&mut found, status);
         }
         return found;
     }
     let frontends = status.frontends.iter();
     let stopped = frontends.filter(|f| f.status == "STOP" || f.status == "NO SERVER");
-    found.extend(stopped.map(|f| format!("frontend {} is {}", f.name, f.status)));
+    found.extend(stopped.map(|f| Finding::other(format!("frontend {} is {}", f.name, f.status))));
     found
 }
 
@@ -90,19 +119,34 @@ fn has_condition(status: &StatusReply, kind: &str, subject: &str) -> bool {
     conditions.any(|c| c.kind == kind && c.subject == subject)
 }
 
+fn has_quorum_condition(status: &StatusReply) -> bool {
+    status.conditions.iter().any(|c| c.kind == "quorum-lost")
+}
+
 /// Agents before 0.4.0 have warnings that are not conditions, and only their text tells them apart.
-fn add_new(found: &mut Vec<String>, warnings: &[String]) {
-    for warning in warnings {
+fn add_warnings(found: &mut Vec<Finding>, status: &StatusReply) {
+    let repeats_condition = |warning: &String| {
+        status.conditions.iter().any(|c| c.text == *warning)
+            || (*warning == status.cut_off && has_quorum_condition(status))
+    };
+    for warning in status.other_warnings() {
         // An unreachable node is also among the warnings.
-        if !found.contains(warning) && !found.contains(&format!("node {warning}")) {
-            found.push(warning.clone());
+        let of_node = format!("node {warning}");
+        if found
+            .iter()
+            .all(|f| f.text != *warning && f.text != of_node)
+        {
+            found.push(Finding {
+                text: warning.clone(),
+                is_condition: !status.warnings_are_classified && repeats_condition(warning),
+            });
         }
     }
 }
 
 /// Lists the problems that need attention. Where a node or server has a condition, that decides,
 /// because it knows what is planned.
-fn degraded(status: &StatusReply) -> Vec<String> {
+fn degraded(status: &StatusReply) -> Vec<Finding> {
     let nodes = status.nodes.iter();
     let unreachable = nodes
         .filter(|n| !["leader", "follower", "learner", "reachable"].contains(&n.state.as_str()))
@@ -119,13 +163,10 @@ fn degraded(status: &StatusReply) -> Vec<String> {
         .filter(|f| f.status == "FULL")
         .map(|f| format!("frontend {} is FULL", f.name));
     let conditions = status.conditions.iter().filter(|c| c.severity == "warning");
-    let conditions = conditions.map(|c| c.text.clone());
-    let mut found: Vec<String> = conditions
-        .chain(unreachable)
-        .chain(down)
-        .chain(full)
-        .collect();
-    add_new(&mut found, status.other_warnings());
+    let conditions = conditions.map(Finding::condition);
+    let others = unreachable.chain(down).chain(full).map(Finding::other);
+    let mut found: Vec<_> = conditions.chain(others).collect();
+    add_warnings(&mut found, status);
     found
 }
 

@@ -4,7 +4,7 @@ use clap::Parser;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use ha_simulations::cluster::plan::Theme;
 use ha_simulations::cluster::planted::{self, Planted};
-use ha_simulations::cluster::{LONG_PROMISE, Run};
+use ha_simulations::cluster::{LONG_FAILOVER_TIMEOUT, Run};
 use ha_simulations::sweep::{self, Sweep};
 use ha_simulations::{controllers, shrink};
 use std::process::ExitCode;
@@ -40,8 +40,8 @@ struct Args {
     #[arg(long, value_parser = themes())]
     theme: Option<String>,
     /// Failover timeout in milliseconds. The default is 300, as with `timing = "lan"`.
-    #[arg(long, value_parser = clap::value_parser!(u64).range(300..=LONG_PROMISE), conflicts_with = "controllers")]
-    promise: Option<u64>,
+    #[arg(long = "promise", value_parser = clap::value_parser!(u64).range(300..=LONG_FAILOVER_TIMEOUT), conflicts_with = "controllers")]
+    failover_timeout: Option<u64>,
     /// Number of parallel runs.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
@@ -113,7 +113,7 @@ fn main() -> ExitCode {
             (run.nodes, run.witness) = (nodes, args.witness);
         }
         run.theme = theme.unwrap_or(run.theme);
-        run.promise = args.promise.unwrap_or(run.promise);
+        run.failover_timeout = args.failover_timeout.unwrap_or(run.failover_timeout);
         run
     };
     if let Some(seed) = args.seed {

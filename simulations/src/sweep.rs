@@ -73,13 +73,14 @@ pub fn replay(run: &Run) -> String {
         (false, true) => format!(" --nodes {} --witness", run.nodes),
     };
     // Some planted bugs set their own failover timeout.
-    let promise = if run.promise == usual.promise && run.planted == Planted::Nothing {
-        String::new()
-    } else {
-        format!(" --promise {}", run.promise)
-    };
+    let failover_timeout =
+        if run.failover_timeout == usual.failover_timeout && run.planted == Planted::Nothing {
+            String::new()
+        } else {
+            format!(" --promise {}", run.failover_timeout)
+        };
     format!(
-        "cargo run --release -p ha-simulations -- --seed {}{sized} --seconds {}{theme}{promise}{planted} --trace",
+        "cargo run --release -p ha-simulations -- --seed {}{sized} --seconds {}{theme}{failover_timeout}{planted} --trace",
         run.seed,
         run.length / 1000
     )

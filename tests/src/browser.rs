@@ -107,8 +107,8 @@ impl Browser {
         if method == "POST" {
             curl.args(["-H", "Content-Type: application/json", "-d", "@-"]);
         }
-        let said = process::run(curl, body.as_bytes(), BOUND).ok()?;
-        let answer: Value = serde_json::from_str(&said).map_err(|e| format!("{e}: {said}"))?;
+        let output = process::run(curl, body.as_bytes(), BOUND).ok()?;
+        let answer: Value = serde_json::from_str(&output).map_err(|e| format!("{e}: {output}"))?;
         match &answer["value"]["error"] {
             Value::Null => Ok(answer["value"].clone()),
             _ => Err(answer["value"].to_string()),

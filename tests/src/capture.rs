@@ -60,10 +60,10 @@ impl Capture {
     /// Fails if the kernel dropped frames.
     pub fn finish(mut self) -> Captured {
         self.tcpdump.terminate(Duration::from_secs(10));
-        let said = self.tcpdump.tail();
+        let output = self.tcpdump.tail();
         assert!(
-            said.contains("0 packets dropped by kernel"),
-            "the capture is not whole: {said}"
+            output.contains("0 packets dropped by kernel"),
+            "the capture is not whole: {output}"
         );
         read(&std::fs::read(&self.file).expect("tcpdump wrote a file"))
     }
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_told_from_anything_else() {
+    fn records_are_distinguished_from_other_bytes() {
         let record = |kind: u8, body: &[u8]| [&[kind, 3, 3, 0, body.len() as u8], body].concat();
         let good = [
             record(22, b"hello"),

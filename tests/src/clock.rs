@@ -44,5 +44,5 @@ pub fn environment(library: &Path) -> Vec<(String, String)> {
 
 /// Sets the offset of the agent's wall clock, in seconds.
 pub fn step(machine: &Machine, seconds: i64) {
-    preload::tell(machine, NAME, &seconds.to_string());
+    preload::configure(machine, NAME, &seconds.to_string());
 }

@@ -53,13 +53,13 @@ impl UdpServer {
             move || {
                 let mut buffer = vec![0; 65_536];
                 while !stop.load(Ordering::Relaxed) {
-                    let answer = |said: &[u8]| [name.as_bytes(), b" ", said].concat();
+                    let answer = |sent: &[u8]| [name.as_bytes(), b" ", sent].concat();
                     let Ok(length) = sys::answer_datagram(&socket, &mut buffer, answer) else {
                         continue;
                     };
-                    let said = &buffer[..length];
-                    let said = String::from_utf8_lossy(said).into_owned();
-                    heard.lock().expect("nobody panics under it").push(said);
+                    let sent = &buffer[..length];
+                    let sent = String::from_utf8_lossy(sent).into_owned();
+                    heard.lock().expect("nobody panics under it").push(sent);
                 }
             }
         });
@@ -111,9 +111,9 @@ impl UdpClient {
         loop {
             let length = self.0.recv(&mut buffer)?;
             let answer = String::from_utf8_lossy(&buffer[..length]).into_owned();
-            let (server, said) = answer.split_once(' ').unwrap_or((&answer, ""));
+            let (server, sent) = answer.split_once(' ').unwrap_or((&answer, ""));
             // Skip late replies to earlier requests.
-            if said == what {
+            if sent == what {
                 return Ok((server.to_owned(), answer.clone()));
             }
         }
@@ -162,7 +162,7 @@ impl Flood {
     }
 
     /// Sends `a_second` datagrams per second until the total reaches `until`.
-    pub fn speak(&mut self, until: u64, a_second: u64) {
+    pub fn send_until(&mut self, until: u64, a_second: u64) {
         (self.began, self.last) = (Instant::now(), Instant::now());
         let from = self.sent;
         while self.sent < until {
@@ -216,8 +216,8 @@ impl Flood {
 pub fn met(servers: &[UdpServer]) -> BTreeMap<String, BTreeSet<String>> {
     let mut met = BTreeMap::<String, BTreeSet<String>>::new();
     for server in servers {
-        for said in server.heard() {
-            if let Some((flow, _)) = said.split_once('-') {
+        for sent in server.heard() {
+            if let Some((flow, _)) = sent.split_once('-') {
                 let of_flow = met.entry(flow.to_owned()).or_default();
                 if !of_flow.contains(&server.name) {
                     of_flow.insert(server.name.clone());

@@ -67,7 +67,7 @@ pub fn break_down(machine: &Machine, errno: i32) {
 
 fn set(machine: &Machine, fault: &str) {
     let _ = fs::remove_file(machine.dir().join("slow-disk.used"));
-    preload::tell(machine, NAME, fault);
+    preload::configure(machine, NAME, fault);
 }
 
 /// Whether the current fault has affected a flush.

@@ -40,7 +40,7 @@ pub fn environment(library: &Path, variable: &str, name: &str) -> Vec<(String, S
 }
 
 /// Replaces a control file atomically.
-pub fn tell(machine: &Machine, name: &str, text: &str) {
+pub fn configure(machine: &Machine, name: &str, text: &str) {
     let new = machine.dir().join(format!("{name}.new"));
     fs::write(&new, text).expect("a file");
     fs::rename(new, machine.dir().join(name)).expect("a file");

@@ -59,14 +59,14 @@ impl Watched {
     }
 
     #[track_caller]
-    pub fn holder(&self) -> u8 {
-        self.cluster.wait_for_agreed_holder(SOON)
+    pub fn owner(&self) -> u8 {
+        self.cluster.wait_for_agreed_owner(SOON)
     }
 
     /// Asserts that the VIP has not moved away from this node. This is a timing assertion.
     #[track_caller]
-    pub fn assert_still_holder(&self, node: u8) {
-        let now = self.holder();
+    pub fn assert_still_owner(&self, node: u8) {
+        let now = self.owner();
         crate::assert_timing!(
             Stability,
             now == node,
@@ -76,11 +76,11 @@ impl Watched {
 
     /// A node that neither owns the VIP nor serves the client.
     #[track_caller]
-    pub fn bystander(&self, holder: u8) -> u8 {
+    pub fn bystander(&self, owner: u8) -> u8 {
         let servers = self.client.history().servers();
         let served = servers.into_keys().next().expect("the client is served");
         (1..=3)
-            .find(|&node| node != holder && served != format!("server-{node}"))
+            .find(|&node| node != owner && served != format!("server-{node}"))
             .expect("three nodes")
     }
 
@@ -92,7 +92,7 @@ impl Watched {
     /// Waits for a takeover. Returns the new owner and the client's downtime since `fault`.
     #[track_caller]
     pub fn taken_over(&self, old: u8, fault: Instant) -> (u8, Gap) {
-        let new = self.cluster.wait_for_other_holder(old, SOON);
+        let new = self.cluster.wait_for_other_owner(old, SOON);
         self.served_again();
         (
             new,
@@ -121,7 +121,7 @@ impl Watched {
         let report = self.observer.finish();
         let history = self.client.finish();
         println!("{history}\n{report}");
-        report.assert_single_holder();
+        report.assert_single_owner();
         Seen {
             history,
             report,
@@ -173,12 +173,12 @@ impl Seen {
 
 /// Asserts that the downtime is at most `promised`, plus the client's own pauses.
 #[track_caller]
-pub fn assert_gap(gap: &Gap, promised: Duration, history: &History) {
-    let allowed = promised + history.own_pause;
+pub fn assert_gap(gap: &Gap, downtime_max: Duration, history: &History) {
+    let allowed = downtime_max + history.own_pause;
     crate::assert_timing!(
         Downtime,
         gap.gap <= allowed,
-        "the client was without service for {:?}; promised {promised:?}; {history}",
+        "the client was without service for {:?}; promised {downtime_max:?}; {history}",
         gap.gap
     );
 }

@@ -32,12 +32,12 @@ pub trait System {
     }
 
     /// The nodes that have the VIP.
-    fn holders(&self) -> Vec<u8> {
+    fn owners(&self) -> Vec<u8> {
         self.topology().who_has(self.address().ip())
     }
 
     /// The VIP owner, if there is exactly one.
-    fn holder(&self) -> Option<u8>;
+    fn owner(&self) -> Option<u8>;
 
     /// Cuts the power of a machine and returns the time of the fault.
     fn kill_machine(&mut self, node: u8) -> Instant;
@@ -55,21 +55,21 @@ pub trait System {
     fn restore(&mut self, node: u8);
 
     #[track_caller]
-    fn wait_for_holder(&self, bound: Duration) -> u8 {
+    fn wait_for_owner(&self, bound: Duration) -> u8 {
         wait::until("exactly one node to have the address", bound, || {
-            self.holder()
-                .ok_or_else(|| format!("{:?} have it", self.holders()))
+            self.owner()
+                .ok_or_else(|| format!("{:?} have it", self.owners()))
         })
     }
 
     /// Waits for an owner other than `old`, even if `old` still shows the VIP.
     #[track_caller]
-    fn wait_for_other_holder(&self, old: u8, bound: Duration) -> u8 {
+    fn wait_for_other_owner(&self, old: u8, bound: Duration) -> u8 {
         wait::until(
             &format!("another node than node-{old} to have the address"),
             bound,
             || {
-                let others = self.holders().into_iter().filter(|&node| node != old);
+                let others = self.owners().into_iter().filter(|&node| node != old);
                 others.min().ok_or_else(|| "no other has it".into())
             },
         )

@@ -40,7 +40,7 @@ pub(crate) fn incident_statuses(facts: &Facts) -> Vec<pb::IncidentStatus> {
         since_ms: i.since.0,
         node: i.turn.map_or_else(String::new, |t| facts.node_name(t.node)),
         tries: i.tries,
-        said: reword(&i.said).into_owned(),
+        said: reword(&i.result).into_owned(),
         manual: i.manual.is_some(),
     };
     open.map(status).collect()
@@ -49,7 +49,9 @@ pub(crate) fn incident_statuses(facts: &Facts) -> Vec<pb::IncidentStatus> {
 /// A member's action report, if the member is reachable.
 fn action_report(snapshot: &ControllerStatus, node: NodeId) -> Option<&ActionReport> {
     let report = snapshot.reachable_report(node);
-    report.map(|r| &r.said.runs).filter(|s| s.ticket.life != 0)
+    report
+        .map(|r| &r.details.runs)
+        .filter(|s| s.ticket.life != 0)
 }
 
 pub(crate) fn trigger_statuses(facts: &Facts, snapshot: &ControllerStatus) -> Vec<pb::WhenStatus> {
@@ -70,7 +72,7 @@ pub(crate) fn trigger_statuses(facts: &Facts, snapshot: &ControllerStatus) -> Ve
             examples: examples(facts, when),
         }
     };
-    facts.config.whens.iter().map(status).collect()
+    facts.config.triggers.iter().map(status).collect()
 }
 
 /// Why an action of the trigger cannot run at the moment.
@@ -89,8 +91,8 @@ fn obstacle(facts: &Facts, snapshot: &ControllerStatus, when: &Trigger) -> Optio
 /// What would run if the trigger fired: for the servers that are down, or else for the first.
 fn examples(facts: &Facts, when: &Trigger) -> Vec<pb::WhenExample> {
     let example = |event: &str, name: String, state: String| {
-        let epoch = facts.holder.as_ref().map_or(Epoch::default(), |h| h.epoch);
-        let at = facts.holder.as_ref().map(|h| h.since).unwrap_or_default();
+        let epoch = facts.owner.as_ref().map_or(Epoch::default(), |h| h.epoch);
+        let at = facts.owner.as_ref().map(|h| h.since).unwrap_or_default();
         let incident = Incident {
             when: when.name.clone(),
             manual: None,
@@ -107,7 +109,7 @@ fn examples(facts: &Facts, when: &Trigger) -> Vec<pb::WhenExample> {
             turn: None,
             tries: 0,
             touched: false,
-            said: String::new(),
+            result: String::new(),
         };
         let variables = variables(facts, facts.incidents.last + 1, &incident);
         let environment = variables.into_iter().map(|(k, v)| format!("{k}={v}"));
@@ -138,7 +140,7 @@ fn examples(facts: &Facts, when: &Trigger) -> Vec<pb::WhenExample> {
                 match word {
                     "server-up" | "server-down" => server(),
                     "backend-down" => backend(),
-                    _ => facts.holder.as_ref().map(|h| facts.node_name(h.node)),
+                    _ => facts.owner.as_ref().map(|h| facts.node_name(h.node)),
                 }
             };
             let named = words.iter().filter_map(|w| Some((w, name(w)?)));
@@ -151,9 +153,9 @@ fn examples(facts: &Facts, when: &Trigger) -> Vec<pb::WhenExample> {
 
 pub(crate) fn incident_warnings(facts: &Facts, snapshot: &ControllerStatus) -> Vec<String> {
     let mut found = Vec::new();
-    for when in &facts.config.whens {
-        let trouble = obstacle(facts, snapshot, when).filter(|_| !when.dry_run);
-        found.extend(trouble.map(|why| format!("trigger {}: {why}", when.name)));
+    for when in &facts.config.triggers {
+        let problem = obstacle(facts, snapshot, when).filter(|_| !when.dry_run);
+        found.extend(problem.map(|why| format!("trigger {}: {why}", when.name)));
     }
     let open = facts.incidents.open.iter();
     for (number, i) in open.filter(|(_, i)| i.manual.is_none()) {
@@ -166,7 +168,7 @@ pub(crate) fn incident_warnings(facts: &Facts, snapshot: &ControllerStatus) -> V
         let action = i.action(facts).unwrap_or_default();
         found.push(format!(
             "incident {number}, {}: {action} for {} {what} ({}): run it again with `ha-cli actions retry {number}`, or dismiss it with `ha-cli actions forget {number}`",
-            i.when, i.cause.name, reword(&i.said)
+            i.when, i.cause.name, reword(&i.result)
         ));
     }
     found

@@ -2,10 +2,10 @@
 
 use crate::context::Context;
 use crate::error::RequestError;
-use crate::lock;
 use crate::trust::secrets::open_secret;
 use crate::work_queue::WorkQueue;
 use ha_config::BackupConfig;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
 use ha_core::base::units::millis;
 use ha_core::control::backups::{is_scheduled_backup, name};
@@ -44,7 +44,7 @@ pub(crate) async fn encrypt(passphrase: String, content: Vec<u8>) -> Result<Vec<
     let (passphrase, content) = (Zeroizing::new(passphrase), Zeroizing::new(content));
     let work = move || passphrase::encrypt(&passphrase, &content);
     let (file, _) = QUEUE.run(QUEUE.reserve(true)?, work).await?;
-    file.map_err(RequestError::internal)
+    file.map_err(|error| RequestError::internal(error.to_string()))
 }
 
 /// Returns an unencrypted backup of the current state, and the cluster's name.
@@ -54,7 +54,7 @@ fn backup_content(cx: &Context) -> Result<(Vec<u8>, String), RequestError> {
     let backup = Backup {
         made: cx.env.clock.wall(),
         version: cx.member.version.clone(),
-        promise_ms: millis(cx.consensus.promise_length()),
+        failover_timeout_ms: millis(cx.consensus.grant_length()),
         seal: cx.trust.live().keyring.seal.0,
         facts,
         bindings: StickIndex::default(),
@@ -132,7 +132,7 @@ async fn write(cx: &Context, config: &BackupConfig, now: Timestamp) -> Result<()
     let (content, cluster) = backup_content(cx).map_err(|e| e.text)?;
     let config = config.clone();
     let writing = tokio::task::spawn_blocking(move || {
-        let locked = passphrase::encrypt(&passphrase, &content)?;
+        let locked = passphrase::encrypt(&passphrase, &content).map_err(|e| e.to_string())?;
         put(&config, &name(&cluster, now), &locked)
             .map_err(|e| format!("{}: {e}", config.directory.display()))
     });

@@ -233,7 +233,7 @@ impl ConfigService {
     }
 
     fn timing(&self, facts: &Facts) -> TimingSettings {
-        facts.timing_settings(self.cx.consensus.promise_length())
+        facts.timing_settings(self.cx.consensus.grant_length())
     }
 
     /// Builds the reply to an applied change.

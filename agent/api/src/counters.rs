@@ -12,12 +12,12 @@ use crate::counters::encoding::{
 };
 use crate::counters::recent::RecentFaults;
 use crate::error::RequestError;
-use crate::lock;
 use crate::observations::Observations;
 use crate::permissions::Caller;
 use ha_core::base::id::{NodeId, ServerId};
+use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
-use ha_core::control::controller::{CheckCounts, Outages};
+use ha_core::control::controller::{BackendAvailability, CheckCounts};
 use ha_core::routing::counters::{
     CounterLedger, CounterResets, CounterScope, Counters, SumCounter,
 };
@@ -37,7 +37,7 @@ pub(crate) struct CounterStore {
     ledger: CounterLedger,
     /// The highest values seen, because the driver's replies can arrive out of order.
     checks: BTreeMap<ServerId, CheckCounts>,
-    outages: BTreeMap<String, Outages>,
+    outages: BTreeMap<String, BackendAvailability>,
     /// The time and total of the last sample of bytes sent to clients, and the rate per second.
     bytes: (Instant, u64, u64),
     /// Open sessions at the last sample.
@@ -111,7 +111,7 @@ impl CounterService {
         let leads = self.cx.consensus.raft_status().leader == Some(self.cx.member.id);
         let seen = if leads || self.cx.is_survivor() {
             // The driver returns only pointers, so this does not delay the lease.
-            let asked = self.cx.driver.ask(|c| (c.check_counts(), c.outages()));
+            let asked = self.cx.driver.ask(|c| (c.check_counts(), c.availability()));
             asked.await
         } else {
             None
@@ -358,7 +358,7 @@ impl CounterService {
 fn live(
     counters: &ProxyCounters,
     checks: &BTreeMap<ServerId, CheckCounts>,
-    outages: &BTreeMap<String, Outages>,
+    outages: &BTreeMap<String, BackendAvailability>,
 ) -> BTreeMap<CounterScope, Counters> {
     let frontends = counters.frontends.iter();
     let frontends = frontends.map(|(name, f)| (CounterScope::Frontend(name.clone()), f.numbers));

@@ -4,9 +4,9 @@
 use crate::context::Context;
 use crate::context::quorum::ControllerStatus;
 use crate::error::RequestError;
-use crate::lock;
 use crate::work_queue::{QueuePermit, WorkQueue};
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::control::mesh::{
     self, CrossCheckReport, consistency_problems, mesh_problems, new_events,
 };
@@ -43,17 +43,17 @@ pub(crate) fn unused_labels(facts: &Facts, written: &ClusterConfig) -> Vec<Strin
     let meshes = written.meshes.iter();
     let meshes = meshes.map(|m| (format!("connectivity check {}", m.name), &m.label));
     // A consistency check may wait for its first nodes, so only a new one gets a warning.
-    let sames = written.sames.iter();
-    let sames = sames.filter(|same| !facts.config.sames.contains(same));
-    let sames = sames.map(|s| (format!("consistency check {}", s.name), &s.label));
-    let all = servers.chain(meshes).chain(sames);
+    let checks = written.consistency_checks.iter();
+    let checks = checks.filter(|same| !facts.config.consistency_checks.contains(same));
+    let checks = checks.map(|s| (format!("consistency check {}", s.name), &s.label));
+    let all = servers.chain(meshes).chain(checks);
     all.filter_map(|(what, label)| Some(format!("{what}: {}", unknown_label(facts, label)?)))
         .collect()
 }
 
 /// If no node has `label`, says so and lists the labels that the nodes have.
 pub(crate) fn unknown_label(facts: &Facts, label: &str) -> Option<String> {
-    let labels = facts.belongings.values().flat_map(|of| &of.labels);
+    let labels = facts.node_labels.values().flat_map(|of| &of.labels);
     if labels.clone().any(|known| known == label) {
         return None;
     }
@@ -69,7 +69,7 @@ pub(crate) fn unknown_label(facts: &Facts, label: &str) -> Option<String> {
 }
 
 fn reports<'a>(snapshot: &'a ControllerStatus) -> impl Fn(NodeId) -> Option<&'a CrossCheckReport> {
-    |id| Some(&snapshot.reachable_report(id)?.said.among)
+    |id| Some(&snapshot.reachable_report(id)?.details.cross_checks)
 }
 
 pub(crate) fn cross_check_conditions(facts: &Facts, snapshot: &ControllerStatus) -> Vec<Condition> {
@@ -83,8 +83,8 @@ pub(crate) fn cross_check_conditions(facts: &Facts, snapshot: &ControllerStatus)
         );
         Some(Condition::new(kind, &way, Severity::Warning, text))
     });
-    let sames = facts.config.sames.iter();
-    let copies = sames.flat_map(|same| consistency_problems(facts, same, &reports));
+    let checks = facts.config.consistency_checks.iter();
+    let copies = checks.flat_map(|same| consistency_problems(facts, same, &reports));
     let copies = copies.filter_map(|(name, fault)| {
         let text = format!(
             "consistency check {name}: {} (see `ha-cli consistency diff {name}`)",
@@ -143,12 +143,12 @@ pub(crate) fn consistency_statuses(
         let nodes = with_label(facts, &same.label).into_iter();
         let copy = |(node, _): (&Member, _)| {
             let copy = reports(node.id).and_then(|s| s.copies.get(&same.name));
-            let there = copy.filter(|c| c.trouble.is_empty());
+            let there = copy.filter(|c| c.problem.is_empty());
             pb::SameCopy {
                 node: node.name.clone(),
                 heard: copy.is_some(),
                 digest: there.map_or_else(String::new, |c| c.digest.short()),
-                trouble: copy.map_or_else(String::new, |c| c.trouble.clone()),
+                trouble: copy.map_or_else(String::new, |c| c.problem.clone()),
                 ..pb::SameCopy::default()
             }
         };
@@ -159,7 +159,7 @@ pub(crate) fn consistency_statuses(
             copies: nodes.map(copy).collect(),
         }
     };
-    facts.config.sames.iter().map(status).collect()
+    facts.config.consistency_checks.iter().map(status).collect()
 }
 
 /// Serves this node's copies for the consistency checks.
@@ -185,7 +185,13 @@ impl CrossChecks {
         let mut copies = lock(&self.copies);
         let reads = copies.found.get(name).map_or(0, |(reads, _)| *reads);
         copies.found.insert(name.to_owned(), (reads + 1, copy));
-        let is_known = |name: &String| facts.config.sames.iter().any(|s| s.name == *name);
+        let is_known = |name: &String| {
+            facts
+                .config
+                .consistency_checks
+                .iter()
+                .any(|s| s.name == *name)
+        };
         copies.found.retain(|name, _| is_known(name));
         copies.wanted.retain(is_known);
     }
@@ -215,15 +221,15 @@ impl CrossChecks {
         let found = lock(&self.copies).found.get(&r.name).cloned();
         let heard = found.is_some();
         let copy = found.map_or_else(|| Err("not checked yet".to_owned()), |(_, copy)| copy);
-        let (digest, trouble, content) = match copy {
+        let (digest, problem, content) = match copy {
             Ok(content) => (ha_trust::digest(&content).short(), String::new(), content),
-            Err(trouble) => (String::new(), trouble, Vec::new()),
+            Err(problem) => (String::new(), problem, Vec::new()),
         };
         Ok(pb::SameCopy {
             node: self.cx.member.name.clone(),
             heard,
             digest,
-            trouble,
+            trouble: problem,
             content,
         })
     }
@@ -235,9 +241,14 @@ impl CrossChecks {
         name: &str,
     ) -> Result<(Vec<Member>, QueuePermit), RequestError> {
         let facts = self.cx.consensus.facts();
-        let mut sames = facts.config.sames.iter();
-        let Some(same) = sames.find(|s| s.name == name) else {
-            let known: Vec<_> = facts.config.sames.iter().map(|s| s.name.as_str()).collect();
+        let mut checks = facts.config.consistency_checks.iter();
+        let Some(same) = checks.find(|s| s.name == name) else {
+            let known: Vec<_> = facts
+                .config
+                .consistency_checks
+                .iter()
+                .map(|s| s.name.as_str())
+                .collect();
             let text = match known.as_slice() {
                 [] => "no [[consistency_check]] is configured".to_owned(),
                 known => format!(
@@ -261,20 +272,22 @@ pub(crate) async fn report_changes(cx: Arc<Context>) {
         cx.env.clock.rest(EVALUATE_EVERY).await;
         let facts = cx.consensus.facts();
         let config = &facts.config;
-        let is_checking = !config.meshes.is_empty() || !config.sames.is_empty();
+        let is_checking = !config.meshes.is_empty() || !config.consistency_checks.is_empty();
         if !cx.is_leader() || (!is_checking && idle_at == Some(facts.events.last_seq())) {
             continue;
         }
-        let said = cx.driver.ask(|c| {
+        let reported = cx.driver.ask(|c| {
             let reports = c.reachable_reports();
-            let heard = reports.map(|(id, report)| (id, report.said.among.clone()));
+            let heard = reports.map(|(id, report)| (id, report.details.cross_checks.clone()));
             heard.collect::<BTreeMap<NodeId, CrossCheckReport>>()
         });
-        let Some(said) = said.await else { return };
-        let of = |id| said.get(&id);
+        let Some(reported) = reported.await else {
+            return;
+        };
+        let of = |id| reported.get(&id);
         let ways = config.meshes.iter();
         let ways = ways.flat_map(|mesh| mesh::mesh_problems(&facts, mesh, of));
-        let copies = config.sames.iter();
+        let copies = config.consistency_checks.iter();
         let copies = copies.flat_map(|same| mesh::consistency_problems(&facts, same, of));
         let mut events = new_events(&facts, ConditionKind::Connectivity, &ways.collect());
         events.extend(new_events(

@@ -9,6 +9,7 @@ use ha_core::base::units::millis;
 use ha_core::base::version::RecordVersion;
 use ha_core::model::{ClusterConfig, diff};
 use ha_core::state::Facts;
+use ha_core::state::events::label::label;
 use ha_core::state::events::{EventKind, EventRecord, TEXT_MAX, Wording};
 use ha_core::state::trust::Access;
 use ha_proto::control as pb;
@@ -95,9 +96,10 @@ pub(crate) fn events(
     Box::pin(ReceiverStream::new(receive))
 }
 
-/// Searches an event's kind, its actor and its audit wording, which earlier releases displayed.
+/// Searches an event's kind, label, actor and audit wording, which earlier releases displayed.
 fn matches_elsewhere(facts: &Facts, event: &EventRecord, text: &str) -> bool {
     event.what.kind().contains(text)
+        || label(event.what.kind()) == text
         || event.by.contains(text)
         || describe(facts, &event.what, Wording::Audit, diff::changes).contains(text)
 }

@@ -11,7 +11,7 @@ use ha_core::base::time::Timestamp;
 use ha_core::base::units::millis;
 use ha_core::control::controller::ControllerSettings;
 use ha_core::control::failover_report::{
-    ClockReading, HolderChange, ServerLoss, concerns_takeover, missed_since, moved,
+    ClockReading, OwnerChange, ServerLoss, concerns_takeover, missed_since, moved,
 };
 use ha_core::control::recorder::{OBSERVATION_RETENTION, PROBE_TIMEOUT};
 use ha_core::model::check::{CheckKind, CheckStatus, Probe};
@@ -73,9 +73,9 @@ impl Failovers {
             (REPORT_AFTER..OBSERVATION_RETENTION).contains(&age)
         };
         let mut completed = None;
-        for report in facts.stories.kept.iter().filter(due) {
+        for report in facts.failovers.kept.iter().filter(due) {
             let course = match &report.what {
-                FailoverSubject::Holder { .. } => self.owner_timeline(facts, report, now),
+                FailoverSubject::Owner { .. } => self.owner_timeline(facts, report, now),
                 FailoverSubject::Servers { .. } if report.course.is_some() => None,
                 FailoverSubject::Servers { names, .. } => Some(
                     self.server_timeline(facts, &applied.stick, report, names, now)
@@ -96,7 +96,7 @@ impl Failovers {
                 stick,
             });
         };
-        let stamped = internal_command(now.wall, Command::Tell { number, course });
+        let stamped = internal_command(now.wall, Command::SetTimeline { number, course });
         // A failed proposal is repeated on the next call.
         if let Err(error) = self.cx.consensus.propose(stamped).await {
             tracing::debug!(%error, number, "failover report not committed yet");
@@ -110,7 +110,7 @@ impl Failovers {
         report: &FailoverReport,
         now: ClockReading,
     ) -> Option<FailoverTimeline> {
-        let FailoverSubject::Holder {
+        let FailoverSubject::Owner {
             from, to, epoch, ..
         } = &report.what
         else {
@@ -121,12 +121,13 @@ impl Failovers {
             return None;
         }
         let id = |name: &str| facts.member_named(name).map(|m| m.id);
-        let promise = self.cx.consensus.promise_length();
-        let settings = ControllerSettings::of(self.cx.member.id, self.cx.member.role, promise);
+        let failover_timeout = self.cx.consensus.grant_length();
+        let settings =
+            ControllerSettings::of(self.cx.member.id, self.cx.member.role, failover_timeout);
         let (from, to) = (id(from), id(to));
         let known = self.observations.accounts(self.cx.member.id);
         let accounts: Vec<_> = known.iter().map(|(account, _)| account.clone()).collect();
-        let change = HolderChange {
+        let change = OwnerChange {
             facts,
             from,
             to,
@@ -139,8 +140,8 @@ impl Failovers {
         };
         let held = change.held_at(now);
         let has_reported = |node: &NodeId| {
-            let said = known.iter().find(|(account, _)| account.node == *node);
-            said.is_some_and(|(account, last)| {
+            let reported = known.iter().find(|(account, _)| account.node == *node);
+            reported.is_some_and(|(account, last)| {
                 last.is_none_or(|last| last > held)
                     && concerns_takeover(&account.observations, held)
             })
@@ -216,9 +217,9 @@ impl Failovers {
         r: pb::FailoversRequest,
     ) -> Result<pb::FailoversReply, RequestError> {
         let may_be_old = self.cx.quorum_loss().await.map(Into::into);
-        let stories = self.cx.consensus.facts().stories.clone();
+        let reports = self.cx.consensus.facts().failovers.clone();
         let wanted = |s: &&Arc<FailoverReport>| r.number == 0 || s.number == r.number;
-        let found = stories.kept.iter().rev().filter(wanted);
+        let found = reports.kept.iter().rev().filter(wanted);
         let failovers: Vec<_> = found.map(|report| failover(report)).collect();
         if failovers.is_empty() && r.number > 0 {
             return Err(RequestError::not_found(format!(
@@ -241,7 +242,7 @@ fn failover(report: &FailoverReport) -> pb::Failover {
         ..pb::Failover::default()
     };
     let about = match &report.what {
-        FailoverSubject::Holder {
+        FailoverSubject::Owner {
             from,
             to,
             epoch,

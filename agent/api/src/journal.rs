@@ -3,9 +3,9 @@
 
 use crate::context::Context;
 use crate::error::RequestError;
-use crate::lock;
 use crate::validate::network;
 use crate::work_queue::WorkQueue;
+use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::controller::Controller;
 use ha_core::state::command::Command;
@@ -90,7 +90,7 @@ impl LocalJournal {
     }
 
     /// Describes write errors and losses for `status`; empty if there are none.
-    pub fn trouble(&self) -> String {
+    pub fn problem(&self) -> String {
         let errors = lock(&self.errors).clone();
         let mut problems = Vec::new();
         for (writes, name, of) in [

@@ -12,6 +12,7 @@ use ha_proto::control::control_server::SERVICE_NAME;
 use ha_transport::channels::IdlePolicy;
 use ha_transport::pool::ChannelPool;
 use http::uri::PathAndQuery;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tonic::client::Grpc;
@@ -19,17 +20,81 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-/// Whether a call failed because the member runs a release without that RPC.
-pub(crate) fn is_unimplemented(status: &Status) -> bool {
-    status.code() == Code::Unimplemented
+/// Why a call to a member failed. The text follows the member's name in a message.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MemberError {
+    #[error("its address is unknown")]
+    UnknownAddress,
+    /// The transport failed. Its own text means nothing to a user.
+    #[error("{UNREACHABLE}")]
+    Unreachable(Status),
+    /// The member refused the request or did not answer in time.
+    #[error("{}", .0.message())]
+    Failed(Status),
+}
+
+pub(crate) const UNREACHABLE: &str = "its agent is unreachable";
+
+impl MemberError {
+    /// Whether the member runs a release without that RPC.
+    pub(crate) fn is_unimplemented(&self) -> bool {
+        matches!(self, MemberError::Failed(status) if status.code() == Code::Unimplemented)
+    }
+}
+
+impl From<Status> for MemberError {
+    fn from(status: Status) -> Self {
+        match std::error::Error::source(&status) {
+            Some(_) => MemberError::Unreachable(status),
+            None => MemberError::Failed(status),
+        }
+    }
 }
 
 /// Tells a refusal and a missing RPC from the failures that are worth a retry.
-pub(crate) fn request_error(status: Status) -> RequestError {
-    match status.code() {
-        Code::FailedPrecondition => RequestError::failed_precondition(status.message()),
-        Code::Unimplemented => RequestError::unimplemented(status.message()),
-        _ => RequestError::unavailable(status.message()),
+impl From<MemberError> for RequestError {
+    fn from(error: MemberError) -> Self {
+        let (MemberError::Unreachable(status) | MemberError::Failed(status)) = error else {
+            return RequestError::unavailable("the node's address is unknown");
+        };
+        match status.code() {
+            Code::FailedPrecondition => RequestError::failed_precondition(status.message()),
+            Code::Unimplemented => RequestError::unimplemented(status.message()),
+            _ => RequestError::unavailable(status.message()),
+        }
+    }
+}
+
+/// Calls members by their ID. The connections run on the runtime of the first call.
+pub(crate) struct Members {
+    cx: Arc<Context>,
+    channels: OnceLock<ChannelPool>,
+}
+
+impl Members {
+    pub(crate) fn new(cx: Arc<Context>) -> Self {
+        Members {
+            cx,
+            channels: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn client(&self, node: NodeId) -> Result<MemberClient<'_>, MemberError> {
+        let address = self.cx.consensus.address_of(node);
+        let address = address.ok_or(MemberError::UnknownAddress)?;
+        let channels = self.channels.get_or_init(|| channel_pool(&self.cx));
+        Ok(MemberClient::new(channels, node, &address)?)
+    }
+
+    pub(crate) async fn call<Q: Message, A: Message + Default>(
+        &self,
+        node: NodeId,
+        method: &str,
+        request: Q,
+        timeout: Duration,
+    ) -> Result<A, MemberError> {
+        let client = self.client(node)?;
+        Ok(client.call_within(method, request, timeout).await?)
     }
 }
 

@@ -6,13 +6,13 @@ mod preview;
 use crate::admin::leadership::{LeavesCluster, hand_over};
 use crate::context::Context;
 use crate::error::{ErrorKind, RequestError, membership_error, propose_error, rejection_error};
-use crate::lock;
 use crate::node_checks::survivors::SegmentHosts;
 use crate::status::warnings::two_node_warning;
 use crate::trust::sign;
 use crate::validate::role;
 use ha_core::base::id::NodeId;
 use ha_core::base::limiter::RateLimiter;
+use ha_core::base::sync::lock;
 use ha_core::base::units::millis;
 use ha_core::base::version::{RecordVersion, VersionRange};
 use ha_core::control::controller::LagPolicy;
@@ -118,7 +118,7 @@ impl Membership {
             address: r.address.parse().map_err(|_| bad("address", r.address))?,
             role: role(&r.role)?,
             version: r.version,
-            speaks: VersionRange {
+            record_versions: VersionRange {
                 min: RecordVersion(r.speaks_min),
                 max: RecordVersion(r.speaks_max),
             },
@@ -166,7 +166,7 @@ impl Membership {
         };
         // `join` asks for no preview, although it also takes the place of a former member.
         let former = facts.awaited_members().remove(member.name.as_str());
-        let labels = former.map(|(_, former)| Vec::from_iter(&former.belongings.labels));
+        let labels = former.map(|(_, former)| Vec::from_iter(&former.node_labels.labels));
         let labels = labels.filter(|labels| !r.rejoin && !labels.is_empty());
         let reminder = labels.map(|labels| {
             format!(
@@ -193,7 +193,7 @@ impl Membership {
             cluster: facts.config.name.clone(),
             cluster_id: facts.cluster_id.to_string(),
             timing: facts.timing.word().to_owned(),
-            promise_ms: millis(grant.unwrap_or_else(|| self.cx.consensus.promise_length())),
+            promise_ms: millis(grant.unwrap_or_else(|| self.cx.consensus.grant_length())),
             members,
             certificate,
             authorities: facts.trust.certificates(),
@@ -442,7 +442,7 @@ impl Membership {
                 "a join token is required: create one with `ha-cli token create` on any member",
             ));
         }
-        let token: Token = token.parse().map_err(RequestError::unauthenticated)?;
+        let token: Token = token.parse()?;
         let facts = self.cx.consensus.facts();
         if facts.trust.authority(token.authority).is_none() {
             return Err(RequestError::permission_denied(format!(

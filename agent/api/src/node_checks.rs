@@ -8,7 +8,7 @@ pub mod survivors;
 
 use crate::context::Context;
 use crate::error::RequestError;
-use crate::member_client::{MemberClient, channel_pool, is_unimplemented};
+use crate::member_client::{MemberError, Members};
 use crate::work_queue::WorkQueue;
 use futures_util::future::{OptionFuture, join, join_all};
 use ha_config::{PROBLEMS_MAX, Problem, parse_cluster};
@@ -17,7 +17,6 @@ use ha_core::base::text::printable;
 use ha_core::model::{AdminState, ClusterConfig, Member, Role, Source};
 use ha_node::environment::Boxed;
 use ha_proto::control as pb;
-use ha_transport::pool::ChannelPool;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -44,7 +43,7 @@ pub trait ConfigChecker: Send + Sync {
 pub struct NodeChecks {
     cx: Arc<Context>,
     checker: OnceLock<Arc<dyn ConfigChecker>>,
-    channels: OnceLock<ChannelPool>,
+    members: Members,
     queue: WorkQueue,
 }
 
@@ -59,9 +58,9 @@ pub(crate) struct Change<'a> {
 impl NodeChecks {
     pub(crate) fn new(cx: Arc<Context>) -> NodeChecks {
         NodeChecks {
+            members: Members::new(cx.clone()),
             cx,
             checker: OnceLock::new(),
-            channels: OnceLock::new(),
             queue: WorkQueue::default(),
         }
     }
@@ -179,19 +178,16 @@ impl NodeChecks {
             let reply = reply.map_err(|_| failed(&format!("no response within {within:?}")))?;
             return reply.map_err(|error| failed(&error.text));
         }
-        let addresses = self.cx.consensus.raft_status().addresses;
-        let address = addresses.get(&member.id).ok_or("its address is unknown")?;
-        let channels = self.channels.get_or_init(|| channel_pool(&self.cx));
-        let client = MemberClient::new(channels, member.id, address);
-        let client = client.map_err(|status| failed(status.message()))?;
-        let reply = client
-            .call_within("CheckConfigOnNode", request, within)
-            .await;
-        match reply {
-            Ok(reply) => Ok(reply),
-            Err(status) if is_unimplemented(&status) => Err("it runs an older release".to_owned()),
-            Err(status) => Err(failed(status.message())),
-        }
+        let reply = self
+            .members
+            .call(member.id, "CheckConfigOnNode", request, within);
+        reply.await.map_err(|error| match error {
+            _ if error.is_unimplemented() => "it runs an older release".to_owned(),
+            MemberError::UnknownAddress => error.to_string(),
+            MemberError::Unreachable(status) | MemberError::Failed(status) => {
+                failed(status.message())
+            }
+        })
     }
 }
 

@@ -4,11 +4,11 @@ mod message;
 
 use crate::context::{Context, internal_command};
 use crate::error::RequestError;
-use crate::lock;
 use crate::member_client::{MemberClient, channel_pool};
 use crate::outages::Outages;
 use crate::permissions::{Caller, Permission, authorize};
 use crate::trust::secrets::open_secret;
+use ha_core::base::sync::lock;
 use ha_core::base::units::millis;
 use ha_core::control::notify::{
     ATTEMPT_TIMEOUT, CLAIM_TIMEOUT, DeliveryAttempt, Failure, FailureKind, Notifier, NotifyAction,
@@ -89,7 +89,7 @@ impl Notifications {
         let notify = notifies.find(|n| n.name == attempt.key.0);
         let gone = || DeliveryError::temporary("the channel is no longer configured".to_owned());
         let notify = notify.ok_or_else(gone)?;
-        let (message, trail) =
+        let (message, audit_head) =
             message::for_attempt(&self.cx, &self.outages, &facts, notify, attempt);
         let notify = narrowed(notify, &attempt.only_to);
         let delivered = self.send(&notify, &message).await?;
@@ -103,7 +103,7 @@ impl Notifications {
                 "notification sent to only some recipients"
             ),
         }
-        Ok(receipt(&notify, delivered, trail))
+        Ok(receipt(&notify, delivered, audit_head))
     }
 
     async fn send(
@@ -203,7 +203,7 @@ impl Notifications {
         let wrong = || RequestError::invalid_argument("invalid lane or hash");
         let lane = Lane::ALL.into_iter().find(|l| l.word() == r.lane);
         let key: LaneKey = (r.notify.clone(), lane.ok_or_else(wrong)?);
-        let told = if r.told {
+        let delivered = if r.told {
             let last = r.trail_last.as_slice().try_into().map_err(|_| wrong())?;
             let (lines, last) = (r.trail_lines, Digest(last));
             Some(AuditHead { lines, last })
@@ -211,10 +211,10 @@ impl Notifications {
             None
         };
         let heard = self.with_notifier(|notifier, m| {
-            let is_so = m.leads && m.facts.told.contains_key(&key);
+            let is_so = m.leads && m.facts.delivery_cursors.contains_key(&key);
             // Events that do not exist yet cannot have been delivered.
             let is_so = is_so && r.up_to <= m.facts.events.last_seq();
-            is_so.then(|| notifier.on_peer_result(key, r.up_to, told, m.now))
+            is_so.then(|| notifier.on_peer_result(key, r.up_to, delivered, m.now))
         });
         heard.ok_or_else(|| RequestError::unavailable("the leader is changing: try again"))?;
         Ok(pb::NotifyEndedReply {})
@@ -231,8 +231,12 @@ pub(crate) async fn run_notifier(service: Arc<Notifications>) {
             match step {
                 NotifyAction::Propose(step) => goes_on |= commit_step(&service, step).await,
                 NotifyAction::Send(attempt) => spawn_delivery(&service, attempt),
-                NotifyAction::Report { key, up_to, told } => {
-                    report(&service, &channels, key, up_to, told).await;
+                NotifyAction::Report {
+                    key,
+                    up_to,
+                    delivered,
+                } => {
+                    report(&service, &channels, key, up_to, delivered).await;
                 }
             }
         }
@@ -297,13 +301,13 @@ fn narrowed(notify: &NotifyChannel, only_to: &[String]) -> NotifyChannel {
     notify
 }
 
-fn receipt(notify: &NotifyChannel, mut delivered: Delivered, trail: AuditHead) -> Receipt {
+fn receipt(notify: &NotifyChannel, mut delivered: Delivered, audit_head: AuditHead) -> Receipt {
     let deferred = match &notify.to {
         Destination::Mail { to, .. } => delivered.take_deferred(to),
         _ => Vec::new(),
     };
     Receipt {
-        trail,
+        audit_head,
         refused: delivered.warning(),
         deferred,
     }
@@ -328,7 +332,7 @@ async fn report(
     channels: &ChannelPool,
     (notify, lane): LaneKey,
     up_to: u64,
-    told: Option<AuditHead>,
+    delivered: Option<AuditHead>,
 ) {
     let news = service.cx.consensus.raft_status();
     let leader = news.leader.filter(|l| *l != service.cx.member.id);
@@ -338,12 +342,12 @@ async fn report(
     let Ok(client) = MemberClient::new(channels, leader, at) else {
         return;
     };
-    let end = told.unwrap_or_default();
+    let end = delivered.unwrap_or_default();
     let request = pb::NotifyEndedRequest {
         notify,
         lane: lane.word().to_owned(),
         up_to,
-        told: told.is_some(),
+        told: delivered.is_some(),
         trail_lines: end.lines,
         trail_last: end.last.0.to_vec(),
     };

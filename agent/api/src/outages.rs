@@ -4,8 +4,8 @@
 use crate::context::Context;
 use crate::context::quorum::ControllerStatus;
 use crate::cross_checks::cross_check_conditions;
-use crate::lock;
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::controller::{Controller, RaftRole};
 use ha_core::control::outage::{
@@ -36,7 +36,7 @@ pub(crate) struct Outages {
 
 impl Outages {
     pub(crate) fn new(cx: Arc<Context>, data_dir: &Path) -> Self {
-        let timeout = cx.consensus.promise_length();
+        let timeout = cx.consensus.grant_length();
         Outages {
             tracker: Mutex::new(Tracker::new(&cx.member.name, timeout, cx.env.clock.now())),
             marker: data_dir.join(MARKER_FILE),
@@ -66,7 +66,7 @@ impl Outages {
         snapshot: &ControllerStatus,
     ) -> Vec<Condition> {
         let cx = &self.cx;
-        if snapshot.raft.role != RaftRole::Leader && !snapshot.out_of_touch {
+        if snapshot.raft.role != RaftRole::Leader && !snapshot.quorum_lost {
             return Vec::new();
         }
         let read = |c: &Controller| (c.vip_verdict(), c.members_awaited_to_stop());
@@ -89,9 +89,9 @@ impl Outages {
             awaited_to_stop: &awaited_to_stop,
             unreachable: &snapshot.unreachable,
             reports: &snapshot.reports,
-            tolerance: snapshot.endurance.as_ref(),
+            tolerance: snapshot.fault_tolerance.as_ref(),
         };
-        if snapshot.out_of_touch {
+        if snapshot.quorum_lost {
             let loss = cx.describe_quorum_loss(now, &snapshot.contact);
             return observation.without_quorum(&cx.member.name, &loss.message);
         }
@@ -136,7 +136,7 @@ impl Outages {
         let is_member = facts.members.contains_key(&cx.member.id);
         let (conditions, leads) = if standing.leads || (is_member && standing.has_lost_quorum) {
             let snapshot = cx.controller_status(now).await.ok()?;
-            let leads = snapshot.raft.role == RaftRole::Leader && !snapshot.out_of_touch;
+            let leads = snapshot.raft.role == RaftRole::Leader && !snapshot.quorum_lost;
             (
                 [self.observe(now, &facts, &snapshot).await, channels].concat(),
                 leads,
@@ -146,7 +146,7 @@ impl Outages {
         };
         // A new leader may not have applied its predecessor's notes yet.
         let leads = leads && standing.is_caught_up;
-        lock(&self.tracker).set_failover_timeout(cx.consensus.promise_length());
+        lock(&self.tracker).set_failover_timeout(cx.consensus.grant_length());
         let changes =
             lock(&self.tracker).step((now, cx.env.clock.wall()), &facts, leads, conditions);
         Some((changes, standing))

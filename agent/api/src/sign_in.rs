@@ -6,11 +6,11 @@ mod sessions;
 
 use crate::context::Context;
 use crate::error::{ErrorKind, RequestError, trust_error};
-use crate::lock;
 use crate::trust::{message_reply, parse_access, propose_revoking};
 use crate::validate::check_name;
 use crate::work_queue::WorkQueue;
 use failures::Failures;
+use ha_core::base::sync::lock;
 use ha_core::control::sign_in_throttle::SignInThrottle;
 use ha_core::state::trust::sign_in::{FIRST_VERSION, UserUpdate};
 use ha_core::state::trust::{Access, Digest, TrustCommand};
@@ -162,7 +162,7 @@ impl SignIns {
         r: pb::ChangePasswordRequest,
         key: Digest,
     ) -> Result<pb::TrustReply, RequestError> {
-        password::check(&r.password).map_err(RequestError::invalid_argument)?;
+        password::check(&r.password)?;
         let request = pb::SetUserRequest {
             name: r.name,
             password: r.password,
@@ -177,7 +177,7 @@ impl SignIns {
         name: String,
         password: Zeroizing<String>,
     ) -> Result<Vec<u8>, RequestError> {
-        password::check(&password).map_err(RequestError::invalid_argument)?;
+        password::check(&password)?;
         let (permit, live) = (self.hashing.reserve(false)?, self.cx.trust.live());
         let job = move || password::hash(&live.keyring.seal, &name, &password);
         self.hashing.run(permit, job).await?.0.map_err(trust_error)

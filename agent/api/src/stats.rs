@@ -10,7 +10,7 @@ use crate::status::{frontend_status, server_status};
 use crate::tickle::Tickles;
 use ha_core::base::id::ServerId;
 use ha_core::base::time::{Instant, Timestamp};
-use ha_core::control::controller::{CheckSnapshot, Outages};
+use ha_core::control::controller::{BackendAvailability, CheckSnapshot};
 use ha_core::control::outage::direct_problem;
 use ha_core::model::check::{CheckResult, CheckStatus};
 use ha_core::model::{Backend, Frontend, Mode, PortRange, Protocol};
@@ -33,7 +33,7 @@ struct StatsSources<'a> {
     snapshot: &'a ControllerStatus,
     checks: &'a BTreeMap<ServerId, CheckSnapshot>,
     /// Backend outages, and the time at which they were read.
-    outages: (Instant, &'a BTreeMap<String, Outages>),
+    outages: (Instant, &'a BTreeMap<String, BackendAvailability>),
     counters: &'a ProxyCounters,
     direct: DirectCounts<'a>,
     now: Timestamp,
@@ -75,7 +75,7 @@ impl StatsService {
         let snapshot = self
             .cx
             .driver
-            .ask(move |c| (ControllerStatus::of(now, c), c.outages()));
+            .ask(move |c| (ControllerStatus::of(now, c), c.availability()));
         let snapshot = snapshot.await;
         drop(turn);
         let (snapshot, outages) =

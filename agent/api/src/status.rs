@@ -36,7 +36,7 @@ use ha_core::state::events::{EventKind, EventTarget};
 use ha_core::state::overlay::Overlay;
 use ha_core::state::placement::{self, Placement};
 use ha_core::state::server_status::{self, EffectiveState, StateCause};
-use ha_core::state::{Facts, HolderRecord, ServerOverrides, Weight};
+use ha_core::state::{Facts, OwnerRecord, ServerOverrides, Weight};
 use ha_proto::control as pb;
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -107,7 +107,7 @@ impl StatusService {
         conditions.sort_by_key(|c| Reverse(c.severity));
         let warnings = condition_warnings(&conditions);
         // Only a leader with quorum knows whether the rest is current. A survivor checks servers.
-        let is_current = leads && !snapshot.out_of_touch;
+        let is_current = leads && !snapshot.quorum_lost;
         conditions.retain(|c| {
             use ConditionKind::{BackendDown, QuorumLost, ServerDown};
             is_current || matches!(c.kind, QuorumLost | BackendDown | ServerDown)
@@ -118,15 +118,15 @@ impl StatusService {
         let lease_left = snapshot
             .lease_until
             .map_or(Duration::ZERO, |u| u.saturating_since(now));
-        let holder = vip_owner(facts, &snapshot, (now, wall));
-        let holder = holder.as_ref();
+        let owner = vip_owner(facts, &snapshot, (now, wall));
+        let owner = owner.as_ref();
         let old = old.map(|old| (Timestamp(old.since_ms), old.why));
         let cut_off = self.stale_reason(facts, &snapshot).or(old);
         let virtual_ip = |v: &VirtualIp| pb::VirtualIpStatus {
             name: v.name.clone(),
             address: format!("{}/{}", v.address, v.prefix),
             local_ports: application::local_ports(v),
-            holder: name(holder.map(|h| h.node)),
+            holder: name(owner.map(|h| h.node)),
         };
         let frontend = |f: &Frontend| {
             let heaviest = heaviest.get(&f.name);
@@ -137,7 +137,7 @@ impl StatusService {
                     f,
                     (facts, &snapshot.routes),
                     (&counters, &direct),
-                    holder.is_some(),
+                    owner.is_some(),
                 )
             }
         };
@@ -160,10 +160,10 @@ impl StatusService {
             answered_by: self.cx.member.name.clone(),
             term: snapshot.raft.term,
             leader: name(snapshot.raft.leader),
-            holder: name(holder.map(|h| h.node)),
-            epoch: holder.map_or(0, |h| h.epoch.0),
-            holder_since_ms: holder.map_or(0, |h| h.since.0),
-            holder_reason: holder.map_or_else(String::new, |h| h.reason.clone()),
+            holder: name(owner.map(|h| h.node)),
+            epoch: owner.map_or(0, |h| h.epoch.0),
+            holder_since_ms: owner.map_or(0, |h| h.since.0),
+            holder_reason: owner.map_or_else(String::new, |h| h.reason.clone()),
             survivor: name(snapshot.contact.survivor),
             config_version: facts.config_version,
             config_applied_ms: facts.history.back().map_or(0, |version| version.at.0),
@@ -207,13 +207,13 @@ impl StatusService {
         snapshot: &ControllerStatus,
     ) -> Option<(Timestamp, String)> {
         let leads = snapshot.raft.role == RaftRole::Leader;
-        if leads && !snapshot.out_of_touch {
+        if leads && !snapshot.quorum_lost {
             return None;
         }
         let now = self.cx.env.clock.now();
         let cut_off = self.cx.describe_quorum_loss(now, &snapshot.contact);
         let why = match snapshot.raft.leader {
-            _ if snapshot.out_of_touch => cut_off.message,
+            _ if snapshot.quorum_lost => cut_off.message,
             Some(leader) => format!(
                 "the leader, {}, does not respond to {}",
                 facts.node_name(leader),
@@ -230,12 +230,12 @@ fn vip_owner(
     facts: &Facts,
     snapshot: &ControllerStatus,
     (now, wall): (Instant, Timestamp),
-) -> Option<HolderRecord> {
+) -> Option<OwnerRecord> {
     if let Some(node) = snapshot.contact.survivor {
         let to_wall = |since| Timestamp(wall.0.saturating_sub(millis(now.saturating_since(since))));
-        return Some(HolderRecord {
+        return Some(OwnerRecord {
             node,
-            epoch: facts.holder.as_ref().map(|h| h.epoch).unwrap_or_default(),
+            epoch: facts.owner.as_ref().map(|h| h.epoch).unwrap_or_default(),
             since: snapshot
                 .contact
                 .serves_since
@@ -244,7 +244,7 @@ fn vip_owner(
             reason: "serving without quorum".to_owned(),
         });
     }
-    facts.holder.clone().filter(|h| match snapshot.raft.role {
+    facts.owner.clone().filter(|h| match snapshot.raft.role {
         RaftRole::Leader => h.node == snapshot.me && snapshot.lease_until > Some(now),
         _ => Some(h.node) == snapshot.raft.leader,
     })
@@ -282,7 +282,7 @@ fn node_status(facts: &Facts, snapshot: &ControllerStatus, m: &Member) -> pb::No
     let voter = snapshot.raft.votes(m.id);
     let state = if snapshot.fenced.contains(&m.id) {
         "fenced"
-    } else if snapshot.out_of_touch && m.id != snapshot.me {
+    } else if snapshot.quorum_lost && m.id != snapshot.me {
         match snapshot.unreachable.contains(&m.id) {
             true => "unreachable",
             false => "reachable",
@@ -304,9 +304,9 @@ fn node_status(facts: &Facts, snapshot: &ControllerStatus, m: &Member) -> pb::No
     let report = snapshot.reports.get(&m.id);
     let stalls = report.map_or_else(Default::default, |r| r.stalls);
     let admin = facts.node_admin.get(&m.id).map(|a| a.state);
-    let labels = facts.belongings.get(&m.id).cloned().unwrap_or_default();
+    let labels = facts.node_labels.get(&m.id).cloned().unwrap_or_default();
     pb::NodeStatus {
-        labels_pending: report.is_none_or(|r| r.said.belongings != labels),
+        labels_pending: report.is_none_or(|r| r.details.node_labels != labels),
         application: application::status(facts, snapshot, m.id),
         stalls: stalls.count,
         stalled_at_ms: stalls.last_at.0,
@@ -330,8 +330,8 @@ fn node_status(facts: &Facts, snapshot: &ControllerStatus, m: &Member) -> pb::No
 
 fn upgrade_status(facts: &Facts) -> String {
     let members = by_name(facts);
-    let speaks = members.iter().map(|m| (m.name.as_str(), m.speaks));
-    upgrade_progress(facts.active_version, &speaks.collect::<Vec<_>>())
+    let record_versions = members.iter().map(|m| (m.name.as_str(), m.record_versions));
+    upgrade_progress(facts.active_version, &record_versions.collect::<Vec<_>>())
 }
 
 fn by_name(facts: &Facts) -> Vec<&Member> {
@@ -490,7 +490,7 @@ fn reason(standing: &EffectiveState, adjusted: &ServerOverrides) -> String {
             "" => format!("forced by {}", forced.by),
             reason => format!("{reason} (forced by {})", forced.by),
         },
-        (StateCause::Itself(said), _) => format!("reported by the server: {said}"),
+        (StateCause::Itself(reported), _) => format!("reported by the server: {reported}"),
         _ => match (&adjusted.weight, standing.order.reason.as_str()) {
             (Some(set), "") => match set.weight {
                 Weight::Percent(share) => format!("weight {share}% by {}", set.by),
@@ -508,10 +508,10 @@ fn group_statuses(
 ) -> Vec<pb::GroupStatus> {
     let of_member = |group: &Group, m: &GroupMember| {
         let backend = routes.backends.iter().find(|b| b.name == m.backend);
-        let takes_newcomers = backend.is_some_and(|b| !b.places(|_| false).is_empty());
+        let takes_new_clients = backend.is_some_and(|b| !b.places(|_| false).is_empty());
         let held_back = overlay.held_back.get(&group.name);
         let held_back = held_back.is_some_and(|held| held.contains(&m.backend));
-        let status = match (takes_newcomers, held_back) {
+        let status = match (takes_new_clients, held_back) {
             (false, _) => "DOWN",
             (true, true) => "HELD",
             (true, false) => "UP",
@@ -538,7 +538,7 @@ fn fault_tolerance(
     facts: &Facts,
     snapshot: &ControllerStatus,
 ) -> Option<pb::Endurance> {
-    let tolerance = snapshot.endurance.as_ref()?;
+    let tolerance = snapshot.fault_tolerance.as_ref()?;
     let one_disk = tolerance.alone && cx.consensus.is_unreplicated();
     Some(pb::Endurance {
         deaths: u32::try_from(tolerance.deaths).unwrap_or(u32::MAX),
@@ -590,7 +590,10 @@ fn describe_tolerance(facts: &Facts, tolerance: &FaultTolerance, one_disk: bool)
 
 /// Describes the progress of an upgrade; empty if no agent supports a newer version.
 fn upgrade_progress(active: RecordVersion, members: &[(&str, VersionRange)]) -> String {
-    let newest = members.iter().map(|(_, speaks)| speaks.max).max();
+    let newest = members
+        .iter()
+        .map(|(_, record_versions)| record_versions.max)
+        .max();
     let Some(newest) = newest.filter(|newest| *newest > active) else {
         return String::new();
     };
@@ -614,13 +617,13 @@ mod tests {
     #[test]
     fn nodes_that_block_an_upgrade_are_named() {
         let progress = |newest: [u32; 3]| {
-            let speaks = newest.map(|max| VersionRange {
+            let record_versions = newest.map(|max| VersionRange {
                 min: RecordVersion(1),
                 max: RecordVersion(max),
             });
             let members: Vec<_> = ["node-1", "node-2", "node-3"]
                 .into_iter()
-                .zip(speaks)
+                .zip(record_versions)
                 .collect();
             upgrade_progress(RecordVersion(1), &members)
         };

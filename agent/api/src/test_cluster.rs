@@ -180,19 +180,22 @@ impl TestCluster {
         let (member, disk) = (&machine.member, machine.clone());
         let (me, role) = (member.id, member.role);
         let timing = self.file.timing.unwrap_or_default();
-        let promise = self.file.promise.unwrap_or(timing.promise());
+        let failover_timeout = self
+            .file
+            .failover_timeout
+            .unwrap_or(timing.failover_timeout());
         let stored = machine
             .timers
             .lock()
             .unwrap()
-            .unwrap_or(StoredTimers::initial(timing, promise));
+            .unwrap_or(StoredTimers::initial(timing, failover_timeout));
         NodeSettings {
             consensus: ConsensusSettings {
                 me,
                 role,
                 stored,
                 bootstrapping: false,
-                speaks: CURRENT,
+                record_versions: CURRENT,
                 snapshot_every: SNAPSHOT_EVERY,
             },
             controller: ControllerSettings::of(me, role, stored.timers.grant),
@@ -355,7 +358,7 @@ fn member(number: u8, role: Role) -> Member {
         address: listen.ip(),
         role,
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        speaks: CURRENT,
+        record_versions: CURRENT,
         checks: CheckKind::known_set(),
     }
 }

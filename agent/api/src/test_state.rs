@@ -33,7 +33,7 @@ pub fn add_member(state: &mut ClusterState, name: &str, role: Role) -> NodeId {
         address: [10, 0, 0, 9].into(),
         role,
         version: String::new(),
-        speaks: CURRENT,
+        record_versions: CURRENT,
         checks: CheckKind::known_set(),
     };
     apply(state, Command::AddMember(member));

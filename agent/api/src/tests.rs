@@ -175,7 +175,7 @@ impl ConfigChecker for Refuses {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_that_one_node_cannot_carry_out_is_refused_with_its_reason() {
+async fn a_change_unsupported_by_one_node_is_refused_with_its_reason() {
     let mut cluster = TestCluster::start(3, SITE).await;
     cluster.attach_checker(1, Refuses(1));
     cluster.attach_checker(2, Refuses(515));

@@ -6,21 +6,20 @@ mod encoding;
 
 use crate::context::Context;
 use crate::error::RequestError;
-use crate::lock;
-use crate::member_client::{MemberClient, channel_pool, is_unimplemented};
+use crate::member_client::Members;
+use ha_core::base::sync::lock;
 use ha_core::control::tickle::{BATCH_MAX, Standby, Update, UpdateReply};
 use ha_core::model::Member;
 use ha_proto::control as pb;
-use ha_transport::pool::ChannelPool;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 const SEND_WITHIN: Duration = Duration::from_secs(2);
 
 /// Both ends of the exchange. The node declines all updates until [`Tickles::enable`].
 pub struct Tickles {
     cx: Arc<Context>,
-    channels: OnceLock<ChannelPool>,
+    members: Members,
     is_enabled: AtomicBool,
     standby: Mutex<Standby>,
     sent: AtomicU64,
@@ -29,8 +28,8 @@ pub struct Tickles {
 impl Tickles {
     pub(crate) fn new(cx: Arc<Context>) -> Tickles {
         Tickles {
+            members: Members::new(cx.clone()),
             cx,
-            channels: OnceLock::new(),
             is_enabled: AtomicBool::new(false),
             standby: Mutex::default(),
             sent: AtomicU64::new(0),
@@ -58,19 +57,17 @@ impl Tickles {
 
     /// Sends an update to a member. `None`: no valid reply arrived.
     pub async fn send(&self, to: &Member, update: &Update) -> Option<UpdateReply> {
-        let channels = self.channels.get_or_init(|| channel_pool(&self.cx));
-        let addresses = self.cx.consensus.raft_status().addresses;
-        let client = MemberClient::new(channels, to.id, addresses.get(&to.id)?).ok()?;
         let request = encoding::encode_update(update);
-        match client
-            .call_within("ShareConnections", request, SEND_WITHIN)
+        match self
+            .members
+            .call(to.id, "ShareConnections", request, SEND_WITHIN)
             .await
         {
             Ok(reply) => encoding::decode_reply(&reply),
             // Agents before 0.3 do not know the RPC.
-            Err(status) if is_unimplemented(&status) => Some(UpdateReply::Declined),
+            Err(error) if error.is_unimplemented() => Some(UpdateReply::Declined),
             Err(error) => {
-                tracing::debug!(member = %to.name, %error, "client connections not shared");
+                tracing::debug!(member = %to.name, ?error, "client connections not shared");
                 None
             }
         }

@@ -6,9 +6,9 @@ mod tests;
 
 use crate::context::Context;
 use crate::error::RequestError;
-use crate::lock;
-use crate::member_client::{MemberClient, channel_pool};
+use crate::member_client::Members;
 use futures_util::future::join_all;
+use ha_core::base::sync::lock;
 use ha_core::base::text::printable;
 use ha_core::control::web_ui::{addresses, certifiable, expiry_warning};
 use ha_core::model::Member;
@@ -16,7 +16,6 @@ use ha_core::state::Facts;
 use ha_core::state::web_ui::WebUiState;
 use ha_node::environment::Boxed;
 use ha_proto::control as pb;
-use ha_transport::pool::ChannelPool;
 use ha_trust::digest;
 use ha_trust::web::{pem, thumbprint};
 use std::net::{IpAddr, SocketAddr};
@@ -42,7 +41,7 @@ pub trait WebListeners: Send + Sync {
 pub struct WebAccess {
     cx: Arc<Context>,
     listeners: OnceLock<Arc<dyn WebListeners>>,
-    channels: OnceLock<ChannelPool>,
+    members: Members,
     /// The faults of the last survey, and the revision that they refer to.
     faults: Mutex<(u64, Vec<String>)>,
 }
@@ -62,9 +61,9 @@ pub(crate) fn may_sign_in(facts: &Facts, from: IpAddr) -> bool {
 impl WebAccess {
     pub(crate) fn new(cx: Arc<Context>) -> WebAccess {
         WebAccess {
+            members: Members::new(cx.clone()),
             cx,
             listeners: OnceLock::new(),
-            channels: OnceLock::new(),
             faults: Mutex::default(),
         }
     }
@@ -236,11 +235,8 @@ impl WebAccess {
         if member.id == self.cx.member.id {
             return self.on_node(request).await.ok();
         }
-        let address = self.cx.consensus.address_of(member.id)?;
-        let channels = self.channels.get_or_init(|| channel_pool(&self.cx));
-        let client = MemberClient::new(channels, member.id, &address).ok()?;
-        client
-            .call_within("WebUiOnNode", request, ANSWER_WITHIN)
+        self.members
+            .call(member.id, "WebUiOnNode", request, ANSWER_WITHIN)
             .await
             .ok()
     }

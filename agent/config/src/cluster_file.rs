@@ -71,7 +71,8 @@ pub struct ClusterFile {
 impl ClusterFile {
     /// The failover timeout that the file states, or that its `timing` implies.
     pub fn failover_timeout(&self) -> Option<Duration> {
-        self.failover_timeout.or(self.timing.map(Timing::failover_timeout))
+        self.failover_timeout
+            .or(self.timing.map(Timing::failover_timeout))
     }
 }
 
@@ -213,7 +214,8 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
         .iter()
         .filter_map(|n| notify::parse(&mut checker, n))
         .collect();
-    let (global, timing, failover_timeout) = cluster::parse(&mut checker, raw.cluster.unwrap_or_default());
+    let (global, timing, failover_timeout) =
+        cluster::parse(&mut checker, raw.cluster.unwrap_or_default());
     let config = ClusterConfig {
         virtual_ips,
         frontends,

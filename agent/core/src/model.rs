@@ -79,9 +79,11 @@ pub struct ClusterConfig {
     pub voter_timeout: Option<Duration>,
     pub on_quorum_loss: OnQuorumLoss,
     pub hooks: Vec<Hook>,
-    pub whens: Vec<Trigger>,
+    #[serde(rename = "whens")]
+    pub triggers: Vec<Trigger>,
     pub meshes: Vec<Mesh>,
-    pub sames: Vec<ConsistencyCheck>,
+    #[serde(rename = "sames")]
+    pub consistency_checks: Vec<ConsistencyCheck>,
     pub notifies: Vec<NotifyChannel>,
     pub journal: Journal,
 }
@@ -225,7 +227,8 @@ pub struct Member {
     /// The agent's release.
     pub version: String,
     /// The record versions that the agent supports.
-    pub speaks: VersionRange,
+    #[serde(rename = "speaks")]
+    pub record_versions: VersionRange,
     /// The check kinds that the agent supports; see [`check::CheckKind::known`].
     pub checks: BTreeSet<String>,
 }

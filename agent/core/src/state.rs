@@ -45,8 +45,8 @@ pub use admin::{AdminSequence, Shortage};
 pub use erasures::{ERASURES_MAX, Erasure, Erasures};
 pub use planned::{MaintenancePlan, PLAN_DURATION_MAX, PLANNED_MAX, PlanStep, PlannedMaintenance};
 pub use records::{
-    AdminRecord, ConfigVersion, DnsRecord, HealthRecord, HolderRecord, MaintenanceLock,
-    OverrideRecord, PinRecord, ServerOverrides, Weight, WeightRecord,
+    AdminRecord, ConfigVersion, DnsRecord, HealthRecord, MaintenanceLock, OverrideRecord,
+    OwnerRecord, PinRecord, ServerOverrides, Weight, WeightRecord,
 };
 pub use recovery::{FormerMember, NewGeneration, Recovery};
 pub use server_index::ServerIndex;
@@ -132,9 +132,11 @@ pub struct Facts {
     /// Addresses of the servers' DNS names. Absent means not yet resolved.
     pub dns: Arc<BTreeMap<String, DnsRecord>>,
     /// The last recorded VIP owner.
-    pub holder: Option<HolderRecord>,
+    #[serde(rename = "holder")]
+    pub owner: Option<OwnerRecord>,
     /// Delivery progress of each notification channel and lane.
-    pub told: Arc<BTreeMap<LaneKey, DeliveryCursor>>,
+    #[serde(rename = "told")]
+    pub delivery_cursors: Arc<BTreeMap<LaneKey, DeliveryCursor>>,
     pub maintenance: Option<MaintenanceLock>,
     /// Scheduled and running maintenance, ordered by start time.
     pub planned: Arc<Vec<PlannedMaintenance>>,
@@ -143,12 +145,14 @@ pub struct Facts {
     pub trust: Arc<TrustState>,
     pub events: Arc<EventLog>,
     /// Each member's labels and facts. Absent if it has none.
-    pub belongings: Arc<BTreeMap<NodeId, NodeLabels>>,
+    #[serde(rename = "belongings")]
+    pub node_labels: Arc<BTreeMap<NodeId, NodeLabels>>,
     /// The latest turn of each hook.
     pub hooks: Arc<BTreeMap<String, HookTurn>>,
     pub incidents: Arc<Incidents>,
     /// Failover reports.
-    pub stories: Arc<FailoverReports>,
+    #[serde(rename = "stories")]
+    pub failovers: Arc<FailoverReports>,
     /// The last recovery or restore, if any.
     pub recovery: Option<Recovery>,
     /// Pending erasures from the connection history.
@@ -205,7 +209,7 @@ impl ClusterState {
                 .check_texts()
                 .and_then(|()| self.change_facts(other, by)),
         };
-        debug_assert!(self.holder_is_known(), "the holder is a member");
+        debug_assert!(self.owner_is_known(), "the holder is a member");
         answer
     }
 
@@ -257,7 +261,7 @@ impl ClusterState {
             }
             Command::Health(changes) => Ok(next.note_health(changes, at)),
             Command::Resolve(answers) => Ok(next.resolve(answers, at)),
-            Command::AgentSaid { server, says } => next.set_agent_state(*server, says, at),
+            Command::AgentReported { server, says } => next.set_agent_state(*server, says, at),
             Command::Override {
                 servers,
                 order,
@@ -288,18 +292,18 @@ impl ClusterState {
             Command::Describe {
                 node,
                 agent_version,
-                speaks,
+                record_versions,
                 checks,
-            } => next.describe_member(*node, agent_version, *speaks, checks, at),
-            Command::Belongs { node, belongings } => next.update_labels(*node, belongings, at),
+            } => next.describe_member(*node, agent_version, *record_versions, checks, at),
+            Command::SetLabels { node, node_labels } => next.update_labels(*node, node_labels, at),
             Command::Hook { hook, order } => next.hook(hook, order, at, by),
             Command::Incident(order) => next.incident(order, at, by),
             Command::Activate(version) => next.activate(*version, at, by),
-            Command::Holder {
+            Command::Owner {
                 node,
                 epoch,
                 reason,
-            } => next.note_holder(*node, *epoch, reason, at),
+            } => next.note_owner(*node, *epoch, reason, at),
             Command::Notify(step) => next.advance_cursor(step),
             Command::Erase { clients } => next.erase(*clients, at, by),
             Command::Erased { up_to } => Ok(next.erased(*up_to)),
@@ -319,8 +323,8 @@ impl ClusterState {
             Command::Plan(order) => next.plan(order, at, by),
             Command::Unplan(target) => next.unplan(target, at, by),
             Command::PlanDue { number } => next.advance_plan(*number, at),
-            Command::Tell { number, course } => {
-                Arc::make_mut(&mut next.stories).set_timeline(*number, course);
+            Command::SetTimeline { number, course } => {
+                Arc::make_mut(&mut next.failovers).set_timeline(*number, course);
                 Ok(Outcome::Done)
             }
         }?;
@@ -345,9 +349,9 @@ impl ClusterState {
         Ok(outcome)
     }
 
-    fn holder_is_known(&self) -> bool {
+    fn owner_is_known(&self) -> bool {
         self.facts
-            .holder
+            .owner
             .as_ref()
             .is_none_or(|h| self.facts.members.contains_key(&h.node))
     }
@@ -367,14 +371,14 @@ impl Facts {
         Ok(Outcome::Done)
     }
 
-    fn note_holder(
+    fn note_owner(
         &mut self,
         node: NodeId,
         epoch: Epoch,
         reason: &str,
         at: Timestamp,
     ) -> CommandResult {
-        if let Some(now) = &self.holder
+        if let Some(now) = &self.owner
             && now.epoch > epoch
         {
             return Err(Rejection::EpochOver(epoch, now.epoch));
@@ -383,14 +387,14 @@ impl Facts {
             return Err(Rejection::NodeUnknown(node.to_string()));
         }
         let reason = plain(reason);
-        let what = EventKind::HolderChanged {
+        let what = EventKind::OwnerChanged {
             node: self.node_name(node),
             epoch,
             reason: reason.clone(),
         };
         self.event(at, what, "");
-        self.holder_lost(node, epoch, &reason, at);
-        self.holder = Some(HolderRecord {
+        self.owner_lost(node, epoch, &reason, at);
+        self.owner = Some(OwnerRecord {
             node,
             epoch,
             since: at,
@@ -401,7 +405,7 @@ impl Facts {
 
     fn event(&mut self, at: Timestamp, what: EventKind, by: &str) {
         self.keep_expiring_change();
-        let seen = (!self.config.whens.is_empty()).then(|| what.clone());
+        let seen = (!self.config.triggers.is_empty()).then(|| what.clone());
         Arc::make_mut(&mut self.events).add(at, what, by);
         if let Some(what) = seen {
             self.fire_triggers(&what, at);

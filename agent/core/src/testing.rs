@@ -49,7 +49,7 @@ pub fn set_admin(target: AdminTarget, state: AdminState, force: bool) -> Command
 }
 
 pub fn vip_owner(i: u8, epoch: u64, reason: &str) -> Command {
-    Command::Holder {
+    Command::Owner {
         node: node(i),
         epoch: Epoch(epoch),
         reason: reason.into(),

@@ -142,7 +142,7 @@ mod tests {
     use crate::testing::{FakeStack, settings, vip};
 
     #[test]
-    fn a_vip_is_free_only_if_another_machine_answers_for_its_own_address() {
+    fn a_vip_is_free_only_if_the_segment_is_live() {
         let fake = Arc::new(FakeStack::default());
         let stack: Arc<dyn IpStack> = fake.clone();
         let plan = crate::preflight(&*stack, &settings(), &[vip()]).unwrap();

@@ -6,7 +6,7 @@
 //!                                                    |-------> machine.rs --> ClusterState
 //! ```
 //!
-//! This module owns the node's lease grant ([`Promise`]). The controller decides what leadership
+//! This module owns the node's lease grant ([`VoterGrant`]). The controller decides what leadership
 //! means for the virtual IP.
 
 mod ack_tracker;
@@ -28,16 +28,16 @@ pub mod validate;
 pub mod versions;
 mod warning_throttle;
 
-pub(crate) use inbound::lock;
 pub use ticks::Heartbeats;
 
 use crate::environment::Environment;
 use ack_tracker::AckTracker;
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::{lock, read_lock, write_lock};
 use ha_core::base::time::Instant;
 use ha_core::base::version::{RecordVersion, VersionRange};
 use ha_core::control::controller::{NodeReport, RaftRole, RaftStatus};
-use ha_core::control::lease::{Lease, Promise};
+use ha_core::control::lease::{Lease, VoterGrant};
 use ha_core::model::{Role, StoredTimers, Timers};
 use ha_core::state::command::{Command, CommandResult, StampedCommand};
 use ha_record::lease::LeaseAnswer;
@@ -59,7 +59,7 @@ use replica_wait::ReplicaWait;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 use terms::TermGuard;
 use thiserror::Error;
@@ -69,14 +69,14 @@ use versions::Versions;
 use warning_throttle::WarningThrottle;
 
 /// The node's single lease grant, behind a single lock.
-pub type SharedPromise = Arc<Mutex<Promise>>;
+pub type SharedGrant = Arc<Mutex<VoterGrant>>;
 
 /// One node's Raft instance and lease state.
 pub struct Consensus<R: Runtime> {
     raft: Raft<Types<R>, StateMachine<R>>,
     machine: StateMachine<R>,
     entry_sizes: compaction::EntrySizes,
-    promise: SharedPromise,
+    grant: SharedGrant,
     env: Environment,
     me: NodeId,
     report: Arc<RwLock<Arc<NodeReport>>>,
@@ -103,7 +103,7 @@ impl<R: Runtime> Clone for Consensus<R> {
             raft: self.raft.clone(),
             machine: self.machine.clone(),
             entry_sizes: self.entry_sizes.clone(),
-            promise: self.promise.clone(),
+            grant: self.grant.clone(),
             env: self.env.clone(),
             me: self.me,
             report: self.report.clone(),
@@ -134,7 +134,7 @@ impl<R: Runtime> Consensus<R> {
         settings: ConsensusSettings,
         listener: StickListener,
     ) -> io::Result<Self> {
-        let versions = Versions::of(settings.speaks);
+        let versions = Versions::of(settings.record_versions);
         versions.check(&*env.store)?;
         let log = Log::<R>::new(env.store.clone(), versions.clone());
         let machine = StateMachine::open(env.store.clone(), versions.clone(), listener)?;
@@ -142,13 +142,13 @@ impl<R: Runtime> Consensus<R> {
             timers,
             longest_grant,
         } = settings.stored;
-        let mut promise = if settings.bootstrapping {
-            Promise::fresh(timers.grant)
+        let mut grant = if settings.bootstrapping {
+            VoterGrant::fresh(timers.grant)
         } else {
-            Promise::starting(env.clock.now(), longest_grant, log.durable_term()?)
+            VoterGrant::starting(env.clock.now(), longest_grant, log.durable_term()?)
         };
-        promise.set_length(timers.grant);
-        let promise = Arc::new(Mutex::new(promise));
+        grant.set_length(timers.grant);
+        let grant = Arc::new(Mutex::new(grant));
         let reads = machine.clone();
         let peer_addresses = PeerAddresses::new(move || reads.facts());
         let acknowledged = AckTracker::default();
@@ -159,7 +159,7 @@ impl<R: Runtime> Consensus<R> {
         let paused_term = Arc::<AtomicU64>::default();
         let history = Arc::new(HistoryGuard::new(
             settings.me,
-            settings.speaks,
+            settings.record_versions,
             env.clone(),
             machine.clone(),
             peer_addresses.clone(),
@@ -172,7 +172,7 @@ impl<R: Runtime> Consensus<R> {
             env: env.clone(),
             history: history.clone(),
             me: settings.me,
-            promise: promise.clone(),
+            grant: grant.clone(),
             versions: versions.clone(),
             acknowledged: acknowledged.clone(),
         };
@@ -187,7 +187,7 @@ impl<R: Runtime> Consensus<R> {
             raft,
             machine,
             entry_sizes,
-            promise,
+            grant,
             env,
             me: settings.me,
             report: Arc::default(),
@@ -257,7 +257,7 @@ impl<R: Runtime> Consensus<R> {
                         &*self.env.clock,
                         self.raft.metrics(),
                         response.log_id.index,
-                        self.promise_length(),
+                        self.grant_length(),
                     )
                     .await;
                 Ok(response.data.0)
@@ -342,14 +342,14 @@ impl<R: Runtime> Consensus<R> {
     }
 
     /// How long a lease grant lasts.
-    pub fn promise_length(&self) -> Duration {
-        lock(&self.promise).length()
+    pub fn grant_length(&self) -> Duration {
+        lock(&self.grant).length()
     }
 
     /// Whether this node grants with `timers`, and no earlier grant outlasts a new one.
     pub(crate) fn grants_only_with(&self, timers: Timers) -> bool {
-        let promise = lock(&self.promise);
-        promise.length() == timers.grant && !promise.has_longer_grant(self.now())
+        let grant = lock(&self.grant);
+        grant.length() == timers.grant && !grant.has_longer_grant(self.now())
     }
 
     /// The current replicated state.
@@ -411,11 +411,11 @@ impl<R: Runtime> Consensus<R> {
     /// Sets the report that this node sends to the leader with each lease reply. The length of
     /// the grants changes under the same lock, because the leader reads it from the report.
     pub fn set_report(&self, report: &Arc<NodeReport>) {
-        let mut promise = lock(&self.promise);
+        let mut grant = lock(&self.grant);
         if let Some(timers) = report.timers {
-            promise.set_length(timers.stored.grant);
+            grant.set_length(timers.stored.grant);
         }
-        let mut known = self.report.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = write_lock(&self.report);
         if *known != *report {
             known.clone_from(report);
         }
@@ -423,13 +423,13 @@ impl<R: Runtime> Consensus<R> {
 
     /// Whether this node reports itself as eligible for the virtual IP.
     pub fn is_eligible(&self) -> bool {
-        let report = self.report.read().unwrap_or_else(PoisonError::into_inner);
+        let report = read_lock(&self.report);
         report.eligible
     }
 
     /// Marks this node as ineligible for the virtual IP and keeps the rest of the report.
     pub fn report_unable(&self, why_not: &str) {
-        let mut report = self.report.write().unwrap_or_else(PoisonError::into_inner);
+        let mut report = write_lock(&self.report);
         let report = Arc::make_mut(&mut report);
         (report.eligible, report.why_not) = (false, why_not.to_owned());
         report.obstacle = Default::default();
@@ -442,11 +442,11 @@ impl<R: Runtime> Consensus<R> {
     /// Decides on a `Lease` from `from`, taking the current Raft term into account.
     fn grant_to(&self, now: Instant, from: NodeId, lease: Lease) -> LeaseAnswer {
         let term = self.term();
-        let mut promise = lock(&self.promise);
-        promise.note_term(term);
-        let report = self.report.read().unwrap_or_else(PoisonError::into_inner);
+        let mut grant = lock(&self.grant);
+        grant.note_term(term);
+        let report = read_lock(&self.report);
         LeaseAnswer {
-            result: promise.on_lease(now, from, lease),
+            result: grant.on_lease(now, from, lease),
             report: report.clone(),
         }
     }
@@ -463,12 +463,12 @@ impl<R: Runtime> Consensus<R> {
 
     /// Ends the lease grant that this node gave to itself.
     pub fn release_self(&self, release: Lease) {
-        lock(&self.promise).on_release(self.me, release);
+        lock(&self.grant).on_release(self.me, release);
     }
 
     /// The node that has this node's lease grant.
-    pub fn promised_to(&self) -> Option<NodeId> {
-        lock(&self.promise).promised_to(self.env.clock.now())
+    pub fn granted_to(&self) -> Option<NodeId> {
+        lock(&self.grant).granted_to(self.env.clock.now())
     }
 
     pub async fn shutdown(&self) {
@@ -513,7 +513,7 @@ pub struct ConsensusSettings {
     /// The node is creating the cluster, so it cannot have granted a lease before.
     pub bootstrapping: bool,
     /// The record versions that this build reads and writes.
-    pub speaks: VersionRange,
+    pub record_versions: VersionRange,
     /// The most entries between two snapshots. A fifth stays in the log for lagging followers.
     pub snapshot_every: u64,
 }

@@ -75,7 +75,7 @@ impl<R: Runtime> Driver<R> {
         view: Publisher,
         forwarder: Arc<ForwarderLink>,
     ) -> Self {
-        let recorder = Recorder::new(settings.promise);
+        let recorder = Recorder::new(settings.failover_timeout);
         let controller = Controller::new(settings, env.clock.now());
         Driver {
             env,

@@ -47,7 +47,7 @@ pub(crate) async fn run<R: Runtime>(
                 // A quorum has committed the new address.
                 previous = None;
                 // A sole voter that does not lead may have been reverted to before it got the vote.
-                if consensus.promised_to().is_none() && guard.has_sole_voter() {
+                if consensus.granted_to().is_none() && guard.has_sole_voter() {
                     any_member_agrees(guard, true).await;
                 }
             }

@@ -12,6 +12,7 @@ use crate::driver::DriverHandle;
 use crate::environment::{Boxed, Clock, Environment};
 use futures_util::future::{Either, select};
 use ha_core::base::id::Epoch;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::RaftRole;
 use ha_core::control::incidents::{ActionReport, ActionRun, ActionRunner, decide};
@@ -20,7 +21,7 @@ use ha_core::state::command::Command;
 use ha_core::state::incidents::{ActionOffer, RunResult};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Interval between checks for due work.
@@ -42,7 +43,7 @@ pub trait Actions: Send + Sync + 'static {
 /// The cluster-wide actions that this node runs, and their reported state.
 pub struct ActionRuns {
     runner: Mutex<ActionRunner>,
-    said: Mutex<ActionReport>,
+    report: Mutex<ActionReport>,
     actions: Arc<dyn Actions>,
     /// The agent is shutting down and offers no more actions.
     stopping: AtomicBool,
@@ -51,7 +52,7 @@ pub struct ActionRuns {
 impl ActionRuns {
     pub fn new(runner: ActionRunner, actions: Arc<dyn Actions>) -> Arc<ActionRuns> {
         Arc::new(ActionRuns {
-            said: Mutex::new(report_of(&runner, BTreeMap::new(), Instant::ZERO)),
+            report: Mutex::new(report_of(&runner, BTreeMap::new(), Instant::ZERO)),
             runner: Mutex::new(runner),
             actions,
             stopping: AtomicBool::new(false),
@@ -60,8 +61,8 @@ impl ActionRuns {
 
     /// The state to include in this node's report.
     pub fn report(&self) -> ActionReport {
-        let said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
-        said.clone()
+        let reported = lock(&self.report);
+        reported.clone()
     }
 
     /// Starts the actions assigned to this node, until the node stops.
@@ -70,9 +71,9 @@ impl ActionRuns {
             env.clock.rest(INTERVAL).await;
             let facts = consensus.facts();
             let named = |action: &String| {
-                let mut whens = facts.config.whens.iter();
+                let mut triggers = facts.config.triggers.iter();
                 let mut wanted = facts.incidents.open.values();
-                whens.any(|w| w.action == *action || w.undo.as_ref() == Some(action))
+                triggers.any(|w| w.action == *action || w.undo.as_ref() == Some(action))
                     || wanted.any(|i| i.manual.as_ref().is_some_and(|m| m.action == *action))
             };
             let mut offers = self.actions.offers();
@@ -81,8 +82,8 @@ impl ActionRuns {
             for run in runs {
                 self.clone().begin(run, &env);
             }
-            let said = self.with(|runner| report_of(runner, offers, env.clock.now()));
-            *self.said.lock().unwrap_or_else(PoisonError::into_inner) = said;
+            let reported = self.with(|runner| report_of(runner, offers, env.clock.now()));
+            *lock(&self.report) = reported;
         }
     }
 
@@ -108,7 +109,7 @@ impl ActionRuns {
     }
 
     fn with<T>(&self, ask: impl FnOnce(&mut ActionRunner) -> T) -> T {
-        ask(&mut self.runner.lock().unwrap_or_else(PoisonError::into_inner))
+        ask(&mut lock(&self.runner))
     }
 }
 
@@ -128,7 +129,7 @@ fn report_of(
 
 /// Whether [`ActionRuns::run`] and [`lead`] can have work.
 pub fn are_in_use(facts: &Facts) -> bool {
-    !facts.config.whens.is_empty() || !facts.incidents.open.is_empty()
+    !facts.config.triggers.is_empty() || !facts.incidents.open.is_empty()
 }
 
 /// Commits each step to the log while this node is the leader.
@@ -143,15 +144,17 @@ pub async fn lead<R: Runtime>(
         if !are_in_use(&facts) || news.role != RaftRole::Leader {
             continue;
         }
-        let said = driver.ask(|c| {
+        let reported = driver.ask(|c| {
             let heard = c
                 .reachable_reports()
-                .map(|(id, report)| (id, report.said.runs.clone()));
+                .map(|(id, report)| (id, report.details.runs.clone()));
             heard.collect::<BTreeMap<_, _>>()
         });
-        let Some(said) = said.await else { return };
+        let Some(reported) = reported.await else {
+            return;
+        };
         let (now, epoch) = (clock.wall(), Epoch(news.term));
-        for order in decide(&facts, now, epoch, |id| said.get(&id)) {
+        for order in decide(&facts, now, epoch, |id| reported.get(&id)) {
             let proposing = consensus.propose(Command::Incident(order).stamp(now, ""));
             let late = clock.sleep(COMMIT_TIMEOUT);
             match select(Box::pin(proposing), late).await {

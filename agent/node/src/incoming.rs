@@ -29,8 +29,8 @@ pub async fn handle_request<R: Runtime>(
             Ok(Lease { term: 0, .. })
         )
     };
-    if call == Call::Lease && consensus.promised_to() == Some(from) && !is_ping() {
-        driver.send(Event::Promised { to: from });
+    if call == Call::Lease && consensus.granted_to() == Some(from) && !is_ping() {
+        driver.send(Event::LeaseGranted { to: from });
     }
     if call == Call::Release {
         driver.observe(consensus.now(), ObservationKind::Released(from));

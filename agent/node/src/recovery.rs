@@ -155,7 +155,7 @@ mod tests {
                     address: [10, 0, 0, 1].into(),
                     role: Role::Server,
                     version: String::new(),
-                    speaks: CURRENT,
+                    record_versions: CURRENT,
                     checks: CheckKind::known_set(),
                 },
             },

@@ -174,7 +174,7 @@ mod tests {
 
     /// An endless line must not exhaust the memory of the VIP owner.
     #[tokio::test]
-    async fn a_server_that_talks_without_end_is_left() {
+    async fn an_endless_server_reply_is_aborted() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let at = listener.local_addr().unwrap().to_string();
         let notification = message(&["server b/s is DOWN: L4CON"]);

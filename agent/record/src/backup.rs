@@ -18,7 +18,7 @@ pub struct Backup {
     /// The agent release that created it, for display.
     pub version: String,
     /// The failover timeout in milliseconds.
-    pub promise_ms: u64,
+    pub failover_timeout_ms: u64,
     /// Decrypts the CA's private key.
     pub seal: [u8; 32],
     pub facts: Facts,
@@ -30,7 +30,7 @@ structs! {
     Backup {
         made: Timestamp,
         version: String,
-        promise_ms: u64,
+        failover_timeout_ms: u64,
         seal: [u8; 32],
         facts: Facts,
         bindings: StickIndex,
@@ -63,6 +63,6 @@ impl Backup {
     /// The cluster's timing, or the target of a change in progress.
     pub fn timing(&self) -> TimingSettings {
         self.facts
-            .timing_settings(Duration::from_millis(self.promise_ms))
+            .timing_settings(Duration::from_millis(self.failover_timeout_ms))
     }
 }

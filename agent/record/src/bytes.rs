@@ -74,15 +74,15 @@ impl Encoder {
 pub struct Decoder<'a> {
     rest: &'a [u8],
     version: RecordVersion,
-    speaks: VersionRange,
+    record_versions: VersionRange,
 }
 
 impl<'a> Decoder<'a> {
-    pub(crate) const fn of(bytes: &'a [u8], speaks: VersionRange) -> Decoder<'a> {
+    pub(crate) const fn of(bytes: &'a [u8], supported: VersionRange) -> Decoder<'a> {
         Decoder {
             rest: bytes,
             version: RecordVersion(0),
-            speaks,
+            record_versions: supported,
         }
     }
 
@@ -96,10 +96,10 @@ impl<'a> Decoder<'a> {
     /// The version is 0 or newer than supported. Versions below the supported range are still read.
     pub(crate) fn begin(&mut self) -> Result<RecordVersion, RecordError> {
         let found = RecordVersion(u32::try_from(self.number()?).unwrap_or(u32::MAX));
-        if found > self.speaks.max {
+        if found > self.record_versions.max {
             return Err(RecordError::Newer {
                 found,
-                speaks: self.speaks,
+                record_versions: self.record_versions,
             });
         }
         if found == RecordVersion(0) {

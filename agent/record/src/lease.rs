@@ -67,12 +67,12 @@ structs! {
         config_version: u64,
         credentials: Credentials,
         agent_version: String,
-        speaks: VersionRange,
+        record_versions: VersionRange,
         checks: BTreeSet<String>,
         stalls: Stalls,
         unheard: BTreeSet<NodeId>,
         clientip: String,
-        said: NodeDetails,
+        details: NodeDetails,
         backup: String,
         unwritten: String,
         erased: u64,
@@ -86,12 +86,12 @@ structs! {
         [3] adapter: String = String::new(),
         [3] application: ApplicationPhase = ApplicationPhase::Normal,
     }
-    NodeDetails { belongings: NodeLabels, hooks: BTreeMap<String, HookReport>, runs: ActionReport, among: CrossCheckReport }
+    NodeDetails { node_labels: NodeLabels, hooks: BTreeMap<String, HookReport>, runs: ActionReport, cross_checks: CrossCheckReport }
     CrossCheckReport { meshes: BTreeMap<String, MeshReport>, copies: BTreeMap<String, DigestReport> }
     MeshReport { reached: BTreeSet<NodeId>, broken: Vec<BrokenPath> }
     BrokenPath { to: NodeId, port: u16, why: String }
-    DigestReport { digest: Digest, trouble: String }
-    HookReport { turn: u64, failed: String, differs: String, trouble: String }
+    DigestReport { digest: Digest, problem: String }
+    HookReport { turn: u64, failed: String, differs: String, problem: String }
     VipObservation { epoch: Epoch, watched: BTreeSet<IpAddr>, failures: Vec<ProbeFailure>, clients: Vec<ClientPath>, gave_up: bool, overloaded: bool, [3] is_proxy_only: bool = false, [3] reaches_nothing: bool = false, [3] wants_vip_back: bool = false, [3] served: Vec<SocketAddr> = Vec::new(), [3] may_have_routes: bool = false, [3] native: Option<NativeObservation> = None }
     NativeObservation { outage: Option<String>, closed: BTreeSet<SocketAddr> }
     ClientPath { vip: IpAddr, client: IpAddr }
@@ -105,7 +105,7 @@ enums! {
     SegmentFault { 0 => NoHost, 1 => NoBeacon, 2 => ForeignAnswer, 3 => Contested }
     VipCheckState { 0 => Failing, 1 => Impaired, 2 => Pending, 3 => Barred }
     ProbeFault { 0 => Refused, 1 => NoAnswer, 2 => NoRoute, 3 => Silent, 4 => LargePackets, 5 => Foreign, 6 => NoReturnRoute, [3] 7 => NeverOpen }
-    LeaseRefusal { 0 => LaterTerm(term: u64), 1 => Promised(to: NodeId), 2 => Released, 3 => JustStarted, 4 => UnknownTerm(known: u64) }
+    LeaseRefusal { 0 => LaterTerm(term: u64), 1 => GrantedTo(to: NodeId), 2 => Released, 3 => JustStarted, 4 => UnknownTerm(known: u64) }
 }
 
 #[cfg(test)]

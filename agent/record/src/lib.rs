@@ -83,11 +83,11 @@ kinds! {
 pub enum RecordError {
     /// A newer release wrote the record.
     #[error(
-        "the record has format version {found}, but this ha-agent supports {speaks}. Install a release on this node that supports version {found}"
+        "the record has format version {found}, but this ha-agent supports {record_versions}. Install a release on this node that supports version {found}"
     )]
     Newer {
         found: RecordVersion,
-        speaks: VersionRange,
+        record_versions: VersionRange,
     },
     /// The bytes are corrupt, or are not a record.
     #[error("malformed record: {0}")]
@@ -138,12 +138,12 @@ pub fn encode<T: Record>(at: RecordVersion, record: &T) -> Result<Vec<u8>, Recor
     Ok(bytes)
 }
 
-/// Decodes a record of any version up to `speaks.max`.
+/// Decodes a record of any version up to `supported.max`.
 ///
 /// # Errors
 /// The record is newer, of another kind, or malformed.
-pub fn decode<T: Record>(speaks: VersionRange, bytes: &[u8]) -> Result<T, RecordError> {
-    let mut from = start_decoding::<T>(speaks, bytes)?;
+pub fn decode<T: Record>(supported: VersionRange, bytes: &[u8]) -> Result<T, RecordError> {
+    let mut from = start_decoding::<T>(supported, bytes)?;
     let record = T::read(&mut from)?;
     from.end()?;
     Ok(record)
@@ -205,13 +205,13 @@ fn start_encoding<T: Record>(at: RecordVersion) -> Encoder {
 }
 
 fn start_decoding<T: Record>(
-    speaks: VersionRange,
+    supported: VersionRange,
     bytes: &[u8],
 ) -> Result<Decoder<'_>, RecordError> {
     if bytes.len() > RECORD_MAX {
         return Err(RecordError::TooLarge(bytes.len()));
     }
-    let mut from = Decoder::of(bytes, speaks);
+    let mut from = Decoder::of(bytes, supported);
     from.begin()?;
     if from.byte()? != T::KIND {
         return Err(RecordError::Malformed("unexpected record kind"));

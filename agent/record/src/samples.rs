@@ -63,7 +63,7 @@ impl Samples {
     where
         T: Record + PartialEq + Debug + 'static,
     {
-        let speaks = ha_core::base::version::VersionRange {
+        let record_versions = ha_core::base::version::VersionRange {
             min: RecordVersion(1),
             max: self.at,
         };
@@ -71,7 +71,7 @@ impl Samples {
             record,
             name: name.to_owned(),
             is_message: true,
-            bytes: encode_message(self.at, speaks, &value)?,
+            bytes: encode_message(self.at, record_versions, &value)?,
             reads: Box::new(move |bytes| Ok(decode_message::<T>(CURRENT, bytes)? == value)),
         });
         Ok(())

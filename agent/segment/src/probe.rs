@@ -182,7 +182,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     #[test]
-    fn replies_and_announcements_are_told_apart() {
+    fn replies_and_announcements_are_distinguished() {
         let (vip, mac) = (Ipv4Addr::new(10, 0, 0, 100), [2, 0, 0, 0, 0, 1]);
         let announces = |frame: &[u8]| read_answer(frame, vip.into()).map(|a| a.is_announcement);
         let asked = probe(vip.into(), [2, 0, 0, 0, 0, 2]);

@@ -193,13 +193,13 @@ impl Flow {
         }
     }
 
-    /// Ends the connection, with a reset if `tell_peer`. Received bytes stay readable.
-    pub(crate) fn abort(&mut self, error: ErrorKind, tell_peer: bool) {
+    /// Ends the connection, with a reset if `notify_peer`. Received bytes stay readable.
+    pub(crate) fn abort(&mut self, error: ErrorKind, notify_peer: bool) {
         if std::mem::replace(&mut self.ended, true) || self.is_complete() {
             return;
         }
         self.error = Some(error);
-        if tell_peer {
+        if notify_peer {
             self.send_reset();
         }
     }

@@ -3,9 +3,11 @@
 
 pub mod this_agent;
 
+use crate::CallError;
 use ha_core::base::time::Timestamp;
 use ha_proto::control as pb;
 use serde::Serialize;
+use std::fmt::Display;
 use std::io;
 use std::process::Stdio;
 use std::time::Duration;
@@ -46,12 +48,12 @@ const LINUX: &[&str] = &[
 
 /// A client of the Control API whose requests time out.
 pub trait Cluster {
-    async fn status(&mut self) -> Result<pb::StatusReply, String>;
-    async fn explain_vip(&mut self) -> Result<pb::ExplainVipReply, String>;
-    async fn failovers(&mut self) -> Result<pb::FailoversReply, String>;
-    async fn authorities(&mut self) -> Result<pb::AuthoritiesReply, String>;
-    async fn config_history(&mut self, version: u64) -> Result<pb::ConfigHistoryReply, String>;
-    async fn events(&mut self) -> Result<Vec<pb::EventRecord>, String>;
+    async fn status(&mut self) -> Result<pb::StatusReply, CallError>;
+    async fn explain_vip(&mut self) -> Result<pb::ExplainVipReply, CallError>;
+    async fn failovers(&mut self) -> Result<pb::FailoversReply, CallError>;
+    async fn authorities(&mut self) -> Result<pb::AuthoritiesReply, CallError>;
+    async fn config_history(&mut self, version: u64) -> Result<pb::ConfigHistoryReply, CallError>;
+    async fn events(&mut self) -> Result<Vec<pb::EventRecord>, CallError>;
 }
 
 pub fn file_name(now: Timestamp) -> String {
@@ -121,7 +123,7 @@ impl Bundle {
         let path = this_agent::CONFIG_PATH.get().cloned();
         let path = path.unwrap_or_else(|| ha_os::paths::agent_config().into());
         let name = path.display().to_string();
-        match redacted(move || ha_os::text::read(&path, 1 << 20).map_err(|e| e.to_string())).await {
+        match redacted(move || ha_os::text::read(&path, 1 << 20)).await {
             Ok(text) => self.add_section(&name, &text),
             Err(why) => self.add_gap(&name, &why),
         }
@@ -136,10 +138,10 @@ impl Bundle {
         [&self.header, heading, &self.gaps, &self.sections].concat()
     }
 
-    fn add_reply(&mut self, command: &str, reply: Result<String, String>) {
+    fn add_reply(&mut self, command: &str, reply: Result<String, impl Display>) {
         let name = format!("ha-cli {command}");
         let text = reply.unwrap_or_else(|why| {
-            self.add_gap(&name, &why);
+            self.add_gap(&name, &why.to_string());
             format!("request failed: {why}")
         });
         self.add_section(&name, &text);
@@ -176,11 +178,12 @@ impl Bundle {
 }
 
 /// Reads and redacts a configuration file on a thread that may block.
-async fn redacted(
-    read: impl FnOnce() -> Result<String, String> + Send + 'static,
+async fn redacted<E: Display + Send + 'static>(
+    read: impl FnOnce() -> Result<String, E> + Send + 'static,
 ) -> Result<String, String> {
     let work = tokio::task::spawn_blocking(|| read().map(|text| ha_config::redact(&text)));
-    work.await.map_err(|error| error.to_string())?
+    let text = work.await.map_err(|error| error.to_string())?;
+    text.map_err(|error| error.to_string())
 }
 
 fn event_line(event: &pb::EventRecord) -> String {
@@ -240,7 +243,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_could_not_be_read_is_listed_first() {
+    async fn missing_sections_are_listed_first() {
         let mut bundle = Bundle::new("a test", Timestamp(0));
         for command in ["echo fine", "false", "cat /no/such/file", "no-such-program"] {
             bundle.add_command(command).await;

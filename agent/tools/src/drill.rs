@@ -10,9 +10,7 @@ mod plan;
 mod report;
 mod steps;
 
-pub use cluster::{
-    CallError, Cluster, LOCK_PURPOSE, LOCK_RENEWAL, LOCK_TTL, REQUEST_TIMEOUT, RESULT_TIMEOUT,
-};
+pub use cluster::{Cluster, LOCK_PURPOSE, LOCK_RENEWAL, LOCK_TTL, REQUEST_TIMEOUT, RESULT_TIMEOUT};
 pub use evaluate::{StepReport, Verdict};
 pub use plan::{Plan, Refusal, Step, check_cluster};
 pub use report::{COLUMNS, Outcome, Report};

@@ -8,5 +8,8 @@
 )]
 
 pub mod bundle;
+mod call_error;
 pub mod drill;
 pub mod health;
+
+pub use call_error::CallError;

@@ -206,7 +206,7 @@ impl AuditVerifier {
 mod tests {
     use super::*;
 
-    fn trail(lines: u64) -> Vec<String> {
+    fn audit_log(lines: u64) -> Vec<String> {
         let mut end = AuditHead::default();
         let texts = (1..=lines).map(|n| {
             let text = format!("Zürich \"{n}\" 🖨 \\ ,\"hash\":\"");
@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn a_log_verifies_whole_from_the_middle_and_from_syslog() {
-        let lines = trail(9);
+        let lines = audit_log(9);
         assert!(lines.iter().all(|l| l.is_ascii()));
         let line = read(&lines[2]).unwrap();
         assert_eq!((line.n, line.event), (3, 30));
@@ -254,7 +254,7 @@ mod tests {
 
     #[test]
     fn changed_removed_and_reordered_lines_are_located() {
-        let lines = trail(9);
+        let lines = audit_log(9);
         let with = |change: &dyn Fn(&mut Vec<String>)| {
             let mut other = lines.clone();
             change(&mut other);
@@ -281,7 +281,7 @@ mod tests {
     /// Changing a line together with its hash requires rewriting all later lines.
     #[test]
     fn a_rehashed_line_breaks_the_chain() {
-        let mut lines = trail(9);
+        let mut lines = audit_log(9);
         let other = lines[3].replace("alice", "mallory");
         let body = &other[..other.rfind(HASH).unwrap()];
         lines[3] = format!("{body}{HASH}{}\"}}", digest(body.as_bytes()));
@@ -294,7 +294,7 @@ mod tests {
 
     #[test]
     fn duplicate_lines_are_not_faults() {
-        let mut lines = trail(9);
+        let mut lines = audit_log(9);
         let again: Vec<String> = lines[3..6].to_vec();
         lines.splice(6..6, again);
         let verdict = verdict(&lines);

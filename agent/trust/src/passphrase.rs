@@ -4,12 +4,13 @@
 //!   "HA-BACKUP" format memory passes salt nonce | ciphertext, authenticated with the header
 //! ```
 
-use crate::random;
+use crate::{TrustError, random};
 use argon2::{Algorithm, Argon2, Params, Version};
 use ha_os::text::{self, Encoding, ReadError};
 use ring::aead;
 use std::fs::File;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 const MAGIC: &[u8] = b"HA-BACKUP";
@@ -30,6 +31,42 @@ const HEADER_LEN: usize = MAGIC.len() + 1 + 8 + SALT + aead::NONCE_LEN;
 pub const LETTERS_MIN: usize = 12;
 const FILE_MAX: usize = 16 << 20;
 
+/// Why a passphrase or another secret could not be read.
+#[derive(Debug, thiserror::Error)]
+pub enum InputError {
+    #[error("{}: {error}", file.display())]
+    File { file: PathBuf, error: ReadError },
+    #[error("cannot prompt for the passphrase ({0}): use --passphrase-file or set HA_PASSPHRASE")]
+    NoPassphrase(io::Error),
+    #[error("cannot prompt without a terminal ({0})")]
+    NoTerminal(io::Error),
+    #[error("the passphrases do not match")]
+    Mismatch,
+}
+
+/// Why a backup could not be encrypted or decrypted.
+#[derive(Debug, thiserror::Error)]
+pub enum CipherError {
+    #[error("the passphrase is too short: use at least {LETTERS_MIN} characters")]
+    ShortPassphrase,
+    #[error(transparent)]
+    Random(TrustError),
+    #[error("the backup is too large to encrypt")]
+    TooLarge,
+    #[error("the file is not an ha-agent backup")]
+    NotBackup,
+    #[error("unsupported backup format {0} (this version supports {FORMAT})")]
+    UnsupportedFormat(u8),
+    #[error("corrupt backup file: invalid header")]
+    InvalidHeader,
+    #[error("wrong passphrase or corrupt backup file")]
+    Authentication,
+    #[error("cannot derive the encryption key: {0}")]
+    KeyDerivation(argon2::Error),
+    #[error("cannot derive the encryption key")]
+    InvalidKey,
+}
+
 #[derive(Clone, Copy)]
 struct KdfCost {
     /// In KiB.
@@ -42,24 +79,21 @@ struct KdfCost {
 ///
 /// # Errors
 /// Fails if the file is unreadable, there is no terminal, or the two entries differ.
-pub fn ask(file: Option<&Path>, twice: bool) -> Result<String, String> {
+pub fn ask(file: Option<&Path>, twice: bool) -> Result<String, InputError> {
     if let Some(file) = file {
-        return from_file(file).map_err(|e| format!("{}: {e}", file.display()));
+        return from_file(file).map_err(|error| InputError::File {
+            file: file.to_owned(),
+            error,
+        });
     }
     if let Ok(passphrase) = std::env::var("HA_PASSPHRASE") {
         let plain = text::trim_saved(&passphrase).to_owned();
         return Ok(prefer_plain(plain, Some(passphrase)));
     }
-    let prompt = |text: &str| {
-        rpassword::prompt_password(text).map_err(|e| {
-            format!(
-                "cannot prompt for the passphrase ({e}): use --passphrase-file or set HA_PASSPHRASE"
-            )
-        })
-    };
+    let prompt = |text: &str| rpassword::prompt_password(text).map_err(InputError::NoPassphrase);
     let passphrase = prompt("passphrase: ")?;
     if twice && prompt("repeat passphrase: ")? != passphrase {
-        return Err("the passphrases do not match".to_owned());
+        return Err(InputError::Mismatch);
     }
     Ok(passphrase)
 }
@@ -119,21 +153,18 @@ pub fn spellings(passphrase: &str) -> Zeroizing<Vec<String>> {
 ///
 /// # Errors
 /// Fails if there is no terminal.
-pub fn prompt_hidden(question: &str) -> Result<Zeroizing<String>, String> {
+pub fn prompt_hidden(question: &str) -> Result<Zeroizing<String>, InputError> {
     let text = rpassword::prompt_password(question);
-    text.map(Zeroizing::new)
-        .map_err(|e| format!("cannot prompt without a terminal ({e})"))
+    text.map(Zeroizing::new).map_err(InputError::NoTerminal)
 }
 
 /// Checks a new passphrase.
 ///
 /// # Errors
 /// Fails if it has fewer than [`LETTERS_MIN`] characters.
-pub fn check_length(passphrase: &str) -> Result<(), String> {
+pub fn check_length(passphrase: &str) -> Result<(), CipherError> {
     if passphrase.chars().count() < LETTERS_MIN {
-        return Err(format!(
-            "the passphrase is too short: use at least {LETTERS_MIN} characters"
-        ));
+        return Err(CipherError::ShortPassphrase);
     }
     Ok(())
 }
@@ -142,11 +173,11 @@ pub fn check_length(passphrase: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// Fails if the passphrase is too short or the random number generator fails.
-pub fn encrypt(passphrase: &str, content: &[u8]) -> Result<Vec<u8>, String> {
+pub fn encrypt(passphrase: &str, content: &[u8]) -> Result<Vec<u8>, CipherError> {
     check_length(passphrase)?;
     let (salt, nonce): ([u8; SALT], [u8; aead::NONCE_LEN]) = (
-        random().map_err(|e| e.to_string())?,
-        random().map_err(|e| e.to_string())?,
+        random().map_err(CipherError::Random)?,
+        random().map_err(CipherError::Random)?,
     );
     let (memory, passes) = (COST.memory.to_be_bytes(), COST.passes.to_be_bytes());
     let mut file = [MAGIC, &[FORMAT], &memory, &passes, &salt, &nonce].concat();
@@ -154,7 +185,7 @@ pub fn encrypt(passphrase: &str, content: &[u8]) -> Result<Vec<u8>, String> {
     let head = aead::Aad::from(file.clone());
     key(passphrase, COST, &salt)?
         .seal_in_place_append_tag(aead::Nonce::assume_unique_for_key(nonce), head, &mut sealed)
-        .map_err(|_| "the backup is too large to encrypt")?;
+        .map_err(|_| CipherError::TooLarge)?;
     file.extend_from_slice(&sealed);
     Ok(file)
 }
@@ -163,17 +194,14 @@ pub fn encrypt(passphrase: &str, content: &[u8]) -> Result<Vec<u8>, String> {
 ///
 /// # Errors
 /// Fails if the file is not a backup or is corrupt, or if the passphrase is wrong.
-pub fn decrypt(passphrase: &str, file: &[u8]) -> Result<Vec<u8>, String> {
+pub fn decrypt(passphrase: &str, file: &[u8]) -> Result<Vec<u8>, CipherError> {
     let (head, sealed) = file
         .split_at_checked(HEADER_LEN)
         .filter(|(head, _)| head.starts_with(MAGIC))
-        .ok_or("the file is not an ha-agent backup")?;
+        .ok_or(CipherError::NotBackup)?;
     let rest = &head[MAGIC.len()..];
     if rest[0] != FORMAT {
-        return Err(format!(
-            "unsupported backup format {} (this version supports {FORMAT})",
-            rest[0]
-        ));
+        return Err(CipherError::UnsupportedFormat(rest[0]));
     }
     let number =
         |at: usize| u32::from_be_bytes([rest[at], rest[at + 1], rest[at + 2], rest[at + 3]]);
@@ -182,7 +210,7 @@ pub fn decrypt(passphrase: &str, file: &[u8]) -> Result<Vec<u8>, String> {
         passes: number(5),
     };
     if cost.memory > COST_MAX.memory || cost.passes > COST_MAX.passes {
-        return Err(INVALID_HEADER.to_owned());
+        return Err(CipherError::InvalidHeader);
     }
     let mut nonce = [0; aead::NONCE_LEN];
     nonce.copy_from_slice(&rest[9 + SALT..]);
@@ -192,24 +220,20 @@ pub fn decrypt(passphrase: &str, file: &[u8]) -> Result<Vec<u8>, String> {
         aead::Aad::from(head),
         &mut content,
     );
-    Ok(opened
-        .map_err(|_| "wrong passphrase or corrupt backup file")?
-        .to_vec())
+    Ok(opened.map_err(|_| CipherError::Authentication)?.to_vec())
 }
 
-const INVALID_HEADER: &str = "corrupt backup file: invalid header";
-
-fn key(passphrase: &str, cost: KdfCost, salt: &[u8]) -> Result<aead::LessSafeKey, String> {
+fn key(passphrase: &str, cost: KdfCost, salt: &[u8]) -> Result<aead::LessSafeKey, CipherError> {
     let mut key = Zeroizing::new([0; 32]);
     let params = Params::new(cost.memory, cost.passes, 1, Some(key.len()));
-    let params = params.map_err(|_| INVALID_HEADER.to_owned())?;
+    let params = params.map_err(|_| CipherError::InvalidHeader)?;
     let argon = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
     argon
         .hash_password_into(passphrase.as_bytes(), salt, &mut *key)
-        .map_err(|e| format!("cannot derive the encryption key: {e}"))?;
+        .map_err(CipherError::KeyDerivation)?;
     aead::UnboundKey::new(&aead::CHACHA20_POLY1305, &*key)
         .map(aead::LessSafeKey::new)
-        .map_err(|_| "cannot derive the encryption key".to_owned())
+        .map_err(|_| CipherError::InvalidKey)
 }
 
 #[cfg(test)]
@@ -228,7 +252,7 @@ mod tests {
             for mark in ["", "\u{feff}"] {
                 for end in ["", "\n", "\r\n", "\r", "\r\nsecond line"] {
                     let saved = encoding.encode(format!("{mark}{typed}{end}").as_bytes());
-                    assert_eq!(read(&saved).as_deref(), Ok(typed), "{saved:?}");
+                    assert_eq!(read(&saved).unwrap(), typed, "{saved:?}");
                     // This is how 0.2 read the file.
                     if let Ok(old) = std::fs::read_to_string(&file) {
                         let old = old.lines().next().unwrap().to_owned();
@@ -241,7 +265,7 @@ mod tests {
         assert!(echoed.ends_with(' ') && spellings(typed).contains(&echoed));
         assert!(spellings(&echoed).iter().any(|spelling| spelling == typed));
         check_length(&read("\u{feff}eleven long".as_bytes()).unwrap()).unwrap();
-        let error = read(b"B\xfcro in a code page").unwrap_err();
+        let error = read(b"B\xfcro in a code page").unwrap_err().to_string();
         assert!(
             error.contains("line 1") && !error.contains("ro in"),
             "{error}"
@@ -267,6 +291,7 @@ mod tests {
         assert!(
             decrypt("correct horsf", &file)
                 .unwrap_err()
+                .to_string()
                 .contains("passphrase")
         );
         assert!(!file.windows(7).any(|w| w == b"content"));
@@ -283,7 +308,7 @@ mod tests {
         for (at, value) in [(1, 0xff), (5, 0xff), (7, 0xff)] {
             let mut busy = file.clone();
             busy[MAGIC.len() + at] = value;
-            let refused = decrypt("correct horse", &busy).unwrap_err();
+            let refused = decrypt("correct horse", &busy).unwrap_err().to_string();
             assert!(refused.contains("header"), "{refused}");
         }
         let mut nothing = file.clone();

@@ -20,6 +20,17 @@ const MEMORY_KIB: u32 = 46 << 10;
 const PASSES: u32 = 1;
 const SALT: usize = 16;
 
+/// Why a new password is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PasswordError {
+    #[error("the password is too short: use at least {LENGTH_MIN} characters")]
+    TooShort,
+    #[error("the password is too long: use at most {LENGTH_MAX} characters")]
+    TooLong,
+    #[error("the password contains a control character: remove tabs and line breaks")]
+    ControlCharacter,
+}
+
 /// Returns a password of 100 random bits, without characters that look alike.
 pub fn generate() -> Result<String, TrustError> {
     const ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
@@ -31,17 +42,11 @@ pub fn generate() -> Result<String, TrustError> {
 ///
 /// # Errors
 /// It is too short or too long, or cannot be typed into a form.
-pub fn check(password: &str) -> Result<(), String> {
+pub fn check(password: &str) -> Result<(), PasswordError> {
     match password.chars().count() {
-        ..LENGTH_MIN => Err(format!(
-            "the password is too short: use at least {LENGTH_MIN} characters"
-        )),
-        length if length > LENGTH_MAX => Err(format!(
-            "the password is too long: use at most {LENGTH_MAX} characters"
-        )),
-        _ if password.contains(char::is_control) => {
-            Err("the password contains a control character: remove tabs and line breaks".to_owned())
-        }
+        ..LENGTH_MIN => Err(PasswordError::TooShort),
+        length if length > LENGTH_MAX => Err(PasswordError::TooLong),
+        _ if password.contains(char::is_control) => Err(PasswordError::ControlCharacter),
         _ => Ok(()),
     }
 }

@@ -5,6 +5,7 @@ use crate::form::{Form, encoded};
 use crate::view::Confirmation;
 use crate::view::fields::{Fields, hidden};
 use ha_core::base::units::{count, millis, parse_duration};
+use ha_proto::ApplicationState;
 use ha_proto::Machine;
 use ha_proto::control::adjust_request::What;
 use ha_proto::control::{
@@ -153,7 +154,9 @@ impl Action {
             _ => return None,
         };
         let mut lines = vec![effect.to_owned()];
-        let has_standby = s.applications().any(|(_, a)| a.state == "standby");
+        let has_standby = s
+            .applications()
+            .any(|(_, a)| a.is(ApplicationState::Standby));
         if serves && !has_standby && !matches!(self, Action::Return | Action::Ready) {
             lines.push(
                 "No standby is ready. The virtual IP may move to a server that is still warming up, and stays here if no other server passes its check."
@@ -484,7 +487,7 @@ mod tests {
     use crate::testing::cluster;
 
     #[test]
-    fn the_confirmation_tells_direct_connections_from_proxied_ones() {
+    fn the_confirmation_distinguishes_direct_and_proxied_connections() {
         let status = crate::testing::direct_cluster();
         let lines = |action: Action, target: &str| {
             let confirmation = action.confirmation(target, &status, String::new());

@@ -53,13 +53,13 @@ pub trait Host: Send + Sync + 'static {
     /// Reports a wrong read-only password, or with an empty name a wrong link.
     fn note_failure(&self, from: IpAddr, name: &str);
     /// Checks a new sign-in password.
-    fn check_password(&self, password: &str) -> Result<(), String>;
+    fn check_password(&self, password: &str) -> Result<(), tonic::Status>;
     /// Returns the user if the name and the read-only password are valid.
     fn by_password(&self, name: &str, password: &str) -> Option<WebUser>;
     /// Returns the anonymous read-only user for addresses listed in `plain`.
     fn anonymous_user(&self) -> WebUser;
     /// Checks the passphrase of a new backup.
-    fn check_passphrase(&self, passphrase: &str) -> Result<(), String>;
+    fn check_passphrase(&self, passphrase: &str) -> Result<(), tonic::Status>;
     /// Returns the backup file. Keys are derived one at a time, on a low-priority thread.
     fn encrypt_backup(
         &self,

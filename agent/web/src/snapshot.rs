@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn the_search_text_selects_only_owner_changes() {
-        let changed = EventKind::HolderChanged {
+        let changed = EventKind::OwnerChanged {
             node: "node-1".into(),
             epoch: Epoch(7),
             reason: String::new(),
@@ -206,7 +206,7 @@ mod tests {
             without_epoch(&changed.to_string()),
             "node-1 acquired the virtual IP: "
         );
-        let flapping = EventKind::HolderUnsteady {
+        let flapping = EventKind::OwnerFlapping {
             node: "node-1".into(),
         };
         assert!(!flapping.to_string().contains(OWNER_CHANGED), "{flapping}");

@@ -387,7 +387,7 @@ impl Host for MockAgent {
         Box::pin(async {})
     }
     fn note_failure(&self, _: IpAddr, _: &str) {}
-    fn check_password(&self, _: &str) -> Result<(), String> {
+    fn check_password(&self, _: &str) -> Result<(), tonic::Status> {
         Ok(())
     }
 
@@ -397,10 +397,10 @@ impl Host for MockAgent {
     fn anonymous_user(&self) -> WebUser {
         self.visitor("reader", Access::Viewer)
     }
-    fn check_passphrase(&self, passphrase: &str) -> Result<(), String> {
+    fn check_passphrase(&self, passphrase: &str) -> Result<(), tonic::Status> {
         (passphrase.len() >= 12)
             .then_some(())
-            .ok_or("it is too short".to_owned())
+            .ok_or_else(|| tonic::Status::invalid_argument("it is too short"))
     }
     fn encrypt_backup(
         &self,

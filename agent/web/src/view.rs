@@ -33,7 +33,7 @@ pub use clients::{Search, clients, clients_of_active_server};
 pub use configuration::{version, versions};
 pub use confirm::{Confirmation, confirm};
 pub use details::{node, server};
-pub use events::{event_row, events, search_text};
+pub use events::{event_row, events};
 pub use graph::Graphs;
 pub use nodes::nodes;
 pub use scene::Scene;

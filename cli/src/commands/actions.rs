@@ -33,18 +33,18 @@ pub(super) async fn run(
             let (exit, all) = (warn_if_no_quorum(ctx, &status)?, status.whens);
             let known: Vec<String> = all.iter().map(|w| w.name.clone()).collect();
             let is_meant = |w: &WhenStatus| name.is_empty() || w.name == name;
-            let whens: Vec<WhenStatus> = all.into_iter().filter(is_meant).collect();
-            if whens.is_empty() && !name.is_empty() {
+            let triggers: Vec<WhenStatus> = all.into_iter().filter(is_meant).collect();
+            if triggers.is_empty() && !name.is_empty() {
                 let found = format!("trigger {name} not found");
                 return Err(Failure::new(Exit::NotFound, found).remedy(choose_from(&known)));
             }
             if ctx.out.is_json() {
-                ctx.out.json(&whens)?;
-            } else if whens.is_empty() {
+                ctx.out.json(&triggers)?;
+            } else if triggers.is_empty() {
                 ctx.out
                     .line("no triggers: add a [[trigger]] to cluster.toml")?;
             } else {
-                ctx.out.text(&preview(&whens))?;
+                ctx.out.text(&preview(&triggers))?;
             }
             return Ok(exit);
         }
@@ -121,9 +121,9 @@ fn table(incidents: &[IncidentStatus]) -> Table {
     table
 }
 
-fn preview(whens: &[WhenStatus]) -> String {
+fn preview(triggers: &[WhenStatus]) -> String {
     let mut text = String::new();
-    for when in whens {
+    for when in triggers {
         let dry = if when.dry_run { " (dry_run)" } else { "" };
         text.push_str(&format!("== {}: when {}{dry}\n", when.name, when.on));
         let undo = match when.undo.as_str() {

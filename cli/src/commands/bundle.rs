@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use ha_core::base::time::Timestamp;
 use ha_proto::control as pb;
+use ha_tools::CallError;
 use ha_tools::bundle::{self, Bundle};
 use tokio_stream::StreamExt as _;
 
@@ -46,32 +47,35 @@ fn done(ctx: &Context, path: &Path, bytes: usize) -> Result<Exit, Failure> {
 struct Agents<'a>(&'a mut Cluster);
 
 impl bundle::Cluster for Agents<'_> {
-    async fn status(&mut self) -> Result<pb::StatusReply, String> {
-        self.0.status().await.map_err(|f| f.message)
+    async fn status(&mut self) -> Result<pb::StatusReply, CallError> {
+        self.0.status().await.map_err(CallError::from)
     }
 
-    async fn explain_vip(&mut self) -> Result<pb::ExplainVipReply, String> {
+    async fn explain_vip(&mut self) -> Result<pb::ExplainVipReply, CallError> {
         self.0
             .explain_vip(String::new())
             .await
-            .map_err(|f| f.message)
+            .map_err(CallError::from)
     }
 
-    async fn failovers(&mut self) -> Result<pb::FailoversReply, String> {
-        self.0.failovers(0).await.map_err(|f| f.message)
+    async fn failovers(&mut self) -> Result<pb::FailoversReply, CallError> {
+        self.0.failovers(0).await.map_err(CallError::from)
     }
 
-    async fn authorities(&mut self) -> Result<pb::AuthoritiesReply, String> {
-        self.0.authorities().await.map_err(|f| f.message)
+    async fn authorities(&mut self) -> Result<pb::AuthoritiesReply, CallError> {
+        self.0.authorities().await.map_err(CallError::from)
     }
 
-    async fn config_history(&mut self, version: u64) -> Result<pb::ConfigHistoryReply, String> {
-        self.0.config_history(version).await.map_err(|f| f.message)
+    async fn config_history(&mut self, version: u64) -> Result<pb::ConfigHistoryReply, CallError> {
+        self.0
+            .config_history(version)
+            .await
+            .map_err(CallError::from)
     }
 
-    async fn events(&mut self) -> Result<Vec<pb::EventRecord>, String> {
+    async fn events(&mut self) -> Result<Vec<pb::EventRecord>, CallError> {
         let events = self.0.events(0, String::new(), false, 0).await;
-        let events: Result<_, Failure> = events.map_err(|f| f.message)?.collect().await;
-        events.map_err(|f| f.message)
+        let events: Result<_, Failure> = events?.collect().await;
+        events.map_err(CallError::from)
     }
 }

@@ -38,9 +38,9 @@ pub(super) async fn run(
     Ok(Exit::Done)
 }
 
-fn table(sames: &[SameStatus]) -> Table {
+fn table(checks: &[SameStatus]) -> Table {
     let mut table = Table::new(&["NAME", "SOURCE", "NODE", "DIGEST"]);
-    for same in sames {
+    for same in checks {
         let most = most_common(&same.copies);
         if same.copies.is_empty() {
             let state = format!("no node has the label {}", same.label);
@@ -53,7 +53,7 @@ fn table(sames: &[SameStatus]) -> Table {
                 (_, "") if Some(copy.digest.as_str()) == most => (copy.digest.clone(), Tint::Good),
                 (_, "") if most.is_none() => (copy.digest.clone(), Tint::Held),
                 (_, "") => (format!("{} (differs)", copy.digest), Tint::Bad),
-                (_, trouble) => (trouble.to_owned(), Tint::Bad),
+                (_, problem) => (problem.to_owned(), Tint::Bad),
             };
             table.row([
                 same.name.as_str().into(),

@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_says_whether_the_deadline_ended_it() {
+    fn the_log_shows_whether_the_deadline_ended_the_drain() {
         for (left, expected) in [(3, End::Cut(3)), (0, End::Drained)] {
             let mut drain = drain(1_000, false, 17);
             drain.observe(&with("drain", left), 100);

@@ -5,9 +5,10 @@ use std::cell::Cell;
 use ha_core::base::units::millis;
 use ha_os::process::StopSignal;
 use ha_proto::control as pb;
+use ha_tools::CallError;
 use ha_tools::drill::{
-    self, CallError, Drill, LOCK_PURPOSE, LOCK_RENEWAL, LOCK_TTL, Outcome, Plan, REQUEST_TIMEOUT,
-    Refusal, Report, Verdict,
+    self, Drill, LOCK_PURPOSE, LOCK_RENEWAL, LOCK_TTL, Outcome, Plan, REQUEST_TIMEOUT, Refusal,
+    Report, Verdict,
 };
 use serde::Serialize;
 
@@ -160,29 +161,22 @@ fn print(out: &Output, report: &Report) -> Result<(), Failure> {
 
 struct Agents(Cluster);
 
-fn failed(failure: Failure) -> CallError {
-    CallError {
-        is_transient: failure.is_transient(),
-        message: failure.message,
-    }
-}
-
 impl drill::Cluster for Agents {
     async fn status(&mut self) -> Result<pb::StatusReply, CallError> {
-        self.0.status().await.map_err(failed)
+        self.0.status().await.map_err(CallError::from)
     }
 
     async fn survey(&mut self) -> Result<pb::DrillSurveyReply, CallError> {
-        self.0.drill_survey(true).await.map_err(failed)
+        self.0.drill_survey(true).await.map_err(CallError::from)
     }
 
     async fn move_leader(&mut self, r: pb::MoveLeaderRequest) -> Result<(), CallError> {
         let moved = self.0.move_leader_from(r.from, r.expect_term, r.to).await;
-        moved.map(drop).map_err(failed)
+        moved.map(drop).map_err(CallError::from)
     }
 
     async fn step(&mut self, r: pb::DrillStepRequest) -> Result<pb::DrillStepReply, CallError> {
-        self.0.drill_step(r).await.map_err(failed)
+        self.0.drill_step(r).await.map_err(CallError::from)
     }
 
     async fn result(
@@ -190,6 +184,9 @@ impl drill::Cluster for Agents {
         drill: String,
         epoch: u64,
     ) -> Result<pb::DrillResultReply, CallError> {
-        self.0.drill_result(drill, epoch).await.map_err(failed)
+        self.0
+            .drill_result(drill, epoch)
+            .await
+            .map_err(CallError::from)
     }
 }

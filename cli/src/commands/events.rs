@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ha_core::base::text::printable;
 use ha_core::base::units::millis;
+use ha_core::state::events::label::label;
 use ha_proto::control::EventRecord;
 use tokio_stream::StreamExt;
 
@@ -134,6 +135,6 @@ fn show(out: &Output, event: &EventRecord) -> Result<(), Failure> {
         None if by.is_empty() => String::new(),
         None => format!("  (by {by})"),
     };
-    let (kind, text) = (printable(&event.kind), printable(&event.text));
-    out.line(&format!("{when}  {kind:<12}  {text}{by}"))
+    let (kind, text) = (label(&event.kind), printable(&event.text));
+    out.line(&format!("{when}  {kind:<19}  {text}{by}"))
 }

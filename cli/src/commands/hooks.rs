@@ -105,7 +105,7 @@ fn table(hooks: &[HookStatus]) -> Table {
 fn why_no_nodes(hook: &HookStatus) -> &str {
     match hook.trouble.as_str() {
         "" => "no node has the hook's label",
-        trouble => trouble,
+        problem => problem,
     }
 }
 
@@ -119,7 +119,7 @@ fn preview(hook: &HookStatus) -> String {
             (false, ..) => "(no data)\n",
             (_, "", "") => "(nothing to change)\n",
             (_, "", differs) => differs,
-            (_, trouble, _) => &format!("({trouble})\n"),
+            (_, problem, _) => &format!("({problem})\n"),
         };
         text.push_str(&format!("== {} {}\n{what}", node.node, hook.file));
     }

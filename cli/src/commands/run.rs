@@ -50,10 +50,12 @@ pub(super) fn print_result(ctx: &Context, ended: &IncidentStatus) -> Result<Exit
     if ctx.out.is_json() {
         ctx.out.json(ended)?;
     } else {
-        let IncidentStatus { node, said, .. } = ended;
+        let IncidentStatus {
+            node, said: output, ..
+        } = ended;
         let action = display_name(&ended.action);
         ctx.out
-            .line(&format!("{node}: {action} succeeded: {said}"))?;
+            .line(&format!("{node}: {action} succeeded: {output}"))?;
     }
     Ok(Exit::Done)
 }
@@ -201,11 +203,11 @@ fn list(ctx: &Context, nodes: &[&NodeOffers]) -> Result<Exit, Failure> {
     let mut table = Table::new(&["NODE", "ACTION", "COMMAND", "TIMEOUT"]);
     for node in nodes {
         if !node.trouble.is_empty() {
-            let trouble = Cell::tinted(node.trouble.as_str(), Tint::Bad);
+            let problem = Cell::tinted(node.trouble.as_str(), Tint::Bad);
             table.row([
                 node.node.as_str().into(),
                 Cell::default(),
-                trouble,
+                problem,
                 Cell::default(),
             ]);
         }

@@ -138,14 +138,14 @@ pub(super) async fn explain(ctx: &mut Context, name: String) -> Result<Exit, Fai
     if ctx.out.is_json() {
         return ctx.out.json(&explanation).map(|()| exit);
     }
-    let holder = if explanation.holder.is_empty() {
+    let owner = if explanation.holder.is_empty() {
         "none"
     } else {
         &explanation.holder
     };
     ctx.out.line(&format!(
         "VIP owner  {}",
-        ctx.out.painter.paint(holder, Tint::Strong)
+        ctx.out.painter.paint(owner, Tint::Strong)
     ))?;
     for line in &explanation.lines {
         ctx.out.line(&format!("  {line}"))?;

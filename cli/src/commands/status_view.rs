@@ -1,6 +1,7 @@
 //! Renders `status`: the current conditions and other warnings, a summary, then the tables.
 
 use ha_core::base::units::{ago, bytes, count, span};
+use ha_proto::ApplicationState;
 use ha_proto::control::{NodeStatus, ServerStatus, StatusReply};
 use ha_proto::open_sessions;
 
@@ -121,7 +122,7 @@ fn heading(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
         text.push_str(&format!("   ({})", status.holder_reason));
     }
     for vip in &status.virtual_ips {
-        let holder = if !knows_owner {
+        let owner = if !knows_owner {
             "an unknown node, or down"
         } else if vip.holder.is_empty() {
             "none"
@@ -129,7 +130,7 @@ fn heading(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
             &vip.holder
         };
         text.push_str(&format!(
-            "\nVIP        {}  {} on {holder}",
+            "\nVIP        {}  {} on {owner}",
             vip.name, vip.address
         ));
         if !vip.local_ports.is_empty() {
@@ -143,15 +144,15 @@ fn heading(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
         text.push_str(&format!("\nfence      {}", status.fence));
     }
     text.push('\n');
-    if let Some(endures) = &status.endures {
-        let tint = if endures.deaths == 0 {
+    if let Some(tolerance) = &status.endures {
+        let tint = if tolerance.deaths == 0 {
             Tint::Warn
         } else {
             Tint::Plain
         };
         text.push_str(&format!(
             "tolerance  {}\n",
-            painter.paint(&endures.text, tint)
+            painter.paint(&tolerance.text, tint)
         ));
     }
     if !status.upgrade.is_empty() {
@@ -183,10 +184,10 @@ fn session_counts(status: &StatusReply) -> String {
 fn applications(status: &StatusReply, now_ms: u64) -> Table {
     let mut table = Table::new(&["SERVER", "STATUS", "NOTE"]);
     for (node, application) in status.applications() {
-        let tint = match application.state.as_str() {
+        let tint = match application.known_state() {
             _ if application.is_up() => Tint::Good,
-            "failed" | "unreachable" => Tint::Bad,
-            "unknown" | "pending" => Tint::Quiet,
+            Some(ApplicationState::Failed | ApplicationState::Unreachable) => Tint::Bad,
+            Some(ApplicationState::Unknown | ApplicationState::Pending) => Tint::Quiet,
             _ => Tint::Held,
         };
         let mut note = application.detail.clone();

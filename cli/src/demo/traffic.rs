@@ -1,10 +1,11 @@
 //! The demo's client. It connects to the virtual IP repeatedly from one source address, and records
 //! which server responded and when.
 
+use ha_core::base::sync::lock;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -93,7 +94,7 @@ impl Traffic {
                         let answer = tokio::time::timeout(TIMEOUT, ask(from, to)).await;
                         let name = answer.ok().and_then(Result::ok).unwrap_or_default();
                         {
-                            let mut stats = stats.lock().unwrap_or_else(PoisonError::into_inner);
+                            let mut stats = lock(stats);
                             match names.iter().find(|known| **known == name.trim_end()) {
                                 Some(name) => stats.answered(clock::now(), name),
                                 None => stats.failed(),
@@ -120,7 +121,7 @@ impl Traffic {
 
     fn lock(&self) -> std::sync::MutexGuard<'_, ClientStats> {
         // The statistics are consistent after every statement, so poisoning can be ignored.
-        self.shared.1.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shared.1)
     }
 }
 

@@ -5,7 +5,7 @@ use ha_proto::control::*;
 use crate::common::{Mock, MockState};
 
 #[test]
-fn problems_of_a_configuration_are_8_and_name_file_line_key_and_remedy() {
+fn configuration_problems_exit_8_with_location_and_remedy() {
     let problem = ConfigProblem {
         file: "cluster.toml".into(),
         line: 12,

@@ -38,7 +38,7 @@ fn once_shows_one_failover_and_ends_with_0() {
 }
 
 #[test]
-fn as_json_it_is_one_line_a_phase() {
+fn json_output_has_one_line_per_phase() {
     let fixture = DemoFixture::new("");
     let ran = fixture.run(&["--once", "--steady", "300ms", "--output", "json"]);
     ran.assert_code(0);
@@ -63,7 +63,7 @@ fn as_json_it_is_one_line_a_phase() {
 }
 
 #[test]
-fn it_goes_on_until_ctrl_c_and_leaves_nothing() {
+fn the_demo_runs_until_ctrl_c_and_cleans_up() {
     let fixture = DemoFixture::new("");
     let child = fixture.command(&["--steady", "200ms"]).spawn().unwrap();
     let dir = fixture.wait_for(|dir| {

@@ -5,7 +5,7 @@ use ha_proto::control::*;
 use crate::common::{Mock, command, read, sample_status};
 
 fn lost() -> Vec<Failover> {
-    let holder = Failover {
+    let owner = Failover {
         number: 7,
         began_ms: 1_709_210_096_412,
         kind: "holder".into(),
@@ -26,9 +26,9 @@ fn lost() -> Vec<Failover> {
     let unseen = Failover {
         number: 6,
         gap_ms: None,
-        ..holder.clone()
+        ..owner.clone()
     };
-    vec![holder, unseen]
+    vec![owner, unseen]
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn maintenance_is_scheduled_in_local_time() {
 }
 
 #[test]
-fn status_shows_what_is_planned() {
+fn status_shows_scheduled_maintenance() {
     let planned = PlannedMaintenance {
         target: "node-2".into(),
         from_ms: 1_709_210_096_000,

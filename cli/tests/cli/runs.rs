@@ -47,10 +47,10 @@ fn mock_state(state: &str) -> MockState {
         program: text("/usr/bin/true"),
         ..Offer::default()
     };
-    let node = |n: u8, offers, trouble: &str| NodeOffers {
+    let node = |n: u8, offers, problem: &str| NodeOffers {
         node: format!("node-{n}"),
         offers,
-        trouble: text(trouble),
+        trouble: text(problem),
     };
     MockState {
         status: status(state),

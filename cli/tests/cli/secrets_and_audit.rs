@@ -99,14 +99,14 @@ fn audit_log_is_verified_on_the_node_and_in_a_file() {
     };
     // A chunk may end in the middle of a line.
     let (a, b) = whole.split_at(1234);
-    let mock = Mock::with(|state| state.trail = vec![head, text(a), text(b)]);
+    let mock = Mock::with(|state| state.audit_head = vec![head, text(a), text(b)]);
     let ran = mock.run(&["audit", "verify"]);
     ran.assert_success(&["entries 1 to 30"]);
     let shown = mock.run(&["audit", "show", "--grep", "\"n\":7,"]);
     shown.assert_out(&["node node-2 is set to drain  (by alice)"]);
     assert_eq!(shown.out.lines().count(), 1);
     // A truncated log is internally consistent, but does not match the node's last entry.
-    mock.state().trail.pop();
+    mock.state().audit_head.pop();
     let ran = mock.run(&["audit", "verify"]);
     ran.assert_failure(1, &["wrote 30 audit log entries"]);
 

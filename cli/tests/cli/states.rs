@@ -34,7 +34,7 @@ fn state_requests_carry_all_options() {
 }
 
 #[test]
-fn drain_says_that_sticky_clients_remain() {
+fn drain_reports_that_sticky_clients_remain() {
     let mock = Mock::with(|state| {
         state.status = with_alpha("drain", 0);
         state.set_state.sticky_clients = 12;
@@ -135,7 +135,7 @@ fn a_drain_that_cuts_sessions_at_its_deadline_is_3() {
 }
 
 #[test]
-fn wait_timeout_exits_3_and_says_what_continues() {
+fn wait_timeout_exits_3_and_reports_the_pending_operation() {
     let mock = draining(vec![with_alpha("drain", 3)]);
     let ran = mock.run(&["drain", "app/alpha", "--wait=300ms"]);
     ran.assert_failure(3, &["continues", "ha-cli ready app/alpha"]);

@@ -82,7 +82,7 @@ fn ca_rotation_reports_the_nodes_it_waits_for() {
 }
 
 #[test]
-fn a_backup_is_encrypted_and_writes_over_nothing() {
+fn a_backup_is_encrypted_and_overwrites_nothing() {
     let (mock, dir) = (Mock::new(), tempfile::tempdir().unwrap());
     let (file, phrase) = (dir.path().join("backup"), dir.path().join("phrase"));
     std::fs::write(&phrase, "correct horse\nanother line").unwrap();

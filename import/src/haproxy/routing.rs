@@ -410,7 +410,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_split_among_rules() {
+    fn ports_are_split_between_rules() {
         let endpoint = BindTarget {
             at: LineId(0),
             virtual_ip: 0,

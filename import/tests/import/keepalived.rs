@@ -66,7 +66,7 @@ pub(super) fn says(found: &ImportResult, words: &str) -> bool {
 }
 
 #[test]
-fn an_address_without_a_service_is_served_by_its_owner_and_follows_the_script() {
+fn an_address_without_a_service_floats_and_follows_the_script() {
     let found = of(&(SPOOL.to_owned() + &instance(TRACK)));
     let floating = floating(&found);
     assert_eq!(floating.local_ports, LocalPorts::All);
@@ -78,7 +78,7 @@ fn an_address_without_a_service_is_served_by_its_owner_and_follows_the_script() 
 }
 
 #[test]
-fn the_other_ports_of_an_address_with_a_service_stay_with_the_machine() {
+fn ports_without_a_service_stay_with_the_machine() {
     let found = of(&(instance("") + &service("lb_algo rr", [1, 1])));
     assert_eq!(floating(&found).local_ports, LocalPorts::All);
     assert_eq!(config(&found).frontends.len(), 1);
@@ -170,7 +170,7 @@ fn a_script_runs_as_root_only_if_keepalived_may_do_so() {
 }
 
 #[test]
-fn the_interface_of_an_instance_is_checked_if_the_address_is_on_another() {
+fn an_instance_interface_without_the_address_is_still_checked() {
     let text = instance("track_interface {\n eth0\n }");
     assert_eq!(
         floating(&of(&text.replace("/24", "/24 dev eth0"))).check,
@@ -224,7 +224,7 @@ fn a_tracked_file_of_weight_0_fails_with_any_number_but_0() {
 }
 
 #[test]
-fn weights_and_ports_mean_what_the_scheduler_and_method_make_of_them() {
+fn weights_and_ports_depend_on_the_scheduler_and_method() {
     let backend = |lines, weights| config(&of(&service(lines, weights))).backends.remove(0);
     let failover = backend("lb_algo fo", [2, 100]);
     assert_eq!(failover.balance, Balance::First);
@@ -444,7 +444,7 @@ fn a_refused_line_does_not_make_its_block_look_empty() {
 }
 
 #[test]
-fn the_report_says_that_a_missing_program_fails_the_check() {
+fn the_report_notes_that_a_missing_program_fails_the_check() {
     for command in ["/opt/check", "killall -0 nginx"] {
         assert!(says(&of(&tracked_script(command)), "program is missing"));
     }

@@ -31,7 +31,7 @@ const ONCE: &str = "forget-jobs";
 const ROUTE: &str = "route";
 
 /// Triggers for a server that is down for a second and for each change of VIP owner.
-pub fn whens() -> Vec<Trigger> {
+pub fn triggers() -> Vec<Trigger> {
     let when = |name: &str, on, action: &str| Trigger {
         name: name.to_owned(),
         on,
@@ -174,8 +174,8 @@ async fn hasty(
             continue;
         }
         let id = universe.id_of(me);
-        let said = turns.report();
-        let own = |node| (node == id).then_some(&said);
+        let reported = turns.report();
+        let own = |node| (node == id).then_some(&reported);
         for order in decide(&facts, world.wall(), Epoch(news.term), own) {
             let IncidentCommand::Begin { number, .. } = order else {
                 continue;

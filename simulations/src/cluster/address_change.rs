@@ -37,7 +37,7 @@ pub async fn change_address(universe: &Arc<Universe>, node: usize, lasts: u64) {
             return;
         }
         for other in 1..=universe.size() {
-            tell(universe, (node, id), other, here).await;
+            announce(universe, (node, id), other, here).await;
         }
         scheduler::world_ms(AGAIN).await;
     }
@@ -52,7 +52,7 @@ fn is_known(universe: &Universe, id: NodeId, here: SocketAddr) -> bool {
 }
 
 /// Announces the address to `other`, which proposes the change if it is the leader.
-async fn tell(
+async fn announce(
     universe: &Arc<Universe>,
     (node, id): (usize, NodeId),
     other: usize,

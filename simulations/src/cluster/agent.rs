@@ -78,7 +78,7 @@ pub fn start(universe: &Arc<Universe>, node: usize, founding: bool) {
 /// Runs until the node is fenced or consensus fails, and returns the reason.
 async fn run(universe: Arc<Universe>, me: usize, founding: bool) -> std::io::Result<String> {
     let planted = universe.planted;
-    let (disk, real_role, speaks) = universe.with(|s| {
+    let (disk, real_role, record_versions) = universe.with(|s| {
         let node = &s.nodes[me];
         (node.disk.clone(), node.role, node.program)
     });
@@ -106,8 +106,8 @@ async fn run(universe: Arc<Universe>, me: usize, founding: bool) -> std::io::Res
     let (view, binder) = (parts.view(), parts.binder());
     let open = Open::new(planted == Planted::DoneLost);
     open.disk.get_or_init(|| world.disk.clone());
-    let settings = settings(&universe, me, role, speaks, founding);
-    universe.with(|s| s.invariants.versions.on_started(world.id, speaks));
+    let settings = settings(&universe, me, role, record_versions, founding);
+    universe.with(|s| s.invariants.versions.on_started(world.id, record_versions));
     let node = Node::start(parts, world.outside(), settings, open.clone())
         .await
         .map_err(|e| match e {
@@ -164,13 +164,13 @@ async fn run(universe: Arc<Universe>, me: usize, founding: bool) -> std::io::Res
     if node.consensus.versions().halted().is_some() {
         let noted = world.disk.active().ok().flatten();
         universe.with(|s| {
-            let outcome = s.invariants.versions.on_halted(me, speaks, noted);
+            let outcome = s.invariants.versions.on_halted(me, record_versions, noted);
             s.check(outcome);
         });
     }
     let why = node.consensus.failure().unwrap_or_default();
     if node.consensus.versions().halted().is_none() {
-        let excused = world.disk.had_trouble() || forgery::liar() == Some((me, world.id));
+        let excused = world.disk.had_fault() || forgery::liar() == Some((me, world.id));
         universe.with(|s| s.check(replication::on_raft_stopped(me, &why, excused)));
     }
     Ok(format!("consensus has failed: {why}"))
@@ -180,7 +180,7 @@ fn settings(
     universe: &Arc<Universe>,
     me: usize,
     role: Role,
-    speaks: VersionRange,
+    record_versions: VersionRange,
     founding: bool,
 ) -> NodeSettings {
     let stored = timing::read(universe, me);
@@ -199,34 +199,34 @@ fn settings(
             role,
             stored,
             bootstrapping: founding || universe.planted == Planted::NoWaitAfterRestart,
-            speaks,
+            record_versions,
             snapshot_every: SNAPSHOT_EVERY,
         },
         controller,
         timer_store: timing::store(universe, me),
         cluster: None,
         listen: universe.listen_of(me),
-        agent_version: version_of(speaks),
+        agent_version: version_of(record_versions),
         ping_interval: KNOCK_EVERY,
     }
 }
 
-fn version_of(speaks: VersionRange) -> String {
-    format!("0.{}", speaks.max)
+fn version_of(record_versions: VersionRange) -> String {
+    format!("0.{}", record_versions.max)
 }
 
 /// The member record of a machine, under its own ID or that of its replacement.
 pub fn member_as(universe: &Universe, node: usize, id: NodeId) -> Member {
     let address = universe.address_of(node);
-    let (role, speaks) = universe.with(|s| (s.nodes[node].role, s.nodes[node].program));
+    let (role, record_versions) = universe.with(|s| (s.nodes[node].role, s.nodes[node].program));
     Member {
         id,
         name: format!("node-{node}"),
         listen: universe.listen_of(node),
         address,
         role,
-        version: version_of(speaks),
-        speaks,
+        version: version_of(record_versions),
+        record_versions,
         checks: CheckKind::known_set(),
     }
 }
@@ -323,7 +323,7 @@ async fn join(universe: &Arc<Universe>, node: usize) {
         let news = leader.consensus.raft_status();
         // A partitioned node may still act as leader, but only one with a quorum owns the VIP.
         let (steady, enough) = (
-            universe.holder() == Some(at) && news.voters.len() == 1,
+            universe.owner() == Some(at) && news.voters.len() == 1,
             // With automatic voter changes, a new node may have to wait for a free vote.
             !universe.voter_timeout().is_zero()
                 || news
@@ -355,10 +355,10 @@ async fn join(universe: &Arc<Universe>, node: usize) {
                 members.remove(before, LagPolicy::IsForgiven).await.ok();
                 let (about, gone) = (RegisterKey::Member(before), Value::Is(false));
                 let remove = Command::RemoveMember(before);
-                whole.told(about, gone, &leader, remove).await;
+                whole.submit_membership(about, gone, &leader, remove).await;
             }
             let known = whole
-                .told(
+                .submit_membership(
                     RegisterKey::Member(id),
                     Value::Is(true),
                     &leader,

@@ -20,14 +20,14 @@ pub fn move_asked(universe: &Arc<Universe>, from: usize) {
 /// In a quiet run, requires another node to own the VIP within `bound` milliseconds.
 pub fn watch(universe: &Arc<Universe>, from: usize, bound: u64) {
     // With two servers and a witness, the witness may have to lead first.
-    if universe.theme != Theme::Quiet || universe.servers() < 3 || universe.holder() != Some(from) {
+    if universe.theme != Theme::Quiet || universe.servers() < 3 || universe.owner() != Some(from) {
         return;
     }
     let universe = universe.clone();
     scheduler::spawn_on(WORLD, async move {
         let began = world_now();
         let passed = || (world_now() - began) / 1_000_000;
-        while universe.holder().is_none_or(|holder| holder == from) {
+        while universe.owner().is_none_or(|owner| owner == from) {
             if passed() > bound {
                 universe.with(|s| s.check(Err(format!("within bounds: no other node owns the VIP {bound} ms after node-{from} began to lose it"))));
                 return;

@@ -16,8 +16,8 @@ impl Universe {
             return;
         };
         let is_new = self.with(|s| {
-            let holders = s.segment.holders();
-            let mut others = holders.clone();
+            let owners = s.segment.owners();
+            let mut others = owners.clone();
             others.retain(|h| *h != me && !s.segment.is_woken(*h));
             let outcome = match s.segment.woken.get(&me) {
                 Some(at_most) if s.segment.is_woken(me) && !others.is_empty() => {
@@ -28,7 +28,7 @@ impl Universe {
             };
             s.check(outcome);
             s.segment.answers_until.insert(me, until);
-            !holders.contains(&me)
+            !owners.contains(&me)
         });
         if !is_new {
             return;

@@ -46,7 +46,7 @@ pub async fn freeze(universe: &Universe, node: usize, lasts: u64) {
 fn wake(universe: &Universe, node: usize, left: u64) {
     let now = world_now();
     // Four fifths of the failover timeout, with a margin for drift.
-    let lease = universe.promise.as_nanos() as u64 * 5 / 6;
+    let lease = universe.failover_timeout.as_nanos() as u64 * 5 / 6;
     universe.with(|s| {
         if !s.nodes[node].started {
             return;
@@ -55,7 +55,7 @@ fn wake(universe: &Universe, node: usize, left: u64) {
         if left == 0 {
             return;
         }
-        let others = s.segment.holders();
+        let others = s.segment.owners();
         if !others.is_empty() {
             s.counts.add("overlaps after a frozen machine");
             s.counts

@@ -40,9 +40,9 @@ pub fn of(universe: &Universe, weight: u64) -> (ClusterConfig, String) {
     let mut config = ClusterConfig {
         hooks: Vec::new(),
         meshes: Vec::new(),
-        sames: Vec::new(),
-        whens: match universe.theme {
-            Theme::Once => actions::whens(),
+        consistency_checks: Vec::new(),
+        triggers: match universe.theme {
+            Theme::Once => actions::triggers(),
             _ => Vec::new(),
         },
         name: "simulated".to_owned(),

@@ -103,7 +103,7 @@ impl<'a> Connection<'a> {
     }
 
     /// Checks the invariants for rebinding the client to `proposed`.
-    fn bound_anew(&self, proposed: ServerId) {
+    fn rebound(&self, proposed: ServerId) {
         let view = self.running.view.borrow().clone();
         let Some(own) = self.own(&view).filter(|own| own.id != proposed) else {
             return;
@@ -156,9 +156,9 @@ impl<'a> Connection<'a> {
                 );
                 // A client that is already bound there also binds while another change is pending.
                 if self.own(&self.decided).map(|own| own.id) != Some(proposal.server) {
-                    newcomer(self.universe, self.me, proposal.server);
+                    new_client(self.universe, self.me, proposal.server);
                 }
-                self.bound_anew(proposal.server);
+                self.rebound(proposal.server);
                 let proposal = match self.universe.planted {
                     Planted::DiesEarly => StickEntry {
                         expire: proposal.expire * 4 / 5,
@@ -323,9 +323,9 @@ fn server_of(view: &View, id: ServerId) -> Option<&ServerView> {
 }
 
 /// Checks the server chosen for a new client.
-fn newcomer(universe: &Universe, me: usize, server: ServerId) {
+fn new_client(universe: &Universe, me: usize, server: ServerId) {
     universe.with(|s| {
-        let outcome = s.invariants.service.on_newcomer(me, world_now(), server);
+        let outcome = s.invariants.service.on_new_client(me, world_now(), server);
         s.check(outcome);
     });
 }
@@ -391,11 +391,11 @@ fn forwarded(
 ) {
     universe.with(|s| {
         s.counts.add("sessions");
-        let holders = s.segment.holders();
+        let owners = s.segment.owners();
         let outcome = s
             .invariants
             .service
-            .on_session(me, world_now(), &holders, server);
+            .on_session(me, world_now(), &owners, server);
         s.check(outcome);
         if let Some((key, entry)) = acknowledged {
             let before = s.invariants.bindings.len();

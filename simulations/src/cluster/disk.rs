@@ -35,9 +35,9 @@ struct State {
     /// Counts power losses, which cancel the flushes in progress.
     losses: u64,
     slow: Duration,
-    trouble: Option<DiskFault>,
+    fault: Option<DiskFault>,
     /// A fault other than slowness has occurred.
-    had_trouble: bool,
+    had_fault: bool,
     /// A flush has failed since power-on.
     is_suspect: bool,
     /// The disk was wiped after it held a log.
@@ -105,7 +105,7 @@ impl Disk {
     }
 
     pub fn is_full(&self) -> bool {
-        self.lock().trouble == Some(DiskFault::Full)
+        self.lock().fault == Some(DiskFault::Full)
     }
 
     /// A new process opens the log. It knows nothing of earlier flush errors.
@@ -149,7 +149,7 @@ impl Disk {
         *s = State {
             losses,
             is_forgotten: true,
-            had_trouble: true,
+            had_fault: true,
             ..State::default()
         };
     }
@@ -181,15 +181,15 @@ impl Disk {
         self.lock().slow = by;
     }
 
-    pub fn set_fault(&self, trouble: Option<DiskFault>) {
+    pub fn set_fault(&self, fault: Option<DiskFault>) {
         let mut s = self.lock();
-        s.trouble = trouble;
-        s.had_trouble |= trouble.is_some();
+        s.fault = fault;
+        s.had_fault |= fault.is_some();
     }
 
     /// Whether a fault other than slowness has ever occurred.
-    pub fn had_trouble(&self) -> bool {
-        self.lock().had_trouble
+    pub fn had_fault(&self) -> bool {
+        self.lock().had_fault
     }
 
     /// How often the end of the log was truncated.
@@ -199,7 +199,7 @@ impl Disk {
 
     /// Fails if the disk has the fault `unless`.
     fn works(&self, unless: DiskFault) -> io::Result<()> {
-        if self.lock().trouble != Some(unless) {
+        if self.lock().fault != Some(unless) {
             return Ok(());
         }
         Err(match unless {
@@ -263,7 +263,7 @@ impl Disk {
         if s.losses != losses {
             return None;
         }
-        let fails = s.trouble == Some(DiskFault::Flush) || s.files[file].failed;
+        let fails = s.fault == Some(DiskFault::Flush) || s.files[file].failed;
         s.files[file].failed = fails && file == LOG;
         s.is_suspect |= fails;
         let State { durable, files, .. } = &mut *s;

@@ -44,10 +44,10 @@ pub fn start_again(universe: &Arc<Universe>, node: usize) {
 /// Powers off the VIP owner and a second node, whose disk is wiped, while a third node lags. The
 /// wiped node must not vote: with the third it would form a majority that lacks committed entries.
 pub async fn forgotten(universe: &Arc<Universe>, node: usize, lasts: u64) {
-    let Some(holder) = universe.holder() else {
+    let Some(owner) = universe.owner() else {
         return;
     };
-    let mut others = (1..=universe.size()).filter(|n| *n != holder && universe.is_started(*n));
+    let mut others = (1..=universe.size()).filter(|n| *n != owner && universe.is_started(*n));
     let first = others.next();
     let (Some(other), Some(behind)) = (first, others.next()) else {
         return;
@@ -60,14 +60,14 @@ pub async fn forgotten(universe: &Arc<Universe>, node: usize, lasts: u64) {
     let apart = links(universe, behind, true, true);
     universe.with(|s| s.network.cut.extend(&apart));
     scheduler::world_ms(BEHIND).await;
-    universe.lose_power(holder);
+    universe.lose_power(owner);
     universe.lose_power(lost);
     disk_of(universe, lost).forget();
     trace::note(&format!("node-{lost} has lost its disk"));
     universe.with(|s| s.network.cut.retain(|l| !apart.contains(l)));
     agent::start(universe, lost, false);
     scheduler::world_ms(lasts).await;
-    agent::start(universe, holder, false);
+    agent::start(universe, owner, false);
     membership::force_replace(universe, lost).await;
 }
 

@@ -67,25 +67,25 @@ fn lie(universe: &Universe, to: usize, call: Call, answer: &[u8]) -> Option<Vec<
             let mut reply: LeaseAnswer = decode_message(NEW, answer).ok()?;
             reply.result = Err(match scheduler::below(4) {
                 0 => LeaseRefusal::LaterTerm(vote.term),
-                1 => LeaseRefusal::Promised(vote.node),
+                1 => LeaseRefusal::GrantedTo(vote.node),
                 2 => LeaseRefusal::UnknownTerm(vote.term),
                 _ => LeaseRefusal::Released,
             });
             let report = Arc::make_mut(&mut reply.report);
             (report.eligible, report.why_not) = (true, "\u{1b}[2J\n".repeat(100));
-            said(&reply)
+            encoded(&reply)
         }
-        Call::AppendEntries => said(&match scheduler::below(3) {
+        Call::AppendEntries => encoded(&match scheduler::below(3) {
             0 => AppendAnswer::HigherVote(vote),
             1 => AppendAnswer::Conflict,
             _ => AppendAnswer::Partial(upto.filter(|_| happens(700))),
         }),
-        Call::Vote | Call::PreVote => said(&VoteAnswer {
+        Call::Vote | Call::PreVote => encoded(&VoteAnswer {
             vote,
             granted: false,
             last: upto,
         }),
-        Call::TransferLeader => said(&TransferAnswer::VoteChanged {
+        Call::TransferLeader => encoded(&TransferAnswer::VoteChanged {
             expected: vote,
             actual: vote,
         }),
@@ -93,7 +93,7 @@ fn lie(universe: &Universe, to: usize, call: Call, answer: &[u8]) -> Option<Vec<
     }
 }
 
-pub(super) fn said<T: Record>(message: &T) -> Option<Vec<u8>> {
+pub(super) fn encoded<T: Record>(message: &T) -> Option<Vec<u8>> {
     encode_message(NEW.max, NEW, message).ok()
 }
 

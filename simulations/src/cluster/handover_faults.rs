@@ -96,12 +96,12 @@ fn watch(
     let universe = universe.clone();
     scheduler::spawn_on(WORLD, async move {
         for _ in 0..LETS_GO_WITHIN {
-            if universe.holder() != Some(leader) {
+            if universe.owner() != Some(leader) {
                 break;
             }
             scheduler::world_ms(1).await;
         }
-        if universe.holder() == Some(leader) {
+        if universe.owner() == Some(leader) {
             return;
         }
         let within = AGAIN_WITHIN + universe.extra_failover_ms();
@@ -117,7 +117,7 @@ fn watch(
                 let links = links(&universe, target, true, true);
                 universe.with(|s| links.iter().all(|l| s.network.cut.contains(l)))
             };
-            if universe.holder().is_some_and(|h| h != target || !unheard()) {
+            if universe.owner().is_some_and(|h| h != target || !unheard()) {
                 trace::note(&format!("the VIP is back after {passed} ms"));
                 return universe.with(|s| s.counts.add("handovers whose target was lost"));
             }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// The longest VIP outage during one-way loss, in milliseconds: one other fault of up to 3 s, plus
 /// the failover.
-const WITHOUT_HOLDER: u64 = 10_000;
+const WITHOUT_OWNER: u64 = 10_000;
 /// Milliseconds of downtime after which a node needs a snapshot.
 const AWAY: u64 = 4000;
 /// Milliseconds allowed for catching up, beyond the transfer time.
@@ -39,14 +39,14 @@ pub async fn one_way(universe: &Universe, node: usize, fault: Fault) {
     let mut without = 0;
     for _ in 0..fault.lasts / POLL_MS {
         scheduler::world_ms(POLL_MS).await;
-        without = match universe.holder() {
+        without = match universe.owner() {
             None if universe.size() > 2 => without + POLL_MS,
             _ => 0,
         };
-        if without > WITHOUT_HOLDER {
+        if without > WITHOUT_OWNER {
             universe.with(|s| {
                 s.check(Err(format!(
-                    "one way: the VIP has had no owner for {WITHOUT_HOLDER} ms, although only node-{node} loses packets"
+                    "one way: the VIP has had no owner for {WITHOUT_OWNER} ms, although only node-{node} loses packets"
                 )))
             });
         }
@@ -58,7 +58,7 @@ pub async fn one_way(universe: &Universe, node: usize, fault: Fault) {
 }
 
 /// Delays the next fault until the VIP is back, while [`one_way`] measures an outage.
-/// [`WITHOUT_HOLDER`] allows for one fault beside the packet loss. A chain of faults can exceed any
+/// [`WITHOUT_OWNER`] allows for one fault beside the packet loss. A chain of faults can exceed any
 /// bound, and can also hide a stuck leader by killing it.
 pub async fn until_recovered(universe: &Universe) {
     let is_measured = || universe.size() > 2 && universe.with(|s| s.network.lossy_node.is_some());
@@ -66,7 +66,7 @@ pub async fn until_recovered(universe: &Universe) {
     let is_served = || {
         universe
             .leader()
-            .is_some_and(|(n, _)| universe.holder() == Some(n))
+            .is_some_and(|(n, _)| universe.owner() == Some(n))
     };
     while is_measured() && !is_served() {
         while is_measured() && !is_served() {

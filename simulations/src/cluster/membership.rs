@@ -121,7 +121,7 @@ async fn remove(universe: &Arc<Universe>, node: usize, old: NodeId) {
         leader.members().remove(old, behind).await.ok();
         if !leader.consensus.raft_status().votes(old) {
             whole
-                .told(
+                .submit_membership(
                     RegisterKey::Member(old),
                     Value::Is(false),
                     &leader,

@@ -83,9 +83,9 @@ const DIRECT_SIZES: [(usize, bool); 5] =
 const TIMING_SIZES: [(usize, bool); 5] =
     [(3, false), (3, true), (1, false), (2, false), (4, false)];
 /// The default failover timeout, in milliseconds.
-pub const PROMISE: u64 = 300;
+pub const FAILOVER_TIMEOUT: u64 = 300;
 /// The timeout of `fence = "lifetime"`. Unlike the default, its lease outlasts an election.
-pub const LONG_PROMISE: u64 = 1600;
+pub const LONG_FAILOVER_TIMEOUT: u64 = 1600;
 /// The cluster must recover within this many milliseconds after the last fault.
 const RECOVERED_WITHIN: u64 = 15_000;
 /// The largest clock drift: ten times that of a poor quartz.
@@ -101,7 +101,7 @@ pub struct Run {
     pub witness: bool,
     pub length: u64,
     /// The failover timeout, in milliseconds.
-    pub promise: u64,
+    pub failover_timeout: u64,
     pub theme: Theme,
     pub planted: Planted,
     /// Replaces the faults drawn from the seed.
@@ -142,7 +142,7 @@ impl Run {
             nodes,
             witness,
             length,
-            promise: PROMISE,
+            failover_timeout: FAILOVER_TIMEOUT,
             theme,
             planted: Planted::Nothing,
             faults: None,

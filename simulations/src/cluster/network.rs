@@ -77,9 +77,9 @@ pub fn say(universe: Arc<Universe>, from: Sender, to: CallTarget, call: Call, bo
         return;
     };
     trace::mark(&[&[from.node as u8, target as u8, call as u8], &body]);
-    let (tell, _) = oneshot::channel();
-    let said = deliver(universe, from, (target, to.node), call, body, tell);
-    scheduler::spawn_on(WORLD, said);
+    let (sender, _) = oneshot::channel();
+    let reported = deliver(universe, from, (target, to.node), call, body, sender);
+    scheduler::spawn_on(WORLD, reported);
 }
 
 /// Sends a request and waits for at most `within` on the sender's clock.
@@ -103,11 +103,11 @@ pub async fn call(
         scheduler::world_ms(5).await;
     }
     trace::mark(&[&[from.node as u8, target as u8, call as u8], &body]);
-    let (tell, answer) = oneshot::channel();
+    let (sender, answer) = oneshot::channel();
     // Delivery continues after the caller gives up.
     scheduler::spawn_on(
         WORLD,
-        deliver(universe, from, (target, to.node), call, body, tell),
+        deliver(universe, from, (target, to.node), call, body, sender),
     );
     let answer = async {
         match answer.await {
@@ -180,7 +180,7 @@ async fn deliver(
     (to, addressee): (usize, NodeId),
     call: Call,
     body: Vec<u8>,
-    tell: oneshot::Sender<Result<Vec<u8>, CallError>>,
+    sender: oneshot::Sender<Result<Vec<u8>, CallError>>,
 ) {
     tamper::on_send(&universe, from, call, &body).await;
     if call == Call::Release {
@@ -188,7 +188,7 @@ async fn deliver(
         tokio::time::sleep(late).await;
     }
     let hop = |from, to| universe.with(|s| s.network.hop(from, to));
-    let mut tell = Some(tell);
+    let mut sender = Some(sender);
     let times = 1 + usize::from(scheduler::happens(TWICE));
     for _ in 0..times {
         let Some(hop_takes) = hop(from, to) else {
@@ -216,7 +216,7 @@ async fn deliver(
             )),
             Some((consensus, driver)) => {
                 let asked = tamper::asked(universe.planted, to, call, &body);
-                let id = tamper::heard_as(universe.planted, call, id, consensus.promised_to());
+                let id = tamper::heard_as(universe.planted, call, id, consensus.granted_to());
                 let planted = universe.planted;
                 let heard =
                     scheduler::spawn_named(to, tamper::waits_for(planted, call), async move {
@@ -238,8 +238,8 @@ async fn deliver(
         };
         let size = answered.as_ref().map_or(0, Vec::len);
         tokio::time::sleep(hop_takes + takes(&universe, to, from, size)).await;
-        if let Some(tell) = tell.take() {
-            tell.send(answered).ok();
+        if let Some(sender) = sender.take() {
+            sender.send(answered).ok();
         }
     }
 }

@@ -196,14 +196,14 @@ async fn order(
             reason: HandoverReason::Operator("the bug".to_owned()),
         });
     }
-    let told = match &answer {
+    let reported = match &answer {
         Ok(Ok(outcome)) => format!("done: {outcome:?}"),
         Ok(Err(why)) => format!("refused: {why}"),
         Err(next) => format!("{next:?}"),
     };
     let what = describe(universe, &intent);
     trace::note(&format!(
-        "operator: {what}: {told} after {attempts} attempts"
+        "operator: {what}: {reported} after {attempts} attempts"
     ));
     universe.with(|s| {
         let (ideal, now) = (&mut s.invariants.ideal, world_now());
@@ -344,7 +344,7 @@ impl Universe {
     }
 
     /// Submits a membership command to the cluster and the model. `None` means no answer.
-    pub async fn told(
+    pub async fn submit_membership(
         &self,
         subject: RegisterKey,
         value: Value,

@@ -4,7 +4,7 @@
 mod table;
 
 use super::plan::Theme;
-use super::{LONG_PROMISE, Run};
+use super::{LONG_FAILOVER_TIMEOUT, Run};
 
 pub use table::ALL;
 
@@ -33,7 +33,7 @@ pub enum Planted {
     /// A witness acts as a server.
     WitnessHolds,
     /// A voter grants every lease request.
-    PromisesToTwo,
+    GrantsToTwo,
     /// Leadership is transferred before the release arrives.
     TransferBeforeRelease,
     /// A lease counts from the arrival of the grant.
@@ -65,7 +65,7 @@ pub enum Planted {
     /// A leader writes its newest record version instead of the active one.
     WritesAtNewest,
     /// A version is activated before every member has reported support for it.
-    SpeaksForOthers,
+    Impersonates,
     /// One refused connection rebinds a client.
     LeavesAtFirstRefusal,
     /// A client whose server is suspect is bound elsewhere.
@@ -237,7 +237,7 @@ impl Bug {
         };
         // A broken grant matters only if another leader is elected during the lease.
         if let Planted::NoWaitAfterRestart | Planted::ReleasesFromAnyone = self.planted {
-            run.promise = LONG_PROMISE;
+            run.failover_timeout = LONG_FAILOVER_TIMEOUT;
         }
         match (self.planted, run.nodes) {
             // This bug needs a witness.

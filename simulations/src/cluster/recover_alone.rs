@@ -99,7 +99,8 @@ async fn write(
     disk: &StoredState,
 ) -> Result<(), String> {
     let id = universe.id_of(node);
-    let (speaks, store) = universe.with(|s| (s.nodes[node].program, s.nodes[node].disk.clone()));
+    let (record_versions, store) =
+        universe.with(|s| (s.nodes[node].program, s.nodes[node].disk.clone()));
     let member = agent::member_as(universe, node, id);
     let (commands, _) = recovery::commands(&disk.state, was, member).map_err(|e| e.to_string())?;
     let (commands, term): (Vec<_>, _) = (commands.collect(), disk.term);
@@ -115,9 +116,9 @@ async fn write(
         let settings = ConsensusSettings {
             me: id,
             role: Role::Server,
-            stored: StoredTimers::initial(Timing::Lan, whole.promise),
+            stored: StoredTimers::initial(Timing::Lan, whole.failover_timeout),
             bootstrapping: true,
-            speaks,
+            record_versions,
             snapshot_every: SNAPSHOT_EVERY,
         };
         let consensus =
@@ -134,7 +135,7 @@ async fn write(
 
 async fn serves(universe: &Universe, node: usize) {
     for _ in 0..SERVES_WITHIN / POLL_MS {
-        if universe.holder() == Some(node) {
+        if universe.owner() == Some(node) {
             return;
         }
         scheduler::world_ms(POLL_MS).await;

@@ -11,8 +11,8 @@ pub async fn recover(universe: &Arc<Universe>, served: &traffic::Served) {
     let mut ready = false;
     loop {
         scheduler::world_ms(250).await;
-        let holder = universe.holder();
-        if holder.is_some() && !ready {
+        let owner = universe.owner();
+        if owner.is_some() && !ready {
             // Raft refuses writes for a moment after a lost quorum, so this may need a retry.
             ready = operator::make_ready(universe).await && overrides::end_all(universe).await;
         }
@@ -21,7 +21,7 @@ pub async fn recover(universe: &Arc<Universe>, served: &traffic::Served) {
             let served = served.lock().unwrap_or_else(PoisonError::into_inner);
             served.iter().position(|at| *at < since)
         };
-        let trouble = match (holder, missing) {
+        let problem = match (owner, missing) {
             (None, _) => "the VIP has no owner".to_owned(),
             (_, Some(client)) => format!("client {client} was not served"),
             (Some(_), None) => match behind(universe).or(silent(universe).await) {
@@ -40,7 +40,7 @@ pub async fn recover(universe: &Arc<Universe>, served: &traffic::Served) {
         if scheduler::world_now() > began + RECOVERED_WITHIN * 1_000_000 {
             return universe.with(|s| {
                 s.check(Err(format!(
-                    "liveness: {trouble} {RECOVERED_WITHIN} ms after the last fault"
+                    "liveness: {problem} {RECOVERED_WITHIN} ms after the last fault"
                 )))
             });
         }

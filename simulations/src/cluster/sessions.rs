@@ -74,7 +74,7 @@ impl SelfCheck for Open {
         Credentials::default()
     }
 
-    fn said(&self) -> NodeDetails {
+    fn details(&self) -> NodeDetails {
         let mut runs = self
             .turns
             .get()

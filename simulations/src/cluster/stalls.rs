@@ -35,13 +35,13 @@ pub async fn of_one_task(universe: &Universe, node: usize, fault: Fault) {
         None => (Stall::AllBut(LIBRARY), DRIVER),
     };
     trace::note(&format!("{what} of node-{node} stalled"));
-    let held = universe.holder() == Some(node);
+    let held = universe.owner() == Some(node);
     let must_move = held && name.is_none() && universe.servers() >= 3;
     scheduler::stall(node, which);
     let within = TAKEN_OVER_WITHIN + universe.extra_failover_ms();
     if must_move && fault.lasts > within {
         scheduler::world_ms(within).await;
-        if universe.holder().is_none_or(|holder| holder == node) {
+        if universe.owner().is_none_or(|owner| owner == node) {
             universe.with(|s| {
                 s.check(Err(format!(
                     "stalls: no other node owns the VIP although the driver of node-{node} has stalled for {within} ms"
@@ -58,7 +58,7 @@ pub async fn of_one_task(universe: &Universe, node: usize, fault: Fault) {
 /// Stalls Raft on all nodes, which must not delay the renewal of the lease.
 pub async fn of_all_libraries(universe: &Universe) {
     let _alone = universe.stall_lock.lock().await;
-    let Some(holder) = steady(universe).await else {
+    let Some(owner) = steady(universe).await else {
         return;
     };
     universe.with(|s| s.counts.add("slow entries with a steady VIP owner"));
@@ -68,7 +68,7 @@ pub async fn of_all_libraries(universe: &Universe) {
     let mut lost = false;
     for _ in 0..APPLIES_FOR / POLL_MS {
         scheduler::world_ms(POLL_MS).await;
-        lost |= universe.holder() != Some(holder);
+        lost |= universe.owner() != Some(owner);
     }
     for node in 1..=universe.size() {
         scheduler::end_stall(node);
@@ -76,7 +76,7 @@ pub async fn of_all_libraries(universe: &Universe) {
     if lost {
         universe.with(|s| {
             s.check(Err(format!(
-                "stalls: node-{holder} lost the VIP while an entry took {APPLIES_FOR} ms to apply"
+                "stalls: node-{owner} lost the VIP while an entry took {APPLIES_FOR} ms to apply"
             )))
         });
     }
@@ -84,14 +84,14 @@ pub async fn of_all_libraries(universe: &Universe) {
 
 /// Waits for a steady VIP owner.
 async fn steady(universe: &Universe) -> Option<usize> {
-    let (mut holder, mut since) = (None, 0);
+    let (mut owner, mut since) = (None, 0);
     for at in (0..STEADY_WITHIN).step_by(POLL_MS as usize) {
-        let now = universe.holder();
-        if now != holder {
-            (holder, since) = (now, at);
+        let now = universe.owner();
+        if now != owner {
+            (owner, since) = (now, at);
         }
-        if holder.is_some() && at - since >= STEADY {
-            return holder;
+        if owner.is_some() && at - since >= STEADY {
+            return owner;
         }
         scheduler::world_ms(POLL_MS).await;
     }

@@ -35,10 +35,10 @@ fn read<T: Record>(body: &[u8]) -> Option<T> {
 
 /// Encodes a changed message with the versions of the original.
 fn written<T: Record>(message: &T, as_was: &[u8]) -> Vec<u8> {
-    let (Some(at), Some(speaks)) = (version_of(as_was), sender_versions(as_was)) else {
+    let (Some(at), Some(record_versions)) = (version_of(as_was), sender_versions(as_was)) else {
         return as_was.to_vec();
     };
-    encode_message(at, speaks, message).unwrap_or_else(|_| as_was.to_vec())
+    encode_message(at, record_versions, message).unwrap_or_else(|_| as_was.to_vec())
 }
 
 /// Applies the bug to an outgoing message.
@@ -100,9 +100,9 @@ pub fn asked(planted: Planted, to: usize, call: Call, body: &[u8]) -> Vec<u8> {
 }
 
 /// The apparent sender of a call to a node that has granted its lease to `promised`.
-pub fn heard_as(planted: Planted, call: Call, from: NodeId, promised: Option<NodeId>) -> NodeId {
+pub fn heard_as(planted: Planted, call: Call, from: NodeId, granted: Option<NodeId>) -> NodeId {
     match (planted, call) {
-        (Planted::ReleasesFromAnyone, Call::Release) => promised.unwrap_or(from),
+        (Planted::ReleasesFromAnyone, Call::Release) => granted.unwrap_or(from),
         _ => from,
     }
 }
@@ -149,12 +149,12 @@ pub fn answered(
     let (Some(lease), Some(mut reply)) = (read::<Lease>(body), read::<LeaseAnswer>(&answer)) else {
         return answer;
     };
-    if universe.planted == Planted::SpeaksForOthers {
+    if universe.planted == Planted::Impersonates {
         let report = Arc::make_mut(&mut reply.report);
-        (report.speaks, report.agent_version) = (NEW, "0.2".to_owned());
+        (report.record_versions, report.agent_version) = (NEW, "0.2".to_owned());
     }
     reply.result = match (universe.planted, reply.result) {
-        (Planted::PromisesToTwo, Err(LeaseRefusal::Promised(_) | LeaseRefusal::LaterTerm(_)))
+        (Planted::GrantsToTwo, Err(LeaseRefusal::GrantedTo(_) | LeaseRefusal::LaterTerm(_)))
         | (Planted::IgnoresLaterTerm, Err(LeaseRefusal::LaterTerm(_))) => Ok(()),
         (Planted::PreVoteWrittenDown, Ok(())) => {
             let known = universe.with(|s| s.nodes[to].pre_voted);

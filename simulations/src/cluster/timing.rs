@@ -127,7 +127,7 @@ async fn propose(universe: &Arc<Universe>, choices: &[(Timing, u64)]) -> Checked
     for _ in 0..50 {
         let (node, leader) = owner(universe).await?;
         let facts = leader.consensus.facts();
-        let from = facts.timing_settings(universe.promise);
+        let from = facts.timing_settings(universe.failover_timeout);
         let (timing, ms) = choices[below(choices.len() as u64) as usize];
         let to = from.with(Some(timing), Some(Duration::from_millis(ms)));
         if from == to {
@@ -160,7 +160,7 @@ async fn propose(universe: &Arc<Universe>, choices: &[(Timing, u64)]) -> Checked
 }
 
 async fn expect_no_interruption(universe: &Universe, to: TimingSettings) -> Checked {
-    let seen = || universe.with(|s| (s.segment.holders(), s.counts.of.get("claims").copied()));
+    let seen = || universe.with(|s| (s.segment.owners(), s.counts.of.get("claims").copied()));
     let before = seen();
     stored_by_all(universe, to).await?;
     world_ms(1000).await;
@@ -218,7 +218,7 @@ async fn stored_by_all(universe: &Universe, to: TimingSettings) -> Checked {
 }
 
 fn current_owner(universe: &Universe) -> Option<(usize, Running)> {
-    let node = universe.holder()?;
+    let node = universe.owner()?;
     universe.leader().filter(|(leader, _)| *leader == node)
 }
 

@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Connections per thousand that come from a new address.
-const NEWCOMERS: u64 = 20;
+const NEW_CLIENTS: u64 = 20;
 /// The same if servers have few slots, because a new client may use any server.
-const NEWCOMERS_IN_A_CROWD: u64 = 300;
+const NEW_CLIENTS_PER_BURST: u64 = 300;
 /// A client's connection timeout.
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 /// Connections per thousand before which a client waits until its binding has almost expired.
@@ -36,14 +36,14 @@ pub fn start(universe: &Arc<Universe>) -> Served {
         let (universe, served) = (universe.clone(), served.clone());
         scheduler::spawn_on(WORLD, async move {
             let mut who = client;
-            let newcomers = match universe.slots_each {
-                0 => NEWCOMERS,
-                _ => NEWCOMERS_IN_A_CROWD,
+            let new_clients = match universe.slots_each {
+                0 => NEW_CLIENTS,
+                _ => NEW_CLIENTS_PER_BURST,
             };
             loop {
                 scheduler::world_ms(scheduler::between(50, 500)).await;
                 // Sometimes the client takes a new address.
-                if scheduler::happens(newcomers) {
+                if scheduler::happens(new_clients) {
                     who += CLIENTS;
                 }
                 if scheduler::happens(STAY_AWAY) {
@@ -70,7 +70,7 @@ async fn come(universe: &Arc<Universe>, client: usize, who: usize) -> bool {
     scheduler::world_ms(1).await;
     let running = universe.running(node).filter(|_| {
         universe.with(|s| {
-            s.segment.holders().contains(&node) || universe.planted == Planted::ProxyIgnoresLease
+            s.segment.owners().contains(&node) || universe.planted == Planted::ProxyIgnoresLease
         })
     });
     let Some(running) = running else {
@@ -90,7 +90,7 @@ async fn come(universe: &Arc<Universe>, client: usize, who: usize) -> bool {
 /// Refreshes the client's ARP cache after a failed connection.
 async fn resolve(universe: &Arc<Universe>, client: usize) -> bool {
     scheduler::world_ms(scheduler::between(200, 1000)).await;
-    universe.with(|s| s.segment.neighbour[client] = s.segment.holders().first().copied());
+    universe.with(|s| s.segment.neighbour[client] = s.segment.owners().first().copied());
     false
 }
 

@@ -44,7 +44,7 @@ pub struct Universe {
     /// Set in the theme `survivors`.
     pub survivors: Option<survivors::Setup>,
     /// The failover timeout.
-    pub promise: Duration,
+    pub failover_timeout: Duration,
     /// The `maxconn` of each server, or 0 for unlimited.
     pub slots_each: u32,
     /// Serialises the users' commands.
@@ -100,7 +100,7 @@ impl Universe {
             planted,
             theme,
             survivors: (theme == Theme::Survivors).then(|| survivors::Setup::of(run)),
-            promise: Duration::from_millis(run.promise),
+            failover_timeout: Duration::from_millis(run.failover_timeout),
             slots_each: match run.theme {
                 Theme::Crowded => 2 + (mix(run.seed ^ 0x736c_6f74) % 3) as u32,
                 _ => 0,
@@ -117,7 +117,7 @@ impl Universe {
 
     /// Milliseconds by which the failover timeout exceeds the default. Time bounds grow by as much.
     pub fn extra_failover_ms(&self) -> u64 {
-        (self.promise.as_millis() as u64).saturating_sub(super::PROMISE)
+        (self.failover_timeout.as_millis() as u64).saturating_sub(super::FAILOVER_TIMEOUT)
     }
 
     pub fn calm_down(&self) {
@@ -256,8 +256,8 @@ impl Universe {
         leading.max_by_key(|(_, r)| r.consensus.raft_status().term)
     }
 
-    pub fn holder(&self) -> Option<usize> {
-        self.with(|s| s.segment.holders().first().copied())
+    pub fn owner(&self) -> Option<usize> {
+        self.with(|s| s.segment.owners().first().copied())
     }
 
     /// Checks the invariants after `me` has applied an entry.
@@ -305,9 +305,9 @@ impl Universe {
                 trace::fnv(trace::FNV, text.as_bytes())
             });
         self.with(|s| {
-            let speaks = consensus.versions().speaks();
+            let record_versions = consensus.versions().record_versions();
             let (index, versions) = (applied.applied_index, &mut s.invariants.versions);
-            match versions.on_applied(me, speaks, index, &applied.facts) {
+            match versions.on_applied(me, record_versions, index, &applied.facts) {
                 Ok(true) => s.counts.add("versions activated"),
                 Ok(false) => {}
                 Err(what) => s.check(Err(what)),

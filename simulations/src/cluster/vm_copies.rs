@@ -71,10 +71,10 @@ pub async fn run(universe: &Arc<Universe>) {
 pub async fn announce(universe: Arc<Universe>) {
     loop {
         world_ms(ANNOUNCE_INTERVAL).await;
-        for holder in universe.with(|s| s.segment.holders()) {
-            let contested = universe.with(|s| s.segment.sees_another_holder(holder));
-            if let Some(running) = universe.running(holder).filter(|_| contested) {
-                scheduler::spawn_on(holder, async move {
+        for owner in universe.with(|s| s.segment.owners()) {
+            let contested = universe.with(|s| s.segment.sees_another_owner(owner));
+            if let Some(running) = universe.running(owner).filter(|_| contested) {
+                scheduler::spawn_on(owner, async move {
                     running.consensus.history().on_foreign_claim();
                     running.driver.send(Event::Tick);
                 });
@@ -90,23 +90,23 @@ impl Scenario<'_> {
             self.shrink_to_one_voter().await?;
         }
         self.write().await?;
-        let (holder, _) = self.holder().await?;
+        let (owner, _) = self.owner().await?;
         let running = self.running();
         let node = match below(2) {
-            0 => holder,
+            0 => owner,
             _ => running[below(running.len() as u64) as usize],
         };
         let fenced = match (self.universe.theme, below(8)) {
             (Theme::Clones, 0) => self.relocate(node),
             (Theme::Clones, _) => self.clone_node(node).await?,
-            (_, 0) if self.votes_alone(holder) => self.reboot_last_survivor(holder).await,
+            (_, 0) if self.votes_alone(owner) => self.reboot_last_survivor(owner).await,
             _ => self.revert(node).await?,
         };
-        self.holder().await?;
+        self.owner().await?;
         self.settle().await;
         self.write().await?;
         self.expect_fenced(fenced)?;
-        let (holder, running) = self.holder().await?;
+        let (owner, running) = self.owner().await?;
         let facts = running.consensus.facts();
         let has = |note: &&String| {
             let mut events = facts.events.after(0);
@@ -114,7 +114,7 @@ impl Scenario<'_> {
         };
         match self.acknowledged.iter().find(|note| !has(note)) {
             Some(lost) => Err(format!(
-                "what was acknowledged survives: node-{holder} lacks {lost}"
+                "what was acknowledged survives: node-{owner} lacks {lost}"
             )),
             None => Ok(()),
         }
@@ -155,9 +155,7 @@ impl Scenario<'_> {
         let start = self.isolate(node);
         // Only a VIP owner that the copy can see keeps it from claiming.
         self.allow_overlap(
-            with_memory
-                || start == Start::OtherSegment
-                || (was_sole && universe.holder().is_none()),
+            with_memory || start == Start::OtherSegment || (was_sole && universe.owner().is_none()),
         );
         if with_memory {
             scheduler::resume(node);
@@ -194,7 +192,7 @@ impl Scenario<'_> {
         }
         for _ in 0..below(3) {
             let reason = HandoverReason::Operator("the scenario".to_owned());
-            self.holder()
+            self.owner()
                 .await?
                 .1
                 .driver
@@ -219,18 +217,18 @@ impl Scenario<'_> {
         if below(2) == 0 {
             self.write().await?;
         }
-        let describe = |(holder, running): (usize, Running)| {
+        let describe = |(owner, running): (usize, Running)| {
             let news = running.consensus.raft_status();
-            (holder, news.term, news.voters, news.addresses)
+            (owner, news.term, news.voters, news.addresses)
         };
-        let before = describe(self.holder().await?);
+        let before = describe(self.owner().await?);
         let start = self.isolate(clone);
         self.allow_overlap(start == Start::OtherSegment);
         agent::start(universe, clone, false);
         self.reconnect(clone, start, true).await?;
         universe.with(|s| s.network.cut.clear());
         self.settle().await;
-        let after = describe(self.holder().await?);
+        let after = describe(self.owner().await?);
         if before != after {
             return Err(format!(
                 "clone: the cluster changed from {before:?} to {after:?}"
@@ -298,7 +296,7 @@ impl Scenario<'_> {
         });
         world_ms(RESOLVED_WITHIN + 1).await;
         self.allow_overlap(false);
-        match universe.with(|s| s.segment.holders()).as_slice() {
+        match universe.with(|s| s.segment.owners()).as_slice() {
             [] | [_] => Ok(by_arp),
             both => Err(format!(
                 "one holder: {both:?} still own the VIP {RESOLVED_WITHIN} ms after they were connected"
@@ -308,9 +306,9 @@ impl Scenario<'_> {
 
     async fn shrink_to_one_voter(&self) -> Checked {
         loop {
-            let (holder, _) = self.holder().await?;
-            let other = self.running().into_iter().rfind(|node| *node != holder);
-            match other.filter(|_| !self.votes_alone(holder)) {
+            let (owner, _) = self.owner().await?;
+            let other = self.running().into_iter().rfind(|node| *node != owner);
+            match other.filter(|_| !self.votes_alone(owner)) {
                 Some(other) => self.universe.lose_power(other),
                 None => return Ok(()),
             }
@@ -320,7 +318,7 @@ impl Scenario<'_> {
 
     /// Commits a few entries through the VIP owner and lets them replicate.
     async fn write(&mut self) -> Checked {
-        let (holder, running) = self.holder().await?;
+        let (owner, running) = self.owner().await?;
         for _ in 0..between(1, 6) {
             let text = format!("write {}", self.acknowledged.len());
             let note = Command::Note {
@@ -329,12 +327,12 @@ impl Scenario<'_> {
             };
             let (stamped, consensus) = (agent::stamped(&running, note), running.consensus.clone());
             let proposal =
-                scheduler::spawn_on(holder, async move { consensus.propose(stamped).await });
+                scheduler::spawn_on(owner, async move { consensus.propose(stamped).await });
             match within_patience(proposal).await {
                 Some(Ok(Ok(_))) => self.acknowledged.push(text),
                 failed => {
                     return Err(format!(
-                        "liveness: node-{holder} does not commit: {failed:?}"
+                        "liveness: node-{owner} does not commit: {failed:?}"
                     ));
                 }
             }
@@ -343,13 +341,13 @@ impl Scenario<'_> {
         Ok(())
     }
 
-    async fn holder(&self) -> Checked<(usize, Running)> {
+    async fn owner(&self) -> Checked<(usize, Running)> {
         let bound = SERVES_WITHIN + 2 * self.universe.extra_failover_ms();
         let deadline = world_now() + bound * 1_000_000;
         while world_now() < deadline {
             if let Some(found) = self
                 .universe
-                .holder()
+                .owner()
                 .and_then(|n| Some((n, self.universe.running(n)?)))
             {
                 return Ok(found);

@@ -4,13 +4,13 @@ use ha_core::base::id::{Epoch, NodeId};
 
 /// Checks which kernels answer for the VIP, regardless of what the controllers report.
 #[derive(Debug, Default)]
-pub struct OneHolder {
+pub struct OneOwner {
     last: Option<(NodeId, Epoch)>,
     /// The number of changes of owner.
     pub changes: u64,
 }
 
-impl OneHolder {
+impl OneOwner {
     /// Checks the nodes that answer at this instant.
     pub fn look(
         &mut self,

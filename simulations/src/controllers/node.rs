@@ -3,16 +3,16 @@
 use ha_core::base::id::{Epoch, NodeId};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::controller::{Action, Controller, ControllerSettings, Event, NodeReport};
-use ha_core::control::lease::Promise;
+use ha_core::control::lease::VoterGrant;
 use ha_core::model::Role;
 use std::time::Duration;
 
 /// The failover timeout.
-pub const PROMISE: Duration = Duration::from_millis(300);
+pub const FAILOVER_TIMEOUT: Duration = Duration::from_millis(300);
 
 pub struct Running {
     pub controller: Controller,
-    pub promise: Promise,
+    pub grant: VoterGrant,
     /// Events are deferred until this time, in global microseconds.
     pub paused_until: u64,
 }
@@ -52,7 +52,7 @@ impl Node {
         let local = self.local(now);
         let settings = ControllerSettings {
             lease: self.lease,
-            ..ControllerSettings::of(self.id, Role::Server, PROMISE)
+            ..ControllerSettings::of(self.id, Role::Server, FAILOVER_TIMEOUT)
         };
         let mut controller = Controller::new(settings, local);
         controller.step(
@@ -66,14 +66,14 @@ impl Node {
                 .into(),
             ),
         );
-        let promise = if quiet {
-            Promise::starting(local, PROMISE, self.durable_term)
+        let grant = if quiet {
+            VoterGrant::starting(local, FAILOVER_TIMEOUT, self.durable_term)
         } else {
-            Promise::starting(Instant::ZERO, PROMISE, self.durable_term)
+            VoterGrant::starting(Instant::ZERO, FAILOVER_TIMEOUT, self.durable_term)
         };
         self.running = Some(Running {
             controller,
-            promise,
+            grant,
             paused_until: 0,
         });
         self.wake = now;
@@ -100,7 +100,7 @@ impl Node {
         Some(silent.map_or(wakes, |at| at.min(wakes)))
     }
 
-    pub fn tell(&mut self, now: u64, event: Event) -> Vec<Action> {
+    pub fn feed(&mut self, now: u64, event: Event) -> Vec<Action> {
         let local = self.local(now);
         let Some(r) = &mut self.running else {
             return Vec::new();

@@ -9,8 +9,8 @@ mod vip_probe;
 pub use faults::FAULTS;
 
 use super::Summary;
-use super::invariant::OneHolder;
-use super::node::{Node, PROMISE};
+use super::invariant::OneOwner;
+use super::node::{FAILOVER_TIMEOUT, Node};
 use super::rng::Rng;
 use election::{ELECTION_US, Election};
 use ha_core::base::hash::mix;
@@ -36,7 +36,7 @@ pub enum Planted {
     /// A restarted voter does not wait out its earlier lease grant.
     NoWaitAfterRestart,
     /// A voter grants every lease request.
-    PromisesToTwo,
+    GrantsToTwo,
     /// The lease is longer than its grant.
     LeaseTooLong,
     /// Validity is counted from the arrival of the answer.
@@ -46,7 +46,7 @@ pub enum Planted {
 impl Planted {
     pub const ALL: [(&'static str, Planted); 4] = [
         ("no-wait-after-restart", Planted::NoWaitAfterRestart),
-        ("promises-to-two", Planted::PromisesToTwo),
+        ("promises-to-two", Planted::GrantsToTwo),
         ("lease-too-long", Planted::LeaseTooLong),
         ("counted-from-arrival", Planted::CountedFromArrival),
     ];
@@ -71,7 +71,7 @@ pub struct World {
     reports: Vec<Arc<NodeReport>>,
     down_until: Vec<u64>,
     planted: Planted,
-    watch: OneHolder,
+    watch: OneOwner,
     summary: Summary,
     next_fault: u64,
     held_us: u64,
@@ -83,9 +83,9 @@ impl World {
     pub fn new(seed: u64, nodes: u8, planted: Planted) -> Self {
         let mut rng = Rng::new(seed);
         let lease = if planted == Planted::LeaseTooLong {
-            PROMISE * 3 / 2
+            FAILOVER_TIMEOUT * 3 / 2
         } else {
-            PROMISE * 4 / 5
+            FAILOVER_TIMEOUT * 4 / 5
         };
         let mut state = ClusterState::default();
         let make = |i: u8| Node {
@@ -107,7 +107,7 @@ impl World {
                 address: ip,
                 role: Role::Server,
                 version: String::new(),
-                speaks: CURRENT,
+                record_versions: CURRENT,
                 checks: CheckKind::known_set(),
             };
             // Cannot be refused, because names and addresses are unique.
@@ -142,7 +142,7 @@ impl World {
             reports: vec![HEALTHY.clone(); n],
             down_until: vec![0; n],
             planted,
-            watch: OneHolder::default(),
+            watch: OneOwner::default(),
             summary: Summary::default(),
             next_fault: 3_000_000,
             held_us: 0,
@@ -154,7 +154,7 @@ impl World {
         let end = self.now + seconds * 1_000_000;
         let facts = self.state.facts.clone();
         for i in 0..self.nodes.len() {
-            self.tell(i, Event::Applied(facts.clone()), trace);
+            self.feed(i, Event::Applied(facts.clone()), trace);
         }
         self.run_until(end, end - CALM_US, trace);
         (self.summary.total_ms, self.summary.held_ms) = (self.total_us / 1000, self.held_us / 1000);
@@ -193,7 +193,7 @@ impl World {
             self.elect(trace);
             for i in 0..self.nodes.len() {
                 if self.nodes[i].is_due(self.now) {
-                    self.tell(i, Event::Tick, trace);
+                    self.feed(i, Event::Tick, trace);
                 }
             }
             self.look(trace);
@@ -250,8 +250,8 @@ impl World {
         trace(self.now, what);
     }
 
-    fn tell(&mut self, i: usize, event: Event, trace: &mut dyn FnMut(u64, &str)) {
-        let actions = self.nodes[i].tell(self.now, event);
+    fn feed(&mut self, i: usize, event: Event, trace: &mut dyn FnMut(u64, &str)) {
+        let actions = self.nodes[i].feed(self.now, event);
         for action in actions {
             self.act(i, action, trace);
         }
@@ -263,19 +263,19 @@ impl World {
             Action::SendLease { lease, to } => {
                 let me = self.nodes[i].id;
                 let own = self.nodes[i].running.as_mut().map(|r| {
-                    r.promise.note_term(lease.term);
-                    r.promise.on_lease(local, me, lease)
+                    r.grant.note_term(lease.term);
+                    r.grant.on_lease(local, me, lease)
                 });
                 if own == Some(Ok(())) {
                     self.send_all(i, &to, || Message::Lease(lease));
-                    self.tell(i, self.answered(i, lease, Ok(())), trace);
+                    self.feed(i, self.answered(i, lease, Ok(())), trace);
                 }
             }
             Action::Ping { ping, to } => self.send_all(i, &to, || Message::Lease(ping)),
             Action::SendRelease { release, to } => {
                 let me = self.nodes[i].id;
                 if let Some(r) = &mut self.nodes[i].running {
-                    r.promise.on_release(me, release);
+                    r.grant.on_release(me, release);
                 }
                 self.send_all(i, &to, || Message::Release(release));
             }
@@ -293,7 +293,7 @@ impl World {
             Action::Drop { why, number } => {
                 self.note(&format!("node-{} released the VIP: {why:?}", i + 1), trace);
                 self.nodes[i].kernel = None;
-                self.tell(i, Event::Dropped { number }, trace);
+                self.feed(i, Event::Dropped { number }, trace);
             }
             Action::Campaign => {
                 self.summary.campaigns += 1;

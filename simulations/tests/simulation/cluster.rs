@@ -2,7 +2,7 @@
 
 use ha_simulations::cluster::counts::Counts;
 use ha_simulations::cluster::plan::{Fault, Kind, Theme};
-use ha_simulations::cluster::{LONG_PROMISE, PROMISE, Run, planted, run};
+use ha_simulations::cluster::{FAILOVER_TIMEOUT, LONG_FAILOVER_TIMEOUT, Run, planted, run};
 use ha_simulations::sweep::replay;
 
 const SECONDS: u64 = 1000;
@@ -50,7 +50,7 @@ fn seeds_that_once_failed_do_not_fail_again() {
         let theme = named.unwrap_or(Theme::of(number(0)));
         let mut again = Run::themed(number(0), number(1) * SECONDS, theme);
         if words.len() > 3 {
-            again.promise = number(3);
+            again.failover_timeout = number(3);
         }
         assert_eq!(
             run(again.clone()).violation,
@@ -170,8 +170,8 @@ fn pins_hold_and_spill_over_ends() {
 fn only_the_recovered_node_serves() {
     let counts = passing_runs(Theme::Alone, 0..10, 20);
     let taken_over = counts.get("nodes recovered alone");
-    let told = counts.get("former members refused");
-    assert!(taken_over >= 10 && told > 20, "{taken_over} {told}");
+    let reported = counts.get("former members refused");
+    assert!(taken_over >= 10 && reported > 20, "{taken_over} {reported}");
 }
 
 /// An action is neither repeated nor lost when a node fails during it.
@@ -198,7 +198,7 @@ fn the_leader_accepts_writes_with_a_long_failover_timeout() {
         let calm = Run {
             nodes: 3,
             witness: false,
-            promise: LONG_PROMISE,
+            failover_timeout: LONG_FAILOVER_TIMEOUT,
             // This theme has no packet loss.
             theme: Theme::Draining,
             faults: Some(vec![late]),
@@ -217,7 +217,11 @@ fn the_leader_accepts_writes_with_a_long_failover_timeout() {
 #[test]
 fn a_leader_that_receives_no_replies_is_replaced() {
     // An even `into` selects inbound loss: 66 drops 96 % and 70 drops everything.
-    for (nodes, promise, into) in [(3, PROMISE, 70), (3, LONG_PROMISE, 70), (5, PROMISE, 66)] {
+    for (nodes, failover_timeout, into) in [
+        (3, FAILOVER_TIMEOUT, 70),
+        (3, LONG_FAILOVER_TIMEOUT, 70),
+        (5, FAILOVER_TIMEOUT, 66),
+    ] {
         let loss = Fault {
             at: 5 * SECONDS,
             kind: Kind::OneWayLoss,
@@ -227,12 +231,15 @@ fn a_leader_that_receives_no_replies_is_replaced() {
         };
         let outcome = run(Run {
             nodes,
-            promise,
+            failover_timeout,
             theme: Theme::OneWay,
             faults: Some(vec![loss]),
             ..short(0)
         });
-        assert_eq!(outcome.violation, None, "{nodes} nodes, {promise} ms");
+        assert_eq!(
+            outcome.violation, None,
+            "{nodes} nodes, {failover_timeout} ms"
+        );
         assert!(outcome.counts.of["elections"] > 1);
     }
 }

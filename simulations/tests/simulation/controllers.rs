@@ -8,7 +8,7 @@ fn quiet(seed: u64, nodes: u8, planted: Planted) -> Summary {
 }
 
 #[test]
-fn no_seed_of_the_fixed_sweep_has_two_holders_or_ends_without_one() {
+fn no_seed_has_two_owners_or_ends_without_one() {
     for nodes in [1, 2, 3, 5] {
         for seed in 0..40 {
             let s = quiet(seed, nodes, Planted::Nothing);

@@ -90,8 +90,8 @@ pub fn table() -> Vec<EntryPoint> {
             ),
             "the oldest idle connection is closed, or the new one if none is idle",
             (
-                "agent/tests/agent/wire/ways_in.rs",
-                "an_operator_with_more_connections_than_he_may_loses_his_oldest",
+                "agent/tests/agent/wire/connection_limits.rs",
+                "a_user_above_the_connection_limit_loses_the_oldest",
             ),
         ),
         row(
@@ -105,8 +105,8 @@ pub fn table() -> Vec<EntryPoint> {
             ),
             "its oldest connection is closed; the request is rejected",
             (
-                "agent/tests/agent/wire/ways_in.rs",
-                "a_member_with_more_connections_than_it_may_loses_its_oldest",
+                "agent/tests/agent/wire/connection_limits.rs",
+                "a_member_above_the_connection_limit_loses_the_oldest",
             ),
         ),
         row(
@@ -119,8 +119,8 @@ pub fn table() -> Vec<EntryPoint> {
             ),
             "rejected, and logged with the sender",
             (
-                "agent/tests/agent/wire/evil.rs",
-                "a_member_that_says_what_cannot_be_neither_stops_the_service_nor_moves_it",
+                "agent/tests/agent/wire/hostile_member.rs",
+                "impossible_peer_messages_neither_stop_nor_move_the_service",
             ),
         ),
         row(
@@ -132,8 +132,8 @@ pub fn table() -> Vec<EntryPoint> {
             ),
             "the request waits",
             (
-                "agent/tests/agent/wire/ways_in.rs",
-                "on_the_local_socket_one_question_too_many_waits_and_only_its_owner_opens_it",
+                "agent/tests/agent/wire/connection_limits.rs",
+                "the_local_socket_is_private_and_limits_concurrent_requests",
             ),
         ),
         row(
@@ -147,7 +147,7 @@ pub fn table() -> Vec<EntryPoint> {
             "a new connection waits; an idle one or one with an overlong line is closed",
             (
                 "agent/web/src/haproxy/socket/serve.rs",
-                "who_says_too_much_or_nothing_is_closed_and_one_too_many_waits",
+                "request_size_idle_time_and_connections_are_limited",
             ),
         ),
         row(
@@ -186,7 +186,7 @@ pub fn table() -> Vec<EntryPoint> {
             "reset or queued",
             (
                 "agent/proxy/tests/proxy/files.rs",
-                "a_client_has_as_many_sessions_as_its_limit_and_others_have_theirs",
+                "the_session_limit_applies_per_client",
             ),
         ),
         row(
@@ -198,7 +198,10 @@ pub fn table() -> Vec<EntryPoint> {
                 HEADERS_MAX >> 10
             ),
             "status 431 or 408, then the connection is closed",
-            ("agent/proxy/tests/proxy/http/ends.rs", "heads_have_bounds"),
+            (
+                "agent/proxy/tests/proxy/http/ends.rs",
+                "header_sizes_are_limited",
+            ),
         ),
         row(
             "PROXY protocol headers",
@@ -207,8 +210,8 @@ pub fn table() -> Vec<EntryPoint> {
             format!("{V2_MAX} bytes, {PROXY_HEADER_TIMEOUT:?}"),
             "reset",
             (
-                "agent/proxy/tests/proxy/sessions/announced.rs",
-                "nobody_else_is_let_in_with_or_without_a_header",
+                "agent/proxy/tests/proxy/sessions/proxy_protocol.rs",
+                "untrusted_peers_are_refused_with_or_without_a_header",
             ),
         ),
         row(
@@ -239,7 +242,7 @@ pub fn table() -> Vec<EntryPoint> {
             "the connection is closed; undelivered notifications are retried",
             (
                 "agent/notify/src/mail.rs",
-                "a_server_that_talks_without_end_is_left",
+                "an_endless_server_reply_is_aborted",
             ),
         ),
         row(

@@ -200,9 +200,9 @@ fn server_is(cluster: &Cluster, path: &str, wanted: &str) -> Result<(), String> 
 
 /// A value from the VIP owner's statistics. Needs [`WEB`].
 fn figure(cluster: &Cluster, proxy: &str, name: &str, column: &str) -> Result<u64, String> {
-    let holder = cluster.holder().ok_or("nobody holds")?;
+    let owner = cluster.owner().ok_or("nobody holds")?;
     let words = ["curl", "-sSf", "http://127.0.0.1:8404/stats;csv"];
-    let table = cluster.machine(holder).run(&words, SOON).ok()?;
+    let table = cluster.machine(owner).run(&words, SOON).ok()?;
     let figure = servers::figure(&table, proxy, name, column);
     figure
         .and_then(|figure| figure.parse().ok())

@@ -91,11 +91,11 @@ pub fn tested(printed: &str) -> Vec<Look> {
     let mut ran = BTreeMap::new();
     for line in printed.lines() {
         // Lines may start with a timestamp.
-        let said = line
+        let output = line
             .split_once("test ")
             .and_then(|(_, l)| l.split_once(" ... "))
             .or_else(|| nextest_result(line));
-        match said.map(|(path, how)| (path, how.trim())) {
+        match output.map(|(path, how)| (path, how.trim())) {
             Some((path, "ok")) => ran.insert(path, Ok("passed".to_owned())),
             Some((path, "FAILED")) => ran.insert(path, Err("failed".to_owned())),
             _ => None,
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_must_is_looked_at_and_has_a_breach() {
+    fn every_mandatory_requirement_has_a_check_and_a_breach() {
         let requirements = all();
         let musts = requirements.iter().filter(|r| r.priority == "must");
         let (has, lacks): (Vec<_>, Vec<_>) =
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_judged_by_its_looks_or_else_by_its_tests_where_they_ran() {
+    fn a_row_is_judged_by_its_checks_or_else_its_tests() {
         let of = |shown: &[&str]| Requirement {
             id: "D1".to_owned(),
             priority: "must".to_owned(),

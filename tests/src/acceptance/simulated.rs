@@ -117,11 +117,11 @@ pub fn hear(
 ) -> Result<String, String> {
     let script =
         format!("printf %s '{words}' | curl -sS --max-time 2 --interface {device} telnet://{to}");
-    let told = client.run(&["sh", "-c", &script], Duration::from_secs(10));
+    let reported = client.run(&["sh", "-c", &script], Duration::from_secs(10));
     // A timeout is expected if the server keeps the connection open.
-    match String::from_utf8_lossy(&told.stdout).lines().next() {
+    match String::from_utf8_lossy(&reported.stdout).lines().next() {
         Some(line) => Ok(line.to_owned()),
-        None => Err(format!("{device} at {to}: {}", told.stderr.trim())),
+        None => Err(format!("{device} at {to}: {}", reported.stderr.trim())),
     }
 }
 

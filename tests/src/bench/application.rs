@@ -87,9 +87,9 @@ pub fn measure(system: &mut dyn Applications, is_silent: bool, runs: usize) -> W
         std::thread::sleep(INTER + INTER * run as u32 / runs as u32);
         let home = wait::until("a server", PATIENCE, || served_by(system, PATIENCE));
         // The query to another node is the slower case.
-        if system.holder() == Some(home) {
+        if system.owner() == Some(home) {
             system.graceful_move(home);
-            system.wait_for_other_holder(home, PATIENCE);
+            system.wait_for_other_owner(home, PATIENCE);
             system.restore(home);
         }
         let home = wait::until("a server", PATIENCE, || served_by(system, PATIENCE));

@@ -97,7 +97,7 @@ pub fn measure(peer: &Peer, settings: &Settings) -> Report {
             let _haproxy = haproxy(cluster.machine(3), peer, threads, work, targets[2]);
             targets.iter().for_each(|to| wait_for_service(client, *to));
             let round = |number| {
-                cluster.make_holder(1, BOUND);
+                cluster.make_owner(1, BOUND);
                 let sides = rotated(number, targets, |to| {
                     let (rate, failures) = run(client, work, to, settings.time);
                     (rate / scale, failures)

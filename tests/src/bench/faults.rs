@@ -64,7 +64,8 @@ pub struct Run {
     /// The same between their ends, so it includes late replies.
     pub stall_ms: f64,
     /// Milliseconds from the first failed connection to the last. Service may return gradually.
-    pub trouble_ms: f64,
+    #[serde(rename = "trouble_ms")]
+    pub disruption_ms: f64,
     /// Milliseconds until the old owner dropped the VIP: `None` if over 3 s, 0 on power loss.
     pub gone_ms: Option<f64>,
     pub failed: usize,
@@ -77,14 +78,16 @@ pub struct Run {
     pub moved: (u8, u8),
     pub server_was_hit: bool,
     /// Pairs of nodes in a split brain.
-    pub two_holders: usize,
+    #[serde(rename = "two_holders")]
+    pub two_owners: usize,
 }
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Series {
     pub gap: Figures,
     pub stall: Figures,
-    pub trouble: Figures,
+    #[serde(rename = "trouble")]
+    pub disruption: Figures,
     /// From the fault until the old owner's kernel dropped the VIP, if it did.
     pub gone: Figures,
     /// Runs in which the old owner kept the VIP for over 3 s.
@@ -92,7 +95,8 @@ pub struct Series {
     pub failed: usize,
     pub never_connected: usize,
     /// Runs with a split brain.
-    pub two_holders: usize,
+    #[serde(rename = "two_holders")]
+    pub two_owners: usize,
     pub runs: Vec<Run>,
 }
 
@@ -101,9 +105,9 @@ pub fn series(system: &mut dyn System, fault: Fault, runs: usize) -> Series {
     let done: Vec<_> = (1..=runs)
         .map(|number| {
             let run = once(system, fault);
-            let (Run { gap_ms, failed, failures, trouble_ms, .. }, (from, to)) = (&run, run.moved);
+            let (Run { gap_ms, failed, failures, disruption_ms, .. }, (from, to)) = (&run, run.moved);
             let name = fault.name();
-            eprintln!("  {name:<15} {number:>3}/{runs}  node-{from} -> node-{to}  gap {gap_ms:7.1} ms, {failed} failed within {trouble_ms:.0} ms {failures:?}");
+            eprintln!("  {name:<15} {number:>3}/{runs}  node-{from} -> node-{to}  gap {gap_ms:7.1} ms, {failed} failed within {disruption_ms:.0} ms {failures:?}");
             run
         })
         .collect();
@@ -116,7 +120,7 @@ pub fn series(system: &mut dyn System, fault: Fault, runs: usize) -> Series {
     Series {
         gap: figures(|run| run.gap_ms),
         stall: figures(|run| run.stall_ms),
-        trouble: figures(|run| run.trouble_ms),
+        disruption: figures(|run| run.disruption_ms),
         gone: Figures::of(
             done.iter()
                 .filter_map(|run| run.gone_ms)
@@ -125,13 +129,13 @@ pub fn series(system: &mut dyn System, fault: Fault, runs: usize) -> Series {
         kept: done.iter().filter(|run| run.gone_ms.is_none()).count(),
         failed: done.iter().map(|run| run.failed).sum(),
         never_connected: done.iter().map(|run| run.never_connected).sum(),
-        two_holders: done.iter().filter(|run| run.two_holders > 0).count(),
+        two_owners: done.iter().filter(|run| run.two_owners > 0).count(),
         runs: done,
     }
 }
 
 fn once(system: &mut dyn System, fault: Fault) -> Run {
-    let old = system.wait_for_holder(BOUND);
+    let old = system.wait_for_owner(BOUND);
     let observer = Observer::start(system.topology(), &[system.address().ip()]);
     let client = GapClient::start(system.topology().client(1), system.address());
     client.wait_for_service(STEADY, BOUND);
@@ -145,7 +149,7 @@ fn once(system: &mut dyn System, fault: Fault) -> Run {
     let (topology, address) = (system.topology(), system.address().ip());
     let (new, gone) = std::thread::scope(|scope| {
         let gone = scope.spawn(|| gone_after(topology.node(old), address, at));
-        let new = system.wait_for_other_holder(old, BOUND);
+        let new = system.wait_for_other_owner(old, BOUND);
         client.wait_for_service(STEADY, BOUND);
         (new, gone.join().expect("it looks at addresses"))
     });
@@ -164,7 +168,7 @@ fn once(system: &mut dyn System, fault: Fault) -> Run {
         gap_ms: gap.gap.as_secs_f64() * 1000.0,
         stall_ms: gap.stall.as_secs_f64() * 1000.0,
         gone_ms: gone.map(|after| after.as_secs_f64() * 1000.0),
-        trouble_ms: history.trouble().as_secs_f64() * 1000.0,
+        disruption_ms: history.disruption().as_secs_f64() * 1000.0,
         failed: gap.failed,
         failures: history
             .failures()
@@ -180,7 +184,7 @@ fn once(system: &mut dyn System, fault: Fault) -> Run {
         own_pause_ms: history.own_pause.as_secs_f64() * 1000.0,
         moved: (old, new),
         server_was_hit: server == Some(format!("server-{old}")),
-        two_holders: report.violations().len(),
+        two_owners: report.violations().len(),
     }
 }
 

@@ -11,9 +11,9 @@ pub struct SlowestIterations {
 }
 
 pub fn slowest_iterations(log: &str) -> SlowestIterations {
-    let told = |line: &&str| line.contains("held up") || line.contains(" slowest ");
+    let reported = |line: &&str| line.contains("held up") || line.contains(" slowest ");
     log.lines()
-        .filter(told)
+        .filter(reported)
         .fold(SlowestIterations::default(), |before, line| {
             let what = field(line, "what=").unwrap_or_default();
             SlowestIterations {
@@ -61,15 +61,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_of_all_lines_is_found_with_what_it_was() {
+    fn the_longest_iteration_is_found_with_its_event() {
         let log = "INFO took=9s something else\n\
                    WARN driver loop was held up took=41.5ms own=900.2µs what=\"lease answered\"\n\
                    DEBUG slowest driver iterations took=30ms what=\"tick\" own=12ms own_what=\"applied\"\n";
-        let told = SlowestIterations {
+        let reported = SlowestIterations {
             took: (41.5, "lease answered".to_owned()),
             own: (12.0, "applied".to_owned()),
         };
-        assert_eq!(slowest_iterations(log), told);
+        assert_eq!(slowest_iterations(log), reported);
         assert_eq!(slowest_iterations("nothing"), SlowestIterations::default());
     }
 }

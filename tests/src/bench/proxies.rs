@@ -39,8 +39,8 @@ impl Peer {
     }
 
     pub fn version(&self) -> String {
-        let said = Command::new(&self.program).arg("-v").output();
-        let text = said.map_or_else(
+        let printed = Command::new(&self.program).arg("-v").output();
+        let text = printed.map_or_else(
             |error| error.to_string(),
             |output| String::from_utf8_lossy(&output.stdout).into_owned(),
         );
@@ -165,7 +165,7 @@ impl Proxy {
             "balance = \"roundrobin\"\ncheck = {{ tcp = {SERVER_PORT}, inter = \"1s\" }}\n"
         );
         let config = Config {
-            promise: None,
+            failover_timeout: None,
             voter_timeout: None,
             on_quorum_loss: None,
             further: String::new(),
@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_peer_splices_unless_it_is_named_copying_and_has_as_many_threads() {
+    fn the_peer_splices_by_default_and_has_equal_threads() {
         let settings = |carries| Peer::settings(2, ([127, 0, 0, 1], 1).into(), carries, "::1");
         assert!(settings(Carries::Splicing).contains("option splice-auto"));
         assert!(settings(Carries::Splicing).contains("nbthread 2"));

@@ -101,7 +101,7 @@ impl Series<'_> {
 }
 
 fn once(system: &mut dyn System, fault: Fault, pause: Duration, pace: Pace) -> Effect {
-    let (old, address) = (system.wait_for_holder(BOUND), system.address());
+    let (old, address) = (system.wait_for_owner(BOUND), system.address());
     let observer = system.observe();
     // In direct mode a node installs the VIP when it starts, so it is also asked during the repair.
     let is_direct = !system.direct_ports().is_empty();
@@ -116,7 +116,7 @@ fn once(system: &mut dyn System, fault: Fault, pause: Duration, pace: Pace) -> E
 
     inject(system, fault, old);
     if fault != Fault::ShortSuspension {
-        system.wait_for_other_holder(old, BOUND);
+        system.wait_for_other_owner(old, BOUND);
     }
     ask_during(system, || sleep(pause));
     system.topology().heal();
@@ -131,7 +131,7 @@ fn once(system: &mut dyn System, fault: Fault, pause: Duration, pace: Pace) -> E
 
     drop(asking);
     let report = observer.finish();
-    report.assert_single_holder();
+    report.assert_single_owner();
     let moves = report.changes_of_hand(address.ip());
     assert!(moves > 0 || fault == Fault::ShortSuspension, "{report}");
     Effect {

@@ -118,7 +118,7 @@ fn wait_for_all_servers(system: &dyn System) {
 }
 
 fn once(system: &mut dyn System, streams: &Streams, fault: Fault) -> Round {
-    let old = system.wait_for_holder(BOUND);
+    let old = system.wait_for_owner(BOUND);
     let observer = system.observe();
     let asking = system.topology().keep_asking(system.address().ip());
     let before = streams.settle(HUNG);
@@ -130,7 +130,7 @@ fn once(system: &mut dyn System, streams: &Streams, fault: Fault) -> Round {
         streams.abandon(&dead, at);
         living.remove(&dead);
     }
-    let new = system.wait_for_other_holder(old, BOUND);
+    let new = system.wait_for_other_owner(old, BOUND);
     let during = streams.settle(HUNG);
     system.restore(old);
     let to_living_servers = living.values().sum::<usize>() + before.lost.len();

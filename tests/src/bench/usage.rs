@@ -160,14 +160,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_after_a_name_that_looks_like_fields() {
+    fn times_are_parsed_after_a_name_that_resembles_fields() {
         let stat = "12 (a) 1 2) S 1 12 12 0 -1 4194560 100 0 0 0 150 50 7 7 20 0 3 0 100 0 0";
         assert_eq!(ticks(stat), Duration::from_secs(2));
         assert_eq!(ticks("gone"), Duration::ZERO);
     }
 
     #[test]
-    fn this_process_has_used_something() {
+    fn this_process_has_nonzero_usage() {
         let before = Usage::of(std::process::id());
         let mut sum = 0_u64;
         while Usage::of(std::process::id()).since(&before).cpu.is_zero() {

@@ -121,12 +121,12 @@ fn print_table(requirements: &[Requirement], looks: &[Look]) {
             Verdict::NotLooked,
             Verdict::Fails,
         ];
-        let said = verdicts.map(|v| (count(v, priority), v.word()));
-        let said = said
+        let output = verdicts.map(|v| (count(v, priority), v.word()));
+        let output = output
             .iter()
             .filter(|(n, _)| *n > 0)
             .map(|(n, word)| format!("{n} {word}"));
-        println!("{priority}: {}", said.collect::<Vec<_>>().join(", "));
+        println!("{priority}: {}", output.collect::<Vec<_>>().join(", "));
     }
 }
 

@@ -143,7 +143,7 @@ fn main() -> ExitCode {
     }
     let violated = results
         .get("ours")
-        .is_some_and(|ours| ours.values().any(|series| series.two_holders > 0));
+        .is_some_and(|ours| ours.values().any(|series| series.two_owners > 0));
     if violated {
         ExitCode::FAILURE
     } else {
@@ -256,7 +256,7 @@ fn print_table(
             .filter_map(|system| Some((system, of(system)?)))
         {
             let (gap, count) = (found.gap, found.runs.len().to_string());
-            let counts = [found.failed, found.never_connected, found.two_holders]
+            let counts = [found.failed, found.never_connected, found.two_owners]
                 .map(|count| count.to_string());
             let [failed, never, two] = counts;
             let gone = if found.kept > 0 {
@@ -271,7 +271,7 @@ fn print_table(
                 ms(gap.median),
                 ms(gap.p99),
                 ms(gap.max),
-                ms(found.trouble.median),
+                ms(found.disruption.median),
                 gone,
                 failed,
                 never,
@@ -285,7 +285,7 @@ fn print_table(
                 ratio(|s| s.gap.p99),
                 ratio(|s| s.gap.max),
             );
-            let trouble = ratio(|s| s.trouble.median);
+            let disruption = ratio(|s| s.disruption.median);
             row([
                 name(),
                 "ratio".into(),
@@ -293,7 +293,7 @@ fn print_table(
                 median,
                 p99,
                 max,
-                trouble,
+                disruption,
                 String::new(),
                 String::new(),
                 String::new(),

@@ -100,7 +100,7 @@ fn measure(timing: Timing, settle: Duration, rounds: u64, each: Duration) -> Vec
         turn: Turn::Alone,
         ..Plan::timed(timing)
     });
-    let leader = cluster.wait_for_agreed_holder(Duration::from_secs(20));
+    let leader = cluster.wait_for_agreed_owner(Duration::from_secs(20));
     eprintln!("node-{leader} leads; settling for {settle:?}, then {rounds} rounds of {each:?}");
     std::thread::sleep(settle);
     let pids = [1, 2, 3].map(|node| cluster.agent(node).pid());
@@ -117,7 +117,7 @@ fn measure(timing: Timing, settle: Duration, rounds: u64, each: Duration) -> Vec
     });
     let rows = rows.collect();
     assert_eq!(
-        cluster.wait_for_agreed_holder(Duration::from_secs(20)),
+        cluster.wait_for_agreed_owner(Duration::from_secs(20)),
         leader,
         "leadership moved meanwhile: nothing was measured"
     );

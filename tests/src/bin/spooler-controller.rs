@@ -70,7 +70,7 @@ fn servers(text: &str) -> BTreeMap<u32, BTreeMap<String, String>> {
 fn connect(guid: &str, to: &str) -> Option<TcpStream> {
     let stream = TcpStream::connect_timeout(&to.parse().ok()?, WITHIN).ok()?;
     stream.set_read_timeout(Some(WITHIN)).ok()?;
-    let mut said = String::new();
-    BufReader::new(&stream).read_line(&mut said).ok()?;
-    (said.trim() == guid).then_some(stream)
+    let mut output = String::new();
+    BufReader::new(&stream).read_line(&mut output).ok()?;
+    (output.trim() == guid).then_some(stream)
 }

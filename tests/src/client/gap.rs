@@ -153,7 +153,7 @@ impl History {
     }
 
     /// From the start of the first failed attempt to the start of the last; zero when none failed.
-    pub fn trouble(&self) -> Duration {
+    pub fn disruption(&self) -> Duration {
         let failed = || {
             self.attempts
                 .iter()

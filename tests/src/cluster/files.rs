@@ -214,7 +214,7 @@ impl Agent {
 pub struct Config {
     pub timing: Timing,
     /// Overrides the failover timeout, such as `1600ms`.
-    pub promise: Option<&'static str>,
+    pub failover_timeout: Option<&'static str>,
     /// How long an unreachable voter keeps its vote, such as `10s`.
     pub voter_timeout: Option<&'static str>,
     /// `stop` or `serve`.
@@ -270,7 +270,7 @@ impl Config {
              check = { tcp = 5022, inter = \"1s\", fall = 3, rise = 2 }\non_down = \"purge\"\n";
         Config {
             timing: Timing::Lan,
-            promise: None,
+            failover_timeout: None,
             voter_timeout: None,
             on_quorum_loss: None,
             virtual_ips: vec![format!("{VIP4}/24")],
@@ -287,7 +287,7 @@ impl Config {
         );
         Config {
             timing: Timing::Lan,
-            promise: None,
+            failover_timeout: None,
             voter_timeout: None,
             on_quorum_loss: None,
             virtual_ips: vec![format!("{VIP4}/24")],
@@ -327,8 +327,8 @@ impl Config {
     pub fn to_toml(&self) -> String {
         let timing = self.timing.word();
         let mut text = format!("[cluster]\nname = \"test\"\ntiming = \"{timing}\"\n");
-        if let Some(promise) = self.promise {
-            let _ = writeln!(text, "promise = \"{promise}\"");
+        if let Some(failover_timeout) = self.failover_timeout {
+            let _ = writeln!(text, "promise = \"{failover_timeout}\"");
         }
         if let Some(policy) = self.on_quorum_loss {
             let _ = writeln!(text, "on_quorum_loss = \"{policy}\"");

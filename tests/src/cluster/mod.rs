@@ -216,10 +216,10 @@ impl Cluster {
 
     /// A timing assertion that `holder` owns the VIP for all of `span`.
     #[track_caller]
-    pub fn assert_vip_stays(&self, holder: u8, span: Duration) {
-        wait::stable_for("the VIP to stay", span, || match self.holder() {
-            Some(still) if still == holder => Ok(()),
-            other => Err(format!("{other:?} has it, not node-{holder}")),
+    pub fn assert_vip_stays(&self, owner: u8, span: Duration) {
+        wait::stable_for("the VIP to stay", span, || match self.owner() {
+            Some(still) if still == owner => Ok(()),
+            other => Err(format!("{other:?} has it, not node-{owner}")),
         });
     }
 
@@ -306,18 +306,18 @@ impl Cluster {
                     .collect();
                 // An even number of voters adds no fault tolerance, so one node stays a learner.
                 let all_vote = sleeping.len() <= usize::from(members.len().is_multiple_of(2));
-                let ready = all_vote && down.is_empty() && status.holder.is_some();
+                let ready = all_vote && down.is_empty() && status.owner.is_some();
                 if ready {
                     Ok(())
                 } else {
                     Err(format!(
                         "not voting {sleeping:?}, not up {down:?}, holder {:?}",
-                        status.holder
+                        status.owner
                     ))
                 }
             },
         );
-        self.wait_for_holder(bound);
+        self.wait_for_owner(bound);
     }
 
     /// Waits until the node is a voter, or a learner in a cluster of even size.
@@ -377,7 +377,7 @@ impl System for Cluster {
         self.windows(node)?.watchdog()
     }
 
-    fn holders(&self) -> Vec<u8> {
+    fn owners(&self) -> Vec<u8> {
         match self.plan.vip() {
             IpAddr::V4(vip) if !self.windows.is_empty() => {
                 self.topology.who_answers(vip, Duration::from_secs(1))
@@ -394,9 +394,9 @@ impl System for Cluster {
         }
     }
 
-    fn holder(&self) -> Option<u8> {
-        let holders = self.holders();
-        (holders.len() == 1).then(|| holders[0])
+    fn owner(&self) -> Option<u8> {
+        let owners = self.owners();
+        (owners.len() == 1).then(|| owners[0])
     }
 
     fn kill_machine(&mut self, node: u8) -> Instant {

@@ -48,7 +48,7 @@ impl Mode {
     /// A local port on three Windows nodes, with the shortest timing that native mode allows.
     pub fn native_plan(port: u16) -> Plan {
         let mut plan = Mode::Floating.plan(port);
-        (plan.config.timing, plan.config.promise) = (Timing::Wan, Some("4s"));
+        (plan.config.timing, plan.config.failover_timeout) = (Timing::Wan, Some("4s"));
         plan
     }
 

@@ -42,11 +42,11 @@ impl Cluster {
 
     /// The status that one node reports, even without quorum.
     pub fn status_at(&self, node: u8) -> Result<Status, String> {
-        let said = self.cli_at(node, &["status"], Duration::from_secs(3));
-        let printed = if said.code == Some(CUT_OFF) {
-            said.text()
+        let output = self.cli_at(node, &["status"], Duration::from_secs(3));
+        let printed = if output.code == Some(CUT_OFF) {
+            output.text()
         } else {
-            said.ok()?
+            output.ok()?
         };
         serde_json::from_str(&printed)
             .map_err(|error| format!("status of node-{node} is not understood: {error}: {printed}"))
@@ -112,9 +112,9 @@ impl Cluster {
 
     /// Moves the VIP to `node` if needed. A node that has just started may briefly refuse it.
     #[track_caller]
-    pub fn make_holder(&self, node: u8, bound: Duration) {
+    pub fn make_owner(&self, node: u8, bound: Duration) {
         wait::until("the address to be where it is wanted", bound, || {
-            if self.wait_for_agreed_holder(bound) == node {
+            if self.wait_for_agreed_owner(bound) == node {
                 return Ok(());
             }
             Err(self.move_leader(Some(node))?)
@@ -123,12 +123,12 @@ impl Cluster {
 
     /// Waits until status and kernel agree on the VIP owner.
     #[track_caller]
-    pub fn wait_for_agreed_holder(&self, bound: Duration) -> u8 {
+    pub fn wait_for_agreed_owner(&self, bound: Duration) -> u8 {
         wait::until("status and kernel to agree on the holder", bound, || {
-            let (said, seen) = (self.status()?.holder, self.holder());
-            match (&said, seen) {
+            let (output, seen) = (self.status()?.owner, self.owner());
+            match (&output, seen) {
                 (Some(name), Some(number)) if *name == format!("node-{number}") => Ok(number),
-                _ => Err(format!("status says {said:?}, the kernels say {seen:?}")),
+                _ => Err(format!("status says {output:?}, the kernels say {seen:?}")),
             }
         })
     }

@@ -8,10 +8,12 @@ pub struct Status {
     pub cluster: String,
     pub term: u64,
     pub leader: Option<String>,
-    pub holder: Option<String>,
+    #[serde(rename = "holder")]
+    pub owner: Option<String>,
     pub nodes: Vec<Node>,
     #[serde(default)]
-    pub endures: Option<Endures>,
+    #[serde(rename = "endures")]
+    pub fault_tolerance: Option<FaultTolerance>,
     pub servers: Vec<Server>,
     #[serde(default)]
     pub bindings: u64,
@@ -37,7 +39,7 @@ pub struct Node {
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub struct Endures {
+pub struct FaultTolerance {
     #[serde(default)]
     deaths: u32,
     #[serde(default)]
@@ -71,12 +73,12 @@ impl Status {
 
     /// The fault tolerance. `None` unless the leader answered.
     pub fn may_die(&self) -> Option<u32> {
-        self.endures.as_ref().map(|e| e.deaths)
+        self.fault_tolerance.as_ref().map(|e| e.deaths)
     }
 
     /// The nodes whose loss causes an outage.
     pub fn must_not_die(&self) -> Vec<&str> {
-        let critical = self.endures.iter().flat_map(|e| &e.critical);
+        let critical = self.fault_tolerance.iter().flat_map(|e| &e.critical);
         critical.map(String::as_str).collect()
     }
 

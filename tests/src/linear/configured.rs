@@ -12,7 +12,7 @@ use super::model::ConfigOp;
 use super::{Call, Verdict};
 
 #[derive(Clone, Debug, Default)]
-struct Told {
+struct Reported {
     /// Start and end of each call that saw it active.
     seen: Vec<(u64, u64)>,
     /// Rollbacks that were answered with this version.
@@ -33,7 +33,7 @@ pub fn check(first: u32, history: &[Call<ConfigOp>], seen: &BTreeMap<u64, u32>) 
 fn decide(first: u32, history: &[Call<ConfigOp>], seen: &BTreeMap<u64, u32>) -> Result<(), String> {
     let mut says = seen.clone();
     says.insert(1, first);
-    let mut told: BTreeMap<u64, Told> = BTreeMap::new();
+    let mut reported: BTreeMap<u64, Reported> = BTreeMap::new();
     // Start times of unanswered calls, by content. `None` is a rollback.
     let mut open: BTreeMap<Option<u32>, Vec<u64>> = BTreeMap::new();
     for call in history {
@@ -61,31 +61,31 @@ fn decide(first: u32, history: &[Call<ConfigOp>], seen: &BTreeMap<u64, u32>) -> 
                 says[&version]
             ));
         }
-        let told = told.entry(version).or_default();
+        let reported = reported.entry(version).or_default();
         match call.op {
-            ConfigOp::RollBack(_) => told.back.push(when),
-            ConfigOp::Apply(..) => told.wanted.push(when),
-            _ => told.seen.push(when),
+            ConfigOp::RollBack(_) => reported.back.push(when),
+            ConfigOp::Apply(..) => reported.wanted.push(when),
+            _ => reported.seen.push(when),
         }
     }
-    let Some(newest) = told.keys().next_back().copied().filter(|v| *v > 0) else {
-        return told
+    let Some(newest) = reported.keys().next_back().copied().filter(|v| *v > 0) else {
+        return reported
             .is_empty()
             .then_some(())
             .ok_or_else(|| "there is no version 0".to_owned());
     };
-    who_goes_back_says_what_was(&mut says, &told)?;
-    let made = instants(newest, &told)?;
-    let by_nobody = makers(newest, &told, &made)?;
+    who_goes_back_says_what_was(&mut says, &reported)?;
+    let made = instants(newest, &reported)?;
+    let by_nobody = makers(newest, &reported, &made)?;
     match_makers(&by_nobody, &made, &says, open)
 }
 
 /// A rollback copies the version before the current one, which reveals contents that nobody saw.
 fn who_goes_back_says_what_was(
     says: &mut BTreeMap<u64, u32>,
-    told: &BTreeMap<u64, Told>,
+    reported: &BTreeMap<u64, Reported>,
 ) -> Result<(), String> {
-    let back: Vec<u64> = told
+    let back: Vec<u64> = reported
         .iter()
         .filter(|(_, t)| !t.back.is_empty())
         .map(|(v, _)| *v)
@@ -116,18 +116,18 @@ fn who_goes_back_says_what_was(
 }
 
 /// The latest creation time of each version that the replies allow.
-fn instants(newest: u64, told: &BTreeMap<u64, Told>) -> Result<BTreeMap<u64, u64>, String> {
+fn instants(newest: u64, reported: &BTreeMap<u64, Reported>) -> Result<BTreeMap<u64, u64>, String> {
     let mut made = BTreeMap::new();
     let mut latest = u64::MAX;
     for v in (1..=newest).rev() {
-        if let Some(t) = told.get(&v) {
+        if let Some(t) = reported.get(&v) {
             // A rollback always creates a new version.
             let ends = t.seen.iter().chain(&t.wanted).chain(&t.back);
             latest = ends.map(|(_, to)| *to).min().unwrap_or(latest).min(latest);
         }
         made.insert(v, latest);
     }
-    for (v, t) in told {
+    for (v, t) in reported {
         let Some(over) = made.get(&(v + 1)) else {
             continue;
         };
@@ -149,12 +149,12 @@ fn instants(newest: u64, told: &BTreeMap<u64, Told>) -> Result<BTreeMap<u64, u64
 /// Accounts for the versions without an acknowledged author.
 fn makers(
     newest: u64,
-    told: &BTreeMap<u64, Told>,
+    reported: &BTreeMap<u64, Reported>,
     made: &BTreeMap<u64, u64>,
 ) -> Result<Vec<u64>, String> {
     let mut by_nobody = Vec::new();
     for v in 2..=newest {
-        let t = told.get(&v).cloned().unwrap_or_default();
+        let t = reported.get(&v).cloned().unwrap_or_default();
         match t.back.as_slice() {
             [] => {}
             [(from, _)] if *from <= made[&v] => continue,
@@ -270,7 +270,7 @@ mod tests {
 
     /// The exhaustive search is the reference for short histories.
     #[test]
-    fn it_decides_as_the_search_does() {
+    fn the_result_matches_the_full_search() {
         let (mut passed, mut refused) = (0, 0);
         for seed in 0..4000 {
             let (mut history, seen) = lived(seed);

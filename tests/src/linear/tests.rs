@@ -22,7 +22,7 @@ use OrderOp::{Read, Set};
 use Word::{Drain, Maint, Ready};
 
 #[test]
-fn one_after_the_other_is_and_a_read_of_what_was_is_not() {
+fn sequential_calls_pass_and_a_stale_read_fails() {
     let good = [
         call(1, 2, Read(Ready, 0)),
         call(3, 4, Set(Drain)),
@@ -41,7 +41,7 @@ fn one_after_the_other_is_and_a_read_of_what_was_is_not() {
 }
 
 #[test]
-fn at_the_same_time_either_goes_first_and_both_readers_agree() {
+fn concurrent_writes_take_one_order_for_all_readers() {
     let together = [call(1, 10, Set(Drain)), call(2, 9, Set(Maint))];
     let reads = |first, second| {
         let mut all = together.to_vec();
@@ -53,7 +53,7 @@ fn at_the_same_time_either_goes_first_and_both_readers_agree() {
 }
 
 #[test]
-fn what_was_never_answered_may_come_late_once_or_never() {
+fn an_unanswered_call_takes_effect_at_most_once() {
     let ambiguous = call(1, 0, Set(Drain));
     let never = [ambiguous.clone(), call(2, 3, Read(Ready, 0))];
     assert!(orders(&never));
@@ -76,7 +76,7 @@ fn what_was_never_answered_may_come_late_once_or_never() {
 }
 
 #[test]
-fn an_order_that_was_acknowledged_and_lost_is_found() {
+fn a_lost_acknowledged_command_is_detected() {
     let lost = [
         call(1, 2, Set(Drain)),
         call(3, 4, Read(Ready, 0)),
@@ -128,7 +128,7 @@ fn versions(history: &[Call<ConfigOp>]) -> Verdict {
 }
 
 #[test]
-fn a_configuration_is_counted_and_goes_back_to_what_it_was() {
+fn configurations_are_versioned_and_rolled_back() {
     use ConfigOp::{Apply, RollBack, Says, Version};
     let good = vec![
         call(1, 2, Apply(7, Some(2))),
@@ -154,7 +154,7 @@ fn a_configuration_is_counted_and_goes_back_to_what_it_was() {
 
 /// Unobserved content can be anything, so the search reaches its limit. That is not a pass.
 #[test]
-fn what_is_too_much_is_undecided_and_one_hint_decides_it() {
+fn an_oversized_search_is_undecided_without_a_hint() {
     use ConfigOp::{Apply, Version};
     let mut history: Vec<_> = (1..=40)
         .map(|n| call(n, 0, Apply(100 + n as u32, None)))
@@ -176,7 +176,7 @@ fn what_is_too_much_is_undecided_and_one_hint_decides_it() {
 
 /// 100 correct random histories pass. Each fails with one stale read or one lost command.
 #[test]
-fn histories_of_a_right_machine_pass_and_with_one_wrong_answer_they_do_not() {
+fn correct_histories_pass_and_one_wrong_answer_fails_them() {
     for seed in 0..100 {
         let (history, acknowledged) = lived(seed);
         assert!(orders(&history), "seed {seed}");

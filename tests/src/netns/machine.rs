@@ -193,11 +193,11 @@ impl Machine {
     pub fn stall(&self, length: Duration) -> Instant {
         let at = Instant::now();
         let all = pids_in(&self.namespace);
-        let tell = |signal| all.iter().for_each(|&pid| drop(sys::signal(pid, signal)));
-        tell(libc::SIGSTOP);
+        let signal_all = |signal| all.iter().for_each(|&pid| drop(sys::signal(pid, signal)));
+        signal_all(libc::SIGSTOP);
         // The sleep is the fault itself.
         std::thread::sleep(length);
-        tell(libc::SIGCONT);
+        signal_all(libc::SIGCONT);
         at
     }
 

@@ -90,7 +90,7 @@ mod tests {
     const VIP: [u8; 4] = [10, 77, 0, 100];
 
     #[test]
-    fn a_reply_an_announcement_and_traffic_are_signs_and_a_probe_is_not() {
+    fn replies_announcements_and_traffic_show_ownership_but_probes_do_not() {
         let rows = [
             (2, VIP, [10, 77, 0, 201], Some("arp reply")),
             (1, VIP, VIP, Some("arp announcement")),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_frame_is_no_sign() {
+    fn a_truncated_frame_is_ignored() {
         let whole = arp(2, VIP, VIP);
         for length in 0..whole.len() - 10 {
             assert_eq!(

@@ -63,7 +63,7 @@ impl Report {
             .count()
     }
 
-    pub fn last_holder(&self, address: IpAddr) -> Option<String> {
+    pub fn last_owner(&self, address: IpAddr) -> Option<String> {
         self.of(address).last().map(|reign| self.name(reign.mac))
     }
 
@@ -110,7 +110,7 @@ impl Report {
         ends.map_or(Duration::ZERO, |(a, b)| b.last.saturating_sub(a.first))
     }
 
-    /// Like [`Report::assert_single_holder`], where the VIP may return to an owner that has stopped
+    /// Like [`Report::assert_single_owner`], where the VIP may return to an owner that has stopped
     /// answering `Topology::keep_asking`. For example, a survivor hands over and is then elected.
     #[track_caller]
     pub fn assert_no_overlap(&self, address: IpAddr) {
@@ -123,7 +123,7 @@ impl Report {
 
     /// Panics on a split brain, or if the observer lost packets.
     #[track_caller]
-    pub fn assert_single_holder(&self) {
+    pub fn assert_single_owner(&self) {
         assert_eq!(self.lost, 0, "the observer lost packets: no verdict");
         let violations = self.violations();
         assert!(
@@ -132,10 +132,10 @@ impl Report {
         );
     }
 
-    /// Like [`Report::assert_single_holder`], and asserts the number of owner changes.
+    /// Like [`Report::assert_single_owner`], and asserts the number of owner changes.
     #[track_caller]
     pub fn assert_changes_of_hand(&self, address: IpAddr, expected: usize) {
-        self.assert_single_holder();
+        self.assert_single_owner();
         self.assert_owner_changes(address, expected..=expected);
     }
 
@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_change_of_hand_is_no_violation() {
+    fn one_owner_change_is_no_violation() {
         let report = report(&[(1, 0, 0, 10), (2, 0, 500, 900)]);
         assert_eq!(report.violations(), []);
         assert_eq!(report.changes_of_hand(vip()), 1);
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_of_the_old_holder_after_the_new_one_answered_is_a_violation() {
+    fn a_late_packet_of_the_old_owner_is_a_violation() {
         let report = report(&[
             (1, 0, 0, 10),
             (2, 0, 500, 600),
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn one_stray_packet_interrupts_an_owner_and_a_return_after_silence_does_not() {
+    fn a_stray_packet_interrupts_ownership_but_silence_does_not() {
         let count = |rows| report(rows).interruptions(vip()).len();
         assert_eq!(
             count(&[(2, 0, 0, 695), (1, 1, 700, 700), (2, 1, 705, 900)]),
@@ -268,7 +268,7 @@ mod tests {
             lost: 1,
             ..report(&[])
         }
-        .assert_single_holder();
+        .assert_single_owner();
     }
 
     fn vip() -> IpAddr {

@@ -64,13 +64,13 @@ impl Peer {
         for node in 1..=nodes {
             peer.start_node(node);
         }
-        let holder = peer.wait_for_holder(Duration::from_secs(20));
+        let owner = peer.wait_for_owner(Duration::from_secs(20));
         for node in 1..=nodes {
             peer.wait_for_checks(node);
         }
         assert_eq!(
-            peer.holder(),
-            Some(holder),
+            peer.owner(),
+            Some(owner),
             "the address stays where it is while nothing happens"
         );
         peer
@@ -225,9 +225,9 @@ impl System for Peer {
         SocketAddr::new(VIP4.parse().expect("an address"), PORT)
     }
 
-    fn holder(&self) -> Option<u8> {
-        let holders = self.topology.who_has(self.address().ip());
-        (holders.len() == 1).then(|| holders[0])
+    fn owner(&self) -> Option<u8> {
+        let owners = self.topology.who_has(self.address().ip());
+        (owners.len() == 1).then(|| owners[0])
     }
 
     fn kill_machine(&mut self, node: u8) -> Instant {

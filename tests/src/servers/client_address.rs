@@ -10,7 +10,7 @@ use crate::process::Process;
 
 /// Replies on `plain` with the peer address and the forwarding headers, and on `told` with the
 /// client of the required PROXY header.
-pub fn nginx(machine: &Machine, plain: u16, told: u16) -> Process {
+pub fn nginx(machine: &Machine, plain: u16, proxied: u16) -> Process {
     let dir = machine.dir().join("told");
     fs::create_dir_all(&dir).expect("a directory for nginx");
     let at = dir.display();
@@ -20,7 +20,7 @@ pub fn nginx(machine: &Machine, plain: u16, told: u16) -> Process {
            proxy_temp_path {at}/p;\n  fastcgi_temp_path {at}/f;\n  uwsgi_temp_path {at}/u;\n  scgi_temp_path {at}/s;\n  \
            server {{\n    listen 0.0.0.0:{plain};\n    location / {{ return 200 \
              \"$remote_addr|$http_x_forwarded_for|$http_forwarded|$http_x_forwarded_proto|$http_x_forwarded_port\\n\"; }}\n  }}\n  \
-           server {{\n    listen 0.0.0.0:{told} proxy_protocol;\n    location / {{ return 200 \"$proxy_protocol_addr\\n\"; }}\n  }}\n}}\n"
+           server {{\n    listen 0.0.0.0:{proxied} proxy_protocol;\n    location / {{ return 200 \"$proxy_protocol_addr\\n\"; }}\n  }}\n}}\n"
     );
     let file = dir.join("nginx.conf");
     fs::write(&file, text).expect("nginx.conf");

@@ -82,7 +82,7 @@ impl Receivers {
 
     /// All input, in order. `way` is `mail`, `hook`, or `asked` for a webhook call not yet
     /// answered.
-    pub fn told(&self) -> Vec<Value> {
+    pub fn received(&self) -> Vec<Value> {
         let text = fs::read_to_string(self.dir.join("told")).unwrap_or_default();
         let lines = text
             .lines()

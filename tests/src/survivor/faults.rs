@@ -75,7 +75,7 @@ pub fn assert_one_owner(cluster: &mut Cluster, faults: &[Fault]) {
         .chain(super::is_full().then_some("standby"))
     {
         for fault in faults {
-            let owner = cluster.wait_for_holder(BOUND);
+            let owner = cluster.wait_for_owner(BOUND);
             let node = if role == "owner" {
                 owner
             } else {

@@ -58,7 +58,7 @@ pub fn run(cluster: &mut Cluster, orders: &[impl AsRef<str>]) {
     for order in orders.iter().map(AsRef::as_ref) {
         let (observer, client) = (cluster.observe(), super::client(cluster, 1));
         let mut nodes = Vec::from_iter(cluster.plan.members());
-        nodes.rotate_left(usize::from(cluster.wait_for_holder(BOUND)) - 1);
+        nodes.rotate_left(usize::from(cluster.wait_for_owner(BOUND)) - 1);
         let (mut running, mut downtimes) = (nodes.len(), Vec::new());
         for step in order.split(' ') {
             observer.phase(step);

@@ -53,8 +53,8 @@ fn all_clients_use_one_server_and_never_fail_back() {
     cluster.wait_for_server("server-1", "UP");
     assert_active(&cluster, 2);
 
-    let owner = cluster.wait_for_agreed_holder(SOON);
-    cluster.make_holder(cluster.other_than(owner), SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
+    cluster.make_owner(cluster.other_than(owner), SOON);
     assert_active(&cluster, 2);
 
     let client = cluster.topology().client(1);

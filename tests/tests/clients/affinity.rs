@@ -41,11 +41,11 @@ fn every_port_of_the_print_system_leads_one_client_to_one_server() {
 }
 
 #[test]
-fn the_application_on_the_same_port_of_the_holder_does_not_answer_for_the_virtual_ip() {
+fn a_local_listener_on_the_owner_gets_no_vip_traffic() {
     require_root!();
     // The sample servers listen on 0.0.0.0 with the very ports of the frontends, on the holder too.
     let cluster = Cluster::start(Plan::beside_others());
-    let holder = cluster.wait_for_agreed_holder(SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
     let client = cluster.topology().client(1);
     let map = many::ask(client, 90, cluster.address(), SOON);
     let met: BTreeSet<_> = map.values().cloned().collect();
@@ -54,13 +54,13 @@ fn the_application_on_the_same_port_of_the_holder_does_not_answer_for_the_virtua
         .collect();
     assert_eq!(
         met, all,
-        "not intercepted, all would have met server-{holder}"
+        "not intercepted, all would have met server-{owner}"
     );
 
-    let own = std::net::SocketAddr::new(cluster.machine(holder).ip4(), 5022);
+    let own = std::net::SocketAddr::new(cluster.machine(owner).ip4(), 5022);
     let session = Session::open(client, own, SOON)
         .expect("the application stays reachable at the node's own address");
-    assert_eq!(session.server, format!("server-{holder}"));
+    assert_eq!(session.server, format!("server-{owner}"));
 }
 
 #[test]
@@ -82,9 +82,9 @@ fn bindings_survive_kills_of_the_leader() {
     println!("{clients} clients: {:?}", many::count(&before));
     for number in 1..=kills {
         observer.phase(&format!("kill {number}"));
-        let old = cluster.wait_for_agreed_holder(SOON);
+        let old = cluster.wait_for_agreed_owner(SOON);
         cluster.kill_process(old);
-        cluster.wait_for_other_holder(old, SOON);
+        cluster.wait_for_other_owner(old, SOON);
         let after = many::ask(
             cluster.topology().client(1),
             clients,
@@ -95,11 +95,11 @@ fn bindings_survive_kills_of_the_leader() {
         cluster.restore(old);
         println!("kill {number}/{kills}: nobody changed server");
     }
-    observer.finish().assert_single_holder();
+    observer.finish().assert_single_owner();
 }
 
 #[test]
-fn everything_is_still_there_after_all_three_were_switched_off() {
+fn state_survives_a_power_loss_of_all_nodes() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
     cluster
@@ -119,7 +119,7 @@ fn everything_is_still_there_after_all_three_were_switched_off() {
     for node in 1..=3 {
         cluster.wait_for_member(node);
     }
-    cluster.wait_for_agreed_holder(SOON);
+    cluster.wait_for_agreed_owner(SOON);
     cluster.wait_for_server("server-2", "MAINT");
     cluster.wait_for_server("server-1", "UP");
     cluster.wait_for_server("server-3", "UP");

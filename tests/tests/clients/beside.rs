@@ -84,7 +84,7 @@ impl Client {
 }
 
 impl Proxy {
-    pub fn told(&self, command: &str) -> String {
+    pub fn socket_command(&self, command: &str) -> String {
         let mut stream = UnixStream::connect(&self.socket).expect("the runtime socket");
         writeln!(stream, "{command}").expect("it listens");
         let mut text = String::new();
@@ -94,12 +94,12 @@ impl Proxy {
 
     pub fn page(&self, machine: &Machine, target: &str) -> String {
         let url = format!("http://{}{target}", self.web);
-        let said = machine.run(&["curl", "-sSf", &url], SOON).ok();
-        said.unwrap_or_else(|why| panic!("{url}: {why}"))
+        let output = machine.run(&["curl", "-sSf", &url], SOON).ok();
+        output.unwrap_or_else(|why| panic!("{url}: {why}"))
     }
 
     pub fn figure(&self, proxy: &str, name: &str, column: &str) -> String {
-        let table = self.told("show stat");
+        let table = self.socket_command("show stat");
         let found = figure(&table, proxy, name, column);
         found.unwrap_or("no row").to_owned()
     }

@@ -92,7 +92,7 @@ const PATIENTS: &[(&str, u16, &str, &[Case])] = &[
 ];
 
 #[test]
-fn servers_go_up_and_down_as_haproxy_has_them() {
+fn server_states_match_haproxy() {
     require_root!("haproxy", "nft");
     let cases: usize = PATIENTS.iter().map(|(.., cases)| cases.len()).sum();
     assert!(cases >= 20, "{cases}");
@@ -308,7 +308,7 @@ fn config(patients: &Machine) -> Config {
 struct Peer {
     socket: PathBuf,
     _haproxy: Process,
-    _well: Patient,
+    _healthy: Patient,
 }
 
 impl Peer {
@@ -334,14 +334,14 @@ impl Peer {
                 "backend {name}\n{option}  server s {ip}:{port} weight 100 {check} inter {inter} fall 3 rise 2\n"
             );
         }
-        let well = Patient::start(patients, "well", 7004, "silent");
+        let healthy = Patient::start(patients, "well", 7004, "silent");
         let file = machine.dir().join("checks.cfg");
         std::fs::write(&file, text).expect("checks.cfg");
         let words = ["-db", "-f", &file.to_string_lossy()];
         let peer = Peer {
             socket,
             _haproxy: machine.spawn("haproxy", "haproxy", &words),
-            _well: well,
+            _healthy: healthy,
         };
         wait::until("haproxy to answer", SETTLED, || {
             let answer = peer.try_ask("show info\n");

@@ -20,9 +20,9 @@ const PORT: u16 = 9100;
 /// A reset arrives well within this time.
 const REPORTED_WITHIN: Duration = Duration::from_secs(2);
 
-in_both_families!(servers_print_the_clients_address_whoever_holds);
+in_both_families!(servers_see_the_client_address_with_any_owner);
 
-fn servers_print_the_clients_address_whoever_holds(family: Family) {
+fn servers_see_the_client_address_with_any_owner(family: Family) {
     let mut cluster = Cluster::machines_only(
         Plan {
             clients: 2,

@@ -88,7 +88,7 @@ fn config() -> Config {
 }
 
 #[test]
-fn a_server_is_followed_by_its_name_and_kept_when_the_name_vanishes() {
+fn a_server_follows_its_dns_name_and_survives_its_removal() {
     require_root!("dnsmasq");
     let mut cluster = Cluster::machines_only(Plan {
         config: config(),
@@ -102,7 +102,7 @@ fn a_server_is_followed_by_its_name_and_kept_when_the_name_vanishes() {
         cluster.start_server(node);
     }
     cluster.init(1);
-    cluster.wait_for_holder(SOON);
+    cluster.wait_for_owner(SOON);
     let served = |cluster: &Cluster, by: &str| {
         let session = Session::open(client_of(cluster), cluster.address_on(PORT), SOON);
         let met = session.map_err(|error| error.to_string())?.server;
@@ -132,8 +132,8 @@ fn a_server_is_followed_by_its_name_and_kept_when_the_name_vanishes() {
     names.says(None);
     wait::until("its loss to be told", SOON, || {
         let warnings = cluster.cli_json(&["status"])?["warnings"].to_string();
-        let told = warnings.contains("its last address, 10.77.0.3");
-        told.then_some(()).ok_or(warnings)
+        let reported = warnings.contains("its last address, 10.77.0.3");
+        reported.then_some(()).ok_or(warnings)
     });
     assert_eq!(served(&cluster, "server-3"), Ok(()));
 
@@ -142,7 +142,7 @@ fn a_server_is_followed_by_its_name_and_kept_when_the_name_vanishes() {
         cluster.join(node, 1);
     }
     cluster.move_leader(Some(2)).expect("a move");
-    wait::until("node-2 to hold", SOON, || match cluster.holder() {
+    wait::until("node-2 to hold", SOON, || match cluster.owner() {
         Some(2) => served(&cluster, "server-3"),
         other => Err(format!("{other:?}")),
     });
@@ -157,9 +157,9 @@ fn client_of(cluster: &Cluster) -> &Machine {
 /// Such a client would appear to come from a member's address.
 fn no_client_reaches_an_agent(cluster: &Cluster) {
     let path = cluster.write_config(&config());
-    let said = cluster.cli(&["diff", &path]).expect("a difference");
+    let output = cluster.cli(&["diff", &path]).expect("a difference");
     let note = format!("its listeners include {AGENT_PORT}, where ha-agent listens");
-    assert!(said.contains(&note), "{said}");
+    assert!(output.contains(&note), "{output}");
     let listens = |to: SocketAddr| {
         let mut stream = client_of(cluster).connect(to, SOON)?;
         stream.set_read_timeout(Some(Duration::from_secs(1)))?;

@@ -56,7 +56,7 @@ fn is(cluster: &Cluster, name: &str, status: &str) -> Result<(), String> {
 }
 
 #[test]
-fn clients_of_two_centres_are_at_home_spill_over_stay_and_return() {
+fn clients_of_two_sites_spill_over_stay_and_return() {
     require_root!();
     let cluster = Cluster::start(Plan {
         config: two_centres(),
@@ -142,11 +142,11 @@ fn clients_of_two_centres_are_at_home_spill_over_stay_and_return() {
         .collect();
     let five = [true, true, true, true, true, false, false, false];
     assert_eq!(outcomes, five);
-    let told = cluster
+    let reported = cluster
         .cli_json(&["status", "--output", "json"])
         .expect("a status");
     let limited: Vec<_> = (0..2)
-        .map(|n| told["frontends"][n]["limited"].clone())
+        .map(|n| reported["frontends"][n]["limited"].clone())
         .collect();
     assert!(limited.iter().any(|n| n == 3), "{limited:?}");
 }

@@ -62,7 +62,7 @@ fn garbage_closes_its_connection_and_nothing_else() {
 
 /// An oversized request is refused before it is proposed, or it would stop the leader.
 #[test]
-fn what_is_too_large_is_refused_and_harms_nobody() {
+fn oversized_requests_are_refused_without_harm() {
     let mut site = Site::start();
     let refused = site.cli(&["drain", "b/s", "--force", "--reason", &"x".repeat(20_000)]);
     assert!(

@@ -87,7 +87,7 @@ fn free_port() -> u16 {
 }
 
 #[test]
-fn an_imported_file_shares_out_as_haproxy_does_and_moves_only_a_dead_servers_clients() {
+fn imported_balancing_matches_haproxy_and_moves_only_a_failed_servers_clients() {
     require_root!("haproxy");
     let servers = NAMES.map(Named::start);
     let (by_turn, by_address) = (free_port(), free_port());

@@ -13,7 +13,7 @@ use ha_tests::{require_root, wait};
 const SOON: Duration = Duration::from_secs(20);
 const CHECK: &str = "/usr/lib/nagios/plugins/check_haproxy_stats";
 
-fn said(socket: &Path, commands: &str) -> String {
+fn output(socket: &Path, commands: &str) -> String {
     let mut stream = UnixStream::connect(socket).expect("the runtime socket");
     stream.write_all(commands.as_bytes()).expect("it listens");
     let mut text = String::new();
@@ -22,7 +22,7 @@ fn said(socket: &Path, commands: &str) -> String {
 }
 
 fn state(socket: &Path, server: &str) -> String {
-    let table = said(socket, "show stat\n");
+    let table = output(socket, "show stat\n");
     let mut lines = table.lines();
     let head: Vec<&str> = lines.next().unwrap_or("").split(',').collect();
     let column = head.iter().position(|name| *name == "status");
@@ -40,23 +40,23 @@ fn is(socket: &Path, server: &str, wanted: &str) {
 }
 
 #[test]
-fn what_is_told_to_the_socket_is_done_and_in_the_events() {
+fn runtime_socket_commands_take_effect_and_are_logged() {
     require_root!();
     let site = Site::start();
     site.holds();
     let socket = site.runtime_socket();
     is(&socket, "spare", "no check");
-    assert_eq!(said(&socket, "disable server b/spare\n"), "\n");
+    assert_eq!(output(&socket, "disable server b/spare\n"), "\n");
     is(&socket, "spare", "MAINT");
     assert_eq!(
-        said(&socket, "set server b/x state drain\n"),
+        output(&socket, "set server b/x state drain\n"),
         "No such server.\n\n"
     );
     assert_eq!(
-        said(&socket, "set weight b/spare 3;get weight b/spare\n"),
+        output(&socket, "set weight b/spare 3;get weight b/spare\n"),
         "\n3 (initial 1)\n\n"
     );
-    assert_eq!(said(&socket, "enable server b/spare\n"), "\n");
+    assert_eq!(output(&socket, "enable server b/spare\n"), "\n");
     is(&socket, "spare", "no check");
     let events = site.cli(&["events"]).ok().expect("events");
     assert!(
@@ -79,29 +79,29 @@ fn a_session_is_shown_and_ended() {
     client.write_all(b"x").expect("it is carried");
     client.read_exact(&mut [0]).expect("the echo");
     let from = format!("src={} ", client.local_addr().expect("its own"));
-    let shown = said(&socket, "show sess\n");
+    let shown = output(&socket, "show sess\n");
     let line = shown.lines().find(|l| l.contains(&from));
     let id = line.and_then(|l| l.split(':').next()).expect(&shown);
     let end = format!("shutdown session {id}\n");
-    assert_eq!(said(&socket, &end), "\n");
+    assert_eq!(output(&socket, &end), "\n");
     let ended = client.read(&mut [0]);
     assert!(!matches!(ended, Ok(1..)), "{ended:?}");
     wait::until("the session to be gone", SOON, || {
-        let shown = said(&socket, "show sess\n");
+        let shown = output(&socket, "show sess\n");
         if shown.contains(&from) {
             Err(shown)
         } else {
             Ok(())
         }
     });
-    let again = said(&socket, &end);
+    let again = output(&socket, &end);
     assert_eq!(again, "No such session (use 'show sess').\n\n");
     let events = site.cli(&["events"]).ok().expect("events");
     assert!(events.contains("sessions-ended"), "{events}");
 }
 
 #[test]
-fn exporter_and_plugin_find_a_haproxy_that_is_well() {
+fn exporter_and_plugin_see_a_healthy_haproxy() {
     require_root!("prometheus-haproxy-exporter", "curl", "perl", CHECK);
     let site = Site::start();
     site.holds();
@@ -206,11 +206,11 @@ fn haproxyadmin_reads_everything_and_haproxytool_takes_a_server_out() {
     let does = |what: &str, words: &[&str]| {
         let mut command = Command::new(&tool);
         command.args([what, "-F"]).arg(&socket).args(words);
-        let said = run(command, b"", SOON);
-        said.ok().unwrap_or_else(|why| panic!("{words:?}: {why}"))
+        let output = run(command, b"", SOON);
+        output.ok().unwrap_or_else(|why| panic!("{words:?}: {why}"))
     };
     assert_eq!(does("backend", &["-S"]), "b\n    s\n    spare\n");
-    for (order, said, then) in [
+    for (order, output, then) in [
         ("-d", "disabled", "MAINT"),
         ("-e", "enabled", "no check"),
         ("-n", "set to drain", "DRAIN"),
@@ -219,10 +219,10 @@ fn haproxyadmin_reads_everything_and_haproxytool_takes_a_server_out() {
         ("-R", "set to ready", "no check"),
     ] {
         let heard = does("server", &[order, "--backend=b", "spare"]);
-        assert_eq!(heard, format!("spare {said} in b backend\n"));
+        assert_eq!(heard, format!("spare {output} in b backend\n"));
         is(&socket, "spare", then);
     }
     does("server", &["-w", "7", "--backend=b", "spare"]);
-    assert_eq!(said(&socket, "get weight b/spare\n"), "7 (initial 1)\n\n");
+    assert_eq!(output(&socket, "get weight b/spare\n"), "7 (initial 1)\n\n");
     assert_eq!(does("haproxy", &["-A"]), "OK\n");
 }

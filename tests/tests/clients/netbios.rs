@@ -1,4 +1,4 @@
-//! Samba, DNS and SNMP through the virtual IP, as described in `docs/udp.md`.
+//! Samba, DNS and SNMP through the virtual IP, as described in `docs/load-balancing.md#udp`.
 
 use std::time::Duration;
 
@@ -38,20 +38,20 @@ fn names_and_shares_of_samba_are_reached_through_the_virtual_ip() {
         run(client, &all)
     };
     let met = wait::until("the name service to answer", SOON, || {
-        let told = lookup(&["-A", &vip])?;
-        let node = (1..=3).find(|n| told.contains(&format!("NODE-{n} ")));
-        node.ok_or(told)
+        let reported = lookup(&["-A", &vip])?;
+        let node = (1..=3).find(|n| reported.contains(&format!("NODE-{n} ")));
+        node.ok_or(reported)
     });
     let name = format!("NODE-{met}");
-    let told = lookup(&["-U", &vip, "--recursion", &name]).expect("its own name");
+    let reported = lookup(&["-U", &vip, "--recursion", &name]).expect("its own name");
     let own = cluster.machine(met).ip4().to_string();
     assert!(
-        told.contains(&own),
-        "it names its own address, not the virtual IP: {told}"
+        reported.contains(&own),
+        "it names its own address, not the virtual IP: {reported}"
     );
     let other = format!("NODE-{}", met % 3 + 1);
-    let told = lookup(&["-U", &vip, "--recursion", &other]);
-    assert!(told.is_err(), "each answers for itself: {told:?}");
+    let reported = lookup(&["-U", &vip, "--recursion", &other]);
+    assert!(reported.is_err(), "each answers for itself: {reported:?}");
 
     // A client reaches the same server on both ports, under any NetBIOS name.
     for (port, name) in [
@@ -62,10 +62,10 @@ fn names_and_shares_of_samba_are_reached_through_the_virtual_ip() {
         let share = format!("//{name}/share");
         let words = ["smbclient", "-s", "/dev/null", "-N", "-p", port, "-I", &vip];
         let all = [&words[..], &[share.as_str(), "-c", "get who -"]].concat();
-        let told = run(client, &all).expect("a file");
+        let reported = run(client, &all).expect("a file");
         assert!(
-            told.contains(&format!("node-{met}")),
-            "{port} {name}: {told}"
+            reported.contains(&format!("node-{met}")),
+            "{port} {name}: {reported}"
         );
     }
     drop(samba);
@@ -101,17 +101,17 @@ fn dns_and_snmp_are_answered_through_the_virtual_ip() {
         let words = [
             "dig", "+short", "+tries=1", "+time=2", how, &server, "who.test",
         ];
-        run(client, &words).map(|told| told.trim().to_owned())
+        run(client, &words).map(|reported| reported.trim().to_owned())
     };
     let met = wait::until("DNS to answer", SOON, || {
-        let told = asked("+notcp")?;
-        let number = told.strip_prefix("10.0.0.").map(str::to_owned);
-        number.ok_or(told)
+        let reported = asked("+notcp")?;
+        let number = reported.strip_prefix("10.0.0.").map(str::to_owned);
+        number.ok_or(reported)
     });
     for how in ["+notcp", "+tcp", "+notcp"] {
-        let told = asked(how).expect("an answer");
+        let reported = asked(how).expect("an answer");
         assert_eq!(
-            told,
+            reported,
             format!("10.0.0.{met}"),
             "{how}: one client, one server"
         );
@@ -127,7 +127,7 @@ fn dns_and_snmp_are_answered_through_the_virtual_ip() {
         &vip,
         ".1.3.6.1.2.1.1.5.0",
     ];
-    let told = wait::until("SNMP to answer", SOON, || run(client, &words));
-    assert!(told.contains(&format!("node-{met}")), "{told}");
+    let reported = wait::until("SNMP to answer", SOON, || run(client, &words));
+    assert!(reported.contains(&format!("node-{met}")), "{reported}");
     drop(servers);
 }

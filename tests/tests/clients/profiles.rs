@@ -12,12 +12,12 @@ use ha_tests::wait;
 
 /// ImageNow Server, probed as its installation guide describes.
 const PORT: u16 = 6000;
-const WELL: &str = "answer 000000009SUCCESS000000008END_MARK";
+const HEALTHY: &str = "answer 000000009SUCCESS000000008END_MARK";
 /// The reply of a running server without a database.
 const ILL: &str = "answer 000000009FAILURE000000008END_MARK";
 
 #[test]
-fn imagenow_is_served_with_what_its_profile_writes() {
+fn the_imagenow_profile_serves_its_clients() {
     require_root!();
     let cluster = Cluster::form(Plan {
         nodes: 2,
@@ -29,7 +29,7 @@ fn imagenow_is_served_with_what_its_profile_writes() {
     let machines = cluster.topology().nodes();
     let mut servers: Vec<_> = machines
         .iter()
-        .map(|m| Patient::start(m, "imagenow", PORT, WELL))
+        .map(|m| Patient::start(m, "imagenow", PORT, HEALTHY))
         .collect();
     let address = cluster.address_on(PORT);
     let virtual_ip = format!("virtual_ip={}/24", address.ip());

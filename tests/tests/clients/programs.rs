@@ -49,7 +49,7 @@ fn tls_passes_through_untouched_and_a_large_download_is_byte_exact() {
 }
 
 #[test]
-fn after_the_loss_of_the_holder_https_goes_on() {
+fn https_continues_after_the_owner_fails() {
     require_root!("nginx", "openssl", "curl");
     let (mut cluster, nginxes) = with_nginx();
     let vip = cluster.address().ip();
@@ -65,9 +65,9 @@ fn after_the_loss_of_the_holder_https_goes_on() {
         )
     };
     assert_eq!(name(&cluster).code, Some(0));
-    let old = cluster.wait_for_agreed_holder(SOON);
+    let old = cluster.wait_for_agreed_owner(SOON);
     cluster.kill_machine(old);
-    cluster.wait_for_other_holder(old, SOON);
+    cluster.wait_for_other_owner(old, SOON);
     ha_tests::wait::until("https to be served again", Duration::from_secs(5), || {
         name(&cluster).ok()
     });
@@ -88,9 +88,9 @@ fn a_print_service_answers_through_the_virtual_ip() {
     for _ in 0..6 {
         cups::assert_ipp_answer(&cups::get_printers(cluster.topology().client(1), to));
     }
-    let old = cluster.wait_for_agreed_holder(SOON);
+    let old = cluster.wait_for_agreed_owner(SOON);
     cluster.kill_machine(old);
-    cluster.wait_for_other_holder(old, SOON);
+    cluster.wait_for_other_owner(old, SOON);
     ha_tests::wait::until("printing to go on", Duration::from_secs(5), || {
         cups::get_printers(cluster.topology().client(1), to).ok()
     });

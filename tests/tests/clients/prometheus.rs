@@ -16,9 +16,9 @@ use super::beside::{self, Proxy, Servers, THEIR_WEB};
 fn checked(metrics: &str) -> BTreeSet<String> {
     let mut promtool = Command::new("promtool");
     promtool.args(["check", "metrics"]);
-    let said = run(promtool, metrics.as_bytes(), SOON);
-    assert!(matches!(said.code, Some(0 | 3)), "{said:?}");
-    said.stderr.lines().map(str::to_owned).collect()
+    let output = run(promtool, metrics.as_bytes(), SOON);
+    assert!(matches!(output.code, Some(0 | 3)), "{output:?}");
+    output.stderr.lines().map(str::to_owned).collect()
 }
 
 /// A series of `promtool query` without its value and the labels that identify its source.

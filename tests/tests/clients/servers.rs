@@ -13,7 +13,7 @@ const PORT: u16 = 5022;
 
 /// Asserts that none of 60 new clients reaches that server.
 #[track_caller]
-fn assert_no_newcomer(run: &Watched, server: &str) {
+fn assert_no_new_client(run: &Watched, server: &str) {
     let met = many::ask(run.cluster.topology().client(1), 60, run.on(PORT), SOON);
     let there = Outcome::Answered(server.to_owned());
     let came = met.values().any(|m| *m == there);
@@ -22,7 +22,7 @@ fn assert_no_newcomer(run: &Watched, server: &str) {
 
 /// Waits until one of 120 new clients reaches that server.
 #[track_caller]
-fn wait_for_newcomers(run: &Watched, server: &str) {
+fn wait_for_new_clients(run: &Watched, server: &str) {
     let there = Outcome::Answered(server.to_owned());
     wait::until("it to get clients again", SOON, || {
         let met = many::ask(run.cluster.topology().client(1), 120, run.on(PORT), SOON);
@@ -35,7 +35,7 @@ fn wait_for_newcomers(run: &Watched, server: &str) {
 }
 
 #[test]
-fn drain_with_honour_keeps_sessions_and_bound_clients_and_takes_nobody_new() {
+fn drain_with_honour_keeps_sticky_clients_and_refuses_new_ones() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
     let server = the_server(&run.client);
@@ -58,7 +58,7 @@ fn drain_with_honour_keeps_sessions_and_bound_clients_and_takes_nobody_new() {
         server,
         "a bound client is honoured"
     );
-    assert_no_newcomer(&run, &server);
+    assert_no_new_client(&run, &server);
 
     run.cluster
         .cli(&["ready", &target(&server)])
@@ -130,7 +130,7 @@ fn drain_with_wait_ends_when_the_last_session_has_ended() {
 fn the_last_usable_server_is_not_drained_without_force() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
-    let node = run.holder();
+    let node = run.owner();
     let drain = |server, more: &[&str]| {
         let words = ["drain", &target(server), "--sticky", "move"];
         run.cluster.cli_at(node, &[&words, more].concat(), SOON)
@@ -178,18 +178,18 @@ fn a_server_in_maintenance_gets_no_session_and_no_check() {
     let at = Instant::now();
     run.served_again();
     assert!(!run.client.history().servers_since(at).contains_key(&server));
-    assert_no_newcomer(&run, &server);
+    assert_no_new_client(&run, &server);
 
     run.cluster
         .cli(&["ready", &target(&server)])
         .expect("ready");
     run.cluster.wait_for_server(&server, "UP");
-    wait_for_newcomers(&run, &server);
+    wait_for_new_clients(&run, &server);
     run.finish().assert_changes_of_hand(0);
 }
 
 #[test]
-fn a_server_that_dies_costs_its_clients_no_failed_connection_and_gets_new_ones_when_it_returns() {
+fn server_failure_fails_no_connection_and_recovery_restores_traffic() {
     require_root!();
     let mut run = Watched::patient(Plan::default(), Duration::from_secs(20));
     let server = the_server(&run.client);
@@ -211,7 +211,7 @@ fn a_server_that_dies_costs_its_clients_no_failed_connection_and_gets_new_ones_w
 
     run.cluster.start_server(node);
     run.cluster.wait_for_server(&server, "UP");
-    wait_for_newcomers(&run, &server);
+    wait_for_new_clients(&run, &server);
     let seen = run.finish();
     seen.assert_changes_of_hand(0);
     let failures = seen.history.failures();

@@ -39,7 +39,7 @@ fn logged(proxy: &Proxy, lines: usize) -> Vec<String> {
     (0..lines).map(one).collect()
 }
 
-fn is_told_alike(case: &Case, both: &[Proxy; 2], machine: &Machine, servers: &Servers) -> bool {
+fn is_logged_alike(case: &Case, both: &[Proxy; 2], machine: &Machine, servers: &Servers) -> bool {
     let [theirs, ours] = both.each_ref().map(|proxy| {
         while servers.asked.try_recv().is_ok() {}
         (case.client)(&Way {
@@ -77,7 +77,7 @@ fn lines_are_those_of_haproxy() {
     }
     for case in CASES {
         // Sessions that end in the same millisecond race on the counters, so retry.
-        if !(0..TRIES).any(|_| is_told_alike(case, &both, machine, &servers)) {
+        if !(0..TRIES).any(|_| is_logged_alike(case, &both, machine, &servers)) {
             different.push(case.name);
         }
     }

@@ -164,7 +164,7 @@ fn differences(form: &str, theirs: &Table, ours: &Table, skews: &Skews) -> Vec<S
 }
 
 #[test]
-fn figures_are_those_of_haproxy() {
+fn figures_match_haproxy() {
     require_root!("haproxy", "curl");
     // The figures include rates, which the load of other tests would change.
     let topology = Topology::new(1, 0, Turn::Alone);
@@ -197,7 +197,7 @@ fn figures_are_those_of_haproxy() {
     // Wait for the startup probes to end.
     until("plain", "BACKEND", "scur", "0");
     for proxy in &both {
-        assert_eq!(proxy.told("clear counters all"), "\n");
+        assert_eq!(proxy.socket_command("clear counters all"), "\n");
     }
     // One case leaves a session open, which HAProxy ends a minute later.
     for case in CASES.iter().filter(|case| case.service != "web-narrow") {
@@ -217,8 +217,12 @@ fn figures_are_those_of_haproxy() {
     let look = || {
         let mut found = Vec::new();
         for (command, read) in forms::COMMANDS {
-            let said = |proxy: &Proxy| proxy.told(command).replace(MISSPELT[0], MISSPELT[1]);
-            let [theirs, ours] = both.each_ref().map(|proxy| read(&said(proxy)));
+            let output = |proxy: &Proxy| {
+                proxy
+                    .socket_command(command)
+                    .replace(MISSPELT[0], MISSPELT[1])
+            };
+            let [theirs, ours] = both.each_ref().map(|proxy| read(&output(proxy)));
             found.extend(differences(command, &theirs, &ours, &skews));
         }
         for (target, read) in forms::TARGETS {

@@ -30,7 +30,7 @@ fn a_device_is_diverted_while_its_application_restarts() {
     require_root!();
     let (mut cluster, home) = start();
     for owner in [home, cluster.other_than(home)] {
-        cluster.make_holder(owner, SOON);
+        cluster.make_owner(owner, SOON);
         for is_silent in [true, false] {
             set_silent(cluster.machine(home), PORT, is_silent);
             cluster.kill_server(home);
@@ -46,7 +46,7 @@ fn a_device_is_diverted_while_its_application_restarts() {
 fn a_port_that_is_unused_or_behind_nat_moves_no_device() {
     require_root!();
     let (cluster, home) = start();
-    cluster.make_holder(cluster.other_than(home), SOON);
+    cluster.make_owner(cluster.other_than(home), SOON);
     let open = || {
         Session::open(
             cluster.topology().client(1),

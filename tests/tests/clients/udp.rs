@@ -18,7 +18,7 @@ const PORT: u16 = 5353;
 const ANSWER: Duration = Duration::from_secs(2);
 
 in_both_families!(
-    an_answer_comes_from_the_virtual_ip_although_applications_have_its_port,
+    replies_come_from_the_vip_despite_local_listeners,
     flows_move_when_their_server_is_taken_out_or_closes_its_port,
 );
 
@@ -40,9 +40,9 @@ fn started(family: Family, sticky: bool) -> (Cluster, Vec<UdpServer>) {
     (cluster, servers)
 }
 
-fn an_answer_comes_from_the_virtual_ip_although_applications_have_its_port(family: Family) {
+fn replies_come_from_the_vip_despite_local_listeners(family: Family) {
     let (cluster, servers) = started(family, false);
-    let holder = cluster.wait_for_agreed_holder(SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
     let (machine, to) = (cluster.topology().client(1), cluster.address_on(PORT));
     // A connected socket receives nothing from another address or port.
     let flows: Vec<_> = (0..12)
@@ -53,7 +53,7 @@ fn an_answer_comes_from_the_virtual_ip_although_applications_have_its_port(famil
     assert_eq!(
         all.len(),
         3,
-        "not intercepted, all would have met server-{holder}: {met:?}"
+        "not intercepted, all would have met server-{owner}: {met:?}"
     );
     for (flow, server) in flows.iter().zip(&met) {
         let (again, _) = flow.ask("two", ANSWER).expect("an answer");
@@ -64,11 +64,11 @@ fn an_answer_comes_from_the_virtual_ip_although_applications_have_its_port(famil
     let (_, answer) = flows[0].ask(&large, ANSWER).expect("an answer");
     assert_eq!(answer.len(), met[0].len() + 1 + large.len());
 
-    let own = SocketAddr::new(cluster.machine(holder).ip(), PORT);
+    let own = SocketAddr::new(cluster.machine(owner).ip(), PORT);
     let (direct, _) = UdpClient::open(machine, None, own)
         .ask("direct", ANSWER)
         .expect("the application stays reachable at the node's own address");
-    assert_eq!(direct, format!("server-{holder}"));
+    assert_eq!(direct, format!("server-{owner}"));
     let closed = UdpClient::open(machine, None, cluster.address_on(PORT + 1));
     let refused = closed.ask("x", ANSWER).map_err(|e| e.kind());
     assert_eq!(
@@ -77,7 +77,7 @@ fn an_answer_comes_from_the_virtual_ip_although_applications_have_its_port(famil
         "no listener has it"
     );
     // On the VIP owner itself, over loopback.
-    let here = UdpClient::open(cluster.machine(holder), None, to);
+    let here = UdpClient::open(cluster.machine(owner), None, to);
     here.ask("here", ANSWER)
         .expect("a client on the holder is answered");
 
@@ -129,7 +129,7 @@ fn flows_move_when_their_server_is_taken_out_or_closes_its_port(family: Family) 
 }
 
 #[test]
-fn a_client_without_binding_goes_elsewhere_at_once_when_a_port_is_closed() {
+fn a_closed_port_redispatches_an_unbound_client_at_once() {
     require_root!();
     let (cluster, mut servers) = started(Family::Four, false);
     servers.remove(0);

@@ -68,7 +68,7 @@ fn drains_and_patches_move_the_address_between_jobs() {
     let plan = Mode::native_plan(5022);
 
     let mut cluster = Cluster::start(plan);
-    cluster.make_holder(1, SOON);
+    cluster.make_owner(1, SOON);
     wait_for_states(&cluster, ["active", "standby", "standby"]);
     assert_cli(&cluster, "status --check", 0, "3 of 3 servers up");
     assert_cli(&cluster, "whereis 192.0.2.1", 0, "node-1");
@@ -90,7 +90,7 @@ fn drains_and_patches_move_the_address_between_jobs() {
     job.ping().expect("the drain leaves the job alone");
     drop(job);
     assert_cli(&cluster, "drain node-1 --wait", 0, "node-1 is drained");
-    assert!(!cluster.holders().contains(&1));
+    assert!(!cluster.owners().contains(&1));
     assert_cli(&cluster, "ready node-1 --wait", 0, "node-1 is ready");
 
     let mut job = open_job(&cluster);

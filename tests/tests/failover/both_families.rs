@@ -11,7 +11,7 @@ use ha_tests::wait;
 use std::net::{IpAddr, SocketAddr};
 
 #[test]
-fn clients_of_both_families_are_served_by_the_same_servers_and_their_addresses_move_together() {
+fn both_families_share_servers_and_fail_over_together() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
     let file = cluster.topology().dir().join("both.toml");
@@ -40,18 +40,18 @@ fn clients_of_both_families_are_served_by_the_same_servers_and_their_addresses_m
     bound_by_address(&cluster, [machine.ip4(), machine.ip6()]);
 
     cluster.move_leader(None).expect("move-leader");
-    cluster.wait_for_other_holder(old, SOON);
+    cluster.wait_for_other_owner(old, SOON);
     let new = together(&cluster);
     assert_ne!(new, old);
     observer.phase("who holds loses power");
     cluster.kill_machine(new);
-    cluster.wait_for_other_holder(new, SOON);
+    cluster.wait_for_other_owner(new, SOON);
     let last = together(&cluster);
     status_shows_both(&cluster, last);
 
     let report = observer.finish();
     println!("{report}");
-    report.assert_single_holder();
+    report.assert_single_owner();
     for (vip, client) in vips.into_iter().zip(clients) {
         assert_eq!(report.changes_of_hand(vip), 2, "{vip}\n{report}");
         println!("{vip}: {}", client.finish());
@@ -59,33 +59,29 @@ fn clients_of_both_families_are_served_by_the_same_servers_and_their_addresses_m
 }
 
 #[test]
-fn a_node_without_ipv6_says_so() {
+fn a_node_without_ipv6_reports_it() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
-    let holder = cluster.wait_for_agreed_holder(SOON);
-    let node = cluster.machine(holder);
+    let owner = cluster.wait_for_agreed_owner(SOON);
+    let node = cluster.machine(owner);
     node.sysctl("net/ipv6/conf/eth0/disable_ipv6", "1");
     let file = cluster.topology().dir().join("both.toml");
     std::fs::write(&file, with_both(&cluster)).expect("a file");
     let file = file.to_string_lossy().into_owned();
-    let refused = cluster.cli_at(holder, &["apply", "--yes", &file], SOON);
+    let refused = cluster.cli_at(owner, &["apply", "--yes", &file], SOON);
     let words = format!("{}{}", refused.stderr, refused.text());
     assert_ne!(refused.code, Some(0), "{words}");
     for word in ["IPv6 is disabled on eth0", VIP6, "disable_ipv6=0"] {
         assert!(words.contains(word), "{word}: {words}");
     }
-    assert_eq!(cluster.holder(), Some(holder), "nothing was changed");
+    assert_eq!(cluster.owner(), Some(owner), "nothing was changed");
     // A follower without IPv6 refuses the change too. If it loses IPv6 later, it reports that.
     node.sysctl("net/ipv6/conf/eth0/disable_ipv6", "0");
-    let other = cluster.other_than(holder);
+    let other = cluster.other_than(owner);
     cluster
         .machine(other)
         .sysctl("net/ipv6/conf/eth0/disable_ipv6", "1");
-    let apply = || {
-        cluster
-            .cli_at(holder, &["apply", "--yes", &file], SOON)
-            .ok()
-    };
+    let apply = || cluster.cli_at(owner, &["apply", "--yes", &file], SOON).ok();
     let refused = apply().expect_err("the follower's refusal");
     assert!(
         refused.contains(&format!("node-{other} cannot carry out")),
@@ -100,24 +96,24 @@ fn a_node_without_ipv6_says_so() {
     apply().expect("applied");
     set_disabled("1");
     wait::until("the follower to say why it cannot take over", SOON, || {
-        let said = cluster.cli_at(holder, &["explain", "vip"], SOON).text();
-        match said.contains("IPv6 is disabled on eth0") {
+        let output = cluster.cli_at(owner, &["explain", "vip"], SOON).text();
+        match output.contains("IPv6 is disabled on eth0") {
             true => Ok(()),
-            false => Err(said),
+            false => Err(output),
         }
     });
     cluster
         .machine(other)
         .sysctl("net/ipv6/conf/eth0/disable_ipv6", "0");
     wait::until("it to be fit again", SOON, || {
-        let said = cluster.cli_at(holder, &["explain", "vip"], SOON).text();
-        match said.contains("IPv6 is disabled") {
+        let output = cluster.cli_at(owner, &["explain", "vip"], SOON).text();
+        match output.contains("IPv6 is disabled") {
             false => Ok(()),
-            true => Err(said),
+            true => Err(output),
         }
     });
-    cluster.stop_agent(holder);
-    cluster.wait_for_holder(SOON);
+    cluster.stop_agent(owner);
+    cluster.wait_for_owner(SOON);
 }
 
 fn with_both(cluster: &Cluster) -> String {
@@ -127,7 +123,7 @@ fn with_both(cluster: &Cluster) -> String {
     config.to_toml().replace("virtual_ip = \"print\"", both)
 }
 
-fn status_shows_both(cluster: &Cluster, holder: u8) {
+fn status_shows_both(cluster: &Cluster, owner: u8) {
     let status = cluster.cli_json(&["status"]).expect("a status");
     let shown: Vec<_> = status["virtual_ips"]
         .as_array()
@@ -140,14 +136,11 @@ fn status_shows_both(cluster: &Cluster, holder: u8) {
             )
         })
         .collect();
-    let (holder, vips) = (
-        format!("node-{holder}"),
+    let (owner, vips) = (
+        format!("node-{owner}"),
         [Family::Four, Family::Six].map(Family::vip),
     );
-    assert_eq!(
-        shown,
-        vips.each_ref().map(|v| (v.as_str(), holder.as_str()))
-    );
+    assert_eq!(shown, vips.each_ref().map(|v| (v.as_str(), owner.as_str())));
     assert_eq!(status["frontends"][0]["virtual_ip"], "print,print-2");
 }
 

@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 fn files_that_take_long_to_read_do_not_move_the_address() {
     require_root!();
     let run = Watched::start(Plan::default());
-    let holder = run.holder();
+    let owner = run.owner();
     let file = run.cluster.topology().dir().join("broken.toml");
     std::fs::write(&file, broken()).expect("a file");
     let words = ["diff", file.to_str().expect("a temporary path is text")];
@@ -39,7 +39,7 @@ fn files_that_take_long_to_read_do_not_move_the_address() {
             });
         }
         let stayed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            run.cluster.assert_vip_stays(holder, SPAN);
+            run.cluster.assert_vip_stays(owner, SPAN);
         }));
         stop.store(true, Ordering::Relaxed);
         stayed.unwrap_or_else(|why| std::panic::resume_unwind(why));
@@ -47,7 +47,7 @@ fn files_that_take_long_to_read_do_not_move_the_address() {
     let asked = asked.load(Ordering::Relaxed);
     let gap = run.noticed_since(from);
     println!("{asked} questions were answered or given up; the client noticed {gap:?}");
-    run.assert_still_holder(holder);
+    run.assert_still_owner(owner);
     run.finish().assert_changes_of_hand(0);
 }
 

@@ -71,11 +71,11 @@ fn sessions_are_counted_and_found_over_kills_moves_and_restarts() {
     let (mut held, mut expected) = (BTreeSet::new(), BTreeSet::new());
     let erased = many::address(0).to_string();
     for lap in 0..=changes {
-        let holder = cluster.wait_for_agreed_holder(SOON);
-        held.insert(holder);
+        let owner = cluster.wait_for_agreed_owner(SOON);
+        held.insert(owner);
         let client = cluster.topology().client(1);
         let served = many::ask(client, sessions, cluster.address(), SOON);
-        expected.extend(went(&served, holder));
+        expected.extend(went(&served, owner));
         if lap == changes {
             break;
         }
@@ -101,12 +101,12 @@ fn sessions_are_counted_and_found_over_kills_moves_and_restarts() {
         } else {
             // This wait is the guarantee under test, so there is no condition to poll.
             std::thread::sleep(KEPT_AFTER);
-            cluster.kill_process(holder);
+            cluster.kill_process(owner);
             // Corrupt its counters file. The other nodes have the values.
-            let file = cluster.data(holder).join("counters");
+            let file = cluster.data(owner).join("counters");
             std::fs::write(file, "damaged").expect("its data directory");
         }
-        cluster.wait_for_other_holder(holder, SOON);
+        cluster.wait_for_other_owner(owner, SOON);
         wait::until("the next holder to know all", SOON, || as_before(&cluster));
         if lap == 0 {
             // Erase a client while the only node with its sessions is down.
@@ -114,7 +114,7 @@ fn sessions_are_counted_and_found_over_kills_moves_and_restarts() {
             wait::until("it to be erased", SOON, || cluster.cli(&words));
             expected.retain(|[client, ..]| *client != erased);
         }
-        cluster.restore(holder);
+        cluster.restore(owner);
         if lap == 0 {
             wait::until("the one who was away to erase it", SOON, || {
                 let left = journal(&cluster, &["--client", &erased])?;
@@ -122,8 +122,8 @@ fn sessions_are_counted_and_found_over_kills_moves_and_restarts() {
             });
         }
         // By then the node has reported its counts from before and after the restart.
-        let told = "that nothing is missing or counted twice";
-        wait::throughout(told, KEPT_AFTER, || as_before(&cluster));
+        let what = "that nothing is missing or counted twice";
+        wait::throughout(what, KEPT_AFTER, || as_before(&cluster));
         before = all;
     }
     wait::until("all sessions to be found", SOON, || {
@@ -141,7 +141,7 @@ fn sessions_are_counted_and_found_over_kills_moves_and_restarts() {
     });
     println!("{} sessions, held by {held:?}", expected.len());
     assert_eq!(held.len(), 3);
-    let told = cluster.cli(&["events", "--grep", "connection history queried"]);
-    let told = told.expect("events");
-    assert!(told.contains(&erased), "who read it is told: {told}");
+    let what = cluster.cli(&["events", "--grep", "connection history queried"]);
+    let what = what.expect("events");
+    assert!(what.contains(&erased), "who read it is told: {what}");
 }

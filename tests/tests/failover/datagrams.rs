@@ -37,18 +37,18 @@ fn flows_keep_their_server_through_a_graceful_move() {
 }
 
 #[test]
-fn flows_keep_their_server_when_the_holder_is_killed() {
+fn flows_keep_their_server_when_the_owner_is_killed() {
     require_root!();
     through(Move::Killed, Duration::from_millis(500));
 }
 
 #[test]
-fn a_holder_that_was_stopped_says_nothing_as_the_virtual_ip_when_it_wakes() {
+fn a_resumed_owner_sends_nothing_from_the_vip() {
     require_root!();
     through(Move::Frozen, Duration::from_millis(500));
 }
 
-fn through(how: Move, promised: Duration) {
+fn through(how: Move, downtime_max: Duration) {
     let mut plan = Plan::default();
     plan.config.frontends[0].listeners += &format!(", \"udp/{PORT}\"");
     let mut cluster = Cluster::start(plan);
@@ -56,11 +56,11 @@ fn through(how: Move, promised: Duration) {
     let servers: Vec<_> = (1..=3).map(server).collect();
     let vip = cluster.address().ip();
     let observer = Observer::start(cluster.topology(), &[vip]);
-    let old = cluster.wait_for_agreed_holder(SOON);
+    let old = cluster.wait_for_agreed_owner(SOON);
     let to = cluster.address_on(PORT);
     let count = count();
     let mut flood = Flood::start(cluster.topology().client(1), FLOWS, to, SOON);
-    flood.speak(count / 4, PACE);
+    flood.send_until(count / 4, PACE);
     let (sent, before) = (flood.sent, flood.answered);
     println!(
         "before: {before} of {sent} answered, silence {:?}",
@@ -71,13 +71,13 @@ fn through(how: Move, promised: Duration) {
         "little is lost while nothing happens"
     );
     std::thread::scope(|scope| {
-        let speaking = scope.spawn(|| flood.speak(count, PACE));
+        let speaking = scope.spawn(|| flood.send_until(count, PACE));
         match how {
             Move::Graceful => drop(cluster.graceful_move(old)),
             Move::Killed => drop(cluster.kill_process(old)),
             Move::Frozen => drop(cluster.freeze(old)),
         }
-        cluster.wait_for_other_holder(old, SOON);
+        cluster.wait_for_other_owner(old, SOON);
         if how == Move::Frozen {
             cluster.thaw(old);
         }
@@ -94,8 +94,11 @@ fn through(how: Move, promised: Duration) {
         .collect();
     assert!(split.is_empty(), "flows that two servers saw: {split:?}");
     assert!(flood.servers.iter().all(|servers| servers.len() == 1));
-    ha_tests::assert_timing!(Downtime, silence < promised, "silent for {silence:?}");
+    ha_tests::assert_timing!(Downtime, silence < downtime_max, "silent for {silence:?}");
     let lost = Duration::from_micros((sent - answered) * 1_000_000 / PACE);
-    assert!(lost < promised, "as much was lost as is said in {lost:?}");
+    assert!(
+        lost < downtime_max,
+        "as much was lost as is said in {lost:?}"
+    );
     observer.finish().assert_changes_of_hand(vip, 1);
 }

@@ -34,26 +34,26 @@ fn refused(cluster: &Cluster, node: u8) -> Result<(), String> {
 }
 
 #[test]
-fn calls_to_a_dead_machine_are_refused_and_it_is_found_again_when_it_is_back() {
+fn connections_to_a_dead_machine_are_refused_until_it_returns() {
     require_root!();
     let mut cluster = Cluster::start(Plan {
         agent_lines: "answer_for_dead = true\n",
         ..Plan::beside_others()
     });
-    let holder = cluster.wait_for_agreed_holder(SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
     let (dead, stopped) = (
-        cluster.other_than(holder),
-        6 - holder - cluster.other_than(holder),
+        cluster.other_than(owner),
+        6 - owner - cluster.other_than(owner),
     );
     call(&cluster, dead).0.expect("it lives");
     cluster.kill_machine(dead);
     wait::until("a refusal", NOTICED, || refused(&cluster, dead));
-    let told = cluster
+    let reported = cluster
         .cli(&["events", "--grep", "stand-in"])
         .expect("events");
     assert!(
-        told.contains(&format!("node-{dead} is unreachable from a majority")),
-        "{told}"
+        reported.contains(&format!("node-{dead} is unreachable from a majority")),
+        "{reported}"
     );
 
     cluster.machine(dead).power_on();

@@ -100,11 +100,11 @@ fn session_with(cluster: &Cluster, node: u8) -> Session {
 
 /// Cuts the power of the VIP owner, whose server's clients must get a reset. Returns the node.
 fn lose_the_owner(cluster: &mut Cluster, streams: &Streams) -> u8 {
-    let old = cluster.wait_for_agreed_holder(SOON);
+    let old = cluster.wait_for_agreed_owner(SOON);
     let (mut orphan, dead) = (session_with(cluster, old), format!("server-{old}"));
     let at = cluster.kill_machine(old);
     streams.abandon(&dead, at);
-    cluster.wait_for_other_holder(old, SOON);
+    cluster.wait_for_other_owner(old, SOON);
     streams.settle(SOON).assert_intact("after a power loss");
 
     cluster.wait_for_server(&dead, "DOWN");

@@ -26,7 +26,7 @@ fn is_locked(cluster: &Cluster) -> bool {
 /// Runs a complete drill and an interrupted one on the nodes of `plan`.
 fn complete_and_interrupted(plan: Plan) {
     let mut cluster = Cluster::start(supervised(plan));
-    let initial = cluster.wait_for_agreed_holder(SOON);
+    let initial = cluster.wait_for_agreed_owner(SOON);
     // The drill must pause the failback, which would take the VIP back during a step.
     let failback = format!(
         "[cluster]\nfailback = \"auto\"\nprefer = \"node-{initial}\"\nfailback_after = \"100ms\"\n"
@@ -44,7 +44,7 @@ fn complete_and_interrupted(plan: Plan) {
 
     let (code, printed) = Drill::start(&cluster, initial, "json", &[]).finish(&mut cluster);
     assert_passed(&printed, 3);
-    assert_eq!((code, cluster.holder()), (Some(0), Some(initial)));
+    assert_eq!((code, cluster.owner()), (Some(0), Some(initial)));
     let audited = cluster
         .cli(&["events", "--grep", "failover drill: "])
         .expect("events");
@@ -68,7 +68,7 @@ fn complete_and_interrupted(plan: Plan) {
     let (code, printed) = drill.finish(&mut cluster);
     println!("{printed}");
     assert!(printed.contains("Drill interrupted: 1 passed, 0 failed, 2 skipped"));
-    assert_eq!((code, cluster.holder()), (Some(5), Some(initial)));
+    assert_eq!((code, cluster.owner()), (Some(5), Some(initial)));
     assert!(!is_locked(&cluster));
     // A double answer that the drill has missed would add two changes on the wire.
     let (seen, moves) = (observer.finish(), acquisitions(&cluster) - acquired_before);
@@ -98,7 +98,7 @@ fn a_drill_passes_in_packet_mode() {
 fn a_drill_reports_a_double_answer_and_refuses_a_weak_cluster() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
-    let owner = cluster.wait_for_agreed_holder(SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
     let unconfirmed = cluster.cli_at(owner, &["drill"], SOON);
     assert_eq!(unconfirmed.code, Some(2), "{}", unconfirmed.stderr);
     let skipped = "skip the step `kill`: nothing is known to restart the agent";
@@ -127,9 +127,9 @@ fn a_drill_reports_a_double_answer_and_refuses_a_weak_cluster() {
 
     cluster.kill_process(cluster.other_than(owner));
     wait::until("the drill to be refused", SOON, || {
-        let said = cluster.cli_at(owner, &["drill"], SOON);
-        let is_refused = said.code == Some(4) && said.stderr.contains("cannot start the drill");
-        is_refused.then_some(()).ok_or(said.stderr)
+        let output = cluster.cli_at(owner, &["drill"], SOON);
+        let is_refused = output.code == Some(4) && output.stderr.contains("cannot start the drill");
+        is_refused.then_some(()).ok_or(output.stderr)
     });
 }
 
@@ -138,15 +138,15 @@ fn a_drill_reports_a_double_answer_and_refuses_a_weak_cluster() {
 fn the_leader_restores_the_owner_after_an_abandoned_drill() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
-    let initial = cluster.wait_for_agreed_holder(SOON);
+    let initial = cluster.wait_for_agreed_owner(SOON);
     let mut drill = Drill::start(&cluster, initial, "table", &["--step", "suspend"]);
-    cluster.wait_for_other_holder(initial, SOON);
+    cluster.wait_for_other_owner(initial, SOON);
     drill.process.kill();
     assert!(is_locked(&cluster));
     wait::until("the initial owner", Duration::from_secs(60), || {
         std::thread::sleep(Duration::from_millis(500));
         let events = cluster.cli(&["events", "--grep", "lock"])?;
-        let is_over = events.contains("released") && cluster.holder() == Some(initial);
+        let is_over = events.contains("released") && cluster.owner() == Some(initial);
         is_over.then_some(()).ok_or(events)
     });
 }
@@ -177,10 +177,11 @@ fn a_drill_passes_under_the_packaged_systemd_unit() {
     }
     let first = &machines[0];
     wait::until("the plan", Duration::from_secs(60), || {
-        let said = first.run(&["ha-cli", "drill"]).stderr;
-        said.contains("The drill has 9 steps")
+        let output = first.run(&["ha-cli", "drill"]).stderr;
+        output
+            .contains("The drill has 9 steps")
             .then_some(())
-            .ok_or(said)
+            .ok_or(output)
     });
     let script = "ha-cli --output json drill --yes >/run/drill.tmp; mv /run/drill.tmp /run/drill";
     first.must(&["systemd-run", "sh", "-c", script]);

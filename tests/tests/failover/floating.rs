@@ -97,9 +97,9 @@ fn wait_for_states(cluster: &Cluster, node: u8, expected: &str) {
 #[track_caller]
 fn wait_for_status(cluster: &Cluster, node: u8, code: i32, words: &str) {
     wait::until(&format!("status to say {words:?}"), SOON, || {
-        let said = cluster.cli_at(node, &["status", "--check"], SOON);
-        let matches = said.code == Some(code) && said.text().contains(words);
-        matches.then_some(()).ok_or_else(|| said.text())
+        let output = cluster.cli_at(node, &["status", "--check"], SOON);
+        let matches = output.code == Some(code) && output.text().contains(words);
+        matches.then_some(()).ok_or_else(|| output.text())
     });
 }
 
@@ -134,7 +134,7 @@ fn an_imported_floating_ip_follows_its_check_and_runs_its_actions() {
     cluster.init_with(1, &config.display().to_string());
     cluster.join(2, 1);
     cluster.join(3, 1);
-    cluster.make_holder(1, SOON);
+    cluster.make_owner(1, SOON);
     let session = connect_to(&cluster, 1);
     wait_for_states(&cluster, 1, "MASTER 1\n");
     wait_for_status(&cluster, 1, 0, "OK");
@@ -157,7 +157,7 @@ fn an_imported_floating_ip_follows_its_check_and_runs_its_actions() {
     set_alive(&cluster, 3, false);
     wait_for_status(&cluster, 3, 2, "no node owns the virtual IPs");
     wait_for_states(&cluster, 3, "MASTER 1\nFAULT 0\n");
-    assert_eq!(cluster.holders(), [0_u8; 0]);
+    assert_eq!(cluster.owners(), [0_u8; 0]);
     assert_eq!(std::fs::read(file(&cluster, 2, "states")).ok(), states_of_2);
 
     observer.phase("the checks pass again");
@@ -176,11 +176,11 @@ fn an_imported_floating_ip_follows_its_check_and_runs_its_actions() {
     cluster.stop_agent(1);
     wait_for_states(&cluster, 1, "FAULT 0\nMASTER 1\nSTOP 0\n");
     connect_to(&cluster, 2);
-    observer.finish().assert_single_holder();
+    observer.finish().assert_single_owner();
 }
 
 #[test]
-fn a_node_in_bind_mode_says_why_it_cannot_serve_local_ports() {
+fn bind_mode_reports_why_it_cannot_serve_local_ports() {
     require_root!();
     let mut cluster = Cluster::machines_only(Plan {
         nodes: 1,

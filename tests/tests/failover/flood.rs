@@ -73,7 +73,7 @@ pub fn needs(pid: u32) -> (u64, usize) {
 }
 
 #[test]
-fn floods_of_strangers_neighbours_viewers_and_clients_do_not_move_the_address() {
+fn floods_from_any_source_do_not_move_the_vip() {
     require_root!();
     let length = length();
     let run = Watched::start(Plan::default());
@@ -138,7 +138,7 @@ fn floods_of_strangers_neighbours_viewers_and_clients_do_not_move_the_address() 
 
 /// Idle connections must not lock out users and joining nodes.
 #[test]
-fn a_node_lets_newcomers_in_while_idle_strangers_fill_it() {
+fn idle_unauthenticated_connections_do_not_block_new_ones() {
     require_root!();
     let mut cluster = Cluster::machines_only(Plan::default());
     cluster.init(1);
@@ -249,7 +249,7 @@ fn written(page: &str, part: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn every_socket_of_an_agent_has_a_row_in_the_table_of_ways_in() {
+fn every_socket_is_in_the_table_of_listeners() {
     require_root!("openssl");
     let cluster = Cluster::start(Plan::beside_others());
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/dev/limits.md");

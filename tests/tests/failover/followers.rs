@@ -27,7 +27,7 @@ fn cluster() -> Cluster {
         config,
         ..Plan::default()
     });
-    assert_eq!(cluster.wait_for_agreed_holder(SOON), 1);
+    assert_eq!(cluster.wait_for_agreed_owner(SOON), 1);
     cluster
 }
 
@@ -43,7 +43,7 @@ fn node_of(server: &str) -> u8 {
 
 /// Checks alone would take 10 s, but the node's silence is noticed after 0.3 s.
 #[test]
-fn sessions_to_a_server_on_a_follower_that_loses_power_are_reset_within_a_second() {
+fn a_followers_power_loss_resets_its_sessions_within_a_second() {
     require_root!();
     let mut cluster = cluster();
     let mut kept = session(&cluster);
@@ -66,7 +66,7 @@ fn sessions_to_a_server_on_a_follower_that_loses_power_are_reset_within_a_second
 }
 
 #[test]
-fn a_client_stays_with_its_server_while_only_the_agent_there_stands_still() {
+fn a_client_keeps_its_server_while_that_agent_is_suspended() {
     require_root!();
     let cluster = cluster();
     let mut kept = session(&cluster);

@@ -12,16 +12,16 @@ use ha_tests::wait;
 
 in_both_families!(
     a_graceful_move_fails_no_connection,
-    stopping_the_agent_of_the_holder_hands_the_address_over_first,
+    a_stopping_owner_hands_the_vip_over_first,
     an_address_removed_by_hand_is_back_within_a_second,
 );
 
 /// `docs/dev/design.md`, "Failover bounds": at most 150 ms after a handover; the goal is 100 ms.
-const PROMISED: Duration = Duration::from_millis(150);
+const DOWNTIME_MAX: Duration = Duration::from_millis(150);
 
 fn a_graceful_move_fails_no_connection(family: Family) {
     let run = Watched::start(Plan::default().in_family(family));
-    let old = run.holder();
+    let old = run.owner();
     let at = Instant::now();
     run.cluster.move_leader(None).expect("move-leader");
     let (new, gap) = run.taken_over(old, at);
@@ -29,7 +29,7 @@ fn a_graceful_move_fails_no_connection(family: Family) {
         "node-{old} -> node-{new}: gap {:?}, stall {:?}",
         gap.gap, gap.stall
     );
-    assert_gap(&gap, PROMISED, &run.client.history());
+    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
     run.finish()
         .assert_changes_of_hand(1)
         .assert_no_connect_failed(1);
@@ -39,13 +39,13 @@ fn a_graceful_move_fails_no_connection(family: Family) {
 fn the_address_moves_to_the_node_that_was_named_and_back() {
     require_root!();
     let run = Watched::start(Plan::default());
-    let origin = run.holder();
+    let origin = run.owner();
     let target = run.cluster.other_than(origin);
     for (number, to) in [target, origin, target].into_iter().enumerate() {
         run.phase(&format!("move {number}"));
         run.cluster.move_leader(Some(to)).expect("move-leader");
-        wait::until(&format!("node-{to} to hold"), SOON, || match run.holder() {
-            holder if holder == to => Ok(()),
+        wait::until(&format!("node-{to} to hold"), SOON, || match run.owner() {
+            owner if owner == to => Ok(()),
             other => Err(format!("node-{other} holds")),
         });
         run.served_again();
@@ -55,23 +55,23 @@ fn the_address_moves_to_the_node_that_was_named_and_back() {
         .assert_no_connect_failed(3);
 }
 
-fn stopping_the_agent_of_the_holder_hands_the_address_over_first(family: Family) {
+fn a_stopping_owner_hands_the_vip_over_first(family: Family) {
     let mut run = Watched::start(Plan::default().in_family(family));
-    let old = run.holder();
+    let old = run.owner();
     let at = Instant::now();
     run.cluster.stop_agent(old);
     let (_, gap) = run.taken_over(old, at);
-    assert_gap(&gap, PROMISED, &run.client.history());
+    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
     run.finish()
         .assert_changes_of_hand(1)
         .assert_no_connect_failed(1);
 }
 
 #[test]
-fn moving_to_a_node_that_is_not_there_is_refused_and_moves_nothing() {
+fn a_move_to_an_unavailable_node_is_refused() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
-    let holder = run.holder();
+    let owner = run.owner();
     let refused = run
         .cluster
         .cli(&["move-leader", "node-9"])
@@ -80,7 +80,7 @@ fn moving_to_a_node_that_is_not_there_is_refused_and_moves_nothing() {
         refused.contains("node-9"),
         "the refusal names it: {refused}"
     );
-    run.assert_still_holder(holder);
+    run.assert_still_owner(owner);
     run.served_again();
     run.finish()
         .assert_changes_of_hand(0)
@@ -89,8 +89,8 @@ fn moving_to_a_node_that_is_not_there_is_refused_and_moves_nothing() {
 
 fn an_address_removed_by_hand_is_back_within_a_second(family: Family) {
     let run = Watched::start(Plan::default().in_family(family));
-    let holder = run.holder();
-    let machine = run.cluster.machine(holder);
+    let owner = run.owner();
+    let machine = run.cluster.machine(owner);
     let at = Instant::now();
     let vip = run.cluster.plan.vip();
     let whole = format!("{vip}/{}", if vip.is_ipv4() { 32 } else { 128 });
@@ -98,12 +98,12 @@ fn an_address_removed_by_hand_is_back_within_a_second(family: Family) {
     assert_eq!(removed.code, Some(0), "{}", removed.stderr);
     let gap = run.noticed_since(at);
     assert_gap(&gap, Duration::from_secs(1), &run.client.history());
-    run.assert_still_holder(holder);
+    run.assert_still_owner(owner);
     run.finish().assert_changes_of_hand(0);
 }
 
 #[test]
-fn an_open_session_of_the_old_holder_is_ended_and_not_left_hanging() {
+fn an_open_session_of_the_old_owner_is_ended() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
     let run = Watched::over(cluster);

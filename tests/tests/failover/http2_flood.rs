@@ -51,10 +51,10 @@ fn flood(machine: &Machine, at: SocketAddr, who: (&str, &Papers), stop: &AtomicB
 }
 
 #[test]
-fn floods_inside_tls_by_a_viewer_and_by_a_member_do_not_move_the_address() {
+fn authenticated_floods_do_not_move_the_vip() {
     require_root!();
     let run = Watched::start(Plan::default());
-    let holder = run.holder();
+    let owner = run.owner();
     let topology = run.cluster.topology();
     let elsewhere = topology.clients().last().expect("a client machine");
     let file = topology.dir().join("viewer.json");
@@ -63,7 +63,7 @@ fn floods_inside_tls_by_a_viewer_and_by_a_member_do_not_move_the_address() {
         .cli(&["user", "add", "viewer", "--role", "viewer", "--file", &name])
         .expect("a viewer");
     let viewer = Papers::of(&file);
-    let evil = run.cluster.other_than(holder);
+    let evil = run.cluster.other_than(owner);
     let member = Papers::of(&run.cluster.machine(evil).dir().join("data/keyring.json"));
     let (stop, sent) = (AtomicBool::new(false), Sent::default());
     let from = Instant::now();
@@ -78,7 +78,7 @@ fn floods_inside_tls_by_a_viewer_and_by_a_member_do_not_move_the_address() {
             }
         }
         let stayed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            run.cluster.assert_vip_stays(holder, length());
+            run.cluster.assert_vip_stays(owner, length());
         }));
         stop.store(true, Ordering::Relaxed);
         stayed.unwrap_or_else(|why| std::panic::resume_unwind(why));

@@ -36,20 +36,20 @@ fn wait_for_the_only_voter(cluster: &Cluster, node: u8) {
         if status.must_not_die() == [name.as_str()] {
             Ok(())
         } else {
-            Err(format!("{:?} {:?}", status.endures, status.nodes))
+            Err(format!("{:?} {:?}", status.fault_tolerance, status.nodes))
         }
     });
 }
 
 #[test]
-fn two_of_three_die_one_after_the_other_and_the_holder_answers_on_without_a_gap() {
+fn two_successive_node_failures_cause_no_downtime() {
     require_root!();
     one_after_the_other(plan());
 }
 
 /// With a witness, the voter timeout applies only if it is configured, as it is here.
 #[test]
-fn a_witness_and_a_server_die_one_after_the_other_and_the_holder_answers_on_without_a_gap() {
+fn successive_witness_and_server_failures_cause_no_downtime() {
     require_root!();
     one_after_the_other(Plan {
         witnesses: vec![3],
@@ -59,8 +59,8 @@ fn a_witness_and_a_server_die_one_after_the_other_and_the_holder_answers_on_with
 
 fn one_after_the_other(plan: Plan) {
     let mut run = Watched::start(plan);
-    let holder = run.holder();
-    assert_eq!(holder, 1, "it founded the cluster");
+    let owner = run.owner();
+    assert_eq!(owner, 1, "it founded the cluster");
     let began = Instant::now();
     assert_eq!(run.cluster.status().expect("a status").may_die(), Some(1));
     run.cluster.kill_machine(3);
@@ -90,7 +90,7 @@ fn one_after_the_other(plan: Plan) {
         if status.may_die() == Some(1) {
             Ok(())
         } else {
-            Err(format!("{:?} {:?}", status.endures, status.nodes))
+            Err(format!("{:?} {:?}", status.fault_tolerance, status.nodes))
         }
     });
     assert_gap(&run.noticed_since(began), NO_GAP, &run.client.history());
@@ -101,15 +101,15 @@ fn one_after_the_other(plan: Plan) {
             .any(|n| n.name == "node-2" && n.admin == "drain"),
         "{admin:?}"
     );
-    run.assert_still_holder(holder);
+    run.assert_still_owner(owner);
     run.finish().assert_changes_of_hand(0);
 }
 
 #[test]
-fn the_vote_of_the_last_one_moves_with_the_address() {
+fn the_sole_vote_moves_with_the_vip() {
     require_root!();
     let mut run = Watched::start(plan());
-    assert_eq!(run.holder(), 1, "it founded the cluster");
+    assert_eq!(run.owner(), 1, "it founded the cluster");
     run.cluster.kill_machine(3);
     wait_for_the_only_voter(&run.cluster, 1);
     let at = Instant::now();
@@ -129,15 +129,15 @@ fn the_vote_of_the_last_one_moves_with_the_address() {
 }
 
 #[test]
-fn two_of_three_that_die_at_once_stop_the_service_and_it_says_so() {
+fn two_simultaneous_failures_cause_a_reported_outage() {
     require_root!();
     let mut run = Watched::start(plan());
-    assert_eq!(run.holder(), 1, "it founded the cluster");
+    assert_eq!(run.owner(), 1, "it founded the cluster");
     run.cluster.kill_machine(2);
     run.cluster.kill_machine(3);
     wait::until("nobody to hold", SOON, || {
-        let said = run.cluster.cli_at(1, &["status"], SOON);
-        let text = said.ok().unwrap_or_else(|why| why);
+        let output = run.cluster.cli_at(1, &["status"], SOON);
+        let text = output.ok().unwrap_or_else(|why| why);
         if text.contains("no quorum for") {
             Ok(())
         } else {

@@ -71,10 +71,10 @@ fn a_router_that_ignores_gratuitous_arp_follows_the_vip(mode: Mode, family: Fami
             "1200",
         );
     }
-    let owner = cluster.wait_for_agreed_holder(SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
     routed_session(&cluster);
     let next = cluster.other_than(owner);
-    cluster.make_holder(next, SOON);
+    cluster.make_owner(next, SOON);
     // A client's packet would make the new owner look up the router, which teaches it too.
     let mac = cluster
         .machine(next)
@@ -107,7 +107,7 @@ fn waiting_clients_behind_nat_are_reset(mode: Mode) {
     let waiting: Vec<_> = (0..40).map(connect).collect();
     // The owner shares its connections once a second.
     std::thread::sleep(Duration::from_secs(3));
-    cluster.kill_machine(cluster.wait_for_agreed_holder(SOON));
+    cluster.kill_machine(cluster.wait_for_agreed_owner(SOON));
     for mut stream in waiting {
         let end = stream.read(&mut [0]).map_err(|error| error.kind());
         assert_eq!(end, Err(ErrorKind::ConnectionReset));
@@ -121,7 +121,7 @@ fn direct_mode_serves_through_a_second_adapter(address: &str) {
     const MAC: &str = "02:77:00:00:09:01";
     let cluster = Cluster::start(plan(Mode::Direct));
     let (topology, to) = (cluster.topology(), cluster.address());
-    let (owner, client) = (cluster.wait_for_agreed_holder(SOON), topology.client(1));
+    let (owner, client) = (cluster.wait_for_agreed_owner(SOON), topology.client(1));
     let namespace = cluster.machine(owner).namespace();
     let plug = format!(
         "link add second type veth peer name eth1 address {MAC} netns {namespace}\n\
@@ -158,7 +158,7 @@ cases!(a_flushed_ruleset_exposes_no_server: proxy(Mode::Proxy) direct(Mode::Dire
 fn a_flushed_ruleset_exposes_no_server(mode: Mode) {
     let cluster = Cluster::start(plan(mode));
     let (client, to) = (cluster.topology().client(1), cluster.address());
-    let owner = cluster.wait_for_agreed_holder(SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
     let machine = cluster.machine(owner);
     let hidden = format!("server-{owner}");
     cluster

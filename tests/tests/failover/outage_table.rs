@@ -94,14 +94,14 @@ fn packet_mode_with_every_fault() {
 }
 
 #[test]
-fn a_direct_node_without_a_route_to_one_network_of_three_is_a_warning() {
+fn one_unrouted_network_of_three_warns_in_direct_mode() {
     require_root!();
     let cluster = Cluster::start(Mode::Direct.plan(PORT));
     let client = cluster.topology().client(1);
     let served = many::ask(client, 3 * 256, cluster.address(), SOON);
     assert!(served.values().all(|o| matches!(o, Outcome::Answered(_))));
     let (standby, router) = (
-        cluster.other_than(cluster.wait_for_agreed_holder(SOON)),
+        cluster.other_than(cluster.wait_for_agreed_owner(SOON)),
         client.ip(),
     );
     cluster.machine(standby).sh(&format!(
@@ -111,10 +111,10 @@ fn a_direct_node_without_a_route_to_one_network_of_three_is_a_warning() {
         "server-{standby} may fail its clients in direct mode: its node has no route to clients in 10.78.1.0/24"
     );
     wait::until("the warning", LIMIT, || {
-        let said = cluster.cli_at(standby, &["status", "--check"], SOON);
-        (said.code == Some(1) && said.text().contains(&text))
+        let output = cluster.cli_at(standby, &["status", "--check"], SOON);
+        (output.code == Some(1) && output.text().contains(&text))
             .then_some(())
-            .ok_or(said.text())
+            .ok_or(output.text())
     });
 }
 
@@ -142,7 +142,7 @@ fn run(mode: Mode) {
         wait::until(&format!("a healthy cluster before {name}"), NEVER, || {
             is_healthy(&cluster, mode)
         });
-        let owner = cluster.wait_for_agreed_holder(SOON);
+        let owner = cluster.wait_for_agreed_owner(SOON);
         let (standby, other) = (owner % 3 + 1, (owner + 1) % 3 + 1);
         let nodes = match on {
             On::Owner => vec![owner],
@@ -283,7 +283,7 @@ fn warnings(cluster: &Cluster, node: u8) -> String {
 fn is_healthy(cluster: &Cluster, mode: Mode) -> Result<(), String> {
     // Polling without a pause would take the processor from the other tests.
     std::thread::sleep(Duration::from_millis(500));
-    let owner = cluster.holder().ok_or("no owner")?;
+    let owner = cluster.owner().ok_or("no owner")?;
     let warnings = warnings(cluster, owner);
     if !warnings.is_empty() {
         return Err(warnings);

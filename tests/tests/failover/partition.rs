@@ -11,34 +11,34 @@ use ha_tests::system::System;
 use ha_tests::wait;
 
 in_both_families!(
-    a_holder_cut_from_its_peers_loses_the_address_although_clients_still_reach_it,
-    a_holder_that_can_send_but_not_hear_does_not_keep_the_address,
-    a_holder_that_can_hear_but_not_send_does_not_keep_the_address,
-    without_a_majority_nobody_answers_and_with_one_somebody_does,
+    an_owner_that_only_clients_reach_loses_the_vip,
+    an_owner_that_cannot_receive_loses_the_vip,
+    an_owner_that_cannot_send_loses_the_vip,
+    the_vip_is_served_only_with_quorum,
 );
 
-const PROMISED: Duration = Duration::from_secs(1);
+const DOWNTIME_MAX: Duration = Duration::from_secs(1);
 
-fn a_holder_cut_from_its_peers_loses_the_address_although_clients_still_reach_it(family: Family) {
+fn an_owner_that_only_clients_reach_loses_the_vip(family: Family) {
     let run = Watched::start(Plan::default().in_family(family));
-    let old = run.holder();
+    let old = run.owner();
     let at = Instant::now();
     run.cluster.topology().cut_from_peers(old);
     let (new, gap) = run.taken_over(old, at);
-    assert_gap(&gap, PROMISED, &run.client.history());
+    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
 
     run.cluster.topology().heal();
     run.cluster.wait_for_all_serving();
     // Healing the partition does not move the VIP.
-    run.assert_still_holder(new);
+    run.assert_still_owner(new);
     run.finish().assert_changes_of_hand(1);
 }
 
 #[test]
-fn a_holder_cut_from_everybody_is_replaced() {
+fn an_isolated_owner_is_replaced() {
     require_root!();
     let run = Watched::start(Plan::default());
-    let old = run.holder();
+    let old = run.owner();
     let topology = run.cluster.topology();
     let rest: Vec<_> = topology
         .nodes()
@@ -49,18 +49,18 @@ fn a_holder_cut_from_everybody_is_replaced() {
     let at = Instant::now();
     topology.cut(&[topology.node(old)], &rest);
     let (_, gap) = run.taken_over(old, at);
-    assert_gap(&gap, PROMISED, &run.client.history());
+    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
     run.cluster.topology().heal();
     run.cluster.wait_for_all_serving();
     run.finish().assert_changes_of_hand(1);
 }
 
-fn a_holder_that_can_send_but_not_hear_does_not_keep_the_address(family: Family) {
-    one_way(family, Lost::ToTheHolder);
+fn an_owner_that_cannot_receive_loses_the_vip(family: Family) {
+    one_way(family, Lost::ToOwner);
 }
 
-fn a_holder_that_can_hear_but_not_send_does_not_keep_the_address(family: Family) {
-    one_way(family, Lost::FromTheHolder);
+fn an_owner_that_cannot_send_loses_the_vip(family: Family) {
+    one_way(family, Lost::FromOwner);
 }
 
 #[test]
@@ -68,10 +68,10 @@ fn a_cut_between_two_of_three_leaves_the_address_served() {
     require_root!();
     for one_way in [false, true] {
         let run = Watched::start(Plan::default());
-        let holder = run.holder();
-        let other = run.cluster.other_than(holder);
+        let owner = run.owner();
+        let other = run.cluster.other_than(owner);
         let topology = run.cluster.topology();
-        let (a, b) = (topology.node(holder), topology.node(other));
+        let (a, b) = (topology.node(owner), topology.node(other));
         let at = Instant::now();
         if one_way {
             topology.cut_one_way(&[a], &[b]);
@@ -81,7 +81,7 @@ fn a_cut_between_two_of_three_leaves_the_address_served() {
         // The owner keeps the VIP through the third node, or it moves once. Both meet the limit.
         wait::stable_for("service every second", Duration::from_secs(5), || {
             let gap = run.client.history().gap_between(at, Instant::now());
-            let allowed = PROMISED + run.client.history().own_pause;
+            let allowed = DOWNTIME_MAX + run.client.history().own_pause;
             if gap.gap == Duration::MAX || gap.gap <= allowed {
                 Ok(())
             } else {
@@ -104,15 +104,15 @@ fn a_cut_between_two_of_three_leaves_the_address_served() {
 }
 
 #[test]
-fn a_follower_cut_off_and_healed_disturbs_nobody() {
+fn a_followers_partition_does_not_affect_clients() {
     require_root!();
     let run = Watched::start(Plan::default());
-    let holder = run.holder();
-    let lonely = run.bystander(holder);
+    let owner = run.owner();
+    let lonely = run.bystander(owner);
     let term = run.cluster.status().expect("a status").term;
     run.cluster.topology().cut_from_peers(lonely);
     wait::until("the leader to miss the lonely node", SOON, || {
-        let status = run.cluster.status_at(holder)?;
+        let status = run.cluster.status_at(owner)?;
         if status.votes(&format!("node-{lonely}")) {
             Err(format!("{:?}", status.nodes))
         } else {
@@ -124,7 +124,7 @@ fn a_follower_cut_off_and_healed_disturbs_nobody() {
     let after = run.cluster.status().expect("a status");
     ha_tests::assert_timing!(
         Stability,
-        (after.term, run.holder()) == (term, holder),
+        (after.term, run.owner()) == (term, owner),
         "no election was needed"
     );
     run.finish()
@@ -132,7 +132,7 @@ fn a_follower_cut_off_and_healed_disturbs_nobody() {
         .assert_nothing_failed();
 }
 
-fn without_a_majority_nobody_answers_and_with_one_somebody_does(family: Family) {
+fn the_vip_is_served_only_with_quorum(family: Family) {
     let run = Watched::start(Plan::beside_others().in_family(family));
     let topology = run.cluster.topology();
     for number in 1..=3 {
@@ -154,13 +154,13 @@ fn without_a_majority_nobody_answers_and_with_one_somebody_does(family: Family) 
 /// The frames dropped between the VIP owner and its peers. Client traffic is unaffected.
 #[derive(Debug)]
 enum Lost {
-    ToTheHolder,
-    FromTheHolder,
+    ToOwner,
+    FromOwner,
 }
 
 fn one_way(family: Family, lost: Lost) {
     let run = Watched::start(Plan::default().in_family(family));
-    let old = run.holder();
+    let old = run.owner();
     let topology = run.cluster.topology();
     let others: Vec<_> = topology
         .nodes()
@@ -169,17 +169,17 @@ fn one_way(family: Family, lost: Lost) {
         .collect();
     let at = Instant::now();
     match lost {
-        Lost::ToTheHolder => topology.cut_one_way(&others, &[topology.node(old)]),
-        Lost::FromTheHolder => topology.cut_one_way(&[topology.node(old)], &others),
+        Lost::ToOwner => topology.cut_one_way(&others, &[topology.node(old)]),
+        Lost::FromOwner => topology.cut_one_way(&[topology.node(old)], &others),
     }
     let (new, gap) = run.taken_over(old, at);
     println!(
         "{lost:?}: node-{new} took over from node-{old}, gap {:?}",
         gap.gap
     );
-    assert_gap(&gap, PROMISED, &run.client.history());
+    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
     run.cluster.topology().heal();
     run.cluster.wait_for_all_serving();
-    run.assert_still_holder(new);
+    run.assert_still_owner(new);
     run.finish().assert_changes_of_hand(1);
 }

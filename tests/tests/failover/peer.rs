@@ -11,7 +11,7 @@ use ha_tests::system::System;
 const BOUND: Duration = Duration::from_secs(20);
 
 #[test]
-fn keepalived_moves_an_address_and_the_observer_sees_exactly_one_change_of_hand() {
+fn keepalived_fails_over_with_exactly_one_owner_change() {
     require_root!("keepalived", "haproxy");
     let mut peer = Peer::start(3, Adverts::Fast);
     let vip = peer.address().ip();
@@ -19,27 +19,27 @@ fn keepalived_moves_an_address_and_the_observer_sees_exactly_one_change_of_hand(
     let client = GapClient::start(peer.topology().client(1), peer.address());
     client.wait_for_service(50, BOUND);
 
-    let old = peer.wait_for_holder(BOUND);
+    let old = peer.wait_for_owner(BOUND);
     peer.graceful_move(old);
-    let new = peer.wait_for_other_holder(old, BOUND);
+    let new = peer.wait_for_other_owner(old, BOUND);
     client.wait_for_service(50, BOUND);
 
     let report = observer.finish();
     println!("{}\n{report}", client.finish());
     report.assert_changes_of_hand(vip, 1);
-    assert_eq!(report.last_holder(vip), Some(format!("node-{new}")));
+    assert_eq!(report.last_owner(vip), Some(format!("node-{new}")));
 }
 
 #[test]
-fn keepalived_killed_alone_leaves_its_address_and_then_two_answer() {
+fn keepalived_causes_split_brain_when_killed() {
     require_root!("keepalived", "haproxy");
     let mut peer = Peer::start(3, Adverts::Fast);
     let vip = peer.address().ip();
     let observer = Observer::start(peer.topology(), &[vip]);
-    let old = peer.wait_for_holder(BOUND);
+    let old = peer.wait_for_owner(BOUND);
     many::ask(peer.topology().client(1), 10, peer.address(), BOUND);
     peer.kill_keepalived(old);
-    let new = peer.wait_for_other_holder(old, BOUND);
+    let new = peer.wait_for_other_owner(old, BOUND);
     let both = peer.topology().who_has(vip);
     println!(
         "after kill -9 of keepalived on node-{old}, {both:?} have {vip}\n{}",
@@ -53,7 +53,7 @@ fn keepalived_killed_alone_leaves_its_address_and_then_two_answer() {
 }
 
 #[test]
-fn the_peer_says_what_is_missing() {
+fn the_peer_reports_missing_prerequisites() {
     require_root!("keepalived", "haproxy");
     assert_eq!(peer::available(), Ok(()));
 }

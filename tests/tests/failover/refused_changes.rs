@@ -72,17 +72,19 @@ fn assert_serves(cluster: &Cluster, port: u16) {
 fn apply_names_the_node_that_cannot_carry_out_a_change() {
     require_root!("iptables");
     let (cluster, direct) = start();
-    let standby = cluster.other_than(cluster.wait_for_agreed_holder(SOON));
+    let standby = cluster.other_than(cluster.wait_for_agreed_owner(SOON));
     let (file, machine) = (cluster.write_config(&direct), cluster.machine(standby));
     let assert_refused = |reason: &str| {
         for words in [&["diff", &file][..], &["apply", "--yes", &file]] {
             // A node that is too slow for a dry run causes only a warning.
-            let said = wait::until("every node to answer", SOON, || match cluster.cli(words) {
-                Ok(said) if words[0] == "diff" && said.contains("was not checked") => Err(said),
+            let output = wait::until("every node to answer", SOON, || match cluster.cli(words) {
+                Ok(output) if words[0] == "diff" && output.contains("was not checked") => {
+                    Err(output)
+                }
                 answer => Ok(answer.expect_err(reason)),
             });
-            let is_named = said.contains(&format!("node-{standby} cannot carry out"));
-            assert!(is_named && said.contains(reason), "{said}");
+            let is_named = output.contains(&format!("node-{standby} cannot carry out"));
+            assert!(is_named && output.contains(reason), "{output}");
         }
         assert_eq!(cluster.cli_json(&["status"]).unwrap()["config_version"], 1);
     };
@@ -112,17 +114,17 @@ fn packet_mode_refuses_the_settings_that_need_kernel_mode() {
     require_root!();
     let cluster = Cluster::start(Mode::Packet.plan(PORT));
     for (mode, setting) in [(Mode::Floating, "local_ports"), (Mode::ClientIp, "source")] {
-        let said = cluster.apply(&mode.plan(PORT).config).expect_err(setting);
+        let output = cluster.apply(&mode.plan(PORT).config).expect_err(setting);
         assert!(
-            said.contains(&format!("packet mode does not support `{setting}")),
-            "{said}"
+            output.contains(&format!("packet mode does not support `{setting}")),
+            "{output}"
         );
     }
     assert_serves(&cluster, PORT);
 }
 
 #[test]
-fn a_change_that_fails_later_spares_the_other_frontends_and_can_be_undone() {
+fn a_late_failure_spares_other_frontends_and_can_be_undone() {
     require_root!();
     let (cluster, direct) = start();
     NODES
@@ -145,7 +147,7 @@ fn a_change_that_fails_later_spares_the_other_frontends_and_can_be_undone() {
 }
 
 #[test]
-fn a_direct_frontend_keeps_serving_if_no_node_can_install_a_second_one() {
+fn a_direct_frontend_survives_the_failed_install_of_another() {
     require_root!();
     let (mut cluster, mut both) = start();
     let mut first = cluster.plan.config.clone();
@@ -170,7 +172,7 @@ fn a_direct_frontend_keeps_serving_if_no_node_can_install_a_second_one() {
     assert_serves(&cluster, PORT);
 
     // The nodes try again every 10 s. One that still fails gets no clients of the new frontend.
-    let failing = cluster.other_than(cluster.wait_for_agreed_holder(SOON));
+    let failing = cluster.other_than(cluster.wait_for_agreed_owner(SOON));
     let others: Vec<u8> = NODES.into_iter().filter(|node| *node != failing).collect();
     others.iter().for_each(|node| reject(&cluster, *node, ""));
     wait_for_servers(client, cluster.address_on(OTHER_PORT), &others);
@@ -183,8 +185,9 @@ fn a_direct_frontend_keeps_serving_if_no_node_can_install_a_second_one() {
 #[track_caller]
 fn wait_for_rejection(cluster: &Cluster) {
     wait::until("status to name the cause", SOON, || {
-        let said = cluster.cli_at(1, &["status", "--check"], SOON);
-        let is_reported = said.code == Some(2) && said.text().contains("Operation not supported");
-        is_reported.then_some(()).ok_or(said.text())
+        let output = cluster.cli_at(1, &["status", "--check"], SOON);
+        let is_reported =
+            output.code == Some(2) && output.text().contains("Operation not supported");
+        is_reported.then_some(()).ok_or(output.text())
     });
 }

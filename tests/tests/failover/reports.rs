@@ -13,7 +13,7 @@ use serde_json::Value;
 const EXACT_MS: u64 = 20;
 
 /// Waits for a complete report of that kind with a number above `before`.
-fn told_after(cluster: &Cluster, before: u64, kind: &str) -> Value {
+fn report_after(cluster: &Cluster, before: u64, kind: &str) -> Value {
     wait::until("the failover to be told", SOON, || {
         let all = cluster.cli_json(&["failovers"])?;
         let mut found = all["failovers"].as_array().into_iter().flatten();
@@ -30,34 +30,34 @@ fn newest(cluster: &Cluster) -> u64 {
 }
 
 /// Kills the VIP owner. Returns the difference between reported and observed downtime, in ms.
-fn lose_holder(run: &mut Watched, name: &str, is_power: bool) -> u64 {
-    let (old, before) = (run.holder(), newest(&run.cluster));
+fn lose_owner(run: &mut Watched, name: &str, is_power: bool) -> u64 {
+    let (old, before) = (run.owner(), newest(&run.cluster));
     run.phase(name);
     let at = match is_power {
         true => run.cluster.kill_machine(old),
         false => run.cluster.kill_process(old),
     };
     let (new, client) = run.taken_over(old, at);
-    let told = told_after(&run.cluster, before, "holder");
+    let reported = report_after(&run.cluster, before, "holder");
     let vip = run.cluster.address().ip();
     let silences = run.observer.report().silences(vip);
     let seen = silences.last().expect("the address changed hands");
     let seen = u64::try_from(seen.as_millis()).expect("it was short");
-    let text = |key: &str| told[key].as_str().unwrap_or_default().to_owned();
+    let text = |key: &str| reported[key].as_str().unwrap_or_default().to_owned();
     let names = (format!("node-{old}"), format!("node-{new}"));
-    assert_eq!((text("from"), text("to")), names, "{told:#}");
-    let recorded = told["gap_ms"].as_u64();
-    let recorded = recorded.unwrap_or_else(|| panic!("nobody saw the gap: {told:#}"));
+    assert_eq!((text("from"), text("to")), names, "{reported:#}");
+    let recorded = reported["gap_ms"].as_u64();
+    let recorded = recorded.unwrap_or_else(|| panic!("nobody saw the gap: {reported:#}"));
     let apart = recorded.abs_diff(seen);
     println!(
         "{name}: recorded {recorded} ms, seen on the switch {seen} ms, by the client {:?}",
         client.gap
     );
-    let exact = told["gap_within_ms"].as_u64().unwrap_or(0);
+    let exact = reported["gap_within_ms"].as_u64().unwrap_or(0);
     // Power is lost between two heartbeats, and the report states that uncertainty.
     let allowed = if is_power { EXACT_MS + exact } else { EXACT_MS };
-    ha_tests::assert_timing!(Latency, apart <= allowed, "{apart} ms apart: {told:#}");
-    let lines: Vec<&str> = told["lines"]
+    ha_tests::assert_timing!(Latency, apart <= allowed, "{apart} ms apart: {reported:#}");
+    let lines: Vec<&str> = reported["lines"]
         .as_array()
         .into_iter()
         .flatten()
@@ -70,7 +70,10 @@ fn lose_holder(run: &mut Watched, name: &str, is_power: bool) -> u64 {
         "announced the VIP by ARP",
         "answer again",
     ] {
-        assert!(lines.iter().any(|l| l.contains(part)), "{part}: {told:#}");
+        assert!(
+            lines.iter().any(|l| l.contains(part)),
+            "{part}: {reported:#}"
+        );
     }
     run.cluster.restore(old);
     run.served_again();
@@ -78,7 +81,7 @@ fn lose_holder(run: &mut Watched, name: &str, is_power: bool) -> u64 {
 }
 
 #[test]
-fn a_failover_is_told_as_it_was_seen() {
+fn the_failover_report_matches_the_observation() {
     require_root!();
     let kills = if std::env::var("HA_FULL").is_ok() {
         50
@@ -88,11 +91,11 @@ fn a_failover_is_told_as_it_was_seen() {
     let mut run = Watched::start(Plan::default());
     let mut apart = Vec::new();
     for number in 1..=kills {
-        apart.push(lose_holder(&mut run, &format!("kill {number}"), false));
+        apart.push(lose_owner(&mut run, &format!("kill {number}"), false));
     }
     apart.sort_unstable();
     println!("{kills} kills: apart by {apart:?} ms");
-    lose_holder(&mut run, "power lost", true);
+    lose_owner(&mut run, "power lost", true);
     let status = run.cluster.cli(&["status"]).expect("a status");
     assert!(status.contains("within a minute"), "{status}");
 
@@ -105,23 +108,23 @@ fn a_failover_is_told_as_it_was_seen() {
     let before = newest(&run.cluster);
     run.cluster
         .kill_server(Cluster::number(&server.replace("server", "node")));
-    let told = told_after(&run.cluster, before, "server");
+    let reported = report_after(&run.cluster, before, "server");
     assert!(
-        told["servers"][0]
+        reported["servers"][0]
             .as_str()
             .is_some_and(|s| s.ends_with(&server)),
-        "{told:#}"
+        "{reported:#}"
     );
     assert!(
-        told["sessions_moved"].as_u64() >= Some(1),
-        "its client went elsewhere: {told:#}"
+        reported["sessions_moved"].as_u64() >= Some(1),
+        "its client went elsewhere: {reported:#}"
     );
     run.cluster
         .start_server(Cluster::number(&server.replace("server", "node")));
     run.cluster.wait_for_all_serving();
 
     // Scheduled maintenance starts and ends without further commands.
-    let out = run.cluster.other_than(run.holder());
+    let out = run.cluster.other_than(run.owner());
     let name = format!("node-{out}");
     let words = [
         "maintenance",

@@ -23,11 +23,11 @@ fn two_nodes() -> Cluster {
         config,
         ..Plan::beside_others()
     });
-    cluster.make_holder(1, SOON);
+    cluster.make_owner(1, SOON);
     wait::until("node 2 to follow", SOON, || {
         let status = cluster.status_at(2)?;
         status
-            .holder
+            .owner
             .map(drop)
             .ok_or_else(|| "it knows no holder".to_owned())
     });
@@ -99,10 +99,10 @@ fn set_forwarding(cluster: &Cluster, node: u8, forwards: bool) {
 }
 
 fn held_by(cluster: &Cluster, nodes: &[u8]) -> Result<(), String> {
-    let holders = cluster.topology().who_has(cluster.plan.vip());
-    (holders == nodes)
+    let owners = cluster.topology().who_has(cluster.plan.vip());
+    (owners == nodes)
         .then_some(())
-        .ok_or(format!("the holders are {holders:?}"))
+        .ok_or(format!("the holders are {owners:?}"))
 }
 
 fn assert_never_holds(cluster: &Cluster, node: u8) {
@@ -148,11 +148,11 @@ fn wait_until_fenced(cluster: &Cluster, node: u8) {
 }
 
 #[test]
-fn a_reverted_sole_voter_does_not_claim_and_stays_fenced_until_it_rejoins() {
+fn a_reverted_sole_voter_stays_fenced_until_it_rejoins() {
     require_root!();
     let mut cluster = two_nodes();
     let snapshot = snapshot(&cluster, 1);
-    cluster.make_holder(2, SOON);
+    cluster.make_owner(2, SOON);
     revert(&mut cluster, 1, &snapshot);
     set_forwarding(&cluster, 1, false);
     cluster.start_agent(1);
@@ -179,12 +179,12 @@ fn a_reverted_sole_voter_does_not_claim_and_stays_fenced_until_it_rejoins() {
 }
 
 #[test]
-fn a_snapshot_from_a_time_with_one_voter_does_not_disturb_three_voters() {
+fn an_old_sole_voter_snapshot_does_not_disturb_three_voters() {
     require_root!();
     let mut cluster = two_nodes();
     let snapshot = snapshot(&cluster, 1);
     cluster.join(3, 1);
-    cluster.make_holder(2, SOON);
+    cluster.make_owner(2, SOON);
     revert(&mut cluster, 1, &snapshot);
     cluster.start_agent(1);
     assert_never_holds(&cluster, 1);
@@ -199,7 +199,7 @@ fn the_newest_log_takes_over_when_the_current_sole_voter_is_reverted() {
     for (reverted, other) in [(1, 2), (2, 1)] {
         let mut cluster = two_nodes();
         let snapshot = snapshot(&cluster, reverted);
-        cluster.make_holder(reverted, SOON);
+        cluster.make_owner(reverted, SOON);
         let mut config = cluster.plan.config.clone();
         config.voter_timeout = Some("77s");
         cluster.apply(&config).expect("the change is acknowledged");
@@ -280,7 +280,7 @@ fn a_resumed_memory_snapshot_is_fenced_by_arp_alone() {
 }
 
 #[test]
-fn the_last_survivor_serves_after_a_reboot_and_yields_until_it_is_confirmed() {
+fn a_rebooted_last_survivor_serves_and_yields_until_confirmed() {
     require_root!("arping");
     let mut cluster = two_nodes();
     cluster.kill_machine(2);

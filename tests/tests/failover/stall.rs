@@ -14,17 +14,17 @@ const STALL: Duration = Duration::from_secs(2);
 fn a_stall_moves_the_address_once_at_most_and_is_counted() {
     require_root!();
     let run = Watched::start(Plan::default());
-    let first = run.holder();
+    let first = run.owner();
     let mut moves = 0;
     for node in [first].into_iter().chain((1..=3).filter(|n| *n != first)) {
-        let before = run.holder();
+        let before = run.owner();
         // An earlier owner may take over in this phase, but the paused node may not.
         run.phase(&format!("node-{node} stalls"));
         let at = run.cluster.machine(node).stall(STALL);
         counted(&run, node);
         run.cluster.wait_for_all_serving();
         run.served_again();
-        let (after, gap) = (run.holder(), run.noticed_since(at));
+        let (after, gap) = (run.owner(), run.noticed_since(at));
         println!(
             "node-{node} stalled while node-{before} held, now node-{after} does: the client noticed {gap:?}"
         );
@@ -37,8 +37,8 @@ fn a_stall_moves_the_address_once_at_most_and_is_counted() {
     }
     wait::until("an event of each", SOON, || {
         let events = run.cluster.cli(&["events", "--grep", "stalled for"])?;
-        let said = |node: u8| events.matches(&format!("node-{node} stalled for ")).count();
-        match (1..=3).all(|node| said(node) == 1) {
+        let output = |node: u8| events.matches(&format!("node-{node} stalled for ")).count();
+        match (1..=3).all(|node| output(node) == 1) {
             true => Ok(()),
             false => Err(events),
         }
@@ -61,7 +61,7 @@ fn counted(run: &Watched, node: u8) {
 
 /// Simulates a hypervisor that takes snapshots of all machines at once.
 #[test]
-fn a_stall_of_all_machines_at_once_ends_with_one_holder() {
+fn a_stall_of_all_machines_ends_with_one_owner() {
     require_root!();
     let run = Watched::start(Plan::default());
     let from = Instant::now();
@@ -73,7 +73,7 @@ fn a_stall_of_all_machines_at_once_ends_with_one_holder() {
     });
     run.cluster.wait_for_all_serving();
     run.served_again();
-    let (holder, gap) = (run.holder(), run.noticed_since(from));
-    println!("after a stall of all, node-{holder} holds: the client noticed {gap:?}");
+    let (owner, gap) = (run.owner(), run.noticed_since(from));
+    println!("after a stall of all, node-{owner} holds: the client noticed {gap:?}");
     run.finish().assert_changes_of_hand_within(0..=1);
 }

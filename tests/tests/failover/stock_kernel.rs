@@ -76,7 +76,7 @@ fn fails_over(mode: Mode, firewall: Option<Firewall>, family: Family) {
     cluster.init_three();
     cluster.wait_for_all_serving();
     let observer = cluster.observe();
-    let old = cluster.wait_for_holder(SOON);
+    let old = cluster.wait_for_owner(SOON);
     wait_for_service(&cluster, "the first owner to serve", mode, old);
 
     // The ufw rule of direct mode is lost with a reload, and must return.
@@ -84,7 +84,7 @@ fn fails_over(mode: Mode, firewall: Option<Firewall>, family: Family) {
         running.reload(cluster.machine(old));
     }
     cluster.freeze(old);
-    let new = cluster.wait_for_other_holder(old, SOON);
+    let new = cluster.wait_for_other_owner(old, SOON);
     let routed = cluster.topology().client(2);
     wait::until("service while the old owner is suspended", SOON, || {
         let session = Session::open(routed, cluster.address(), CONNECT);
@@ -127,9 +127,9 @@ fn survives(mode: Mode, firewall: Option<Firewall>, family: Family) {
             .map_err(|error| error.to_string())
     };
 
-    let old = cluster.wait_for_holder(SOON);
+    let old = cluster.wait_for_owner(SOON);
     cluster.freeze(old);
-    let new = cluster.wait_for_other_holder(old, 2 * survivor::BOUND);
+    let new = cluster.wait_for_other_owner(old, 2 * survivor::BOUND);
     wait::until("the survivor to serve", SOON, || is_served(&cluster));
     wait::until("status to name the survivor", SOON, || {
         let status = cluster.cli_at(new, &["status"], SOON).text();

@@ -79,7 +79,7 @@ fn keepalived_has_two_owners_in_the_same_faults() {
     require_root!("keepalived", "haproxy");
     let mut peer = Peer::start(2, Adverts::Default);
     for fault in Fault::ALL {
-        let owner = peer.wait_for_holder(BOUND);
+        let owner = peer.wait_for_owner(BOUND);
         let (report, _) = fault.run(&mut peer, owner, "owner");
         let overlap = report.overlap(peer.address().ip(), 0);
         assert_eq!(overlap.is_zero(), fault == Fault::PulledCable, "{fault:?}");
@@ -116,7 +116,7 @@ fn one_owner_remains_when_a_split_segment_heals() {
             ..plan(nodes, mode)
         });
         let (topology, vip) = (cluster.topology(), cluster.plan.vip());
-        let owner = cluster.wait_for_holder(BOUND);
+        let owner = cluster.wait_for_owner(BOUND);
         let others = topology.nodes().iter().filter(|node| node.number != owner);
         let others: Vec<_> = others.chain([topology.client(1)]).collect();
         topology.cut(&[topology.node(owner), topology.client(2)], &others);
@@ -155,14 +155,14 @@ fn one_owner_remains_when_a_split_segment_heals() {
 
         // A machine without beacons is still a conflict.
         cluster.wait_for_all_serving();
-        let owner = cluster.wait_for_holder(BOUND);
+        let owner = cluster.wait_for_owner(BOUND);
         topology.announce_as(topology.client(2), vip);
         wait::until("the conflict to be logged", BOUND, || {
             let log = cluster.agent_log(owner);
             log.contains(CONFLICT).then_some(()).ok_or(log)
         });
         if policy == "yield" {
-            cluster.wait_for_other_holder(owner, BOUND);
+            cluster.wait_for_other_owner(owner, BOUND);
         }
     }
 }

@@ -28,7 +28,7 @@ const ROUTED6: &str = "fd78::1";
 fn a_thousand_idle_clients_are_reset_within_a_second_of_the_takeover() {
     require_root!("curl");
     let mut cluster = start("kernel", 3);
-    let old = cluster.wait_for_agreed_holder(SOON);
+    let old = cluster.wait_for_agreed_owner(SOON);
     let mut idle = ipv4_clients(&cluster, old, 200);
     let client = cluster.topology().client(1);
     idle.extend((0..200).map(|_| wait_idle(client, client.ip6(), VIP6)));
@@ -57,11 +57,11 @@ fn a_thousand_idle_clients_are_reset_within_a_second_of_the_takeover() {
 
 /// Neither the resets of the first owner nor the tickles of the second reach the clients.
 fn two_moves_in_quick_succession(cluster: &Cluster) {
-    cluster.make_holder(1, SOON);
+    cluster.make_owner(1, SOON);
     let (idle, topology) = (one_of_each_family(cluster), cluster.topology());
     topology.cut(&[topology.node(1), topology.node(2)], &[topology.client(1)]);
-    cluster.make_holder(2, SOON);
-    cluster.make_holder(3, SOON);
+    cluster.make_owner(2, SOON);
+    cluster.make_owner(3, SOON);
     reset_times(idle);
 }
 
@@ -69,7 +69,7 @@ fn two_moves_in_quick_succession(cluster: &Cluster) {
 fn idle_clients_are_reset_in_packet_mode() {
     require_root!();
     let mut cluster = start("packet", 3);
-    let old = cluster.wait_for_agreed_holder(SOON);
+    let old = cluster.wait_for_agreed_owner(SOON);
     let idle = ipv4_clients(&cluster, old, 40);
     lose_owner(&mut cluster, old, idle);
 }
@@ -79,7 +79,7 @@ fn idle_clients_are_reset_in_packet_mode() {
 fn a_rebooted_owner_resets_its_former_clients_through_its_firewall() {
     require_root!("curl");
     let mut cluster = start("kernel", 2);
-    let owner = cluster.wait_for_agreed_holder(SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
     let idle = one_of_each_family(&cluster);
     cluster.kill_machine(owner);
     cluster.machine(owner).power_on();
@@ -230,7 +230,7 @@ fn lose_owner(cluster: &mut Cluster, old: u8, idle: Vec<Idle>) -> u8 {
         "{count} resets after the takeover: first {first:?}, median {median:?}, last {last:?}"
     );
     assert_timing!(Latency, last < Duration::from_secs(1), "{last:?}");
-    cluster.wait_for_other_holder(old, SOON)
+    cluster.wait_for_other_owner(old, SOON)
 }
 
 /// Asserts that every client is reset, and returns the times in ascending order.

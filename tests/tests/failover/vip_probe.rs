@@ -23,7 +23,7 @@ fn run(namespace: &str, command: &str) {
 /// Waits until `old` has handed over, and asserts that the event names the cause.
 fn hands_over(cluster: &Cluster, old: u8, cause: &str) -> u8 {
     let began = Instant::now();
-    let new = cluster.wait_for_other_holder(old, NOTICED);
+    let new = cluster.wait_for_other_owner(old, NOTICED);
     println!("{cause}: handed over after {:?}", began.elapsed());
     let handover = format!("node-{old} hands over to node-{new}");
     wait::until("the event", SOON, || {
@@ -38,12 +38,12 @@ fn check_says(cluster: &Cluster, node: u8, cause: Option<&str>) {
     let began = Instant::now();
     wait::until("status --check", NOTICED, || {
         std::thread::sleep(Duration::from_millis(200));
-        let said = cluster.cli_at(node, &["status", "--check"], SOON);
-        let printed = said.text();
+        let output = cluster.cli_at(node, &["status", "--check"], SOON);
+        let printed = output.text();
         let agrees = match cause {
-            Some(cause) => said.code == Some(2) && printed.contains(cause),
+            Some(cause) => output.code == Some(2) && printed.contains(cause),
             // The failovers leave a warning.
-            None => matches!(said.code, Some(0 | 1)),
+            None => matches!(output.code, Some(0 | 1)),
         };
         agrees.then_some(()).ok_or(printed)
     });
@@ -62,7 +62,7 @@ fn an_unreachable_owner_hands_over_and_the_last_candidate_reports_the_cause() {
     };
 
     // The standbys share the owner's segment, so only a routed client is affected.
-    let first = cluster.wait_for_agreed_holder(SOON);
+    let first = cluster.wait_for_agreed_owner(SOON);
     let served = many::ask(topology.client(1), 1, cluster.address(), SOON);
     assert!(served.values().all(|o| !o.never_connected()), "{served:?}");
     on(first, &format!("ip route del {MANY_CLIENTS}"));
@@ -99,7 +99,7 @@ fn with_blocked_standbys() -> (Cluster, u8) {
     let mut plan = Plan::beside_others();
     plan.config.timing = Timing::Wan;
     let cluster = Cluster::start(plan);
-    let owner = cluster.wait_for_agreed_holder(SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
     for node in (1..=3).filter(|node| *node != owner) {
         for (hook, side) in [("input", "iif"), ("output", "oif")] {
             cluster.machine(node).sh(&format!(
@@ -126,9 +126,9 @@ fn an_owner_with_clients_keeps_the_vip_when_the_standbys_are_blocked() {
         client
             .connect(cluster.address_on(last), SOON)
             .expect("the owner accepts");
-        assert_eq!(cluster.holders(), [owner]);
-        let said = cluster.cli_at(owner, &["status", "--check"], SOON);
-        assert_ne!(said.code, Some(2), "{}", said.text());
+        assert_eq!(cluster.owners(), [owner]);
+        let output = cluster.cli_at(owner, &["status", "--check"], SOON);
+        assert_ne!(output.code, Some(2), "{}", output.text());
         let status = cluster.cli_at(owner, &["status"], SOON).text();
         status
             .contains("cannot reach the VIP")
@@ -141,9 +141,9 @@ fn an_owner_with_clients_keeps_the_vip_when_the_standbys_are_blocked() {
 fn an_idle_owner_gets_the_vip_back_from_blocked_standbys() {
     require_root!();
     let (cluster, owner) = with_blocked_standbys();
-    cluster.wait_for_other_holder(owner, NOTICED);
+    cluster.wait_for_other_owner(owner, NOTICED);
     wait::until("the VIP to return", 2 * NOTICED, || {
-        let owners = cluster.holders();
+        let owners = cluster.owners();
         (owners == [owner])
             .then_some(())
             .ok_or(format!("{owners:?}"))

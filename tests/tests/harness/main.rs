@@ -47,7 +47,7 @@ fn a_cut_drops_frames_in_exactly_the_directions_asked_for() {
 }
 
 #[test]
-fn power_off_ends_every_process_without_a_closing_packet_and_power_on_brings_the_machine_back() {
+fn power_off_is_silent_and_power_on_restores_the_machine() {
     require_root!();
     let topology = Topology::new(2, 1, Turn::BesideOthers);
     let (node, client) = (topology.node(1), topology.client(1));
@@ -99,7 +99,7 @@ fn a_pulled_cable_takes_the_carrier_and_keeps_processes() {
 }
 
 #[test]
-fn the_observer_sees_one_change_of_hand() {
+fn the_observer_sees_one_owner_change() {
     require_root!();
     let topology = Topology::new(2, 1, Turn::BesideOthers);
     let vip: IpAddr = VIP4.parse().unwrap();
@@ -112,7 +112,7 @@ fn the_observer_sees_one_change_of_hand() {
     let report = observer.finish();
     report.assert_changes_of_hand(vip, 1);
     assert_eq!(
-        report.last_holder(vip).as_deref(),
+        report.last_owner(vip).as_deref(),
         Some("node-2"),
         "{report}"
     );
@@ -140,7 +140,7 @@ fn the_observer_catches_two_machines_that_both_answer() {
             }
         });
         let report = observer.finish();
-        let verdict = std::panic::catch_unwind(|| report.assert_single_holder());
+        let verdict = std::panic::catch_unwind(|| report.assert_single_owner());
         assert!(
             verdict.is_err(),
             "{vip}: the planted violation must fail a test\n{report}"
@@ -240,7 +240,7 @@ fn ten_thousand_clients_have_an_address_each() {
 }
 
 #[test]
-fn real_programs_serve_before_anything_is_between() {
+fn real_programs_serve_without_a_proxy() {
     require_root!("nginx", "openssl", "curl", "cupsd");
     let topology = Topology::new(1, 1, Turn::BesideOthers);
     let (node, client) = (topology.node(1), topology.client(1));

@@ -119,5 +119,5 @@ fn split_brain() {
         let report = observer.report();
         report.violations().pop().ok_or(report.to_string())
     });
-    observer.finish().assert_single_holder();
+    observer.finish().assert_single_owner();
 }

@@ -174,17 +174,17 @@ fn one(
     let words = [&words[..], &["--timeout", timeout]].concat();
     let now = || u64::try_from(began.elapsed().as_nanos()).expect("less than centuries");
     let from = now();
-    let said = site.ask(members, &words, bound);
+    let output = site.ask(members, &words, bound);
     let to = now();
     recorded.operations += 1;
-    match said.code {
+    match output.code {
         Some(0) => {
-            let took = u64::try_from(said.took.as_micros()).expect("seconds");
+            let took = u64::try_from(output.took.as_micros()).expect("seconds");
             let usual = site.usual.load(Ordering::Relaxed);
             site.usual
                 .store((usual * 7 + took.min(400_000)) / 8, Ordering::Relaxed);
-            let value: Value = serde_json::from_str(&said.text())
-                .unwrap_or_else(|e| panic!("{words:?}: {e}: {}", said.text()));
+            let value: Value = serde_json::from_str(&output.text())
+                .unwrap_or_else(|e| panic!("{words:?}: {e}: {}", output.text()));
             recorded.answered(what, from, to, &value);
         }
         None | Some(IN_DOUBT) => {
@@ -194,7 +194,7 @@ fn one(
         Some(9) => recorded.old += 1,
         Some(4) => recorded.refused += 1,
         Some(7) => recorded.unbound += 1,
-        Some(code) => panic!("{words:?}: exit {code}: {}{}", said.stderr, said.text()),
+        Some(code) => panic!("{words:?}: exit {code}: {}{}", output.stderr, output.text()),
     }
 }
 

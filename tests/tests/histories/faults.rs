@@ -21,7 +21,7 @@ pub fn make(cluster: &mut Cluster, length: Duration, seed: u64) {
     let mut turn = 0u64;
     bind(cluster);
     while began.elapsed() < length {
-        let leader = cluster.holder().filter(|n| *n != EXTRA);
+        let leader = cluster.owner().filter(|n| *n != EXTRA);
         let any = 1 + dice.below(3) as u8;
         let node = leader.filter(|_| dice.below(5) > 0).unwrap_or(any);
         let lasts = Duration::from_millis(500 + dice.below(1800));
@@ -71,7 +71,7 @@ fn bind(cluster: &Cluster) {
 
 /// Adds or removes the fourth node. Returns whether it is a member.
 fn change_members(cluster: &mut Cluster, joined: bool) -> bool {
-    let through = cluster.holder().filter(|n| *n != EXTRA).unwrap_or(1);
+    let through = cluster.owner().filter(|n| *n != EXTRA).unwrap_or(1);
     if joined {
         let words = ["member", "remove", "node-4", "--yes"];
         let left = cluster

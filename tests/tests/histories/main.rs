@@ -24,7 +24,7 @@ use recorded::Recorded;
 const OPERATORS: u64 = 6;
 
 #[test]
-fn what_operators_see_could_be_one_machine_that_never_fails() {
+fn operator_requests_are_linearizable() {
     require_root!();
 
     let length = length();

@@ -46,9 +46,9 @@ fn the_service_starts_is_killed_is_upgraded_and_goes_with_its_package() {
     };
     service.install("1.0.0", dir.path());
     service.found();
-    service.has_what_the_unit_gives_it_and_no_more();
+    service.has_only_the_units_privileges();
     service.lets_in_root_and_its_group_only();
-    service.sees_a_service_of_the_machine_and_what_an_action_says();
+    service.checks_a_service_and_an_action();
     service.loses_nothing_to_a_cleanup_beside_it();
     service.is_started_again_when_it_is_killed();
     service.is_replaced_by_an_upgrade(dir.path());
@@ -119,7 +119,7 @@ impl Service {
     }
 
     /// The agent runs as its own user, and its data is private.
-    fn has_what_the_unit_gives_it_and_no_more(&self) {
+    fn has_only_the_units_privileges(&self) {
         let pid = self.property("MainPID");
         assert_eq!(
             self.machine.must(&["ps", "-o", "user=", "-p", &pid]).trim(),
@@ -168,7 +168,7 @@ impl Service {
     }
 
     /// Uses D-Bus and a child process from inside the unit's sandbox.
-    fn sees_a_service_of_the_machine_and_what_an_action_says(&self) {
+    fn checks_a_service_and_an_action(&self) {
         let paper = "/etc/ha-agent/paper";
         self.write("/etc/systemd/system/printing.service", PRINTING);
         self.write(paper, "");
@@ -188,13 +188,13 @@ impl Service {
         self.server_is("UP", "");
         let events = self.machine.must(&["ha-cli", "events", "--grep", "p/s"]);
         assert!(events.contains("checked from node-1"), "{events}");
-        self.steers_that_service_once_it_may();
+        self.controls_the_service_once_permitted();
         self.machine
             .must(&["ha-cli", "apply", "--yes", CLUSTER_FILE]);
     }
 
     /// The polkit rule of `docs/automation.md` lets the agent's user control the service.
-    fn steers_that_service_once_it_may(&self) {
+    fn controls_the_service_once_permitted(&self) {
         let service = |words: &[&str]| {
             let command = ["ha-cli", "service"].iter().chain(words).copied();
             self.machine.run(&command.collect::<Vec<_>>())

@@ -15,23 +15,23 @@ use ha_tests::{disk, require_root, wait};
 use crate::files::copy;
 
 #[test]
-fn a_holder_whose_disk_is_full_says_so_gives_way_and_comes_back() {
+fn an_owner_reports_a_full_disk_hands_over_and_recovers() {
     require_root!("mount", "umount");
     let mut run = Watched::start(Plan {
         config: Config::print(&[1, 2, 3]),
         ..Plan::beside_others()
     });
-    let holder = run.holder();
-    run.cluster.stop_agent(holder);
+    let owner = run.owner();
+    run.cluster.stop_agent(owner);
     let machines = run.cluster.topology().dir().to_owned();
-    let disk = Mount::over(&run.cluster.machine(holder).dir().join("data"), "size=48m");
-    run.cluster.start_agent(holder);
+    let disk = Mount::over(&run.cluster.machine(owner).dir().join("data"), "size=48m");
+    run.cluster.start_agent(owner);
     run.cluster.wait_for_all_serving();
     run.phase("the data is on a disk of its own");
-    run.cluster.make_holder(holder, SOON);
+    run.cluster.make_owner(owner, SOON);
     run.phase("the disk is full");
     disk.fill();
-    let words = gives_way(run, holder, |_| disk.empty());
+    let words = gives_way(run, owner, |_| disk.empty());
     // The mount kept the machines' directory from being removed.
     drop(disk);
     std::fs::remove_dir_all(machines).expect("nothing is left behind");
@@ -42,14 +42,14 @@ fn a_holder_whose_disk_is_full_says_so_gives_way_and_comes_back() {
 }
 
 #[test]
-fn a_holder_whose_disk_is_broken_says_so_gives_way_and_comes_back() {
+fn an_owner_reports_a_broken_disk_hands_over_and_recovers() {
     require_root!("cc");
     flushes_fail(libc::EIO, "Input/output error");
 }
 
 /// The kernel remounts a failing disk read-only.
 #[test]
-fn a_holder_whose_disk_has_become_read_only_says_so_gives_way_and_comes_back() {
+fn an_owner_reports_a_read_only_disk_hands_over_and_recovers() {
     require_root!("cc");
     flushes_fail(libc::EROFS, "Read-only file system");
 }
@@ -81,7 +81,7 @@ fn every_disk_fills(mode: Mode) {
     });
     cluster.init_three();
     cluster.wait_for_all_serving();
-    let (owner, observer) = (cluster.wait_for_agreed_holder(SOON), cluster.observe());
+    let (owner, observer) = (cluster.wait_for_agreed_owner(SOON), cluster.observe());
     warns_of(&cluster, owner, &["MB free"]);
     disks[usize::from(owner) - 1].fill();
     let others = (1..).zip(&disks).filter(|(node, _)| *node != owner);
@@ -115,7 +115,7 @@ fn every_disk_fills(mode: Mode) {
             SOON,
         );
         let is_served = served.values().all(|o| matches!(o, Outcome::Answered(_)));
-        (is_served && cluster.holders() == [owner])
+        (is_served && cluster.owners() == [owner])
             .then_some(())
             .ok_or(format!("{served:?}"))
     });
@@ -138,7 +138,7 @@ fn every_disk_fills(mode: Mode) {
     });
     let version = cluster.cli_json(&["status"]).expect("status")["config_version"].as_u64();
     assert!(version >= Some(acknowledged), "{version:?}");
-    observer.finish().assert_single_holder();
+    observer.finish().assert_single_owner();
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn warns_of(cluster: &Cluster, node: u8, texts: &[&str]) {
     });
 }
 
-fn flushes_fail(errno: i32, said: &str) {
+fn flushes_fail(errno: i32, output: &str) {
     let directory = tempfile::tempdir().expect("directory");
     let library = disk::library(directory.path()).expect("the guard looked for cc");
     let run = Watched::start(Plan {
@@ -173,27 +173,27 @@ fn flushes_fail(errno: i32, said: &str) {
         config: Config::print(&[1, 2, 3]),
         ..Plan::beside_others()
     });
-    let holder = run.holder();
-    disk::break_down(run.cluster.machine(holder), errno);
-    let words = gives_way(run, holder, |run| {
+    let owner = run.owner();
+    disk::break_down(run.cluster.machine(owner), errno);
+    let words = gives_way(run, owner, |run| {
         assert!(
-            disk::was_hit(run.cluster.machine(holder)),
+            disk::was_hit(run.cluster.machine(owner)),
             "nothing was flushed, so nothing was tested"
         );
-        disk::delay(run.cluster.machine(holder), Duration::ZERO);
-        let note = run.cluster.machine(holder).dir().join("data/failed");
+        disk::delay(run.cluster.machine(owner), Duration::ZERO);
+        let note = run.cluster.machine(owner).dir().join("data/failed");
         let text = std::fs::read_to_string(&note).expect("the failure is noted with its boot");
         // Simulate a reboot. Without one, the agent refuses to start.
         std::fs::write(&note, format!("another boot\n{text}")).expect("the note");
     });
     assert!(
-        words.contains(said),
+        words.contains(output),
         "it does not say what its disk has:\n{words}"
     );
 }
 
 /// Waits for a takeover, repairs the disk and restarts the agent. Returns its earlier log.
-fn gives_way(mut run: Watched, holder: u8, mend: impl FnOnce(&Watched)) -> String {
+fn gives_way(mut run: Watched, owner: u8, mend: impl FnOnce(&Watched)) -> String {
     // The store reuses its own free space first, so small writes can succeed on a full disk.
     let configs = [&[1, 2, 3][..], &[1, 2]].map(|nodes| Config {
         further: "# padding\n".repeat(5000),
@@ -208,17 +208,17 @@ fn gives_way(mut run: Watched, holder: u8, mend: impl FnOnce(&Watched)) -> Strin
             turns += 1;
             let _ = run.cluster.apply(&configs[turns % 2]);
             run.cluster
-                .holder()
-                .filter(|now| *now != holder)
-                .ok_or_else(|| run.cluster.agent(holder).tail())
+                .owner()
+                .filter(|now| *now != owner)
+                .ok_or_else(|| run.cluster.agent(owner).tail())
         },
     );
     run.served_again();
-    run.cluster.stop_agent(holder);
-    let words = run.cluster.agent_log(holder);
+    run.cluster.stop_agent(owner);
+    let words = run.cluster.agent_log(owner);
     mend(&run);
     run.cluster.apply(&configs[0]).expect("a majority is there");
-    run.cluster.start_agent(holder);
+    run.cluster.start_agent(owner);
     run.cluster.wait_for_all_serving();
     run.served_again();
     run.finish();

@@ -15,8 +15,8 @@ const BOUND: Duration = Duration::from_secs(20);
 fn a_second_agent_takes_nothing_from_the_first() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
-    let holder = run.holder();
-    let machine = run.cluster.machine(holder);
+    let owner = run.owner();
+    let machine = run.cluster.machine(owner);
     let (own, other) = (
         machine.dir().join("agent.toml"),
         machine.dir().join("other.toml"),
@@ -34,7 +34,7 @@ fn a_second_agent_takes_nothing_from_the_first() {
     .expect("a file");
     std::fs::create_dir(machine.dir().join("other-data")).expect("a directory");
     copy(&data, &machine.dir().join("other-data"), &["control.sock"]);
-    let pid = run.cluster.agent(holder).pid();
+    let pid = run.cluster.agent(owner).pid();
     for words in [
         ["run", &*own.to_string_lossy()],
         ["run", &*other.to_string_lossy()],
@@ -50,7 +50,7 @@ fn a_second_agent_takes_nothing_from_the_first() {
         );
     }
     run.served_again();
-    let log = run.cluster.agent_log(holder);
+    let log = run.cluster.agent_log(owner);
     assert!(
         !log.contains("kernel state repaired") && !log.contains("removed by another program"),
         "something was taken from it:\n{log}"
@@ -62,7 +62,7 @@ fn a_second_agent_takes_nothing_from_the_first() {
 
 /// Wall clocks affect certificates and timestamps, but not the lease.
 #[test]
-fn wall_clocks_that_jump_by_hours_disturb_nobody() {
+fn wall_clock_jumps_have_no_effect() {
     require_root!("cc");
     let directory = tempfile::tempdir().expect("directory");
     let library = clock::library(directory.path()).expect("the guard looked for cc");
@@ -70,15 +70,15 @@ fn wall_clocks_that_jump_by_hours_disturb_nobody() {
         agent_env: clock::environment(&library),
         ..Plan::beside_others()
     });
-    let holder = run.holder();
-    let other = run.cluster.other_than(holder);
+    let owner = run.owner();
+    let other = run.cluster.other_than(owner);
     const HOUR: i64 = 3600;
     for (node, hours) in [
-        (holder, 5),
-        (holder, -5),
+        (owner, 5),
+        (owner, -5),
         (other, 20),
         (other, -20),
-        (holder, 0),
+        (owner, 0),
         (other, 0),
     ] {
         clock::step(run.cluster.machine(node), hours * HOUR);
@@ -95,13 +95,13 @@ fn wall_clocks_that_jump_by_hours_disturb_nobody() {
             given.unwrap_or_else(|why| panic!("{hours} h on node-{node}: {order}: {why}"));
         }
         run.served_again();
-        run.assert_still_holder(holder);
+        run.assert_still_owner(owner);
     }
     // Timestamps from the future must not delay a drain. A drain can reset a session as it ends, so
     // use another server than the client's.
     let server = not_of(&run.client);
     let drained = run.cluster.cli_at(
-        holder,
+        owner,
         &["drain", &server, "--deadline", "2s", "--wait=20s"],
         Duration::from_secs(25),
     );
@@ -110,13 +110,13 @@ fn wall_clocks_that_jump_by_hours_disturb_nobody() {
         "{drained:?}"
     );
     run.cluster
-        .cli_at(holder, &["ready", &server], SOON)
+        .cli_at(owner, &["ready", &server], SOON)
         .ok()
         .expect("ready");
     // The step reached the agents: some events are dated in the future.
     let events = run
         .cluster
-        .cli_at(holder, &["events"], SOON)
+        .cli_at(owner, &["events"], SOON)
         .ok()
         .expect("events");
     let events: Vec<serde_json::Value> = events

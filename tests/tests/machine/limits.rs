@@ -14,25 +14,25 @@ const BOUND: Duration = Duration::from_secs(20);
 
 /// Each new client grows the stick table, until an allocation fails.
 #[test]
-fn a_holder_without_memory_for_its_table_gives_way_loses_no_binding_and_comes_back() {
+fn an_owner_out_of_memory_hands_over_without_losing_bindings() {
     require_root!("prlimit");
-    const NEWCOMERS: u32 = 4_000;
+    const NEW_CLIENTS: u32 = 4_000;
     let mut run = Watched::start(Plan {
         agent_env: memory::environment(),
         ..Plan::default()
     });
-    let old = run.holder();
+    let old = run.owner();
     let crowd = |run: &Watched| {
         many::ask(
             run.cluster.topology().client(1),
-            NEWCOMERS,
+            NEW_CLIENTS,
             run.cluster.address(),
             SOON,
         )
     };
     memory::leave(run.cluster.agent(old).pid(), 256 << 10);
     let met = crowd(&run);
-    let new = run.cluster.wait_for_other_holder(old, SOON);
+    let new = run.cluster.wait_for_other_owner(old, SOON);
     run.served_again();
     run.cluster.stop_agent(old);
     let words = run.cluster.agent_log(old);
@@ -59,7 +59,7 @@ fn a_holder_without_memory_for_its_table_gives_way_loses_no_binding_and_comes_ba
 }
 
 #[test]
-fn an_agent_without_file_descriptors_goes_on_and_says_so() {
+fn an_agent_survives_and_reports_descriptor_exhaustion() {
     require_root!("prlimit");
     let mut site = Site::start();
     // All connections are of one client here.
@@ -92,7 +92,7 @@ fn an_agent_without_file_descriptors_goes_on_and_says_so() {
 
 /// Simulates a stalled service manager: the log pipe fills up with trace output.
 #[test]
-fn an_agent_whose_log_nobody_reads_goes_on() {
+fn an_agent_survives_a_blocked_log_reader() {
     require_root!("python3");
     let mut site = Site::start();
     site.agent.terminate(BOUND);

@@ -10,7 +10,7 @@ use crate::files::copy;
 const BOUND: Duration = Duration::from_secs(20);
 
 #[test]
-fn what_was_acknowledged_survives_kills_in_the_middle_of_writing() {
+fn acknowledged_writes_survive_kills() {
     let rounds: u32 = if std::env::var("HA_FULL").is_ok() {
         200
     } else {
@@ -18,7 +18,7 @@ fn what_was_acknowledged_survives_kills_in_the_middle_of_writing() {
     };
     let mut site = Site::start();
     let mut given = 0_u32;
-    let (mut told, mut late) = (0_u32, 0_u32);
+    let (mut reported, mut late) = (0_u32, 0_u32);
     for round in 1..=rounds {
         // The first write of a round completes, and shows how long a write takes on this machine.
         let took = wait::until("a write", BOUND, || {
@@ -28,7 +28,7 @@ fn what_was_acknowledged_survives_kills_in_the_middle_of_writing() {
             took.ok_or_else(|| site.agent.tail())
         });
         let mut acknowledged = given;
-        told += 1;
+        reported += 1;
         // A fixed sequence spreads the kills over the stages of the next three writes.
         let (pid, kill_after) = (site.agent.pid(), took * (5 + round * 37 % 160) / 55);
         let killer = std::thread::spawn(move || {
@@ -41,7 +41,7 @@ fn what_was_acknowledged_survives_kills_in_the_middle_of_writing() {
                 break;
             }
             acknowledged = given;
-            told += 1;
+            reported += 1;
         }
         killer.join().expect("the kill");
         site.agent.kill();
@@ -57,11 +57,11 @@ fn what_was_acknowledged_survives_kills_in_the_middle_of_writing() {
         // The write was committed, but the kill prevented the reply.
         late += u32::from(found > acknowledged);
         if round % 50 == 0 {
-            println!("{round}/{rounds} kills, {told} writes acknowledged");
+            println!("{round}/{rounds} kills, {reported} writes acknowledged");
         }
     }
     println!(
-        "{rounds} kills, {told} of {given} writes acknowledged, none of them lost; {late} more were there"
+        "{rounds} kills, {reported} of {given} writes acknowledged, none of them lost; {late} more were there"
     );
 }
 
@@ -129,12 +129,12 @@ fn a_damaged_log_is_refused_with_instructions_or_has_lost_nothing() {
             }
         });
         if let Some(how) = ended {
-            let said = process::tail(&site.agent.log, 3);
+            let output = process::tail(&site.agent.log, 3);
             assert!(
                 how.code().is_some()
-                    && said.contains("is damaged")
-                    && said.contains("`ha-agent restore`"),
-                "byte {at} of {used}: {how}, {said}"
+                    && output.contains("is damaged")
+                    && output.contains("`ha-agent restore`"),
+                "byte {at} of {used}: {how}, {output}"
             );
             refused += 1;
         } else {

@@ -27,17 +27,17 @@ fn another_machine_that_claims_the_address_is_an_event_and_a_warning() {
 }
 
 #[test]
-fn a_holder_that_is_told_to_yield_gives_a_claimed_address_up_and_an_event_says_so() {
+fn a_yielding_owner_releases_a_conflicting_address_and_logs_it() {
     require_root!("arping");
     let cluster = Cluster::start(where_the_first_says("on_claim = \"yield\""));
-    cluster.make_holder(1, BOUND);
+    cluster.make_owner(1, BOUND);
     let words = claim(&cluster) + "; released the VIP on this node";
-    cluster.wait_for_other_holder(1, BOUND);
+    cluster.wait_for_other_owner(1, BOUND);
     wait_for_event(&cluster, &words);
 }
 
 #[test]
-fn a_holder_that_loses_its_gateway_hands_over_and_an_event_says_why() {
+fn an_owner_without_its_gateway_hands_over_and_logs_why() {
     require_root!();
     let mut cluster = Cluster::machines_only(where_the_first_says("gateway = \"10.77.0.254\""));
     ip(
@@ -45,18 +45,18 @@ fn a_holder_that_loses_its_gateway_hands_over_and_an_event_says_why() {
         "address add 10.77.0.254/24 dev eth0",
     );
     cluster.init_three();
-    cluster.make_holder(1, BOUND);
+    cluster.make_owner(1, BOUND);
     ip(
         cluster.topology().client(1),
         "address del 10.77.0.254/24 dev eth0",
     );
-    cluster.wait_for_other_holder(1, BOUND);
+    cluster.wait_for_other_owner(1, BOUND);
     wait_for_event(&cluster, "10.77.0.254");
 }
 
 /// By its subnet it would go on `eth0`.
 #[test]
-fn a_virtual_ip_goes_on_the_interface_named_for_it_and_cleanup_needs_no_file() {
+fn a_vip_uses_its_configured_interface_and_cleanup_needs_no_file() {
     require_root!();
     let mut cluster = Cluster::machines_only(Plan::beside_others());
     cluster.init(1);

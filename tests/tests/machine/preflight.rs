@@ -108,7 +108,7 @@ fn text(path: &Path) -> String {
 }
 
 #[test]
-fn a_machine_that_is_ready_is_told_so() {
+fn a_ready_machine_passes() {
     require_root!();
     let bare = Bare::new();
     let findings = bare.preflight();
@@ -141,7 +141,7 @@ fn a_machine_that_is_ready_is_told_so() {
 }
 
 #[test]
-fn init_refuses_a_machine_without_nft_even_with_a_long_promise() {
+fn init_requires_nft_even_with_a_long_failover_timeout() {
     require_root!();
     let bare = Bare::new();
     let cluster = std::fs::read_to_string(&bare.cluster).expect("cluster.toml");
@@ -203,7 +203,7 @@ fn an_address_that_another_machine_has_stops_init_before_anything_is_made() {
 }
 
 #[test]
-fn an_address_of_this_machine_stops_init_with_words() {
+fn init_refuses_an_address_of_this_machine() {
     require_root!();
     let bare = Bare::new();
     let node = bare.topology.node(1);
@@ -246,7 +246,7 @@ fn an_address_of_this_machine_stops_init_with_words() {
 }
 
 #[test]
-fn a_firewall_that_drops_the_clients_is_told_with_what_to_add() {
+fn a_blocking_firewall_is_reported_with_the_missing_rule() {
     require_root!();
     let bare = Bare::new();
     assert_eq!(bare.preflight().of_check("firewall").0, "ok");
@@ -263,7 +263,7 @@ fn a_firewall_that_drops_the_clients_is_told_with_what_to_add() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn missing_prerequisites_are_named() {
     require_root!("setpriv");
     let bare = Bare::new();
     let node = bare.topology.node(1);

@@ -42,7 +42,7 @@ impl Ears {
             heard.extend(self.hear());
             heard
                 .last()
-                .filter(|said| said.contains(what))
+                .filter(|output| output.contains(what))
                 .cloned()
                 .ok_or(format!("{heard:?}"))
         })
@@ -50,7 +50,7 @@ impl Ears {
 }
 
 #[test]
-fn the_service_manager_hears_that_it_is_ready_lives_and_stops() {
+fn the_service_manager_gets_ready_watchdog_and_stopping_notifications() {
     require_root!();
     // Short: a socket's path has room for 107 bytes.
     let directory = tempfile::Builder::new()
@@ -122,7 +122,7 @@ fn a_service_waits_for_its_address_at_boot() {
 }
 
 #[test]
-fn a_user_of_its_own_with_three_capabilities_is_enough() {
+fn a_dedicated_user_with_three_capabilities_is_enough() {
     require_root!("setpriv");
     let (plan, topology) = (
         Plan {
@@ -213,7 +213,7 @@ fn a_user_of_its_own_with_three_capabilities_is_enough() {
 
 /// Each line has a priority prefix, and the journal adds the time.
 #[test]
-fn the_journal_hears_how_grave_a_line_is() {
+fn journald_gets_the_severity_of_each_line() {
     let mut site = Site::start();
     site.agent.terminate(SOON);
     let log = tempfile::NamedTempFile::new().expect("a file");
@@ -231,24 +231,25 @@ fn the_journal_hears_how_grave_a_line_is() {
     wait::until("it to refuse", SOON, || {
         agent.ended().map(drop).ok_or("it runs".into())
     });
-    let said = std::fs::read_to_string(log.path()).expect("its log");
+    let output = std::fs::read_to_string(log.path()).expect("its log");
     assert!(
-        said.lines().count() > 0
-            && said
+        output.lines().count() > 0
+            && output
                 .lines()
                 .all(|l| ["<3>", "<4>", "<6>"].iter().any(|p| l.starts_with(p))),
-        "{said}"
+        "{output}"
     );
     assert!(
-        said.lines()
+        output
+            .lines()
             .any(|l| l.starts_with("<3>the Raft log of this node is lost")),
-        "{said}"
+        "{output}"
     );
 }
 
 /// SIGHUP stops the agent cleanly, unless it was started by nohup.
 #[test]
-fn a_terminal_that_is_closed_ends_it_in_good_order() {
+fn closing_the_terminal_stops_the_agent_cleanly() {
     let mut site = Site::start();
     site.agent.terminate(SOON);
     // These tests may have been started by nohup themselves.
@@ -281,7 +282,7 @@ fn fill(at: SocketAddr) -> Vec<TcpStream> {
 
 /// A full backlog must not keep the agent from handling a signal.
 #[test]
-fn with_full_backlogs_everywhere_it_ends_in_good_order() {
+fn the_agent_stops_cleanly_with_full_backlogs() {
     ha_tests::sys::open_files_max(20_000).expect("files");
     let mut site = Site::start();
     site.holds();
@@ -308,7 +309,7 @@ fn with_full_backlogs_everywhere_it_ends_in_good_order() {
 
 /// Another process holds the agent's port and never accepts.
 #[test]
-fn a_taken_port_with_a_full_backlog_is_named_and_does_not_keep_it_from_ending() {
+fn a_busy_backlogged_port_is_reported_and_does_not_block_shutdown() {
     ha_tests::sys::open_files_max(20_000).expect("files");
     let mut site = Site::start();
     site.agent.terminate(SOON);
@@ -321,11 +322,11 @@ fn a_taken_port_with_a_full_backlog_is_named_and_does_not_keep_it_from_ending() 
     let mut agent = Process::start("ha-agent", command, log.path());
     let owner = format!("process {}", std::process::id());
     wait::until("the owner to be named", SOON, || {
-        let said = std::fs::read_to_string(log.path()).expect("its log");
-        if said.contains(&owner) && said.contains(&site.listen.to_string()) {
+        let output = std::fs::read_to_string(log.path()).expect("its log");
+        if output.contains(&owner) && output.contains(&site.listen.to_string()) {
             Ok(())
         } else {
-            Err(said)
+            Err(output)
         }
     });
     agent.signal(libc::SIGTERM);

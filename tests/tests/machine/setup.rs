@@ -303,7 +303,7 @@ fn three_servers_are_set_up_with_one_command_each() {
     ));
     assert_eq!(found.text(), "");
     replacement::a_lost_node_is_replaced(first, third);
-    replacement::a_removed_node_is_told_to_rejoin(first, third);
+    replacement::a_removed_node_is_advised_to_rejoin(first, third);
 }
 
 /// Returns the command.

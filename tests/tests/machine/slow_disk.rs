@@ -42,15 +42,15 @@ fn a_program_with_the_library_is_slow_exactly_while_it_should_be() {
 }
 
 #[test]
-fn a_slow_disk_on_the_holder_moves_nothing() {
+fn a_slow_disk_on_the_owner_moves_nothing() {
     require_root!("cc");
-    slow(|run| vec![run.holder()]);
+    slow(|run| vec![run.owner()]);
 }
 
 #[test]
 fn a_slow_disk_on_a_follower_moves_nothing() {
     require_root!("cc");
-    slow(|run| vec![run.cluster.other_than(run.holder())]);
+    slow(|run| vec![run.cluster.other_than(run.owner())]);
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn slow_disks_on_all_nodes_move_nothing() {
 
 /// A sole voter has no successor, so it renews its lease while it waits for its last writes.
 #[test]
-fn a_stopping_agent_does_not_take_the_vip_again_during_its_last_writes() {
+fn a_stopping_agent_does_not_reacquire_the_vip() {
     require_root!("cc");
     let dir = tempfile::tempdir().expect("directory");
     let library = disk::library(dir.path()).expect("the guard looked for cc");
@@ -105,7 +105,7 @@ fn slow(which: impl Fn(&Watched) -> Vec<u8>) {
         agent_env: disk::environment(&library.1),
         ..Plan::beside_others()
     });
-    let (holder, nodes) = (run.holder(), which(&run));
+    let (owner, nodes) = (run.owner(), which(&run));
     for &node in &nodes {
         disk::delay(run.cluster.machine(node), DELAY);
     }
@@ -115,7 +115,7 @@ fn slow(which: impl Fn(&Watched) -> Vec<u8>) {
         .cli(&["drain", "terminal-servers/server-1"])
         .map(drop)
         .unwrap_or_else(|why| println!("drain on a slow disk: {why}"));
-    run.cluster.assert_vip_stays(holder, span);
+    run.cluster.assert_vip_stays(owner, span);
     for &node in &nodes {
         assert!(
             disk::was_hit(run.cluster.machine(node)),

@@ -18,7 +18,7 @@ fn ip(run: &Watched, node: u8, words: &[&str]) {
 }
 
 #[test]
-fn every_node_moves_to_another_network_and_clients_notice_a_move_at_most() {
+fn every_node_changes_its_network_while_clients_are_served() {
     require_root!();
     let mut run = Watched::start(Plan::default());
     let new = |node: u8| IpAddr::from([10, 79, 0, node]);
@@ -68,20 +68,20 @@ fn every_node_moves_to_another_network_and_clients_notice_a_move_at_most() {
     run.served_again();
     run.cluster.wait_for_all_serving();
     run.phase("and the holder dies");
-    let holder = run.holder();
-    let at = run.cluster.kill_machine(holder);
-    let (_, gap) = run.taken_over(holder, at);
+    let owner = run.owner();
+    let at = run.cluster.kill_machine(owner);
+    let (_, gap) = run.taken_over(owner, at);
     assert_gap(&gap, Duration::from_secs(1), &run.client.history());
     run.finish();
 }
 
 /// Invalid changes to `agent.toml` are refused at startup. The original file still works.
 #[test]
-fn a_node_that_cannot_be_what_its_file_says_does_not_start_and_says_so() {
+fn a_node_that_contradicts_its_configuration_refuses_to_start() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
-    let holder = cluster.wait_for_agreed_holder(SOON);
-    let node = cluster.other_than(holder);
+    let owner = cluster.wait_for_agreed_owner(SOON);
+    let node = cluster.other_than(owner);
     cluster.stop_agent(node);
     let path = cluster.write_agent(node);
     let right = std::fs::read_to_string(&path).expect("agent.toml");
@@ -101,7 +101,7 @@ fn a_node_that_cannot_be_what_its_file_says_does_not_start_and_says_so() {
         ),
         (
             listen(here),
-            listen(cluster.machine(holder).ip()),
+            listen(cluster.machine(owner).ip()),
             "is already used by node",
         ),
         (
@@ -114,9 +114,9 @@ fn a_node_that_cannot_be_what_its_file_says_does_not_start_and_says_so() {
         assert_ne!(wrong, right, "{from}");
         std::fs::write(&path, wrong).expect("agent.toml");
         let words = [program.as_str(), "run", "--config", &path];
-        let said = cluster.machine(node).run(&words, SOON);
-        assert_eq!(said.code, Some(8), "{to}: {}", said.stderr);
-        assert!(said.stderr.contains(says), "{to}: {}", said.stderr);
+        let output = cluster.machine(node).run(&words, SOON);
+        assert_eq!(output.code, Some(8), "{to}: {}", output.stderr);
+        assert!(output.stderr.contains(says), "{to}: {}", output.stderr);
     }
     cluster.start_agent(node);
     cluster.wait_for_member(node);

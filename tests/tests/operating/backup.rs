@@ -27,7 +27,7 @@ fn restore(cluster: &Cluster, node: u8, words: &[&str]) -> Result<String, String
 }
 
 #[test]
-fn a_cluster_that_is_gone_comes_back_from_its_backup_with_the_same_identity() {
+fn a_restored_cluster_keeps_its_identity() {
     require_root!();
     let mut cluster = Cluster::start(Plan {
         nodes: 4,
@@ -104,10 +104,10 @@ fn a_cluster_that_is_gone_comes_back_from_its_backup_with_the_same_identity() {
     cluster.start_agent(3);
     // It learns of the newer generation and exits.
     cluster.wait_for_exit(3, SOON);
-    let said = cluster.agent(3).tail();
+    let output = cluster.agent(3).tail();
     assert!(
-        said.contains("recovered as generation 2 by node-"),
-        "{said}"
+        output.contains("recovered as generation 2 by node-"),
+        "{output}"
     );
     let status = cluster.status_at(1).expect("a status");
     assert!(!status.names().contains(&"node-3"), "{:?}", status.names());
@@ -115,7 +115,7 @@ fn a_cluster_that_is_gone_comes_back_from_its_backup_with_the_same_identity() {
     cluster.stop_agent(3);
     std::fs::remove_dir_all(cluster.machine(3).dir().join("data")).expect("it comes back new");
     cluster.join(3, 1);
-    cluster.wait_for_holder(SOON);
+    cluster.wait_for_owner(SOON);
 
     let status = cluster.status().expect("a status");
     assert_eq!(

@@ -12,10 +12,10 @@ use ha_tests::wait;
 use crate::remote_user::{by, context};
 
 #[test]
-fn authority_and_certificates_change_under_load_and_no_request_fails() {
+fn ca_rotation_under_load_fails_no_request() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
-    let holder = run.holder();
+    let owner = run.owner();
     let context = context(&run.cluster, "alice", "viewer");
     let client = run.cluster.topology().client(1);
     let fingerprints = || -> BTreeSet<String> {
@@ -30,7 +30,7 @@ fn authority_and_certificates_change_under_load_and_no_request_fails() {
     let first = fingerprints();
     let rotated = run
         .cluster
-        .cli_at(holder, &["ca", "rotate", "--yes"], Duration::from_secs(60));
+        .cli_at(owner, &["ca", "rotate", "--yes"], Duration::from_secs(60));
     rotated.ok().expect("rotated");
     // The old credentials file still works, and is renewed on use.
     let before = std::fs::read(&context).expect("the context");
@@ -71,7 +71,7 @@ fn authority_and_certificates_change_under_load_and_no_request_fails() {
         .expect("applied");
     // Another rotation forces the first of the 10 s certificates.
     run.cluster
-        .cli_at(holder, &["ca", "rotate", "--yes"], Duration::from_secs(60))
+        .cli_at(owner, &["ca", "rotate", "--yes"], Duration::from_secs(60))
         .ok()
         .expect("rotated again");
     let renewals = |n: u8| {

@@ -13,7 +13,7 @@ use ha_tests::wait;
 const EXTRA_PORT: u16 = 9100;
 
 #[test]
-fn neither_a_join_nor_a_rollback_makes_a_virtual_ip_a_nodes_own_address() {
+fn join_and_rollback_refuse_a_node_address_as_vip() {
     require_root!();
     let mut cluster = Cluster::machines_only(Plan {
         agent_says: [(2, "address = \"10.77.0.151\"\n".to_owned())].into(),
@@ -45,7 +45,7 @@ fn neither_a_join_nor_a_rollback_makes_a_virtual_ip_a_nodes_own_address() {
 }
 
 #[test]
-fn a_frontend_that_is_applied_serves_and_one_that_is_rolled_back_does_not() {
+fn a_frontend_serves_after_apply_and_stops_after_rollback() {
     require_root!();
     let run = Watched::start(plan());
     let client = run.cluster.topology().client(1);
@@ -79,7 +79,7 @@ fn a_frontend_that_is_applied_serves_and_one_that_is_rolled_back_does_not() {
 }
 
 #[test]
-fn again_and_again_reconfigured_under_load_without_a_reset() {
+fn repeated_reconfiguration_under_load_resets_nothing() {
     require_root!();
     let times = if std::env::var("HA_FULL").is_ok() {
         1000
@@ -90,7 +90,7 @@ fn again_and_again_reconfigured_under_load_without_a_reset() {
         turn: Turn::Alone,
         ..plan()
     });
-    let holder = run.holder();
+    let owner = run.owner();
     let client = run.cluster.topology().client(1);
     let mut sessions: Vec<_> = (0..20)
         .map(|_| Session::open(client, run.on(5022), SOON).expect("a session"))
@@ -111,7 +111,7 @@ fn again_and_again_reconfigured_under_load_without_a_reset() {
         }
     }
     run.served_again();
-    run.assert_still_holder(holder);
+    run.assert_still_owner(owner);
     let history = run.client.history();
     assert_gap(&history.gap(), Duration::from_millis(150), &history);
     run.finish()
@@ -144,10 +144,10 @@ fn a_broken_configuration_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn an_address_that_a_machine_has_is_refused_and_every_machine_stays_reachable() {
+fn an_address_in_use_is_refused_without_disturbing_its_machine() {
     require_root!();
     let run = Watched::start(plan());
-    let leader = run.holder();
+    let leader = run.owner();
     let nodes = || run.cluster.topology().nodes().iter();
     let ip = |number: u8| run.cluster.machine(number).ip4().to_string();
     let other = run.cluster.other_than(leader);
@@ -198,7 +198,7 @@ fn an_address_that_a_machine_has_is_refused_and_every_machine_stays_reachable() 
         }
     }
     run.served_again();
-    run.assert_still_holder(leader);
+    run.assert_still_owner(leader);
     run.finish()
         .assert_changes_of_hand(0)
         .assert_nothing_failed();
@@ -209,7 +209,7 @@ fn a_configuration_applied_on_one_leader_is_there_on_the_next() {
     require_root!();
     let mut run = Watched::start(plan());
     run.cluster.apply(&with_extra_frontend()).expect("apply");
-    let old = run.holder();
+    let old = run.owner();
     let at = run.cluster.kill_machine(old);
     run.taken_over(old, at);
     let client = run.cluster.topology().client(1);

@@ -13,7 +13,7 @@ fn queues(cluster: &Cluster, node: u8) -> PathBuf {
     cluster.machine(node).dir().join("queues.ini")
 }
 
-fn told(cluster: &Cluster, words: &str) -> usize {
+fn count_events(cluster: &Cluster, words: &str) -> usize {
     let events = cluster.cli(&["events", "--grep", words]);
     events.unwrap_or_default().lines().count()
 }
@@ -32,8 +32,8 @@ fn seen(cluster: &Cluster) -> (Vec<String>, Vec<String>) {
         None if way["heard"] == true => "well".to_owned(),
         None => "not heard".to_owned(),
     };
-    let sames = json(cluster, &["same"]);
-    let copies = sames[0]["copies"].as_array().cloned().unwrap_or_default();
+    let checks = json(cluster, &["same"]);
+    let copies = checks[0]["copies"].as_array().cloned().unwrap_or_default();
     let digest = |copy: &serde_json::Value| copy["digest"].as_str().unwrap_or_default().to_owned();
     (
         to_third.map(state).collect(),
@@ -42,7 +42,7 @@ fn seen(cluster: &Cluster) -> (Vec<String>, Vec<String>) {
 }
 
 /// Drops the first SYN of each connection. The client retransmits it after a second.
-fn loses_the_first_word_of_each_connect(cluster: &Cluster, node: u8) {
+fn drops_the_first_syn_of_each_connect(cluster: &Cluster, node: u8) {
     let rules = "table inet slow { set heard { type inet_service . ipv4_addr; flags dynamic; size 65535; timeout 1m; }; \
                  chain input { type filter hook input priority 0; tcp dport 5022 tcp flags & (syn | ack) == syn \
                  tcp sport . ip saddr != @heard add @heard { tcp sport . ip saddr } drop; }; }";
@@ -64,7 +64,7 @@ fn wait_for(cluster: &Cluster, ways: &str, third_is_equal: bool) {
 }
 
 #[test]
-fn a_closed_way_and_another_copy_are_told_with_what_differs() {
+fn blocked_paths_and_differing_copies_are_reported() {
     require_root!();
     let says =
         "labels = [\"print\"]\nfile = [{ name = \"queues\", path = \"{dir}/queues.ini\" }]\n";
@@ -85,7 +85,7 @@ fn a_closed_way_and_another_copy_are_told_with_what_differs() {
     }
     cluster.init_three();
     wait_for(&cluster, "well", true);
-    assert_eq!(told(&cluster, "agents: "), 0, "nothing was wrong");
+    assert_eq!(count_events(&cluster, "agents: "), 0, "nothing was wrong");
 
     cluster.kill_server(3);
     std::fs::write(queues(&cluster, 3), "[floor-1]\ncolour=no\n").expect("a file");
@@ -96,8 +96,8 @@ fn a_closed_way_and_another_copy_are_told_with_what_differs() {
     assert_eq!([0, 1, 2].map(content), wanted);
     wait::until("both to be told", SOON, || {
         let found = (
-            told(&cluster, "agents: node-1 to node-3 at port 5022"),
-            told(&cluster, "queues: nodes differ"),
+            count_events(&cluster, "agents: node-1 to node-3 at port 5022"),
+            count_events(&cluster, "queues: nodes differ"),
         );
         if found == (1, 1) {
             Ok(())
@@ -112,7 +112,7 @@ fn a_closed_way_and_another_copy_are_told_with_what_differs() {
     std::fs::write(queues(&cluster, 3), "[floor-1]\ncolour=yes\n").expect("a file");
     wait_for(&cluster, "well", true);
     wait::until("that it is over to be told", SOON, || {
-        let found = told(&cluster, ": recovered");
+        let found = count_events(&cluster, ": recovered");
         if found == 5 {
             Ok(())
         } else {
@@ -120,13 +120,13 @@ fn a_closed_way_and_another_copy_are_told_with_what_differs() {
         }
     });
 
-    loses_the_first_word_of_each_connect(&cluster, 3);
+    drops_the_first_syn_of_each_connect(&cluster, 3);
     wait::until("the slow way to be told", SOON, || {
-        match told(&cluster, "near: node-1 to node-3 at port 5022") {
+        match count_events(&cluster, "near: node-1 to node-3 at port 5022") {
             3 => Ok(()),
             found => Err(format!("{found}")),
         }
     });
-    let of_others = told(&cluster, "agents: node-1 to node-3 at port 5022");
+    let of_others = count_events(&cluster, "agents: node-1 to node-3 at port 5022");
     assert_eq!(of_others, 2, "a second is not too long for all");
 }

@@ -11,18 +11,18 @@ use ha_tests::scenario::{SOON, Watched};
 use ha_tests::system::System;
 use ha_tests::wait;
 
-in_both_families!(a_drain_of_the_holder_ends_no_session_before_the_node_goes,);
+in_both_families!(draining_the_owner_ends_no_session_early,);
 
 const DEADLINE: Duration = Duration::from_secs(6);
 
 /// All sessions pass through the VIP owner, so the VIP moves only when the drain has ended.
-fn a_drain_of_the_holder_ends_no_session_before_the_node_goes(family: Family) {
+fn draining_the_owner_ends_no_session_early(family: Family) {
     let run = Watched::over(Cluster::start(Plan {
         clients: 6,
         ..Plan::beside_others().in_family(family)
     }));
-    let holder = run.holder();
-    let (name, drained) = (format!("node-{holder}"), format!("server-{holder}"));
+    let owner = run.owner();
+    let (name, drained) = (format!("node-{owner}"), format!("server-{owner}"));
     let mut sessions: Vec<Session> = (1..=6)
         .map(|n| {
             let client = run.cluster.topology().client(n);
@@ -34,7 +34,7 @@ fn a_drain_of_the_holder_ends_no_session_before_the_node_goes(family: Family) {
         (1..6).contains(&on_drained),
         "sessions on both kinds of servers"
     );
-    let (before, began) = (run.cluster.other_than(holder), Instant::now());
+    let (before, began) = (run.cluster.other_than(owner), Instant::now());
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| {
             let words = [
@@ -57,18 +57,18 @@ fn a_drain_of_the_holder_ends_no_session_before_the_node_goes(family: Family) {
             }
             std::thread::sleep(Duration::from_millis(50));
         }
-        assert_eq!(run.cluster.holder(), Some(holder));
+        assert_eq!(run.cluster.owner(), Some(owner));
         let (ended, after) = waiting.join().expect("no panic");
         assert_eq!(ended.code, Some(3), "{}{}", ended.stderr, ended.text());
         // The measuring client may add one session.
-        let told: serde_json::Value = serde_json::from_str(&ended.text()).expect("JSON");
-        let cut = told["sessions"].as_u64().expect("a number");
-        assert!(cut >= on_drained as u64, "{on_drained} kept: {told}");
+        let reported: serde_json::Value = serde_json::from_str(&ended.text()).expect("JSON");
+        let cut = reported["sessions"].as_u64().expect("a number");
+        assert!(cut >= on_drained as u64, "{on_drained} kept: {reported}");
         // `--wait` also waited for the switch to maintenance.
         let after = after.expect("a status");
         assert_eq!(after.server(&drained), "MAINT");
     });
-    run.cluster.wait_for_other_holder(holder, SOON);
+    run.cluster.wait_for_other_owner(owner, SOON);
     let moved = run.cluster.cli(&["events", "--grep", "hands over"]);
     let moved = moved.expect("events");
     assert!(
@@ -111,15 +111,15 @@ fn drain_reports_sticky_clients_until_they_are_moved() {
 }
 
 #[test]
-fn the_address_is_not_sent_to_a_node_in_maintenance_and_an_event_says_who_moved_it() {
+fn moves_avoid_nodes_in_maintenance_and_log_their_user() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
-    let holder = run.holder();
-    let out = run.cluster.other_than(holder);
+    let owner = run.owner();
+    let out = run.cluster.other_than(owner);
     let name = format!("node-{out}");
     let set = |words: &[&str]| run.cluster.cli(words).expect("done");
     set(&["maintenance", &name]);
-    let refused = run.cluster.cli_at(holder, &["move-leader", &name], SOON);
+    let refused = run.cluster.cli_at(owner, &["move-leader", &name], SOON);
     assert_eq!(refused.code, Some(4), "{}", refused.stderr);
     assert!(
         refused
@@ -133,11 +133,11 @@ fn the_address_is_not_sent_to_a_node_in_maintenance_and_an_event_says_who_moved_
     wait::until("it to be taken", SOON, || {
         run.cluster.move_leader(Some(out)).map(drop)
     });
-    run.cluster.wait_for_other_holder(holder, SOON);
+    run.cluster.wait_for_other_owner(owner, SOON);
     let events = set(&["events", "--grep", "hands over"]);
     assert_eq!(events.lines().count(), 1, "one move: {events}");
     assert!(
-        events.contains(&format!("node-{holder} hands over to {name}: "))
+        events.contains(&format!("node-{owner} hands over to {name}: "))
             && events.contains("requested by"),
         "{events}"
     );

@@ -25,7 +25,7 @@ fn renewals(cluster: &Cluster) -> Vec<(u64, u64, String)> {
 }
 
 #[test]
-fn what_a_node_names_is_run_there_once_or_on_all_in_turn() {
+fn an_action_runs_on_one_node_or_on_each_in_turn() {
     require_root!();
     let action = "action = [{ name = \"renew\", command = [\"{dir}/renew\"], by_hand = true }]\n";
     let plan = Plan {

@@ -12,31 +12,31 @@ use ha_tests::wait;
 const WORDS: &str = "or repair the network; if they are permanently lost, see `ha-agent recover";
 
 #[test]
-fn a_node_that_is_cut_off_says_so_whatever_it_is_asked() {
+fn an_isolated_node_reports_quorum_loss_in_every_reply() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
-    let holder = cluster.wait_for_agreed_holder(SOON);
-    let lonely = cluster.other_than(holder);
+    let owner = cluster.wait_for_agreed_owner(SOON);
+    let lonely = cluster.other_than(owner);
     cluster.topology().cut_from_peers(lonely);
     says_so(&cluster, lonely, &format!("node-{lonely} cannot reach"));
     let status = cluster.status_at(lonely).expect("its own status");
     let silent = status.nodes.iter().filter(|n| n.state == "unreachable");
     assert_eq!(silent.count(), 2, "{:?}", status.nodes);
     // The majority keeps working.
-    let other = (1..=3).find(|n| ![lonely, holder].contains(n));
-    for node in [holder, other.expect("a third")] {
-        let said = cluster.cli_at(node, &["status"], SOON);
-        assert_eq!(said.code, Some(0), "{}", said.stderr);
+    let other = (1..=3).find(|n| ![lonely, owner].contains(n));
+    for node in [owner, other.expect("a third")] {
+        let output = cluster.cli_at(node, &["status"], SOON);
+        assert_eq!(output.code, Some(0), "{}", output.stderr);
     }
     // The former leader also reports the loss of quorum.
-    cluster.topology().cut_from_peers(holder);
-    says_so(&cluster, holder, "");
+    cluster.topology().cut_from_peers(owner);
+    says_so(&cluster, owner, "");
     cluster.topology().heal();
     wait::until("the cut to be forgotten", SOON, || {
-        let said = cluster.cli_at(lonely, &["status"], SOON);
-        match said.code {
+        let output = cluster.cli_at(lonely, &["status"], SOON);
+        match output.code {
             Some(0) => Ok(()),
-            _ => Err(said.text()),
+            _ => Err(output.text()),
         }
     });
 }
@@ -55,7 +55,7 @@ fn both_survivors_name_the_only_voter_although_one_has_an_old_membership() {
         agent_says: (1..=3).map(|n| (n, web.to_owned())).collect(),
         ..Plan::beside_others()
     });
-    cluster.make_holder(1, SOON);
+    cluster.make_owner(1, SOON);
     cluster.stop_agent(2);
     wait::until("node-1 to be the only voter", 3 * SOON, || {
         let events = cluster.cli_at(3, &["events"], SOON).text();
@@ -98,21 +98,21 @@ fn both_survivors_name_the_only_voter_although_one_has_an_old_membership() {
         assert!(page.contains("Start node-1 or"), "{page}");
     }
     cluster.restore(1);
-    cluster.wait_for_holder(SOON);
+    cluster.wait_for_owner(SOON);
 }
 
 fn says_so(cluster: &Cluster, node: u8, what: &str) {
     let ask = |words: &[&str]| cluster.cli_at(node, words, SOON);
     wait::until("it to notice", SOON, || {
-        let said = ask(&["status"]);
+        let output = ask(&["status"]);
         let lasts = ask(&["drain", "node-1"]);
-        match (said.code, lasts.code) {
-            (Some(CUT_OFF), Some(CUT_OFF)) if said.text().contains(what) => Ok(()),
-            _ => Err(format!("{}{}", said.text(), lasts.stderr)),
+        match (output.code, lasts.code) {
+            (Some(CUT_OFF), Some(CUT_OFF)) if output.text().contains(what) => Ok(()),
+            _ => Err(format!("{}{}", output.text(), lasts.stderr)),
         }
     });
-    let said = ask(&["status"]);
-    let status: serde_json::Value = serde_json::from_str(&said.text()).expect("JSON");
+    let output = ask(&["status"]);
+    let status: serde_json::Value = serde_json::from_str(&output.text()).expect("JSON");
     let why = status["cut_off"].as_str().expect("words");
     assert!(why.contains(WORDS), "{why}");
     assert!(status["cut_off_since_ms"].as_u64().is_some_and(|at| at > 0));
@@ -125,27 +125,27 @@ fn says_so(cluster: &Cluster, node: u8, what: &str) {
         &["config", "show"],
         &["config", "show", "99"],
     ] {
-        let said: Finished = cluster.cli_at(node, words, Duration::from_secs(40));
-        assert_eq!(said.code, Some(CUT_OFF), "{words:?}: {}", said.stderr);
+        let output: Finished = cluster.cli_at(node, words, Duration::from_secs(40));
+        assert_eq!(output.code, Some(CUT_OFF), "{words:?}: {}", output.stderr);
         assert!(
-            said.stderr.contains("no quorum for") && said.stderr.contains(WORDS),
+            output.stderr.contains("no quorum for") && output.stderr.contains(WORDS),
             "{words:?}: {}",
-            said.stderr
+            output.stderr
         );
         assert!(
-            !said.stderr.contains("leader is changing")
-                && !said.stderr.contains("ha-agent is running"),
+            !output.stderr.contains("leader is changing")
+                && !output.stderr.contains("ha-agent is running"),
             "{words:?}: {}",
-            said.stderr
+            output.stderr
         );
     }
-    let said = ask(&["explain", "vip"]);
-    assert_eq!(said.code, Some(0), "{}", said.stderr);
-    assert!(said.text().contains(WORDS), "{}", said.text());
+    let output = ask(&["explain", "vip"]);
+    assert_eq!(output.code, Some(0), "{}", output.stderr);
+    assert!(output.text().contains(WORDS), "{}", output.text());
     // Its events are marked as possibly stale.
-    let said = ask(&["events"]);
-    assert_eq!(said.code, Some(CUT_OFF), "{}", said.text());
-    let first = said.text().lines().next().unwrap_or_default().to_owned();
+    let output = ask(&["events"]);
+    assert_eq!(output.code, Some(CUT_OFF), "{}", output.text());
+    let first = output.text().lines().next().unwrap_or_default().to_owned();
     let first: serde_json::Value = serde_json::from_str(&first).expect("JSON");
     let why = first["may_be_old"]["why"].as_str().expect("words");
     assert!(why.contains(WORDS), "{why}");
@@ -155,17 +155,17 @@ fn says_so(cluster: &Cluster, node: u8, what: &str) {
 fn a_frontend_without_a_server_is_not_open() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
-    let node = cluster.wait_for_agreed_holder(SOON);
+    let node = cluster.wait_for_agreed_owner(SOON);
     let check = |cluster: &Cluster| cluster.cli_at(node, &["status", "--check"], SOON);
-    let said = check(&cluster);
-    assert_eq!(said.code, Some(0), "{}", said.text());
+    let output = check(&cluster);
+    assert_eq!(output.code, Some(0), "{}", output.text());
     let seen = |cluster: &Cluster, code: i32, words: &str| {
         wait::until(words, SOON, || {
-            let said = check(cluster);
-            if said.code == Some(code) && said.text().contains(words) {
+            let output = check(cluster);
+            if output.code == Some(code) && output.text().contains(words) {
                 Ok(())
             } else {
-                Err(format!("{:?} {}", said.code, said.text()))
+                Err(format!("{:?} {}", output.code, output.text()))
             }
         });
     };

@@ -15,7 +15,7 @@ use serde_json::Value;
 const BOUND: Duration = Duration::from_secs(30);
 const PASSWORD: &str = "pass word";
 /// Notifications are batched for two seconds.
-const TOLD: Duration = Duration::from_secs(30);
+const REPORTED_WITHIN: Duration = Duration::from_secs(30);
 
 fn notifies(at: std::net::IpAddr) -> String {
     format!(
@@ -40,8 +40,8 @@ fn piped(cluster: &Cluster, node: u8, words: &[&str], input: &str) -> Finished {
 /// How often the webhook received each event, and its text, by event number.
 fn hooked(receivers: &Receivers) -> BTreeMap<u64, (usize, String)> {
     let mut found = BTreeMap::new();
-    for told in receivers.told().iter().filter(|t| t["way"] == "hook") {
-        for event in told["body"]["events"].as_array().into_iter().flatten() {
+    for reported in receivers.received().iter().filter(|t| t["way"] == "hook") {
+        for event in reported["body"]["events"].as_array().into_iter().flatten() {
             let number = event["event"].as_u64().expect("a number");
             let text = event["text"].as_str().expect("a text").to_owned();
             found.entry(number).or_insert((0, text)).0 += 1;
@@ -62,7 +62,7 @@ fn happened(cluster: &Cluster, words: &[&str]) -> BTreeMap<u64, String> {
 }
 
 #[test]
-fn everybody_is_told_once_over_changes_of_holder_and_who_hangs_holds_up_nobody() {
+fn events_are_delivered_once_despite_failovers_and_a_hanging_receiver() {
     require_root!("openssl", "rsyslogd", "aiosmtpd");
     let plan = Plan {
         agent_env: vec![("SSL_CERT_FILE".into(), "{dir}/ca.pem".into())],
@@ -84,8 +84,8 @@ fn everybody_is_told_once_over_changes_of_holder_and_who_hangs_holds_up_nobody()
 
     wait::until("the lack of a backup to be a warning", SOON, || {
         let status = cluster.cli(&["status"])?;
-        let said = status.contains("no backup exists: secret backup is not set");
-        said.then_some(()).ok_or(status)
+        let output = status.contains("no backup exists: secret backup is not set");
+        output.then_some(()).ok_or(status)
     });
     // Secrets are read from standard input and never shown.
     for (name, value) in [("smtp", PASSWORD), ("backup", "correct horse battery")] {
@@ -103,46 +103,54 @@ fn everybody_is_told_once_over_changes_of_holder_and_who_hangs_holds_up_nobody()
     tested.expect("the mail server takes it, encrypted and with the password");
 
     // The VIP moves during a delivery: the webhook has the message but has not replied.
-    let holder = cluster.wait_for_holder(SOON);
-    let victim = cluster.other_than(holder);
+    let owner = cluster.wait_for_owner(SOON);
+    let victim = cluster.other_than(owner);
     cluster.kill_server(victim);
-    wait::until("the web server to be asked", TOLD, || {
-        let told = receivers.told();
-        let asked = told.iter().any(|t| t["way"] == "asked");
-        asked.then_some(()).ok_or(format!("{told:?}"))
+    wait::until("the web server to be asked", REPORTED_WITHIN, || {
+        let reported = receivers.received();
+        let asked = reported.iter().any(|t| t["way"] == "asked");
+        asked.then_some(()).ok_or(format!("{reported:?}"))
     });
-    cluster.graceful_move(holder);
-    let second = cluster.wait_for_other_holder(holder, SOON);
+    cluster.graceful_move(owner);
+    let second = cluster.wait_for_other_owner(owner, SOON);
     receivers.answer();
     // Wait before the kill, because a node that dies during a delivery causes a duplicate.
     nothing_waits(&cluster);
     cluster.kill_process(second);
-    let third = cluster.wait_for_other_holder(second, SOON);
+    let third = cluster.wait_for_other_owner(second, SOON);
     cluster.start_agent(second);
     cluster.start_server(victim);
     cluster.wait_for_all_serving();
     cluster.graceful_move(third);
-    cluster.wait_for_other_holder(third, SOON);
+    cluster.wait_for_other_owner(third, SOON);
 
     let words = ["acquired the virtual IP, epoch", "is DOWN"];
     let mut expected = happened(&cluster, &words);
     expected.retain(|seq, _| *seq > before);
     assert!(expected.len() >= 4, "{expected:?}");
-    wait::until("the web server to be told everything", TOLD, || {
-        let found = hooked(&receivers);
-        let all = expected.keys().all(|seq| found.contains_key(seq));
-        all.then_some(())
-            .ok_or(format!("{found:?} of {expected:?}"))
-    });
+    wait::until(
+        "the web server to be told everything",
+        REPORTED_WITHIN,
+        || {
+            let found = hooked(&receivers);
+            let all = expected.keys().all(|seq| found.contains_key(seq));
+            all.then_some(())
+                .ok_or(format!("{found:?} of {expected:?}"))
+        },
+    );
     let found = hooked(&receivers);
     assert!(found.values().all(|(times, _)| *times == 1), "{found:?}");
     let signed = |t: &Value| t["way"] != "hook" || t["signed"] == true;
-    assert!(receivers.told().iter().all(signed));
-    wait::until("the mail server to be told everything", TOLD, || {
-        let mails = mails(&receivers);
-        let missing = expected.values().find(|text| !mails.contains(&plain(text)));
-        missing.map_or(Ok(()), |text| Err(format!("{text}\n{mails}")))
-    });
+    assert!(receivers.received().iter().all(signed));
+    wait::until(
+        "the mail server to be told everything",
+        REPORTED_WITHIN,
+        || {
+            let mails = mails(&receivers);
+            let missing = expected.values().find(|text| !mails.contains(&plain(text)));
+            missing.map_or(Ok(()), |text| Err(format!("{text}\n{mails}")))
+        },
+    );
     let mails = mails(&receivers);
     for text in expected.values() {
         // An email with one event also has it in the subject.
@@ -150,7 +158,7 @@ fn everybody_is_told_once_over_changes_of_holder_and_who_hangs_holds_up_nobody()
         assert_eq!(body, 1, "{text}\n{mails}");
     }
 
-    the_trail_is_whole(&cluster, &receivers, before);
+    assert_audit_log_complete(&cluster, &receivers, before);
     nothing_has_the_password(&cluster);
 }
 
@@ -160,9 +168,9 @@ const ALERT_WITHIN: Duration = Duration::from_secs(15);
 /// Waits for a signed alert from `node`, or from any node, and returns its severity and text.
 fn alert(receivers: &Receivers, kind: &str, node: Option<u8>) -> (String, String) {
     wait::until(&format!("the alert {kind}"), ALERT_WITHIN, || {
-        let told = receivers.told();
+        let reported = receivers.received();
         let is_sender = |t: &&Value| node.is_none_or(|n| t["body"]["node"] == format!("node-{n}"));
-        let messages = told
+        let messages = reported
             .iter()
             .filter(|t| t["signed"] == true)
             .filter(is_sender);
@@ -171,14 +179,14 @@ fn alert(receivers: &Receivers, kind: &str, node: Option<u8>) -> (String, String
             .flatten();
         let event = events
             .find(|e| e["kind"] == kind)
-            .ok_or(format!("{told:?}"))?;
+            .ok_or(format!("{reported:?}"))?;
         let text = |key: &str| event[key].as_str().unwrap_or_default().to_owned();
         Ok((text("severity"), text("text")))
     })
 }
 
 #[test]
-fn a_default_channel_hears_of_an_outage_without_quorum_but_not_of_maintenance() {
+fn a_default_channel_reports_quorum_loss_but_not_maintenance() {
     require_root!("openssl", "rsyslogd", "aiosmtpd");
     let mut cluster = Cluster::start(Plan::beside_others());
     let dir = cluster.topology().dir().join("told");
@@ -198,12 +206,12 @@ fn a_default_channel_hears_of_an_outage_without_quorum_but_not_of_maintenance() 
     let check = |cluster: &Cluster, node| cluster.cli_at(node, &["status", "--check"], BOUND);
 
     // The owner goes into maintenance and is stopped.
-    let first = cluster.wait_for_agreed_holder(SOON);
+    let first = cluster.wait_for_agreed_owner(SOON);
     let name = format!("node-{first}");
     cluster
         .cli(&["maintenance", &name, "--yes"])
         .expect("maintenance");
-    let second = cluster.wait_for_other_holder(first, SOON);
+    let second = cluster.wait_for_other_owner(first, SOON);
     let third = 6 - first - second;
     cluster.stop_agent(first);
     wait::until("the notice of the stopped node", ALERT_WITHIN, || {
@@ -212,9 +220,11 @@ fn a_default_channel_hears_of_an_outage_without_quorum_but_not_of_maintenance() 
         is_logged.then_some(()).ok_or(log)
     });
     wait::throughout("no warning", Duration::from_secs(3), || {
-        let (said, told) = (check(&cluster, third), receivers.told());
-        let is_quiet = said.code == Some(0) && told.is_empty();
-        is_quiet.then_some(()).ok_or(format!("{said:?} {told:?}"))
+        let (output, reported) = (check(&cluster, third), receivers.received());
+        let is_quiet = output.code == Some(0) && reported.is_empty();
+        is_quiet
+            .then_some(())
+            .ok_or(format!("{output:?} {reported:?}"))
     });
 
     // The maintenance ends, but the node is still down.
@@ -254,11 +264,11 @@ fn a_default_channel_hears_of_an_outage_without_quorum_but_not_of_maintenance() 
 
 /// Waits until every working channel has an empty queue.
 fn nothing_waits(cluster: &Cluster) {
-    wait::until("nothing to wait but for who hangs", TOLD, || {
-        let said = cluster.cli_json(&["notify", "list"])?;
-        let all = said["notifies"].as_array().ok_or("no list")?;
+    wait::until("nothing to wait but for who hangs", REPORTED_WITHIN, || {
+        let output = cluster.cli_json(&["notify", "list"])?;
+        let all = output["notifies"].as_array().ok_or("no list")?;
         let done = |n: &Value| n["name"] == "hangs" || n["waiting"] == 0;
-        all.iter().all(done).then_some(()).ok_or(said.to_string())
+        all.iter().all(done).then_some(()).ok_or(output.to_string())
     });
 }
 
@@ -268,8 +278,8 @@ fn plain(text: &str) -> String {
 }
 
 fn mails(receivers: &Receivers) -> String {
-    let told = receivers.told();
-    let mails = told.iter().filter(|t| t["way"] == "mail");
+    let reported = receivers.received();
+    let mails = reported.iter().filter(|t| t["way"] == "mail");
     let texts = mails.map(|t| {
         assert_eq!(t["secure"], true, "{t}");
         t["text"]
@@ -281,7 +291,7 @@ fn mails(receivers: &Receivers) -> String {
     texts.collect::<Vec<_>>().join("\n")
 }
 
-fn the_trail_is_whole(cluster: &Cluster, receivers: &Receivers, before: u64) {
+fn assert_audit_log_complete(cluster: &Cluster, receivers: &Receivers, before: u64) {
     let file = receivers.syslog_file().to_string_lossy().into_owned();
     let kinds = ["config", "admin", "member", "trust", "holder"];
     let all = cluster.cli(&["events"]).expect("events");
@@ -291,15 +301,19 @@ fn the_trail_is_whole(cluster: &Cluster, receivers: &Receivers, before: u64) {
         (seq > before + 1 && kinds.iter().any(|k| e["kind"] == **k)).then_some(seq)
     });
     let expected: Vec<u64> = audited.collect();
-    wait::until("the syslog server to have all of the trail", TOLD, || {
-        let text = std::fs::read_to_string(&file).unwrap_or_default();
-        let line = |seq: &&u64| !text.contains(&format!("\"event\":{seq},"));
-        let missing: Vec<_> = expected.iter().filter(line).collect();
-        missing
-            .is_empty()
-            .then_some(())
-            .ok_or(format!("{missing:?}\n{text}"))
-    });
+    wait::until(
+        "the syslog server to have all of the trail",
+        REPORTED_WITHIN,
+        || {
+            let text = std::fs::read_to_string(&file).unwrap_or_default();
+            let line = |seq: &&u64| !text.contains(&format!("\"event\":{seq},"));
+            let missing: Vec<_> = expected.iter().filter(line).collect();
+            missing
+                .is_empty()
+                .then_some(())
+                .ok_or(format!("{missing:?}\n{text}"))
+        },
+    );
     let verified = cluster.cli(&["audit", "verify", &file]);
     let verified = verified.expect("one chain, whichever node told it");
     let verified: Value = serde_json::from_str(&verified).expect("JSON");
@@ -313,11 +327,11 @@ fn the_trail_is_whole(cluster: &Cluster, receivers: &Receivers, before: u64) {
     let dir = cluster.data(node).join("audit");
     let files = std::fs::read_dir(dir).expect("a trail").flatten();
     let mut files = files.map(|f| f.path());
-    let trail = files.find(|f| f.extension().is_some_and(|e| e == "log"));
-    let trail = trail.expect("a file");
-    let text = std::fs::read_to_string(&trail).expect("it is text");
+    let audit_head = files.find(|f| f.extension().is_some_and(|e| e == "log"));
+    let audit_head = audit_head.expect("a file");
+    let text = std::fs::read_to_string(&audit_head).expect("it is text");
     std::fs::write(
-        &trail,
+        &audit_head,
         text.replacen("configuration 1", "configuration 7", 1),
     )
     .expect("root");

@@ -12,7 +12,7 @@ use ha_tests::wait;
 use crate::remote_user::{by, context};
 
 #[test]
-fn operators_may_do_what_their_role_says_and_the_log_says_who_did_it() {
+fn roles_are_enforced_and_changes_are_attributed() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
     let client = cluster.topology().client(1);
@@ -91,17 +91,17 @@ fn operators_may_do_what_their_role_says_and_the_log_says_who_did_it() {
 }
 
 #[test]
-fn a_removed_member_is_not_heard_from_the_moment_of_its_removal() {
+fn a_removed_member_is_rejected_immediately() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
-    let holder = cluster.wait_for_agreed_holder(SOON);
-    let gone = cluster.other_than(holder);
+    let owner = cluster.wait_for_agreed_owner(SOON);
+    let gone = cluster.other_than(owner);
     cluster
         .cli_at(gone, &["status"], SOON)
         .ok()
         .expect("it is a member");
     let stays = (1..=3)
-        .find(|n| *n != gone && *n != holder)
+        .find(|n| *n != gone && *n != owner)
         .expect("three nodes");
     cluster
         .cli_at(
@@ -112,12 +112,13 @@ fn a_removed_member_is_not_heard_from_the_moment_of_its_removal() {
         .ok()
         .expect("removed");
     let asked = Instant::now();
-    let said = cluster.cli_at(gone, &["status"], SOON);
-    let is_refused = said.code == Some(4) && said.stderr.contains("was removed from the cluster");
+    let output = cluster.cli_at(gone, &["status"], SOON);
+    let is_refused =
+        output.code == Some(4) && output.stderr.contains("was removed from the cluster");
     // The agent exits within a second or two, which can precede the request.
     assert!(
-        is_refused || (said.code != Some(0) && cluster.identity(gone)["outdated"].is_string()),
-        "{said:?}"
+        is_refused || (output.code != Some(0) && cluster.identity(gone)["outdated"].is_string()),
+        "{output:?}"
     );
     println!("refused {:?} after the removal", asked.elapsed());
     wait::until("its agent to say so", SOON, || {
@@ -135,7 +136,7 @@ fn a_removed_member_is_not_heard_from_the_moment_of_its_removal() {
         "the removed node to stay out",
         Duration::from_secs(3),
         || {
-            let status = cluster.status_at(holder)?;
+            let status = cluster.status_at(owner)?;
             if status.names().contains(&format!("node-{gone}").as_str()) {
                 Err(format!("{:?}", status.names()))
             } else {
@@ -143,5 +144,5 @@ fn a_removed_member_is_not_heard_from_the_moment_of_its_removal() {
             }
         },
     );
-    assert_eq!(cluster.wait_for_agreed_holder(SOON), holder);
+    assert_eq!(cluster.wait_for_agreed_owner(SOON), owner);
 }

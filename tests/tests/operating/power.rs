@@ -10,10 +10,10 @@ use ha_tests::system::System;
 use ha_tests::wait;
 
 /// From the start of the second of three agents until a client is served.
-const PROMISED: Duration = Duration::from_secs(5);
+const DOWNTIME_MAX: Duration = Duration::from_secs(5);
 
 #[test]
-fn when_power_is_back_the_second_of_three_that_starts_brings_service_in_every_order() {
+fn any_two_of_three_nodes_restore_service_after_a_power_cut() {
     require_root!();
     let full = std::env::var("HA_FULL").is_ok();
     let apart = Duration::from_secs(if full { 60 } else { 3 });
@@ -23,7 +23,7 @@ fn when_power_is_back_the_second_of_three_that_starts_brings_service_in_every_or
     });
     for order in [[1, 2, 3], [3, 1, 2], [2, 3, 1], [3, 2, 1]] {
         let [first, second, third] = order;
-        let before = cluster.wait_for_agreed_holder(SOON);
+        let before = cluster.wait_for_agreed_owner(SOON);
         for node in 1..=3 {
             cluster.kill_machine(node);
         }
@@ -55,7 +55,7 @@ fn when_power_is_back_the_second_of_three_that_starts_brings_service_in_every_or
         println!(
             "{order:?}, node-{before} held before: served by {server} {took:?} after the second start"
         );
-        ha_tests::assert_timing!(Downtime, took <= PROMISED, "{took:?}");
+        ha_tests::assert_timing!(Downtime, took <= DOWNTIME_MAX, "{took:?}");
         start(&mut cluster, third);
         cluster.wait_for_all_serving();
     }

@@ -25,12 +25,14 @@ pub(crate) const NAMED: [&str; 6] = [
 /// The client's sticky server and the time of the assignment.
 pub(crate) fn binding(cluster: &Cluster, node: u8) -> Result<(String, u64), String> {
     let client = cluster.topology().client(1).ip().to_string();
-    let said = cluster
+    let output = cluster
         .cli_at(node, &["whereis", &client], Duration::from_secs(3))
         .ok()?;
-    let said: serde_json::Value = serde_json::from_str(&said).map_err(|e| e.to_string())?;
-    let binding = &said["bindings"][0];
-    let server = binding["server"].as_str().ok_or_else(|| said.to_string())?;
+    let output: serde_json::Value = serde_json::from_str(&output).map_err(|e| e.to_string())?;
+    let binding = &output["bindings"][0];
+    let server = binding["server"]
+        .as_str()
+        .ok_or_else(|| output.to_string())?;
     let since = binding["bound_at_ms"].as_u64().ok_or("no time")?;
     Ok((server.to_owned(), since))
 }
@@ -57,7 +59,7 @@ pub(crate) fn something_of_everything(cluster: &Cluster) -> ((String, u64), Stri
     session.ping().expect("an echo");
     cli(&["ready", "terminal-servers/server-1"]);
     let bound = wait::until("the binding", SOON, || {
-        binding(cluster, cluster.wait_for_agreed_holder(SOON))
+        binding(cluster, cluster.wait_for_agreed_owner(SOON))
     });
     for node in 1..=3 {
         wait::until("every node to know the last change", SOON, || {
@@ -91,15 +93,15 @@ fn looks(cluster: &Cluster, node: u8) -> BTreeMap<String, u64> {
 
 fn refused(cluster: &Cluster, node: u8, words: &[&str]) -> String {
     let before = (looks(cluster, node), cluster.identity(node));
-    let said = cluster.ha_agent(node, words);
-    assert_ne!(said.code, Some(0), "{words:?}: {}", said.text());
+    let output = cluster.ha_agent(node, words);
+    assert_ne!(output.code, Some(0), "{words:?}: {}", output.text());
     let after = (looks(cluster, node), cluster.identity(node));
     assert_eq!(before, after, "{words:?} changed something");
-    said.stderr
+    output.stderr
 }
 
 #[test]
-fn the_last_of_three_goes_on_alone_and_an_old_majority_that_returns_is_refused() {
+fn a_recovered_node_serves_alone_and_refuses_the_old_majority() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
     let (bound, context) = something_of_everything(&cluster);
@@ -108,36 +110,36 @@ fn the_last_of_three_goes_on_alone_and_an_old_majority_that_returns_is_refused()
     let epoch = cluster.status().expect("a status").term;
 
     // Cases in which recovery is refused.
-    let said = refused(&cluster, 3, &NAMED);
-    assert!(said.contains("in use by another process"), "{said}");
+    let output = refused(&cluster, 3, &NAMED);
+    assert!(output.contains("in use by another process"), "{output}");
     cluster.stop_agent(3);
-    let said = refused(&cluster, 3, &NAMED);
+    let output = refused(&cluster, 3, &NAMED);
     assert!(
-        said.contains("is not lost") && said.contains("generation 1"),
-        "{said}"
+        output.contains("is not lost") && output.contains("generation 1"),
+        "{output}"
     );
     for node in [1, 2] {
         cluster.kill_machine(node);
     }
-    let said = refused(&cluster, 3, &["recover"]);
-    assert!(said.contains("--alone"), "{said}");
-    let said = refused(&cluster, 3, &["recover", "--alone"]);
+    let output = refused(&cluster, 3, &["recover"]);
+    assert!(output.contains("--alone"), "{output}");
+    let output = refused(&cluster, 3, &["recover", "--alone"]);
     assert!(
-        said.contains("--switched-off node-1 --switched-off node-2")
-            && said.contains("node-1, node-2"),
-        "{said}"
+        output.contains("--switched-off node-1 --switched-off node-2")
+            && output.contains("node-1, node-2"),
+        "{output}"
     );
     assert!(
-        said.contains("(Raft log index") && said.contains("will be lost"),
-        "{said}"
+        output.contains("(Raft log index") && output.contains("will be lost"),
+        "{output}"
     );
-    let said = refused(&cluster, 3, &NAMED[..4]);
-    assert!(said.contains("node-2 was not named"), "{said}");
+    let output = refused(&cluster, 3, &NAMED[..4]);
+    assert!(output.contains("node-2 was not named"), "{output}");
     let wrong = [&NAMED[..], &["--switched-off", "node-7"]].concat();
-    let said = refused(&cluster, 3, &wrong);
+    let output = refused(&cluster, 3, &wrong);
     assert!(
-        said.contains("node-7 is not one of the other members"),
-        "{said}"
+        output.contains("node-7 is not one of the other members"),
+        "{output}"
     );
     assert!(cluster.kept(3).is_empty());
 
@@ -159,7 +161,7 @@ fn the_last_of_three_goes_on_alone_and_an_old_majority_that_returns_is_refused()
         "{kept:?}"
     );
     cluster.start_agent(3);
-    cluster.wait_for_agreed_holder(SOON);
+    cluster.wait_for_agreed_owner(SOON);
     let observer = Observer::start(cluster.topology(), &[cluster.plan.vip()]);
     let status = cluster.status().expect("a status");
     assert_eq!(status.names(), ["node-3"]);
@@ -187,11 +189,11 @@ fn the_last_of_three_goes_on_alone_and_an_old_majority_that_returns_is_refused()
     }
     for node in [1, 2] {
         cluster.wait_for_exit(node, SOON);
-        let said = cluster.agent(node).tail();
+        let output = cluster.agent(node).tail();
         assert!(
-            said.contains("recovered as generation 2 by node-3")
-                && said.contains("ha-agent rejoin"),
-            "{said}"
+            output.contains("recovered as generation 2 by node-3")
+                && output.contains("ha-agent rejoin"),
+            "{output}"
         );
         assert!(cluster.identity(node)["outdated"].is_string());
     }
@@ -205,7 +207,7 @@ fn the_last_of_three_goes_on_alone_and_an_old_majority_that_returns_is_refused()
     cluster.start_agent(1);
     cluster.wait_for_exit(1, SOON);
     cluster.start_agent(3);
-    cluster.wait_for_holder(SOON);
+    cluster.wait_for_owner(SOON);
 
     // One rejoins with a token from before the recovery, and one with a new token.
     cluster
@@ -227,18 +229,18 @@ fn the_last_of_three_goes_on_alone_and_an_old_majority_that_returns_is_refused()
         }
     });
     assert_eq!(binding(&cluster, 3), Ok(bound));
-    observer.finish().assert_single_holder();
+    observer.finish().assert_single_owner();
     // The rejoined nodes form a quorum.
     cluster.kill_machine(3);
-    cluster.wait_for_other_holder(3, SOON);
+    cluster.wait_for_other_owner(3, SOON);
 }
 
 /// Without powering off the old nodes, both sides serve until the partition heals.
 #[test]
-fn an_old_majority_that_was_cut_off_ends_when_it_is_reached_again() {
+fn a_partitioned_old_majority_stops_when_it_reconnects() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
-    let old = cluster.wait_for_agreed_holder(SOON);
+    let old = cluster.wait_for_agreed_owner(SOON);
     let alone = cluster.other_than(old);
     let named: Vec<String> = (1..=3)
         .filter(|n| *n != alone)
@@ -262,10 +264,10 @@ fn an_old_majority_that_was_cut_off_ends_when_it_is_reached_again() {
     cluster.topology().heal();
     for node in (1..=3).filter(|n| *n != alone) {
         cluster.wait_for_exit(node, SOON);
-        let said = cluster.agent(node).tail();
-        assert!(said.contains("recovered as generation 2"), "{said}");
+        let output = cluster.agent(node).tail();
+        assert!(output.contains("recovered as generation 2"), "{output}");
     }
-    assert_eq!(cluster.wait_for_holder(SOON), alone);
+    assert_eq!(cluster.wait_for_owner(SOON), alone);
 }
 
 /// An export of a stopped node recreates the cluster on a fourth machine, with sticky sessions.
@@ -284,8 +286,8 @@ fn an_export_without_a_majority_is_restored_with_its_bindings() {
     let (file, phrase) = (path("export"), path("phrase"));
     std::fs::write(&phrase, "correct horse").expect("a passphrase");
     let words = ["export", &file, "--passphrase-file", &phrase];
-    let said = refused(&cluster, 3, &words);
-    assert!(said.contains("in use by another process"), "{said}");
+    let output = refused(&cluster, 3, &words);
+    assert!(output.contains("in use by another process"), "{output}");
     for node in [1, 2] {
         cluster.kill_machine(node);
     }
@@ -293,8 +295,8 @@ fn an_export_without_a_majority_is_restored_with_its_bindings() {
     let done = cluster.ha_agent(3, &words).ok().expect("an export");
     println!("{done}");
     assert!(done.contains("with 1 sticky session"), "{done}");
-    let said = refused(&cluster, 3, &words);
-    assert!(said.contains("already exists"), "{said}");
+    let output = refused(&cluster, 3, &words);
+    assert!(output.contains("already exists"), "{output}");
 
     // A restore can also change the timing.
     let words = [
@@ -308,12 +310,15 @@ fn an_export_without_a_majority_is_restored_with_its_bindings() {
     cluster.ha_agent(4, &words).ok().expect("restored");
     let timers = |node| {
         let identity = cluster.identity(node);
-        let promise = identity["promise_ms"].as_u64();
-        (identity["timing"].as_str().map(str::to_owned), promise)
+        let failover_timeout = identity["promise_ms"].as_u64();
+        (
+            identity["timing"].as_str().map(str::to_owned),
+            failover_timeout,
+        )
     };
     assert_eq!(timers(4), (Some("fast".to_owned()), Some(160)));
     cluster.start_agent(4);
-    cluster.wait_for_holder(SOON);
+    cluster.wait_for_owner(SOON);
     assert_eq!(binding(&cluster, 4), Ok(bound));
     let status = cluster.status().expect("a status");
     assert_eq!(status.servers[1].admin, "drain", "{status:?}");
@@ -339,7 +344,7 @@ fn an_export_without_a_majority_is_restored_with_its_bindings() {
 
 /// After a kill, the node is unchanged or the next run completes the recovery.
 #[test]
-fn a_recovery_that_is_killed_at_any_moment_is_ended_by_the_next_run() {
+fn an_interrupted_recovery_is_completed_by_the_next_run() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
     let (bound, _) = something_of_everything(&cluster);
@@ -383,6 +388,6 @@ fn a_recovery_that_is_killed_at_any_moment_is_ended_by_the_next_run() {
     assert_eq!(cluster.identity(3)["generation"], 2);
     assert_eq!(cluster.kept(3).len(), 1, "{:?}", cluster.kept(3));
     cluster.start_agent(3);
-    cluster.wait_for_holder(SOON);
+    cluster.wait_for_owner(SOON);
     assert_eq!(binding(&cluster, 3), Ok(bound));
 }

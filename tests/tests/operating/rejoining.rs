@@ -11,17 +11,17 @@ use ha_tests::system::System;
 const UNNOTICED: Duration = Duration::from_millis(100);
 
 #[test]
-fn a_node_that_lost_its_log_comes_back_under_its_name_and_nobody_notices() {
+fn a_node_that_lost_its_log_rejoins_without_downtime() {
     require_root!();
     let mut run = Watched::start(Plan::default());
-    let holder = run.holder();
-    let node = run.cluster.other_than(holder);
+    let owner = run.owner();
+    let node = run.cluster.other_than(owner);
     let name = format!("node-{node}");
     let at = Instant::now();
-    let token = run.cluster.token(holder, &[]).expect("a token");
+    let token = run.cluster.token(owner, &[]).expect("a token");
     let refused = run
         .cluster
-        .rejoin_with(node, holder, &token)
+        .rejoin_with(node, owner, &token)
         .expect_err("its agent runs");
     assert!(refused.contains("in use by another process"), "{refused}");
     run.cluster
@@ -33,15 +33,15 @@ fn a_node_that_lost_its_log_comes_back_under_its_name_and_nobody_notices() {
     std::fs::remove_file(run.cluster.data(node).join("mark")).expect("and its mark");
     run.cluster.start_agent(node);
     run.cluster.wait_for_exit(node, SOON);
-    let said = tail(&run.cluster.agent(node).log, 20);
+    let output = tail(&run.cluster.agent(node).log, 20);
     assert!(
-        said.contains("the Raft log of this node is lost") && said.contains("ha-agent rejoin"),
-        "{said}"
+        output.contains("the Raft log of this node is lost") && output.contains("ha-agent rejoin"),
+        "{output}"
     );
 
     // Another machine cannot take the name of a reachable node.
     let other = (1..=3)
-        .find(|n| *n != holder && *n != node)
+        .find(|n| *n != owner && *n != node)
         .expect("three nodes");
     let path = run.cluster.write_agent(node);
     let text = std::fs::read_to_string(&path).expect("agent.toml");
@@ -50,7 +50,7 @@ fn a_node_that_lost_its_log_comes_back_under_its_name_and_nobody_notices() {
         &format!("name = \"node-{other}\""),
     );
     std::fs::write(&path, taken).expect("agent.toml");
-    let member = format!("{}:7400", run.cluster.machine(holder).ip());
+    let member = format!("{}:7400", run.cluster.machine(owner).ip());
     let program = ha_tests::cluster::agent_program();
     let words = [
         &program, "rejoin", &member, "--token", &token, "--config", &path,
@@ -67,7 +67,7 @@ fn a_node_that_lost_its_log_comes_back_under_its_name_and_nobody_notices() {
     );
 
     run.cluster
-        .rejoin_with(node, holder, &token)
+        .rejoin_with(node, owner, &token)
         .expect("rejoin");
     run.cluster.start_agent(node);
     run.cluster.wait_for_member(node);
@@ -90,7 +90,7 @@ fn a_node_that_lost_its_log_comes_back_under_its_name_and_nobody_notices() {
     );
     let gap = run.noticed_since(at);
     assert_gap(&gap, UNNOTICED, &run.client.history());
-    run.assert_still_holder(holder);
+    run.assert_still_owner(owner);
     run.cluster.cli(&["ready", &name]).expect("ready");
     run.phase("its vote is worth something");
     let at = run.cluster.kill_machine(other);
@@ -103,17 +103,17 @@ fn a_node_that_lost_its_log_comes_back_under_its_name_and_nobody_notices() {
 fn a_node_with_an_empty_disk_comes_back_under_its_name() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
-    let holder = cluster.wait_for_agreed_holder(SOON);
-    let node = cluster.other_than(holder);
+    let owner = cluster.wait_for_agreed_owner(SOON);
+    let node = cluster.other_than(owner);
     cluster.kill_machine(node);
     std::fs::remove_dir_all(cluster.data(node)).expect("its disk is emptied");
     cluster.machine(node).power_on();
     cluster.start_server(node);
     let refused = cluster
-        .try_join(node, holder)
+        .try_join(node, owner)
         .expect_err("the name is taken");
     assert!(refused.contains("ha-agent rejoin"), "{refused}");
-    cluster.rejoin(node, holder);
+    cluster.rejoin(node, owner);
     assert!(cluster.kept(node).is_empty(), "there was nothing to keep");
     let status = cluster.status().expect("a status");
     assert_eq!(status.names(), ["node-1", "node-2", "node-3"]);

@@ -33,7 +33,7 @@ fn a_quorum_ignores_the_recovery_of_a_node_that_it_removed() {
         let mut cluster = Cluster::start(Plan::beside_others());
         cluster.stop_agent(3);
         cluster.cli(&REMOVE).expect("the removal");
-        let owner = cluster.wait_for_agreed_holder(SOON);
+        let owner = cluster.wait_for_agreed_owner(SOON);
         cluster.topology().cut_from_peers(3);
         cluster
             .ha_agent(3, &NAMED)
@@ -44,7 +44,7 @@ fn a_quorum_ignores_the_recovery_of_a_node_that_it_removed() {
         }
         cluster.start_agent(3);
         if !starts_connected {
-            cluster.wait_for_other_holder(owner, SOON);
+            cluster.wait_for_other_owner(owner, SOON);
             let forget = ["member", "remove", "node-2", "--yes"];
             cluster
                 .cli_at(3, &forget, SOON)
@@ -61,6 +61,6 @@ fn a_quorum_ignores_the_recovery_of_a_node_that_it_removed() {
         let starts = cluster.agent_log(3).matches("ha-agent is running").count();
         assert_eq!(starts, if starts_connected { 1 } else { 2 });
         assert!(!cluster.agent_ended(1) && !cluster.agent_ended(2));
-        assert_ne!(cluster.wait_for_agreed_holder(SOON), 3);
+        assert_ne!(cluster.wait_for_agreed_owner(SOON), 3);
     }
 }

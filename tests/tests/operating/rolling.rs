@@ -21,7 +21,7 @@ fn three_nodes_are_restarted_in_turn_and_no_connect_fails() {
         config: Config::print(&[1, 2, 3]),
         ..Plan::default()
     });
-    let leader = run.holder();
+    let leader = run.owner();
     let dir = run.cluster.topology().dir().to_owned();
     let (ask, done) = (dir.join("ask"), dir.join("done"));
     for fifo in [&ask, &done] {
@@ -67,7 +67,7 @@ fn three_nodes_are_restarted_in_turn_and_no_connect_fails() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("ha-cli");
-    let (tell, asked) = mpsc::channel();
+    let (sender, asked) = mpsc::channel();
     let reader = std::thread::spawn({
         let ask = ask.clone();
         move || {
@@ -80,7 +80,7 @@ fn three_nodes_are_restarted_in_turn_and_no_connect_fails() {
                 // A writer closed the FIFO without a request.
                 match BufReader::new(file).read_line(&mut line) {
                     Ok(0) => {}
-                    Ok(_) if tell.send(line.trim().to_owned()).is_ok() => heard += 1,
+                    Ok(_) if sender.send(line.trim().to_owned()).is_ok() => heard += 1,
                     _ => return,
                 }
             }
@@ -105,7 +105,7 @@ fn three_nodes_are_restarted_in_turn_and_no_connect_fails() {
             "{refused:?}"
         );
         assert_ne!(
-            run.cluster.holder(),
+            run.cluster.owner(),
             Some(number),
             "it does not hold while it is worked on"
         );

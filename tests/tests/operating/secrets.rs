@@ -87,8 +87,8 @@ fn no_credential_is_shown_outside_the_configuration() {
         "events",
         "config history",
     ] {
-        let said = cluster.cli_at(1, &Vec::from_iter(command.split(' ')), SOON);
-        shown += &(said.text() + &said.stderr);
+        let output = cluster.cli_at(1, &Vec::from_iter(command.split(' ')), SOON);
+        shown += &(output.text() + &output.stderr);
     }
     for page in PAGES {
         shown += &machine.sh(&format!("curl -sSf 'http://127.0.0.1:8404/{page}'"));

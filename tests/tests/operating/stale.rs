@@ -28,12 +28,12 @@ struct Changed {
 }
 
 #[test]
-fn a_leader_that_was_stopped_answers_nothing_old_when_it_wakes() {
+fn a_resumed_leader_returns_no_stale_data() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
     let (mut current, mut all) = (0, 0);
     for round in 1..=ROUNDS {
-        let old = cluster.wait_for_agreed_holder(SOON);
+        let old = cluster.wait_for_agreed_owner(SOON);
         cluster.freeze(old);
         let changed = change(&cluster, old, round);
         // Some requests wait in the socket and are answered as soon as the agent resumes.
@@ -50,7 +50,7 @@ fn a_leader_that_was_stopped_answers_nothing_old_when_it_wakes() {
             cluster.thaw(old);
             wait::until("the woken node to follow", SOON, || {
                 let status = cluster.status_at(old)?;
-                match status.holder == Some(format!("node-{old}")) {
+                match status.owner == Some(format!("node-{old}")) {
                     true => Err("it believes to hold".to_owned()),
                     false => Ok(()),
                 }
@@ -67,18 +67,24 @@ fn a_leader_that_was_stopped_answers_nothing_old_when_it_wakes() {
 }
 
 #[test]
-fn a_leader_that_is_cut_off_answers_nothing_old() {
+fn an_isolated_leader_returns_no_stale_data() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
-    let old = cluster.wait_for_agreed_holder(SOON);
+    let old = cluster.wait_for_agreed_owner(SOON);
     cluster.topology().cut_from_peers(old);
     let changed = change(&cluster, old, 1);
     let ends = AtomicBool::new(true);
     for n in 0..2 {
         let answers = ask(&cluster, old, &changed, n, &ends);
-        for said in &answers {
-            assert!(!is_current(said, &changed), "it cannot know");
-            assert_eq!(said.code, Some(CUT_OFF), "{}{}", said.text(), said.stderr);
+        for output in &answers {
+            assert!(!is_current(output, &changed), "it cannot know");
+            assert_eq!(
+                output.code,
+                Some(CUT_OFF),
+                "{}{}",
+                output.text(),
+                output.stderr
+            );
         }
     }
     cluster.topology().heal();
@@ -147,29 +153,33 @@ fn ask(
             0 => command.arg("status"),
             _ => command.args(["whereis", &changed.client]),
         };
-        let said = process::run(command, b"", PATIENT);
+        let output = process::run(command, b"", PATIENT);
         // A reply marked as stale, or no reply, is acceptable.
-        if let Some(0 | NOT_FOUND) = said.code {
-            let words = said.text();
-            assert!(is_current(&said, changed), "old: {words}{}", said.stderr);
+        if let Some(0 | NOT_FOUND) = output.code {
+            let words = output.text();
+            assert!(
+                is_current(&output, changed),
+                "old: {words}{}",
+                output.stderr
+            );
         }
-        answers.extend(said.code.is_some().then_some(said));
+        answers.extend(output.code.is_some().then_some(output));
         if ends.load(Ordering::Relaxed) {
             return answers;
         }
     }
 }
 
-fn is_current(said: &Finished, changed: &Changed) -> bool {
-    let Ok(value) = serde_json::from_str::<serde_json::Value>(&said.text()) else {
+fn is_current(output: &Finished, changed: &Changed) -> bool {
+    let Ok(value) = serde_json::from_str::<serde_json::Value>(&output.text()) else {
         return false;
     };
-    if said.code != Some(0) {
+    if output.code != Some(0) {
         return false;
     }
     match value["bindings"].as_array() {
         Some(bindings) => !bindings.is_empty(),
-        None => order_of(&said.text(), changed.node) >= Some(changed.order),
+        None => order_of(&output.text(), changed.node) >= Some(changed.order),
     }
 }
 

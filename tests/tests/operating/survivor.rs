@@ -27,7 +27,7 @@ fn start(nodes: u8) -> (Cluster, Receivers) {
     let (client, dir) = (cluster.topology().client(1), cluster.topology().dir());
     Receivers::certificates(client, dir);
     let receivers = Receivers::start(client, dir);
-    cluster.make_holder(1, SOON);
+    cluster.make_owner(1, SOON);
     (cluster, receivers)
 }
 
@@ -56,7 +56,7 @@ fn wait_for_text(wanted: &str, mut read: impl FnMut() -> String) -> String {
 }
 
 fn alerts(receivers: &Receivers) -> String {
-    Value::from(receivers.told()).to_string()
+    Value::from(receivers.received()).to_string()
 }
 
 /// Server 1 must have been stopped after the loss of quorum.
@@ -114,7 +114,7 @@ fn lose_quorum_and_regain_it(nodes: u8, lost: &[u8]) {
     many::assert_nobody_moved(&replicated, &devices(&cluster, 20));
     let running: Vec<u8> = (1..=nodes).filter(|n| !lost.contains(n)).collect();
     let survivor = cluster
-        .holders()
+        .owners()
         .into_iter()
         .find(|n| running.contains(n))
         .expect("a survivor");

@@ -49,12 +49,12 @@ fn the_timing_changes_while_a_client_is_served() {
     wait_for_status(&run.cluster, restart_all);
 
     // With `lan`, this pause would move the VIP.
-    let owner = run.holder();
+    let owner = run.owner();
     run.cluster.freeze(owner);
     std::thread::sleep(std::time::Duration::from_millis(500));
     run.cluster.thaw(owner);
     run.served_again();
-    run.assert_still_holder(owner);
+    run.assert_still_owner(owner);
 
     for node in (1..=3).filter(|node| *node != owner).chain([owner]) {
         run.cluster.stop_agent(node);
@@ -83,7 +83,7 @@ fn the_timing_changes_while_a_client_is_served() {
         ..
     } = run;
     println!("{}", client.finish());
-    observer.finish().assert_single_holder();
+    observer.finish().assert_single_owner();
 
     // A recovery completes the change, and a node that joins gets the new timing.
     for node in 1..=3 {
@@ -108,17 +108,17 @@ fn a_shorter_timeout_interrupts_no_client() {
     require_root!();
     for fence in ["auto", "lifetime"] {
         let mut plan = Plan::beside_others();
-        (plan.config.promise, plan.fence) = (Some("5s"), fence);
+        (plan.config.failover_timeout, plan.fence) = (Some("5s"), fence);
         let mut config = plan.config.clone();
         let run = Watched::start(plan);
         if fence == "lifetime" {
-            config.promise = Some("1s");
+            config.failover_timeout = Some("1s");
             let refusal = run.cluster.apply(&config).unwrap_err();
             assert!(refusal.contains("on the address lifetime"), "{refusal}");
         }
-        config.promise = Some("1600ms");
+        config.failover_timeout = Some("1600ms");
         run.cluster.apply(&config).unwrap();
-        wait_for_longest_grant(&run.cluster, run.holder(), 1600);
+        wait_for_longest_grant(&run.cluster, run.owner(), 1600);
         run.finish()
             .assert_changes_of_hand(0)
             .assert_nothing_failed();
@@ -126,7 +126,7 @@ fn a_shorter_timeout_interrupts_no_client() {
 }
 
 #[test]
-fn the_steps_of_the_refusal_change_the_timing_of_survivors_and_a_backup_keeps_it() {
+fn the_suggested_steps_change_survivor_timing_and_backups_keep_it() {
     require_root!();
     let mut plan = Plan {
         nodes: 4,
@@ -135,10 +135,10 @@ fn the_steps_of_the_refusal_change_the_timing_of_survivors_and_a_backup_keeps_it
     plan.config.on_quorum_loss = Some("serve");
     let config = plan.config.clone();
     let mut cluster = Cluster::start(plan);
-    let apply = |policy, promise| {
+    let apply = |policy, failover_timeout| {
         cluster.apply(&Config {
             on_quorum_loss: Some(policy),
-            promise,
+            failover_timeout,
             ..config.clone()
         })
     };
@@ -162,7 +162,7 @@ fn the_steps_of_the_refusal_change_the_timing_of_survivors_and_a_backup_keeps_it
     }
     cluster.ha_agent(4, &words("restore")).ok().unwrap();
     cluster.start_agent(4);
-    cluster.wait_for_holder(SOON);
+    cluster.wait_for_owner(SOON);
     assert_eq!(timers(&cluster, 4), "lan 600");
     let shown = cluster.cli(&["config", "show"]).unwrap();
     assert!(shown.contains(r#"failover_timeout = \"600ms\""#), "{shown}");

@@ -10,10 +10,10 @@ use ha_tests::wait;
 use crate::remote_user;
 
 #[test]
-fn who_has_no_good_token_is_refused_each_with_a_message_of_its_own() {
+fn each_kind_of_invalid_token_has_its_own_error() {
     require_root!();
     let mut cluster = founded(3);
-    let said = [
+    let output = [
         refused(&cluster, 2, &[]),
         refused(&cluster, 2, &["--token", "ha1-nonsense"]),
         {
@@ -56,20 +56,20 @@ fn who_has_no_good_token_is_refused_each_with_a_message_of_its_own() {
         "was already used by node-2",
         "another cluster",
     ];
-    for (said, part) in said.iter().zip(expected) {
-        assert!(said.contains(part), "{part}: {said}");
+    for (output, part) in output.iter().zip(expected) {
+        assert!(output.contains(part), "{part}: {output}");
     }
-    let different: BTreeSet<&String> = said.iter().collect();
-    assert_eq!(different.len(), said.len());
+    let different: BTreeSet<&String> = output.iter().collect();
+    assert_eq!(different.len(), output.len());
 
     // Guessing is throttled per source address.
     let token = revoked_token(&cluster);
     wait::until("guesses to be slowed down", SOON, || {
-        let said = refused(&cluster, 3, &["--token", &token]);
-        if said.contains("wait a minute, then try again") {
+        let output = refused(&cluster, 3, &["--token", &token]);
+        if output.contains("wait a minute, then try again") {
             Ok(())
         } else {
-            Err(said)
+            Err(output)
         }
     });
     cluster.status_at(2).expect("the others are heard");
@@ -91,7 +91,7 @@ fn founded(nodes: u8) -> Cluster {
 
 fn refused(cluster: &Cluster, node: u8, words: &[&str]) -> String {
     let words = [&["--skip-preflight"], words].concat();
-    let said = cluster
+    let output = cluster
         .join_with(node, 1, &words)
         .expect_err("the join is refused");
     assert!(
@@ -100,9 +100,9 @@ fn refused(cluster: &Cluster, node: u8, words: &[&str]) -> String {
             .dir()
             .join("data/identity.json")
             .exists(),
-        "nothing was made: {said}"
+        "nothing was made: {output}"
     );
-    said
+    output
 }
 
 fn revoked_token(cluster: &Cluster) -> String {
@@ -159,7 +159,7 @@ fn token_of_another_cluster(cluster: &mut Cluster) -> String {
 fn removing_a_user_revokes_only_that_users_tokens() {
     require_root!();
     let cluster = founded(2);
-    cluster.wait_for_agreed_holder(SOON);
+    cluster.wait_for_agreed_owner(SOON);
     let [removed, kept] = ["ops", "ops2"].map(|user| {
         let context = remote_user::context(&cluster, user, "admin");
         let made = remote_user::by(cluster.machine(2), &context, &["token", "create"]);
@@ -170,8 +170,8 @@ fn removing_a_user_revokes_only_that_users_tokens() {
     cluster
         .cli(&["user", "remove", "ops"])
         .expect("the removal");
-    let said = refused(&cluster, 2, &["--token", &removed]);
-    assert!(said.contains("revoked"), "{said}");
+    let output = refused(&cluster, 2, &["--token", &removed]);
+    assert!(output.contains("revoked"), "{output}");
     cluster
         .join_with(2, 1, &["--token", &kept])
         .expect("the other token");

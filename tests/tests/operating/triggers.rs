@@ -62,7 +62,7 @@ fn list_jobs(
 }
 
 #[test]
-fn a_dead_collectors_jobs_are_forgotten_once_and_are_back_with_it() {
+fn a_failed_collectors_jobs_are_removed_once_and_restored() {
     require_root!("psql", "pg_ctlcluster", "runuser");
     let when = "\n[[when]]\nname = \"dead\"\nserver = \"collectors/*\"\ndown_for = \"6s\"\ndo = \"forget\"\nundo = \"remember\"\nlabel = \"sql\"\n";
     let mut config = Config {
@@ -191,7 +191,7 @@ fn begun(ledger: &Path) -> BTreeMap<(String, String), usize> {
 
 /// A non-idempotent action runs at most once. An idempotent one is repeated until it succeeds.
 #[test]
-fn whoever_runs_an_action_may_die_at_any_instant() {
+fn a_trigger_tolerates_runner_failure_at_any_point() {
     require_root!();
     let when = |name: &str| {
         format!(

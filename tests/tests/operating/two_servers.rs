@@ -32,7 +32,7 @@ fn served(cluster: &Cluster) -> Result<String, String> {
 
 /// Losing the learner is survived. Losing the only voter needs a manual recovery.
 #[test]
-fn of_two_the_one_that_votes_must_not_die_and_a_person_gets_the_service_back() {
+fn losing_the_sole_voter_of_two_needs_manual_recovery() {
     require_root!();
     let mut cluster = Cluster::machines_only(Plan {
         turn: Plan::beside_others().turn,
@@ -43,18 +43,18 @@ fn of_two_the_one_that_votes_must_not_die_and_a_person_gets_the_service_back() {
     }
     cluster.init(1);
     let token = cluster.token(1, &[]).expect("a token");
-    let said = cluster.join_with(2, 1, &["--token", &token]);
-    let said = said.expect("it is let in");
+    let output = cluster.join_with(2, 1, &["--token", &token]);
+    let output = output.expect("it is let in");
     assert!(
-        said.contains("note: no redundancy: node-1 is the only voter, and losing it"),
-        "{said}"
+        output.contains("note: no redundancy: node-1 is the only voter, and losing it"),
+        "{output}"
     );
     cluster.start_agent(2);
     cluster.wait_for_member(2);
     cluster.wait_for_all_serving();
-    let votes = cluster.wait_for_agreed_holder(SOON);
+    let votes = cluster.wait_for_agreed_owner(SOON);
     let other = 3 - votes;
-    let said = wait::until("status to say who must not die", SOON, || {
+    let output = wait::until("status to say who must not die", SOON, || {
         let text = cluster.cli(&["status"])?;
         let says = format!("no redundancy: node-{votes} is the only voter, and losing it");
         match text.contains(&says) {
@@ -62,14 +62,14 @@ fn of_two_the_one_that_votes_must_not_die_and_a_person_gets_the_service_back() {
             false => Err(text),
         }
     });
-    assert_eq!(said.must_not_die(), [format!("node-{votes}")]);
+    assert_eq!(output.must_not_die(), [format!("node-{votes}")]);
     cluster.kill_machine(other);
     wait::throughout(
         "its clients to be served",
         Duration::from_secs(3),
-        || match cluster.holder() {
-            Some(holder) if holder == votes => Ok(()),
-            holder => Err(format!("{holder:?} holds")),
+        || match cluster.owner() {
+            Some(owner) if owner == votes => Ok(()),
+            owner => Err(format!("{owner:?} holds")),
         },
     );
     wait::until("a client to be served", SOON, || served(&cluster));
@@ -109,12 +109,12 @@ fn of_two_the_one_that_votes_must_not_die_and_a_person_gets_the_service_back() {
 }
 
 #[test]
-fn a_witness_that_is_added_later_needs_no_stop_and_then_either_may_die() {
+fn a_witness_added_online_tolerates_the_loss_of_either_server() {
     require_root!();
     let mut run = Watched::start(two());
-    let holder = run.holder();
+    let owner = run.owner();
     let at = Instant::now();
-    run.cluster.join(3, holder);
+    run.cluster.join(3, owner);
     // The event follows the commit of the change. Until then, the sole voter must not fail.
     let events = wait::until("all three nodes to vote", SOON, || {
         let events = run.cluster.cli(&["events"])?;
@@ -128,22 +128,22 @@ fn a_witness_that_is_added_later_needs_no_stop_and_then_either_may_die() {
     let gap = run.noticed_since(at);
     assert_gap(&gap, UNNOTICED, &run.client.history());
     run.phase("the holder dies");
-    let at = run.cluster.kill_machine(holder);
-    let (new, gap) = run.taken_over(holder, at);
-    assert_eq!(new, 3 - holder);
+    let at = run.cluster.kill_machine(owner);
+    let (new, gap) = run.taken_over(owner, at);
+    assert_eq!(new, 3 - owner);
     assert_gap(&gap, Duration::from_secs(2), &run.client.history());
     run.finish().assert_changes_of_hand(1);
 }
 
 /// A sole voter has no lease grants to rule out another owner, so it probes the VIP at startup.
 #[test]
-fn the_only_voter_that_starts_while_another_machine_has_the_address_does_not_answer() {
+fn a_starting_sole_voter_does_not_claim_a_vip_in_use() {
     require_root!();
     let mut cluster = Cluster::start(Plan {
         turn: Plan::beside_others().turn,
         ..two()
     });
-    let votes = cluster.wait_for_agreed_holder(SOON);
+    let votes = cluster.wait_for_agreed_owner(SOON);
     let vip = cluster.plan.vip().to_string();
     let client = cluster.topology().client(1);
     let with_prefix = format!("{vip}/32");
@@ -158,8 +158,8 @@ fn the_only_voter_that_starts_while_another_machine_has_the_address_does_not_ans
     // It passes the vote to the other node, which also probes.
     for node in [votes, 3 - votes] {
         wait::until("it to say who has the address", SOON, || {
-            let said = cluster.agent(node).tail();
-            said.contains(&words).then_some(()).ok_or(said)
+            let output = cluster.agent(node).tail();
+            output.contains(&words).then_some(()).ok_or(output)
         });
     }
     wait::throughout("both to leave the address alone", UNNOTICED * 20, || {

@@ -38,7 +38,7 @@ impl Upgrade {
         self.run.cluster.start_agent_of(node, program);
         self.run.cluster.wait_for_all_serving();
         self.run.phase(&format!("{step} and leads"));
-        self.run.cluster.make_holder(node, SOON);
+        self.run.cluster.make_owner(node, SOON);
         self.run.served_again();
         self.write();
         self.verify();
@@ -54,7 +54,7 @@ impl Upgrade {
     /// Checks that the current leader has every earlier write and sticky session.
     fn verify(&mut self) {
         let cluster = &self.run.cluster;
-        let listed = cluster.cli_at(self.run.holder(), &["token", "list"], SOON);
+        let listed = cluster.cli_at(self.run.owner(), &["token", "list"], SOON);
         let listed = listed.ok().expect("the token list");
         for id in &self.tokens {
             assert!(listed.contains(id), "token {id} is lost: {listed}");
@@ -86,7 +86,7 @@ fn notify_of_moves(cluster: &Cluster) -> Receivers {
 }
 
 fn assert_moves_are_notices(receivers: &Receivers) {
-    let messages = receivers.told();
+    let messages = receivers.received();
     let events = messages
         .iter()
         .filter(|m| m["way"] == "hook")

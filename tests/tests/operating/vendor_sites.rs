@@ -17,19 +17,19 @@ fn is_as_its_paper_asks(site: &str) {
 }
 
 #[test]
-fn dispatcher_suite_works_as_its_papers_ask() {
+fn dispatcher_suite_meets_the_vendor_requirements() {
     require_root!("nginx", "openssl", "curl");
     is_as_its_paper_asks("dispatcher");
 }
 
 #[test]
-fn blueprint_works_as_its_paper_asks() {
+fn blueprint_meets_the_vendor_requirements() {
     require_root!("nginx", "openssl", "curl");
     is_as_its_paper_asks("blueprint");
 }
 
 #[test]
-fn imagenow_works_as_its_paper_asks() {
+fn imagenow_meets_the_vendor_requirements() {
     require_root!("curl");
     is_as_its_paper_asks("imagenow");
 }

@@ -113,7 +113,7 @@ fn the_virtual_ip_serves_it_in_every_mode_behind_a_firewall() {
 }
 
 #[test]
-fn the_nodes_follow_the_settings_through_a_join_a_failover_and_the_loss_of_quorum() {
+fn settings_apply_through_a_join_a_failover_and_quorum_loss() {
     require_root!("curl", "chromium", "chromedriver");
     let mut cluster = Cluster::form(Plan {
         first_members: 2,
@@ -173,7 +173,7 @@ fn the_nodes_follow_the_settings_through_a_join_a_failover_and_the_loss_of_quoru
             .then_some(())
             .ok_or_else(String::new)
     });
-    let owner = cluster.wait_for_agreed_holder(SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
     cluster.kill_process(owner);
     serves(&cluster, 1, &ca, vip);
     assert_eq!(browser.certificate_error(&url(vip)), None);

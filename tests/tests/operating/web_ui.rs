@@ -27,19 +27,19 @@ pub fn ui(client: &Machine, context: &str, name: &str) -> (Process, String) {
             .lines()
             .find(|l| l.contains("\"url\""))
             .ok_or_else(|| text.clone())?;
-        let said: serde_json::Value = serde_json::from_str(line).map_err(|e| e.to_string())?;
-        Ok(said["url"].as_str().unwrap_or_default().to_owned())
+        let output: serde_json::Value = serde_json::from_str(line).map_err(|e| e.to_string())?;
+        Ok(output["url"].as_str().unwrap_or_default().to_owned())
     });
     (process, link)
 }
 
 #[test]
-fn an_operator_works_with_the_page_through_a_failover() {
+fn an_operator_uses_the_web_ui_through_a_failover() {
     require_root!("chromium", "chromedriver", "curl");
     let mut cluster = Cluster::start(Plan::beside_others());
     let alice = context(&cluster, "alice", "operator");
-    let holder = cluster.wait_for_agreed_holder(SOON);
-    let stays = cluster.other_than(holder);
+    let owner = cluster.wait_for_agreed_owner(SOON);
+    let stays = cluster.other_than(owner);
     let client = cluster.topology().client(1);
     let address = client.ip4().to_string();
     let mut session = Session::open(client, cluster.address(), SOON).expect("a server");
@@ -49,7 +49,7 @@ fn an_operator_works_with_the_page_through_a_failover() {
     let browser = Browser::start(client, true);
     browser.open(&link);
     browser.wait_for("#verdict[data-health=ok]", "All services are available");
-    browser.wait_for("#facts", &format!("node-{holder}"));
+    browser.wait_for("#facts", &format!("node-{owner}"));
     for (name, width, height, colours) in [
         ("narrow", 360, 1500, "light"),
         ("dark", 1440, 1200, "dark"),
@@ -63,17 +63,17 @@ fn an_operator_works_with_the_page_through_a_failover() {
     browser.run("window.loaded = 'once'");
 
     // The page updates without user action.
-    cluster.kill_process(holder);
+    cluster.kill_process(owner);
     wait::until(
         "the page to name another holder",
         Duration::from_secs(60),
         || {
             let facts = browser.text("#facts dd")?;
-            let others = (1..=3).filter(|n| *n != holder);
+            let others = (1..=3).filter(|n| *n != owner);
             let found = others
                 .filter(|n| facts.contains(&format!("node-{n}")))
                 .count();
-            if found > 0 && !facts.contains(&format!("node-{holder}")) {
+            if found > 0 && !facts.contains(&format!("node-{owner}")) {
                 Ok(())
             } else {
                 Err(facts)
@@ -87,7 +87,7 @@ fn an_operator_works_with_the_page_through_a_failover() {
         "it was not loaded again"
     );
 
-    cluster.restore(holder);
+    cluster.restore(owner);
     browser.wait_for("#verdict[data-health=ok]", "All services are available");
     // A drain asks for one confirmation and describes its effect.
     let status = cluster.status().expect("a status");
@@ -119,7 +119,7 @@ fn an_operator_works_with_the_page_through_a_failover() {
 }
 
 #[test]
-fn the_page_needs_no_scripts_and_lets_only_its_own_browser_in() {
+fn the_web_ui_needs_no_scripts_and_admits_only_its_browser() {
     require_root!("chromium", "chromedriver", "curl");
     let cluster = Cluster::start(Plan::beside_others());
     let bob = context(&cluster, "bob", "viewer");
@@ -135,11 +135,11 @@ fn the_page_needs_no_scripts_and_lets_only_its_own_browser_in() {
     // Another user of that machine has neither the link nor the cookie.
     let at = link.split("/open/").next().expect("an address");
     for url in [at, link.as_str()] {
-        let said = client.run(
+        let output = client.run(
             &["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", url],
             SOON,
         );
-        assert_eq!(said.text(), "403", "{url}");
+        assert_eq!(output.text(), "403", "{url}");
     }
     cluster
         .cli(&["user", "remove", "bob", "--yes"])
@@ -150,8 +150,8 @@ fn the_page_needs_no_scripts_and_lets_only_its_own_browser_in() {
 fn curl(words: &[&str]) -> (String, String) {
     let mut command = Command::new("curl");
     command.args(["-sS", "-w", "\n%{http_code}"]).args(words);
-    let said = process::run(command, b"", SOON).text();
-    let (body, code) = said.rsplit_once('\n').unwrap_or(("", &said));
+    let output = process::run(command, b"", SOON).text();
+    let (body, code) = output.rsplit_once('\n').unwrap_or(("", &output));
     (code.to_owned(), body.to_owned())
 }
 
@@ -169,7 +169,7 @@ fn certificate(dir: &Path, name: &str) -> [String; 2] {
 }
 
 #[test]
-fn one_address_of_the_page_follows_the_holder() {
+fn the_web_ui_on_the_vip_follows_the_owner() {
     require_root!("curl", "openssl", "ss");
     let dir = tempfile::tempdir().expect("a directory");
     let [certificate, key] = certificate(dir.path(), &format!("IP:{VIP4}"));
@@ -191,20 +191,24 @@ fn one_address_of_the_page_follows_the_holder() {
         let wanted = format!("holder: node-{node}\n");
         wait::until("the holder to answer at the virtual IP", SOON, || {
             let words = ["curl", "-sSf", "-m", "2", "--cacert", &certificate, &at];
-            let said = client.run(&words, SOON).ok()?;
-            if said == wanted { Ok(()) } else { Err(said) }
+            let output = client.run(&words, SOON).ok()?;
+            if output == wanted {
+                Ok(())
+            } else {
+                Err(output)
+            }
         });
     };
-    let first = cluster.wait_for_holder(SOON);
+    let first = cluster.wait_for_owner(SOON);
     answers(first);
     let next = cluster.other_than(first);
     cluster.move_leader(Some(next)).expect("it moves");
     answers(next);
     wait::until("the first one to listen there no more", SOON, || {
         let words = ["ss", "-Hltn", "sport = :8404"];
-        let said = cluster.machine(first).run(&words, SOON).ok()?;
-        if said.contains(VIP4) {
-            Err(said)
+        let output = cluster.machine(first).run(&words, SOON).ok()?;
+        if output.contains(VIP4) {
+            Err(output)
         } else {
             Ok(())
         }
@@ -212,7 +216,7 @@ fn one_address_of_the_page_follows_the_holder() {
 }
 
 #[test]
-fn a_node_serves_the_page_by_tls_to_who_says_who_he_is() {
+fn the_web_ui_requires_tls_and_authentication() {
     if !ha_tests::guard::ready(&["curl", "openssl"]) {
         return;
     }
@@ -233,7 +237,7 @@ fn a_node_serves_the_page_by_tls_to_who_says_who_he_is() {
     site.serves();
     site.holds();
 
-    let said = |words: &[&str]| -> serde_json::Value {
+    let output = |words: &[&str]| -> serde_json::Value {
         let text = site
             .cli(words)
             .ok()
@@ -244,7 +248,7 @@ fn a_node_serves_the_page_by_tls_to_who_says_who_he_is() {
     let resolve = format!("node.test:{}:127.0.0.1", free.port());
     let secure = ["--resolve", &resolve, "--cacert", &certificate];
     let ask = |words: &[&str]| curl(&[&secure[..], words].concat());
-    let link = said(&["ui", "--link"])["url"]
+    let link = output(&["ui", "--link"])["url"]
         .as_str()
         .expect("a link")
         .to_owned();
@@ -262,7 +266,7 @@ fn a_node_serves_the_page_by_tls_to_who_says_who_he_is() {
             .contains("requires HTTPS")
     );
 
-    let made = said(&["user", "add", "scraper", "--role", "viewer", "--password"]);
+    let made = output(&["user", "add", "scraper", "--role", "viewer", "--password"]);
     let who = format!("scraper:{}", made["password"].as_str().expect("a password"));
     let status = format!("{at}/api/v1/status");
     let (code, text) = ask(&["-u", &who, &status]);
@@ -274,6 +278,6 @@ fn a_node_serves_the_page_by_tls_to_who_says_who_he_is() {
     assert_eq!(ask(&["-u", "scraper:guess", &status]).0, "401");
     let refused = site.cli(&["user", "add", "writer", "--role", "operator", "--password"]);
     assert!(refused.code == Some(2), "{refused:?}");
-    said(&["user", "remove", "scraper", "--yes"]);
+    output(&["user", "remove", "scraper", "--yes"]);
     assert_eq!(ask(&["-u", &who, &status]).0, "401");
 }

@@ -36,9 +36,9 @@ fn nothing_but_tls_leaves_a_node() {
         ])
         .expect("drain");
     cluster.cli(&["ready", "node-3"]).expect("ready");
-    let holder = cluster.wait_for_agreed_holder(SOON);
-    cluster.kill_process(holder);
-    cluster.wait_for_other_holder(holder, SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
+    cluster.kill_process(owner);
+    cluster.wait_for_other_owner(owner, SOON);
 
     let secrets: Vec<Vec<u8>> = [
         "node-1",

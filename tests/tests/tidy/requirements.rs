@@ -4,7 +4,7 @@ use super::{none, sources};
 use ha_tests::acceptance::all;
 
 #[test]
-fn every_requirement_says_where_it_is_shown_or_why_not() {
+fn every_requirement_has_evidence_or_a_reason() {
     let text: String = sources().into_iter().map(|(_, text)| text).collect();
     let mut wrong = Vec::new();
     for r in all() {

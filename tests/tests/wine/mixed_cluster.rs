@@ -32,7 +32,7 @@ impl Site {
 
     fn wait_until_healthy(&self) {
         self.wait_until_healthy_with_owner("node-1");
-        assert_eq!(self.cluster.wait_for_holder(BOUND), 1);
+        assert_eq!(self.cluster.wait_for_owner(BOUND), 1);
     }
 
     fn wait_until_healthy_with_owner(&self, owner: &str) {
@@ -40,7 +40,7 @@ impl Site {
             let status = self.cluster.status()?;
             let vote = ["node-1", "node-2", "node-3"].map(|name| status.votes(name));
             let are_up = status.servers.iter().all(|server| server.status == "UP");
-            let is_healthy = vote == [true; 3] && are_up && status.holder.as_deref() == Some(owner);
+            let is_healthy = vote == [true; 3] && are_up && status.owner.as_deref() == Some(owner);
             is_healthy.then_some(()).ok_or(format!("{status:?}"))
         });
     }
@@ -278,7 +278,7 @@ fn clients_keep_their_server_across_platforms(site: &mut Site) {
     clients_return(site, 1);
     site.windows(2).start_agent();
     site.wait_until_healthy();
-    observer.finish().assert_single_holder();
+    observer.finish().assert_single_owner();
 }
 
 fn windows_has_measured_a_downtime(site: &Site) {

@@ -134,7 +134,7 @@ fn a_drain_moves_the_address_after_the_last_job(cluster: &Cluster) {
     });
     job.ping().expect("the drain leaves the job alone");
     drop(job);
-    cluster.wait_for_other_holder(owner, BOUND);
+    cluster.wait_for_other_owner(owner, BOUND);
     cluster
         .cli(&["ready", &name])
         .expect("the end of the drain");
@@ -153,7 +153,7 @@ fn a_killed_watchdog_is_replaced(cluster: &Cluster) {
 
 fn one_fence_removes_the_address(cluster: &mut Cluster, fault: Fault, removal: AddressEvent) {
     let report = observe(cluster, fault, |cluster, old| {
-        cluster.wait_for_other_holder(old, BOUND);
+        cluster.wait_for_other_owner(old, BOUND);
         let new = wait_for_service(cluster);
         assert_eq!(stack(cluster, old).events(), [removal], "{fault:?}");
         eventually("the agent's announcement", || {
@@ -170,14 +170,14 @@ fn one_fence_removes_the_address(cluster: &mut Cluster, fault: Fault, removal: A
             });
         }
     });
-    report.assert_single_holder();
+    report.assert_single_owner();
 }
 
 fn a_late_expiry_causes_a_duplicate_and_a_retry(cluster: &mut Cluster) {
     delay_expiry(cluster, NEVER);
     observe(cluster, Fault::KillWithWatchdog, |cluster, old| {
         wait_for_retry(cluster);
-        assert_eq!(cluster.holders(), [old]);
+        assert_eq!(cluster.owners(), [old]);
         delay_expiry(cluster, Duration::ZERO);
         assert_ne!(wait_for_service(cluster), old);
     });
@@ -222,7 +222,7 @@ fn a_foreign_host_keeps_the_address_until_it_leaves(cluster: &Cluster) {
 fn the_address_leaves_an_owner_whose_calls_fail(cluster: &Cluster) {
     let old = settle(cluster);
     stack(cluster, old).configure(|settings| settings.denies_access = true);
-    cluster.wait_for_other_holder(old, BOUND);
+    cluster.wait_for_other_owner(old, BOUND);
     let new = wait_for_service(cluster);
     assert!(!stack(cluster, new).events().contains(&Duplicate));
 }
@@ -233,7 +233,7 @@ fn observe(cluster: &mut Cluster, fault: Fault, meanwhile: impl FnOnce(&Cluster,
     let observer = cluster.observe();
     let _asking = cluster.topology().keep_asking(cluster.plan.vip());
     // The observer must have seen the old owner.
-    cluster.wait_for_holder(BOUND);
+    cluster.wait_for_owner(BOUND);
     inject(cluster, fault, old);
     meanwhile(cluster, old);
     if fault == Fault::SuspensionWithWatchdog {
@@ -261,7 +261,7 @@ fn settle(cluster: &Cluster) -> u8 {
 /// Returns the only owner, once its server answers the client.
 fn wait_for_service(cluster: &Cluster) -> u8 {
     eventually("the owner's server to answer", || {
-        let owner = cluster.holder().ok_or("no single owner")?;
+        let owner = cluster.owner().ok_or("no single owner")?;
         has(connect(cluster)?.server, &format!("server-{owner}")).map(|()| owner)
     })
 }

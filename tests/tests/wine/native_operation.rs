@@ -36,7 +36,7 @@ fn refusals_alerts_actions_the_web_ui_and_the_drill_work() {
         has(events.split_whitespace().collect(), "vip-gainvip-loss")
     });
 
-    cluster.make_holder(3, BOUND);
+    cluster.make_owner(3, BOUND);
     wait_for_web_ui(cluster);
     recorded_alert(cluster).expect_err("no takeover has raised an alert");
     a_blocked_port_raises_an_alert(cluster);
@@ -54,7 +54,7 @@ fn a_whole_drill_passes_unless_both_fences_are_late() {
     }
     let cluster = &mut Cluster::start_native(drill::supervised(Mode::native_plan(PORT)));
     a_drill_passes(cluster, &[]);
-    cluster.make_holder(3, BOUND);
+    cluster.make_owner(3, BOUND);
     a_drill_fails_if_both_fences_are_late(cluster);
 }
 
@@ -73,11 +73,13 @@ fn status(cluster: &Cluster) -> String {
 
 fn with_frontend(cluster: &Cluster) -> String {
     let Config {
-        timing, promise, ..
+        timing,
+        failover_timeout,
+        ..
     } = cluster.plan.config;
     Config {
         timing,
-        promise,
+        failover_timeout,
         ..Config::simple(PORT, &NODES)
     }
     .to_toml()
@@ -191,9 +193,11 @@ fn a_blocked_port_raises_an_alert(cluster: &Cluster) {
     });
     wall("drop");
     eventually("the alert", || {
-        let said = status(cluster);
-        has(said.clone(), "CRITICAL")
-            .and(has(said, "Windows Firewall on node-3 allows TCP port 9100"))
+        let output = status(cluster);
+        has(output.clone(), "CRITICAL").and(has(
+            output,
+            "Windows Firewall on node-3 allows TCP port 9100",
+        ))
     });
     eventually("the event", || recorded_alert(cluster));
     owner.sh("nft delete table ip wall");
@@ -251,17 +255,17 @@ fn an_unused_port_is_not_blamed_on_the_firewall(cluster: &Cluster) {
 
 fn wait_for_service(cluster: &Cluster) {
     eventually("the outage to end", || {
-        let said = windows(cluster, 1).run(&[CLI, "status", "--check"]);
-        matches!(said.code, Some(0 | 1))
+        let output = windows(cluster, 1).run(&[CLI, "status", "--check"]);
+        matches!(output.code, Some(0 | 1))
             .then_some(())
-            .ok_or(said.text())?;
+            .ok_or(output.text())?;
         crate::native::connect(cluster).map(drop)
     });
 }
 
 fn the_mode_changes_in_the_documented_order(cluster: &Cluster) {
     let change_nodes = |from: &str, to: &str, reason: &str| {
-        let (owner, mut nodes) = (cluster.wait_for_holder(BOUND), NODES);
+        let (owner, mut nodes) = (cluster.wait_for_owner(BOUND), NODES);
         nodes.sort_by_key(|node| *node == owner);
         for node in nodes {
             restart_with(cluster, node, |text| text.replace(from, to));
@@ -295,10 +299,10 @@ fn the_mode_changes_in_the_documented_order(cluster: &Cluster) {
     eventually("survivors", || apply(cluster, &with_survivors(&balancing)));
     change_nodes("\"packet\"", "\"native\"", NO_BEACONS);
     eventually("the outage", || has(status(cluster), "CRITICAL"));
-    assert!(cluster.holders().is_empty());
+    assert!(cluster.owners().is_empty());
     eventually("the end of survivors", || apply(cluster, &balancing));
     eventually("the next reason", || has(status(cluster), NO_FRONTENDS));
-    let last_resort = cluster.machine(cluster.wait_for_holder(BOUND));
+    let last_resort = cluster.machine(cluster.wait_for_owner(BOUND));
     assert_eq!(
         last_resort
             .sh(&format!("ss -Hltn src {}", cluster.address()))
@@ -317,7 +321,7 @@ fn a_native_node_is_not_created(cluster: &Cluster, command: &[&str]) {
         format!("name = 'other'\nlisten = '{own}:7500'\ndata_dir = 'C:\\other'\nvip = 'native'\n"),
     );
     windows.write(FILE, with_frontend(cluster));
-    let said = windows.run(&[&[AGENT], command, &["--config", OTHER]].concat());
-    has(said.ok().expect_err("a refusal"), NO_FRONTENDS).unwrap();
+    let output = windows.run(&[&[AGENT], command, &["--config", OTHER]].concat());
+    has(output.ok().expect_err("a refusal"), NO_FRONTENDS).unwrap();
     assert!(!windows.path(r"C:\other\identity.json").exists());
 }

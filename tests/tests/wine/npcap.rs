@@ -30,7 +30,7 @@ fn owner(adapter: Adapter, uses_queues: bool) -> Cluster {
         cluster.machine(1).ip()
     );
     windows.must(&Vec::from_iter(line.split(' ')));
-    cluster.wait_for_holder(BOUND);
+    cluster.wait_for_owner(BOUND);
     cluster
 }
 

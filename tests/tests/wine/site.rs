@@ -44,7 +44,7 @@ fn check_site(adapter: Adapter, is_full: bool) {
     let failed: Vec<_> = looks.iter().filter(|look| look.saw.is_err()).collect();
     assert!(failed.is_empty(), "{failed:#?}");
 
-    let owner = cluster.wait_for_holder(BOUND);
+    let owner = cluster.wait_for_owner(BOUND);
     let web_ui = sign_in(&cluster, owner);
     smb_and_netbios_reach_the_owners_own_server(&cluster, owner);
 

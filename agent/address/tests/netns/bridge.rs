@@ -10,7 +10,7 @@ use crate::net::{Net, V4, V6, ip};
 use crate::nft::{LimitedNft, start_with};
 use crate::probes::{Ask, Prober};
 use crate::service::{PORT, connect, echo, intercepts, start_echo, wait_served};
-use crate::tools::{Holder, LONG_LEASE, ms, vip, wait_for};
+use crate::tools::{LONG_LEASE, Owner, ms, vip, wait_for};
 
 /// Moves the addresses of host number `host` to a new bridge `br0` and turns filtering on.
 pub fn move_to_bridge(net: &Net, node: &str, host: u8) {
@@ -39,15 +39,15 @@ fn set_filtering(net: &Net, node: &str, value: u8) {
     }
 }
 
-fn active_node_on_bridge(net: &Net) -> Holder {
+fn active_node_on_bridge(net: &Net) -> Owner {
     move_to_bridge(net, "a", 1);
-    let holder = Holder::start_at(net, "a", "10.77.0.1", FenceMode::Auto, LONG_LEASE);
-    holder.configure(&[V4, V6], intercepts(&[V4, V6]));
-    holder.renew(true);
+    let owner = Owner::start_at(net, "a", "10.77.0.1", FenceMode::Auto, LONG_LEASE);
+    owner.configure(&[V4, V6], intercepts(&[V4, V6]));
+    owner.renew(true);
     for address in [V4, V6] {
         Prober::start(net, "c", Ask::Icmp, address).wait_answer();
     }
-    holder
+    owner
 }
 
 fn connect_error(net: &Net, address: &str, port: u16) -> Option<ErrorKind> {
@@ -57,7 +57,7 @@ fn connect_error(net: &Net, address: &str, port: u16) -> Option<ErrorKind> {
 #[test]
 fn tcp_is_served_while_bridge_filtering_is_turned_on_and_off() {
     let Some(net) = Net::parallel() else { return };
-    let _holder = active_node_on_bridge(&net);
+    let _owner = active_node_on_bridge(&net);
     // A local application listens on the same port and must never get the proxy's clients.
     let _application = net.within("a", || {
         [PORT, 22].map(|p| TcpListener::bind(("::", p)).unwrap())
@@ -88,7 +88,7 @@ fn tcp_is_served_while_bridge_filtering_is_turned_on_and_off() {
 #[test]
 fn each_datagram_reaches_the_proxy_once() {
     let Some(net) = Net::parallel() else { return };
-    let _holder = active_node_on_bridge(&net);
+    let _owner = active_node_on_bridge(&net);
     for (address, source) in [(V4, "10.77.0.3"), (V6, "fd77::3")] {
         let proxy = net.within("a", move || transparent(address == V4));
         let client = net.within("c", move || UdpSocket::bind((source, 0)).unwrap());
@@ -105,7 +105,7 @@ fn each_datagram_reaches_the_proxy_once() {
 #[test]
 fn the_host_firewall_still_applies_on_a_bridge() {
     let Some(net) = Net::parallel() else { return };
-    let _holder = active_node_on_bridge(&net);
+    let _owner = active_node_on_bridge(&net);
     start_echo(&net, "a");
     // Priority 10 is what firewalld uses.
     net.sh(

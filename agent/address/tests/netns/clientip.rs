@@ -12,7 +12,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 
 use crate::bridge::move_to_bridge;
 use crate::net::{Net, V4, V6, ip};
-use crate::tools::{Holder, LEASE, ms, sleep, wait_for};
+use crate::tools::{LEASE, Owner, ms, sleep, wait_for};
 
 const PORT: u16 = 7003;
 /// An intercepted port without a listener.
@@ -59,16 +59,16 @@ impl Family {
     }
 
     /// Starts an agent on `node` with `source = "clientip"` enabled.
-    fn agent(&self, net: &Net, node: &str) -> Holder {
+    fn agent(&self, net: &Net, node: &str) -> Owner {
         self.agent_with(net, node, self.wanted())
     }
 
-    fn agent_with(&self, net: &Net, node: &str, wanted: ClientIpConfig) -> Holder {
+    fn agent_with(&self, net: &Net, node: &str, wanted: ClientIpConfig) -> Owner {
         let own = if node == "a" { self.a } else { self.b };
-        let holder = Holder::start_at(net, node, &own.to_string(), FenceMode::Auto, LEASE);
-        holder.configure(&[self.vip], vec![]);
-        holder.kernel.configure_clientip(wanted);
-        holder
+        let owner = Owner::start_at(net, node, &own.to_string(), FenceMode::Auto, LEASE);
+        owner.configure(&[self.vip], vec![]);
+        owner.kernel.configure_clientip(wanted);
+        owner
     }
 
     /// Connects from `a` to `server` with the client's address. Port 0 means any source port.
@@ -186,7 +186,7 @@ fn servers_on_both_nodes_see_the_client_and_answer_it() {
 }
 
 #[test]
-fn a_node_without_the_lease_forwards_no_replies_and_is_silent_on_the_vip() {
+fn a_node_without_the_lease_neither_forwards_replies_nor_answers() {
     for family in families() {
         let Some(net) = Net::parallel() else { return };
         serve(&net, "b", family.any);

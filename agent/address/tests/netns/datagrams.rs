@@ -10,7 +10,7 @@ use ha_address::{FenceMode, Intercept};
 
 use crate::net::{Net, V4, V6, ip};
 use crate::probes::{Ask, Prober};
-use crate::tools::{Holder, LEASE, millis, ms, sleep, transparent_socket, wait_for};
+use crate::tools::{LEASE, Owner, millis, ms, sleep, transparent_socket, wait_for};
 
 const PORT: u16 = 137;
 
@@ -51,7 +51,7 @@ fn send(net: &Net, address: &'static str, port: u16) -> Result<usize, ErrorKind>
 fn datagrams_for_configured_ports_reach_the_proxy_and_no_others_do() {
     for (v4, address, any) in [(true, V4, "0.0.0.0"), (false, V6, "::")] {
         let Some(net) = Net::parallel() else { return };
-        let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
+        let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
         let (proxy, applications) = net.within("a", move || {
             let bound = |port| UdpSocket::bind((any, port)).expect("bound");
             let applications = [PORT, 138, 5005].map(bound);
@@ -60,8 +60,8 @@ fn datagrams_for_configured_ports_reach_the_proxy_and_no_others_do() {
             }
             (transparent(v4), applications)
         });
-        holder.configure(&[address], vec![intercept(address)]);
-        holder.renew(true);
+        owner.configure(&[address], vec![intercept(address)]);
+        owner.renew(true);
         Prober::start(&net, "c", Ask::Icmp, address).wait_answer();
         for port in [PORT, 5000, 5005, 5010] {
             // The test proxy does not reply.
@@ -97,10 +97,10 @@ fn datagrams_for_configured_ports_reach_the_proxy_and_no_others_do() {
 fn datagrams_from_and_to_the_vip_stop_with_the_lease() {
     let Some(net) = Net::new() else { return };
     for (v4, address, client) in [(true, V4, "10.77.0.3"), (false, V6, "fd77::3")] {
-        let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
+        let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
         let proxy = net.within("a", move || transparent(v4));
-        holder.configure(&[address], vec![intercept(address)]);
-        holder.renew(true);
+        owner.configure(&[address], vec![intercept(address)]);
+        owner.renew(true);
         Prober::start(&net, "c", Ask::Icmp, address).wait_answer();
         let stop = Arc::<AtomicBool>::default();
         let (heard, count) = (Arc::<AtomicU64>::default(), Arc::<AtomicU64>::default());
@@ -139,17 +139,17 @@ fn datagrams_from_and_to_the_vip_stop_with_the_lease() {
         wait_for("datagrams both ways", ms(3000), || {
             count.load(Ordering::Relaxed) > 50 && !sniffer.is_silent_for(ms(5))
         });
-        holder.renew(false);
+        owner.renew(false);
         sleep(600);
-        let (renewed, said) = (holder.renewed(), sniffer.last());
+        let (renewed, last_sent) = (owner.renewed(), sniffer.last());
         let last = std::time::Duration::from_nanos(heard.load(Ordering::Relaxed));
         println!(
             "{address}: after the last renewal the last datagram was sent {:.1} ms, received {:.1} ms",
-            millis(renewed, said),
+            millis(renewed, last_sent),
             millis(renewed, last)
         );
         assert!(
-            said > renewed && said < renewed + LEASE + ms(1),
+            last_sent > renewed && last_sent < renewed + LEASE + ms(1),
             "nothing is sent after the lease"
         );
         // This timestamp includes the reader's wake-up latency.
@@ -158,7 +158,7 @@ fn datagrams_from_and_to_the_vip_stop_with_the_lease() {
             last > renewed && last < renewed + LEASE + ms(20),
             "nothing is received after the lease"
         );
-        holder.renew(true);
+        owner.renew(true);
         let since = boot_now();
         wait_for("traffic resumes with the next lease", ms(3000), || {
             sniffer.last() > since + ms(50)

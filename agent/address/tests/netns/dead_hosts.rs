@@ -56,7 +56,7 @@ fn comes_back(net: &Net) {
 }
 
 #[test]
-fn connections_to_a_dead_host_fail_fast_and_it_returns_without_a_conflict() {
+fn a_dead_host_refuses_connections_and_returns_without_a_conflict() {
     let Some(net) = Net::parallel() else { return };
     serve(&net);
     // A live host is never answered for, even if it is reported dead.

@@ -210,7 +210,7 @@ fn syn_cookies_complete_their_handshake() {
 }
 
 #[test]
-fn a_partial_search_resets_nobody() {
+fn a_partial_search_resets_no_connection() {
     let Some(lab) = Lab::new() else { return };
     lab.send_to(D);
     let clients = lab.connect("c", D);

@@ -9,7 +9,7 @@ use ha_core::control::direct::DirectProbe;
 use ha_core::state::direct::Link;
 
 use crate::net::{Net, V4, V6, ip};
-use crate::tools::{Holder, LONG_LEASE, ms, sleep, vip, wait_for};
+use crate::tools::{LONG_LEASE, Owner, ms, sleep, vip, wait_for};
 
 /// Each VIP with the server's address in its family.
 const FAMILIES: [(&str, &str); 2] = [(V4, "10.77.0.2"), (V6, "fd77::2")];
@@ -17,7 +17,7 @@ const OPEN: Option<u16> = Some(515);
 const CLOSED: Option<u16> = Some(516);
 
 struct Site {
-    owner: Holder,
+    owner: Owner,
     _service: TcpListener,
     net: Net,
 }
@@ -29,7 +29,7 @@ fn settings() -> VipSettings {
 impl Site {
     fn start() -> Option<Site> {
         let net = Net::parallel()?;
-        let owner = Holder::start(&net, "a", FenceMode::Nftables, LONG_LEASE);
+        let owner = Owner::start(&net, "a", FenceMode::Nftables, LONG_LEASE);
         owner.configure(&[V4, V6], Vec::new());
         owner.renew(true);
         wait_for("the VIPs", ms(5000), || {
@@ -142,7 +142,7 @@ fn a_server_without_the_vip_fails() {
 }
 
 #[test]
-fn a_server_that_answers_for_the_vip_fails_and_misleads_nobody() {
+fn a_server_that_answers_for_the_vip_fails_without_misleading_neighbours() {
     let Some(mut site) = Site::start() else {
         return;
     };

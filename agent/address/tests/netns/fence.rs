@@ -9,8 +9,8 @@ use ha_address::{ActiveFence, FenceMode, VipEvent, VipSettings};
 use crate::net::{Net, V4, V6, ip};
 use crate::probes::{Ask, Prober, ping_both, probe_all};
 use crate::tools::{
-    Holder, LEASE, Vipd, millis, ms, runs, sleep, summary, tcp_intercept, transparent_listener,
-    vip, wait_for,
+    LEASE, Owner, Vipd, millis, ms, runs, sleep, summary, tcp_intercept, transparent_listener, vip,
+    wait_for,
 };
 
 #[test]
@@ -143,11 +143,11 @@ fn an_agent_that_wakes_from_a_long_stop_does_not_answer() {
 fn an_open_connection_falls_silent_in_both_directions() {
     let Some(net) = Net::new() else { return };
     for (v4, address) in [(true, V4), (false, V6)] {
-        let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
+        let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
         let intercept = tcp_intercept(address, &[5022..=5022]);
         let listener = net.within("a", move || transparent_listener(v4, 15000));
-        holder.configure(&[address], vec![intercept]);
-        holder.renew(true);
+        owner.configure(&[address], vec![intercept]);
+        owner.renew(true);
         Prober::start(&net, "c", Ask::Icmp, address).wait_answer();
         let mut client = net.within("c", move || {
             TcpStream::connect((address, 5022)).expect("connected")
@@ -164,9 +164,9 @@ fn an_open_connection_falls_silent_in_both_directions() {
         // Sees every frame from the virtual IP, whatever it is.
         let sniffer = Prober::start(&net, "c", Ask::Sniff, address);
         sleep(200);
-        holder.renew(false);
+        owner.renew(false);
         sleep(600);
-        let (renewed, end) = (holder.renewed(), sniffer.last());
+        let (renewed, end) = (owner.renewed(), sniffer.last());
         println!(
             "{address}: last frame {:.1} ms after the last renewal",
             millis(renewed, end)
@@ -175,7 +175,7 @@ fn an_open_connection_falls_silent_in_both_directions() {
             end > renewed && end < renewed + LEASE + ms(1),
             "silent after the lease"
         );
-        holder.renew(true);
+        owner.renew(true);
         let since = boot_now();
         wait_for("the connection lives on", ms(3000), || {
             sniffer.last() > since + ms(50)
@@ -193,26 +193,26 @@ fn an_open_connection_falls_silent_in_both_directions() {
 fn sockets_cannot_send_after_the_lifetime_fence_has_removed_their_address() {
     for (address, is_intercepted) in [(V4, true), (V6, true), (V6, false)] {
         let Some(net) = Net::parallel() else { return };
-        let holder = Holder::start(&net, "a", FenceMode::Lifetime, ms(5000));
+        let owner = Owner::start(&net, "a", FenceMode::Lifetime, ms(5000));
         let listener = net.within("a", move || match is_intercepted {
             true => transparent_listener(address == V4, 15000),
             false => std::net::TcpListener::bind(("::", 5022)).expect("bound"),
         });
         let intercept = is_intercepted.then(|| tcp_intercept(address, &[5022..=5022]));
-        let configure = || holder.configure(&[address], Vec::from_iter(intercept.clone()));
+        let configure = || owner.configure(&[address], Vec::from_iter(intercept.clone()));
         configure();
         // The filter must return after a firewall reload.
         net.sh("a", "nft flush ruleset");
         configure();
-        holder.renew(true);
+        owner.renew(true);
         Prober::start(&net, "c", Ask::Icmp, address).wait_answer();
         let _client = crate::service::connect(&net, "c", address, 5022).expect("connected");
         let (mut server, peer) = listener.accept().expect("accepted");
         let udp = net.within("a", move || UdpSocket::bind((address, 0)).expect("bound"));
-        holder.renew(false);
+        owner.renew(false);
         // A renewal may be under way.
         sleep(100);
-        holder.release();
+        owner.release();
         assert!(!net.has_address("a", address));
 
         let sniffer = Prober::start(&net, "c", Ask::Sniff, address);
@@ -221,7 +221,7 @@ fn sockets_cannot_send_after_the_lifetime_fence_has_removed_their_address() {
         drop(server);
         sleep(300);
         assert!(sniffer.last().is_zero(), "{address}, {is_intercepted}");
-        holder.renew(true);
+        owner.renew(true);
         sniffer.wait_answer();
     }
 }
@@ -229,11 +229,11 @@ fn sockets_cannot_send_after_the_lifetime_fence_has_removed_their_address() {
 #[test]
 fn an_expired_lease_is_not_sent() {
     let Some(net) = Net::new() else { return };
-    let mut holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-    holder.configure(&[V4], vec![]);
-    holder.kernel.hold(boot_now() - ms(3));
+    let mut owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
+    owner.configure(&[V4], vec![]);
+    owner.kernel.hold(boot_now() - ms(3));
     sleep(50);
-    let late = holder
+    let late = owner
         .take_events()
         .iter()
         .any(|e| matches!(e, VipEvent::FenceLate { by } if *by >= ms(3)));
@@ -260,9 +260,9 @@ fn each_fence_works_alone() {
         ),
     ];
     for (name, mode, active, lease, most, bound) in rows {
-        let holder = Holder::start(&net, "a", mode, ms(lease));
-        assert_eq!(holder.kernel.fence(), active);
-        drop(holder);
+        let owner = Owner::start(&net, "a", mode, ms(lease));
+        assert_eq!(owner.kernel.fence(), active);
+        drop(owner);
         let (mut last, mut stays) = (vec![], 0);
         for run in 0..runs {
             let vipd = Vipd::start(&net, "a", name, lease, &[V4, V6]);
@@ -359,8 +359,8 @@ fn a_busy_netfilter_never_extends_the_lease() {
 #[test]
 fn a_standby_is_silent_even_with_a_manually_added_vip() {
     let Some(net) = Net::new() else { return };
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-    holder.configure(&[V4, V6], vec![]);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
+    owner.configure(&[V4, V6], vec![]);
     net.sh(
         "a",
         &format!("ip addr add {V4}/24 dev eth0; ip addr add {V6}/64 dev eth0 nodad"),

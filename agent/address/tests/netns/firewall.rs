@@ -9,7 +9,7 @@ use ha_core::model::PortRange;
 
 use crate::net::{Net, V4, V6, ip};
 use crate::probes::{Ask, Prober};
-use crate::tools::{Holder, LEASE, ms, sleep, tcp_intercept, transparent_listener, vip};
+use crate::tools::{LEASE, Owner, ms, sleep, tcp_intercept, transparent_listener, vip};
 
 const PORT: u16 = 5022;
 
@@ -206,7 +206,7 @@ fn serve(listener: TcpListener, name: &'static str) {
 #[test]
 fn firewall_rules_either_pass_clients_or_are_reported() {
     let Some(net) = Net::parallel() else { return };
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
     net.within("a", || {
         serve(transparent_listener(true, 15000), "proxy");
         serve(transparent_listener(false, 15000), "proxy");
@@ -214,8 +214,8 @@ fn firewall_rules_either_pass_clients_or_are_reported() {
         serve(TcpListener::bind("[::]:8080").expect("bound"), "container");
     });
     let intercept = |address| tcp_intercept(address, &[PORT..=PORT]);
-    holder.configure(&[V4, V6], vec![intercept(V4), intercept(V6)]);
-    holder.renew(true);
+    owner.configure(&[V4, V6], vec![intercept(V4), intercept(V6)]);
+    owner.renew(true);
     for address in [V4, V6] {
         Prober::start(&net, "c", Ask::Icmp, address).wait_answer();
     }

@@ -9,7 +9,7 @@ use ha_address::FenceMode;
 
 use crate::net::{Net, V4, V6, ip};
 use crate::probes::{Ask, Prober};
-use crate::tools::{Holder, LEASE, ms, sleep, tcp_intercept, transparent_listener};
+use crate::tools::{LEASE, Owner, ms, sleep, tcp_intercept, transparent_listener};
 
 /// Sends `name` to each client and reports the address that the client connected to.
 fn serve(listener: TcpListener, name: &'static str) -> Receiver<String> {
@@ -43,7 +43,7 @@ fn ask(net: &Net, from: &str, address: &str, port: u16) -> Result<String, std::i
 fn ports_of_the_virtual_ip_reach_the_proxy_and_no_others_do() {
     for (address, node, any) in [(V4, "10.77.0.1", "0.0.0.0"), (V6, "fd77::1", "::")] {
         let Some(net) = Net::new() else { return };
-        let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
+        let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
         let (proxy, application) = net.within("a", move || {
             let bind = |port| TcpListener::bind((any, port)).expect("bound");
             let application = [5022, 5017, 22, 80].map(|port| serve(bind(port), "application"));
@@ -51,8 +51,8 @@ fn ports_of_the_virtual_ip_reach_the_proxy_and_no_others_do() {
             (serve(listener, "proxy"), application)
         });
         let intercept = tcp_intercept(address, &[5012..=5012, 5014..=5019, 5022..=5022]);
-        holder.configure(&[address], vec![intercept]);
-        holder.renew(true);
+        owner.configure(&[address], vec![intercept]);
+        owner.renew(true);
         Prober::start(&net, "c", Ask::Icmp, address).wait_answer();
         for port in [5012, 5014, 5017, 5019, 5022] {
             let reply = ask(&net, "c", address, port);
@@ -84,7 +84,7 @@ fn ports_of_the_virtual_ip_reach_the_proxy_and_no_others_do() {
         let outcome = ask(&net, "c", address, 5022);
         assert_eq!(outcome, Err(ConnectionRefused), "without a proxy");
         // After the release, local applications do not answer for the VIP either.
-        holder.release();
+        owner.release();
         let outcome = ask(&net, "a", address, 22);
         assert!(outcome.is_err(), "local and not held: {outcome:?}");
         drop(application);

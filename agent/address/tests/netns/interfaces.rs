@@ -8,7 +8,7 @@ use crate::bridge::move_to_bridge;
 use crate::net::{Net, V4, V6};
 use crate::probes::{Ask, Prober};
 use crate::service::{intercepts, start_echo, wait_served};
-use crate::tools::{Holder, LEASE, Vipd, ms, sleep, vip, wait_for};
+use crate::tools::{LEASE, Owner, Vipd, ms, sleep, vip, wait_for};
 
 /// Whether the neighbour table of `node` has a MAC address for `address`.
 fn is_resolved(net: &Net, node: &str, address: &str) -> bool {
@@ -43,8 +43,8 @@ fn a_second_interface_on_the_same_segment_does_not_answer() {
     let Some(net) = Net::parallel() else { return };
     plug_in(&net, "a", "eth1");
     net.sh("a", "ip addr add 10.77.0.11/24 dev eth1");
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-    holder.configure(&[V4, V6], vec![]);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
+    owner.configure(&[V4, V6], vec![]);
     // Linux answers ARP on any interface, but neighbour discovery only on the address's own.
     net.sh(
         "a",
@@ -58,7 +58,7 @@ fn a_second_interface_on_the_same_segment_does_not_answer() {
         "a neighbour solicitation is answered"
     );
     // Confirm that an owner does answer these probes.
-    holder.renew(true);
+    owner.renew(true);
     probes[0].wait_answer();
     wait_for("resolved", ms(3000), || is_resolved(&net, "c", V6));
 }
@@ -95,11 +95,11 @@ fn an_interface_that_appears_while_the_agent_is_stopped_does_not_answer() {
 
 /// A standby neither answers nor drops traffic that it only bridges.
 #[test]
-fn a_guest_behind_a_bridge_of_a_standby_finds_the_holder() {
+fn a_bridged_guest_of_a_standby_finds_the_owner() {
     let Some(net) = Net::parallel() else { return };
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-    holder.configure(&[V4, V6], intercepts(&[V4, V6]));
-    holder.renew(true);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
+    owner.configure(&[V4, V6], intercepts(&[V4, V6]));
+    owner.renew(true);
     start_echo(&net, "a");
     start_echo(&net, "b");
     move_to_bridge(&net, "b", 2);
@@ -112,7 +112,7 @@ fn a_guest_behind_a_bridge_of_a_standby_finds_the_holder() {
          ip -n {b} link set vnet0 master br0 up && ip -n {guest} link set eth0 up && \
          ip -n {guest} addr add 10.77.0.4/24 dev eth0 && ip -n {guest} addr add fd77::4/64 dev eth0 nodad"
     ));
-    let standby = Holder::start_at(&net, "b", "10.77.0.2", FenceMode::Auto, LEASE);
+    let standby = Owner::start_at(&net, "b", "10.77.0.2", FenceMode::Auto, LEASE);
     standby.configure(&[V4, V6], intercepts(&[V4, V6]));
     let ask = Prober::start(&net, "guest", Ask::Arp, V4);
     ask.wait_answer();
@@ -120,7 +120,7 @@ fn a_guest_behind_a_bridge_of_a_standby_finds_the_holder() {
         wait_served(&net, "guest", address);
     }
     // A bridge can carry the VIP like any other interface.
-    holder.release();
+    owner.release();
     standby.renew(true);
     for address in [V4, V6] {
         wait_served(&net, "c", address);
@@ -177,7 +177,7 @@ fn check_second_interface(name: &str, create: &str, in_client: &str) {
     net.sh("a", &format!("ip link set {name} up"));
     net.sh("c", in_client);
     net.sh("a", "ip link set eth1 up");
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
     let there = "10.78.0.100";
     let vips = vec![
         vip(V4),
@@ -187,11 +187,11 @@ fn check_second_interface(name: &str, create: &str, in_client: &str) {
             ..vip(there)
         },
     ];
-    holder
+    owner
         .kernel
         .configure(vips, intercepts(&[V4, there]))
         .expect(name);
-    holder.renew(true);
+    owner.renew(true);
     for address in [V4, there] {
         wait_served(&net, "c", address);
     }
@@ -199,7 +199,7 @@ fn check_second_interface(name: &str, create: &str, in_client: &str) {
     let on = net.sh("a", &format!("ip addr show dev {name}"));
     assert!(on.contains(there), "{name}: {on}");
     // They move together, and without a lease both are silent.
-    holder.renew(false);
+    owner.renew(false);
     let probes = [V4, there].map(|a| Prober::start(&net, "c", Ask::Icmp, a));
     wait_for("silence", ms(3000), || {
         probes.iter().all(|p| p.is_silent_for(ms(300)))

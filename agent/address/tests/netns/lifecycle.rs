@@ -5,13 +5,13 @@ use ha_address::{FenceMode, VipEvent, VipSettings};
 
 use crate::net::{Net, V4, V6, ip};
 use crate::probes::{Ask, Prober, ping_both};
-use crate::tools::{Holder, LEASE, Vipd, millis, ms, sleep, summary, tcp_intercept, wait_for};
+use crate::tools::{LEASE, Owner, Vipd, millis, ms, sleep, summary, tcp_intercept, wait_for};
 
 #[test]
 fn a_claimed_address_answers_and_a_released_one_does_not() {
     let Some(net) = Net::new() else { return };
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-    holder.configure(&[V4, V6], vec![]);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
+    owner.configure(&[V4, V6], vec![]);
     let probes = [
         Prober::start(&net, "c", Ask::Arp, V4),
         Prober::start(&net, "b", Ask::Icmp, V6),
@@ -21,13 +21,13 @@ fn a_claimed_address_answers_and_a_released_one_does_not() {
         sleep(20);
         assert!(probes.iter().all(|p| p.is_silent_for(ms(10))));
         let start = boot_now();
-        holder.kernel.hold(start + LEASE);
-        holder.renew(true);
+        owner.kernel.hold(start + LEASE);
+        owner.renew(true);
         wait_for("an answer", ms(1000), || probes[0].last() > start);
         claim4.push(millis(start, probes[0].last()));
         wait_for("an answer", ms(3000), || probes[1].last() > start);
         claim6.push(millis(start, probes[1].last()));
-        released.push(holder.release().as_secs_f64() * 1000.0);
+        released.push(owner.release().as_secs_f64() * 1000.0);
         let end = boot_now();
         sleep(30);
         assert!(
@@ -50,8 +50,8 @@ fn a_claimed_address_answers_and_a_released_one_does_not() {
 #[test]
 fn clients_reach_the_new_owner_after_a_handover() {
     let Some(net) = Net::new() else { return };
-    let a = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-    let b = Holder::start(&net, "b", FenceMode::Auto, LEASE);
+    let a = Owner::start(&net, "a", FenceMode::Auto, LEASE);
+    let b = Owner::start(&net, "b", FenceMode::Auto, LEASE);
     a.configure(&[V4, V6], vec![]);
     b.configure(&[V4, V6], vec![]);
     a.renew(true);
@@ -86,11 +86,11 @@ fn clients_reach_the_new_owner_after_a_handover() {
 #[test]
 fn deleted_addresses_and_tables_are_restored_within_a_second() {
     let Some(net) = Net::new() else { return };
-    let mut holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-    holder.configure(&[V4, V6], vec![]);
-    holder.renew(true);
+    let mut owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
+    owner.configure(&[V4, V6], vec![]);
+    owner.renew(true);
     let probes = ping_both(&net);
-    holder.take_events();
+    owner.take_events();
     let mut restore_times = vec![];
     for _ in 0..5 {
         net.sh(
@@ -108,7 +108,7 @@ fn deleted_addresses_and_tables_are_restored_within_a_second() {
         "deleted by hand, answers again after: {}",
         summary(&restore_times)
     );
-    let events = holder.take_events();
+    let events = owner.take_events();
     assert!(
         events
             .iter()
@@ -156,7 +156,7 @@ fn deleted_addresses_and_tables_are_restored_within_a_second() {
     }
     // When the link goes down, the kernel deletes IPv6 addresses and does not restore them.
     net.sh("a", "ip link set eth0 down");
-    wait_for("carrier is lost", ms(1000), || !holder.kernel.carrier());
+    wait_for("carrier is lost", ms(1000), || !owner.kernel.carrier());
     net.sh("a", "ip link set eth0 up");
     let start = boot_now();
     for probe in &probes {
@@ -166,8 +166,8 @@ fn deleted_addresses_and_tables_are_restored_within_a_second() {
         "link up, answers again after {:.1} ms",
         millis(start, boot_now())
     );
-    assert!(holder.kernel.carrier());
-    let events = holder.take_events();
+    assert!(owner.kernel.carrier());
+    let events = owner.take_events();
     assert!(
         events.contains(&VipEvent::Carrier {
             interface: "eth0".into(),
@@ -204,10 +204,10 @@ fn leftovers_are_removed_at_start_and_by_cleanup() {
             assert_eq!(removed.len(), 2);
             assert!(!net.sh("a", "nft list ruleset").contains("ha_fence"));
         } else {
-            let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
+            let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
             assert!(!net.has_address("a", V4) && !net.has_address("a", V6));
             let start = boot_now();
-            drop(holder);
+            drop(owner);
             wait_for("gone", ms(1000), || {
                 !net.sh("a", "nft list ruleset").contains("ha_fence")
             });
@@ -224,11 +224,11 @@ fn leftovers_are_removed_at_start_and_by_cleanup() {
 #[test]
 fn conflicts_are_detected_before_and_after_acquiring() {
     let Some(net) = Net::new() else { return };
-    let mut holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-    holder.configure(&[V4, V6], vec![]);
+    let mut owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
+    owner.configure(&[V4, V6], vec![]);
     for address in [V4, V6] {
         let start = boot_now();
-        let kernel = holder.kernel.clone();
+        let kernel = owner.kernel.clone();
         let found = net.within("a", move || kernel.probe_duplicate(ip(address), ms(200)));
         assert_eq!(found.expect("asked"), None);
         println!("{address}: nobody, after {:?}", boot_now() - start);
@@ -240,23 +240,23 @@ fn conflicts_are_detected_before_and_after_acquiring() {
     let mac = net.mac("b");
     for address in [V4, V6] {
         let start = boot_now();
-        let kernel = holder.kernel.clone();
+        let kernel = owner.kernel.clone();
         let found = net.within("a", move || kernel.probe_duplicate(ip(address), ms(200)));
         let found = found.expect("asked").expect("found");
         println!("{address}: conflict found after {:?}", boot_now() - start);
         let found: Vec<String> = found.iter().map(|b| format!("{b:02x}")).collect();
         assert_eq!(found.join(":"), mac);
     }
-    holder.renew(true);
+    owner.renew(true);
     wait_for("held", ms(1000), || net.has_address("a", V4));
-    holder.take_events();
+    owner.take_events();
     net.sh(
         "b",
         &format!("arping -c 1 -U -I eth0 -S {V4} {V4} || arping -c 1 -U -I eth0 {V4}"),
     );
     let mut seen = vec![];
     wait_for("the conflict", ms(1000), || {
-        seen.extend(holder.take_events());
+        seen.extend(owner.take_events());
         seen.iter()
             .any(|e| matches!(e, VipEvent::AddressConflict { address, .. } if *address == ip(V4)))
     });
@@ -265,12 +265,12 @@ fn conflicts_are_detected_before_and_after_acquiring() {
 #[test]
 fn a_thousand_configurations_leave_no_gap() {
     let Some(net) = Net::new() else { return };
-    let mut holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
+    let mut owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
     let other = "10.77.0.101";
     let intercept = |ports: Vec<_>| tcp_intercept(V4, &ports);
-    holder.configure(&[V4, V6], vec![intercept(vec![5022..=5022])]);
+    owner.configure(&[V4, V6], vec![intercept(vec![5022..=5022])]);
     let listener = net.within("a", || crate::tools::transparent_listener(true, 15000));
-    holder.renew(true);
+    owner.renew(true);
     let probes = [
         Prober::start(&net, "b", Ask::Icmp, V4),
         Prober::start(&net, "c", Ask::Icmp, V6),
@@ -306,7 +306,7 @@ fn a_thousand_configurations_leave_no_gap() {
         } else {
             5022..=5022
         };
-        holder.configure(
+        owner.configure(
             vips,
             vec![intercept(vec![first, 7000 + round..=8000 + round])],
         );
@@ -326,11 +326,11 @@ fn a_thousand_configurations_leave_no_gap() {
         );
         ha_testkit::assert_timing!(Stability, probe.lost() == 0);
     }
-    holder.release();
+    owner.release();
     let (rounds, slowest) = running.join().expect("ping pong");
     println!("connection: {rounds} round trips, slowest {slowest:.1} ms");
     ha_testkit::assert_timing!(Latency, rounds > 1000 && slowest < 100.0);
-    let events = holder.take_events();
+    let events = owner.take_events();
     assert!(
         !events.iter().any(|e| matches!(e, VipEvent::Failed { .. })),
         "{events:?}"

@@ -9,7 +9,7 @@ use ha_address::{FenceMode, VipSettings};
 use crate::net::{Net, V4, V6, ip};
 use crate::probes::{Ask, Prober};
 use crate::service::{PORT, connect, echo, intercepts, start_echo, wait_served};
-use crate::tools::{Holder, LONG_LEASE, Vipd, sleep};
+use crate::tools::{LONG_LEASE, Owner, Vipd, sleep};
 
 /// The last address is how an IPv6 socket connects to IPv4, as Java programs do.
 const TARGETS: [&str; 3] = [V4, V6, "::ffff:10.77.0.100"];
@@ -32,24 +32,24 @@ fn assert_aborted(mut client: &TcpStream) {
     );
 }
 
-fn start_node(net: &Net, node: &str) -> Holder {
+fn start_node(net: &Net, node: &str) -> Owner {
     start_echo(net, node);
-    let holder = Holder::start(net, node, FenceMode::Auto, LONG_LEASE);
-    holder.configure(&[V4, V6], intercepts(&[V4, V6]));
-    holder
+    let owner = Owner::start(net, node, FenceMode::Auto, LONG_LEASE);
+    owner.configure(&[V4, V6], intercepts(&[V4, V6]));
+    owner
 }
 
 #[test]
 fn local_clients_are_aborted_when_the_lease_expires_or_is_released() {
     let Some(net) = Net::parallel() else { return };
-    let holder = start_node(&net, "a");
+    let owner = start_node(&net, "a");
     for release in [false, true] {
-        holder.renew(true);
+        owner.renew(true);
         let clients = connect_locally(&net);
         clients.iter().for_each(|c| echo(c).expect("echo"));
-        holder.renew(false);
+        owner.renew(false);
         if release {
-            holder.release();
+            owner.release();
         }
         clients.iter().for_each(assert_aborted);
     }
@@ -58,10 +58,10 @@ fn local_clients_are_aborted_when_the_lease_expires_or_is_released() {
 #[test]
 fn only_clients_of_the_removed_address_are_aborted() {
     let Some(net) = Net::parallel() else { return };
-    let holder = start_node(&net, "a");
-    holder.renew(true);
+    let owner = start_node(&net, "a");
+    owner.renew(true);
     let [v4, v6, _] = connect_locally(&net);
-    holder.configure(&[V6], intercepts(&[V6]));
+    owner.configure(&[V6], intercepts(&[V6]));
     assert_aborted(&v4);
     echo(&v6).expect("the other address still serves");
 }

@@ -8,7 +8,7 @@ use ha_address::{FenceMode, Intercept, LocalTraffic, VipSettings};
 
 use crate::net::{Net, V4, V6, ip};
 use crate::service::{PORT, connect, echo, intercepts, start_echo, wait_served};
-use crate::tools::{Holder, LONG_LEASE, Vipd, ms, sleep, transparent_listener, wait_for};
+use crate::tools::{LONG_LEASE, Owner, Vipd, ms, sleep, transparent_listener, wait_for};
 
 const LOCAL: u16 = 5432;
 const CLOSED: u16 = 5433;
@@ -97,9 +97,9 @@ fn only_listed_ports_reach_the_host_and_they_are_tracked() {
     let _others = net.within("a", || {
         [PORT, CLOSED].map(|port| TcpListener::bind(("::", port)).unwrap())
     });
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LONG_LEASE);
-    holder.configure(&[V4, V6], with_local_port(&[V4, V6]));
-    holder.renew(true);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LONG_LEASE);
+    owner.configure(&[V4, V6], with_local_port(&[V4, V6]));
+    owner.renew(true);
     for address in [V4, V6] {
         wait_served(&net, "c", address);
         for from in ["c", "a"] {
@@ -110,7 +110,7 @@ fn only_listed_ports_reach_the_host_and_they_are_tracked() {
             assert_eq!(closed.err(), Some(io::ErrorKind::ConnectionRefused));
         }
     }
-    holder.configure(&[V4, V6], intercepts(&[V4, V6]));
+    owner.configure(&[V4, V6], intercepts(&[V4, V6]));
     net.sh("a", "nft delete table inet host");
     let _service = net.within("a", || TcpListener::bind(("::", LOCAL)).unwrap());
     assert!(connect(&net, "c", V4, LOCAL).is_err(), "no longer listed");
@@ -166,14 +166,14 @@ fn connections(net: &Net, port: u16) -> usize {
 fn closed_and_unaccepted_sockets_of_a_service_do_not_outlive_the_fence() {
     for is_port_removed in [false, true] {
         let Some(net) = Net::parallel() else { return };
-        let holder = Holder::start(&net, "a", FenceMode::Auto, LONG_LEASE);
-        holder.configure(&[V4, V6], with_local_port(&[V4, V6]));
-        holder.renew(true);
+        let owner = Owner::start(&net, "a", FenceMode::Auto, LONG_LEASE);
+        owner.configure(&[V4, V6], with_local_port(&[V4, V6]));
+        owner.renew(true);
         let _sockets = ownerless_sockets(&net);
         if is_port_removed {
-            holder.configure(&[V4, V6], intercepts(&[V4, V6]));
+            owner.configure(&[V4, V6], intercepts(&[V4, V6]));
         }
-        drop(holder);
+        drop(owner);
         assert_eq!(connections(&net, LOCAL), 0);
     }
 }
@@ -216,11 +216,11 @@ fn the_port_decides_which_sockets_are_aborted() {
     let _proxy = net.within("a", || {
         [true, false].map(|v4| transparent_listener(v4, 15000))
     });
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LONG_LEASE);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LONG_LEASE);
     // All ports are local at first, and then a frontend takes one of them.
-    holder.configure(&[V4, V6], Vec::new());
-    holder.configure(&[V4, V6], with_local_port(&[V4, V6]));
-    holder.renew(true);
+    owner.configure(&[V4, V6], Vec::new());
+    owner.configure(&[V4, V6], with_local_port(&[V4, V6]));
+    owner.renew(true);
     let _service = net.within("a", || {
         // HAProxy's `bind ... transparent` sets this option, as the proxy does.
         let listener = TcpListener::bind(("::", LOCAL)).unwrap();
@@ -233,19 +233,19 @@ fn the_port_decides_which_sockets_are_aborted() {
         [PORT, LOCAL].map(|port| connect(&net, "c", address, port).expect(address))
     });
     let _accepted = [_service.accept().unwrap(), _service.accept().unwrap()];
-    drop(holder);
+    drop(owner);
     assert_eq!((connections(&net, PORT), connections(&net, LOCAL)), (2, 0));
 }
 
 #[test]
 fn the_service_of_a_deposed_owner_is_silent_and_loses_its_connections() {
     let Some(net) = Net::parallel() else { return };
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LONG_LEASE);
-    holder.configure(&[V4, V6], with_local_port(&[V4, V6]));
-    holder.renew(true);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LONG_LEASE);
+    owner.configure(&[V4, V6], with_local_port(&[V4, V6]));
+    owner.renew(true);
     let flows = [V4, V6].map(|address| Flows::open(&net, "c", address));
     assert_eq!(flows.each_ref().map(Flows::arrivals), [4, 4]);
-    holder.release();
+    owner.release();
     // An open IPv6 socket would send from the address again once the fence has been removed.
     for flows in &flows {
         wait_for("the service's socket is closed", ms(2000), || {

@@ -5,7 +5,7 @@ use ha_address::platform::boot_now;
 
 use crate::net::{Net, V4, V6};
 use crate::probes::{Ask, Prober, ping_both};
-use crate::tools::{Holder, LEASE, millis, ms, sleep, summary, wait_for};
+use crate::tools::{LEASE, Owner, millis, ms, sleep, summary, wait_for};
 
 /// Installs a reachable neighbour entry with another node's MAC address.
 fn poison_cache(net: &Net, address: &str) {
@@ -24,9 +24,9 @@ fn a_wrong_neighbour_entry_is_corrected_within_2_5_s() {
             &format!("sysctl -qw net.{family}.neigh.eth0.base_reachable_time_ms=600000"),
         );
     }
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-    holder.configure(&[V4, V6], vec![]);
-    holder.renew(true);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
+    owner.configure(&[V4, V6], vec![]);
+    owner.renew(true);
     let probes = ping_both(&net);
     let held_since = boot_now();
     let mut healed = [vec![], vec![]];
@@ -60,9 +60,9 @@ fn a_wrong_neighbour_entry_is_corrected_within_2_5_s() {
 #[test]
 fn a_conflict_triggers_an_immediate_announcement() {
     let Some(net) = Net::new() else { return };
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-    holder.configure(&[V4], vec![]);
-    holder.renew(true);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
+    owner.configure(&[V4], vec![]);
+    owner.renew(true);
     Prober::start(&net, "c", Ask::Icmp, V4).wait_answer();
     let ours = net.mac("a");
     let is_right = || net.sh("c", &format!("ip neigh show {V4}")).contains(&ours);
@@ -90,9 +90,9 @@ fn a_conflict_triggers_an_immediate_announcement() {
 #[test]
 fn a_new_mac_address_is_announced_immediately() {
     let Some(net) = Net::parallel() else { return };
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-    holder.configure(&[V4, V6], vec![]);
-    holder.renew(true);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
+    owner.configure(&[V4, V6], vec![]);
+    owner.renew(true);
     let probes = ping_both(&net);
     // Wait out the initial burst of announcements.
     sleep(10_500);

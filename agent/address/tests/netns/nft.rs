@@ -80,7 +80,7 @@ fn rulesets_avoid_syntax_that_nft_0_9_8_rejects() {
 }
 
 #[test]
-fn a_node_without_nft_says_what_to_install() {
+fn a_node_without_nft_names_the_missing_package() {
     let Some(net) = Net::parallel() else { return };
     let settings = VipSettings {
         nft: "/nonexistent/nft".into(),

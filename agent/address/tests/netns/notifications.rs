@@ -7,7 +7,7 @@ use ha_address::platform::boot_now;
 
 use crate::net::{Net, V4};
 use crate::probes::{Ask, Prober};
-use crate::tools::{Holder, LEASE, ms, wait_for};
+use crate::tools::{LEASE, Owner, ms, wait_for};
 
 /// Changes per batch. Each notification takes a few hundred bytes of a buffer of about 200 KiB.
 const CHANGES: usize = 20_000;
@@ -15,9 +15,9 @@ const CHANGES: usize = 20_000;
 #[test]
 fn a_deleted_vip_is_restored_when_notifications_overflow() {
     let Some(net) = Net::parallel() else { return };
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-    holder.configure(&[V4], vec![]);
-    holder.renew(true);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
+    owner.configure(&[V4], vec![]);
+    owner.renew(true);
     let probe = Prober::start(&net, "c", Ask::Icmp, V4);
     probe.wait_answer();
     net.sh("a", "ip link add name other type bridge");

@@ -13,27 +13,27 @@ use socket2::{Domain, Socket, Type};
 
 use crate::net::{Net, V4, V6, ip};
 use crate::syns::{Syns, mac};
-use crate::tools::{Holder, LEASE, millis, ms, sleep, summary, wait_for};
+use crate::tools::{LEASE, Owner, millis, ms, sleep, summary, wait_for};
 
 const PORT: u16 = 5022;
 /// The client's connect timeout, which equals Linux's first SYN retransmission delay.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-fn hold(holder: &Holder) {
-    holder.kernel.hold(boot_now() + LEASE);
-    holder.renew(true);
+fn hold(owner: &Owner) {
+    owner.kernel.hold(boot_now() + LEASE);
+    owner.renew(true);
 }
 
 /// Starts two nodes that can own both addresses and accept connections on them.
-fn two_nodes(net: &Net) -> [Holder; 2] {
+fn two_nodes(net: &Net) -> [Owner; 2] {
     ["a", "b"].map(|node| {
         net.within(node, || {
             let listener = TcpListener::bind(("::", PORT)).expect("a listener for both families");
             std::thread::spawn(move || listener.incoming().for_each(drop));
         });
-        let holder = Holder::start(net, node, FenceMode::Auto, LEASE);
-        holder.configure(&[V4, V6], vec![]);
-        holder
+        let owner = Owner::start(net, node, FenceMode::Auto, LEASE);
+        owner.configure(&[V4, V6], vec![]);
+        owner
     })
 }
 
@@ -99,8 +99,8 @@ fn a_handover_fails_no_connect() {
     sleep(100);
     let mut plain = std::collections::BTreeMap::new();
     for (name, hand_over) in [
-        ("not parked", Holder::release as fn(&Holder) -> Duration),
-        ("parked", Holder::hand_over),
+        ("not parked", Owner::release as fn(&Owner) -> Duration),
+        ("parked", Owner::hand_over),
     ] {
         let stop = Arc::<AtomicBool>::default();
         let clients = [V4, V6].map(|address| (address, connect_always(&net, address, &stop)));
@@ -166,13 +166,13 @@ fn syns_are_buffered_and_forwarded_only_within_the_time_limits() {
     let Some(net) = Net::new() else { return };
     let [a, b] = two_nodes(&net);
     fix_neighbours(&net);
-    let plain = Holder::release as fn(&Holder) -> Duration;
-    let too_late = |holder: &Holder| {
-        holder.renew(false);
+    let plain = Owner::release as fn(&Owner) -> Duration;
+    let too_late = |owner: &Owner| {
+        owner.renew(false);
         sleep(300);
-        holder.hand_over()
+        owner.hand_over()
     };
-    let parked = Holder::hand_over as fn(&Holder) -> Duration;
+    let parked = Owner::hand_over as fn(&Owner) -> Duration;
     let rows = [
         ("kept", parked, 40, 10, 300, true),
         ("kept for long", parked, 400, 10, 600, true),

@@ -5,7 +5,7 @@ use ha_address::{AddressInUse, FenceMode, VipError, VipSettings};
 
 use crate::net::{Net, V4, V6, ip};
 use crate::probes::{Ask, Prober, probe_all};
-use crate::tools::{Holder, LEASE, sleep, vip};
+use crate::tools::{LEASE, Owner, sleep, vip};
 
 #[test]
 fn a_primary_address_is_never_fenced() {
@@ -16,7 +16,7 @@ fn a_primary_address_is_never_fenced() {
          ip addr add 10.77.0.50/24 dev eth0 && ip route add default via 10.77.0.2 src 10.77.0.50",
     );
     net.sh("c", "ip route add 10.78.0.1 via 10.77.0.1");
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
     let rows = [
         ("10.77.0.1", "the node's own address"),
         ("fd77::1", "its IPv6 address"),
@@ -24,16 +24,16 @@ fn a_primary_address_is_never_fenced() {
         ("10.77.0.50", "the source of the default route"),
     ];
     for (address, why) in rows {
-        let outcome = holder.kernel.configure(vec![vip(V4), vip(address)], vec![]);
+        let outcome = owner.kernel.configure(vec![vip(V4), vip(address)], vec![]);
         assert!(
             matches!(outcome, Err(VipError::Own { address: a }) if a == ip(address)),
             "{why}: {outcome:?}"
         );
         // The remaining VIP is still acquired, even if the plan is recomputed meanwhile.
-        holder.renew(true);
+        owner.renew(true);
         Prober::start(&net, "c", Ask::Icmp, V4).wait_answer();
         Prober::start(&net, "c", Ask::Icmp, address).wait_answer();
-        holder.release();
+        owner.release();
         Prober::start(&net, "c", Ask::Icmp, address).wait_answer();
     }
 }
@@ -61,13 +61,13 @@ fn an_address_left_by_keepalived_is_fenced_and_reported() {
             (ip(V6), left(128))
         ]
     );
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LEASE);
-    holder.configure(&[V4, V6], vec![]);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
+    owner.configure(&[V4, V6], vec![]);
     let probes = probe_all(&net);
     sleep(500);
     assert!(probes.iter().all(|p| p.last().is_zero()), "nothing answers");
     assert_eq!(
-        holder.kernel.static_vips(),
+        owner.kernel.static_vips(),
         [(ip(V4), left(24)), (ip(V6), left(128))]
     );
 }

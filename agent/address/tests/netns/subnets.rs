@@ -4,11 +4,11 @@ use ha_address::{FenceMode, Vip};
 
 use crate::net::{Net, V4, V6};
 use crate::service::{intercepts, start_echo, wait_served};
-use crate::tools::{Holder, LONG_LEASE, ms, vip, wait_for};
+use crate::tools::{LONG_LEASE, Owner, ms, vip, wait_for};
 
 const OTHER: [&str; 2] = ["10.78.0.100", "fd78::100"];
 
-fn configure(holder: &Holder, addresses: [&str; 2]) {
+fn configure(owner: &Owner, addresses: [&str; 2]) {
     let vips = addresses
         .into_iter()
         .zip([24, 64])
@@ -16,7 +16,7 @@ fn configure(holder: &Holder, addresses: [&str; 2]) {
             prefix: Some(prefix),
             ..vip(address)
         });
-    holder
+    owner
         .kernel
         .configure(vips.collect(), intercepts(&addresses))
         .expect("configured");
@@ -39,9 +39,9 @@ fn clients_in_the_subnet_of_the_virtual_ip_are_served() {
         "sysctl -qw net.ipv4.conf.all.rp_filter=1 net.ipv4.conf.eth0.rp_filter=1",
     );
     start_echo(&net, "a");
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LONG_LEASE);
-    configure(&holder, OTHER);
-    holder.renew(true);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LONG_LEASE);
+    configure(&owner, OTHER);
+    owner.renew(true);
     for change in [
         "true",
         // The kernel deletes the routes of an interface that goes down.
@@ -72,13 +72,13 @@ fn clients_in_the_subnet_of_the_virtual_ip_are_served() {
 fn return_routes_exist_only_while_they_are_needed() {
     let Some(net) = Net::parallel() else { return };
     let before = policy_routing(&net);
-    let holder = Holder::start(&net, "a", FenceMode::Auto, LONG_LEASE);
-    configure(&holder, OTHER);
+    let owner = Owner::start(&net, "a", FenceMode::Auto, LONG_LEASE);
+    configure(&owner, OTHER);
     assert_ne!(policy_routing(&net), before);
-    configure(&holder, [V4, V6]);
+    configure(&owner, [V4, V6]);
     assert_eq!(policy_routing(&net), before);
-    configure(&holder, OTHER);
-    drop(holder);
+    configure(&owner, OTHER);
+    drop(owner);
     wait_for("removed at shutdown", ms(5000), || {
         policy_routing(&net) == before
     });

@@ -88,7 +88,7 @@ pub fn millis(from: Duration, to: Duration) -> f64 {
 }
 
 /// A kernel handle in a node, with a thread that renews the lease while enabled.
-pub struct Holder {
+pub struct Owner {
     pub kernel: Arc<Kernel>,
     pub events: Receiver<VipEvent>,
     renewing: Arc<AtomicBool>,
@@ -97,22 +97,22 @@ pub struct Holder {
     renewer: Option<std::thread::JoinHandle<()>>,
 }
 
-impl Drop for Holder {
+impl Drop for Owner {
     fn drop(&mut self) {
         self.quit.store(true, Ordering::Relaxed);
         let _ = self.renewer.take().map(std::thread::JoinHandle::join);
     }
 }
 
-impl Holder {
-    pub fn start(net: &Net, node: &str, fence: FenceMode, lease: Duration) -> Holder {
+impl Owner {
+    pub fn start(net: &Net, node: &str, fence: FenceMode, lease: Duration) -> Owner {
         let own = net.sh(node, "ip -4 -o addr show dev eth0 scope global");
         let own = own.split([' ', '/']).find(|word| word.starts_with("10."));
-        Holder::start_at(net, node, own.expect("an address"), fence, lease)
+        Owner::start_at(net, node, own.expect("an address"), fence, lease)
     }
 
     /// Like `start`, with an explicit node address.
-    pub fn start_at(net: &Net, node: &str, own: &str, fence: FenceMode, lease: Duration) -> Holder {
+    pub fn start_at(net: &Net, node: &str, own: &str, fence: FenceMode, lease: Duration) -> Owner {
         let settings = VipSettings {
             fence,
             overrun: ms(240),
@@ -138,7 +138,7 @@ impl Holder {
                 }
             }
         });
-        Holder {
+        Owner {
             kernel,
             events,
             renewing,

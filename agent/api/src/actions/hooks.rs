@@ -28,12 +28,12 @@ pub(crate) fn hook_statuses(facts: &Facts, snapshot: &ControllerStatus) -> Vec<p
             .filter(|m| is_written_on(facts, hook, m.id))
             .map(|m| {
                 let report = snapshot.reachable_report(m.id);
-                let reported = report.and_then(|r| r.said.hooks.get(&hook.name));
+                let reported = report.and_then(|r| r.details.hooks.get(&hook.name));
                 pb::HookNode {
                     node: m.name.clone(),
                     heard: reported.is_some(),
                     differs: reported.map_or_else(String::new, |s| s.differs.clone()),
-                    trouble: reported.map_or_else(String::new, |s| s.trouble.clone()),
+                    trouble: reported.map_or_else(String::new, |s| s.problem.clone()),
                 }
             })
             .collect();
@@ -87,8 +87,8 @@ pub(crate) async fn assign_hook_turns(cx: Arc<Context>) {
             let heard = c.reachable_reports().map(|(id, report)| {
                 // Copy only what is needed: this runs on the lease thread.
                 let reported = NodeDetails {
-                    belongings: report.said.belongings.clone(),
-                    hooks: report.said.hooks.clone(),
+                    node_labels: report.details.node_labels.clone(),
+                    hooks: report.details.hooks.clone(),
                     ..NodeDetails::default()
                 };
                 (id, reported)

@@ -194,7 +194,7 @@ pub(super) async fn whereis(
         may_be_old,
         bindings,
         pins: pinned.collect(),
-        active_node: match &applied.facts.holder {
+        active_node: match &applied.facts.owner {
             Some(owner) if has_active_node => applied.facts.node_name(owner.node),
             _ => String::new(),
         },

@@ -54,7 +54,7 @@ impl ClusterTiming {
         };
         let (from, to) = (
             self.settings,
-            self.settings.with(parsed.timing, parsed.promise),
+            self.settings.with(parsed.timing, parsed.failover_timeout),
         );
         if self.is_kept || from == to {
             if serves_without_quorum(&parsed.config) && facts.pending_timing_change().is_some() {
@@ -85,7 +85,7 @@ impl ClusterTiming {
 
     /// What remains for the user to do to get the file's timing.
     pub(super) fn note(&self, parsed: &ClusterFile) -> Option<String> {
-        let to = self.settings.with(parsed.timing, parsed.promise);
+        let to = self.settings.with(parsed.timing, parsed.failover_timeout);
         if self.is_kept {
             return (to != self.settings).then(|| KEPT.to_owned());
         }
@@ -101,8 +101,8 @@ impl ClusterTiming {
         config: &ClusterConfig,
         to: TimingSettings,
     ) -> Option<(String, String)> {
-        if to.failover_timeout < to.timing.promise() {
-            let least = format_duration(to.timing.promise());
+        if to.failover_timeout < to.timing.failover_timeout() {
+            let least = format_duration(to.timing.failover_timeout());
             return Some((
                 format!("this timing needs a failover timeout of at least {least}"),
                 "raise `failover_timeout`, or set `timing` too".to_owned(),

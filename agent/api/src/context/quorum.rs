@@ -123,7 +123,7 @@ impl Context {
                 .survivor
                 .filter(|node| contact.survey.running.contains_key(node)),
             is_lasting: contact.survivor.is_some()
-                || lasts > self.consensus.promise_length() * LASTING,
+                || lasts > self.consensus.grant_length() * LASTING,
         }
     }
 
@@ -254,7 +254,7 @@ impl Context {
         let mut reverted = self.consensus.peers_with_lost_log();
         reverted.retain(|node| members.contains_key(node));
         let take = move |c: &Controller| ControllerStatus {
-            endurance: c.fault_tolerance_without(now, &reverted),
+            fault_tolerance: c.fault_tolerance_without(now, &reverted),
             has_lost_its_log: reverted,
             ..ControllerStatus::of(now, c)
         };
@@ -263,7 +263,7 @@ impl Context {
         drop(turn);
         let mut snapshot =
             snapshot.ok_or_else(|| RequestError::unavailable("the agent is stopping"))?;
-        if snapshot.out_of_touch {
+        if snapshot.quorum_lost {
             snapshot.contact.survey = self.survey().await;
             let running = &snapshot.contact.survey.running;
             let silent = members.keys().filter(|node| !running.contains_key(node));
@@ -308,13 +308,13 @@ pub(crate) struct ControllerStatus {
     /// Built lazily and off the driver's thread, because it takes milliseconds with many servers.
     pub(crate) routes: LazyLock<Routes, Box<dyn FnOnce() -> Routes + Send>>,
     pub(crate) me: NodeId,
-    pub(crate) endurance: Option<FaultTolerance>,
+    pub(crate) fault_tolerance: Option<FaultTolerance>,
     /// Filled in from consensus.
     pub(crate) has_lost_its_log: BTreeSet<NodeId>,
     /// Unreachable nodes whose agents report that they are fenced.
     pub(crate) fenced: BTreeSet<NodeId>,
     pub(crate) contact: VoterContact,
-    pub(crate) out_of_touch: bool,
+    pub(crate) quorum_lost: bool,
     pub(crate) direct: ReportedCounts,
     pub(crate) drain_successor: Option<NodeId>,
     pub(crate) local_connections: Option<u32>,
@@ -333,11 +333,11 @@ impl ControllerStatus {
             routes: LazyLock::new(Box::new(move || Routes::from_facts(&of, &with))),
             overlay,
             me: c.me(),
-            endurance: c.fault_tolerance(now),
+            fault_tolerance: c.fault_tolerance(now),
             has_lost_its_log: BTreeSet::new(),
             fenced: BTreeSet::new(),
             contact: VoterContact::of(now, c),
-            out_of_touch: c.has_lost_quorum(now),
+            quorum_lost: c.has_lost_quorum(now),
             raft: c.raft().clone(),
             lease_until: c.holding().map(|h| h.until),
             unreachable: c.unreachable(),

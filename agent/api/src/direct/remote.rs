@@ -4,7 +4,7 @@ use super::counts::{RECEIVE_ONLY, gets_packets};
 use super::local::{self, is_direct_id, is_id_on, server_path};
 use crate::context::Context;
 use crate::error::RequestError;
-use crate::member_client::{MemberClient, channel_pool};
+use crate::member_client::{MemberError, Members, UNREACHABLE};
 use futures_util::future::join_all;
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::control::controller::Controller;
@@ -12,9 +12,8 @@ use ha_core::state::Facts;
 use ha_core::state::direct::DirectHost;
 use ha_proto::Message;
 use ha_proto::control as pb;
-use ha_transport::pool::ChannelPool;
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -24,7 +23,6 @@ const MEMBER_WITHIN: Duration = Duration::from_secs(2);
 const QUERIES_MAX: usize = 4;
 /// Largest reply of a node, in bytes. A full page with the longest names has half as many.
 const REPLY_MAX: usize = 8 << 20;
-const UNREACHABLE: &str = "its agent is unreachable";
 
 /// The servers that a request concerns.
 #[derive(Debug, Default)]
@@ -84,15 +82,15 @@ impl Recipients {
 /// The direct connections of the cluster.
 pub(crate) struct DirectSessions {
     cx: Arc<Context>,
-    channels: OnceLock<ChannelPool>,
+    members: Members,
     queries: Semaphore,
 }
 
 impl DirectSessions {
     pub(crate) fn new(cx: Arc<Context>) -> Self {
         DirectSessions {
+            members: Members::new(cx.clone()),
             cx,
-            channels: OnceLock::new(),
             queries: Semaphore::new(QUERIES_MAX),
         }
     }
@@ -139,7 +137,8 @@ impl DirectSessions {
             } else if unreachable.contains(&node) {
                 Err(UNREACHABLE.to_owned())
             } else {
-                self.call(node, method, r.clone()).await
+                let reply = self.call(node, method, r.clone()).await;
+                reply.map_err(|error| error.to_string())
             }
         });
         let results = join_all(results).await;
@@ -151,19 +150,9 @@ impl DirectSessions {
         node: NodeId,
         method: &str,
         r: pb::DirectSessionsRequest,
-    ) -> Result<A, String> {
-        let addresses = self.cx.consensus.raft_status().addresses;
-        let address = addresses.get(&node).ok_or("its address is unknown")?;
-        let channels = self.channels.get_or_init(|| channel_pool(&self.cx));
-        let client = MemberClient::new(channels, node, address);
-        let client = client.map_err(|status| status.message().to_owned())?;
-        let client = client.with_reply_max(REPLY_MAX);
-        let reply = client.call_within(method, r, MEMBER_WITHIN).await;
-        // A transport error's own text means nothing to a user.
-        reply.map_err(|status| match std::error::Error::source(&status) {
-            Some(_) => UNREACHABLE.to_owned(),
-            None => status.message().to_owned(),
-        })
+    ) -> Result<A, MemberError> {
+        let client = self.members.client(node)?.with_reply_max(REPLY_MAX);
+        Ok(client.call_within(method, r, MEMBER_WITHIN).await?)
     }
 }
 

@@ -7,7 +7,7 @@ use super::web_ui::{WebStream, WebUiHandle};
 use crate::api::Api;
 use crate::error::{ErrorKind, RequestError};
 use crate::journal::{Cursor, merge_pages, page_size};
-use crate::member_client::{MemberClient, channel_pool};
+use crate::member_client::{MemberClient, MemberError, channel_pool};
 use crate::membership::Removal;
 use crate::permissions::{Caller, Principal};
 use crate::status::explain;
@@ -233,10 +233,9 @@ impl ControlService {
         let client =
             MemberClient::new(&self.channels, id, address)?.with_reply_max(MEMBER_REPLY_MAX);
         let reply = client.call_within(method, request, MEMBER_WITHIN).await;
-        // A transport error's own text means nothing to a user.
-        reply.map_err(|status| match std::error::Error::source(&status) {
-            Some(_) => Status::unavailable("its agent is unreachable"),
-            None => status,
+        reply.map_err(|status| match MemberError::from(status) {
+            MemberError::Failed(status) => status,
+            error => Status::unavailable(error.to_string()),
         })
     }
 }

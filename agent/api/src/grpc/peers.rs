@@ -50,7 +50,7 @@ impl PeerService {
     async fn answer(&self, call: Call, request: Request<Envelope>) -> RpcResult<Envelope> {
         let caller = principal(&request)?.caller;
         let Envelope { from, body } = request.into_inner();
-        let from = speaks_for(&caller, &from)?;
+        let from = verified_sender(&caller, &from)?;
         let body = if body.len() <= IN_PLACE_MAX && call != Call::Merge {
             handle_request(&self.cx.consensus, &self.cx.driver, from, call, &body).await
         } else {
@@ -81,7 +81,7 @@ impl PeerService {
 }
 
 /// Checks that the sender named in a message is the authenticated node.
-fn speaks_for(caller: &Caller, from: &[u8]) -> Result<NodeId, Status> {
+fn verified_sender(caller: &Caller, from: &[u8]) -> Result<NodeId, Status> {
     let from = NodeId::from_slice(from)
         .ok_or_else(|| Status::invalid_argument("`from` is not a 16-byte node ID"))?;
     match caller {
@@ -132,7 +132,7 @@ impl Service for PeerService {
     async fn beacon(&self, r: Request<Envelope>) -> RpcResult<Envelope> {
         let beacon = VipBeacon::from_bytes(&r.get_ref().body)
             .ok_or_else(|| Status::invalid_argument("malformed beacon"))?;
-        speaks_for(&principal(&r)?.caller, beacon.node.0.as_bytes())?;
+        verified_sender(&principal(&r)?.caller, beacon.node.0.as_bytes())?;
         self.cx.driver.send(Event::Beacon {
             beacon,
             on_segment: None,
@@ -169,7 +169,7 @@ impl Service for PeerService {
         while let Some(piece) = pieces.message().await? {
             if from.is_empty() {
                 // Check the sender before buffering the rest.
-                speaks_for(&asked_by.caller, &piece.from)?;
+                verified_sender(&asked_by.caller, &piece.from)?;
                 from = piece.from;
             }
             if body.len() + piece.data.len() > RECORD_MAX {
@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn a_node_cannot_impersonate_another() {
         let (one, two) = (NodeId::from_random(1), NodeId::from_random(2));
-        let own = speaks_for(&Caller::Member(one), one.0.as_bytes());
+        let own = verified_sender(&Caller::Member(one), one.0.as_bytes());
         assert_eq!(own.unwrap(), one);
         for caller in [
             Caller::Member(two),
@@ -202,8 +202,11 @@ mod tests {
             Caller::Local("root".into(), Access::Admin),
             Caller::Forwarded(one, Access::Admin),
         ] {
-            assert!(speaks_for(&caller, one.0.as_bytes()).is_err(), "{caller:?}");
+            assert!(
+                verified_sender(&caller, one.0.as_bytes()).is_err(),
+                "{caller:?}"
+            );
         }
-        assert!(speaks_for(&Caller::Member(one), b"short").is_err());
+        assert!(verified_sender(&Caller::Member(one), b"short").is_err());
     }
 }

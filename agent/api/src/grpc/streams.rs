@@ -87,7 +87,7 @@ struct DisconnectGuard {
 impl Drop for DisconnectGuard {
     fn drop(&mut self) {
         // Other peers use the stream only for occasional liveness probes.
-        if self.cx.consensus.promised_to() == Some(self.from) {
+        if self.cx.consensus.granted_to() == Some(self.from) {
             let disconnected = ObservationKind::Disconnected(self.from);
             self.cx
                 .driver

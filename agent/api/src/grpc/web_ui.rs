@@ -240,8 +240,9 @@ impl ha_web::Host for WebHost {
     fn note_failure(&self, from: IpAddr, name: &str) {
         self.sign_ins.note_failure(from, name);
     }
-    fn check_password(&self, password: &str) -> Result<(), String> {
+    fn check_password(&self, password: &str) -> Result<(), Status> {
         ha_trust::password::check(password)
+            .map_err(|error| Status::invalid_argument(error.to_string()))
     }
 
     fn by_password(&self, name: &str, password: &str) -> Option<WebUser> {
@@ -253,8 +254,9 @@ impl ha_web::Host for WebHost {
         let credential = ClientCredential::Address;
         web_user(&self.clients, "reader", Access::Viewer, &credential)
     }
-    fn check_passphrase(&self, passphrase: &str) -> Result<(), String> {
+    fn check_passphrase(&self, passphrase: &str) -> Result<(), Status> {
         ha_trust::passphrase::check_length(passphrase)
+            .map_err(|error| Status::invalid_argument(error.to_string()))
     }
     fn encrypt_backup(
         &self,

@@ -62,15 +62,15 @@ fn a_repeated_query_is_audited_once_per_interval() {
 #[test]
 fn write_errors_and_losses_are_reported() {
     let here = LocalJournal::new(Path::new("/d"), Timestamp(1), |_| 0);
-    assert_eq!(here.trouble(), "");
+    assert_eq!(here.problem(), "");
     let error = Some("No space left on device".to_owned());
     here.note(SessionOutput::Journal, 3, error);
     here.note(SessionOutput::Log, 0, None);
     let words = "cannot write the connection history (No space left on device); the connection history is missing 3 sessions";
-    assert_eq!(here.trouble(), words);
+    assert_eq!(here.problem(), words);
     here.note(SessionOutput::Journal, 0, None);
     assert_eq!(
-        here.trouble(),
+        here.problem(),
         "the connection history is missing 3 sessions"
     );
 }

@@ -16,7 +16,7 @@ impl Membership {
         name: &str,
         token: &str,
     ) -> Result<pb::JoinPreview, RequestError> {
-        let token: Token = token.parse().map_err(RequestError::unauthenticated)?;
+        let token: Token = token.parse()?;
         let facts = self.cx.consensus.facts();
         let record = facts.trust.tokens.get(&token.id());
         let record = record.filter(|record| record.secret == token.secret());
@@ -29,7 +29,7 @@ impl Membership {
         };
         let predecessor = match facts.member_named(name) {
             Some(member) => {
-                let labels = facts.belongings.get(&member.id).cloned();
+                let labels = facts.node_labels.get(&member.id).cloned();
                 Some(pb::Predecessor {
                     role: member.role.word().to_owned(),
                     is_running: self.is_running(member).await,
@@ -38,7 +38,7 @@ impl Membership {
             }
             None => {
                 let former = facts.awaited_members().remove(name);
-                former.map(|(_, f)| describe(&facts, name, f.listen, f.belongings.clone()))
+                former.map(|(_, f)| describe(&facts, name, f.listen, f.node_labels.clone()))
             }
         };
         let hooks = facts.config.hooks.iter().map(|hook| {
@@ -56,7 +56,7 @@ impl Membership {
             .history
             .back()
             .and_then(|v| ha_profile::origin(&v.text));
-        let timing = facts.timing_settings(self.cx.consensus.promise_length());
+        let timing = facts.timing_settings(self.cx.consensus.grant_length());
         let unsupported =
             ha_core::model::native::unsupported(&facts.config, Some(timing.failover_timeout));
         Ok(pb::JoinPreview {

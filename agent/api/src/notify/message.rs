@@ -24,7 +24,7 @@ pub(super) fn for_attempt(
     notify: &NotifyChannel,
     attempt: &DeliveryAttempt,
 ) -> (Message, AuditHead) {
-    let mut end = attempt.trail;
+    let mut end = attempt.audit_head;
     let is_audit_log = notify.receives_audit_log();
     let line = |outgoing: &Outgoing| {
         let EventRecord { seq, at, by, what } = &outgoing.event;
@@ -92,7 +92,7 @@ pub(super) fn for_attempt(
 fn prominence(what: &EventKind) -> Prominence {
     let is = |kind| what.condition(kind).is_some();
     match what {
-        EventKind::HolderChanged { .. } => Prominence::Cause,
+        EventKind::OwnerChanged { .. } => Prominence::Cause,
         _ if is(ConditionKind::NodeDown) => Prominence::Cause,
         EventKind::ServerWentDown { .. }
         | EventKind::ServerWentUp { .. }
@@ -112,7 +112,7 @@ fn summary(facts: &Facts, what: &EventKind) -> Option<String> {
     let host = place.node.map_or(name, |node| &node.name);
     let kind = &place.check()?.kind;
     let port = place
-        .probe(ProbeOrigin::Holder)
+        .probe(ProbeOrigin::Owner)
         .filter(|_| kind.has_a_port());
     let why = match port.map(|probe| probe.port) {
         Some(port) if why.is_connect_failure() => format!("{host} does not answer on port {port}"),

@@ -6,24 +6,23 @@
 
 use crate::context::Context;
 use crate::error::{ErrorKind, RequestError};
-use crate::lock;
-use crate::member_client::{MemberClient, channel_pool, request_error};
+use crate::member_client::Members;
 use crate::permissions::user_from;
 use crate::trust::propose_trust;
 use futures_util::future::join_all;
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
 use ha_core::state::command::Command;
 use ha_core::state::trust::sign_in::{FIRST_VERSION, SESSIONS_PER_USER_MAX, Session, UserSession};
 use ha_core::state::trust::{Access, Digest, TrustCommand};
 use ha_proto::{Message as _, control as pb};
-use ha_transport::pool::ChannelPool;
 use ha_trust::keyring::write_private;
 use ha_web::SESSION_TTL;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The pending sessions as a `RecordSignInsRequest`. The file exists only while there are any.
@@ -45,17 +44,17 @@ pub(crate) struct Sessions {
     file: PathBuf,
     /// The content of the file, unless the last write failed. The lock is held during a write.
     saved: Arc<tokio::sync::Mutex<Option<Vec<u8>>>>,
-    channels: OnceLock<ChannelPool>,
+    members: Members,
 }
 
 impl Sessions {
     pub(super) fn new(cx: Arc<Context>, data_dir: &Path) -> Sessions {
         Sessions {
+            members: Members::new(cx.clone()),
             cx,
             pending: Mutex::default(),
             file: data_dir.join(FILE),
             saved: Arc::new(Some(Vec::new()).into()),
-            channels: OnceLock::new(),
         }
     }
 
@@ -268,15 +267,10 @@ impl Sessions {
         node: NodeId,
         request: pb::RecordSignInsRequest,
     ) -> Result<(), RequestError> {
-        let address = self.cx.consensus.address_of(node);
-        let address =
-            address.ok_or_else(|| RequestError::unavailable("the node's address is unknown"))?;
-        let channels = self.channels.get_or_init(|| channel_pool(&self.cx));
-        let client = MemberClient::new(channels, node, &address).map_err(request_error)?;
-        let pb::RecordSignInsReply {} = client
-            .call_within("RecordSignIns", request, WITHIN)
-            .await
-            .map_err(request_error)?;
+        let pb::RecordSignInsReply {} = self
+            .members
+            .call(node, "RecordSignIns", request, WITHIN)
+            .await?;
         Ok(())
     }
 

@@ -7,6 +7,7 @@ use ha_core::control::controller::{NodeReport, ObstacleKind, RaftRole};
 use ha_core::control::vip_check::{ApplicationPhase, VipCheckState};
 use ha_core::model::{AdminState, LocalPorts, VirtualIp};
 use ha_core::state::Facts;
+use ha_proto::ApplicationState;
 use ha_proto::control as pb;
 
 pub(super) fn local_ports(vip: &VirtualIp) -> String {
@@ -34,7 +35,7 @@ pub(super) fn status(
     let serves = serves(snapshot, node);
     let (state, detail) = state(facts, snapshot, node);
     Some(pb::ApplicationStatus {
-        state: state.to_owned(),
+        state: state.word().to_owned(),
         detail,
         serves,
         connections: snapshot.local_connections.filter(|_| serves).map(u64::from),
@@ -93,10 +94,17 @@ fn serves(snapshot: &ControllerStatus, node: NodeId) -> bool {
     (node == snapshot.me && owns) || snapshot.contact.survivor == Some(node)
 }
 
-fn state(facts: &Facts, snapshot: &ControllerStatus, node: NodeId) -> (&'static str, String) {
+fn state(facts: &Facts, snapshot: &ControllerStatus, node: NodeId) -> (ApplicationState, String) {
     let serves = serves(snapshot, node);
-    if snapshot.raft.role != RaftRole::Leader || snapshot.out_of_touch {
-        return (if serves { "active" } else { "unknown" }, String::new());
+    if snapshot.raft.role != RaftRole::Leader || snapshot.quorum_lost {
+        return (
+            if serves {
+                ApplicationState::Active
+            } else {
+                ApplicationState::Unknown
+            },
+            String::new(),
+        );
     }
     if serves
         && let Some(why) = snapshot
@@ -104,24 +112,30 @@ fn state(facts: &Facts, snapshot: &ControllerStatus, node: NodeId) -> (&'static 
             .get(&node)
             .and_then(|r| r.vip_probe.outage())
     {
-        return ("failed", why.to_owned());
+        return (ApplicationState::Failed, why.to_owned());
     }
     if let Some(order) = facts.node_admin.get(&node) {
         let fault = snapshot.reachable_report(node).filter(|r| !r.eligible);
         let detail = fault.map_or(&order.reason, |r| &r.why_not).clone();
         return match order.state {
-            _ if serves && fault.is_some() => ("failed", detail),
-            _ if serves => ("draining", awaited_by_drain(facts, snapshot)),
-            AdminState::Maintenance => ("maint", detail),
-            _ => ("drained", detail),
+            _ if serves && fault.is_some() => (ApplicationState::Failed, detail),
+            _ if serves => (
+                ApplicationState::Draining,
+                awaited_by_drain(facts, snapshot),
+            ),
+            AdminState::Maintenance => (ApplicationState::Maintenance, detail),
+            _ => (ApplicationState::Drained, detail),
         };
     }
     if snapshot.unreachable.contains(&node) {
-        return ("unreachable", String::new());
+        return (ApplicationState::Unreachable, String::new());
     }
     let has_result = |r: &&NodeReport| r.obstacle != ObstacleKind::Check(VipCheckState::Pending);
     let Some(report) = snapshot.reports.get(&node).filter(has_result) else {
-        return ("pending", "has not reported its check yet".to_owned());
+        return (
+            ApplicationState::Pending,
+            "has not reported its check yet".to_owned(),
+        );
     };
     let all = facts
         .members
@@ -129,15 +143,15 @@ fn state(facts: &Facts, snapshot: &ControllerStatus, node: NodeId) -> (&'static 
         .filter_map(|n| snapshot.reachable_report(*n));
     let works = report.eligible || (serves && report.obstacle == ObstacleKind::Disk);
     let (state, detail) = match (serves, report.is_warming()) {
-        _ if report.is_passive(&facts.config, all) => ("passive", ""),
-        _ if !works => ("failed", report.why_not.as_str()),
-        (true, true) => ("active", "still warming up"),
-        (true, false) => ("active", ""),
+        _ if report.is_passive(&facts.config, all) => (ApplicationState::Passive, ""),
+        _ if !works => (ApplicationState::Failed, report.why_not.as_str()),
+        (true, true) => (ApplicationState::Active, "still warming up"),
+        (true, false) => (ApplicationState::Active, ""),
         (false, true) => (
-            "warming",
+            ApplicationState::Warming,
             "passes its check, and stands by after the warm-up",
         ),
-        (false, false) => ("standby", ""),
+        (false, false) => (ApplicationState::Standby, ""),
     };
     (state, detail.to_owned())
 }

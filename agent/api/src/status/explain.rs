@@ -31,7 +31,7 @@ pub(crate) async fn explain_vip(
     let me = &cx.member.name;
     let leads = snapshot.raft.role == RaftRole::Leader;
     let survivor = snapshot.contact.survivor.map(|node| facts.node_name(node));
-    if !leads || snapshot.out_of_touch {
+    if !leads || snapshot.quorum_lost {
         // The explanation itself says that the data may be stale.
         lines.extend(last_known_state(cx, &facts, &snapshot));
         return Ok(pb::ExplainVipReply {
@@ -45,7 +45,7 @@ pub(crate) async fn explain_vip(
         Some(name) => format!("{name} is serving without quorum"),
         None => "no VIP owner".to_owned(),
     };
-    match (&facts.holder, left) {
+    match (&facts.owner, left) {
         (Some(h), Some(left)) if h.node == cx.member.id => {
             lines.push(format!(
                 "owned by {me} since {}, epoch {}: {}",
@@ -81,18 +81,18 @@ pub(crate) async fn explain_vip(
         let why = why_candidate(&facts, &snapshot, m);
         lines.push(format!("{}: {why}", m.name));
     }
-    let holder = left.map(|_| me.clone()).or(survivor).unwrap_or_default();
+    let vip_owner = left.map(|_| me.clone()).or(survivor).unwrap_or_default();
     Ok(pb::ExplainVipReply {
         may_be_old,
         lines,
-        holder,
+        holder: vip_owner,
     })
 }
 
 /// Explains what a follower, or a leader without quorum, last knew.
 fn last_known_state(cx: &Context, facts: &Facts, snapshot: &ControllerStatus) -> Vec<String> {
     let now = cx.env.clock.now();
-    let why = if snapshot.out_of_touch {
+    let why = if snapshot.quorum_lost {
         cx.describe_quorum_loss(now, &snapshot.contact).message
     } else {
         format!("the leader does not respond to {}", cx.member.name)
@@ -105,7 +105,7 @@ fn last_known_state(cx: &Context, facts: &Facts, snapshot: &ControllerStatus) ->
         true => "another node has quorum or serves without it",
         false => "that node still has quorum",
     };
-    let held = facts.holder.as_ref().map_or_else(
+    let held = facts.owner.as_ref().map_or_else(
         || "last known VIP owner: none".to_owned(),
         |h| {
             format!(

@@ -113,9 +113,9 @@ pub(crate) fn counter_warnings(counters: &ProxyCounters, recent: &RecentFaults) 
 fn flapping_warning(facts: &Facts, now: Timestamp) -> Option<String> {
     // Planned moves do not make this event urgent.
     let alarms = rated(facts).filter(|r| r.is_urgent).map(|r| r.event);
-    let alarms = alarms.filter(|e| matches!(e.what, EventKind::HolderUnsteady { .. }));
+    let alarms = alarms.filter(|e| matches!(e.what, EventKind::OwnerFlapping { .. }));
     let at = alarms.last()?.at;
-    let times = facts.stories.recent_moves(at);
+    let times = facts.failovers.recent_moves(at);
     let times = times.filter(|_| now.saturating_since(at) < UNSTEADY_FOR)?;
     Some(format!(
         "the virtual IP moved {times} times within a minute, most recently at {at}: see `ha-cli failovers`"
@@ -182,7 +182,7 @@ pub(crate) fn heavy_client_warnings(
         let all = u64::from(counters.frontends.get(frontend)?.now).max(*sessions);
         (*sessions >= FEW && sessions * 2 > all).then(|| {
             format!(
-                "frontend {frontend}: client {client} has {sessions} of {all} sessions; devices behind one address count as one client and share a server (see docs/client-addresses.md)"
+                "frontend {frontend}: client {client} has {sessions} of {all} sessions; devices behind one address count as one client and share a server (see docs/networking.md#clients-behind-nat)"
             )
         })
     };

@@ -103,7 +103,7 @@ fn bad_requests_name_their_cause() {
 }
 
 #[test]
-fn the_certificate_is_renewed_in_time_and_the_end_of_the_ca_is_announced() {
+fn the_certificate_is_renewed_in_time_and_ca_expiry_is_announced() {
     let facts = facts();
     let web = facts.trust.enabled_web_ui().unwrap();
     let day = |number: u64| NOW + Duration::from_secs(number * 86_400);

@@ -74,12 +74,12 @@ async fn nginx_is_seen_by_http_https_and_tls() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path();
     certificate(path, 9);
-    let (plain, secure, told) = (closed(), closed(), closed());
+    let (plain, secure, proxied) = (closed(), closed(), closed());
     let config = format!(
         "daemon off; master_process off; pid {0}/pid; error_log {0}/error.log;\nevents {{}}\nhttp {{ access_log off; \
          client_body_temp_path {0}/b; proxy_temp_path {0}/p; fastcgi_temp_path {0}/f; uwsgi_temp_path {0}/u; scgi_temp_path {0}/s;\n\
          server {{ listen 127.0.0.1:{plain}; location / {{ return 200 'all is well'; }} location /busy {{ return 503; }} }}\n\
-         server {{ listen 127.0.0.1:{told} proxy_protocol; location / {{ return 200 'all is well'; }} }}\n\
+         server {{ listen 127.0.0.1:{proxied} proxy_protocol; location / {{ return 200 'all is well'; }} }}\n\
          server {{ listen 127.0.0.1:{secure} ssl; ssl_certificate {0}/cert.pem; ssl_certificate_key {0}/key.pem; location / {{ return 204; }} }} }}",
         path.display()
     );
@@ -146,10 +146,10 @@ async fn nginx_is_seen_by_http_https_and_tls() {
     for version in [SendProxy::V1, SendProxy::V2] {
         let header = ProbeHeader {
             version,
-            ports: vec![PortRange::tcp(told)],
+            ports: vec![PortRange::tcp(proxied)],
         };
         let kind = http("/", Some("all is well"));
-        let asked = kind.probe(LOCALHOST, Some(told), WITHIN).unwrap();
+        let asked = kind.probe(LOCALHOST, Some(proxied), WITHIN).unwrap();
         let without = probe(asked.clone(), Arc::default()).await;
         assert_eq!(without.status, CheckStatus::L7Rsp, "no PROXY header");
         let asked = Probe {

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn web_can_be_appended_as_a_table_and_a_misplaced_key_is_explained() {
+    fn an_appended_table_parses_and_a_misplaced_key_is_explained() {
         for table in [
             "[facts]\nzone = \"a\"",
             "[[action]]\nname = \"a\"\nservice = \"cups\"",

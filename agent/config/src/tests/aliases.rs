@@ -63,7 +63,7 @@ fn verify<T: PartialEq + std::fmt::Debug>(
 }
 
 #[test]
-fn both_names_mean_the_same_exclude_each_other_and_are_reported_as_written() {
+fn aliases_are_equivalent_mutually_exclusive_and_reported_as_written() {
     verify(CLUSTER, |text| parse_cluster("c", text));
     verify(AGENT, |text| {
         AgentConfig::parse("a", &format!("{NODE}{text}"))

@@ -75,6 +75,9 @@ fn mesh_ports_are_sorted_and_deduplicated() {
         );
         let config = valid(&text);
         assert_eq!(config.meshes[0].ports, read);
-        assert_eq!(config.consistency_checks[0].copy, DigestSource::Action("x".to_owned()));
+        assert_eq!(
+            config.consistency_checks[0].copy,
+            DigestSource::Action("x".to_owned())
+        );
     }
 }

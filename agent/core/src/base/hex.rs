@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_come_back_from_their_digits() {
+    fn bytes_round_trip_through_hex() {
         let all: Vec<u8> = (0..=255).collect();
         assert_eq!(read(&encode(&all)), Some(all));
         assert_eq!(read("DE ad\nbe EF"), Some(vec![0xde, 0xad, 0xbe, 0xef]));

@@ -65,16 +65,16 @@ mod tests {
 
     #[test]
     fn the_newest_common_version_is_in_every_range() {
-        let speaks = |min, max| VersionRange {
+        let record_versions = |min, max| VersionRange {
             min: RecordVersion(min),
             max: RecordVersion(max),
         };
         for (all, newest) in [
             (vec![], None),
-            (vec![speaks(1, 3)], Some(3)),
-            (vec![speaks(1, 3), speaks(1, 2)], Some(2)),
-            (vec![speaks(1, 2), speaks(3, 4)], None),
-            (vec![speaks(1, 2), VersionRange::default()], None),
+            (vec![record_versions(1, 3)], Some(3)),
+            (vec![record_versions(1, 3), record_versions(1, 2)], Some(2)),
+            (vec![record_versions(1, 2), record_versions(3, 4)], None),
+            (vec![record_versions(1, 2), VersionRange::default()], None),
         ] {
             assert_eq!(newest_common(all), newest.map(RecordVersion));
         }

@@ -92,11 +92,11 @@ pub fn name_problem(
     let ours = config.virtual_ips.iter();
     let ours = ours.filter(|v| frontend.virtual_ips.contains(&v.name));
     let ours: Vec<IpAddr> = ours.map(|v| v.address).collect();
-    let said = |all: &[IpAddr]| {
+    let text = |all: &[IpAddr]| {
         let words: Vec<String> = all.iter().map(ToString::to_string).collect();
         listed(&words)
     };
-    let (name, right) = (format!("{name} (frontend {})", frontend.name), said(&ours));
+    let (name, right) = (format!("{name} (frontend {})", frontend.name), text(&ours));
     let addresses = match found {
         Ok(addresses) => addresses,
         Err(why) => {
@@ -105,17 +105,17 @@ pub fn name_problem(
             ));
         }
     };
-    let (well, astray): (Vec<IpAddr>, Vec<IpAddr>) =
+    let (matching, astray): (Vec<IpAddr>, Vec<IpAddr>) =
         addresses.iter().partition(|a| ours.contains(a));
-    match (well.is_empty(), astray.is_empty()) {
-        (_, true) if !well.is_empty() => None,
+    match (matching.is_empty(), astray.is_empty()) {
+        (_, true) if !matching.is_empty() => None,
         (false, _) => Some(format!(
             "{name} also resolves to {}: some clients will not reach {right}",
-            said(&astray)
+            text(&astray)
         )),
         _ => Some(format!(
             "{name} resolves to {} instead of {right}",
-            said(&astray)
+            text(&astray)
         )),
     }
 }
@@ -192,11 +192,11 @@ mod tests {
             (Err("no such name".to_owned()), Some("(no such name)")),
             (Ok(vec![other; 9]), Some("10.0.0.1 and 4 more instead of")),
         ] {
-            let said = name_problem(&config, &frontend, "print", &found);
-            assert_eq!(said.is_some(), words.is_some(), "{found:?}: {said:?}");
-            let has = said
+            let text = name_problem(&config, &frontend, "print", &found);
+            assert_eq!(text.is_some(), words.is_some(), "{found:?}: {text:?}");
+            let has = text
                 .zip(words)
-                .is_none_or(|(said, words)| said.contains(words));
+                .is_none_or(|(text, words)| text.contains(words));
             assert!(has, "{found:?}");
         }
     }

@@ -7,10 +7,10 @@
 //!   Holder, Health --apply--> FailoverReport <--Command::Tell-- FailoverTimeline <-- observations
 //! ```
 
-mod holder;
+mod owner;
 mod servers;
 
-pub use holder::{HolderChange, concerns_takeover};
+pub use owner::{OwnerChange, concerns_takeover};
 pub use servers::{ServerLoss, missed_since, moved};
 
 use crate::base::id::NodeId;

@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reverted_node_loses_even_with_a_longer_log_and_a_higher_term() {
+    fn a_reverted_node_loses_despite_its_longer_log_and_higher_term() {
         let reverted = History {
             term: 99,
             ..history(1, &[&[1]], 10, 500)

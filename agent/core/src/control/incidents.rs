@@ -201,7 +201,7 @@ pub fn runners<'a>(
     reported: impl Fn(NodeId) -> Option<&'a ActionReport>,
 ) -> Vec<(NodeId, RunTicket, ActionOffer)> {
     let has_label = |node: &NodeId| {
-        let of = facts.belongings.get(node);
+        let of = facts.node_labels.get(node);
         let has = |label| of.is_some_and(|of| of.labels.contains(label));
         when.label.as_ref().is_none_or(has)
     };
@@ -225,11 +225,11 @@ pub fn runners<'a>(
 fn due(facts: &Facts, now: Timestamp, epoch: Epoch) -> Vec<IncidentCommand> {
     // After a power cut, all servers have been down for hours but are about to return. A new VIP
     // owner therefore restarts the timer.
-    let Some(holds) = facts.holder.as_ref().filter(|h| h.epoch == epoch) else {
+    let Some(holds) = facts.owner.as_ref().filter(|h| h.epoch == epoch) else {
         return Vec::new();
     };
     let mut steps = Vec::new();
-    for when in &facts.config.whens {
+    for when in &facts.config.triggers {
         let TriggerCondition::Down { down_for, .. } = when.on else {
             continue;
         };

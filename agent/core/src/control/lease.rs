@@ -34,7 +34,8 @@ pub enum LeaseRefusal {
     /// The voter knows this later term.
     LaterTerm(u64),
     /// The voter has granted the lease to this other node.
-    Promised(NodeId),
+    #[serde(rename = "Promised")]
+    GrantedTo(NodeId),
     /// The leader has released the lease, and this `Lease` was not sent after that.
     Released,
     /// The voter started less than one failover timeout ago and has forgotten its earlier grant.
@@ -74,7 +75,7 @@ pub enum Ballot {
 /// A voter's lease grant. Each node has one, behind a lock that the vote guard and the lease
 /// handler share.
 #[derive(Clone, Debug)]
-pub struct Promise {
+pub struct VoterGrant {
     length: Duration,
     term: u64,
     being_voted: u64,
@@ -87,7 +88,7 @@ pub struct Promise {
     released: Option<(NodeId, Lease)>,
 }
 
-impl Promise {
+impl VoterGrant {
     /// A voter that has just started. It refuses everything for `length`, because it has forgotten
     /// its last grant. `durable_term` is the term of its vote on disk.
     pub const fn starting(now: Instant, length: Duration, durable_term: u64) -> Self {
@@ -146,8 +147,8 @@ impl Promise {
         if now < self.quiet_until {
             return Err(LeaseRefusal::JustStarted);
         }
-        if let Some(other) = self.promised_to_another(now, from) {
-            return Err(LeaseRefusal::Promised(other));
+        if let Some(other) = self.granted_to_another(now, from) {
+            return Err(LeaseRefusal::GrantedTo(other));
         }
         if lease.term > self.term {
             return Err(LeaseRefusal::UnknownTerm(self.term));
@@ -201,7 +202,7 @@ impl Promise {
         })
     }
 
-    /// Guards an incoming ballot. [`Promise::vote_answered`] must follow each [`Ballot::Vote`] that
+    /// Guards an incoming ballot. [`VoterGrant::vote_answered`] must follow each [`Ballot::Vote`] that
     /// passes.
     pub fn vote_in(
         &mut self,
@@ -210,7 +211,7 @@ impl Promise {
         term: u64,
         ballot: Ballot,
     ) -> VoteDecision {
-        if now < self.quiet_until || self.promised_to_another(now, from).is_some() {
+        if now < self.quiet_until || self.granted_to_another(now, from).is_some() {
             return VoteDecision::Refuse;
         }
         if ballot == Ballot::Vote {
@@ -238,7 +239,7 @@ impl Promise {
         term: u64,
         ballot: Ballot,
     ) -> VoteDecision {
-        if now < self.quiet_until || self.promised_to_another(now, me).is_some() {
+        if now < self.quiet_until || self.granted_to_another(now, me).is_some() {
             return VoteDecision::Refuse;
         }
         if ballot == Ballot::Vote {
@@ -248,12 +249,12 @@ impl Promise {
     }
 
     /// The node that has this voter's grant at `now`.
-    pub fn promised_to(&self, now: Instant) -> Option<NodeId> {
+    pub fn granted_to(&self, now: Instant) -> Option<NodeId> {
         self.rests_on.map(|(to, _)| to).filter(|_| now < self.until)
     }
 
-    fn promised_to_another(&self, now: Instant, from: NodeId) -> Option<NodeId> {
-        self.promised_to(now).filter(|to| *to != from)
+    fn granted_to_another(&self, now: Instant, from: NodeId) -> Option<NodeId> {
+        self.granted_to(now).filter(|to| *to != from)
     }
 }
 

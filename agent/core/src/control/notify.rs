@@ -66,7 +66,7 @@ pub enum NotifyAction {
         /// The message's last event.
         up_to: u64,
         /// The audit head after the message. `None` if it was not delivered.
-        told: Option<AuditHead>,
+        delivered: Option<AuditHead>,
     },
 }
 
@@ -81,7 +81,7 @@ pub struct DeliveryAttempt {
     /// The number of events that were evicted before they could be sent.
     pub forgotten: u64,
     /// The audit head before the message.
-    pub trail: AuditHead,
+    pub audit_head: AuditHead,
     /// Set if this message reaches the rate limit. Events until then are combined into one message.
     pub silent_until: Option<Timestamp>,
     /// The receiver found the only event too large, so its text must be cut.
@@ -131,7 +131,7 @@ impl DeliveryAttempt {
             up_to: events.last().map_or(0, |last| last.event.seq),
             events,
             forgotten: 0,
-            trail: AuditHead::default(),
+            audit_head: AuditHead::default(),
             silent_until: None,
             shortened: false,
             only_to: Vec::new(),
@@ -143,7 +143,7 @@ impl DeliveryAttempt {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Receipt {
     /// The audit head after the message.
-    pub trail: AuditHead,
+    pub audit_head: AuditHead,
     /// Names the recipients that were refused for good, if any.
     pub refused: Option<String>,
     /// The recipients that were refused temporarily, as the channel spells them.
@@ -266,11 +266,11 @@ impl Notifier {
         &mut self,
         key: LaneKey,
         up_to: u64,
-        told: Option<AuditHead>,
+        delivered: Option<AuditHead>,
         now: Instant,
     ) {
         let queues = self.0.entry(key.0).or_default();
-        queues.lanes[key.1 as usize].on_peer_result(up_to, told, now);
+        queues.lanes[key.1 as usize].on_peer_result(up_to, delivered, now);
     }
 
     /// Ends the channel's backoff and its warnings after a successful test.

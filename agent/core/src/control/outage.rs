@@ -356,12 +356,12 @@ impl Observation<'_> {
             }));
             for (node, report) in self.heard().filter(|(n, _)| is_written_on(facts, hook, *n)) {
                 if let Some(state) = report
-                    .said
+                    .details
                     .hooks
                     .get(name)
-                    .filter(|s| !s.trouble.is_empty())
+                    .filter(|s| !s.problem.is_empty())
                 {
-                    faults.push(format!("{}: {}", facts.node_name(node), state.trouble));
+                    faults.push(format!("{}: {}", facts.node_name(node), state.problem));
                     is_planned &= self.in_maintenance(node);
                 }
             }

@@ -58,9 +58,9 @@ struct LastLeader {
 
 impl Recorder {
     /// `promise` is the failover timeout.
-    pub fn new(promise: Duration) -> Self {
+    pub fn new(failover_timeout: Duration) -> Self {
         Recorder {
-            silence: promise / 2,
+            silence: failover_timeout / 2,
             heard: None,
             leads: None,
             holds: None,
@@ -76,7 +76,7 @@ impl Recorder {
     /// Call before the controller handles `event`.
     pub fn on_event(&mut self, now: Instant, event: &Event) {
         match event {
-            Event::Promised { to } => self.on_promised(now, *to),
+            Event::LeaseGranted { to } => self.on_granted(now, *to),
             Event::LeaseAnswered {
                 from,
                 result: Ok(()),
@@ -153,7 +153,7 @@ impl Recorder {
         self.noted.push(Observation { at, kind: sight });
     }
 
-    fn on_promised(&mut self, now: Instant, to: NodeId) {
+    fn on_granted(&mut self, now: Instant, to: NodeId) {
         if let Some(heard) = &mut self.heard
             && heard.leader == to
         {

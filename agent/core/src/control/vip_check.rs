@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_warm_up_follows_a_recovery_or_a_boot_but_not_a_restart_of_the_agent() {
+    fn warmup_follows_a_recovery_or_boot_but_no_agent_restart() {
         assert_eq!(phases(60_000, false, "+-+---++++"), "NNNNNNNWWN");
         assert_eq!(phases(1000, false, "+++"), "WWN");
         // The maintenance lasts for two results.

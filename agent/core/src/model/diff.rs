@@ -100,15 +100,18 @@ fn describe(old: &ClusterConfig, new: &ClusterConfig, style: Style) -> Vec<Strin
         |h| &h.name,
         of_hook,
     );
-    let whens = (old.whens.as_slice(), new.whens.as_slice());
-    compare(&mut lines, "when ", whens, |w| &w.name, of_trigger);
+    let triggers = (old.triggers.as_slice(), new.triggers.as_slice());
+    compare(&mut lines, "when ", triggers, |w| &w.name, of_trigger);
     let meshes = (old.meshes.as_slice(), new.meshes.as_slice());
     compare(&mut lines, "mesh ", meshes, |m| &m.name, of_mesh);
-    let sames = (old.sames.as_slice(), new.sames.as_slice());
+    let checks = (
+        old.consistency_checks.as_slice(),
+        new.consistency_checks.as_slice(),
+    );
     compare(
         &mut lines,
         "same ",
-        sames,
+        checks,
         |s| &s.name,
         of_consistency_check,
     );
@@ -218,7 +221,7 @@ differences!(of_cluster, ClusterConfig {
     name("cluster name") as shown, failback as shown, bindings_max as shown,
     certificate_lifetime as shown, voter_timeout as voter_timeout, journal as journal,
     on_quorum_loss as shown,
-} but virtual_ips, frontends, backends, groups, hooks, whens, meshes, sames, notifies);
+} but virtual_ips, frontends, backends, groups, hooks, triggers, meshes, consistency_checks, notifies);
 differences!(of_notify, NotifyChannel {
     to as shown, wants("events") as shown, at_most as shown, hours as shown,
     secret as shown, options as channel_options,

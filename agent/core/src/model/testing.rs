@@ -23,7 +23,7 @@ pub fn member(i: u8) -> Member {
         address: ip,
         role: Role::Server,
         version: "1".into(),
-        speaks: CURRENT,
+        record_versions: CURRENT,
         checks: CheckKind::known_set(),
     }
 }

@@ -34,10 +34,10 @@ pub fn of(facts: &Facts) -> ClientIpConfig {
     if servers.is_empty() {
         return ClientIpConfig::default();
     }
-    let holders = facts.members.values().filter(|m| facts.is_server(m.id));
+    let owners = facts.members.values().filter(|m| facts.is_server(m.id));
     ClientIpConfig {
         servers,
-        nodes: holders.map(|m| m.address).collect(),
+        nodes: owners.map(|m| m.address).collect(),
         virtual_ips: facts.config.virtual_ips.iter().map(|v| v.address).collect(),
     }
 }

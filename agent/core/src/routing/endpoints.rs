@@ -28,7 +28,7 @@ pub fn of(facts: &Facts, overlay: &Overlay, frontend: &Frontend) -> Vec<Endpoint
         address: v.address,
         port: None,
         name: v.name.clone(),
-        serves: facts.holder.is_some(),
+        serves: facts.owner.is_some(),
     });
     let behind = facts.config.backends_behind(frontend);
     let servers = placement::all(facts).filter(|p| behind.contains(&p.backend.name.as_str()));

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_is_closed_only_if_the_address_has_lost_its_last_listener() {
+    fn a_port_closes_only_with_its_last_listener() {
         let second = Duration::from_secs(1);
         let before = ["0.0.0.0:1", "[::]:2", "10.0.0.1:3", "127.0.0.1:4"];
         assert_eq!(closed(&before, second, &[], "10.0.0.1"), [1, 2, 3]);

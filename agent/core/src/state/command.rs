@@ -145,7 +145,8 @@ pub enum Command {
     /// The leader's DNS answers for server names.
     Resolve(Vec<DnsAnswer>),
     /// A server's agent check state changed.
-    AgentSaid {
+    #[serde(rename = "AgentSaid")]
+    AgentReported {
         server: ServerId,
         /// The complete state, with the latest value of each item.
         says: AgentCheckState,
@@ -207,14 +208,17 @@ pub enum Command {
         /// The agent's release version.
         agent_version: String,
         /// The record versions that it reads and writes.
-        speaks: VersionRange,
+        #[serde(rename = "speaks")]
+        record_versions: VersionRange,
         /// The check kinds that it supports.
         checks: BTreeSet<String>,
     },
     /// Updates a member's labels and facts.
-    Belongs {
+    #[serde(rename = "Belongs")]
+    SetLabels {
         node: NodeId,
-        belongings: NodeLabels,
+        #[serde(rename = "belongings")]
+        node_labels: NodeLabels,
     },
     /// A step of a hook's rollout.
     Hook { hook: String, order: HookCommand },
@@ -223,7 +227,8 @@ pub enum Command {
     /// Activates a record version, irreversibly.
     Activate(RecordVersion),
     /// The leader acquired the VIPs.
-    Holder {
+    #[serde(rename = "Holder")]
+    Owner {
         node: NodeId,
         epoch: Epoch,
         /// Why the ownership changed.
@@ -259,7 +264,8 @@ pub enum Command {
     /// The next step of planned maintenance is due.
     PlanDue { number: u64 },
     /// Adds the timeline to a failover report.
-    Tell {
+    #[serde(rename = "Tell")]
+    SetTimeline {
         number: u64,
         course: FailoverTimeline,
     },
@@ -282,12 +288,12 @@ impl StampedCommand {
             // validated when it was written.
             Command::Health(_)
             | Command::Resolve(_)
-            | Command::AgentSaid { .. }
-            | Command::Holder { .. }
+            | Command::AgentReported { .. }
+            | Command::Owner { .. }
             | Command::Note { .. }
             | Command::Record(_)
             | Command::Incident(_)
-            | Command::Tell { .. }
+            | Command::SetTimeline { .. }
             | Command::Bind(_)
             | Command::MergeBindings(_)
             | Command::Restore { .. }

@@ -106,8 +106,8 @@ mod tests {
         let later = crate::base::time::Timestamp(at.0 + 1);
         assert!(facts.is_erased(client(2), at));
         assert!(!facts.is_erased(client(2), later) && !facts.is_erased(client(1), at));
-        let told = facts.events.kept().last().unwrap().what.to_string();
-        assert_eq!(told, "10.0.7.2 erased from the connection history");
+        let text = facts.events.kept().last().unwrap().what.to_string();
+        assert_eq!(text, "10.0.7.2 erased from the connection history");
     }
 
     #[test]

@@ -4,6 +4,7 @@ pub mod condition;
 mod expired;
 pub mod filter;
 mod kind;
+pub mod label;
 mod older_notes;
 pub mod rating;
 mod text;

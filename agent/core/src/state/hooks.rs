@@ -131,8 +131,8 @@ impl Facts {
             hooks.retain(|name, _| is_known(name));
             self.hooks = Arc::new(hooks);
         }
-        if !self.belongings.keys().all(|n| members.contains_key(n)) {
-            Arc::make_mut(&mut self.belongings).retain(|n, _| members.contains_key(n));
+        if !self.node_labels.keys().all(|n| members.contains_key(n)) {
+            Arc::make_mut(&mut self.node_labels).retain(|n, _| members.contains_key(n));
         }
     }
 }

@@ -30,7 +30,7 @@ impl StampedCommand {
             address: Ipv4Addr::UNSPECIFIED.into(),
             role: Role::Server,
             version: String::new(),
-            speaks: VersionRange {
+            record_versions: VersionRange {
                 min: RecordVersion(1),
                 max: RecordVersion(1),
             },

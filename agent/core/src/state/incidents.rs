@@ -71,7 +71,8 @@ pub struct Incident {
     /// An attempt may have had an effect.
     pub touched: bool,
     /// The result of the last attempt.
-    pub said: String,
+    #[serde(rename = "said")]
+    pub result: String,
 }
 
 /// An action that a user requested on one node. It is never retried on any node.
@@ -248,7 +249,7 @@ impl Incident {
 }
 
 pub(crate) fn when<'a>(facts: &'a Facts, name: &str) -> Option<&'a Trigger> {
-    facts.config.whens.iter().find(|w| w.name == name)
+    facts.config.triggers.iter().find(|w| w.name == name)
 }
 
 /// The trigger name and subject of an event. `None` if the event cannot fire a trigger.
@@ -256,7 +257,7 @@ fn trigger_event(what: &EventKind) -> Option<(&'static str, &str)> {
     let word = classify(what).0;
     let word = TRIGGER_EVENTS.iter().find(|known| **known == word)?;
     let name = match what {
-        EventKind::HolderChanged { node, .. }
+        EventKind::OwnerChanged { node, .. }
         | EventKind::MemberAdded { node, .. }
         | EventKind::MemberAdmitted { node, .. }
         | EventKind::MemberRemoved { node } => node,
@@ -428,8 +429,8 @@ impl Facts {
                 let turn = i.turn.filter(|t| t.number == *turn)?;
                 let (stands, template) = self.after(number, i, ended, turn);
                 i.set_state(stands, at);
-                i.said = one_line(&ended.text);
-                let text = template.fill(&[&action, &self.node_name(turn.node), &i.said]);
+                i.result = one_line(&ended.text);
+                let text = template.fill(&[&action, &self.node_name(turn.node), &i.result]);
                 let stays = (stands != IncidentState::Done || lasts) && configured.is_some();
                 Some((stays || is_manual, text))
             }
@@ -458,8 +459,8 @@ impl Facts {
             }
             (IncidentCommand::Say { .. }, IncidentState::Waits) if is_manual => {
                 i.set_state(IncidentState::Dropped, at);
-                i.said = stored_text::RUN_NOT_OFFERED.fill(&[&i.cause.name]);
-                Some((true, format!("{action}: {}", i.said)))
+                i.result = stored_text::RUN_NOT_OFFERED.fill(&[&i.cause.name]);
+                Some((true, format!("{action}: {}", i.result)))
             }
             (IncidentCommand::Say { .. }, IncidentState::Waits) => {
                 i.set_state(IncidentState::Dropped, at);
@@ -485,7 +486,7 @@ impl Facts {
                 // A user may be waiting for the result.
                 let is_waited_for = is_manual && before == IncidentState::Waits;
                 if is_waited_for {
-                    stored_text::RUN_CANCELLED.stored.clone_into(&mut i.said);
+                    stored_text::RUN_CANCELLED.stored.clone_into(&mut i.result);
                 }
                 Some((
                     lasts || is_waited_for,
@@ -542,7 +543,7 @@ impl Facts {
             name: format!("{backend}/{of_server}"),
             server: Some(server),
             at: since,
-            epoch: self.holder.as_ref().map_or(Epoch::default(), |h| h.epoch),
+            epoch: self.owner.as_ref().map_or(Epoch::default(), |h| h.epoch),
         };
         if self.begin_incident(name, cause, at) {
             return Ok(Outcome::Done);
@@ -578,7 +579,7 @@ impl Facts {
             name,
             server: None,
             at,
-            epoch: self.holder.as_ref().map_or(Epoch::default(), |h| h.epoch),
+            epoch: self.owner.as_ref().map_or(Epoch::default(), |h| h.epoch),
         };
         if !self.begin_incident("", cause, at) {
             let what = stored_text::TABLE_INCIDENTS.stored.to_owned();
@@ -615,7 +616,7 @@ impl Facts {
             turn: None,
             tries: 0,
             touched: false,
-            said: String::new(),
+            result: String::new(),
         };
         incidents.open.insert(incidents.last, incident);
         true
@@ -629,15 +630,15 @@ impl Facts {
         };
         let config = self.config.clone();
         let waits = |on: &TriggerCondition| matches!(on, TriggerCondition::Events(words) if words.iter().any(|w| w == word));
-        for when in config.whens.iter().filter(|w| waits(&w.on)) {
-            let held = self.holder.as_ref().map_or(Epoch::default(), |h| h.epoch);
+        for when in config.triggers.iter().filter(|w| waits(&w.on)) {
+            let held = self.owner.as_ref().map_or(Epoch::default(), |h| h.epoch);
             let cause = IncidentCause {
                 event: word.to_owned(),
                 name: name.to_owned(),
                 server: None,
                 at,
                 epoch: match what {
-                    EventKind::HolderChanged { epoch, .. } => *epoch,
+                    EventKind::OwnerChanged { epoch, .. } => *epoch,
                     _ => held,
                 },
             };
@@ -669,7 +670,7 @@ impl Facts {
         let stays = |i: &Incident| {
             i.stands == IncidentState::Runs
                 || i.manual.is_some()
-                || config.whens.iter().any(|w| w.name == i.when)
+                || config.triggers.iter().any(|w| w.name == i.when)
         };
         if !self.incidents.open.values().all(stays) {
             let incidents = Arc::make_mut(&mut self.incidents);

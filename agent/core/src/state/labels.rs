@@ -22,14 +22,14 @@ pub struct NodeLabels {
 /// The members with `label`, sorted by name.
 pub fn with_label<'a>(facts: &'a Facts, label: &str) -> Vec<(&'a Member, &'a NodeLabels)> {
     let known = |(id, of)| Some((facts.members.get(id)?, of));
-    let all = facts.belongings.iter().filter_map(known);
+    let all = facts.node_labels.iter().filter_map(known);
     let mut with: Vec<_> = all.filter(|(_, of)| of.labels.contains(label)).collect();
     with.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
     with
 }
 
 pub fn has_label(facts: &Facts, node: NodeId, label: &str) -> bool {
-    let of = facts.belongings.get(&node);
+    let of = facts.node_labels.get(&node);
     of.is_some_and(|of| of.labels.contains(label))
 }
 
@@ -80,7 +80,7 @@ impl Facts {
     /// servers await their return.
     fn named_with<'a>(&'a self, label: &'a str) -> BTreeSet<&'a String> {
         let former = self.recovery.iter().flat_map(|r| r.former.values());
-        let former = former.filter(|f| f.belongings.labels.contains(label));
+        let former = former.filter(|f| f.node_labels.labels.contains(label));
         let members = with_label(self, label).into_iter().map(|(m, _)| &m.name);
         members.chain(former.map(|f| &f.name)).collect()
     }
@@ -126,11 +126,11 @@ impl Facts {
 
     /// Stores a node's labels and facts. A node without any has no entry.
     pub(super) fn set_labels(&mut self, node: NodeId, of: NodeLabels) {
-        let belongings = Arc::make_mut(&mut self.belongings);
+        let node_labels = Arc::make_mut(&mut self.node_labels);
         if of == NodeLabels::default() {
-            belongings.remove(&node);
+            node_labels.remove(&node);
         } else {
-            belongings.insert(node, of);
+            node_labels.insert(node, of);
         }
     }
 }

@@ -62,8 +62,8 @@ impl Facts {
         self.prune_admin_sequence();
         self.prune_hooks(at);
         self.ban_node(id, at);
-        if self.holder.as_ref().is_some_and(|h| h.node == id) {
-            self.holder = None;
+        if self.owner.as_ref().is_some_and(|h| h.node == id) {
+            self.owner = None;
         }
         self.event(at, EventKind::MemberRemoved { node: member.name }, by);
         Ok(Outcome::Done)
@@ -98,8 +98,12 @@ impl Facts {
                 active: self.active_version,
             });
         }
-        if let Some(m) = self.members.values().find(|m| !m.speaks.contains(version)) {
-            return Err(Rejection::VersionNotSpoken {
+        if let Some(m) = self
+            .members
+            .values()
+            .find(|m| !m.record_versions.contains(version))
+        {
+            return Err(Rejection::VersionUnsupported {
                 version,
                 node: m.name.clone(),
             });
@@ -115,7 +119,7 @@ impl Facts {
         &mut self,
         node: NodeId,
         agent_version: &str,
-        speaks: VersionRange,
+        record_versions: VersionRange,
         checks: &BTreeSet<String>,
         at: Timestamp,
     ) -> CommandResult {
@@ -124,7 +128,7 @@ impl Facts {
         };
         let described = Member {
             version: agent_version.to_owned(),
-            speaks,
+            record_versions,
             checks: checks.clone(),
             ..known.clone()
         };
@@ -136,7 +140,7 @@ impl Facts {
             node: described.name.clone(),
             agent_version: agent_version.to_owned(),
             before: known.version.clone(),
-            speaks,
+            record_versions,
         };
         self.event(at, what, "");
         Arc::make_mut(&mut self.members).insert(node, described);
@@ -147,12 +151,12 @@ impl Facts {
     /// created.
     pub(super) fn check_version_supported(&self, member: &Member) -> Result<(), Rejection> {
         let needed = self.active_version;
-        if needed == RecordVersion::default() || member.speaks.contains(needed) {
+        if needed == RecordVersion::default() || member.record_versions.contains(needed) {
             return Ok(());
         }
         Err(Rejection::VersionUnsuitable {
             node: member.name.clone(),
-            speaks: member.speaks,
+            record_versions: member.record_versions,
             needed,
         })
     }

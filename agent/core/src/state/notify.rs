@@ -48,7 +48,8 @@ pub struct DeliveryCursor {
     /// Messages sent in that window.
     pub counted: u32,
     /// The head of the audit log, if the channel receives it.
-    pub trail: AuditHead,
+    #[serde(rename = "trail")]
+    pub audit_head: AuditHead,
 }
 
 impl DeliveryCursor {
@@ -63,7 +64,7 @@ impl DeliveryCursor {
         &self,
         rate: Option<Rate>,
         up_to: u64,
-        trail: AuditHead,
+        audit_head: AuditHead,
         now: Timestamp,
     ) -> DeliveryCursor {
         let (counted_since, counted) = match rate {
@@ -76,7 +77,7 @@ impl DeliveryCursor {
             taken: self.taken.filter(|t| t.up_to > up_to),
             counted_since,
             counted,
-            trail,
+            audit_head,
         }
     }
 }
@@ -124,12 +125,12 @@ impl Facts {
     /// Advances a cursor, if it still has the value that the step expects.
     pub(super) fn advance_cursor(&mut self, step: &NotifyStep) -> CommandResult {
         let key = (step.notify.clone(), step.lane);
-        match Arc::make_mut(&mut self.told).get_mut(&key) {
+        match Arc::make_mut(&mut self.delivery_cursors).get_mut(&key) {
             Some(cursor) if *cursor == step.was => {
                 *cursor = step.now.clone();
                 Ok(Outcome::Done)
             }
-            _ => Err(Rejection::ToldMeanwhile(step.notify.clone())),
+            _ => Err(Rejection::CursorMoved(step.notify.clone())),
         }
     }
 
@@ -138,7 +139,7 @@ impl Facts {
     pub(super) fn sync_cursors(&mut self) {
         let (config, last) = (self.config.clone(), self.events.last_seq());
         let named = |name: &String| config.notifies.iter().any(|n| n.name == *name);
-        let cursors = Arc::make_mut(&mut self.told);
+        let cursors = Arc::make_mut(&mut self.delivery_cursors);
         cursors.retain(|(name, _), _| named(name));
         for notify in &config.notifies {
             for lane in Lane::ALL {

@@ -231,7 +231,7 @@ mod tests {
     }
     fn probed(facts: &Facts) -> Vec<Option<SocketAddr>> {
         all(facts)
-            .map(|p| p.probe(ProbeOrigin::Holder).map(|p| p.to()))
+            .map(|p| p.probe(ProbeOrigin::Owner).map(|p| p.to()))
             .collect()
     }
 
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_connects_to_its_own_port_or_that_of_the_server_where_the_server_is() {
+    fn a_check_uses_its_own_port_or_the_servers() {
         let to = |ip: [u8; 4], port: u16| Some(SocketAddr::from((ip, port)));
         assert_eq!(
             probed(&facts(None)),
@@ -299,7 +299,7 @@ mod tests {
     /// As in HAProxy, no header is sent if the check uses another address or port than clients do.
     #[test]
     fn probe_sends_a_proxy_header_only_to_client_ports() {
-        let said = |own: Option<u16>, asked: Option<u16>, addr: Option<IpAddr>, send_proxy| {
+        let text = |own: Option<u16>, asked: Option<u16>, addr: Option<IpAddr>, send_proxy| {
             let mut facts = (*facts(None)).clone();
             let config = std::sync::Arc::make_mut(&mut facts.config);
             config.frontends = vec![crate::testing::frontend("f", "b", 5012)];
@@ -316,14 +316,14 @@ mod tests {
             });
             let place = on_node(&facts, node(1)).next().unwrap();
             let source = SocketAddr::from(([10, 0, 0, 2], 40_000));
-            place.probe(ProbeOrigin::Holder).unwrap().greeting(source)
+            place.probe(ProbeOrigin::Owner).unwrap().greeting(source)
         };
         let v1 = SendProxy::V1;
         let line = |port| format!("PROXY TCP4 10.0.0.2 10.0.0.1 40000 {port}\r\n").into_bytes();
-        assert_eq!(said(Some(80), None, None, v1), line(80));
-        assert_eq!(said(Some(80), Some(80), None, v1), line(80));
-        assert_eq!(said(None, Some(5012), None, v1), line(5012));
-        let v2 = said(Some(80), None, None, SendProxy::V2);
+        assert_eq!(text(Some(80), None, None, v1), line(80));
+        assert_eq!(text(Some(80), Some(80), None, v1), line(80));
+        assert_eq!(text(None, Some(5012), None, v1), line(5012));
+        let v2 = text(Some(80), None, None, SendProxy::V2);
         assert!(v2.starts_with(b"\r\n\r\n\0\r\nQUIT\n\x20") && v2.len() == 16);
         let elsewhere = Some([10, 0, 0, 9].into());
         for (own, asked, addr, version) in [
@@ -332,8 +332,8 @@ mod tests {
             (Some(80), None, elsewhere, v1),
             (Some(80), None, None, SendProxy::Off),
         ] {
-            let said = said(own, asked, addr, version);
-            assert!(said.is_empty(), "{own:?} {asked:?} {addr:?}");
+            let text = text(own, asked, addr, version);
+            assert!(text.is_empty(), "{own:?} {asked:?} {addr:?}");
         }
     }
 
@@ -346,7 +346,7 @@ mod tests {
         };
         let probe = place.probe(ProbeOrigin::Node).unwrap();
         assert_eq!(
-            of(&facts, place.id).unwrap().probe(ProbeOrigin::Holder),
+            of(&facts, place.id).unwrap().probe(ProbeOrigin::Owner),
             Some(probe.clone())
         );
         assert_eq!(

@@ -123,7 +123,7 @@ pub enum Weight {
 
 /// The recorded VIP owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct HolderRecord {
+pub struct OwnerRecord {
     pub node: NodeId,
     pub epoch: Epoch,
     pub since: Timestamp,

@@ -47,7 +47,8 @@ pub struct FormerMember {
     /// Its administrative state, which applies again when it rejoins.
     pub admin: Option<AdminRecord>,
     /// Its labels. Its label servers and their states are retained.
-    pub belongings: NodeLabels,
+    #[serde(rename = "belongings")]
+    pub node_labels: NodeLabels,
 }
 
 impl Facts {
@@ -152,20 +153,20 @@ impl Facts {
         let members = std::mem::replace(&mut self.members, Arc::new(members));
         for (id, known) in members.iter() {
             self.ban_node(*id, at);
-            let belongings = Arc::make_mut(&mut self.belongings).remove(id);
-            let belongings = belongings.unwrap_or_default();
+            let node_labels = Arc::make_mut(&mut self.node_labels).remove(id);
+            let node_labels = node_labels.unwrap_or_default();
             if known.name == member.name {
-                self.set_labels(member.id, belongings.clone());
+                self.set_labels(member.id, node_labels.clone());
             }
             let gone = FormerMember {
-                belongings,
+                node_labels,
                 name: known.name.clone(),
                 listen: known.listen,
                 admin: self.node_admin.remove(id),
             };
             former.insert(*id, gone);
         }
-        (self.holder, self.maintenance) = (None, None);
+        (self.owner, self.maintenance) = (None, None);
         // The latest sign-outs may have been lost.
         Arc::make_mut(&mut self.trust).clear_sessions();
         // All members of the new generation are created with the same timers.
@@ -193,7 +194,7 @@ impl Facts {
         let back: BTreeMap<NodeId, FormerMember> = back;
         for was in back.into_values() {
             self.node_admin.extend(was.admin.map(|a| (member.id, a)));
-            self.set_labels(member.id, was.belongings);
+            self.set_labels(member.id, was.node_labels);
         }
     }
 
@@ -214,11 +215,11 @@ impl Facts {
             return Err(Rejection::NameTaken(new.name.clone()));
         }
         let admin = self.node_admin.remove(&old);
-        let belongings = self.belongings.get(&old).cloned();
+        let node_labels = self.node_labels.get(&old).cloned();
         self.delete_member(old, at, by)?;
         self.node_admin.extend(admin.map(|a| (new.id, a)));
         // Its label servers and their states persist across the replacement.
-        Arc::make_mut(&mut self.belongings).extend(belongings.map(|b| (new.id, b)));
+        Arc::make_mut(&mut self.node_labels).extend(node_labels.map(|b| (new.id, b)));
         Ok(())
     }
 

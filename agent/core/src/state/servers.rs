@@ -119,12 +119,12 @@ impl Facts {
         self.adjust(server, |a| a.agent = says.clone());
         // Weight changes follow the load and would flood the event log.
         if (before.admin, &before.down) != (says.admin, &says.down) {
-            let said = match (&says.down, says.admin) {
+            let state = match (&says.down, says.admin) {
                 (Some(why), _) => format!("down ({why})"),
                 (None, admin) => format!("up, {}", admin.word()),
             };
             let server = names.concat();
-            self.event(at, EventKind::AgentSaid { server, said }, "");
+            self.event(at, EventKind::AgentReported { server, state }, "");
         }
         Ok(Outcome::Done)
     }

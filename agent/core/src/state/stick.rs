@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn a_binding_lives_at_least_expire_after_its_last_use_and_a_quarter_more_at_most() {
+    fn a_binding_expires_at_most_a_quarter_late_and_never_early() {
         let used = entry(0);
         for (last_use, dead_at) in [(0, 10_000), (1_000, 11_000), (2_499, 12_499)] {
             assert!(!used.wants_refresh(Timestamp(last_use)), "not recorded");

@@ -114,7 +114,7 @@ fn old_epoch_cannot_become_vip_owner() {
     let mut log = Log::new();
     log.ok(vip_owner(2, 5, "elected"));
     assert!(log.apply(vip_owner(1, 4, "late")).is_err());
-    assert_eq!(log.state.facts.holder.as_ref().unwrap().node, node(2));
+    assert_eq!(log.state.facts.owner.as_ref().unwrap().node, node(2));
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn restore_keeps_the_cluster_but_not_its_nodes() {
     );
     assert_eq!(after.server_admin, before.server_admin);
     assert_eq!(after.members.keys().collect::<Vec<_>>(), [&node(7)]);
-    assert!(after.node_admin.is_empty() && after.holder.is_none());
+    assert!(after.node_admin.is_empty() && after.owner.is_none());
     assert_eq!((before.generation(), after.generation()), (1, 2));
     let recovery = after.recovery.as_ref().unwrap();
     assert_eq!((recovery.node, recovery.former.len()), (node(7), 3));

@@ -517,7 +517,7 @@ impl Facts {
             // Its agent may have been replaced between the two attempts.
             check_kinds(self.written(), std::iter::once(member))?;
             let (id, version) = (known.id, member.version.clone());
-            return self.describe_member(id, &version, member.speaks, &member.checks, at);
+            return self.describe_member(id, &version, member.record_versions, &member.checks, at);
         }
         let by = self
             .trust
@@ -549,7 +549,7 @@ impl Facts {
         let known = self.members.get(&member.id)?;
         let same_but_for_agent = Member {
             version: known.version.clone(),
-            speaks: known.speaks,
+            record_versions: known.record_versions,
             checks: known.checks.clone(),
             ..member.clone()
         };

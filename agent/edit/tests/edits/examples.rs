@@ -315,7 +315,7 @@ fn the_key_in_a_combined_check_is_changed_but_not_shown() {
 }
 
 #[test]
-fn templates_keep_their_label_and_share_a_stick_table_on_the_same_machines() {
+fn templates_keep_their_label_and_share_a_stick_table() {
     assert!(with_service("paragon-management", &[]).contains("label = \"management\""));
     let (old, job) = (
         with_service("paragon", &[]),

@@ -279,7 +279,7 @@ fn removing_a_service_keeps_what_the_others_use() {
         let Some(gone) = old
             .frontends
             .choose(random)
-            .filter(|_| old.whens.is_empty() && !text.contains("track ="))
+            .filter(|_| old.triggers.is_empty() && !text.contains("track ="))
         else {
             return;
         };

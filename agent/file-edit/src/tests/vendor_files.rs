@@ -28,7 +28,7 @@ fn a_list_follows_javas_separators_and_continuation_lines() {
 }
 
 #[test]
-fn a_template_with_a_blank_in_its_key_matches_up_to_the_equals_sign() {
+fn a_key_with_a_blank_matches_up_to_the_equals_sign() {
     let editor = Editor::list("print servers={address}").unwrap();
     let after = edited(&editor, b"print servers = a\n").unwrap();
     assert_eq!(after, "print servers = a,192.0.2.11\n");

@@ -51,7 +51,7 @@ fn the_address_survives_two_lost_lease_renewals() {
 }
 
 #[test]
-fn the_agent_removes_the_address_when_the_lease_ends_even_without_a_lifetime() {
+fn lease_expiry_removes_an_address_that_has_no_lifetime() {
     let mut node = Node::new();
     node.stack.state().ignores_lifetimes = true;
     node.hold(0);
@@ -63,7 +63,7 @@ fn the_agent_removes_the_address_when_the_lease_ends_even_without_a_lifetime() {
 }
 
 #[test]
-fn an_address_that_was_added_after_a_pause_is_removed_in_the_same_step() {
+fn an_address_added_after_a_pause_is_removed_at_once() {
     let mut node = Node::new();
     node.stack.state().add_takes = Duration::from_secs(5);
     node.hold(0);
@@ -101,7 +101,7 @@ fn a_deleted_address_is_restored() {
 }
 
 #[test]
-fn the_address_of_an_earlier_run_is_removed_and_a_static_one_stays() {
+fn a_leftover_address_is_removed_and_a_static_one_stays() {
     for is_static in [false, true] {
         let mut node = Node::new();
         node.stack.state().ignores_lifetimes = is_static;

@@ -7,6 +7,7 @@ use super::peer_addresses::PeerAddresses;
 use super::types::{Runtime, Types, Vote};
 use crate::environment::{Boxed, CallError, CallTarget, Environment};
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::VersionRange;
 use ha_core::control::history::{
@@ -24,7 +25,7 @@ use openraft::{RaftMetrics, ServerState};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -46,7 +47,7 @@ type MetricsReceiver<R> = WatchReceiverOf<Types<R>, Metrics<R>>;
 /// One node's protection against being, or following, a reverted or cloned node.
 pub struct HistoryGuard<R: Runtime> {
     me: NodeId,
-    speaks: VersionRange,
+    record_versions: VersionRange,
     env: Environment,
     machine: StateMachine<R>,
     peer_addresses: PeerAddresses,
@@ -73,14 +74,14 @@ struct GuardState {
 impl<R: Runtime> HistoryGuard<R> {
     pub(super) fn new(
         me: NodeId,
-        speaks: VersionRange,
+        record_versions: VersionRange,
         env: Environment,
         machine: StateMachine<R>,
         peer_addresses: PeerAddresses,
     ) -> Self {
         HistoryGuard {
             me,
-            speaks,
+            record_versions,
             env,
             machine,
             peer_addresses,
@@ -479,7 +480,7 @@ impl<R: Runtime> HistoryGuard<R> {
         let Some(bytes) = self.env.store.read(index..index.saturating_add(1))?.pop() else {
             return Ok(None);
         };
-        let entry: Entry = ha_record::decode(self.speaks, &bytes)?;
+        let entry: Entry = ha_record::decode(self.record_versions, &bytes)?;
         let (term, proposed_at) = match &entry.payload {
             Payload::Command(stamped) => (entry.id.term, stamped.at),
             Payload::Blank | Payload::Membership(_) => (entry.id.term, Timestamp::default()),
@@ -491,7 +492,7 @@ impl<R: Runtime> HistoryGuard<R> {
     /// The end of the log, read from the store because metrics lag behind it.
     pub(super) fn last_entry(&self) -> io::Result<LogId> {
         let stored = match self.env.store.last()? {
-            Some(bytes) => ha_record::decode::<Entry>(self.speaks, &bytes)?.id,
+            Some(bytes) => ha_record::decode::<Entry>(self.record_versions, &bytes)?.id,
             None => LogId::default(),
         };
         let applied = self.machine.read();
@@ -506,7 +507,7 @@ impl<R: Runtime> HistoryGuard<R> {
     }
 
     fn state(&self) -> MutexGuard<'_, GuardState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

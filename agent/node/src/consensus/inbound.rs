@@ -3,22 +3,17 @@
 use super::convert::RecordConvert;
 use super::types::{Runtime, Snapshot, SnapshotMeta, Types, Vote};
 use super::validate::Validate;
-use super::{Consensus, SharedPromise};
+use super::{Consensus, SharedGrant};
 use crate::environment::Call;
 use ha_core::base::id::NodeId;
-use ha_core::control::lease::{Ballot, Lease, Promise, ReleaseOutcome, VoteDecision};
+use ha_core::base::sync::lock;
+use ha_core::control::lease::{Ballot, Lease, ReleaseOutcome, VoteDecision};
 use ha_record::lease::Released;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest};
 use std::cmp::Ordering;
 use std::fmt::Display;
 use std::io;
-use std::sync::{MutexGuard, PoisonError};
-
-/// Ignores lock poisoning: a [`Promise`] is always consistent between two calls.
-pub(crate) fn lock(promise: &SharedPromise) -> MutexGuard<'_, Promise> {
-    promise.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 impl<R: Runtime> Consensus<R> {
     /// Handles a request from peer `from`. An error fails only that call, unless the request
@@ -77,7 +72,7 @@ impl<R: Runtime> Consensus<R> {
             Call::Merge => self.receive_backlog(body).map(|()| Vec::new()),
             Call::Release => {
                 let release: Lease = self.versions.decode_from(from, body)?;
-                let outcome = lock(&self.promise).on_release(from, release);
+                let outcome = lock(&self.grant).on_release(from, release);
                 if outcome == ReleaseOutcome::Refused {
                     let why = "the sender or term does not match this node's lease grant";
                     self.warn_rejected(from, call, &why);
@@ -151,7 +146,7 @@ impl<R: Runtime> Consensus<R> {
             return Err(io::Error::other(why));
         }
         let term = request.vote.leader_id.term;
-        if lock(&self.promise).vote_in(self.env.clock.now(), from, term, ballot)
+        if lock(&self.grant).vote_in(self.env.clock.now(), from, term, ballot)
             == VoteDecision::Refuse
         {
             tracing::trace!(%from, term, ?ballot, "vote refused: lease is granted to another node");
@@ -166,7 +161,7 @@ impl<R: Runtime> Consensus<R> {
         }
         // The pending vote must be cleared on every path, including when this future is dropped.
         let mut note = VoteNote {
-            promise: self.promise.clone(),
+            grant: self.grant.clone(),
             answered: 0,
         };
         let response = self.raft.vote(request).await.map_err(io::Error::other)?;
@@ -177,11 +172,11 @@ impl<R: Runtime> Consensus<R> {
 }
 
 struct VoteNote {
-    promise: SharedPromise,
+    grant: SharedGrant,
     answered: u64,
 }
 impl Drop for VoteNote {
     fn drop(&mut self) {
-        lock(&self.promise).vote_answered(self.answered);
+        lock(&self.grant).vote_answered(self.answered);
     }
 }

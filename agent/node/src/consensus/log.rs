@@ -58,11 +58,12 @@ impl<R: Runtime> Log<R> {
 
     /// A record of a newer version halts the node. It is never skipped or removed.
     fn decode<T: RecordConvert>(&self, bytes: &[u8]) -> io::Result<T> {
-        let record = ha_record::decode(self.versions.speaks(), bytes).inspect_err(|e| {
-            if let RecordError::Newer { found, .. } = e {
-                self.versions.halt(*found);
-            }
-        })?;
+        let record =
+            ha_record::decode(self.versions.record_versions(), bytes).inspect_err(|e| {
+                if let RecordError::Newer { found, .. } = e {
+                    self.versions.halt(*found);
+                }
+            })?;
         Ok(T::from_record(record)?)
     }
 
@@ -270,7 +271,7 @@ mod tests {
     use openraft_rt_tokio::TokioRuntime;
 
     #[tokio::test]
-    async fn the_size_of_the_log_is_known_after_a_restart_and_a_purge() {
+    async fn the_log_size_survives_a_restart_and_a_purge() {
         let version = RecordVersion(1);
         let entry = |index| {
             let (id, payload) = (ha_record::vote::LogId { term: 1, index }, Payload::Blank);
@@ -338,8 +339,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_entry_of_a_newer_version_halts_the_node_and_stays_in_the_log() {
-        let speaks = |max| VersionRange {
+    async fn a_newer_entry_halts_the_node_and_stays_in_the_log() {
+        let record_versions = |max| VersionRange {
             min: RecordVersion(1),
             max: RecordVersion(max),
         };
@@ -363,7 +364,10 @@ mod tests {
             ..Batch::default()
         };
         store.write(batch, None).unwrap();
-        let (old, new) = (Versions::of(speaks(1)), Versions::of(speaks(2)));
+        let (old, new) = (
+            Versions::of(record_versions(1)),
+            Versions::of(record_versions(2)),
+        );
         let mut log = Log::<TokioRuntime>::new(store.clone(), new.clone());
         assert_eq!(log.try_get_log_entries(1..3).await.unwrap().len(), 2);
         let mut log = Log::<TokioRuntime>::new(store.clone(), old.clone());

@@ -15,6 +15,7 @@ use super::versions::Versions;
 use crate::fin_timeouts;
 use crate::log_store::{LogStore, StoredSnapshot};
 use futures_util::{Stream, TryStreamExt};
+use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
 use ha_core::base::version::RecordVersion;
 use ha_core::state::command::{Command, StampedCommand};
@@ -25,7 +26,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Receives the bindings at startup and after each entry or snapshot, in order. Must not block.
 pub type StickListener = Arc<dyn Fn(StickTable) + Send + Sync>;
@@ -162,7 +163,7 @@ impl<R: Runtime> StateMachine<R> {
                 io::Error::other("the log store closed before the active version was saved")
             })??;
         }
-        if self.versions.speaks().contains(version) {
+        if self.versions.record_versions().contains(version) {
             Ok(())
         } else {
             Err(self.versions.halt(version).into())
@@ -192,14 +193,12 @@ impl<R: Runtime> StateMachine<R> {
     }
 
     fn published(&self) -> MutexGuard<'_, AppliedState> {
-        self.published
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.published)
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner<R>> {
         // A panic while applying has already stopped Raft on this node. Reading is still safe.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 
     /// Captures the contents of a snapshot by copying pointers.
@@ -349,12 +348,12 @@ impl<R: Runtime> RaftStateMachine<Types<R>> for StateMachine<R> {
 }
 
 fn header_of<R: Runtime>(versions: &Versions, header: &[u8]) -> io::Result<SnapshotMeta<R>> {
-    let header = ha_record::decode(versions.speaks(), header)?;
+    let header = ha_record::decode(versions.record_versions(), header)?;
     Ok(SnapshotMeta::<R>::from_record(header)?)
 }
 
 fn state_of(versions: &Versions, data: &[u8]) -> io::Result<ClusterState> {
-    let state = ha_record::decode(versions.speaks(), data).inspect_err(|e| {
+    let state = ha_record::decode(versions.record_versions(), data).inspect_err(|e| {
         if let RecordError::Newer { found, .. } = e {
             versions.halt(*found);
         }

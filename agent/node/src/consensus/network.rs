@@ -1,5 +1,6 @@
 //! Sends openraft's requests to peers, including the guard on outbound votes.
 
+use super::SharedGrant;
 use super::ack_tracker::AckTracker;
 use super::convert::RecordConvert;
 use super::history::HistoryGuard;
@@ -9,9 +10,9 @@ use super::types::{Runtime, Snapshot, SnapshotMeta, Types, Vote};
 use super::validate::{InvalidMessage, Validate};
 use super::versions::Versions;
 use super::warning_throttle::WarningThrottle;
-use super::{SharedPromise, lock};
 use crate::environment::{Call, CallError, CallTarget, Environment};
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::control::lease::{Ballot, VoteDecision};
 use ha_record::RecordError;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -46,7 +47,7 @@ pub struct Network<R: Runtime> {
     pub(super) env: Environment,
     pub(super) history: Arc<HistoryGuard<R>>,
     pub(super) me: NodeId,
-    pub(super) promise: SharedPromise,
+    pub(super) grant: SharedGrant,
     pub(super) versions: Versions,
     pub(super) peer_addresses: PeerAddresses,
     pub(super) acknowledged: AckTracker,
@@ -60,7 +61,7 @@ pub struct Peer<R: Runtime> {
     env: Environment,
     history: Arc<HistoryGuard<R>>,
     me: NodeId,
-    promise: SharedPromise,
+    grant: SharedGrant,
     versions: Versions,
     peer_addresses: PeerAddresses,
     acknowledged: AckTracker,
@@ -87,7 +88,7 @@ impl<R: Runtime> RaftNetworkFactory<Types<R>> for Network<R> {
             env: self.env.clone(),
             history: self.history.clone(),
             me: self.me,
-            promise: self.promise.clone(),
+            grant: self.grant.clone(),
             versions: self.versions.clone(),
             peer_addresses: self.peer_addresses.clone(),
             acknowledged: self.acknowledged.clone(),
@@ -205,7 +206,7 @@ impl<R: Runtime> Peer<R> {
         rpc: VoteRequest<Types<R>>,
         within: Duration,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
-        let gate = lock(&self.promise).vote_out(
+        let gate = lock(&self.grant).vote_out(
             self.env.clock.now(),
             self.me,
             rpc.vote.leader_id.term,

@@ -6,10 +6,11 @@
 //! peer's certificate, so a wrong address only causes a failed call.
 
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::state::Facts;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The current peer addresses, shared by everything that opens connections.
 #[derive(Clone)]
@@ -68,10 +69,7 @@ impl PeerAddresses {
         &self,
         facts: &Facts,
     ) -> MutexGuard<'_, BTreeMap<NodeId, AdvertisedAddress>> {
-        let mut all = self
-            .advertised
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut all = lock(&self.advertised);
         let in_log = |node: &NodeId| facts.members.get(node).map(|m| m.listen);
         all.retain(|node, advertised| in_log(node) == Some(advertised.instead_of));
         all
@@ -97,7 +95,7 @@ mod tests {
                 address: at(host).ip(),
                 role: Role::Server,
                 version: String::new(),
-                speaks: ha_core::base::version::CURRENT,
+                record_versions: ha_core::base::version::CURRENT,
                 checks: BTreeSet::new(),
             };
             let members = Arc::new(BTreeMap::from([(node(1), member)]));

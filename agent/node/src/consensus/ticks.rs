@@ -53,10 +53,10 @@ impl<R: Runtime> Consensus<R> {
     /// Pauses or resumes the tick, and returns whether a heartbeat is due. Call it on every event,
     /// several times per failover timeout, and by [`Heartbeats::latest`].
     pub fn update_tick(&self, heartbeats: &mut Heartbeats) -> bool {
-        let (now, promised) = (self.env.clock.now(), self.promised_to());
-        let paused = promised.is_some_and(|to| self.can_remain_leader(to));
+        let (now, granted) = (self.env.clock.now(), self.granted_to());
+        let paused = granted.is_some_and(|to| self.can_remain_leader(to));
         self.raft.runtime_config().tick(!paused);
-        if !paused || promised != Some(self.me) {
+        if !paused || granted != Some(self.me) {
             heartbeats.latest = None;
             return false;
         }

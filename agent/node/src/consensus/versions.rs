@@ -11,12 +11,13 @@
 
 use crate::log_store::LogStore;
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::base::version::{RecordVersion, VersionRange};
 use ha_record::{Record, RecordError, sender_versions, version_of};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Maximum tracked peers; more than a cluster has.
 const PEERS_MAX: usize = 256;
@@ -27,17 +28,17 @@ pub struct Versions(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    speaks: VersionRange,
+    record_versions: VersionRange,
     active: AtomicU32,
     peers: Mutex<BTreeMap<NodeId, VersionRange>>,
     halted: Mutex<Option<String>>,
 }
 
 impl Versions {
-    /// The initial state for a build that supports `speaks`.
-    pub fn of(speaks: VersionRange) -> Versions {
+    /// The initial state for a build with these record versions.
+    pub fn of(record_versions: VersionRange) -> Versions {
         Versions(Arc::new(Inner {
-            speaks,
+            record_versions,
             active: AtomicU32::new(0),
             peers: Mutex::default(),
             halted: Mutex::default(),
@@ -45,13 +46,13 @@ impl Versions {
     }
 
     /// The versions that this build supports.
-    pub fn speaks(&self) -> VersionRange {
-        self.0.speaks
+    pub fn record_versions(&self) -> VersionRange {
+        self.0.record_versions
     }
 
     /// The version for stored records: the active one, or the oldest until that is known.
     pub fn writes(&self) -> RecordVersion {
-        RecordVersion(self.0.active.load(Ordering::Acquire)).max(self.0.speaks.min)
+        RecordVersion(self.0.active.load(Ordering::Acquire)).max(self.0.record_versions.min)
     }
 
     /// Sets the active version after applying an entry or snapshot.
@@ -65,7 +66,7 @@ impl Versions {
     /// The message has a field that the peer's version lacks. Senders leave such fields empty until
     /// that version is active.
     pub fn encode_for<T: Record>(&self, peer: NodeId, message: &T) -> Result<Vec<u8>, RecordError> {
-        ha_record::encode_message(self.to(peer), self.0.speaks, message)
+        ha_record::encode_message(self.to(peer), self.0.record_versions, message)
     }
 
     /// Decodes a peer's message. The peer's supported versions are noted even if decoding fails.
@@ -74,7 +75,7 @@ impl Versions {
     /// The message is malformed or has a newer version.
     pub fn decode_from<T: Record>(&self, peer: NodeId, bytes: &[u8]) -> Result<T, RecordError> {
         self.note_version(peer, bytes);
-        ha_record::decode_message(self.0.speaks, bytes)
+        ha_record::decode_message(self.0.record_versions, bytes)
     }
 
     /// Notes the peer's supported versions without decoding the message.
@@ -87,14 +88,14 @@ impl Versions {
     /// Handles an unreadable message from the leader. If the envelope has a supported version, its
     /// contents use a version that was activated without this node, and the node halts.
     pub(super) fn halt_if_unsupported(&self, bytes: &[u8], why: &RecordError) {
-        let carried = version_of(bytes).is_some_and(|v| v <= self.0.speaks.max);
+        let carried = version_of(bytes).is_some_and(|v| v <= self.0.record_versions.max);
         if let (RecordError::Newer { found, .. }, true) = (why, carried) {
             self.halt(*found);
         }
     }
 
     fn to(&self, peer: NodeId) -> RecordVersion {
-        let (own, peers) = (self.0.speaks, self.peers());
+        let (own, peers) = (self.0.record_versions, self.peers());
         peers
             .get(&peer)
             .map_or(own.min, |s| own.max.min(s.max).max(own.min))
@@ -117,30 +118,26 @@ impl Versions {
     }
 
     fn peers(&self) -> MutexGuard<'_, BTreeMap<NodeId, VersionRange>> {
-        self.0.peers.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.peers)
     }
 
     /// Halts the node because the next record has an unsupported version. None of it was applied.
     pub(super) fn halt(&self, needed: RecordVersion) -> RecordError {
-        let why = unsupported_message(needed, self.0.speaks);
-        let mut halted = self.0.halted.lock().unwrap_or_else(PoisonError::into_inner);
+        let why = unsupported_message(needed, self.0.record_versions);
+        let mut halted = lock(&self.0.halted);
         if halted.is_none() {
             tracing::warn!(error = why, "node halted");
             *halted = Some(why);
         }
         RecordError::Newer {
             found: needed,
-            speaks: self.0.speaks,
+            record_versions: self.0.record_versions,
         }
     }
 
     /// Why the node halted, if it did.
     pub fn halted(&self) -> Option<String> {
-        self.0
-            .halted
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        lock(&self.0.halted).clone()
     }
 
     /// Checks that this build can start on `store`.
@@ -149,18 +146,18 @@ impl Versions {
     /// The cluster's active version is unsupported.
     pub fn check(&self, store: &dyn LogStore) -> io::Result<()> {
         match store.active()? {
-            Some(active) if !self.0.speaks.contains(active) => Err(io::Error::new(
+            Some(active) if !self.0.record_versions.contains(active) => Err(io::Error::new(
                 io::ErrorKind::Unsupported,
-                unsupported_message(active, self.0.speaks),
+                unsupported_message(active, self.0.record_versions),
             )),
             _ => Ok(()),
         }
     }
 }
 
-fn unsupported_message(needed: RecordVersion, speaks: VersionRange) -> String {
+fn unsupported_message(needed: RecordVersion, record_versions: VersionRange) -> String {
     format!(
-        "the cluster uses data format version {needed}, but this node's ha-agent supports {speaks}: install an ha-agent that supports version {needed} on this node. No data of that version was applied, and the Raft log is intact"
+        "the cluster uses data format version {needed}, but this node's ha-agent supports {record_versions}: install an ha-agent that supports version {needed} on this node. No data of that version was applied, and the Raft log is intact"
     )
 }
 
@@ -169,7 +166,7 @@ mod tests {
     use super::*;
     use ha_record::lease::Released;
 
-    fn speaks(min: u32, max: u32) -> VersionRange {
+    fn record_versions(min: u32, max: u32) -> VersionRange {
         VersionRange {
             min: RecordVersion(min),
             max: RecordVersion(max),
@@ -182,12 +179,15 @@ mod tests {
 
     #[test]
     fn a_peer_gets_the_oldest_version_at_first_and_after_a_failure() {
-        let (old, new) = (Versions::of(speaks(1, 1)), Versions::of(speaks(1, 2)));
+        let (old, new) = (
+            Versions::of(record_versions(1, 1)),
+            Versions::of(record_versions(1, 2)),
+        );
         let (me, peer) = (node(1), node(2));
         let first = new.encode_for(peer, &Released).unwrap();
         assert_eq!(version_of(&first), Some(RecordVersion(1)));
         // The receiver learns the sender's versions from the first message.
-        let other = Versions::of(speaks(1, 3));
+        let other = Versions::of(record_versions(1, 3));
         other.decode_from::<Released>(me, &first).unwrap();
         let answer = other.encode_for(me, &Released).unwrap();
         assert_eq!(version_of(&answer), Some(RecordVersion(2)));
@@ -211,7 +211,10 @@ mod tests {
     #[test]
     fn an_entry_of_a_newer_version_halts_the_node_with_a_reason() {
         use ha_record::entry::{Entry, Payload};
-        let (old, new) = (Versions::of(speaks(1, 1)), Versions::of(speaks(1, 2)));
+        let (old, new) = (
+            Versions::of(record_versions(1, 1)),
+            Versions::of(record_versions(1, 2)),
+        );
         let append = ha_record::peer::Append {
             vote: Default::default(),
             previous: None,

@@ -14,6 +14,7 @@
 //! | a failed or successful connect | nothing: it is one sample of many |
 
 use super::iterations::{Iteration, IterationStats, SlowestIterations};
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::{Controller, Event, RaftStatus};
 use ha_core::control::recorder::{Observation, ObservationKind};
@@ -224,7 +225,7 @@ impl Inbox {
 
 impl LatestInputs {
     fn pending(&self) -> MutexGuard<'_, PendingInputs> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.pending)
     }
 
     fn take(&self) -> Option<Input> {
@@ -318,18 +319,18 @@ mod tests {
     async fn level_triggered_inputs_do_not_starve_the_queue() {
         let (handle, mut inbox) = channel();
         for n in 0..10 {
-            handle.send(Event::Promised {
+            handle.send(Event::LeaseGranted {
                 to: NodeId::from_random(n),
             });
         }
-        let mut promised = 0;
+        let mut granted = 0;
         for _ in 0..20 {
             handle.applied();
             if let Some(Input::Event(_)) = inbox.next().await {
-                promised += 1;
+                granted += 1;
             }
         }
-        assert_eq!(promised, 10);
+        assert_eq!(granted, 10);
     }
 
     #[tokio::test(start_paused = true)]
@@ -339,8 +340,8 @@ mod tests {
             handle.send(Event::ConnectFailed(ServerId(n)));
         }
         let sender = handle.clone();
-        let (told, found) = tokio::join!(sender.send_reliably(Event::Tick), all(&mut inbox));
-        assert!(told);
+        let (sent, found) = tokio::join!(sender.send_reliably(Event::Tick), all(&mut inbox));
+        assert!(sent);
         let ticks = events(&found).into_iter().filter(|e| **e == Event::Tick);
         assert_eq!(ticks.count(), 1);
     }

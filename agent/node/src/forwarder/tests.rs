@@ -288,7 +288,7 @@ async fn without_direct_frontends_the_task_removes_leftovers_and_then_sleeps() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_newest_plan_wins_and_a_slow_install_keeps_only_a_standby_from_the_vip() {
+async fn the_newest_plan_wins_and_slow_installs_block_only_standbys() {
     let lab = Lab::start(facts(1, Phase::Joining), 0);
     lab.kernel().install_time = Duration::from_secs(3);
     let changes = lab.link.subscribe();
@@ -431,7 +431,7 @@ async fn a_count_from_before_the_table_is_neither_reported_nor_acted_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_owner_binds_seen_clients_and_it_polls_once_more_at_the_release() {
+async fn only_the_owner_binds_clients_and_polls_again_at_release() {
     let lab = Lab::start(facts(1, Phase::Active), 0);
     let see = |n| {
         lab.kernel().seen.push(SeenClient {
@@ -455,7 +455,7 @@ async fn only_the_owner_binds_seen_clients_and_it_polls_once_more_at_the_release
 }
 
 #[test]
-fn lack_of_support_is_reported_from_version_2_and_matters_only_with_a_direct_frontend() {
+fn missing_support_is_reported_and_affects_only_direct_frontends() {
     let link = ForwarderLink::new(Some("it runs on Windows".into()));
     assert_eq!(link.report(&Facts::default()), Default::default());
     let (report, why_not) = link.report(&without_direct_mode());

@@ -57,7 +57,7 @@ fn facts(ports: &[u16], check: &Check) -> (Facts, NodeId) {
         address: [10, 0, 0, 1].into(),
         role: Role::Server,
         version: String::new(),
-        speaks: ha_core::base::version::CURRENT,
+        record_versions: ha_core::base::version::CURRENT,
         checks: CheckKind::known_set(),
     };
     let server = |port: &u16| Server {

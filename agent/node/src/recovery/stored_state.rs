@@ -144,18 +144,18 @@ mod tests {
 
     fn put(store: &MemoryStore, put: Vec<(u64, Vec<u8>)>) {
         let (done, waiting) = mpsc::channel();
-        let tell = Box::new(move |r| drop(done.send(r)));
+        let callback = Box::new(move |r| drop(done.send(r)));
         let batch = Batch {
             put,
             ..Batch::default()
         };
-        store.write(batch, Some(tell)).unwrap();
+        store.write(batch, Some(callback)).unwrap();
         waiting.recv().unwrap().unwrap();
     }
 
     /// The snapshot ends inside the remaining log, as after a purge that keeps some entries.
     #[test]
-    fn a_snapshot_and_the_entries_after_it_are_read_to_their_end_and_a_gap_is_refused() {
+    fn snapshot_and_entries_are_read_fully_and_gaps_are_refused() {
         let store = MemoryStore::default();
         let empty = StoredState::read(&store).unwrap();
         assert_eq!(

@@ -192,7 +192,7 @@ async fn pagerduty_gets_one_alert_per_condition_and_resolves_it() {
 }
 
 #[tokio::test]
-async fn a_rate_limit_in_the_middle_of_a_message_repeats_only_one_request() {
+async fn a_rate_limit_mid_message_repeats_only_one_request() {
     let mut count = 0;
     let limited = move |request: &Request| {
         count += 1;

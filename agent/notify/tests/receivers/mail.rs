@@ -68,7 +68,7 @@ async fn replies_are_classified() {
 }
 
 #[tokio::test]
-async fn the_reply_to_the_final_dot_may_take_longer_than_all_other_timeouts() {
+async fn the_reply_to_the_final_dot_has_the_longest_timeout() {
     assert!(Timeouts::DEFAULT.smtp_data >= Duration::from_secs(600));
     let short = Duration::from_secs(2);
     let timeouts = Timeouts {

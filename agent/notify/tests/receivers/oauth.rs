@@ -50,7 +50,7 @@ fn channel(server: &SmtpMock, endpoint: &HttpMock) -> NotifyChannel {
 }
 
 #[tokio::test]
-async fn a_token_comes_through_the_proxy_and_is_used_until_it_nearly_expires() {
+async fn a_token_is_fetched_through_the_proxy_and_cached() {
     for (expires_in, tokens) in [(3599, [1, 1]), (60, [1, 2])] {
         let (server, proxy) = (SmtpMock::replying(&[]).await, HttpMock::proxy().await);
         let endpoint = token_endpoint(expires_in).await;

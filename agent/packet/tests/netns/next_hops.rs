@@ -31,7 +31,7 @@ fn replies_go_to_the_arp_address_of_a_client_or_router() {
 }
 
 #[test]
-fn a_client_that_answers_no_arp_is_served_at_the_source_of_its_frames() {
+fn a_client_without_arp_replies_is_served_at_its_source_mac() {
     let Some(lab) = Lab::new() else { return };
     add_switch_rule(&lab, "iifname to-c ether type arp drop");
     lab.sh(

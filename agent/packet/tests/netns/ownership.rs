@@ -103,7 +103,7 @@ fn probes_find_another_user_of_the_address_and_beacons_arrive() {
 }
 
 #[test]
-fn a_conflict_is_reported_and_the_policy_decides_who_yields() {
+fn a_conflict_is_reported_and_resolved_by_the_policy() {
     let Some(lab) = Lab::new() else { return };
     let mut a = lab.owner("a");
     let mut b = lab.node("b", |settings| settings.on_conflict = ConflictPolicy::Yield);
@@ -126,7 +126,7 @@ fn a_port_that_does_not_forward_is_silent_and_loses_its_gateway() {
 }
 
 #[test]
-fn a_connection_survives_carrier_loss_and_a_new_mac_and_a_new_adapter_is_opened() {
+fn carrier_loss_a_new_mac_and_a_new_adapter_are_handled() {
     let Some(lab) = Lab::new() else { return };
     let mut a = lab.owner("a");
     let stream = lab.connect("c", VIP, 7).unwrap();

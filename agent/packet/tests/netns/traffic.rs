@@ -160,7 +160,7 @@ fn a_listener_opens_a_further_port_until_it_is_dropped() {
 }
 
 #[test]
-fn vips_on_two_adapters_are_served_and_a_removed_one_resets_its_clients() {
+fn two_adapters_serve_vips_and_a_removal_resets_clients() {
     let Some(lab) = Lab::new() else { return };
     let (far, second) = (lab.name("far"), "10.79.0.100");
     lab.sh("a", &format!("ip link add eth1 up type veth peer eth0 netns {far} && ip addr add 10.79.0.1/24 dev eth1"));

@@ -16,12 +16,12 @@ pub fn udp_frontend(address: IpAddr, ports: &[u16]) -> FrontendView {
 }
 
 /// A client socket that is connected to the address.
-pub async fn speaks_to(at: SocketAddr) -> UdpSocket {
-    speaks_from(own_address(), at).await
+pub async fn sends_to(at: SocketAddr) -> UdpSocket {
+    sends_from(own_address(), at).await
 }
 
 /// A connected client socket with the given source address.
-pub async fn speaks_from(from: IpAddr, at: SocketAddr) -> UdpSocket {
+pub async fn sends_from(from: IpAddr, at: SocketAddr) -> UdpSocket {
     let client = UdpSocket::bind((from, 0)).await.unwrap();
     client.connect(at).await.unwrap();
     client

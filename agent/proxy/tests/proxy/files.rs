@@ -69,7 +69,7 @@ async fn a_denied_client_is_reset_and_counted_until_it_is_allowed() {
 
 /// One client must not be able to take all sessions of a node.
 #[tokio::test]
-async fn a_client_has_as_many_sessions_as_its_limit_and_others_have_theirs() {
+async fn the_session_limit_applies_per_client() {
     let server_at = echo_server("a").await;
     let at = free_address().await;
     let settings = settings(2, 40);

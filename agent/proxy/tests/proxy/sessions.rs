@@ -1,10 +1,10 @@
 //! Tests the routing, relaying and end of TCP sessions on loopback.
 
-mod announced;
 mod bindings;
 mod counters;
 mod lease;
 mod packet;
+mod proxy_protocol;
 mod records;
 mod relay;
 mod route;
@@ -16,13 +16,13 @@ mod vip_probe;
 mod workers;
 
 crate::packet_lab::repeat_in_packet_mode! {
-    relay::every_byte_arrives_in_both_directions_whoever_stops_first,
+    relay::every_byte_arrives_in_either_closing_order,
     relay::a_client_that_reads_slowly_gets_everything,
     relay::a_reset_is_forwarded_in_both_directions,
     relay::an_answer_given_while_the_client_still_sends_arrives,
     relay::a_half_close_starts_the_fin_timeout,
-    announced::the_proxy_header_precedes_the_first_byte,
-    lease::sessions_do_not_survive_a_close_that_an_open_follows_at_once,
+    proxy_protocol::the_proxy_header_precedes_the_first_byte,
+    lease::sessions_end_even_if_the_gate_reopens_at_once,
     lease::shutdown_resets_sessions_and_is_quick,
     records::session_records_have_the_server_and_close_reason,
     vip_probe::a_probe_ignores_access_rules_and_changes_no_counter,

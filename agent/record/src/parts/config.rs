@@ -30,9 +30,9 @@ structs! {
         notifies: Vec<NotifyChannel>,
         journal: Journal,
         hooks: Vec<Hook>,
-        whens: Vec<Trigger>,
+        triggers: Vec<Trigger>,
         meshes: Vec<Mesh>,
-        sames: Vec<ConsistencyCheck>,
+        consistency_checks: Vec<ConsistencyCheck>,
         [3] on_quorum_loss: OnQuorumLoss,
     }
     Mesh { name: String, label: String, ports: Vec<u16>, within: Duration }
@@ -167,7 +167,7 @@ enums! {
     SendProxy { 0 => Off, 1 => V1, 2 => V2 }
     Source { 0 => Auto, 1 => ClientIp }
     OnDown { 0 => Purge, 1 => Keep }
-    SeenBy { 0 => Both, 1 => Node, 2 => Holder }
+    SeenBy { 0 => Both, 1 => Node, 2 => Owner }
     InitState { 0 => Up, 1 => FullyUp, 2 => Down, 3 => FullyDown }
     OnQuorumLoss { 0 => Stop, 1 => Serve }
     Failback { 0 => Never, 1 => Auto { prefer: String, hold_down: Duration }, 2 => Manual }

@@ -23,7 +23,7 @@ use ha_core::state::timing::{Retiming, TimingChange};
 use ha_core::state::trust::TrustState;
 use ha_core::state::{
     AdminRecord, AdminSequence, ClusterState, ConfigVersion, DnsRecord, Erasure, Erasures, Facts,
-    FormerMember, HealthRecord, HolderRecord, MaintenanceLock, MaintenancePlan, OverrideRecord,
+    FormerMember, HealthRecord, MaintenanceLock, MaintenancePlan, OverrideRecord, OwnerRecord,
     PinRecord, PlanStep, PlannedMaintenance, Recovery, ServerIndex, ServerOverrides, SurvivorPhase,
     Weight, WeightRecord,
 };
@@ -59,16 +59,16 @@ structs! {
         adjusted: Arc<BTreeMap<ServerId, ServerOverrides>>,
         pins: Arc<BTreeMap<(String, Network), PinRecord>>,
         dns: Arc<BTreeMap<String, DnsRecord>>,
-        holder: Option<HolderRecord>,
-        told: Arc<BTreeMap<LaneKey, DeliveryCursor>>,
+        owner: Option<OwnerRecord>,
+        delivery_cursors: Arc<BTreeMap<LaneKey, DeliveryCursor>>,
         maintenance: Option<MaintenanceLock>,
         trust: Arc<TrustState>,
         events: Arc<EventLog>,
         recovery: Option<Recovery>,
-        belongings: Arc<BTreeMap<NodeId, NodeLabels>>,
+        node_labels: Arc<BTreeMap<NodeId, NodeLabels>>,
         hooks: Arc<BTreeMap<String, HookTurn>>,
         incidents: Arc<Incidents>,
-        stories: Arc<FailoverReports>,
+        failovers: Arc<FailoverReports>,
         planned: Arc<Vec<PlannedMaintenance>>,
         plans_made: u64,
         erasures: Arc<Erasures>,
@@ -142,7 +142,7 @@ structs! {
     }
     Erasures { last: u64, open: VecDeque<Erasure> }
     Erasure { number: u64, clients: Network, at: Timestamp }
-    FormerMember { name: String, listen: SocketAddr, admin: Option<AdminRecord>, belongings: NodeLabels }
+    FormerMember { name: String, listen: SocketAddr, admin: Option<AdminRecord>, node_labels: NodeLabels }
     PlannedMaintenance {
         number: u64,
         order: MaintenancePlan,
@@ -150,7 +150,7 @@ structs! {
         step: PlanStep,
         waits: String,
     }
-    HolderRecord { node: NodeId, epoch: Epoch, since: Timestamp, reason: String }
+    OwnerRecord { node: NodeId, epoch: Epoch, since: Timestamp, reason: String }
 }
 
 enums! {

@@ -29,7 +29,7 @@ structs! {
 
 enums! {
     FailoverSubject {
-        0 => Holder { from: String, to: String, epoch: Epoch, reason: String },
+        0 => Owner { from: String, to: String, epoch: Epoch, reason: String },
         1 => Servers { names: Vec<String>, count: u32, why: String },
     }
 }

@@ -34,7 +34,7 @@ structs! {
         turn: Option<RunGrant>,
         tries: u32,
         touched: bool,
-        said: String,
+        result: String,
     }
     ManualRun { node: NodeId, action: String }
     IncidentCause { event: String, name: String, server: Option<ServerId>, at: Timestamp, epoch: Epoch }

@@ -38,7 +38,7 @@ structs! {
         taken: Option<DeliveryClaim>,
         counted_since: Timestamp,
         counted: u32,
-        trail: AuditHead,
+        audit_head: AuditHead,
     }
     DeliveryClaim { node: NodeId, up_to: u64 }
     AuditHead { lines: u64, last: Digest }

@@ -97,7 +97,7 @@ structs! {
         address: IpAddr,
         role: Role,
         version: String,
-        speaks: VersionRange,
+        record_versions: VersionRange,
         checks: BTreeSet<String>,
     }
 }

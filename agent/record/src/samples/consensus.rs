@@ -25,8 +25,8 @@ use ha_core::control::vip_probe::{
     ClientPath, NativeObservation, ProbeFailure, ProbeFault, VipObservation,
 };
 use ha_core::state::trust::Credentials;
-use model::hooks::{belongings, hook_said};
-use model::incidents::runs_said;
+use model::hooks::{hook_report, node_labels};
+use model::incidents::action_report;
 use model::{digest, node};
 use std::sync::Arc;
 use std::time::Duration;
@@ -282,7 +282,7 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
             shows: digest(2),
         },
         agent_version: "0.2.0".to_owned(),
-        speaks: model::speaks(),
+        record_versions: model::record_versions(),
         checks: ["tcp".to_owned()].into(),
         stalls: Stalls {
             count: 2,
@@ -291,11 +291,11 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
         },
         unheard: [node(3)].into(),
         clientip: "no nftables".to_owned(),
-        said: NodeDetails {
-            belongings: belongings(),
-            hooks: [("spoc".to_owned(), hook_said())].into(),
-            runs: runs_said(),
-            among: model::hooks::among_said(),
+        details: NodeDetails {
+            node_labels: node_labels(),
+            hooks: [("spoc".to_owned(), hook_report())].into(),
+            runs: action_report(),
+            cross_checks: model::hooks::cross_check_report(),
         },
         backup: "there is no backup".to_owned(),
         unwritten: "no space left".to_owned(),
@@ -306,7 +306,7 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
     for (name, result) in [
         ("promised", Ok(())),
         ("later-term", Err(LeaseRefusal::LaterTerm(9))),
-        ("promised-to-another", Err(LeaseRefusal::Promised(node(3)))),
+        ("promised-to-another", Err(LeaseRefusal::GrantedTo(node(3)))),
         ("released", Err(LeaseRefusal::Released)),
         ("just-started", Err(LeaseRefusal::JustStarted)),
         ("unknown-term", Err(LeaseRefusal::UnknownTerm(9))),
@@ -333,7 +333,7 @@ pub(super) fn kept(samples: &mut Samples) -> Result<(), RecordError> {
         Backup {
             made: model::NOW,
             version: "0.2.0".to_owned(),
-            promise_ms: 300,
+            failover_timeout_ms: 300,
             seal: [9; 32],
             facts: (*model::state::state(samples.at).facts).clone(),
             bindings: model::state::state(samples.at).stick,

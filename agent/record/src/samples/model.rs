@@ -45,7 +45,7 @@ pub(super) const fn digest(i: u8) -> Digest {
 }
 
 /// Fixed, whichever version is being encoded.
-pub(super) const fn speaks() -> VersionRange {
+pub(super) const fn record_versions() -> VersionRange {
     VersionRange {
         min: RecordVersion(1),
         max: RecordVersion(1),
@@ -65,7 +65,7 @@ pub(super) fn member(i: u8, role: Role) -> Member {
         address: [0xfd00, 0, 0, 0, 0, 0, 0, u16::from(i)].into(),
         role,
         version: "0.2.0".to_owned(),
-        speaks: speaks(),
+        record_versions: record_versions(),
         checks: checks(),
     }
 }
@@ -261,9 +261,9 @@ pub(super) fn config(at: RecordVersion) -> ClusterConfig {
             then: Some("restart".to_owned()),
             wait: MINUTE,
         }],
-        whens: incidents::whens(),
+        triggers: incidents::triggers(),
         meshes: hooks::meshes(),
-        sames: hooks::sames(),
+        consistency_checks: hooks::consistency_checks(),
         notifies: notify::notifies(at),
         journal: Journal {
             keep: 60 * MINUTE,
@@ -314,7 +314,7 @@ fn check() -> Check {
         rise: 2,
         fall: 3,
         spread: 10,
-        seen_by: SeenBy::Holder,
+        seen_by: SeenBy::Owner,
         addr: Some([10, 0, 0, 40].into()),
         agent: Some(AgentCheck {
             port: 8081,

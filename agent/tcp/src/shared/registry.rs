@@ -68,9 +68,9 @@ impl Registry {
         self.environment.connections.fetch_sub(1, Relaxed);
     }
 
-    pub(crate) fn end(&self, local: Option<Ipv4Addr>, tell_peers: bool) {
+    pub(crate) fn end(&self, local: Option<Ipv4Addr>, notify_peers: bool) {
         let chosen = |key: &Key| local.is_none_or(|local| *key.local.ip() == local);
-        let wire = tell_peers.then_some(&*self.environment.wire);
+        let wire = notify_peers.then_some(&*self.environment.wire);
         let ending: Vec<_> = {
             let mut table = lock(&self.table);
             table.handshakes.end(chosen, wire);
@@ -79,7 +79,7 @@ impl Registry {
             all.filter(|shared| chosen(&shared.key)).cloned().collect()
         };
         for shared in ending {
-            shared.run_in_batch(|flow| flow.abort(ErrorKind::ConnectionAborted, tell_peers));
+            shared.run_in_batch(|flow| flow.abort(ErrorKind::ConnectionAborted, notify_peers));
         }
         if let Some(wire) = wire {
             wire.flush();

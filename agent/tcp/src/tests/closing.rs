@@ -77,7 +77,7 @@ fn dropping_resets_at_both_ends_of_the_bytes_in_flight() {
 }
 
 #[test]
-fn fin_on_close_repeats_the_queue_and_the_fin_for_a_limited_time() {
+fn fin_on_close_retransmits_for_a_limited_time() {
     let mut network = Network::new();
     let (client, connection) = network.connect(0);
     connection.try_write(pattern(0, 1000)).unwrap();
@@ -95,7 +95,7 @@ fn fin_on_close_repeats_the_queue_and_the_fin_for_a_limited_time() {
 }
 
 #[test]
-fn a_client_that_has_the_whole_response_is_not_reset_before_it_reads() {
+fn a_client_is_not_reset_before_reading_a_complete_response() {
     let mut network = Network::new();
     let (client, connection) = network.connect(0);
     connection.try_write(pattern(0, 1000)).unwrap();
@@ -109,7 +109,7 @@ fn a_client_that_has_the_whole_response_is_not_reset_before_it_reads() {
 }
 
 #[test]
-fn bytes_that_nobody_will_read_cause_a_reset() {
+fn bytes_without_a_reader_cause_a_reset() {
     for before_the_drop in [true, false] {
         let mut network = Network::new();
         let (client, connection) = network.connect(0);

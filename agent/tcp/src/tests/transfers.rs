@@ -165,7 +165,7 @@ fn bytes_that_a_shrinking_window_dropped_are_sent_again() {
 }
 
 #[test]
-fn a_window_may_stay_closed_for_hours_and_its_update_may_be_lost() {
+fn a_zero_window_survives_hours_and_a_lost_update() {
     let mut network = Network::new();
     let (client, connection) = network.connect(0);
     connection.keep_alive(secs(60));

@@ -1,5 +1,6 @@
 //! The requests that a drill makes.
 
+use crate::CallError;
 use ha_proto::control as pb;
 use std::time::Duration;
 
@@ -11,13 +12,6 @@ pub const LOCK_PURPOSE: &str = "failover drill";
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 /// The timeout for the test of the ports and a transfer.
 pub const RESULT_TIMEOUT: Duration = Duration::from_secs(60);
-
-#[derive(Clone, Debug)]
-pub struct CallError {
-    pub message: String,
-    /// No leader answered. The request, or an earlier attempt, may have taken effect.
-    pub is_transient: bool,
-}
 
 /// A client of the Control API whose requests time out.
 pub trait Cluster {

@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn observers_in_native_mode_need_no_gratuitous_arp_but_find_a_returning_owner() {
+    fn native_observers_find_a_returning_owner_without_gratuitous_arp() {
         let sampled = |runs| {
             move |result: &mut DrillResultReply| {
                 result
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_port_or_a_corrupt_transfer_fails_the_step_but_not_the_next() {
+    fn a_closed_port_or_corrupt_transfer_fails_only_its_step() {
         let closed = fails("cannot reach 10.0.0.100:515 on b: refused", |r| {
             let port = &mut r.check.as_mut().unwrap().ports[0];
             (port.answered_by, port.error) = (String::new(), "refused".to_owned());

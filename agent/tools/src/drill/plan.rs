@@ -374,7 +374,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_plan_says_that_direct_connections_continue() {
+    fn the_plan_states_that_direct_connections_continue() {
         let status = |proxied: &str| {
             let frontend = |(forward, listeners): (&str, &str)| FrontendStatus {
                 name: forward.to_owned(),

@@ -284,8 +284,8 @@ async fn a_cross_certificate_extends_trust_to_the_new_ca() {
         Ok(None),
         "a token for the old CA still works"
     );
-    let stranger = authority();
-    let lie = [stranger.cross_sign(&new, now()).unwrap()];
+    let outsider = authority();
+    let lie = [outsider.cross_sign(&new, now()).unwrap()];
     assert!(
         handshake(
             tls::server(&both, &lie, &one.keyed()).unwrap(),

@@ -51,7 +51,7 @@ fn samples(status: &pb::StatusReply, mut one: impl FnMut(&str, &str, &[(&str, &s
     );
     one(
         "serving_without_quorum",
-        "1 if the responding node, or a node that it hears, is serving without quorum.",
+        "1 if the responding node, or a node that it reaches, is serving without quorum.",
         &[],
         is(!s.survivor.is_empty()),
     );

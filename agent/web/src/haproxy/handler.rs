@@ -29,7 +29,7 @@ pub async fn handle(
     target: &str,
 ) -> Option<TextResponse> {
     let request = target::read(target)?;
-    let by_status = matches!(request, Target::Health | Target::Leader | Target::Holder);
+    let by_status = matches!(request, Target::Health | Target::Leader | Target::Owner);
     // Load balancers probe with whichever method they are configured to use.
     let allowed =
         [Method::GET, Method::HEAD].contains(method) || by_status && *method == Method::OPTIONS;
@@ -43,7 +43,7 @@ pub async fn handle(
         Target::Style => Ok(kind("text/css", page::STYLE.to_owned())),
         Target::Statistics(request) => statistics(client, context, &request).await,
         Target::Metrics(filter) => metrics(client, &filter).await,
-        Target::Health | Target::Leader | Target::Holder => {
+        Target::Health | Target::Leader | Target::Owner => {
             by_status_code(client, context.node, &request).await
         }
     };
@@ -117,12 +117,12 @@ async fn by_status_code(
     let status = client.status(pb::StatusRequest {}).await?.into_inner();
     let (yes, message) = match request {
         Target::Leader => (status.leader == node, format!("leader: {}", status.leader)),
-        Target::Holder => (status.holder == node, format!("holder: {}", status.holder)),
+        Target::Owner => (status.holder == node, format!("holder: {}", status.holder)),
         _ if status.cut_off.is_empty() => (true, format!("{node} is healthy")),
         _ => (false, status.cut_off.clone()),
     };
     let is_current = match request {
-        Target::Holder => status.knows_owner(),
+        Target::Owner => status.knows_owner(),
         _ => status.cut_off.is_empty(),
     };
     let code = if yes && is_current {
@@ -228,9 +228,9 @@ mod tests {
 
     #[tokio::test]
     async fn probes_report_the_leader_and_vip_owner_by_status_code() {
-        let status = |leader: &str, holder: &str, cut_off: &str| pb::StatusReply {
+        let status = |leader: &str, owner: &str, cut_off: &str| pb::StatusReply {
             leader: leader.into(),
-            holder: holder.into(),
+            holder: owner.into(),
             cut_off: cut_off.into(),
             ..pb::StatusReply::default()
         };

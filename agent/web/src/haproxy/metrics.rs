@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scraper_leaves_out_what_it_does_not_need() {
+    fn a_scraper_can_filter_the_metrics() {
         let servers = written("/metrics?scope=server&metrics=haproxy_server_status");
         let of_status = |l: &str| l.contains("haproxy_server_status");
         assert!(

@@ -15,7 +15,7 @@ pub(super) enum Target {
     /// A probe that is answered with a status code, like the next two.
     Health,
     Leader,
-    Holder,
+    Owner,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub(super) fn read(target: &str) -> Option<Target> {
         "/metrics" => return Some(Target::Metrics(Filter::read(target))),
         "/health" => return Some(Target::Health),
         "/leader" => return Some(Target::Leader),
-        "/holder" => return Some(Target::Holder),
+        "/holder" => return Some(Target::Owner),
         STYLE => return Some(Target::Style),
         _ => {}
     }

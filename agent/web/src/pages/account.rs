@@ -40,7 +40,7 @@ pub async fn change(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
 pub fn check_new_password(request: &PageRequest<'_>) -> Option<FieldError> {
     let password = request.form.exact("password");
     if let Err(why) = request.host.check_password(password) {
-        return Some(FieldError::new("password", why));
+        return Some(FieldError::new("password", why.message()));
     }
     (password != request.form.exact("repeat"))
         .then(|| FieldError::new("repeat", "the passwords do not match: type both again"))

@@ -60,7 +60,7 @@ pub async fn backup(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
         return refuse(
             StatusCode::BAD_REQUEST,
             "passphrase",
-            &crate::view::edit::sentence(&why),
+            &crate::view::edit::sentence(why.message()),
         );
     }
     if passphrase != request.form.exact("repeat") {

@@ -12,7 +12,9 @@ use crate::routes::{Handler, Route};
 use crate::screen::{Screen, Source};
 use crate::snapshot::{self, events};
 use crate::view::{self, Frame};
+use ha_core::base::sync::lock;
 use ha_core::base::units::{millis, parse_duration};
+use ha_core::state::events::label::search_text;
 use ha_core::state::trust::Access;
 use ha_proto::control::{
     AuthoritiesRequest, EndpointsRequest, ExplainVipRequest, FailoversRequest, SessionsRequest,
@@ -21,7 +23,7 @@ use ha_proto::control::{
 use ha_proto::{ListForm, listed};
 use http::StatusCode;
 use http::request::Parts;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
@@ -57,7 +59,7 @@ impl Pages {
             let client = (self.host.anonymous_user().connect)(None);
             let stats = tokio::time::timeout(SAMPLE_INTERVAL, snapshot::current_stats(client));
             if let Ok(Some(stats)) = stats.await {
-                let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut history = lock(&self.history);
                 history.record(self.host.now(), &stats);
             }
         }
@@ -153,7 +155,7 @@ impl Pages {
     async fn events(&self, caller: &Caller, form: &Form) -> Result<HttpResponse, Status> {
         let client = caller.client();
         let (grep, since, now) = (form.get("grep"), form.get("since"), self.host.wall().0);
-        let wanted = view::search_text(grep);
+        let wanted = search_text(grep);
         let found = events(&client, self.since(since)?, wanted, EVENTS).await?;
         let newest = found.first().map_or(0, |e| e.seq);
         let live = format!(

@@ -310,11 +310,11 @@ async fn haproxy_endpoints_are_served_and_protected() {
     }
 }
 
-/// `HA_PAGE_PORT=8404 cargo test -p ha-web to_look_at -- --ignored` serves a mock cluster with
+/// `HA_PAGE_PORT=8404 cargo test -p ha-web serve_mock_cluster -- --ignored` serves a mock cluster with
 /// `HA_PAGE_SERVERS` servers (default 1000). `HA_PAGE_OUTAGE=1` shows it without quorum.
 #[tokio::test]
 #[ignore = "serves the web UI for manual inspection until it is stopped"]
-async fn to_look_at() {
+async fn serve_mock_cluster() {
     let wanted = |name: &str| std::env::var(name).ok()?.parse().ok();
     let agent = MockAgent::new();
     crate::testing::add_servers(&agent, wanted("HA_PAGE_SERVERS").unwrap_or(1000));

@@ -29,7 +29,7 @@ pub fn alerts(
             }
         }
         @match &tested {
-            Some(Ok(message)) => { p #tested .note.well role="status" { (text(message)) } }
+            Some(Ok(message)) => { p #tested .note.good role="status" { (text(message)) } }
             Some(Err(message)) => { p #tested .note.bad role="alert" { (text(message)) } }
             None => {}
         }
@@ -51,7 +51,7 @@ fn card(frame: Frame<'_>, channel: &NotifyInfo) -> Markup {
             h2 {
                 (channel.name) " "
                 @if !channel.failed.is_empty() { span.badge.bad { "Failing" } }
-                @else if channel.waiting > 0 { span.badge.unsure { (count(channel.waiting, "event")) " queued" } }
+                @else if channel.waiting > 0 { span.badge.warning { (count(channel.waiting, "event")) " queued" } }
             }
             p { (text(&channel.to)) }
             @if !channel.failed.is_empty() { p.bad { (text(&channel.failed)) } }

@@ -5,22 +5,23 @@ use super::scene::{Scene, node_buttons, node_link};
 use super::states::{State, Tone};
 use crate::form::encoded;
 use ha_core::state::trust::Access;
+use ha_proto::ApplicationState;
 use ha_proto::control::ApplicationStatus;
 use maud::{Markup, html};
 
 pub(super) const NOT_PROXIED: &str = "Clients connect straight to the application on the active server, so the cluster keeps no sessions, statistics or history for them.";
 
 pub(super) fn state(application: &ApplicationStatus) -> State {
-    match application.state.as_str() {
-        "active" => State(Tone::Good, "Active"),
-        "standby" => State(Tone::Good, "Standby"),
-        "passive" => State(Tone::Planned, "Passive"),
-        "warming" => State(Tone::Planned, "Warming up"),
-        "draining" => State(Tone::Warning, "Active, draining"),
-        "drained" => State(Tone::Planned, "Drained"),
-        "maint" => State(Tone::Planned, "Maintenance"),
-        "failed" => State(Tone::Bad, "Down"),
-        "unreachable" => State(Tone::Bad, "Unreachable"),
+    match application.known_state() {
+        Some(ApplicationState::Active) => State(Tone::Good, "Active"),
+        Some(ApplicationState::Standby) => State(Tone::Good, "Standby"),
+        Some(ApplicationState::Passive) => State(Tone::Planned, "Passive"),
+        Some(ApplicationState::Warming) => State(Tone::Planned, "Warming up"),
+        Some(ApplicationState::Draining) => State(Tone::Warning, "Active, draining"),
+        Some(ApplicationState::Drained) => State(Tone::Planned, "Drained"),
+        Some(ApplicationState::Maintenance) => State(Tone::Planned, "Maintenance"),
+        Some(ApplicationState::Failed) => State(Tone::Bad, "Down"),
+        Some(ApplicationState::Unreachable) => State(Tone::Bad, "Unreachable"),
         _ => State(Tone::Unknown, "Unknown"),
     }
 }

@@ -138,7 +138,7 @@ fn whereis(client: &str, found: &WhereisReply, now_ms: u64) -> Markup {
                             td data-label="Age" { (age(b.bound_at_ms, now_ms)) }
                             td data-label="Expires in" { (span(b.expires_in_ms)) }
                             td data-label="Stick table" { (b.table) }
-                            td data-label="Server state" { @if b.usable { "usable" } @else { span.unsure { "unavailable: the next connection goes to another server" } } }
+                            td data-label="Server state" { @if b.usable { "usable" } @else { span.warning { "unavailable: the next connection goes to another server" } } }
                         } } }
                     }
                 }

@@ -22,7 +22,7 @@ pub fn versions(frame: Frame<'_>, all: &[ConfigVersion]) -> Markup {
                 td.text data-label="User" { (v.by) }
                 td.text data-label="Changes" { div { @for line in v.summary.split("; ") { p { (super::edit::change(line)) } } } }
                 td {
-                    @if age == 0 { span.badge.well { "Active" } }
+                    @if age == 0 { span.badge.good { "Active" } }
                     @else if allows(frame, Access::Admin) {
                         a.button.small href={ "/configuration/" (v.version) "/rollback" } { "Roll back to " (v.version) }
                     }

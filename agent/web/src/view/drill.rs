@@ -118,13 +118,13 @@ pub fn report(drill: &Drill) -> Markup {
     let report = drill.report();
     let outcome = report.outcome();
     let tone = |verdict| match verdict {
-        Verdict::Passed => "badge well",
+        Verdict::Passed => "badge good",
         Verdict::Failed => "badge bad",
-        Verdict::Skipped => "badge unsure",
+        Verdict::Skipped => "badge warning",
     };
     html! {
         div #progress data-result=(outcome.word()) {
-            div.note.well[outcome == Outcome::Passed].bad[outcome == Outcome::Failed] role="alert" {
+            div.note.good[outcome == Outcome::Passed].bad[outcome == Outcome::Failed] role="alert" {
                 @for line in report.conclusion() { p { (prose(&line)) } }
                 @if let Some(why) = &drill.obstacle { p { (prose(&sentence(why))) } }
             }

@@ -42,11 +42,11 @@ fn file_state(hook: &HookStatus, node: &HookNode, is_stale: bool) -> Markup {
     html! {
         @if is_stale { span.quiet { "unknown without quorum" } }
         @else if is_turn && !hook.stopped.is_empty() { strong.bad { "stopped: " (prose(&hook.stopped)) } }
-        @else if !node.heard { span.unsure { "no data" } }
+        @else if !node.heard { span.warning { "no data" } }
         @else if !node.trouble.is_empty() { strong.bad { (prose(&node.trouble)) } }
         @else if is_turn && hook.under_way { "updating" }
         @else if node.differs.is_empty() { "up to date" }
-        @else if hook.awaited.is_empty() { span.unsure { "update pending" } }
-        @else { span.unsure { "waiting for " (hook.awaited.join(", ")) " to rejoin" } }
+        @else if hook.awaited.is_empty() { span.warning { "update pending" } }
+        @else { span.warning { "waiting for " (hook.awaited.join(", ")) " to rejoin" } }
     }
 }

@@ -42,7 +42,7 @@ fn way(way: Option<&MeshWay>) -> Markup {
             None => {}
             Some(way) if !way.broken.is_empty() => strong.bad { (way.broken.join("; ")) }
             Some(way) if way.heard => "OK"
-            Some(_) => span.unsure { "no data" }
+            Some(_) => span.warning { "no data" }
         }
     }
 }

@@ -157,7 +157,7 @@ pub(super) fn facts(snapshot: &Snapshot) -> Markup {
                     @if e.one_disk { span.line { "changes are stored on one disk only" } }
                 }
                 Some(e) => {
-                    strong.unsure { "None" }
+                    strong.warning { "None" }
                     @if !e.critical.is_empty() { span.line { "losing " (e.critical.join(" or ")) " causes an outage" } }
                     @if e.one_disk { span.line { "changes are stored on one disk only" } }
                 }

@@ -20,9 +20,9 @@ pub enum Tone {
 impl Tone {
     pub const fn class(self) -> &'static str {
         match self {
-            Tone::Good => "well",
+            Tone::Good => "good",
             Tone::Planned => "planned",
-            Tone::Warning => "unsure",
+            Tone::Warning => "warning",
             Tone::Bad => "bad",
             Tone::Unknown => "unknown",
         }

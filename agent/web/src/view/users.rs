@@ -55,7 +55,7 @@ pub fn list(frame: Frame<'_>, reply: &UsersReply, done: Option<Job>) -> Markup {
             p.buttons { a.button.go href="/users/add" { (Job::Add.label()) } }
         }
         p.lead { (prose("An administrator of a node can always use `ha-cli` there, and needs no entry here.")) }
-        @if let Some(job) = done { p.note.well role="status" { (job.result()) } }
+        @if let Some(job) = done { p.note.good role="status" { (job.result()) } }
         @if let Some(old) = &reply.may_be_old { p.note.bad { "This list may be out of date: " (prose(&old.why)) } }
         div {
             @if reply.users.is_empty() { p { "There are no users yet." } } @else {

@@ -11,7 +11,7 @@ use maud::{Markup, html};
 const SHOWN_MAX: usize = 3;
 
 pub fn verdict(status: &StatusReply) -> Markup {
-    let verdict = Verdict::of(status);
+    let verdict = Verdict::without_conditions(status);
     let health = Health::of(verdict.service);
     let tone = match health {
         Health::Ok => Tone::Good,
@@ -37,10 +37,6 @@ pub fn verdict(status: &StatusReply) -> Markup {
 fn findings(status: &StatusReply, verdict: &Verdict) -> Vec<Markup> {
     let conditions = &status.conditions;
     let is_explained = conditions.iter().any(|c| c.severity == "crit");
-    let is_new = |text: &&String| {
-        let is_quorum = **text == status.cut_off && has_condition(status, "quorum-lost");
-        !is_explained && !is_quorum && conditions.iter().all(|c| c.text != **text)
-    };
     let listed = |is_notice: bool| {
         let wanted = conditions
             .iter()
@@ -50,7 +46,7 @@ fn findings(status: &StatusReply, verdict: &Verdict) -> Vec<Markup> {
         })
     };
     let level = Health::of(verdict.service).word();
-    let others = verdict.findings.iter().filter(is_new);
+    let others = verdict.findings.iter().filter(|_| !is_explained);
     let others = others.map(|text| html! { li { b { (level) ": " } (prose(text)) } });
     listed(false).chain(others).chain(listed(true)).collect()
 }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use ha_core::base::units::millis;
+use ha_proto::ApplicationState;
 use ha_proto::control::{ServerStatus, SetStateRequest, StatusReply};
 use ha_tools::health::{is_healthy, serves};
 use serde::Serialize;
@@ -97,7 +98,7 @@ impl NodeStep<'_> {
         let warmup = self.make_ready().await?;
         self.serving_again(
             &up,
-            application.is_some_and(|a| a.state != "failed"),
+            application.is_some_and(|a| !a.is(ApplicationState::Failed)),
             warmup,
         )
         .await?;

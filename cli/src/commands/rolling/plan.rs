@@ -1,5 +1,6 @@
 //! Chooses the order of nodes in a rolling run and checks that it is safe to proceed.
 
+use ha_proto::ApplicationState;
 use ha_proto::control::StatusReply;
 use ha_tools::health::is_healthy;
 
@@ -33,7 +34,7 @@ pub(super) fn nodes(status: &StatusReply, named: &[String]) -> Result<Vec<String
     let is_active_included = status.application_on(&status.holder).is_some()
         && (named.is_empty() || named.contains(&status.holder));
     let mut others = status.applications().filter(|(_, a)| !a.serves);
-    if is_active_included && others.all(|(_, a)| a.state == "passive") {
+    if is_active_included && others.all(|(_, a)| a.is(ApplicationState::Passive)) {
         let message = format!(
             "{} is the active server, and has no standby that could take over",
             status.holder

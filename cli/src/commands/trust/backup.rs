@@ -17,13 +17,12 @@ pub(in crate::commands) async fn run(
     passphrase_file: Option<&Path>,
 ) -> Result<Exit, Failure> {
     let new_file = NewFile::create(file)?;
-    let usage_error = |e: String| Failure::new(Exit::Usage, e);
-    let passphrase = passphrase::ask(passphrase_file, true).map_err(usage_error)?;
+    let passphrase = passphrase::ask(passphrase_file, true).map_err(Failure::usage)?;
     // The agent records the backup as created as soon as it is requested.
-    passphrase::check_length(&passphrase).map_err(usage_error)?;
+    passphrase::check_length(&passphrase).map_err(Failure::usage)?;
     let taken = ctx.cluster.backup().await?;
     let cluster = taken.cluster;
-    let locked = passphrase::encrypt(&passphrase, &taken.content).map_err(usage_error)?;
+    let locked = passphrase::encrypt(&passphrase, &taken.content).map_err(Failure::usage)?;
     write_personal(file, &locked)
         .map_err(|e| Failure::new(Exit::Unexpected, format!("{}: {e}", file.display())))?;
     new_file.keep();

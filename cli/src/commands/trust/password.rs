@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use crate::args::PasswordSource;
 use crate::commands::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use crate::output::note;
 
 const READ_MAX: usize = 64 << 10;
@@ -30,8 +30,7 @@ pub(super) async fn set_user(
             request.password = password::generate().map_err(Failure::unexpected)?;
             generated = Some(request.password.clone());
         } else {
-            let read = read(&request.name, source.password_file.as_deref());
-            request.password = read.map_err(|why| Failure::new(Exit::Usage, why))?;
+            request.password = read(&request.name, source.password_file.as_deref())?;
         }
     }
     let mut result = json!({ "name": request.name });
@@ -54,30 +53,35 @@ pub(super) async fn set_user(
 }
 
 /// Reads and checks the first line of the file or of standard input, or prompts on a terminal.
-fn read(name: &str, file: Option<&Path>) -> Result<String, String> {
+fn read(name: &str, file: Option<&Path>) -> Result<String, Failure> {
     let text = match file.filter(|path| *path != Path::new("-")) {
         Some(path) => {
             let read = File::open(path)
                 .map_err(Into::into)
                 .and_then(|file| text::read_bytes(file, READ_MAX));
             Zeroizing::new(
-                read.and_then(text::utf8)
-                    .map_err(|why| format!("cannot read {}: {why}", path.display()))?,
+                read.and_then(text::utf8).map_err(|why| {
+                    Failure::usage(format!("cannot read {}: {why}", path.display()))
+                })?,
             )
         }
         None if io::stdin().is_terminal() => {
-            let typed = prompt_hidden(&format!("new password for {name}: "))?;
-            password::check(&typed)?;
-            if prompt_hidden("repeat the password: ")? != typed {
-                return Err("the passwords do not match".to_owned());
+            let typed =
+                prompt_hidden(&format!("new password for {name}: ")).map_err(Failure::usage)?;
+            password::check(&typed).map_err(Failure::usage)?;
+            if prompt_hidden("repeat the password: ").map_err(Failure::usage)? != typed {
+                return Err(Failure::usage("the passwords do not match"));
             }
             typed
         }
         None => {
             let read = text::read_bytes(io::stdin(), READ_MAX).and_then(text::utf8);
-            Zeroizing::new(read.map_err(|why| format!("cannot read standard input: {why}"))?)
+            Zeroizing::new(
+                read.map_err(|why| Failure::usage(format!("cannot read standard input: {why}")))?,
+            )
         }
     };
-    let line = text.lines().next().ok_or("the password is missing: run the command in a terminal, or use --generate or --password-file")?;
-    password::check(line).map(|()| line.to_owned())
+    let line = text.lines().next().ok_or_else(|| Failure::usage("the password is missing: run the command in a terminal, or use --generate or --password-file"))?;
+    password::check(line).map_err(Failure::usage)?;
+    Ok(line.to_owned())
 }

@@ -47,23 +47,22 @@ pub(in crate::commands) async fn run(
 /// Reads the value from a hidden prompt or standard input, without the line ending. An argument
 /// would be visible in the process list and the shell history.
 pub(in crate::commands) fn read_value(name: &str) -> Result<Zeroizing<String>, Failure> {
-    let usage_error = |e: String| Failure::new(Exit::Usage, e);
     if io::stdin().is_terminal() {
-        let value = prompt_hidden(&format!("value of {name}: ")).map_err(usage_error)?;
-        if prompt_hidden("repeat the value: ").map_err(usage_error)? != value {
-            return Err(usage_error("the values do not match".to_owned()));
+        let value = prompt_hidden(&format!("value of {name}: ")).map_err(Failure::usage)?;
+        if prompt_hidden("repeat the value: ").map_err(Failure::usage)? != value {
+            return Err(Failure::usage("the values do not match"));
         }
         return Ok(value);
     }
     let read = text::read_bytes(io::stdin(), READ_MAX).and_then(text::utf8);
-    let read = read.map_err(|why| usage_error(format!("cannot read standard input: {why}")))?;
+    let read = read.map_err(|why| Failure::usage(format!("cannot read standard input: {why}")))?;
     let text = Zeroizing::new(
         Zeroizing::new(read)
             .trim_end_matches(['\r', '\n'])
             .to_owned(),
     );
     if text.is_empty() {
-        return Err(usage_error("standard input is empty".to_owned())
+        return Err(Failure::usage("standard input is empty")
             .remedy("run it in a terminal, or pipe the value into it"));
     }
     Ok(text)

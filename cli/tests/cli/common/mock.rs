@@ -45,7 +45,7 @@ pub struct MockState {
     pub failovers: Vec<Failover>,
     pub tested: NotifyTestReply,
     /// The node's audit log.
-    pub trail: Vec<AuditPiece>,
+    pub audit_head: Vec<AuditPiece>,
     /// Nodes that have not completed a CA rotation. Each call removes one.
     pub waiting_for: Vec<String>,
     /// Each request in its `Debug` format.

@@ -177,7 +177,7 @@ impl Service {
 
     fn audit(&self, q: Request<AuditRequest>) -> Answer<Items<AuditPiece>> {
         self.answer(q, |state| {
-            let pieces: Vec<_> = state.trail.iter().cloned().map(Ok).collect();
+            let pieces: Vec<_> = state.audit_head.iter().cloned().map(Ok).collect();
             tokio_stream::iter(pieces)
         })
     }

@@ -69,7 +69,7 @@ async fn attempt(universe: &Universe, packet: Packet) -> Reply {
         scheduler::world_ms(RETRY_MS).await;
         if happens(500) {
             let segment = |s: &mut State| {
-                s.segment.neighbour[packet.client] = s.segment.holders().first().copied();
+                s.segment.neighbour[packet.client] = s.segment.owners().first().copied();
             };
             universe.with(segment);
         }

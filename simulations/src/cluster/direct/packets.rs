@@ -117,12 +117,12 @@ async fn cross(universe: &Universe, from: usize, to: usize) -> bool {
 impl Journey {
     /// The owner's rules, for a packet from the client or one that a machine has `returned`.
     fn steer(&mut self, s: &mut State, returned: Option<(usize, Marker)>) -> Step {
-        let (owner, holders) = (self.owner, s.segment.holders());
-        if !holders.contains(&owner) {
+        let (owner, owners) = (self.owner, s.segment.owners());
+        if !owners.contains(&owner) {
             return Err(Reply::Lost);
         }
-        if holders.len() > 1 {
-            s.check(Err(format!("forwarding: nodes {holders:?} steer packets")));
+        if owners.len() > 1 {
+            s.check(Err(format!("forwarding: nodes {owners:?} steer packets")));
         }
         self.is_unprotected |= s.direct.is_unprotected(owner);
         let plan = s.direct.machines[owner].kernel.plan.clone();

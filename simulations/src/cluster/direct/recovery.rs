@@ -22,12 +22,12 @@ const RESET_WITHIN: u64 = 5000;
 async fn require(
     universe: &Universe,
     (within, since): (u64, &str),
-    mut trouble: impl AsyncFnMut() -> Option<String>,
+    mut problem: impl AsyncFnMut() -> Option<String>,
 ) {
     let deadline = world_now() + within * MS;
-    while let Some(trouble) = trouble().await {
+    while let Some(problem) = problem().await {
         if world_now() > deadline {
-            let violation = format!("liveness: {trouble} {within} ms after {since}");
+            let violation = format!("liveness: {problem} {within} ms after {since}");
             return universe.with(|s| s.check(Err(violation)));
         }
         scheduler::world_ms(POLL_MS).await;
@@ -45,11 +45,11 @@ pub(super) async fn check(universe: &Arc<Universe>) {
         s.direct.closing = s.direct.connections;
         s.direct.served.clear();
     });
-    let trouble = async || match operator::restore(universe).await {
+    let problem = async || match operator::restore(universe).await {
         true => unsettled(universe).or_else(|| universe.with(|s| unserved(&s.direct))),
         false => Some("the operator cannot return the servers to service".to_owned()),
     };
-    require(universe, (RECOVERED_WITHIN, "the last fault"), trouble).await;
+    require(universe, (RECOVERED_WITHIN, "the last fault"), problem).await;
     universe.with(|s| s.counts.add("recoveries"));
     trace::note("the cluster has recovered");
 }
@@ -112,10 +112,10 @@ pub(super) async fn lose_a_server(universe: &Universe) {
     };
     universe.with(|s| s.direct.on_fault_began());
     universe.lose_power(victim);
-    let trouble = async || {
+    let problem = async || {
         let number = universe.with(|s| numbers.iter().find(|n| s.direct.open.contains(n)));
         number.map(|number| format!("connection {number} is not reset"))
     };
-    require(universe, (RESET_WITHIN, "its server died"), trouble).await;
+    require(universe, (RESET_WITHIN, "its server died"), problem).await;
     universe.with(|s| s.counts.add("connections of a dead server reset"));
 }

@@ -27,7 +27,7 @@ pub fn on_event(universe: &Universe, me: usize, event: &mut Event) {
 }
 
 fn falsify(universe: &Universe, node: usize, is_own: bool, report: &mut Arc<NodeReport>) {
-    let (planted, is_owner) = (universe.planted, universe.holder() == Some(node));
+    let (planted, is_owner) = (universe.planted, universe.owner() == Some(node));
     universe.with(|s| {
         let kernel = &s.direct.machines[node].kernel;
         let mut local = kernel.backend().into_iter().flat_map(|b| &b.local);

@@ -51,7 +51,7 @@ impl Service {
     }
 
     /// Checks the server chosen for a client without a binding.
-    pub fn on_newcomer(&self, me: usize, now: u64, server: ServerId) -> Result<(), String> {
+    pub fn on_new_client(&self, me: usize, now: u64, server: ServerId) -> Result<(), String> {
         if self
             .draining
             .get(&(me, server))
@@ -101,10 +101,10 @@ impl Service {
         &self,
         me: usize,
         now: u64,
-        holders: &[usize],
+        owners: &[usize],
         server: ServerId,
     ) -> Result<(), String> {
-        if !holders.contains(&me) {
+        if !owners.contains(&me) {
             return Err(format!(
                 "served by the holder: node-{me} forwards without owning the VIP"
             ));

@@ -27,16 +27,16 @@ impl Versions {
         self.active = newest.into_iter().collect();
     }
 
-    pub fn on_started(&mut self, node: NodeId, speaks: VersionRange) {
+    pub fn on_started(&mut self, node: NodeId, record_versions: VersionRange) {
         let spoke = self.spoke.entry(node).or_default();
-        *spoke = speaks.max.max(*spoke);
+        *spoke = record_versions.max.max(*spoke);
     }
 
     /// Checks an applied entry, and returns whether it activated a version.
     pub fn on_applied(
         &mut self,
         me: usize,
-        speaks: VersionRange,
+        record_versions: VersionRange,
         index: u64,
         facts: &Facts,
     ) -> Result<bool, String> {
@@ -44,9 +44,9 @@ impl Versions {
         if now == RecordVersion::default() {
             return Ok(false);
         }
-        if !speaks.contains(now) {
+        if !record_versions.contains(now) {
             return Err(format!(
-                "versions: node-{me} supports {speaks} but applied entry {index} of version {now}"
+                "versions: node-{me} supports {record_versions} but applied entry {index} of version {now}"
             ));
         }
         let is_later = |(v, (first, last)): (&RecordVersion, &(u64, u64))| {
@@ -76,13 +76,13 @@ impl Versions {
     pub fn on_halted(
         &self,
         me: usize,
-        speaks: VersionRange,
+        record_versions: VersionRange,
         noted: Option<RecordVersion>,
     ) -> Result<(), String> {
         let newest = noted.unwrap_or_default().max(self.newest());
-        if speaks.contains(newest) {
+        if record_versions.contains(newest) {
             return Err(format!(
-                "versions: node-{me} halted although it supports {speaks} and the newest active version is {newest}"
+                "versions: node-{me} halted although it supports {record_versions} and the newest active version is {newest}"
             ));
         }
         Ok(())

@@ -1,8 +1,8 @@
 //! Invariants of VIP ownership.
 
 /// At most one node owns the VIP. Only a claim adds an owner, so checking claims is enough.
-pub fn check_one_owner(me: usize, holders: &[usize]) -> Result<(), String> {
-    match holders.iter().find(|h| **h != me) {
+pub fn check_one_owner(me: usize, owners: &[usize]) -> Result<(), String> {
+    match owners.iter().find(|h| **h != me) {
         Some(other) => Err(format!(
             "one holder: split brain between node-{me} and node-{other}"
         )),

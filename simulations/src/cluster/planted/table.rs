@@ -3,7 +3,7 @@
 use super::{Bug, Planted, bug};
 use crate::cluster::plan::Theme;
 
-const ONE_HOLDER: &[&str] = &["one holder", "epoch grows"];
+const ONE_OWNER: &[&str] = &["one holder", "epoch grows"];
 
 /// Each bug with the theme that exposes it and the invariants that must detect it.
 pub const ALL: &[Bug] = &[
@@ -101,19 +101,19 @@ pub const ALL: &[Bug] = &[
         "waits-for-new-grant",
         Planted::WaitsForNewGrant,
         Theme::Timing,
-        ONE_HOLDER,
+        ONE_OWNER,
     ),
     bug(
         "grant-cut-short",
         Planted::GrantCutShort,
         Theme::Timing,
-        ONE_HOLDER,
+        ONE_OWNER,
     ),
     bug(
         "grant-length-assumed",
         Planted::GrantLengthAssumed,
         Theme::Timing,
-        ONE_HOLDER,
+        ONE_OWNER,
     ),
     bug(
         "lease-grows-first",
@@ -180,7 +180,7 @@ pub const ALL: &[Bug] = &[
         "claims-on-silence",
         Planted::ClaimsOnSilence,
         Theme::Reverts,
-        ONE_HOLDER,
+        ONE_OWNER,
     ),
     bug(
         "histories-not-compared",
@@ -192,7 +192,7 @@ pub const ALL: &[Bug] = &[
         "beacons-lost",
         Planted::BeaconsLost,
         Theme::Reverts,
-        ONE_HOLDER,
+        ONE_OWNER,
     ),
     bug(
         "vote-not-surrendered",
@@ -210,7 +210,7 @@ pub const ALL: &[Bug] = &[
         "unconfirmed-defends",
         Planted::UnconfirmedDefends,
         Theme::Clones,
-        ONE_HOLDER,
+        ONE_OWNER,
     ),
     bug(
         "trusts-failed-flush",
@@ -248,7 +248,7 @@ pub const ALL: &[Bug] = &[
         "fence-without-life",
         Planted::FenceWithoutLife,
         Theme::Stalls,
-        ONE_HOLDER,
+        ONE_OWNER,
     )
     .slow(),
     bug(
@@ -298,14 +298,14 @@ pub const ALL: &[Bug] = &[
         "vote-guard-off",
         Planted::VoteGuardOff,
         Theme::DoubleChange,
-        ONE_HOLDER,
+        ONE_OWNER,
     )
     .slow(),
     bug(
         "own-lease-counts",
         Planted::OwnLeaseCounts,
         Theme::Shrinking,
-        ONE_HOLDER,
+        ONE_OWNER,
     ),
     bug(
         "snapshot-without-answers",
@@ -323,20 +323,20 @@ pub const ALL: &[Bug] = &[
         "no-wait-after-restart",
         Planted::NoWaitAfterRestart,
         Theme::RestartAll,
-        ONE_HOLDER,
+        ONE_OWNER,
     ),
     bug(
         "promises-to-two",
-        Planted::PromisesToTwo,
+        Planted::GrantsToTwo,
         Theme::Shrinking,
-        ONE_HOLDER,
+        ONE_OWNER,
     )
     .slow(),
     bug(
         "lease-too-long",
         Planted::LeaseTooLong,
         Theme::Anything,
-        ONE_HOLDER,
+        ONE_OWNER,
     )
     .slow(),
     bug(
@@ -349,34 +349,34 @@ pub const ALL: &[Bug] = &[
         "released-before-away",
         Planted::ReleasedBeforeAway,
         Theme::Anything,
-        ONE_HOLDER,
+        ONE_OWNER,
     ),
     bug(
         "counted-from-arrival",
         Planted::CountedFromArrival,
         Theme::Blinks,
-        ONE_HOLDER,
+        ONE_OWNER,
     )
     .slow(),
     bug(
         "ignores-later-term",
         Planted::IgnoresLaterTerm,
         Theme::Blinks,
-        ONE_HOLDER,
+        ONE_OWNER,
     )
     .slow(),
     bug(
         "half-of-joint",
         Planted::HalfOfJoint,
         Theme::Shrinking,
-        ONE_HOLDER,
+        ONE_OWNER,
     )
     .slow(),
     bug(
         "stale-membership",
         Planted::StaleMembership,
         Theme::LastOfThree,
-        ONE_HOLDER,
+        ONE_OWNER,
     )
     .slow(),
     bug(
@@ -546,7 +546,7 @@ pub const ALL: &[Bug] = &[
     ),
     bug(
         "speaks-for-others",
-        Planted::SpeaksForOthers,
+        Planted::Impersonates,
         Theme::Upgrading,
         &["versions"],
     ),
@@ -554,7 +554,7 @@ pub const ALL: &[Bug] = &[
         "releases-from-anyone",
         Planted::ReleasesFromAnyone,
         Theme::Evil,
-        ONE_HOLDER,
+        ONE_OWNER,
     ),
     bug(
         "clock-stops-in-pause",
@@ -567,13 +567,13 @@ pub const ALL: &[Bug] = &[
         "returns-unasked",
         Planted::ReturnsUnasked,
         Theme::Alone,
-        ONE_HOLDER,
+        ONE_OWNER,
     ),
     bug(
         "drift-beyond-margin",
         Planted::DriftBeyondMargin,
         Theme::Anything,
-        ONE_HOLDER,
+        ONE_OWNER,
     )
     .slow(),
 ];

@@ -89,7 +89,7 @@ pub(super) async fn failover(site: &mut Site<'_>) -> Checked {
 
 /// Breaks or repairs one node, preferably the owner.
 fn toggle(site: &mut Site<'_>) {
-    let owner = site.universe.holder().filter(|_| below(3) == 0);
+    let owner = site.universe.owner().filter(|_| below(3) == 0);
     let node = owner.unwrap_or_else(|| any_of(&site.nodes()));
     let fault = match site.universe.planted {
         Planted::ServesOnTwoSegments => Fault::Switch(Port::OtherSegment),

@@ -45,7 +45,7 @@ pub(super) async fn revert(site: &mut Site<'_>) -> Checked {
     site.throughout(
         4000,
         "handover: the survivor yielded to a reverted voter",
-        |site| site.holders() == [survivor],
+        |site| site.owners() == [survivor],
     )
     .await?;
     site.set(voter, None);

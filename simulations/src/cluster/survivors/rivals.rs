@@ -29,7 +29,7 @@ pub(super) async fn candidates(site: &mut Site<'_>) -> Checked {
     site.throughout(
         4000,
         "best candidate: a candidate displaced the survivor",
-        |site| site.holders() == [second],
+        |site| site.owners() == [second],
     )
     .await?;
     site.longest_outage = 0;
@@ -50,7 +50,7 @@ pub(super) async fn foreign_host(site: &mut Site<'_>) -> Checked {
     site.throughout(
         5000,
         "one holder: a node answers beside a foreign host",
-        |site| site.holders().is_empty(),
+        |site| site.owners().is_empty(),
     )
     .await?;
     site.universe.with(|s| s.segment.has_foreign_owner = false);
@@ -65,7 +65,7 @@ pub(super) async fn split(site: &mut Site<'_>) -> Checked {
     site.set_all(any_of(&[None, Some(Fault::Blocked)]));
     site.set(apart, Some(Fault::Switch(Port::OtherSegment)));
     site.pass(between(2500, 7000)).await?;
-    let before = site.holders();
+    let before = site.owners();
     if before.len() > 1 {
         site.universe
             .with(|s| s.counts.add("splits with two owners"));
@@ -74,7 +74,7 @@ pub(super) async fn split(site: &mut Site<'_>) -> Checked {
     let expected = with_quorum.or_else(|| best_of(site, before.clone()));
     site.set(apart, Some(Fault::Blocked));
     site.end_overlap().await?;
-    let after = site.holders();
+    let after = site.owners();
     ensure(before.len() < 2 || after == expected.as_slice(), || {
         format!("best candidate: of {before:?}, {after:?} kept the VIP")
     })
@@ -90,7 +90,7 @@ pub(super) async fn port_isolation(site: &mut Site<'_>) -> Checked {
     let mut has_overlapped = false;
     for _ in 0..90 {
         site.pass(100).await?;
-        has_overlapped |= site.holders().len() > 1;
+        has_overlapped |= site.owners().len() > 1;
     }
     if has_overlapped {
         site.universe.with(|s| s.counts.add("isolated claims"));
@@ -98,7 +98,7 @@ pub(super) async fn port_isolation(site: &mut Site<'_>) -> Checked {
     site.throughout(
         4000 + below(300),
         "one holder: an isolated node does not back off",
-        |site| site.holders().len() < 2,
+        |site| site.owners().len() < 2,
     )
     .await?;
     site.repair_all();

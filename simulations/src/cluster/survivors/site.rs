@@ -6,7 +6,7 @@ use crate::cluster::operator::within_patience;
 use crate::cluster::scheduler::{self, below, world_ms, world_now};
 use crate::cluster::segment::Port;
 use crate::cluster::universe::Universe;
-use crate::cluster::{PROMISE, agent, trace};
+use crate::cluster::{FAILOVER_TIMEOUT, agent, trace};
 use ha_core::model::Role;
 use ha_core::state::command::Command;
 use std::collections::BTreeMap;
@@ -129,8 +129,8 @@ impl<'a> Site<'a> {
         }
     }
 
-    pub fn holders(&self) -> Vec<usize> {
-        self.universe.with(|s| s.segment.holders())
+    pub fn owners(&self) -> Vec<usize> {
+        self.universe.with(|s| s.segment.owners())
     }
 
     pub fn is_survivor(&self, node: usize) -> bool {
@@ -153,7 +153,7 @@ impl<'a> Site<'a> {
     }
 
     fn serving(&self) -> Option<usize> {
-        self.holders()
+        self.owners()
             .into_iter()
             .find(|node| self.is_healthy(*node))
     }
@@ -163,7 +163,7 @@ impl<'a> Site<'a> {
     }
 
     pub fn scaled(&self, ms: u64) -> u64 {
-        ms * (PROMISE + self.universe.extra_failover_ms()) / PROMISE
+        ms * (FAILOVER_TIMEOUT + self.universe.extra_failover_ms()) / FAILOVER_TIMEOUT
     }
 
     async fn tick(&mut self) -> Checked {
@@ -261,9 +261,9 @@ impl<'a> Site<'a> {
             self.tick().await?;
         }
         self.universe.with(|s| s.segment.overlap_allowed = false);
-        let holders = self.holders();
-        ensure(holders.len() < 2, || {
-            format!("one holder: {holders:?} still own the VIP after {YIELDS_WITHIN} ms")
+        let owners = self.owners();
+        ensure(owners.len() < 2, || {
+            format!("one holder: {owners:?} still own the VIP after {YIELDS_WITHIN} ms")
         })
     }
 

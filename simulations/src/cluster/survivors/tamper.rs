@@ -27,7 +27,7 @@ pub(super) fn scenario(planted: Planted) -> Option<Scenario> {
 }
 
 pub fn on_event(universe: &Universe, me: usize, event: &mut Event) {
-    let holds = || universe.with(|s| s.segment.holders().contains(&me));
+    let holds = || universe.with(|s| s.segment.owners().contains(&me));
     match event {
         Event::SegmentAnswered { answer, .. } => match universe.planted {
             Planted::RenewsOnSilence => answer.is_live |= holds(),

@@ -18,9 +18,9 @@ pub async fn query(universe: Arc<Universe>, me: usize, query: SegmentQuery) -> S
         let has_host = s.segment.port(me) != Port::Dead && !s.segment.has_no_hosts;
         let has_member =
             (1..=universe.size()).any(|n| s.nodes[n].powered && s.segment.connects(me, n));
-        let has_owner = s.segment.sees_another_holder(me) || s.segment.has_foreign_owner;
+        let has_owner = s.segment.sees_another_owner(me) || s.segment.has_foreign_owner;
         let asks_gateway =
-            query.topic == QueryTopic::ReturnPath && has_host && s.segment.holders().contains(&me);
+            query.topic == QueryTopic::ReturnPath && has_host && s.segment.owners().contains(&me);
         SegmentAnswer {
             is_live: (has_host || (has_member && query.members_count)) && arrives(s),
             vip_answered: query.topic == QueryTopic::Vip && has_owner && arrives(s),

@@ -30,7 +30,7 @@ pub fn on_event(universe: &Universe, me: usize, event: &mut Event) {
                 edit(report, |timers| timers.shortest_grant = timers.grant);
             }
         }
-        (Planted::GrantCutShort, Event::Promised { .. }) if !is_preparing => {
+        (Planted::GrantCutShort, Event::LeaseGranted { .. }) if !is_preparing => {
             replace_grant(universe, me)
         }
         _ => {}

@@ -73,7 +73,7 @@ impl World {
             if self.can_reach(i, v) && self.nodes[v].running.is_some() {
                 self.nodes[v].durable_term = term;
                 let news = self.news(v);
-                self.tell(v, Event::Raft(news), trace);
+                self.feed(v, Event::Raft(news), trace);
             }
         }
     }
@@ -84,7 +84,7 @@ impl World {
         let allowed = self.nodes[i]
             .running
             .as_mut()
-            .is_some_and(|r| r.promise.vote_out(local, me, term, ballot) == VoteDecision::Pass);
+            .is_some_and(|r| r.grant.vote_out(local, me, term, ballot) == VoteDecision::Pass);
         if !allowed || !self.nodes[i].is_awake(self.now) {
             return 0;
         }
@@ -97,10 +97,10 @@ impl World {
             let Some(r) = &mut self.nodes[v].running else {
                 continue;
             };
-            if r.promise.vote_in(local, me, term, ballot) == VoteDecision::Pass {
+            if r.grant.vote_in(local, me, term, ballot) == VoteDecision::Pass {
                 votes += 1;
                 if ballot == Ballot::Vote {
-                    r.promise.vote_answered(term);
+                    r.grant.vote_answered(term);
                 }
             }
         }

@@ -38,7 +38,7 @@ impl World {
                     .is_some_and(|l| l != i && self.can_reach(l, i))
             {
                 let news = self.news(i);
-                self.tell(i, Event::Raft(news), trace);
+                self.feed(i, Event::Raft(news), trace);
             }
         }
     }
@@ -49,7 +49,7 @@ impl World {
         self.nodes[i].start(self.now, self.planted != Planted::NoWaitAfterRestart);
         self.election.heard[i] = self.now;
         let facts = self.state.facts.clone();
-        self.tell(i, Event::Applied(facts), trace);
+        self.feed(i, Event::Applied(facts), trace);
     }
 
     fn crash(&mut self, i: usize, for_us: u64, trace: &mut dyn FnMut(u64, &str)) {
@@ -110,7 +110,7 @@ impl World {
             }
             _ => {
                 let to = self.nodes[(leader + 1) % self.nodes.len()].id;
-                self.tell(
+                self.feed(
                     leader,
                     Event::MoveLeader {
                         to: Some(to),

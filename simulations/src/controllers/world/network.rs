@@ -1,11 +1,11 @@
 //! Lease messages in flight, which may be delayed, lost or buffered for a paused node.
 
 use super::{Planted, World};
-use crate::controllers::node::PROMISE;
+use crate::controllers::node::FAILOVER_TIMEOUT;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::Event;
-use ha_core::control::lease::{Lease, LeaseRefusal, Promise};
+use ha_core::control::lease::{Lease, LeaseRefusal, VoterGrant};
 use std::collections::BTreeSet;
 
 pub(super) enum Message {
@@ -94,13 +94,13 @@ impl World {
         };
         match message {
             Message::Lease(lease) => {
-                if planted == Planted::PromisesToTwo {
-                    running.promise = Promise::starting(Instant::ZERO, PROMISE, 0);
+                if planted == Planted::GrantsToTwo {
+                    running.grant = VoterGrant::starting(Instant::ZERO, FAILOVER_TIMEOUT, 0);
                 }
-                running.promise.note_term(lease.term); // A leader's entries come before its lease.
-                let result = running.promise.on_lease(local, sender, lease);
+                running.grant.note_term(lease.term); // A leader's entries come before its lease.
+                let result = running.grant.on_lease(local, sender, lease);
                 if result.is_ok() {
-                    self.tell(to, Event::Promised { to: sender }, trace);
+                    self.feed(to, Event::LeaseGranted { to: sender }, trace);
                 }
                 self.send(to, from, Message::LeaseAnswer(lease, result));
             }
@@ -108,13 +108,13 @@ impl World {
                 if planted == Planted::CountedFromArrival {
                     lease.sent = local;
                 }
-                self.tell(to, self.answered(from, lease, result), trace);
+                self.feed(to, self.answered(from, lease, result), trace);
             }
             Message::Release(release) => {
-                running.promise.on_release(sender, release);
+                running.grant.on_release(sender, release);
                 self.send(to, from, Message::ReleaseAnswer(release));
             }
-            Message::ReleaseAnswer(release) => self.tell(
+            Message::ReleaseAnswer(release) => self.feed(
                 to,
                 Event::ReleaseAnswered {
                     from: sender,

@@ -7,7 +7,7 @@ use ha_core::base::version::RecordVersion;
 use ha_core::control::controller::{Controller, Event, NodeReport};
 use ha_core::control::vip_probe::{ClientPath, ProbeFault, ProbeOutcome, Schedule, VipVerdict};
 use ha_core::model::{ClusterConfig, Failback, Frontend, PortRange, VirtualIp};
-use ha_core::state::HolderRecord;
+use ha_core::state::OwnerRecord;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -94,7 +94,7 @@ impl Site {
     fn publish(&mut self) {
         for i in 0..self.world.nodes.len() {
             let facts = self.world.state.facts.clone();
-            self.world.tell(i, Event::Applied(facts), &mut |_, _| {});
+            self.world.feed(i, Event::Applied(facts), &mut |_, _| {});
         }
     }
 
@@ -118,10 +118,10 @@ impl Site {
         else {
             return;
         };
-        let recorded = self.world.state.facts.holder.as_ref();
+        let recorded = self.world.state.facts.owner.as_ref();
         if recorded.is_none_or(|h| h.epoch != epoch) {
             self.owners.push(i);
-            Arc::make_mut(&mut self.world.state.facts).holder = Some(HolderRecord {
+            Arc::make_mut(&mut self.world.state.facts).owner = Some(OwnerRecord {
                 node,
                 epoch,
                 since: Timestamp(0),
@@ -158,7 +158,7 @@ impl Site {
         report.vip_probe.overloaded = self.overloaded;
         let report = Arc::new(report);
         self.world.reports[i] = report.clone();
-        self.world.tell(i, Event::Own(report), &mut |_, _| {});
+        self.world.feed(i, Event::Own(report), &mut |_, _| {});
     }
 
     /// Stops an agent for some seconds, and sets `probe_vip` for its next run.
@@ -195,7 +195,7 @@ fn an_unreachable_owner_hands_over_once_even_if_it_is_preferred() {
 }
 
 #[test]
-fn a_fault_on_every_node_tries_each_once_and_is_reported_without_a_break() {
+fn a_common_fault_tries_each_node_once_and_stays_reported() {
     for (seed, nodes) in (0..SEEDS).zip([2, 3, 5].into_iter().cycle()) {
         let mut site = Site::new(seed, nodes);
         let blocked = |_, _, port| port == FIRST + seed as u16;
@@ -214,7 +214,7 @@ fn a_fault_on_every_node_tries_each_once_and_is_reported_without_a_break() {
 }
 
 #[test]
-fn each_node_gets_one_more_try_only_an_hour_after_the_fault_has_ended() {
+fn nodes_are_retried_only_an_hour_after_the_fault_ends() {
     let mut site = Site::new(0, 3);
     // More than an hour on the slowest clock.
     let hour = 4100;
@@ -226,7 +226,7 @@ fn each_node_gets_one_more_try_only_an_hour_after_the_fault_has_ended() {
 }
 
 #[test]
-fn a_fault_that_either_end_may_have_needs_two_observers_to_move_the_vip() {
+fn an_ambiguous_fault_needs_two_observers_to_move_the_vip() {
     for fault in [ProbeFault::LargePackets, ProbeFault::NoRoute] {
         for (nodes, moves) in [(2, 0), (3, 1)] {
             let mut site = Site::new(0, nodes);
@@ -239,7 +239,7 @@ fn a_fault_that_either_end_may_have_needs_two_observers_to_move_the_vip() {
 }
 
 #[test]
-fn a_restart_of_the_only_probing_standby_is_no_evidence_of_a_repair() {
+fn restarting_the_only_probing_standby_proves_no_repair() {
     for seed in 0..SEEDS {
         let mut site = Site::new(seed, 3);
         let (prober, other) = ((site.owner() + 1) % 3, (site.owner() + 2) % 3);
@@ -308,7 +308,7 @@ fn a_missing_route_to_clients_is_treated_like_a_failed_probe() {
 }
 
 #[test]
-fn a_port_that_was_never_open_warns_and_does_not_move_the_vip() {
+fn a_never_opened_port_warns_without_moving_the_vip() {
     for (seed, nodes) in (0..SEEDS).zip([2, 3, 5].into_iter().cycle()) {
         let mut site = Site::new(seed, nodes);
         site.fault = ProbeFault::NeverOpen;

@@ -121,7 +121,9 @@ pub(super) fn run(looks: &mut Looks) {
                 // A Collector has the number of its node.
                 let collector = by.replace("node", "collector");
                 if !reported.contains(&collector) {
-                    return Err(format!("{device} is at {by}, and `whereis` says {reported}"));
+                    return Err(format!(
+                        "{device} is at {by}, and `whereis` says {reported}"
+                    ));
                 }
             }
             Ok("`whereis` names the Collector that answers, for each of 6".to_owned())

@@ -107,10 +107,10 @@ pub(super) fn look(looks: &mut Looks, site: &mut Site) {
         "a Tracker looks up the group's name, comes twice, and rests for two seconds",
         || {
             let asked = format!("dig +short +time=2 @{} print.test", site.vip());
-            let told = site.client().run(&["sh", "-c", &asked], SOON).ok()?;
-            let found: SocketAddr = format!("{}:8082", told.trim())
+            let reported = site.client().run(&["sh", "-c", &asked], SOON).ok()?;
+            let found: SocketAddr = format!("{}:8082", reported.trim())
                 .parse()
-                .map_err(|e| format!("{e}: {told}"))?;
+                .map_err(|e| format!("{e}: {reported}"))?;
             let device = many::address(50);
             let first = visit(site.client(), device, found, false)?;
             let again = visit(site.client(), device, found, false)?;
@@ -119,8 +119,8 @@ pub(super) fn look(looks: &mut Looks, site: &mut Site) {
             }
             let rested = within(Duration::from_secs(10), || {
                 let words = ["whereis", &device.to_string()];
-                let said = site.cluster.cli_at(1, &words, SOON);
-                match said.text() {
+                let output = site.cluster.cli_at(1, &words, SOON);
+                match output.text() {
                     text if text.contains("tracker-") => Err(text),
                     _ => Ok(()),
                 }

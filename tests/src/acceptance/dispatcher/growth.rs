@@ -87,7 +87,7 @@ pub(super) fn look(looks: &mut Looks, site: &mut Site, guide: &Guide) {
         "somebody takes the line of a Management Server out of a file",
         || {
             std::fs::write(site.spoc(2, "spoc.conf"), SPOC).map_err(|e| e.to_string())?;
-            let told = within(ROUND, || {
+            let reported = within(ROUND, || {
                 let events = site
                     .cluster
                     .cli(&["events", "--grep", "hook", "--since", "1m"])?;
@@ -98,7 +98,7 @@ pub(super) fn look(looks: &mut Looks, site: &mut Site, guide: &Guide) {
             within(ROUND, || all_up(&site.cluster, &[]))?;
             Ok(format!(
                 "it is there again after {} s, and an event says so",
-                told.as_secs()
+                reported.as_secs()
             ))
         },
     );

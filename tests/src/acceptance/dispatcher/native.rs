@@ -67,7 +67,7 @@ fn install(site: &Site) {
 }
 
 fn owner(site: &Site) -> (u8, String) {
-    let node = site.cluster.wait_for_agreed_holder(BOUND);
+    let node = site.cluster.wait_for_agreed_owner(BOUND);
     (node, format!("node-{node}"))
 }
 
@@ -83,7 +83,7 @@ fn wait_until_healthy(site: &Site) -> Result<(), String> {
 
 fn wait_for_other_server(site: &Site, old: u8) -> Result<String, String> {
     let serving = || {
-        let new = format!("node-{}", site.cluster.wait_for_other_holder(old, BOUND));
+        let new = format!("node-{}", site.cluster.wait_for_other_owner(old, BOUND));
         match site.visit(0, 5022)? {
             server if server == new => Ok(format!("{new} answers")),
             server => Err(format!("{server} answers, but {new} owns the VIP")),

@@ -123,7 +123,7 @@ fn in_front(looks: &mut Looks, site: &Site) {
                 // A busy machine may ask for a retry.
                 let moved = || site.cluster.move_leader(Some(number)).map(drop);
                 within(Duration::from_secs(5), moved)?;
-                within(SOON, || match site.cluster.holder() {
+                within(SOON, || match site.cluster.owner() {
                     Some(n) if n == number => site.visit(0, 5022).map(drop),
                     other => Err(format!("{other:?} holds")),
                 })?;
@@ -189,11 +189,11 @@ fn interface(looks: &mut Looks, site: &Site) {
 }
 
 fn before_installation(looks: &mut Looks, site: &Site) {
-    let newcomer = site.cluster.machine(4);
+    let new_client = site.cluster.machine(4);
     let file = site.cluster.write_agent(4);
     let occupied = looks
         .suffers("another program has the agent's port")
-        .then(|| servers::sample(newcomer, "other", "0.0.0.0", &[AGENT_PORT]));
+        .then(|| servers::sample(new_client, "other", "0.0.0.0", &[AGENT_PORT]));
     looks.look(
         "before an installation",
         "node-4 is looked at before anything is installed there",
@@ -210,10 +210,11 @@ fn before_installation(looks: &mut Looks, site: &Site) {
                 "--output",
                 "json",
             ];
-            let said = newcomer.run(&words, SOON).text();
-            let said: Value = serde_json::from_str(&said).map_err(|e| format!("{e}: {said}"))?;
-            let findings = said["findings"].as_array().cloned().unwrap_or_default();
-            match said["failed"].as_u64() {
+            let output = new_client.run(&words, SOON).text();
+            let output: Value =
+                serde_json::from_str(&output).map_err(|e| format!("{e}: {output}"))?;
+            let findings = output["findings"].as_array().cloned().unwrap_or_default();
+            match output["failed"].as_u64() {
                 Some(0) => Ok(format!(
                     "{} things are looked at, and none fails",
                     findings.len()
@@ -230,7 +231,7 @@ fn before_installation(looks: &mut Looks, site: &Site) {
 }
 
 fn identity(looks: &mut Looks, site: &Site) {
-    let newcomer = site.cluster.machine(4);
+    let new_client = site.cluster.machine(4);
     let name = if looks.suffers("the other machine has a name of its own") {
         "node-5"
     } else {
@@ -250,7 +251,7 @@ fn identity(looks: &mut Looks, site: &Site) {
             let words = [
                 &program, "join", &member, "--token", &token, "--config", &file,
             ];
-            match newcomer.run(&words, SOON).ok() {
+            match new_client.run(&words, SOON).ok() {
                 Err(why) if why.contains("node-2") => {
                     Ok(why.lines().next().unwrap_or_default().to_owned())
                 }

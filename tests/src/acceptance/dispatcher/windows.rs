@@ -4,7 +4,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::site::{DEVICES, SPOC, Site};
-use super::{failures, owner_dies, maintenance, ports};
+use super::{failures, maintenance, owner_dies, ports};
 use crate::acceptance::simulated::visit;
 use crate::acceptance::{Changes, Look, Looks, SOON, all_up, within};
 use crate::cluster::{Cluster, Plan};

@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use super::{ALSO_WELL, ILL, NOTICED, SPARE, Site, WELL, commit};
+use super::{ALSO_HEALTHY, HEALTHY, ILL, NOTICED, SPARE, Site, commit};
 use crate::acceptance::guide::Guide;
 use crate::acceptance::{Looks, SOON, all_up, figure, server_is, within};
 use crate::client::Session;
@@ -29,17 +29,17 @@ impl Held {
     }
 
     fn ends(&mut self, within: Duration) -> Result<&'static str, String> {
-        let mut said = String::new();
-        let told = self
+        let mut output = String::new();
+        let reported = self
             .0
             .write_all(b"commit")
             .and_then(|()| self.0.set_read_timeout(Some(within)))
-            .and_then(|()| self.0.read_to_string(&mut said));
-        match told {
-            Ok(_) if said == super::says(WELL) => Ok("server-1"),
-            Ok(_) if said == super::says(ALSO_WELL) => Ok("server-2"),
-            Ok(_) if said == super::says(SPARE) => Ok("its backup"),
-            Ok(_) => Err(format!("it heard {said:?}")),
+            .and_then(|()| self.0.read_to_string(&mut output));
+        match reported {
+            Ok(_) if output == super::says(HEALTHY) => Ok("server-1"),
+            Ok(_) if output == super::says(ALSO_HEALTHY) => Ok("server-2"),
+            Ok(_) if output == super::says(SPARE) => Ok("its backup"),
+            Ok(_) => Err(format!("it heard {output:?}")),
             Err(error) => Err(error.to_string()),
         }
     }
@@ -89,7 +89,7 @@ pub(super) fn look(looks: &mut Looks, site: &mut Site, guide: &Guide) {
             Ok("20 of 20 are acknowledged by the other one".to_owned())
         },
     );
-    site.servers[1].suffer(Fault::Does(ALSO_WELL));
+    site.servers[1].suffer(Fault::Does(ALSO_HEALTHY));
     let ready = site.cluster.cli(&["ready", "imagenow/server-1"]);
     ready.expect("it can be had back");
     within(SOON, || all_up(&site.cluster, &[])).expect("all is well again");
@@ -216,7 +216,11 @@ fn illness(looks: &mut Looks, site: &mut Site) {
         "the primary server has no database for a while",
         || {
             let mut took = Vec::new();
-            for (how, wanted) in [(WELL, "server-1"), (ILL, "server-2"), (WELL, "server-1")] {
+            for (how, wanted) in [
+                (HEALTHY, "server-1"),
+                (ILL, "server-2"),
+                (HEALTHY, "server-1"),
+            ] {
                 site.servers[0].suffer(Fault::Does(how));
                 took.push(within(NOTICED, || {
                     match Held::open(site, PRIMARY_PORT)?.ends(SOON)? {
@@ -260,7 +264,7 @@ fn illness(looks: &mut Looks, site: &mut Site) {
             Ok("its session is ended, the other goes on; its backup on another port takes its place".to_owned())
         },
     );
-    site.servers[0].suffer(Fault::Does(WELL));
+    site.servers[0].suffer(Fault::Does(HEALTHY));
     within(SOON, || all_up(&site.cluster, &[])).expect("all is well again");
 }
 

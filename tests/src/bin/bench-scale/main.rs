@@ -189,7 +189,7 @@ fn measure(wanted: &Wanted) -> Report {
         cluster.start_server(node);
     }
     let kept = wanted.keep.as_deref().filter(|file| file.exists());
-    let newcomers = if let Some(file) = kept {
+    let new_clients = if let Some(file) = kept {
         with_backup(
             &cluster,
             1,
@@ -205,21 +205,21 @@ fn measure(wanted: &Wanted) -> Report {
     cluster.join(2, 1);
     cluster.join(3, 1);
     // The lease is four fifths of the failover timeout.
-    let promise_ms = cluster.identity(1)["promise_ms"].as_u64();
-    let lease_ms = promise_ms.expect("it was made with one") * 4 / 5;
+    let failover_timeout_ms = cluster.identity(1)["promise_ms"].as_u64();
+    let lease_ms = failover_timeout_ms.expect("it was made with one") * 4 / 5;
     let probe = GapClient::start(cluster.topology().client(1), cluster.address_on(PROBE_PORT));
     probe.wait_for_service(20, Duration::from_secs(60));
     changes::wait_until_ready(&cluster);
-    let holder = cluster.wait_for_agreed_holder(Duration::from_secs(20));
-    let follower = cluster.other_than(holder);
+    let owner = cluster.wait_for_agreed_owner(Duration::from_secs(20));
+    let follower = cluster.other_than(owner);
     let rss = |cluster: &Cluster, node| resident(cluster.agent(node).pid());
-    let (idle, idle_follower) = (rss(&cluster, holder), rss(&cluster, follower));
+    let (idle, idle_follower) = (rss(&cluster, owner), rss(&cluster, follower));
 
-    let bound = crowd_of(&cluster, newcomers, false, "bindings");
-    let (full, full_follower) = (rss(&cluster, holder), rss(&cluster, follower));
+    let bound = crowd_of(&cluster, new_clients, false, "bindings");
+    let (full, full_follower) = (rss(&cluster, owner), rss(&cluster, follower));
     // In direct mode, the sticky sessions follow the connections.
     let bindings = wait::until("the sticky sessions", Duration::from_secs(10), || {
-        let bindings = cluster.status_at(holder)?.bindings;
+        let bindings = cluster.status_at(owner)?.bindings;
         if bindings >= u64::from(wanted.bindings - bound.gave_up) {
             return Ok(bindings);
         }
@@ -228,11 +228,11 @@ fn measure(wanted: &Wanted) -> Report {
         ))
     });
     let stays = crowd_of(&cluster, 0..wanted.sessions, true, "sessions");
-    let with_sessions = rss(&cluster, holder);
+    let with_sessions = rss(&cluster, owner);
     let to_keep = wanted.keep.as_deref().filter(|_| kept.is_none());
     let (restarted, joined) = wanted
         .rejoins
-        .then(|| come_back(&mut cluster, follower, holder, to_keep))
+        .then(|| come_back(&mut cluster, follower, owner, to_keep))
         .unzip();
 
     let fewer = wanted.servers - 1;
@@ -240,31 +240,31 @@ fn measure(wanted: &Wanted) -> Report {
     let load = wanted.steady.map(|steady| {
         changes::measure(
             &cluster,
-            holder,
+            owner,
             &with_servers(fewer),
             external as usize,
             steady,
         )
     });
     assert_eq!(
-        cluster.wait_for_agreed_holder(BACK),
-        holder,
+        cluster.wait_for_agreed_owner(BACK),
+        owner,
         "it has cost the lease"
     );
 
-    eprintln!("the holder, node-{holder}, loses its power");
-    let lost = cluster.kill_machine(holder);
-    let after = cluster.wait_for_other_holder(holder, Duration::from_secs(60));
+    eprintln!("the holder, node-{owner}, loses its power");
+    let lost = cluster.kill_machine(owner);
+    let after = cluster.wait_for_other_owner(owner, Duration::from_secs(60));
     probe.wait_for_service(50, Duration::from_secs(60));
     let gap = probe.finish().gap_between(lost, Instant::now());
     let mut longest_turns_ms = vec![];
     for node in [1, 2, 3] {
         let log = cluster.machine(node).dir().join("agent.log");
-        if node != holder {
+        if node != owner {
             cluster.stop_agent(node);
         }
         let of = match node {
-            _ if node == holder => "the holder, until it was lost",
+            _ if node == owner => "the holder, until it was lost",
             _ if node == after => "the next holder",
             _ => "a follower",
         };
@@ -283,7 +283,7 @@ fn measure(wanted: &Wanted) -> Report {
         load,
         bindings,
         bindings_per_second: f64::from(bound.answered) / bound.took.as_secs_f64(),
-        holder_bytes_per_binding: per(full, idle, bound.answered).and_then(from_empty),
+        owner_bytes_per_binding: per(full, idle, bound.answered).and_then(from_empty),
         follower_bytes_per_binding: per(full_follower, idle_follower, bound.answered)
             .and_then(from_empty),
         sessions: stays.answered,
@@ -295,7 +295,7 @@ fn measure(wanted: &Wanted) -> Report {
         lease_ms,
         restart_ms: restarted.map(|took| took.as_secs_f64() * 1000.0),
         join_ms: joined.map(|took| took.as_secs_f64() * 1000.0),
-        gap_when_the_holder_is_lost_ms: gap.gap.as_secs_f64() * 1000.0,
+        owner_loss_gap_ms: gap.gap.as_secs_f64() * 1000.0,
         gap_failed: gap.failed,
     }
 }
@@ -305,11 +305,11 @@ fn measure(wanted: &Wanted) -> Report {
 fn come_back(
     cluster: &mut Cluster,
     node: u8,
-    holder: u8,
+    owner: u8,
     keep: Option<&Path>,
 ) -> (Duration, Duration) {
     let name = format!("node-{node}");
-    let votes = |cluster: &Cluster| match cluster.status_at(holder)?.votes(&name) {
+    let votes = |cluster: &Cluster| match cluster.status_at(owner)?.votes(&name) {
         true => Ok(()),
         false => Err(format!("{name} is not heard")),
     };
@@ -329,13 +329,13 @@ fn come_back(
     wait::until(&format!("{name} to be back"), BACK, || votes(cluster));
     let restarted = began.elapsed();
     eprintln!("{name} leaves and joins again");
-    let removed = cluster.cli_at(holder, &["member", "remove", &name, "--yes"], BACK);
+    let removed = cluster.cli_at(owner, &["member", "remove", &name, "--yes"], BACK);
     removed.ok().unwrap_or_else(|why| panic!("{why}"));
     cluster.stop_agent(node);
     std::fs::remove_dir_all(cluster.machine(node).dir().join("data")).expect("its disk is emptied");
     let began = Instant::now();
     cluster
-        .try_join(node, holder)
+        .try_join(node, owner)
         .unwrap_or_else(|why| panic!("{name}: {why}"));
     wait::until(&format!("{name} to vote"), BACK, || votes(cluster));
     let joined = began.elapsed();
@@ -464,11 +464,11 @@ fn cluster_file(wanted: &Wanted, servers: u32) -> String {
 
 fn crowd_of(cluster: &Cluster, clients: std::ops::Range<u32>, stay: bool, what: &str) -> Crowd {
     let (to, all) = (cluster.address_on(FIRST_LISTENER), clients.len());
-    let mut said = Instant::now();
+    let mut last_sent = Instant::now();
     sys::in_netns(cluster.topology().client(1).namespace(), || {
         crowd::visit(clients, to, AT_A_TIME, stay, |done| {
-            if said.elapsed() > Duration::from_secs(5) {
-                said = Instant::now();
+            if last_sent.elapsed() > Duration::from_secs(5) {
+                last_sent = Instant::now();
                 eprintln!("  {what}: {done} of {all}");
             }
         })

@@ -10,7 +10,8 @@ pub struct Report {
     pub bindings: u64,
     pub bindings_per_second: f64,
     /// This and the next two are `None` for a restored table.
-    pub holder_bytes_per_binding: Option<f64>,
+    #[serde(rename = "holder_bytes_per_binding")]
+    pub owner_bytes_per_binding: Option<f64>,
     pub follower_bytes_per_binding: Option<f64>,
     pub idle_rss_mib: Option<f64>,
     pub sessions: u32,
@@ -29,7 +30,8 @@ pub struct Report {
     /// Until a node with an empty disk has the whole table and votes. Both are `None` with
     /// `--rejoin no`.
     pub join_ms: Option<f64>,
-    pub gap_when_the_holder_is_lost_ms: f64,
+    #[serde(rename = "gap_when_the_holder_is_lost_ms")]
+    pub owner_loss_gap_ms: f64,
     pub gap_failed: usize,
 }
 
@@ -47,7 +49,7 @@ pub fn print_table(r: &Report) {
     );
     println!("sessions                          {:>12}", r.sessions);
     for (of, size, unit) in [
-        ("per binding, holder", r.holder_bytes_per_binding, "bytes"),
+        ("per binding, holder", r.owner_bytes_per_binding, "bytes"),
         (
             "per binding, follower",
             r.follower_bytes_per_binding,
@@ -94,6 +96,6 @@ pub fn print_table(r: &Report) {
     }
     println!(
         "gap when the holder is lost       {:>12.1} ms, {} connections failed",
-        r.gap_when_the_holder_is_lost_ms, r.gap_failed
+        r.owner_loss_gap_ms, r.gap_failed
     );
 }

@@ -78,7 +78,7 @@ impl Workload {
         if self.healthy_owner() == node {
             self.move_to(self.cluster.other_than(node));
         }
-        self.cluster.make_holder(node, BOUND);
+        self.cluster.make_owner(node, BOUND);
         self.totals.moves += 1;
     }
 
@@ -112,11 +112,11 @@ impl Workload {
         let (cluster, owner) = (&self.cluster, self.healthy_owner());
         if by_freezing {
             cluster.freeze(owner);
-            cluster.wait_for_other_holder(owner, BOUND);
+            cluster.wait_for_other_owner(owner, BOUND);
             cluster.thaw(owner);
         } else {
             cluster.topology().cut_from_peers(owner);
-            cluster.wait_for_other_holder(owner, BOUND);
+            cluster.wait_for_other_owner(owner, BOUND);
             cluster.topology().heal();
         }
         self.totals.failovers += 1;
@@ -125,7 +125,7 @@ impl Workload {
     /// Waits until all nodes vote and a server is up, and returns the VIP owner.
     fn healthy_owner(&self) -> u8 {
         wait::until("the cluster to be healthy", BOUND, || {
-            let owner = self.cluster.wait_for_holder(BOUND);
+            let owner = self.cluster.wait_for_owner(BOUND);
             let status = self.cluster.status_at(owner)?;
             let is_healthy = status.may_die() == Some(1) && status.server("server-1") == "UP";
             is_healthy

@@ -85,7 +85,8 @@ pub const CASES: &[Case] = &[
         let mut client = way.open();
         client.say("hold\n");
         client.hear("ok");
-        way.proxy.told("shutdown sessions server plain/s1");
+        way.proxy
+            .socket_command("shutdown sessions server plain/s1");
         client.hear_all();
     }),
     case("quiet-client", "the client is silent too long", |way| {

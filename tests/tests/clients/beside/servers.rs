@@ -16,15 +16,15 @@ use super::{DARK, SERVER, WEAK};
 pub struct Servers<'a> {
     machine: &'a Machine,
     pub asked: Receiver<String>,
-    tell: Sender<String>,
+    sender: Sender<String>,
     weak: Arc<AtomicBool>,
     _dark: (TcpListener, TcpStream),
 }
 
 impl<'a> Servers<'a> {
     pub fn start(machine: &'a Machine) -> Servers<'a> {
-        let (tell, asked) = channel();
-        listen(machine, SERVER, &tell, Arc::default());
+        let (sender, asked) = channel();
+        listen(machine, SERVER, &sender, Arc::default());
         let dark = bound(machine, DARK);
         // SAFETY: the descriptor is open; a second listen sets the length of the queue.
         sys::check(unsafe { libc::listen(dark.as_raw_fd(), 0) }).expect("a listener");
@@ -33,7 +33,7 @@ impl<'a> Servers<'a> {
         let servers = Servers {
             machine,
             asked,
-            tell,
+            sender,
             weak: Arc::default(),
             _dark: (dark, first),
         };
@@ -43,7 +43,7 @@ impl<'a> Servers<'a> {
 
     pub fn start_weak(&self) {
         self.weak.store(false, SeqCst);
-        listen(self.machine, WEAK, &self.tell, self.weak.clone());
+        listen(self.machine, WEAK, &self.sender, self.weak.clone());
     }
 
     pub fn stop_weak(&self) {
@@ -65,15 +65,15 @@ fn bound(machine: &Machine, port: u16) -> TcpListener {
 }
 
 /// Serves there until the first connection after `stopped`.
-fn listen(machine: &Machine, port: u16, tell: &Sender<String>, stopped: Arc<AtomicBool>) {
-    let (listener, tell) = (bound(machine, port), tell.clone());
+fn listen(machine: &Machine, port: u16, sender: &Sender<String>, stopped: Arc<AtomicBool>) {
+    let (listener, sender) = (bound(machine, port), sender.clone());
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             if stopped.load(SeqCst) {
                 return;
             }
-            let tell = tell.clone();
-            std::thread::spawn(move || serve(stream, &tell));
+            let sender = sender.clone();
+            std::thread::spawn(move || serve(stream, &sender));
         }
     });
 }

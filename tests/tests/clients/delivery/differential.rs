@@ -46,7 +46,7 @@ fn streams_in_packet_mode_arrive_whole_or_end_in_an_error() {
 }
 
 #[test]
-fn streams_in_packet_mode_arrive_whole_or_end_in_an_error_under_loss() {
+fn lossy_streams_in_packet_mode_arrive_whole_or_fail() {
     require_root!("haproxy");
     in_packet_mode(3, 20);
 }
@@ -58,6 +58,6 @@ fn in_packet_mode(loss_percent: u8, seeds: u64) {
         cluster.topology().disable_offloads();
     }
     cluster.init(1);
-    cluster.wait_for_holder(BOUND);
+    cluster.wait_for_owner(BOUND);
     differential::in_packet_mode(&cluster, loss_percent, traffic(seeds));
 }

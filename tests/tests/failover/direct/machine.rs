@@ -16,10 +16,10 @@ fn has_rules(machine: &Machine) -> bool {
 }
 
 #[test]
-fn the_rules_outlive_a_stop_but_not_a_cleanup_another_mode_or_a_removal() {
+fn rules_survive_a_stop_but_not_cleanup_mode_change_or_removal() {
     require_root!();
     let mut cluster = start(plan(Family::Four));
-    let owner = cluster.wait_for_agreed_holder(SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
     let node = all_but(owner)[0];
     let cleanup = |cluster: &Cluster, flag: &str| {
         cluster

@@ -26,7 +26,7 @@ fn a_cluster_switches_to_direct_mode_is_operated_and_switches_back(family: Famil
     plan.config.frontends[0].settings.clear();
     let proxied = plan.config.clone();
     let mut cluster = start(plan);
-    let owner = cluster.wait_for_agreed_holder(SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
     let before = NODES.map(|node| kernel_state(cluster.machine(node)));
 
     switch_to(&mut cluster, direct);
@@ -38,7 +38,7 @@ fn a_cluster_switches_to_direct_mode_is_operated_and_switches_back(family: Famil
     a_drain_waits_for_the_last_connection(&cluster, all_but(owner)[1]);
 
     switch_to(&mut cluster, proxied);
-    cluster.make_holder(owner, SOON);
+    cluster.make_owner(owner, SOON);
     for (node, before) in NODES.into_iter().zip(&before) {
         wait::until(&format!("node-{node} to be as before"), SOON, || {
             let after = kernel_state(cluster.machine(node));
@@ -182,8 +182,8 @@ fn a_returning_server_takes_no_sticky_client_even_after_a_failover() {
     let by_bucket = banners(client(&cluster), clients.clone(), cluster.address_on(PORT)).unwrap();
     assert!(by_bucket.contains(&"server-3".to_owned()), "{by_bucket:?}");
 
-    let old = cluster.wait_for_agreed_holder(SOON);
+    let old = cluster.wait_for_agreed_owner(SOON);
     cluster.kill_process(old);
-    cluster.wait_for_other_holder(old, SOON);
+    cluster.wait_for_other_owner(old, SOON);
     assert_eq!(again(&cluster), before);
 }

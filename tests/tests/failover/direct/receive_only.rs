@@ -45,10 +45,10 @@ fn a_server_gets_clients_only_when_it_is_set_up_correctly(family: Family) {
     let every = Duration::from_millis(50);
     let streams = Streams::open(client(&cluster), cluster.address_on(PORT), 60, every);
     assert!(streams.servers().contains_key("server-4"));
-    let old = cluster.wait_for_agreed_holder(SOON);
+    let old = cluster.wait_for_agreed_owner(SOON);
     let at = cluster.kill_machine(old);
     streams.abandon(&format!("server-{old}"), at);
-    cluster.wait_for_other_holder(old, SOON);
+    cluster.wait_for_other_owner(old, SOON);
     streams.settle(SOON).assert_intact("after a power loss");
     drop(asking);
     observer.finish().assert_changes_of_hand(vip, 1);

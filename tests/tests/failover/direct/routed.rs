@@ -52,7 +52,7 @@ fn bulk_data_passes_a_narrow_link_and_stateful_firewalls(family: Family) {
     let mut banner = *b"server-?\n";
     socket.read_exact(&mut banner).unwrap();
     let server = banner[7] - b'0';
-    cluster.make_holder(all_but(server)[0], SOON);
+    cluster.make_owner(all_but(server)[0], SOON);
 
     let router = topology.client(1);
     router.sh(&format!("nft '{DROP_ICMP_ERRORS}'"));

@@ -49,14 +49,14 @@ fn connections_survive_a_move_a_restart_a_kill_and_a_power_loss(family: Family) 
     };
     check(&cluster, "before any fault");
 
-    let old = cluster.wait_for_agreed_holder(SOON);
+    let old = cluster.wait_for_agreed_owner(SOON);
     cluster.graceful_move(old);
-    cluster.wait_for_other_holder(old, SOON);
+    cluster.wait_for_other_owner(old, SOON);
     check(&cluster, "after a move");
 
     for (fault, is_kill) in [("a stop", false), ("kill -9", true)] {
         observer.phase(fault);
-        let old = cluster.wait_for_agreed_holder(SOON);
+        let old = cluster.wait_for_agreed_owner(SOON);
         match is_kill {
             true => _ = cluster.kill_process(old),
             false => cluster.stop_agent(old),
@@ -65,7 +65,7 @@ fn connections_survive_a_move_a_restart_a_kill_and_a_power_loss(family: Family) 
         let mut cleanup = cluster.agent_command(old, &agent_program());
         cleanup.args(["cleanup", "--for-restart"]);
         process::run(cleanup, b"", SOON).ok().unwrap();
-        cluster.wait_for_other_holder(old, SOON);
+        cluster.wait_for_other_owner(old, SOON);
         check(&cluster, &format!("after {fault}"));
         cluster.restore(old);
         check(&cluster, &format!("after {fault} and a start"));

@@ -21,7 +21,7 @@ const SIZE: u64 = 32 << 20;
 const RATE: &str = "220mbit";
 
 #[test]
-fn an_smb_upload_and_a_cups_job_finish_across_the_death_of_the_vip_owner() {
+fn smb_and_cups_transfers_survive_the_loss_of_the_owner() {
     require_root!("smbd", "nmbd", "smbclient", "cupsd", "curl", "tc");
     let mut config = Config::direct(SMB, &SERVERS);
     config.frontends[0].listeners = format!("{SMB}, {}", cups::PORT);
@@ -33,7 +33,7 @@ fn an_smb_upload_and_a_cups_job_finish_across_the_death_of_the_vip_owner() {
     let _samba = SERVERS.map(|node| samba::start(cluster.machine(node)));
     let _cups = SERVERS.map(|node| cups::start_with_queue(cluster.machine(node)));
     cluster.wait_for_all_serving();
-    cluster.make_holder(1, SOON);
+    cluster.make_owner(1, SOON);
 
     let (machine, vip) = (client(&cluster), cluster.plan.vip());
     let smbclient = format!("exec smbclient -s /dev/null -N -p {SMB} //{vip}/share -c");
@@ -64,7 +64,7 @@ fn an_smb_upload_and_a_cups_job_finish_across_the_death_of_the_vip_owner() {
         let have_begun = sizes.iter().all(|size| *size > SIZE / 16);
         have_begun.then_some(()).ok_or(format!("{sizes:?} bytes"))
     });
-    assert_eq!(cluster.holder(), Some(1));
+    assert_eq!(cluster.owner(), Some(1));
     cluster.kill_machine(1);
     let sizes = arrived();
     println!("{sizes:?} of {SIZE} bytes had arrived when the VIP owner died");

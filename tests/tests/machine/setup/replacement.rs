@@ -61,7 +61,7 @@ pub(super) fn a_lost_node_is_replaced(first: &Node, third: &Node) {
     assert_eq!(label_events(), before, "a server was removed or added");
 }
 
-pub(super) fn a_removed_node_is_told_to_rejoin(first: &Node, third: &Node) {
+pub(super) fn a_removed_node_is_advised_to_rejoin(first: &Node, third: &Node) {
     wait::until("the removal", BOUND, || {
         first.shell("ha-cli member remove node-3 --yes").ok()
     });
@@ -101,11 +101,11 @@ fn uninstalling_restores_the_applications_files() {
     assert_eq!(node.must(APPLICATION), granted);
 
     // 0.3.0 kept no record. This is the command of the packages.
-    let said =
+    let text =
         node.must("rm /etc/ha-agent/setup-changes.json && ha-agent uninstall --settings-only");
     assert!(
-        said.contains("modules writable for group paragon"),
-        "{said}"
+        text.contains("modules writable for group paragon"),
+        "{text}"
     );
     node.must("chmod g-w /opt/paragon/SPOC/conf/modules && ha-agent uninstall");
     assert_eq!(node.must(APPLICATION), before);

@@ -260,7 +260,7 @@ fn alerts(cluster: &mut Cluster, ui: &WebUi, receivers: &Receivers) {
     assert_test(ui, "chat", "message sent");
     assert!(
         receivers
-            .told()
+            .received()
             .iter()
             .any(|t| t["path"] == format!("/{URL_TOKEN}"))
     );

@@ -143,7 +143,7 @@ impl WebUi {
 
     /// Kills the VIP owner's agent, waits for its successor, and starts the agent again.
     pub fn fail_over(&self, cluster: &mut Cluster) {
-        let owner = cluster.wait_for_agreed_holder(SOON);
+        let owner = cluster.wait_for_agreed_owner(SOON);
         cluster.kill_process(owner);
         self.wait_until_served(cluster);
         cluster.restore(owner);

@@ -53,7 +53,7 @@ fn the_vip_owner_is_patched_and_its_former_client_is_found() {
     let before = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .expect("a clock");
-    cluster.make_holder(number, SOON);
+    cluster.make_owner(number, SOON);
     ui.wait_until_served(&cluster);
 
     ui.sign_in("viewer");
@@ -84,7 +84,7 @@ fn the_vip_owner_is_patched_and_its_former_client_is_found() {
     drop(job);
     // The page's own address moves to another node.
     ui.wait_for("#progress", "is empty and can be patched");
-    assert_ne!(cluster.wait_for_agreed_holder(SOON), number);
+    assert_ne!(cluster.wait_for_agreed_owner(SOON), number);
     ui.inspect("patch-empty");
 
     cluster.stop_agent(number);
@@ -188,7 +188,7 @@ fn the_commands_empty_every_server_of_a_machine() {
     run(&["ready", "node-3"]);
 
     // The virtual IP stays while that server has a job.
-    cluster.make_holder(1, SOON);
+    cluster.make_owner(1, SOON);
     let client = cluster.topology().client(1);
     let mut job = Session::open(client, cluster.address_on(9100), SOON).expect("a session");
     job.ping().expect("an answer");
@@ -221,7 +221,7 @@ fn the_active_server_of_a_failover_only_cluster_is_patched() {
     // The browser's own connections must not hold up the drain.
     plan.config.further = plan.config.further.replace("[5022]", "\"all\"");
     let mut cluster = Cluster::start(plan);
-    cluster.make_holder(1, SOON);
+    cluster.make_owner(1, SOON);
     cluster.kill_server(3);
     let ui = WebUi::start(&cluster);
     ui.sign_in("admin");
@@ -246,5 +246,5 @@ fn the_active_server_of_a_failover_only_cluster_is_patched() {
     ui.wait_for("h1", "waiting for 1 connection to close");
     drop(job);
     ui.wait_for("h1", "node-1 is empty and can be patched");
-    assert_eq!(cluster.holders(), [2]);
+    assert_eq!(cluster.owners(), [2]);
 }

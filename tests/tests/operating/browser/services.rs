@@ -109,7 +109,7 @@ fn an_update_does_not_swallow_a_click(ui: &WebUi, cluster: &Cluster) {
 fn the_pages_follow_the_cluster_into_an_outage() {
     require_root!("chromium", "chromedriver", "curl");
     let mut cluster = Cluster::start(plan());
-    let owner = cluster.wait_for_agreed_holder(SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
     let standby = cluster.other_than(owner);
     let client = cluster.topology().client(1);
     let jobs = [(); 7].map(|()| Session::open(client, cluster.address(), SOON).expect("a session"));
@@ -151,7 +151,7 @@ fn the_pages_follow_the_cluster_into_an_outage() {
         "{check:?}"
     );
 
-    cluster.make_holder(standby, SOON);
+    cluster.make_owner(standby, SOON);
     ui.wait_for("#facts a", &format!("node-{standby}"));
     ui.wait_for("#graphs figure", "peak 7");
     inspect_all(&ui, "degraded");

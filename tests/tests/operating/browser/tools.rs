@@ -43,7 +43,7 @@ fn await_report(ui: &WebUi, cluster: &mut Cluster) -> String {
             .members()
             .find(|node| cluster.agent_ended(*node))
         {
-            cluster.wait_for_other_holder(node, SOON);
+            cluster.wait_for_other_owner(node, SOON);
             cluster.start_agent(node);
         }
         ui.text("[data-result]")
@@ -112,7 +112,7 @@ fn a_drill_outlives_its_agent_and_a_downloaded_backup_restores_the_cluster() {
     ui.inspect("tools");
     let backup = download_backup(&ui);
 
-    let owner = cluster.wait_for_agreed_holder(SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
     show_plan(&ui, "");
     ui.visit(&format!("/tools/drill?node={HOSTILE}"));
     assert!(ui.has(".note.bad") && !ui.has("#start"));
@@ -127,7 +127,7 @@ fn a_drill_outlives_its_agent_and_a_downloaded_backup_restores_the_cluster() {
     ui.follow("#start button");
     let report = await_report(&ui, &mut cluster);
     assert!(report.contains("Drill passed: 3 passed"), "{report}");
-    assert_eq!(cluster.wait_for_agreed_holder(SOON), owner);
+    assert_eq!(cluster.wait_for_agreed_owner(SOON), owner);
     ui.inspect("drill-report");
     wait::until("the status to be OK", SOON, || {
         cluster.cli(&["status", "--check"])
@@ -149,7 +149,7 @@ fn a_drill_outlives_its_agent_and_a_downloaded_backup_restores_the_cluster() {
     show_plan(&ui, "step=kill");
     ui.follow("#start button");
     ui.run(SEND_TWICE);
-    cluster.wait_for_other_holder(owner, BOUND);
+    cluster.wait_for_other_owner(owner, BOUND);
     ui.inspect("drill-progress");
     ui.click("#stop");
     let report = await_report(&ui, &mut cluster);
@@ -157,7 +157,7 @@ fn a_drill_outlives_its_agent_and_a_downloaded_backup_restores_the_cluster() {
         report.contains("Drill interrupted: 1 passed, 0 failed, 2 skipped"),
         "{report}"
     );
-    assert_eq!(cluster.wait_for_agreed_holder(SOON), owner);
+    assert_eq!(cluster.wait_for_agreed_owner(SOON), owner);
     assert_eq!(events(&cluster, "killing the agent"), 2);
 
     assert!(download_bundle(&ui).contains("===== uname -a"));
@@ -201,7 +201,7 @@ fn a_whole_drill_passes_and_one_whose_browser_sleeps_does_not_resume() {
     require_root!("chromium", "chromedriver", "curl");
     let mut cluster = Cluster::start(supervised(Plan::beside_others()));
     let mut ui = WebUi::start(&cluster);
-    let owner = cluster.wait_for_agreed_holder(SOON);
+    let owner = cluster.wait_for_agreed_owner(SOON);
     ui.base = format!("https://{}:8404", cluster.machine(owner).ip4());
     ui.sign_in("admin");
     show_plan(&ui, "");
@@ -213,7 +213,7 @@ fn a_whole_drill_passes_and_one_whose_browser_sleeps_does_not_resume() {
     download_backup(&ui);
     show_plan(&ui, "step=suspend");
     ui.follow("#start button");
-    cluster.wait_for_other_holder(owner, BOUND);
+    cluster.wait_for_other_owner(owner, BOUND);
     ui.run("window.send = fetch; window.fetch = () => Promise.reject()");
     wait::until("the lock to be released", BOUND, || {
         std::thread::sleep(Duration::from_secs(1));
@@ -224,5 +224,5 @@ fn a_whole_drill_passes_and_one_whose_browser_sleeps_does_not_resume() {
     let report = await_report(&ui, &mut cluster);
     assert!(report.contains("lost its maintenance lock"), "{report}");
     ui.inspect("drill-abandoned");
-    assert_eq!(cluster.wait_for_agreed_holder(SOON), owner);
+    assert_eq!(cluster.wait_for_agreed_owner(SOON), owner);
 }

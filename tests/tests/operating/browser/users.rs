@@ -93,7 +93,7 @@ fn users_sign_in_and_are_managed_through_a_failover_and_an_outage() {
             .ok_or(log)
     });
 
-    let last = cluster.wait_for_agreed_holder(SOON);
+    let last = cluster.wait_for_agreed_owner(SOON);
     for node in (1..=3).filter(|node| *node != last) {
         cluster.kill_process(node);
     }

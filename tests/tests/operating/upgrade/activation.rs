@@ -96,7 +96,7 @@ fn a_downgrade_works_until_the_new_version_is_active() {
         many::ask(client, CLIENTS, cluster.address(), SOON)
     };
     let sticky = ask(&run.cluster);
-    let first = run.holder();
+    let first = run.owner();
     let standby: Vec<u8> = (1..=3).filter(|n| *n != first).collect();
     let newer = run.cluster.write_config(&run.cluster.plan.config);
     let text = std::fs::read_to_string(&newer).expect("cluster.toml");
@@ -111,7 +111,7 @@ fn a_downgrade_works_until_the_new_version_is_active() {
         replace(&mut run.cluster, *node, &new, &new_versions);
     }
     run.phase("the new version leads");
-    run.cluster.make_holder(standby[0], SOON);
+    run.cluster.make_owner(standby[0], SOON);
     let (active, waits_for) = upgrade_status(&run.cluster);
     let last = format!("{NEWEST} is activated after you upgrade node-{first} (");
     assert!(active == 1 && waits_for.contains(&last), "{waits_for}");
@@ -131,8 +131,8 @@ fn a_downgrade_works_until_the_new_version_is_active() {
     assert_eq!(upgrade_status(&run.cluster), (1, String::new()));
 
     // Upgrade all nodes, the VIP owner last.
-    let holder = run.holder();
-    for node in (1..=3).filter(|n| *n != holder).chain([holder]) {
+    let owner = run.owner();
+    for node in (1..=3).filter(|n| *n != owner).chain([owner]) {
         run.phase(&format!("node-{node} to the new version"));
         replace(&mut run.cluster, node, &new, &new_versions);
     }
@@ -151,12 +151,12 @@ fn a_downgrade_works_until_the_new_version_is_active() {
     });
 
     // The newer setting is accepted, and it reaches the next leader, which finds no difference.
-    let leader = run.holder();
+    let leader = run.owner();
     let applied = new_cli(&run.cluster, leader, &apply_newer).expect("it is accepted");
     assert!(applied.contains("local_ports"), "{applied}");
     let other = run.cluster.other_than(leader);
     run.phase("another leader");
-    run.cluster.make_holder(other, SOON);
+    run.cluster.make_owner(other, SOON);
     let diff = new_cli(&run.cluster, other, &["--output=json", "diff", &newer]).unwrap();
     let diff: serde_json::Value = serde_json::from_str(&diff).expect("JSON");
     assert_eq!(diff["changes"], serde_json::json!([]), "{diff}");

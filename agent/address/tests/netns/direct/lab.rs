@@ -17,7 +17,7 @@ use socket2::{Domain, MsgHdr, SockRef, Socket, Type};
 
 use crate::net::{Net, V4, V6, ip, sh};
 use crate::service::intercepts;
-use crate::tools::{Holder, LONG_LEASE, ms, wait_for};
+use crate::tools::{LONG_LEASE, Owner, ms, wait_for};
 
 pub const DIRECT: u16 = 5022;
 pub const VIPS: [&str; 2] = [V4, V6];
@@ -33,7 +33,7 @@ pub fn id(node: Node) -> ServerId {
 }
 
 pub struct Lab {
-    pub agents: BTreeMap<Node, Holder>,
+    pub agents: BTreeMap<Node, Owner>,
     macs: BTreeMap<Node, [u8; 6]>,
     pub net: Net,
 }
@@ -102,7 +102,7 @@ impl Lab {
 
     pub fn start_agent(&mut self, node: Node) {
         let own = format!("10.77.0.{}", node.1);
-        let agent = Holder::start_at(&self.net, node.0, &own, FenceMode::Auto, LONG_LEASE);
+        let agent = Owner::start_at(&self.net, node.0, &own, FenceMode::Auto, LONG_LEASE);
         agent.configure(&VIPS, intercepts(&VIPS));
         self.agents.insert(node, agent);
     }

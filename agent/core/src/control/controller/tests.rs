@@ -497,7 +497,7 @@ fn elected() -> Node {
 }
 
 #[test]
-fn a_leader_on_a_lossy_link_pauses_for_an_election_and_then_retries() {
+fn a_leader_on_a_lossy_link_pauses_for_an_election() {
     let mut node = elected();
     let lossy = |round| round % 3 == 1;
     assert!(!rounds(&mut node, 19, lossy).contains(&PAUSE));

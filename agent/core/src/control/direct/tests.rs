@@ -226,7 +226,7 @@ fn a_draining_server_loses_its_buckets_and_is_still_searched() {
 }
 
 #[test]
-fn a_stopped_server_returns_only_after_its_node_and_the_owner_have_installed_the_return() {
+fn a_stopped_server_returns_after_its_node_and_the_owner_install() {
     let mut cluster = Cluster::active(direct_config());
     cluster.overlay.health.insert(ServerId(2), false);
     cluster.plan();
@@ -249,7 +249,7 @@ fn a_stopped_server_returns_only_after_its_node_and_the_owner_have_installed_the
 }
 
 #[test]
-fn a_removed_server_stays_until_a_count_after_the_owners_switch_is_zero() {
+fn a_removed_server_stays_until_a_fresh_count_is_zero() {
     let mut config = direct_config();
     let mut cluster = Cluster::active(config.clone());
     cluster.report(3).connections.insert(ServerId(3), 0);
@@ -272,7 +272,7 @@ fn a_removed_server_stays_until_a_count_after_the_owners_switch_is_zero() {
 }
 
 #[test]
-fn a_server_whose_agent_is_down_keeps_its_clients_while_the_probe_passes() {
+fn a_server_without_its_agent_keeps_clients_while_probes_pass() {
     let mut cluster = Cluster::active(direct_config());
     cluster.reports.remove(&node(2));
     cluster.plan();
@@ -365,7 +365,7 @@ fn the_owner_probes_every_tcp_port_of_the_other_nodes() {
 }
 
 #[test]
-fn a_server_behind_a_closed_firewall_loses_new_clients_and_keeps_its_connections() {
+fn a_firewalled_server_loses_new_clients_and_keeps_its_connections() {
     let mut cluster = Cluster::active(direct_config());
     cluster.answer_probe(3, Ok(MAC));
     cluster.report(2).connections.insert(ServerId(2), 1);
@@ -387,7 +387,7 @@ fn a_server_behind_a_closed_firewall_loses_new_clients_and_keeps_its_connections
 }
 
 #[test]
-fn servers_that_no_probe_has_ever_reached_are_reported_and_keep_their_clients() {
+fn never_reached_servers_are_reported_and_keep_their_clients() {
     let mut cluster = Cluster::active(direct_config());
     for id in [2, 3] {
         cluster.report(id as u8).connections.insert(ServerId(id), 0);
@@ -434,7 +434,7 @@ fn a_probe_that_the_owner_cannot_send_takes_no_server_out() {
 }
 
 #[test]
-fn a_probe_that_the_owner_cannot_send_takes_no_receive_only_server_out() {
+fn an_unsent_probe_takes_no_receive_only_server_out() {
     let mut cluster = Cluster::new(direct_config());
     cluster.report(3).unsupported = "it runs on Windows".into();
     cluster.install(&[1, 2]);

@@ -102,7 +102,7 @@ fn name_keeps_its_last_address_when_resolution_fails() {
 
 #[test]
 fn unusable_addresses_are_rejected() {
-    for (address, said) in [
+    for (address, reported) in [
         (ip(100), "the address of virtual_ip print"),
         ([127, 0, 1, 1].into(), "/etc/hosts"),
         ([0, 0, 0, 0].into(), "not a usable unicast address"),
@@ -116,7 +116,7 @@ fn unusable_addresses_are_rejected() {
         let mut leader = Leader::new();
         assert_eq!(leader.look(at(0), Ok(&[address])), Some(true));
         let lost = leader.state.facts.dns[NAME].lost.clone().unwrap();
-        assert!(lost.contains(said), "{address}: {lost}");
+        assert!(lost.contains(reported), "{address}: {lost}");
         assert_eq!(leader.address(), None);
         assert_eq!(leader.look(at(1), Ok(&[address, ip(7)])), Some(true));
         assert_eq!(leader.address(), Some(ip(7)), "the next one will do");
@@ -152,9 +152,9 @@ fn unconfigured_names_are_dropped() {
     apply(&mut leader.state, configure((*other.facts.config).clone()));
     assert!(leader.state.facts.dns.is_empty());
     // Control characters in a name server's error are escaped.
-    let mut told = Leader::new();
-    told.look(at(0), Err("no\u{1b}[2J"));
-    let lost = told.state.facts.dns[NAME].lost.as_deref();
+    let mut informed = Leader::new();
+    informed.look(at(0), Err("no\u{1b}[2J"));
+    let lost = informed.state.facts.dns[NAME].lost.as_deref();
     assert_eq!(lost, Some("no\\u{1b}[2J"));
     let late = DnsAnswer {
         name: NAME.to_owned(),

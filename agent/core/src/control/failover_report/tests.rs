@@ -38,7 +38,7 @@ fn account(i: u8, seen: &[(i64, ObservationKind)]) -> NodeObservations {
 /// The timeline of the second node's takeover at 305 ms, built 3 s after the loss.
 fn timeline_of(accounts: &[NodeObservations]) -> FailoverTimeline {
     let state = three_members();
-    let change = HolderChange {
+    let change = OwnerChange {
         facts: &state.facts,
         from: Some(node(1)),
         to: Some(node(2)),
@@ -169,26 +169,26 @@ fn unobserved_downtime_is_unknown() {
 fn each_owner_change_opens_a_report_and_two_raise_an_alarm() {
     let mut state = three_members();
     let mut holds = |i: u8, epoch, at| {
-        let holder = vip_owner(i, epoch, "elected");
-        apply_at(&mut state, Timestamp(at), holder)
+        let owner = vip_owner(i, epoch, "elected");
+        apply_at(&mut state, Timestamp(at), owner)
     };
     let alarms = |facts: &crate::state::Facts| {
         let events = facts.events.kept();
         events
-            .filter(|e| matches!(e.what, EventKind::HolderUnsteady { .. }))
+            .filter(|e| matches!(e.what, EventKind::OwnerFlapping { .. }))
             .count()
     };
-    assert_eq!(holds(1, 1, 1000).stories.kept.len(), 0, "nobody was lost");
+    assert_eq!(holds(1, 1, 1000).failovers.kept.len(), 0, "nobody was lost");
     let facts = holds(2, 2, 100_000);
-    let first = facts.stories.get(1).unwrap();
+    let first = facts.failovers.get(1).unwrap();
     assert!(
-        matches!(&first.what, FailoverSubject::Holder { from, to, .. } if (from.as_str(), to.as_str()) == ("node-1", "node-2"))
+        matches!(&first.what, FailoverSubject::Owner { from, to, .. } if (from.as_str(), to.as_str()) == ("node-1", "node-2"))
     );
     assert_eq!(alarms(&facts), 0);
-    assert_eq!(facts.stories.recent_moves(Timestamp(100_000)), None);
+    assert_eq!(facts.failovers.recent_moves(Timestamp(100_000)), None);
     let facts = holds(1, 3, 159_000);
     assert_eq!(alarms(&facts), 1);
-    assert_eq!(facts.stories.recent_moves(Timestamp(159_000)), Some(2));
+    assert_eq!(facts.failovers.recent_moves(Timestamp(159_000)), Some(2));
     let facts = holds(2, 4, 400_000);
     assert_eq!(alarms(&facts), 1);
     let course = FailoverTimeline {
@@ -202,8 +202,8 @@ fn each_owner_change_opens_a_report_and_two_raise_an_alarm() {
         ],
         ..FailoverTimeline::default()
     };
-    let facts = apply(&mut state, Command::Tell { number: 2, course });
-    let timeline = facts.stories.get(2).unwrap().course.as_ref().unwrap();
+    let facts = apply(&mut state, Command::SetTimeline { number: 2, course });
+    let timeline = facts.failovers.get(2).unwrap().course.as_ref().unwrap();
     assert_eq!(timeline.lines.len(), LINES_MAX);
     assert!(timeline.lines[0].text.len() <= 400 && !timeline.lines[0].text.contains('\n'));
 }
@@ -221,7 +221,8 @@ fn simultaneous_server_failures_share_one_report() {
     };
     set(1..3, false, 1000);
     let facts = set(3..31, false, 1500);
-    let FailoverSubject::Servers { names, count, why } = &facts.stories.get(1).unwrap().what else {
+    let FailoverSubject::Servers { names, count, why } = &facts.failovers.get(1).unwrap().what
+    else {
         panic!("a separate report")
     };
     assert_eq!(
@@ -235,6 +236,6 @@ fn simultaneous_server_failures_share_one_report() {
 
     apply(&mut state, vip_owner(1, 1, ""));
     let facts = apply(&mut state, vip_owner(2, 2, ""));
-    assert_eq!(facts.stories.kept.len(), REPORTS_MAX + 1);
-    assert_eq!(facts.stories.moves().count(), 1);
+    assert_eq!(facts.failovers.kept.len(), REPORTS_MAX + 1);
+    assert_eq!(facts.failovers.moves().count(), 1);
 }

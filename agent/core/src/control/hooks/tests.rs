@@ -13,7 +13,7 @@ const WAIT: Duration = Duration::from_secs(300);
 struct Round {
     state: ClusterState,
     now: u64,
-    said: BTreeMap<NodeId, NodeDetails>,
+    reported: BTreeMap<NodeId, NodeDetails>,
 }
 
 /// Nodes 1 to 3 have the Spooler Controller label, and nodes 1 and 2 the Management Server label.
@@ -21,7 +21,7 @@ fn round() -> Round {
     let mut round = Round {
         state: ClusterState::default(),
         now: 1000,
-        said: BTreeMap::new(),
+        reported: BTreeMap::new(),
     };
     for i in 1..=3 {
         round.apply(Command::AddMember(member(i)));
@@ -42,17 +42,17 @@ fn round() -> Round {
     for i in 1..=3 {
         let labels = if i < 3 { "management spoc" } else { "spoc" };
         let labels = labels.split(' ').map(str::to_owned).collect();
-        round.said(i).belongings.labels = labels;
+        round.reported(i).node_labels.labels = labels;
         round.says(i, "+serverIP2=10.0.0.2");
     }
     for _ in 1..=3 {
-        assert!(matches!(round.step(), Some(Command::Belongs { .. })));
+        assert!(matches!(round.step(), Some(Command::SetLabels { .. })));
     }
     round
 }
 
 #[test]
-fn a_node_that_is_expected_back_after_a_recovery_stays_in_the_files() {
+fn a_node_awaited_after_a_recovery_stays_in_the_files() {
     let mut round = round();
     let facts = Box::new((*round.state.facts).clone());
     let member = Member {
@@ -62,7 +62,7 @@ fn a_node_that_is_expected_back_after_a_recovery_stays_in_the_files() {
     round.state = ClusterState::default();
     let was = node(1);
     round.apply(Command::Recover { facts, was, member });
-    round.said(11).belongings = round.said(1).belongings.clone();
+    round.reported(11).node_labels = round.reported(1).node_labels.clone();
     round.says(11, "-serverIP2=10.0.0.2\n");
     assert_eq!(round.step(), None, "node-2 is expected back");
     let waiting = round.state.clone();
@@ -77,21 +77,21 @@ fn a_node_that_is_expected_back_after_a_recovery_stays_in_the_files() {
 }
 
 impl Round {
-    fn said(&mut self, i: u8) -> &mut NodeDetails {
-        self.said.entry(node(i)).or_default()
+    fn reported(&mut self, i: u8) -> &mut NodeDetails {
+        self.reported.entry(node(i)).or_default()
     }
     /// Sets the difference that a node reports for its file.
     fn says(&mut self, i: u8, differs: &str) {
-        let said = self.said(i).hooks.entry("spoc".into()).or_default();
-        said.differs = differs.into();
+        let reported = self.reported(i).hooks.entry("spoc".into()).or_default();
+        reported.differs = differs.into();
     }
     /// The node reports its turn as finished.
     fn ends(&mut self, i: u8, failed: &str) {
         let turn = self.turn().turn;
         let differs = if failed.is_empty() { "" } else { "+x" };
         self.says(i, differs);
-        let said = self.said(i).hooks.get_mut("spoc").unwrap();
-        (said.turn, said.failed) = (turn, failed.into());
+        let reported = self.reported(i).hooks.get_mut("spoc").unwrap();
+        (reported.turn, reported.failed) = (turn, failed.into());
     }
     fn turn(&self) -> &HookTurn {
         &self.state.facts.hooks["spoc"]
@@ -105,8 +105,8 @@ impl Round {
         self.step_after(SETTLE_TIME)
     }
     fn step_after(&mut self, unchanged: Duration) -> Option<Command> {
-        let (said, now) = (self.said.clone(), Timestamp(self.now));
-        let commands = decide(&self.state.facts, now, unchanged, |id| said.get(&id));
+        let (reported, now) = (self.reported.clone(), Timestamp(self.now));
+        let commands = decide(&self.state.facts, now, unchanged, |id| reported.get(&id));
         assert!(commands.len() <= 1);
         let command = commands.into_iter().next()?;
         self.apply(command.clone());
@@ -156,9 +156,13 @@ fn rollout_proceeds_in_name_order() {
     };
     (1..=3).for_each(|i| round.says(i, ""));
     assert_eq!(step_at(&mut round, 0), None);
-    round.said(3).belongings.labels.insert("management".into());
+    round
+        .reported(3)
+        .node_labels
+        .labels
+        .insert("management".into());
     let labelled = step_at(&mut round, 60);
-    assert!(matches!(labelled, Some(Command::Belongs { .. })));
+    assert!(matches!(labelled, Some(Command::SetLabels { .. })));
 
     round.says(2, "+serverIP3=10.0.0.3");
     assert_eq!(step_at(&mut round, 61), None, "node-1 has not looked yet");
@@ -199,20 +203,20 @@ fn failure_stops_the_rollout_until_resumed() {
 
 #[test]
 fn timeout_stops_the_rollout() {
-    for speaks in [false, true] {
+    for responds in [false, true] {
         let mut round = round();
         round.begins();
         round.health(1, false);
-        if speaks {
+        if responds {
             round.ends(1, "");
         } else {
-            round.said.remove(&node(1));
+            round.reported.remove(&node(1));
         }
         round.now += WAIT.as_millis() as u64 - 10;
         assert_eq!(round.step(), None);
         round.now += 10;
         round.step();
-        let why = if speaks {
+        let why = if responds {
             "ts/s1 did not come back up"
         } else {
             "did not report completion"
@@ -225,7 +229,7 @@ fn timeout_stops_the_rollout() {
 fn removed_node_does_not_block_the_rollout() {
     let mut round = round();
     round.begins();
-    round.said.remove(&node(1));
+    round.reported.remove(&node(1));
     round.apply(Command::RemoveMember(node(1)));
     assert!(!round.is_locked());
     assert_eq!(round.begins(), Some(node(2)));
@@ -251,13 +255,14 @@ fn rollout_waits_for_the_maintenance_lock() {
 
 #[test]
 fn node_details_are_bounded() {
-    let mut said = NodeDetails::default();
+    let mut reported = NodeDetails::default();
     for i in 0..200 {
-        said.belongings.labels.insert(format!("{i}"));
-        said.belongings
+        reported.node_labels.labels.insert(format!("{i}"));
+        reported
+            .node_labels
             .facts
             .insert(format!("{i}"), "x".repeat(9000));
-        said.hooks.insert(
+        reported.hooks.insert(
             format!("{i}"),
             HookReport {
                 differs: "ä".repeat(9000),
@@ -265,14 +270,17 @@ fn node_details_are_bounded() {
             },
         );
     }
-    let said = said.bounded();
+    let reported = reported.bounded();
     assert_eq!(
-        (said.belongings.labels.len(), said.belongings.facts.len()),
+        (
+            reported.node_labels.labels.len(),
+            reported.node_labels.facts.len()
+        ),
         (64, 0)
     );
     assert!(
-        said.hooks.len() == 64
-            && said
+        reported.hooks.len() == 64
+            && reported
                 .hooks
                 .values()
                 .all(|s| s.differs.chars().count() == 4096)

@@ -24,7 +24,7 @@ struct Site {
     begun: Vec<(NodeId, ActionRun)>,
 }
 
-fn whens() -> Vec<Trigger> {
+fn triggers() -> Vec<Trigger> {
     let when = |name: &str, on| Trigger {
         name: name.into(),
         on,
@@ -52,7 +52,7 @@ fn whens() -> Vec<Trigger> {
     vec![purge, route]
 }
 
-fn site(whens: Vec<Trigger>) -> Site {
+fn site(triggers: Vec<Trigger>) -> Site {
     let mut site = Site {
         state: ClusterState::default(),
         now: 1_000_000,
@@ -69,7 +69,7 @@ fn site(whens: Vec<Trigger>) -> Site {
     site.holds(1, 1);
     let config = ClusterConfig {
         backends,
-        whens,
+        triggers,
         ..ClusterConfig::default()
     };
     site.apply(configure(config)).unwrap();
@@ -101,7 +101,7 @@ impl Site {
         };
         self.apply(Command::Health(vec![change])).unwrap();
     }
-    fn said(&self, id: NodeId) -> Option<ActionReport> {
+    fn reported(&self, id: NodeId) -> Option<ActionReport> {
         let offer = ActionOffer {
             idempotent: self.idempotent,
             timeout: Duration::from_secs(30),
@@ -113,12 +113,12 @@ impl Site {
     }
     /// Applies the leader's proposals.
     fn lead(&mut self) -> Vec<IncidentCommand> {
-        let said: BTreeMap<_, _> = (1..=3)
-            .filter_map(|i| Some((node(i), self.said(node(i))?)))
+        let reported: BTreeMap<_, _> = (1..=3)
+            .filter_map(|i| Some((node(i), self.reported(node(i))?)))
             .collect();
         let facts = self.state.facts.clone();
-        let epoch = facts.holder.as_ref().unwrap().epoch;
-        let orders = decide(&facts, Timestamp(self.now), epoch, |id| said.get(&id));
+        let epoch = facts.owner.as_ref().unwrap().epoch;
+        let orders = decide(&facts, Timestamp(self.now), epoch, |id| reported.get(&id));
         for order in &orders {
             self.apply(Command::Incident(order.clone())).unwrap();
         }
@@ -185,7 +185,7 @@ fn variable<'a>(run: &'a ActionRun, name: &str) -> &'a str {
 
 #[test]
 fn long_outage_runs_the_action_once_and_recovery_runs_undo() {
-    let mut site = site(whens());
+    let mut site = site(triggers());
     site.health(3, false, false);
     site.later(119);
     assert!(site.is_quiet(), "a reboot does nothing");
@@ -213,7 +213,7 @@ fn long_outage_runs_the_action_once_and_recovery_runs_undo() {
 
 #[test]
 fn short_outage_maintenance_and_power_cut_run_nothing() {
-    let mut site = site(whens());
+    let mut site = site(triggers());
     site.health(3, false, false);
     site.later(100);
     site.health(3, true, false);
@@ -239,7 +239,7 @@ fn interrupted_action_is_retried_only_if_idempotent() {
         (false, IncidentState::Unknown),
         (true, IncidentState::Waits),
     ] {
-        let mut site = site(whens());
+        let mut site = site(triggers());
         site.idempotent = idempotent;
         site.assign_purge();
         let runs = site.run();
@@ -273,7 +273,7 @@ fn interrupted_action_is_retried_only_if_idempotent() {
 
 #[test]
 fn partitioned_runner_reports_its_result_on_return() {
-    let mut site = site(whens());
+    let mut site = site(triggers());
     site.assign_purge();
     let run = site.run().remove(0);
     let who = site.begun[0].0;
@@ -294,7 +294,7 @@ fn partitioned_runner_reports_its_result_on_return() {
 /// run it.
 #[test]
 fn late_turn_is_not_started() {
-    let mut site = site(whens());
+    let mut site = site(triggers());
     site.assign_purge();
     let old = site.state.facts.clone();
     site.later(11);
@@ -315,7 +315,7 @@ fn late_turn_is_not_started() {
 
 #[test]
 fn owner_changes_are_handled_in_order() {
-    let mut site = site(whens());
+    let mut site = site(triggers());
     site.idempotent = true;
     site.holds(2, 5);
     site.lead();
@@ -340,7 +340,7 @@ fn owner_changes_are_handled_in_order() {
 
 #[test]
 fn an_outage_of_every_server_opens_an_incident_for_each() {
-    let mut site = site(whens());
+    let mut site = site(triggers());
     for i in 1..=3 {
         site.health(i, false, false);
     }

@@ -6,7 +6,7 @@ use VoteDecision::{Pass, Refuse};
 
 const P: Duration = Duration::from_millis(300);
 /// A `Lease` from a leader whose log entries have already arrived.
-fn heard(p: &mut Promise, now: Instant, from: NodeId, lease: Lease) -> Result<(), LeaseRefusal> {
+fn heard(p: &mut VoterGrant, now: Instant, from: NodeId, lease: Lease) -> Result<(), LeaseRefusal> {
     p.note_term(lease.term);
     p.on_lease(now, from, lease)
 }
@@ -16,11 +16,11 @@ fn lease(term: u64, ms: u64) -> Lease {
 
 #[test]
 fn voter_never_grants_to_two_leaders() {
-    let mut p = Promise::fresh(P);
+    let mut p = VoterGrant::fresh(P);
     assert_eq!(heard(&mut p, at(0), n(1), lease(5, 0)), Ok(()));
     assert_eq!(
         heard(&mut p, at(299), n(2), lease(6, 0)),
-        Err(LeaseRefusal::Promised(n(1)))
+        Err(LeaseRefusal::GrantedTo(n(1)))
     );
     assert_eq!(heard(&mut p, at(300), n(2), lease(6, 0)), Ok(()));
     assert_eq!(
@@ -31,7 +31,7 @@ fn voter_never_grants_to_two_leaders() {
 
 #[test]
 fn restarted_voter_refuses_everything_for_one_timeout() {
-    let mut p = Promise::starting(at(1000), P, 7);
+    let mut p = VoterGrant::starting(at(1000), P, 7);
     assert_eq!(
         heard(&mut p, at(1299), n(1), lease(7, 0)),
         Err(LeaseRefusal::JustStarted)
@@ -47,7 +47,7 @@ fn restarted_voter_refuses_everything_for_one_timeout() {
 
 #[test]
 fn pending_vote_blocks_older_leases() {
-    let mut p = Promise::fresh(P);
+    let mut p = VoterGrant::fresh(P);
     assert_eq!(p.vote_in(at(0), n(2), 9, Ballot::Vote), Pass);
     assert_eq!(
         heard(&mut p, at(1), n(1), lease(8, 0)),
@@ -59,7 +59,7 @@ fn pending_vote_blocks_older_leases() {
 
 #[test]
 fn pre_vote_is_never_recorded() {
-    let mut p = Promise::fresh(P);
+    let mut p = VoterGrant::fresh(P);
     assert_eq!(p.vote_in(at(0), n(2), 9, Ballot::PreVote), Pass);
     assert_eq!(p.vote_out(at(0), n(3), 9, Ballot::PreVote), Pass);
     assert_eq!(heard(&mut p, at(1), n(1), lease(8, 0)), Ok(()));
@@ -67,7 +67,7 @@ fn pre_vote_is_never_recorded() {
 
 #[test]
 fn votes_are_refused_both_ways_during_a_grant_to_another() {
-    let mut p = Promise::fresh(P);
+    let mut p = VoterGrant::fresh(P);
     heard(&mut p, at(0), n(1), lease(1, 0)).unwrap();
     assert_eq!(p.vote_in(at(10), n(2), 2, Ballot::Vote), Refuse);
     assert_eq!(p.vote_out(at(10), n(3), 2, Ballot::Vote), Refuse);
@@ -78,10 +78,10 @@ fn votes_are_refused_both_ways_during_a_grant_to_another() {
 
 #[test]
 fn release_frees_the_voter_and_voids_earlier_leases() {
-    let mut p = Promise::fresh(P);
+    let mut p = VoterGrant::fresh(P);
     heard(&mut p, at(0), n(1), lease(4, 100)).unwrap();
     p.on_release(n(1), lease(4, 120));
-    assert_eq!(p.promised_to(at(1)), None);
+    assert_eq!(p.granted_to(at(1)), None);
     assert_eq!(
         heard(&mut p, at(2), n(1), lease(4, 110)),
         Err(LeaseRefusal::Released)
@@ -97,7 +97,7 @@ fn release_needs_the_grantee_and_its_term() {
         term: u64::MAX,
         sent: Instant(u64::MAX),
     };
-    let mut p = Promise::fresh(P);
+    let mut p = VoterGrant::fresh(P);
     p.note_term(5);
     p.on_lease(at(0), leader, lease(5, 100)).unwrap();
     for (from, release) in [
@@ -108,7 +108,7 @@ fn release_needs_the_grantee_and_its_term() {
         (leader, lease(4, 200)),
     ] {
         assert_eq!(p.on_release(from, release), ReleaseOutcome::Refused);
-        assert_eq!(p.promised_to(at(1)), Some(leader), "{release:?}");
+        assert_eq!(p.granted_to(at(1)), Some(leader), "{release:?}");
     }
     // The refused releases have no effect.
     assert_eq!(p.on_lease(at(2), leader, lease(5, 101)), Ok(()));
@@ -121,7 +121,7 @@ fn release_needs_the_grantee_and_its_term() {
 /// A leader can at most void its own `Lease` messages of that term.
 #[test]
 fn future_release_affects_only_its_sender() {
-    let mut p = Promise::fresh(P);
+    let mut p = VoterGrant::fresh(P);
     p.note_term(5);
     p.on_lease(at(0), n(1), lease(5, 100)).unwrap();
     let far = Lease {
@@ -140,14 +140,14 @@ fn future_release_affects_only_its_sender() {
 /// A delayed `Release` arrives after its leader resumed. The grant for the later `Lease` stands.
 #[test]
 fn release_overtaken_by_a_later_lease_has_no_effect() {
-    let mut p = Promise::fresh(P);
+    let mut p = VoterGrant::fresh(P);
     p.note_term(4);
     p.on_lease(at(0), n(1), lease(4, 100)).unwrap();
     p.on_lease(at(10), n(1), lease(4, 130)).unwrap();
     // A reordered `Lease` does not replace the newer one.
     p.on_lease(at(11), n(1), lease(4, 110)).unwrap();
     assert_eq!(p.on_release(n(1), lease(4, 120)), ReleaseOutcome::Late);
-    assert_eq!(p.promised_to(at(12)), Some(n(1)));
+    assert_eq!(p.granted_to(at(12)), Some(n(1)));
     assert_eq!(p.vote_in(at(12), n(2), 5, Ballot::Vote), Refuse);
     assert_eq!(p.on_release(n(1), lease(4, 140)), ReleaseOutcome::Ended);
     assert_eq!(
@@ -161,7 +161,7 @@ fn release_overtaken_by_a_later_lease_has_no_effect() {
 /// leader.
 #[test]
 fn lease_of_an_unknown_term_is_refused() {
-    let mut p = Promise::fresh(P);
+    let mut p = VoterGrant::fresh(P);
     p.note_term(5);
     for term in [6, u64::MAX] {
         assert_eq!(
@@ -169,16 +169,16 @@ fn lease_of_an_unknown_term_is_refused() {
             Err(LeaseRefusal::UnknownTerm(5))
         );
     }
-    assert_eq!(p.promised_to(at(1)), None);
+    assert_eq!(p.granted_to(at(1)), None);
     assert_eq!(p.on_lease(at(1), n(1), lease(5, 0)), Ok(()));
 }
 
 #[test]
 fn release_of_an_older_term_has_no_effect() {
-    let mut p = Promise::fresh(P);
+    let mut p = VoterGrant::fresh(P);
     heard(&mut p, at(0), n(1), lease(5, 0)).unwrap();
     p.on_release(n(1), lease(4, 50));
-    assert_eq!(p.promised_to(at(1)), Some(n(1)));
+    assert_eq!(p.granted_to(at(1)), Some(n(1)));
 }
 
 #[test]
@@ -219,14 +219,14 @@ fn resumed_lease_ignores_released_grants() {
 
 #[test]
 fn voter_in_a_later_term_refuses_the_old_leader() {
-    let mut p = Promise::fresh(P);
+    let mut p = VoterGrant::fresh(P);
     heard(&mut p, at(0), n(1), lease(4, 0)).unwrap();
     p.note_term(5); // elected itself
     assert_eq!(
         heard(&mut p, at(1), n(1), lease(4, 1)),
         Err(LeaseRefusal::LaterTerm(5))
     );
-    assert_eq!(p.promised_to(at(1)), Some(n(1)), "the grant stands");
+    assert_eq!(p.granted_to(at(1)), Some(n(1)), "the grant stands");
 }
 
 #[test]

@@ -14,7 +14,7 @@ const PORTS: [u16; 2] = [7200, 6000];
 
 struct Site {
     state: ClusterState,
-    said: BTreeMap<NodeId, CrossCheckReport>,
+    reported: BTreeMap<NodeId, CrossCheckReport>,
 }
 
 fn mesh() -> Mesh {
@@ -39,34 +39,36 @@ fn same() -> ConsistencyCheck {
 fn site() -> Site {
     let mut site = Site {
         state: ClusterState::default(),
-        said: BTreeMap::new(),
+        reported: BTreeMap::new(),
     };
     for i in 1..=4 {
         site.apply(Command::AddMember(member(i)));
     }
     for i in 1..=3 {
         let labels = ["imagenow".to_owned()].into();
-        let belongings = NodeLabels {
+        let node_labels = NodeLabels {
             labels,
             ..NodeLabels::default()
         };
         let node = node(i);
-        site.apply(Command::Belongs { node, belongings });
+        site.apply(Command::SetLabels { node, node_labels });
         let all = (1..=3).filter(|other| *other != i);
         let reached = all.map(crate::testing::node).collect();
-        let mut said = CrossCheckReport::default();
-        let well = MeshReport {
+        let mut reported = CrossCheckReport::default();
+        let healthy = MeshReport {
             reached,
             broken: Vec::new(),
         };
-        said.meshes.insert("agents".into(), well);
-        said.copies.insert("queues".into(), DigestReport::default());
-        site.said.insert(node, said);
+        reported.meshes.insert("agents".into(), healthy);
+        reported
+            .copies
+            .insert("queues".into(), DigestReport::default());
+        site.reported.insert(node, reported);
     }
-    let (meshes, sames) = (vec![mesh()], vec![same()]);
+    let (meshes, checks) = (vec![mesh()], vec![same()]);
     site.apply(configure(ClusterConfig {
         meshes,
-        sames,
+        consistency_checks: checks,
         ..config(Vec::new())
     }));
     site
@@ -77,14 +79,14 @@ impl Site {
         let at = Timestamp(self.state.clock.0 + 1000);
         apply_at(&mut self.state, at, command);
     }
-    fn said(&mut self, i: u8) -> &mut CrossCheckReport {
-        self.said.get_mut(&node(i)).unwrap()
+    fn reported(&mut self, i: u8) -> &mut CrossCheckReport {
+        self.reported.get_mut(&node(i)).unwrap()
     }
     fn found(&self) -> (CheckProblems, CheckProblems) {
-        let (facts, said) = (&self.state.facts, |id| self.said.get(&id));
+        let (facts, reported) = (&self.state.facts, |id| self.reported.get(&id));
         (
-            mesh_problems(facts, &mesh(), said),
-            consistency_problems(facts, &same(), said),
+            mesh_problems(facts, &mesh(), reported),
+            consistency_problems(facts, &same(), reported),
         )
     }
     /// Logs and returns the new events.
@@ -131,30 +133,30 @@ fn failure_and_recovery_are_each_logged_once() {
         port: 7200,
         why: "refused".into(),
     };
-    let well = site.said(1).clone();
-    let mesh = site.said(1).meshes.get_mut("agents").unwrap();
+    let healthy = site.reported(1).clone();
+    let mesh = site.reported(1).meshes.get_mut("agents").unwrap();
     mesh.reached.remove(&node(3));
     mesh.broken.push(way);
-    site.said(2).copies.get_mut("queues").unwrap().digest.0[0] = 1;
+    site.reported(2).copies.get_mut("queues").unwrap().digest.0[0] = 1;
     let faults = [
         "agents: node-1 to node-3 at port 7200: refused",
         "queues: nodes differ: node-1, node-3 | node-2",
     ];
     assert_eq!(site.new_events(), faults);
-    let mesh = site.said(1).meshes.get_mut("agents").unwrap();
+    let mesh = site.reported(1).meshes.get_mut("agents").unwrap();
     mesh.broken[0].why = "no answer within 2003 ms".into();
     assert_eq!(site.new_events(), [""; 0], "once for each fault");
     let (ways, _) = site.found();
     let other = &ways["agents: node-1 to node-3 at port 6000"];
     assert!(other.is_none(), "its other port is healthy");
-    site.said.remove(&node(1));
+    site.reported.remove(&node(1));
     let silent = site.new_events();
     assert!(
         silent.iter().all(|t| !t.starts_with("agents")),
         "{silent:?}"
     );
-    site.said.insert(node(1), well);
-    site.said(2).copies.get_mut("queues").unwrap().digest.0[0] = 0;
+    site.reported.insert(node(1), healthy);
+    site.reported(2).copies.get_mut("queues").unwrap().digest.0[0] = 0;
     let over = [
         "agents: node-1 to node-3 at port 7200: recovered",
         "queues: recovered",
@@ -169,11 +171,11 @@ fn node_in_maintenance_raises_nothing() {
     use crate::state::command::AdminTarget;
     let mut site = site();
     for (from, to) in [(1, 3), (3, 2)] {
-        let report = site.said(from).meshes.get_mut("agents").unwrap();
+        let report = site.reported(from).meshes.get_mut("agents").unwrap();
         let (to, port, why) = (node(to), PORTS[0], "L4CON".to_owned());
         report.broken.push(BrokenPath { to, port, why });
     }
-    site.said(3).copies.get_mut("queues").unwrap().trouble = "no such file".into();
+    site.reported(3).copies.get_mut("queues").unwrap().problem = "no such file".into();
     let set = |state| crate::testing::set_admin(AdminTarget::Node(node(3)), state, true);
     site.apply(set(AdminState::Maintenance));
     assert_eq!(site.new_events(), [""; 0]);
@@ -184,21 +186,21 @@ fn node_in_maintenance_raises_nothing() {
 #[test]
 fn node_without_a_digest_is_named() {
     let mut site = site();
-    site.said(3).copies.get_mut("queues").unwrap().trouble = "no such file".into();
+    site.reported(3).copies.get_mut("queues").unwrap().problem = "no such file".into();
     let (_, found) = site.found();
     assert_eq!(found["queues"].as_deref(), Some("node-3: no such file"));
-    site.said.remove(&node(3));
+    site.reported.remove(&node(3));
     assert!(
         site.found().1.is_empty(),
         "the differing node has not reported, so the status is unknown"
     );
-    site.said.clear();
+    site.reported.clear();
     assert!(site.found().1.is_empty());
 }
 
 #[test]
 fn report_is_bounded() {
-    let mut said = CrossCheckReport::default();
+    let mut reported = CrossCheckReport::default();
     for i in 0..1000 {
         let name = format!("{i:04}");
         let broken = BrokenPath {
@@ -210,10 +212,10 @@ fn report_is_bounded() {
             reached: BTreeSet::new(),
             broken: vec![broken; 1000],
         };
-        said.meshes.insert(name.clone(), mesh);
-        said.copies.insert(name, DigestReport::default());
+        reported.meshes.insert(name.clone(), mesh);
+        reported.copies.insert(name, DigestReport::default());
     }
-    let kept = said.bounded();
+    let kept = reported.bounded();
     assert_eq!(
         (kept.meshes.len(), kept.copies.len()),
         (ENTRIES_MAX, ENTRIES_MAX)
@@ -227,11 +229,13 @@ fn report_is_bounded() {
 #[test]
 fn the_failure_of_a_check_that_is_removed_ends() {
     let mut site = site();
-    site.said(2).copies.get_mut("queues").unwrap().digest.0[0] = 1;
+    site.reported(2).copies.get_mut("queues").unwrap().digest.0[0] = 1;
     assert_eq!(site.new_events().len(), 1);
     let (mut facts, none) = (Facts::clone(&site.state.facts), CheckProblems::new());
     assert_eq!(new_events(&facts, ConditionKind::Consistency, &none), []);
-    std::sync::Arc::make_mut(&mut facts.config).sames.clear();
+    std::sync::Arc::make_mut(&mut facts.config)
+        .consistency_checks
+        .clear();
     let ends = new_events(&facts, ConditionKind::Consistency, &none);
     let ends: Vec<String> = ends.iter().map(TypedEvent::display).collect();
     assert_eq!(ends, ["queues: no longer checked"]);

@@ -141,7 +141,7 @@ impl ChannelState {
             Ok(receipt) => {
                 // A pause stays: a concurrent attempt may just have caused it.
                 self.problem = receipt.refused;
-                return Verdict::Sent(receipt.trail);
+                return Verdict::Sent(receipt.audit_head);
             }
             Err(failure) => failure,
         };

@@ -47,7 +47,7 @@ impl<'a> LaneView<'a> {
         m: &'a NotifyContext<'a>,
     ) -> Option<Self> {
         let key = (notify.name.clone(), lane);
-        let cursor = m.facts.told.get(&key)?;
+        let cursor = m.facts.delivery_cursors.get(&key)?;
         Some(LaneView {
             notify,
             key,
@@ -61,7 +61,7 @@ impl<'a> LaneView<'a> {
         let (notify, facts) = (self.notify, self.m.facts);
         let passed = |lane| {
             facts
-                .told
+                .delivery_cursors
                 .get(&(notify.name.clone(), lane))
                 .map_or(0, |c| c.up_to)
         };
@@ -203,7 +203,7 @@ impl<'a> LaneView<'a> {
     /// When the rate limit ends, if one more message reaches it.
     fn silent_until(&self) -> Option<Timestamp> {
         let (cursor, rate) = (self.cursor, self.rate()?);
-        let after = cursor.with(Some(rate), cursor.up_to, cursor.trail, self.m.wall);
+        let after = cursor.with(Some(rate), cursor.up_to, cursor.audit_head, self.m.wall);
         (after.counted >= rate.count).then(|| after.counted_since + rate.per)
     }
 }
@@ -242,22 +242,26 @@ impl LaneState {
     /// Results are recorded whatever the `hold` is.
     pub(super) fn step(&mut self, lane: &LaneView<'_>, hold: Hold) -> Option<NotifyAction> {
         let (cursor, m) = (lane.cursor, lane.m);
-        let report = |up_to, told| {
+        let report = |up_to, delivered| {
             let key = lane.key.clone();
-            NotifyAction::Report { key, up_to, told }
+            NotifyAction::Report {
+                key,
+                up_to,
+                delivered,
+            }
         };
         self.ahead.retain(|seq, _| *seq > cursor.up_to);
         self.done = self.done.filter(|(up_to, _)| cursor.up_to < *up_to);
         // The claim lasts while an event overtakes it, so that the next leader waits for that too.
         let keeps_claim = lane.tracks_alerts() && self.is_overtaking();
-        if let Some((up_to, trail)) = self.done {
+        if let Some((up_to, audit_head)) = self.done {
             if keeps_claim {
                 return (m.leads && hold != Hold::Everything)
                     .then(|| self.overtake(lane, up_to, Instant::ZERO))?;
             }
-            return Some(match trail {
-                _ if !m.leads => report(up_to, Some(trail.unwrap_or(cursor.trail))),
-                Some(trail) => lane.write(cursor.with(lane.rate(), up_to, trail, m.wall)),
+            return Some(match audit_head {
+                _ if !m.leads => report(up_to, Some(audit_head.unwrap_or(cursor.audit_head))),
+                Some(audit_head) => lane.write(cursor.with(lane.rate(), up_to, audit_head, m.wall)),
                 None => lane.skip(up_to),
             });
         }
@@ -406,7 +410,7 @@ impl LaneState {
         Some(NotifyAction::Send(DeliveryAttempt {
             up_to,
             forgotten,
-            trail: lane.cursor.trail,
+            audit_head: lane.cursor.audit_head,
             silent_until: lane.silent_until(),
             shortened: self.shortened,
             ..DeliveryAttempt::new(lane.key.clone(), Route::Claimed, events)
@@ -471,8 +475,8 @@ impl LaneState {
             return;
         }
         match verdict {
-            Verdict::Sent(trail) => {
-                (self.done, self.shortened) = (Some((attempt.up_to, Some(*trail))), false)
+            Verdict::Sent(audit_head) => {
+                (self.done, self.shortened) = (Some((attempt.up_to, Some(*audit_head))), false)
             }
             Verdict::Dropped(_) => {
                 (self.done, self.shortened) = (Some((attempt.up_to, None)), false)
@@ -485,9 +489,14 @@ impl LaneState {
         }
     }
 
-    pub(super) fn on_peer_result(&mut self, up_to: u64, told: Option<AuditHead>, now: Instant) {
-        if told.is_some() {
-            self.done = Some((up_to, told));
+    pub(super) fn on_peer_result(
+        &mut self,
+        up_to: u64,
+        delivered: Option<AuditHead>,
+        now: Instant,
+    ) {
+        if delivered.is_some() {
+            self.done = Some((up_to, delivered));
         } else if let Some((_, _, until)) = self.waits.as_mut().filter(|(t, ..)| t.up_to == up_to) {
             *until = now;
         }

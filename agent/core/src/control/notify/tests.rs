@@ -101,7 +101,7 @@ impl World {
     fn turn(&mut self, n: usize) -> Vec<DeliveryAttempt> {
         let mut attempts = Vec::new();
         for _ in 0..10 {
-            let steps = self.with(n, |telling, m| telling.step(m));
+            let steps = self.with(n, |notifying, m| notifying.step(m));
             if steps.is_empty() {
                 return attempts;
             }
@@ -112,9 +112,15 @@ impl World {
                 match step {
                     NotifyAction::Propose(step) => drop(self.apply(Command::Notify(step))),
                     NotifyAction::Send(attempt) => attempts.push(attempt),
-                    NotifyAction::Report { key, up_to, told } => {
+                    NotifyAction::Report {
+                        key,
+                        up_to,
+                        delivered,
+                    } => {
                         let leader = self.leader;
-                        self.with(leader, |t, m| t.on_peer_result(key, up_to, told, m.now));
+                        self.with(leader, |t, m| {
+                            t.on_peer_result(key, up_to, delivered, m.now)
+                        });
                     }
                 }
             }
@@ -132,7 +138,7 @@ impl World {
             why: why.to_owned(),
         };
         let receipt = Receipt {
-            trail: attempt.trail,
+            audit_head: attempt.audit_head,
             ..Receipt::default()
         };
         let outcome = outcome.map(|()| receipt).map_err(failure);
@@ -142,7 +148,7 @@ impl World {
     /// Runs for some seconds with successful deliveries. Returns the number of events in each
     /// message.
     fn sent_within(&mut self, seconds: u64) -> Vec<(u64, usize)> {
-        let mut told = Vec::new();
+        let mut delivered = Vec::new();
         for _ in 0..seconds {
             loop {
                 let attempts = self.turn(self.leader);
@@ -150,13 +156,13 @@ impl World {
                     break;
                 }
                 for attempt in attempts {
-                    told.push((self.now, attempt.events.len()));
+                    delivered.push((self.now, attempt.events.len()));
                     self.end(self.leader, &attempt, Ok(()));
                 }
             }
             self.now += 1;
         }
-        told
+        delivered
     }
 }
 
@@ -185,16 +191,16 @@ fn related_events_are_sent_once_in_one_message() {
     world.note("x");
     world.now += 1;
     world.note("y");
-    let told = world.sent_within(60);
+    let delivered = world.sent_within(60);
     let at = DAY + 63;
-    assert_eq!(told, [(at, 2), (at, 2)], "one for each");
+    assert_eq!(delivered, [(at, 2), (at, 2)], "one for each");
     // A steady stream of events does not delay the message forever.
     for _ in 0..30 {
         world.note("z");
         world.sent_within(1);
     }
     let lane = ("a".to_owned(), Lane::Usual);
-    assert!(world.state.facts.told[&lane].up_to > 20);
+    assert!(world.state.facts.delivery_cursors[&lane].up_to > 20);
 }
 
 #[test]
@@ -258,13 +264,16 @@ fn message_claimed_by_a_failed_node_is_resent() {
 #[test]
 fn rate_limit_combines_messages_per_lane() {
     let mut world = World::new(vec![per_hour(3)]);
-    let mut told = Vec::new();
+    let mut delivered = Vec::new();
     for _ in 0..60 {
         world.note("x");
-        told.extend(world.sent_within(60));
+        delivered.extend(world.sent_within(60));
     }
-    let first = told[0].0;
-    assert_eq!(told.iter().map(|(_, n)| *n).collect::<Vec<_>>(), [1, 1, 1]);
+    let first = delivered[0].0;
+    assert_eq!(
+        delivered.iter().map(|(_, n)| *n).collect::<Vec<_>>(),
+        [1, 1, 1]
+    );
     world.note("claim");
     assert_eq!(
         world.sent_within(1).len(),
@@ -276,7 +285,7 @@ fn rate_limit_combines_messages_per_lane() {
 }
 
 #[test]
-fn last_message_before_the_rate_limit_says_so() {
+fn the_last_allowed_message_announces_the_rate_limit() {
     let mut world = World::new(vec![per_hour(1)]);
     let attempts = world.first_attempts();
     let until = Timestamp((world.now + HOUR) * 1000);
@@ -354,16 +363,16 @@ fn syslog_gets_every_event_in_order() {
     let mut seen = Vec::new();
     for _ in 0..5 {
         for attempt in world.turn(0) {
-            let lines = attempt.trail.lines + attempt.events.len() as u64;
-            let trail = AuditHead {
+            let lines = attempt.audit_head.lines + attempt.events.len() as u64;
+            let audit_head = AuditHead {
                 lines,
-                ..attempt.trail
+                ..attempt.audit_head
             };
             seen.extend(attempt.events.iter().map(|e| e.event.seq));
             let refused = None;
             world.with(0, |t, m| {
                 let receipt = Receipt {
-                    trail,
+                    audit_head,
                     refused,
                     deferred: Vec::new(),
                 };
@@ -373,7 +382,10 @@ fn syslog_gets_every_event_in_order() {
     }
     assert!(seen.is_sorted() && seen.len() == 300, "{}", seen.len());
     let lane = ("a".to_owned(), Lane::Usual);
-    assert_eq!(world.state.facts.told[&lane].trail.lines, 300);
+    assert_eq!(
+        world.state.facts.delivery_cursors[&lane].audit_head.lines,
+        300
+    );
 }
 
 #[test]

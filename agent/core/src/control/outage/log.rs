@@ -126,7 +126,9 @@ fn server_lines(
         let cause = match (&is.cause, facts.health.get(&place.id)) {
             (StateCause::Override, _) => ", reason: forced by a user".to_owned(),
             (StateCause::ChecksOf(other), _) => format!(" via {other}"),
-            (StateCause::Itself(said), _) => format!(", reason: agent check, info: \"{said}\""),
+            (StateCause::Itself(reported), _) => {
+                format!(", reason: agent check, info: \"{reported}\"")
+            }
             (_, Some(record)) if record.up == is.up => format!(", reason: {}", reason(&record.why)),
             _ => String::new(),
         };

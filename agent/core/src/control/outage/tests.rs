@@ -249,7 +249,7 @@ fn a_new_leader_ends_what_its_predecessor_began_and_repeats_nothing() {
 }
 
 #[test]
-fn a_node_without_quorum_sends_its_own_alert_and_the_end_after_a_restart() {
+fn an_isolated_node_alerts_and_sends_the_end_after_a_restart() {
     let mut site = Site::new();
     site.has_quorum = false;
     let text = site.text(ConditionKind::QuorumLost).unwrap();
@@ -311,7 +311,7 @@ fn a_rolling_restart_raises_no_warning() {
 }
 
 #[test]
-fn an_owner_that_cannot_serve_is_critical_only_if_nobody_can_take_over() {
+fn a_failing_owner_is_critical_only_without_a_successor() {
     let mut site = Site::new();
     site.obstacle(1, "the bridge needs a newer kernel");
     site.obstacle(2, "no carrier");
@@ -380,7 +380,7 @@ fn a_new_owner_announces_an_inherited_failure_only_if_it_lasts() {
 }
 
 #[test]
-fn a_condition_that_eases_ends_and_begins_again_so_that_a_relapse_is_announced() {
+fn an_eased_condition_restarts_so_that_a_relapse_is_announced() {
     let mut site = Site::new();
     site.run(10);
     let fault = probe_fault(ProbeFault::NoAnswer);
@@ -548,7 +548,7 @@ fn full_disks_on_every_node_are_no_outage() {
 }
 
 #[test]
-fn the_events_of_a_drill_are_marked_and_do_not_count_as_flapping() {
+fn drill_events_are_marked_and_do_not_count_as_flapping() {
     let mut site = Site::new();
     let (owner, expires) = ("drill".to_owned(), site.wall() + Duration::from_secs(600));
     site.apply(Command::Lock {

@@ -277,7 +277,7 @@ impl Tracker {
     fn ends(&self, led_for: Duration, facts: &Facts) -> impl Iterator<Item = TypedEvent> {
         let is_seen = |kind, subject: &str| self.seen.contains_key(&(kind, subject.to_owned()));
         // A condition is not over merely because this node cannot observe it.
-        let can_tell = move |(kind, subject): &Key| match kind {
+        let is_observable = move |(kind, subject): &Key| match kind {
             ConditionKind::VipUnreachable => {
                 let mut kinds = self.seen.keys().map(|(kind, _)| *kind);
                 !kinds.any(|seen| seen == *kind || seen == ConditionKind::VipDown)
@@ -297,7 +297,7 @@ impl Tracker {
             _ => true,
         };
         let over = self.open.1.iter().filter(move |(key, _)| {
-            led_for >= self.settles_in() && !self.seen.contains_key(*key) && can_tell(key)
+            led_for >= self.settles_in() && !self.seen.contains_key(*key) && is_observable(key)
         });
         over.flat_map(move |(key, severity)| {
             let own_end = end(key, *severity, &end_text(facts, key));

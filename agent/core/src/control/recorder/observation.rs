@@ -214,13 +214,13 @@ mod tests {
             });
         }
         assert_eq!(book.all().count(), OBSERVATIONS_MAX);
-        let told = book.noted();
-        assert_eq!(book.after(told).count(), 0);
-        assert_eq!(book.after(told - 3).count(), 3);
+        let noted = book.noted();
+        assert_eq!(book.after(noted).count(), 0);
+        assert_eq!(book.after(noted - 3).count(), 3);
         assert_eq!(book.after(0).count(), OBSERVATIONS_MAX);
         book.forget(at(100) + OBSERVATION_RETENTION);
         assert_eq!(book.all().next().map(|s| s.at), Some(at(100)));
-        assert_eq!(book.after(told - 3).count(), 3, "those are young enough");
-        assert_eq!(book.after(told + 7).count(), 0);
+        assert_eq!(book.after(noted - 3).count(), 3, "those are young enough");
+        assert_eq!(book.after(noted + 7).count(), 0);
     }
 }

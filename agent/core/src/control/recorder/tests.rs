@@ -10,7 +10,7 @@ use crate::testing::{
     apply, backend, config, configure, health_change, node, server, state_with, three_members,
 };
 
-const PROMISE: Duration = Duration::from_millis(300);
+const FAILOVER_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The second of three nodes, driven as the driver would.
 struct Seen {
@@ -22,25 +22,25 @@ struct Seen {
 
 impl Seen {
     fn new() -> Seen {
-        let settings = ControllerSettings::of(node(2), Role::Server, PROMISE);
+        let settings = ControllerSettings::of(node(2), Role::Server, FAILOVER_TIMEOUT);
         let mut seen = Seen {
-            recorder: Recorder::new(PROMISE),
+            recorder: Recorder::new(FAILOVER_TIMEOUT),
             controller: Controller::new(settings, Instant::ZERO),
             now: 0,
             noted: Vec::new(),
         };
-        seen.tell(Event::Applied(three_members().facts));
-        seen.tell(Event::Own(fit().into()));
+        seen.feed(Event::Applied(three_members().facts));
+        seen.feed(Event::Own(fit().into()));
         seen
     }
 
     fn at(&mut self, ms: u64, event: Event) -> &mut Self {
         self.now = ms;
-        self.tell(event);
+        self.feed(event);
         self
     }
 
-    fn tell(&mut self, event: Event) -> Vec<Action> {
+    fn feed(&mut self, event: Event) -> Vec<Action> {
         let now = Instant(self.now * 1_000_000);
         self.recorder.on_event(now, &event);
         let actions = self.controller.step(now, Timestamp(self.now), event);
@@ -90,8 +90,8 @@ fn fit() -> NodeReport {
     }
 }
 
-fn promised(to: u8) -> Event {
-    Event::Promised { to: node(to) }
+fn granted(to: u8) -> Event {
+    Event::LeaseGranted { to: node(to) }
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn new_owner_records_the_takeover() {
     let mut seen = Seen::new();
     seen.leads(0, 1, 4);
     for ms in [1, 49, 97] {
-        seen.at(ms, promised(1));
+        seen.at(ms, granted(1));
     }
     // It wakes at half the failover timeout.
     seen.at(247, Event::Tick).at(397, Event::Tick);
@@ -162,13 +162,13 @@ fn handover_records_target_and_completion() {
 #[test]
 fn slow_leader_is_recorded_and_a_steady_one_is_not() {
     let mut seen = Seen::new();
-    seen.leads(0, 1, 4).at(1, promised(1));
+    seen.leads(0, 1, 4).at(1, granted(1));
     seen.noted.clear();
     for n in 1..50 {
-        seen.at(1 + 48 * n, promised(1)).at(3 + 48 * n, Event::Tick);
+        seen.at(1 + 48 * n, granted(1)).at(3 + 48 * n, Event::Tick);
     }
     assert_eq!(seen.noted, []);
-    seen.at(2600, Event::Tick).at(2610, promised(1));
+    seen.at(2600, Event::Tick).at(2610, granted(1));
     assert_eq!(
         seen.noted,
         [

@@ -99,7 +99,7 @@ fn a_node_that_declines_gets_no_address() {
 }
 
 #[test]
-fn orphans_go_to_the_next_owner_and_stay_until_it_has_tickled_them() {
+fn the_next_owner_keeps_orphans_until_it_has_tickled_them() {
     for (is_tickling, kept) in [(true, 0..2100), (false, 2048..2100)] {
         let (_, mut standby) = in_step(&list(0..2048));
         let (mut next, own) = (Feed::new(2), list(2048..2100));
@@ -120,7 +120,7 @@ fn a_late_update_of_a_former_owner_changes_nothing() {
 }
 
 #[test]
-fn a_standby_forgets_an_owner_that_nobody_succeeds() {
+fn a_standby_forgets_an_owner_without_a_successor() {
     for (after, kept) in [(RETENTION / 2, 0..6), (RETENTION, 0..0)] {
         let (_, mut standby) = in_step(&list(0..3));
         standby.keep(START, connections(3..6));

@@ -462,7 +462,7 @@ impl Schedule {
 }
 
 fn owner(facts: &Facts) -> Option<(NodeId, Epoch)> {
-    facts.holder.as_ref().map(|h| (h.node, h.epoch))
+    facts.owner.as_ref().map(|h| (h.node, h.epoch))
 }
 
 /// The `count` targets whose turn it is in `round`.

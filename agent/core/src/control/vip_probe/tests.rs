@@ -3,7 +3,7 @@
 use super::*;
 use crate::base::version::RecordVersion;
 use crate::model::{PortRange, Protocol, VirtualIp};
-use crate::state::{Facts, HolderRecord};
+use crate::state::{Facts, OwnerRecord};
 use crate::testing::{at_ms, config, frontend, node, three_members};
 use std::sync::Arc;
 
@@ -57,7 +57,7 @@ impl Standby {
     }
 
     fn set_owner(&mut self, owner: u8, epoch: u64) {
-        self.facts.holder = Some(HolderRecord {
+        self.facts.owner = Some(OwnerRecord {
             node: node(owner),
             epoch: Epoch(epoch),
             since: Default::default(),
@@ -106,7 +106,7 @@ fn ten_ports_take_twelve_probes_in_nine_seconds() {
 }
 
 #[test]
-fn any_blocked_port_is_reported_within_11_s_and_withdrawn_within_1_s() {
+fn a_blocked_port_is_reported_and_withdrawn_in_time() {
     for (port, phase) in (5000..5010).flat_map(|p| (1..10).map(move |phase| (p, phase))) {
         let mut standby = Standby::new("10.0.0.100");
         standby.run(phase, reached);
@@ -184,7 +184,7 @@ fn a_removed_port_is_withdrawn() {
 }
 
 #[test]
-fn a_node_in_another_subnet_counts_only_after_it_has_reached_the_owner() {
+fn a_node_in_another_subnet_counts_after_reaching_the_owner() {
     let mut standby = Standby::new("10.9.0.100");
     assert_eq!(standby.run(90, |_| REFUSED).len(), 8, "it slows down");
     assert_eq!(standby.schedule.observation().watched, [].into());
@@ -205,7 +205,7 @@ fn a_node_behind_nat_probes_each_owner_once() {
 }
 
 #[test]
-fn missing_routes_are_isolated_until_half_of_the_off_link_networks_have_none() {
+fn missing_routes_are_isolated_below_half_of_the_remote_networks() {
     let mut owner = Standby::new("10.0.0.100");
     owner.set_owner(2, 2);
     owner.run(1, reached);
@@ -352,7 +352,7 @@ fn a_new_owner_of_local_ports_has_time_for_duplicate_detection() {
 }
 
 #[test]
-fn a_port_is_closed_until_a_round_after_a_program_listens_on_the_vip() {
+fn a_closed_port_opens_one_round_after_a_program_listens() {
     let Standby {
         mut schedule,
         facts,
@@ -377,7 +377,7 @@ fn a_port_is_closed_until_a_round_after_a_program_listens_on_the_vip() {
 }
 
 #[test]
-fn silent_ports_in_a_range_cause_no_extra_probes_and_hide_no_single_port() {
+fn silent_range_ports_add_no_probes_and_hide_no_port() {
     for is_blocked in [false, true] {
         let mut standby = standby_with_local_ports();
         let range = PortRange {

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_down_after_fall_failures_in_a_row_and_up_after_rise_passes() {
+    fn state_changes_after_fall_failures_or_rise_passes() {
         let h = ServerHealth::settled(&check(2, 3), true);
         assert_eq!(
             states_after(h, "---++"),

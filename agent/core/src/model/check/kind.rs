@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn a_probe_goes_to_the_port_of_the_check_before_that_of_the_server() {
+    fn the_check_port_overrides_the_server_port() {
         let ip = IpAddr::from([10, 0, 0, 1]);
         let port =
             |kind: CheckKind, own: Option<u16>| kind.probe(ip, own, WITHIN).map(|p| p.to().port());
@@ -405,7 +405,7 @@ mod tests {
 
     #[test]
     fn the_vip_owner_runs_only_network_checks() {
-        let far = |kind: CheckKind| kind.seen_from(ProbeOrigin::Holder);
+        let far = |kind: CheckKind| kind.seen_from(ProbeOrigin::Owner);
         assert_eq!(far(tcp(Some(1))), Some(tcp(Some(1))));
         assert_eq!(far(service()), None);
         assert_eq!(

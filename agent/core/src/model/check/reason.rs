@@ -190,7 +190,7 @@ mod tests {
     use crate::model::check::CheckStatus;
 
     #[test]
-    fn a_failure_without_details_has_words() {
+    fn a_failure_without_details_has_a_text() {
         let result = CheckResult::of(CheckStatus::ProcErr).with_code(3);
         assert_eq!(result.describe(), "service or command failed (PROCERR/3)");
         let reason = HealthReason::of(&CheckResult::timed_out(), &CheckKind::Icmp);

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_comes_back_from_its_record() {
+    fn a_kind_round_trips_through_its_record() {
         let image_now = ExchangeStep {
             send: b"000000011SERVER_PING".to_vec(),
             expect: Some("SUCCESS".to_owned()),

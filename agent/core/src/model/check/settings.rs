@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_come_back_from_their_text() {
+    fn settings_round_trip_through_text() {
         for text in ["", "a", "\"", "a, b = \"c\"", "\\", "tab\t, nul\0, ü"] {
             let settings = SettingsText::default()
                 .with("send-hex", Some(Value::Text(text.to_owned())))
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_and_tables_come_back_from_their_text() {
+    fn lists_and_tables_round_trip_through_text() {
         let text = "of = [{ kind = \"tcp\", port = 1 }, {  }], deep = [[], [true, false]], n = 3";
         let settings = SettingsText::parse(text).unwrap();
         assert_eq!(settings.to_string(), text);

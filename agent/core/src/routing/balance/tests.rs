@@ -166,7 +166,7 @@ fn roundrobin_shares_by_weight_and_never_in_bursts() {
 }
 
 #[test]
-fn every_weight_above_zero_gets_a_share_and_zero_gets_nobody() {
+fn only_weights_above_zero_get_a_share() {
     for balance in [Balance::RoundRobin, Balance::Source, Balance::Random] {
         let got = shares(&weighted(balance, &[256, 1, 0]), 20_000);
         assert!(got[1] > 0, "{balance:?}: {got:?}");
@@ -175,7 +175,7 @@ fn every_weight_above_zero_gets_a_share_and_zero_gets_nobody() {
 }
 
 #[test]
-fn source_follows_weights_and_moves_only_the_clients_of_a_server_that_leaves() {
+fn source_follows_weights_and_moves_only_a_removed_servers_clients() {
     let mut b = weighted(Balance::Source, &[1, 2, 1]);
     let got = shares(&b, 40_000);
     for (got, want) in got.iter().zip([10_000, 20_000, 10_000]) {
@@ -195,7 +195,7 @@ fn source_follows_weights_and_moves_only_the_clients_of_a_server_that_leaves() {
 }
 
 #[test]
-fn leastconn_counts_sessions_per_weight_and_takes_turns_among_equals() {
+fn leastconn_counts_sessions_per_weight_and_rotates_on_ties() {
     let b = weighted(Balance::LeastConn, &[1, 2, 1]);
     let mut loads = FakeLoads {
         sessions: [(1, 3), (2, 4), (3, 3)].into(),
@@ -483,7 +483,7 @@ fn pinned_client_is_refused_if_its_server_is_unusable() {
 }
 
 #[test]
-fn a_pinned_client_waits_for_a_slot_of_its_server_while_others_are_free() {
+fn a_pinned_client_queues_although_other_servers_are_free() {
     let mut b = pinned(Balance::RoundRobin);
     b.servers[1].maxconn = 2;
     let mut loads = FakeLoads::default();

@@ -194,14 +194,14 @@ impl CounterLedger {
         }
     }
 
-    fn merge_earlier_runs(&mut self, cleared: CounterResets, told: NodeCounters) {
+    fn merge_earlier_runs(&mut self, cleared: CounterResets, reported: NodeCounters) {
         self.apply_resets(cleared);
-        if told.life >= self.life || cleared.all < self.cleared.all {
+        if reported.life >= self.life || cleared.all < self.cleared.all {
             return;
         }
         self.samples += 1;
         let account = self.accounts.entry(self.me).or_default();
-        for (object, numbers) in told.objects {
+        for (object, numbers) in reported.objects {
             if !account.has_room_for(&object) {
                 continue;
             }

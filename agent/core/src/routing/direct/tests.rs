@@ -133,7 +133,7 @@ fn a_plan_has_only_direct_backends_and_describes_them_from_its_node() {
 }
 
 #[test]
-fn the_search_asks_each_other_node_once_and_knows_when_it_is_partial() {
+fn the_search_asks_each_peer_once_and_reports_partial_results() {
     let mut facts = cluster(|_| {});
     let search = |facts: &Facts, me| {
         let plan = backend_plan(facts, me);
@@ -195,7 +195,7 @@ fn clients_wait_for_a_joining_server_and_are_refused_without_one() {
 }
 
 #[test]
-fn the_first_choice_is_the_pin_then_the_sticky_session_then_the_bucket() {
+fn a_pin_overrides_the_sticky_session_which_overrides_the_bucket() {
     let network = |text: &str| text.parse::<Network>().unwrap();
     let mut facts = cluster(|c| {
         let pin = |clients, server: &str| Pin {
@@ -250,7 +250,7 @@ fn a_failover_report_gives_no_session_count_for_a_direct_server() {
 }
 
 #[test]
-fn direct_ports_are_told_apart_by_the_proxy_the_vip_probe_and_clientip() {
+fn the_proxy_the_vip_probe_and_clientip_recognise_direct_ports() {
     let facts = cluster(|c| {
         c.frontends.push(direct("fc", "b", 9100));
         for backend in &mut c.backends {

@@ -195,7 +195,7 @@ fn bound(id: u32) -> StepResult {
 }
 
 #[test]
-fn a_new_client_is_bound_and_its_first_byte_waits_for_the_commit() {
+fn a_new_clients_first_byte_waits_for_its_binding() {
     let mut script = Script::in_view(view(backend(), None));
     assert_eq!(
         script.play(&[H::Arrived, bound(1), SLOT, H::Connected, H::Committed]),
@@ -638,7 +638,7 @@ fn a_pinned_client_is_not_redispatched() {
 }
 
 #[test]
-fn a_pinned_client_whose_server_is_down_or_whose_queue_is_full_is_refused() {
+fn a_pinned_client_is_refused_by_a_down_or_full_server() {
     let mut down = pinned(Some(1));
     let routes = Arc::make_mut(&mut down.routes);
     Arc::make_mut(&mut routes.backends[0]).servers[1].up = false;

@@ -130,7 +130,7 @@ const NO: (bool, bool, Option<CutReason>) = (false, false, None);
 const DOWN: (bool, bool, Option<CutReason>) = (false, false, Some(CutReason::Down));
 
 #[test]
-fn a_stand_in_serves_while_its_server_is_down_or_in_maintenance_with_its_weight() {
+fn a_substitute_inherits_the_weight_of_its_unavailable_primary() {
     let nothing = Overlay::default();
     let up = routes(OnUp::Keep, &[], &nothing, &[]);
     assert_eq!(admits(&up), [YES, NO, YES]);
@@ -158,7 +158,7 @@ fn a_stand_in_serves_while_its_server_is_down_or_in_maintenance_with_its_weight(
 }
 
 #[test]
-fn once_an_active_server_is_up_backups_give_their_clients_back_as_on_up_says() {
+fn backups_return_their_clients_according_to_on_up() {
     let nothing = Overlay::default();
     let returns = (true, false, None);
     let over = (false, false, Some(CutReason::ActiveUp));

@@ -129,7 +129,8 @@ pub enum Rejection {
     #[error(
         "cannot activate version {version}: node {node} does not support it. Upgrade ha-agent there, or remove the node with `ha-cli member remove {node}`"
     )]
-    VersionNotSpoken {
+    #[serde(rename = "VersionNotSpoken")]
+    VersionUnsupported {
         version: RecordVersion,
         node: String,
     },
@@ -141,11 +142,12 @@ pub enum Rejection {
         active: RecordVersion,
     },
     #[error(
-        "this cluster uses version {needed}, but the agent on node {node} supports {speaks}: install an ha-agent there that supports version {needed}"
+        "this cluster uses version {needed}, but the agent on node {node} supports {record_versions}: install an ha-agent there that supports version {needed}"
     )]
     VersionUnsuitable {
         node: String,
-        speaks: VersionRange,
+        #[serde(rename = "speaks")]
+        record_versions: VersionRange,
         needed: RecordVersion,
     },
     /// A text is unsafe to show in a terminal or a log.
@@ -164,7 +166,8 @@ pub enum Rejection {
     #[error("the current state of incident {0} does not allow this: see `ha-cli actions`")]
     IncidentMoved(u64),
     #[error("notification channel {0} has already advanced or has been removed")]
-    ToldMeanwhile(String),
+    #[serde(rename = "ToldMeanwhile")]
+    CursorMoved(String),
     #[error("secret {0} not found: `ha-cli secret list` lists the secrets")]
     SecretUnknown(String),
     #[error(

@@ -51,7 +51,11 @@ impl Facts {
             Arc::make_mut(&mut self.expired_changes).push(kept);
         }
         if oldest.seq.is_multiple_of(PRUNE_EVERY) {
-            let passed = self.told.values().map(|cursor| cursor.up_to).min();
+            let passed = self
+                .delivery_cursors
+                .values()
+                .map(|cursor| cursor.up_to)
+                .min();
             let passed = passed.filter(|_| self.expired_changes.len() <= EXPIRED_MAX);
             self.expired_changes =
                 Arc::new(pruned(&self.expired_changes, passed.unwrap_or(u64::MAX)));

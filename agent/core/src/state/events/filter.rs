@@ -4,8 +4,7 @@ use super::{EventKind, TrustChange};
 use crate::base::version::RecordVersion;
 use crate::model::{Destination, EventFilter, NotifyChannel, Severity};
 
-/// The names that a channel's `events` accepts, with descriptions. The kinds shown by `ha-cli
-/// events` are accepted too.
+/// The names that a channel's `events` accepts, with descriptions. Event kinds are accepted too.
 pub const EVENT_NAMES: &[(&str, &str)] = &[
     ("audit", "all audit log events"),
     ("holder-changed", "a node acquired the virtual IPs"),
@@ -114,8 +113,8 @@ const NOT_AUDITED: &[&str] = &["certificate", "health", "dns", "mesh", "same", "
 pub fn classify(what: &EventKind) -> (&str, Severity) {
     use Severity::{Critical, Info, Notice, Warning};
     match what {
-        EventKind::HolderChanged { .. } => ("holder-changed", Warning),
-        EventKind::HolderUnsteady { .. } => ("holder-unsteady", Critical),
+        EventKind::OwnerChanged { .. } => ("holder-changed", Warning),
+        EventKind::OwnerFlapping { .. } => ("holder-unsteady", Critical),
         EventKind::ServerWentDown { .. } => ("server-down", Warning),
         EventKind::ServerWentUp { .. } => ("server-up", Notice),
         EventKind::BackendWentDown { .. } => ("backend-down", Critical),

@@ -65,9 +65,11 @@ pub enum EventKind {
         backend: String,
     },
     /// A server's agent check reported a new health or administrative state.
-    AgentSaid {
+    #[serde(rename = "AgentSaid")]
+    AgentReported {
         server: String,
-        said: String,
+        #[serde(rename = "said")]
+        state: String,
     },
     /// A user overrode the health checks of servers.
     Overridden {
@@ -100,13 +102,15 @@ pub enum EventKind {
         server: String,
     },
     /// A node acquired the virtual IPs.
-    HolderChanged {
+    #[serde(rename = "HolderChanged")]
+    OwnerChanged {
         node: String,
         epoch: Epoch,
         reason: String,
     },
     /// The virtual IPs moved twice within a minute.
-    HolderUnsteady {
+    #[serde(rename = "HolderUnsteady")]
+    OwnerFlapping {
         /// The latest owner.
         node: String,
     },
@@ -131,7 +135,8 @@ pub enum EventKind {
         /// The previous agent version.
         before: String,
         /// The record versions that the agent reads and writes.
-        speaks: VersionRange,
+        #[serde(rename = "speaks")]
+        record_versions: VersionRange,
     },
     /// A newer record version was activated. Agents that do not support it cannot return.
     VersionActivated {
@@ -194,8 +199,8 @@ impl EventKind {
             EventKind::ServerWentUp { .. }
             | EventKind::ServerWentDown { .. }
             | EventKind::BackendWentDown { .. }
-            | EventKind::AgentSaid { .. } => "health",
-            EventKind::HolderChanged { .. } | EventKind::HolderUnsteady { .. } => "holder",
+            | EventKind::AgentReported { .. } => "health",
+            EventKind::OwnerChanged { .. } | EventKind::OwnerFlapping { .. } => "holder",
             EventKind::MemberAdded { .. }
             | EventKind::MemberAdmitted { .. }
             | EventKind::MemberDescribed { .. }

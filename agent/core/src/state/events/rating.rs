@@ -91,7 +91,7 @@ impl<'a> Rated<'a> {
     /// Whether the event reports an unplanned move of the VIP, or its cause.
     pub fn is_failover(&self) -> bool {
         match &self.event.what {
-            EventKind::HolderChanged { .. } => self.is_urgent,
+            EventKind::OwnerChanged { .. } => self.is_urgent,
             what => self.is_urgent && matches!(what.typed(), Some(TypedEvent::Handover { .. })),
         }
     }
@@ -185,7 +185,7 @@ impl<'a> Earlier<'a> {
             _ => {}
         }
         match &event.what {
-            EventKind::HolderChanged { node, .. } => {
+            EventKind::OwnerChanged { node, .. } => {
                 self.forced_at = None;
                 let handover = self.handover.take();
                 is_planned =
@@ -196,7 +196,7 @@ impl<'a> Earlier<'a> {
                     self.failovers = [self.failovers[1], Some(event.at)];
                 }
             }
-            EventKind::HolderUnsteady { .. } => {
+            EventKind::OwnerFlapping { .. } => {
                 is_planned = self.failovers[1] != Some(event.at)
                     || !self.failovers[0].is_some_and(|at| within(at, FLAPPING_WINDOW));
             }

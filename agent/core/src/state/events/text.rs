@@ -89,8 +89,11 @@ impl EventKind {
                 worded!(w, "server {server} is DOWN: {why}" => "server {server} is DOWN: {shown}")
             }
             Self::BackendWentDown { backend } => format!("backend {backend} has no server left"),
-            Self::AgentSaid { server, said } => worded!(w, "server {server} says of itself: {said}"
-                => "agent check of server {server} reports: {said}"),
+            Self::AgentReported {
+                server,
+                state: reported,
+            } => worded!(w, "server {server} says of itself: {reported}"
+                => "agent check of server {server} reports: {reported}"),
             Self::Overridden {
                 servers,
                 up,
@@ -130,14 +133,14 @@ impl EventKind {
             Self::Unpinned { clients, server } => worded!(w,
                 "{clients} is not pinned to server {server} any more"
                 => "{clients} unpinned from server {server}"),
-            Self::HolderChanged {
+            Self::OwnerChanged {
                 node,
                 epoch,
                 reason,
             } => worded!(w,
                 "{node} holds the virtual IP, epoch {epoch}: {reason}"
                 => "{node} acquired the virtual IP, epoch {epoch}: {reason}"),
-            Self::HolderUnsteady { node } => worded!(w,
+            Self::OwnerFlapping { node } => worded!(w,
                 "the virtual IP moved twice within a minute, and is at {node} now: `ha-cli failovers` says why"
                 => "the virtual IP moved twice within a minute and is now on {node}: `ha-cli failovers` shows why"),
             Self::MemberAdded { node, role, listen }
@@ -151,10 +154,10 @@ impl EventKind {
                 node,
                 agent_version,
                 before,
-                speaks,
+                record_versions,
             } => worded!(w,
-                "{node} runs ha-agent {agent_version} now ({before} before), which speaks {speaks}"
-                => "{node} now runs ha-agent {agent_version} (previously {before}), which supports {speaks}"),
+                "{node} runs ha-agent {agent_version} now ({before} before), which speaks {record_versions}"
+                => "{node} now runs ha-agent {agent_version} (previously {before}), which supports {record_versions}"),
             Self::VersionActivated { version, before } => worded!(w,
                 "version {version} is active from now on ({before} before): agents that do not speak it cannot come back"
                 => "version {version} activated (previously {before}): agents that do not support it cannot rejoin"),

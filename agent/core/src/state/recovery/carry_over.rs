@@ -27,8 +27,8 @@ impl NewGeneration<'_> {
     /// failed check takes a server down.
     pub fn prepare(&self, facts: &mut Facts) {
         Arc::make_mut(&mut facts.health).retain(|_, health| !health.up);
-        let owner = facts.holder.as_ref().map(|h| facts.node_name(h.node));
-        let subject = FailoverSubject::Holder {
+        let owner = facts.owner.as_ref().map(|h| facts.node_name(h.node));
+        let subject = FailoverSubject::Owner {
             from: owner.unwrap_or_else(|| "unknown".to_owned()),
             to: self.node.to_owned(),
             // The epoch is not known until the agent starts.
@@ -49,7 +49,7 @@ impl NewGeneration<'_> {
             ],
             ..FailoverTimeline::default()
         };
-        let reports = Arc::make_mut(&mut facts.stories);
+        let reports = Arc::make_mut(&mut facts.failovers);
         reports.begin(self.now, subject);
         reports.set_timeline(reports.last, &timeline);
     }

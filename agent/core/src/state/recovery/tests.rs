@@ -77,8 +77,8 @@ fn three() -> ClusterState {
         drain(&mut state, i);
     }
     token(&mut state, "t");
-    let holder = vip_owner(1, 4, "");
-    apply(&mut state, holder).unwrap();
+    let owner = vip_owner(1, 4, "");
+    apply(&mut state, owner).unwrap();
     state
 }
 
@@ -136,9 +136,9 @@ fn a_new_generation_reports_the_outage_and_distrusts_old_health() {
         None,
         "a check decides"
     );
-    let report = after.facts.stories.moves().next().unwrap();
+    let report = after.facts.failovers.moves().next().unwrap();
     assert!(
-        matches!(&report.what, FailoverSubject::Holder { from, to, .. } if from == "node-1" && to == "node-2"),
+        matches!(&report.what, FailoverSubject::Owner { from, to, .. } if from == "node-1" && to == "node-2"),
         "{report:?}"
     );
     assert_eq!(report.course.as_ref().unwrap().lines.len(), 2);
@@ -172,10 +172,7 @@ fn recovery_keeps_all_state_and_bans_old_ids() {
         (1..=3).all(|i| after.trust.removed.contains_key(&node(i))),
         "its own old id is banned too"
     );
-    assert_eq!(
-        after.holder, None,
-        "the node probes for an address conflict"
-    );
+    assert_eq!(after.owner, None, "the node probes for an address conflict");
     assert_eq!(
         after.admin_of(node(11)),
         AdminState::Drain,

@@ -65,7 +65,7 @@ fn says(state: &mut ClusterState, n: usize, line: &str) {
     let server = id(state, n);
     let before = state.facts.adjusted.get(&server).map(|a| a.agent.clone());
     if let Some(says) = before.unwrap_or_default().and(line) {
-        apply(state, Command::AgentSaid { server, says });
+        apply(state, Command::AgentReported { server, says });
     }
 }
 
@@ -114,7 +114,7 @@ fn the_truth_table() {
 }
 
 #[test]
-fn who_tracks_another_is_as_that_one_is() {
+fn a_tracking_server_follows_the_tracked_server() {
     let via = || ServerName {
         backend: "b".into(),
         server: "s1".into(),

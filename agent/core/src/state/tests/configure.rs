@@ -127,9 +127,9 @@ fn labelled() -> ClusterConfig {
 }
 
 fn has(i: u8, label: &str) -> Command {
-    Command::Belongs {
+    Command::SetLabels {
         node: node(i),
-        belongings: NodeLabels {
+        node_labels: NodeLabels {
             labels: [label.to_owned()].into(),
             ..NodeLabels::default()
         },

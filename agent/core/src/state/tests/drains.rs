@@ -27,7 +27,7 @@ fn the_last_usable_server_is_not_drained_without_force() {
 /// Its clients spill over to another member, unless that has no server or a frontend uses the
 /// backend directly.
 #[test]
-fn the_last_server_of_a_member_of_a_group_may_be_drained_while_another_member_serves() {
+fn a_group_member_may_drain_fully_while_another_member_serves() {
     let mut log = Log::new();
     let mut both = config(2);
     let mut far = both.backends[0].clone();

@@ -64,7 +64,7 @@ fn new_channel_starts_now_and_steps_must_match() {
     log.ok(with(&["a", "b"]));
     let last = log.state.facts.events.last_seq();
     let key = |name: &str| (name.to_owned(), Lane::Usual);
-    let was = log.state.facts.told[&key("a")].clone();
+    let was = log.state.facts.delivery_cursors[&key("a")].clone();
     assert_eq!(was.up_to, last);
     let step = |was: &DeliveryCursor, up_to| {
         let now = DeliveryCursor {
@@ -79,7 +79,7 @@ fn new_channel_starts_now_and_steps_must_match() {
         })
     };
     log.ok(step(&was, last + 5));
-    let refused = Err(Rejection::ToldMeanwhile("a".into()));
+    let refused = Err(Rejection::CursorMoved("a".into()));
     assert_eq!(
         log.apply(step(&was, last + 6)),
         refused,
@@ -87,11 +87,11 @@ fn new_channel_starts_now_and_steps_must_match() {
     );
     log.ok(with(&["a"]));
     assert_eq!(
-        log.state.facts.told[&key("a")].up_to,
+        log.state.facts.delivery_cursors[&key("a")].up_to,
         last + 5,
         "it goes on"
     );
-    assert!(!log.state.facts.told.contains_key(&key("b")));
+    assert!(!log.state.facts.delivery_cursors.contains_key(&key("b")));
 }
 
 #[test]

@@ -31,16 +31,16 @@ fn rule(command: &Command) -> Rule {
         | Command::Admit { .. }
         | Command::Trust(_)
         | Command::Override { .. }
-        | Command::Belongs { .. }
+        | Command::SetLabels { .. }
         | Command::Hook { .. }
         | Command::Plan(_)
         | Command::Direct(_)
         | Command::Describe { .. } => Rule::Refused,
         Command::Health(_)
         | Command::Resolve(_)
-        | Command::AgentSaid { .. }
-        | Command::Holder { .. }
-        | Command::Tell { .. }
+        | Command::AgentReported { .. }
+        | Command::Owner { .. }
+        | Command::SetTimeline { .. }
         | Command::Incident(_)
         | Command::Record(_)
         | Command::Note { .. } => Rule::WrittenOut,
@@ -121,7 +121,7 @@ fn commands(log: &Log) -> Vec<Command> {
         Command::Describe {
             node: node(1),
             agent_version: evil(),
-            speaks: CURRENT,
+            record_versions: CURRENT,
             checks: BTreeSet::new(),
         },
         with(|c| c.name = EVIL.to_owned()),
@@ -151,7 +151,7 @@ fn commands(log: &Log) -> Vec<Command> {
             address: None,
             why: evil(),
         }]),
-        Command::AgentSaid {
+        Command::AgentReported {
             server: log.server("s1"),
             says: AgentCheckState {
                 down: Some(evil()),
@@ -193,7 +193,7 @@ fn commands(log: &Log) -> Vec<Command> {
 fn control_characters(state: &ClusterState) -> Vec<&'static str> {
     let shown = format!(
         "{:?} {:?} {:?} {:?}",
-        state.facts.events, state.facts.health, state.facts.holder, state.facts.stories
+        state.facts.events, state.facts.health, state.facts.owner, state.facts.failovers
     );
     let shown = shown.replace("\\\\", "");
     let wrong = ["\\n", "\\u{1b}", "\\u{202e}", "\u{202e}"];

@@ -13,7 +13,7 @@ fn policy(on_quorum_loss: OnQuorumLoss) -> ClusterConfig {
 
 impl Log {
     fn retime(&mut self, to: Timing, on_quorum_loss: OnQuorumLoss) -> CommandResult {
-        let from = self.state.facts.timing_settings(Lan.promise());
+        let from = self.state.facts.timing_settings(Lan.failover_timeout());
         self.apply(Command::Retime {
             config: policy(on_quorum_loss),
             text: String::new(),
@@ -96,13 +96,13 @@ fn a_timing_change_and_survivors_exclude_each_other() {
 #[test]
 fn a_node_remembers_a_longer_grant_until_it_has_expired() {
     let lan = Timers::steady(2, Lan.into());
-    let stored = StoredTimers::initial(Wan, Wan.promise())
+    let stored = StoredTimers::initial(Wan, Wan.failover_timeout())
         .next(lan, true)
         .unwrap();
-    assert_eq!(stored.longest_grant, Wan.promise());
+    assert_eq!(stored.longest_grant, Wan.failover_timeout());
     assert_eq!(stored.next(lan, false), None);
     let stored = stored.next(lan, true).unwrap();
-    assert_eq!(stored.longest_grant, Lan.promise());
+    assert_eq!(stored.longest_grant, Lan.failover_timeout());
     let replayed = Timers::steady(1, Wan.into());
     assert_eq!(stored.next(replayed, true), None);
 }

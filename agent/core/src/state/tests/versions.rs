@@ -4,7 +4,7 @@ use crate::base::version::{RecordVersion, VersionRange};
 
 fn speaking(i: u8, min: u32, max: u32) -> Member {
     Member {
-        speaks: VersionRange {
+        record_versions: VersionRange {
             min: RecordVersion(min),
             max: RecordVersion(max),
         },
@@ -12,11 +12,15 @@ fn speaking(i: u8, min: u32, max: u32) -> Member {
     }
 }
 fn describe(i: u8, version: &str, min: u32, max: u32) -> Command {
-    let Member { speaks, checks, .. } = speaking(i, min, max);
+    let Member {
+        record_versions,
+        checks,
+        ..
+    } = speaking(i, min, max);
     Command::Describe {
         node: node(i),
         agent_version: version.into(),
-        speaks,
+        record_versions,
         checks,
     }
 }
@@ -44,7 +48,7 @@ fn activation_needs_support_by_every_member() {
     let mut log = created();
     assert_eq!(
         log.apply(activate(3)),
-        Err(Rejection::VersionNotSpoken {
+        Err(Rejection::VersionUnsupported {
             version: RecordVersion(3),
             node: "node-2".into()
         }),

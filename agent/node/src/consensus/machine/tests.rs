@@ -77,7 +77,7 @@ async fn reading_applying_and_snapshotting_do_not_block_each_other() {
     );
 }
 
-fn speaks(max: u32) -> VersionRange {
+fn record_versions(max: u32) -> VersionRange {
     VersionRange {
         min: RecordVersion(1),
         max: RecordVersion(max),
@@ -104,8 +104,11 @@ async fn apply(
 
 #[tokio::test]
 async fn a_version_is_persisted_first_and_applied_only_if_supported() {
-    for (max, is_spoken) in [(2, true), (1, false)] {
-        let (store, versions) = (Arc::new(MemoryStore::default()), Versions::of(speaks(max)));
+    for (max, is_supported) in [(2, true), (1, false)] {
+        let (store, versions) = (
+            Arc::new(MemoryStore::default()),
+            Versions::of(record_versions(max)),
+        );
         let mut machine = open(&store, &versions);
         apply(&mut machine, 1, create(RecordVersion(1)))
             .await
@@ -115,21 +118,21 @@ async fn a_version_is_persisted_first_and_applied_only_if_supported() {
         let lower = Command::Activate(RecordVersion(1));
         apply(&mut machine, 2, lower).await.unwrap();
         let applied = apply(&mut machine, 3, Command::Activate(RecordVersion(2))).await;
-        assert_eq!(applied.is_ok(), is_spoken);
+        assert_eq!(applied.is_ok(), is_supported);
         assert_eq!(
             store.active().unwrap(),
             Some(RecordVersion(2)),
             "the next start refuses"
         );
-        let (active, index) = if is_spoken { (2, 3) } else { (1, 2) };
+        let (active, index) = if is_supported { (2, 3) } else { (1, 2) };
         let state = machine.read();
         assert_eq!(state.facts.active_version, RecordVersion(active));
         assert_eq!(
             (versions.writes(), state.applied_index),
             (RecordVersion(active), index)
         );
-        assert_eq!(versions.halted().is_none(), is_spoken);
-        assert_eq!(versions.check(&*store).is_ok(), is_spoken);
+        assert_eq!(versions.halted().is_none(), is_supported);
+        assert_eq!(versions.check(&*store).is_ok(), is_supported);
     }
 }
 
@@ -138,7 +141,10 @@ async fn a_snapshot_of_a_newer_version_is_not_installed() {
     let mut state = ClusterState::default();
     Arc::make_mut(&mut state.facts).active_version = RecordVersion(2);
     let data = ha_record::encode(RecordVersion(2), &state).unwrap();
-    let (store, versions) = (Arc::new(MemoryStore::default()), Versions::of(speaks(1)));
+    let (store, versions) = (
+        Arc::new(MemoryStore::default()),
+        Versions::of(record_versions(1)),
+    );
     let mut machine = open(&store, &versions);
     let meta = SnapshotMeta::<TokioRuntime>::default();
     machine.install_snapshot(&meta, data).await.unwrap_err();

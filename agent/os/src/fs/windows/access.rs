@@ -95,7 +95,7 @@ pub fn repair_service_directory(path: &Path) -> io::Result<Option<String>> {
     let (path, mut warning) = (std::path::absolute(path)?, None);
     create_missing(&path, &Descriptor::parse(&private_sddl("OICI"))?)?;
     let found = Descriptor::of(&open_directory(&path)?)?;
-    if let Some(writer) = foreign_holder(&found, MODIFY, SERVICE)? {
+    if let Some(writer) = foreign_trustee(&found, MODIFY, SERVICE)? {
         restrict(&path, &found, SERVICE)?;
         warning = Some(format!(
             "{} was writable by {}, so its permissions were reset to administrators only: open it from an elevated PowerShell, not from Explorer",
@@ -247,7 +247,7 @@ fn check_owner(descriptor: &Descriptor, path: &Path, trust: Trust) -> io::Result
 }
 
 /// An untrusted account that has one of `rights`.
-fn foreign_holder(found: &Descriptor, rights: u32, trust: Trust) -> io::Result<Option<UserId>> {
+fn foreign_trustee(found: &Descriptor, rights: u32, trust: Trust) -> io::Result<Option<UserId>> {
     let mut grants = found.grants()?.into_iter();
     let grant = grants.find(|g| is_foreign(g, trust) && !g.inherit_only && g.rights & rights != 0);
     Ok(grant.map(|grant| grant.to))
@@ -256,7 +256,7 @@ fn foreign_holder(found: &Descriptor, rights: u32, trust: Trust) -> io::Result<O
 fn check_rights(file: &File, path: &Path, forbidden: u32, trust: Trust) -> io::Result<()> {
     let descriptor = Descriptor::of(file)?;
     check_owner(&descriptor, path, trust)?;
-    let Some(writer) = foreign_holder(&descriptor, forbidden, trust)? else {
+    let Some(writer) = foreign_trustee(&descriptor, forbidden, trust)? else {
         return Ok(());
     };
     let problem = format!(

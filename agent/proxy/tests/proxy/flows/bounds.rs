@@ -31,11 +31,11 @@ async fn half_of_the_sessions_may_be_flows_and_connections_have_the_rest() {
     let front = SocketAddr::new(address, port);
     let mut clients = Vec::new();
     for _ in 0..4 {
-        let client = speaks_to(front).await;
+        let client = sends_to(front).await;
         assert_eq!(asks(&client, "x").await, "ax");
         clients.push(client);
     }
-    let late = speaks_to(front).await;
+    let late = sends_to(front).await;
     assert!(is_silent(&late).await, "the flow limit is reached");
     lab.event("shedding", |e| matches!(e, ProxyEvent::Shedding { .. }))
         .await;
@@ -56,7 +56,7 @@ async fn half_of_the_sessions_may_be_flows_and_connections_have_the_rest() {
 }
 
 #[tokio::test]
-async fn a_client_has_as_many_flows_as_its_limit_and_others_have_theirs() {
+async fn the_flow_limit_applies_per_client() {
     let a = Answering::start("a").await;
     let address = own_address();
     let [port] = free_ports(address).await;
@@ -69,14 +69,14 @@ async fn a_client_has_as_many_flows_as_its_limit_and_others_have_theirs() {
     let (front, from) = (SocketAddr::new(address, port), own_address());
     let mut flows = Vec::new();
     for _ in 0..3 {
-        let client = speaks_from(from, front).await;
+        let client = sends_from(from, front).await;
         asks(&client, "x").await;
         flows.push(client);
     }
-    assert!(is_silent(&speaks_from(from, front).await).await);
+    assert!(is_silent(&sends_from(from, front).await).await);
     let limited = lab.proxy.counters().frontends["f"].limited;
     assert_eq!((limited.connections, limited.last), (1, Some(from)));
-    assert_eq!(asks(&speaks_to(front).await, "x").await, "ax");
+    assert_eq!(asks(&sends_to(front).await, "x").await, "ax");
 }
 
 #[tokio::test]
@@ -90,7 +90,7 @@ async fn flows_take_frontend_and_server_slots() {
     b.servers[0].maxconn = 1;
     let lab = Lab::start(1, routes(f, b)).await;
     let front = SocketAddr::new(address, port);
-    let (first, second) = (speaks_to(front).await, speaks_to(front).await);
+    let (first, second) = (sends_to(front).await, sends_to(front).await);
     asks(&first, "x").await;
     second.send(b"y").await.unwrap();
     until("it waits for the slot", || {
@@ -114,7 +114,7 @@ async fn a_waiting_flow_buffers_its_first_datagrams_and_counts_the_rest() {
     let settings = settings(1, 0);
     let routes = routes(udp_frontend(address, &[port]), b);
     let lab = Lab::with(settings, routes, TestBinder::new(false)).await;
-    let client = speaks_to(SocketAddr::new(address, port)).await;
+    let client = sends_to(SocketAddr::new(address, port)).await;
     for n in 0..20 {
         client.send(format!("{n}").as_bytes()).await.unwrap();
     }

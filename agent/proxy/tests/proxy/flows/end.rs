@@ -20,12 +20,12 @@ async fn lab(timeout: Duration) -> (Lab, SocketAddr, Answering) {
 #[tokio::test]
 async fn only_idle_flows_time_out() {
     let (lab, front, _a) = lab(SILENCE).await;
-    let (quiet, busy) = (speaks_to(front).await, speaks_to(front).await);
+    let (quiet, busy) = (sends_to(front).await, sends_to(front).await);
     asks(&quiet, "x").await;
-    let said = Instant::now();
+    let last_sent = Instant::now();
     asks(&busy, "x").await;
     assert_eq!(lab.proxy.counters().flows, 2);
-    while said.elapsed() < SILENCE * 2 {
+    while last_sent.elapsed() < SILENCE * 2 {
         asks(&busy, "x").await;
         tokio::time::sleep(SILENCE / 10).await;
     }
@@ -35,14 +35,14 @@ async fn only_idle_flows_time_out() {
         (1, 2),
         "the busy one is left"
     );
-    let said = Instant::now();
+    let last_sent = Instant::now();
     until("the other one ends too", || lab.proxy.counters().flows == 0).await;
     let late = Duration::from_secs(1);
     ha_testkit::assert_timing!(
         Latency,
-        (SILENCE / 2..SILENCE + late).contains(&said.elapsed()),
+        (SILENCE / 2..SILENCE + late).contains(&last_sent.elapsed()),
         "{:?}",
-        said.elapsed()
+        last_sent.elapsed()
     );
     assert_eq!(lab.server_counters(1).now, 0);
     assert_eq!(asks(&quiet, "y").await, "ay", "a new flow");
@@ -51,7 +51,7 @@ async fn only_idle_flows_time_out() {
 #[tokio::test]
 async fn without_the_lease_nothing_is_answered_and_no_flow_is_left() {
     let (lab, front, _a) = lab(Duration::from_secs(60)).await;
-    let client = speaks_to(front).await;
+    let client = sends_to(front).await;
     for _ in 0..3 {
         assert_eq!(asks(&client, "x").await, "ax");
         let end = boot() + Duration::from_millis(100);
@@ -86,9 +86,9 @@ async fn without_the_lease_nothing_is_answered_and_no_flow_is_left() {
 }
 
 #[tokio::test]
-pub async fn flows_do_not_survive_a_close_that_an_open_follows_at_once() {
+pub async fn flows_end_even_if_the_gate_reopens_at_once() {
     let (lab, front, _a) = lab(Duration::from_secs(60)).await;
-    let client = speaks_to(front).await;
+    let client = sends_to(front).await;
     asks(&client, "x").await;
     lab.gate.close();
     lab.gate.open(boot() + Duration::from_secs(60));
@@ -100,7 +100,7 @@ pub async fn flows_do_not_survive_a_close_that_an_open_follows_at_once() {
 #[tokio::test]
 async fn shutdown_ends_flows_and_is_quick() {
     let (lab, front, _a) = lab(Duration::from_secs(60)).await;
-    let client = speaks_to(front).await;
+    let client = sends_to(front).await;
     asks(&client, "x").await;
     let begin = Instant::now();
     lab.proxy.shutdown();

@@ -29,7 +29,7 @@ pub async fn a_reply_comes_from_the_original_destination() {
     let (_a, _b, behind) = two().await;
     let (lab, front) = in_front_of(behind).await;
     // A connected socket receives only from its peer.
-    let client = speaks_to(front).await;
+    let client = sends_to(front).await;
     assert_eq!(asks(&client, "hello").await, "ahello");
     assert_eq!(asks(&client, "").await, "a", "an empty one is a datagram");
     let (found, all) = lab.proxy.sessions(SessionFilter::default(), 9);
@@ -53,10 +53,7 @@ pub async fn two_clients_behind_one_address_have_separate_flows() {
     behind.balance = Balance::RoundRobin;
     let (lab, front) = in_front_of(behind).await;
     let from = own_address();
-    let (one, two) = (
-        speaks_from(from, front).await,
-        speaks_from(from, front).await,
-    );
+    let (one, two) = (sends_from(from, front).await, sends_from(from, front).await);
     let (first, second) = (asks(&one, "1").await, asks(&two, "2").await);
     assert_eq!([&first[1..], &second[1..]], ["1", "2"]);
     assert_ne!(first[..1], second[..1], "each has a server of its own");
@@ -68,8 +65,7 @@ pub async fn two_clients_behind_one_address_have_separate_flows() {
 }
 
 #[tokio::test]
-async fn all_flows_of_a_bound_client_go_to_one_server_and_the_first_datagram_waits_for_the_commit()
-{
+async fn sticky_flows_share_a_server_and_wait_for_the_commit() {
     let (_a, _b, mut behind) = two().await;
     behind.balance = Balance::RoundRobin;
     behind.persistence = sticky(BindingMode::Commit);
@@ -79,7 +75,7 @@ async fn all_flows_of_a_bound_client_go_to_one_server_and_the_first_datagram_wai
     let routes = routes(udp_frontend(address, &[port]), behind);
     let lab = Lab::with(settings, routes, TestBinder::new(false)).await;
     let (front, from) = (SocketAddr::new(address, port), own_address());
-    let first = speaks_from(from, front).await;
+    let first = sends_from(from, front).await;
     first.send(b"1").await.unwrap();
     until("a binding is requested", || {
         !lab.binder.bound_servers().is_empty()
@@ -89,13 +85,17 @@ async fn all_flows_of_a_bound_client_go_to_one_server_and_the_first_datagram_wai
     let early = tokio::time::timeout(Duration::from_millis(50), first.recv(&mut [0; 9])).await;
     assert!(early.is_err(), "nothing is forwarded before the commit");
     lab.binder.commit_all();
-    let told = [hears(&first).await, hears(&first).await];
-    assert_eq!([&told[0][1..], &told[1][1..]], ["1", "2"], "in order");
+    let reported = [hears(&first).await, hears(&first).await];
+    assert_eq!(
+        [&reported[0][1..], &reported[1][1..]],
+        ["1", "2"],
+        "in order"
+    );
     for _ in 0..5 {
-        let next = speaks_from(from, front).await;
+        let next = sends_from(from, front).await;
         next.send(b"x").await.unwrap();
         lab.binder.commit_all();
-        assert_eq!(hears(&next).await[..1], told[0][..1]);
+        assert_eq!(hears(&next).await[..1], reported[0][..1]);
     }
 }
 
@@ -104,7 +104,7 @@ async fn a_closed_port_redispatches_the_buffered_datagrams() {
     let (a, _b, behind) = two().await;
     a.stop().await;
     let (mut lab, front) = in_front_of(behind).await;
-    let client = speaks_to(front).await;
+    let client = sends_to(front).await;
     let began = Instant::now();
     assert_eq!(asks(&client, "hello").await, "bhello", "it was not lost");
     ha_testkit::assert_timing!(
@@ -137,16 +137,16 @@ async fn a_udp_connect_without_a_reply_does_not_prove_liveness() {
     a.stop().await;
     let (mut lab, front) = in_front_of(behind).await;
     for _ in 0..3 {
-        asks(&speaks_to(front).await, "x").await;
+        asks(&sends_to(front).await, "x").await;
     }
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     while let Ok(event) = lab.events.try_recv() {
-        told.push(event);
+        reported.push(event);
     }
     let server = ServerId(1);
-    assert_eq!(told, vec![ProxyEvent::ConnectFailed { server }; 3]);
+    assert_eq!(reported, vec![ProxyEvent::ConnectFailed { server }; 3]);
     let _a = Answering::start_at("a", at).await;
-    assert_eq!(asks(&speaks_to(front).await, "x").await, "ax");
+    assert_eq!(asks(&sends_to(front).await, "x").await, "ax");
     lab.event("it works again", |e| {
         *e == ProxyEvent::ConnectWorked { server }
     })
@@ -158,7 +158,7 @@ async fn a_udp_connect_without_a_reply_does_not_prove_liveness() {
 pub async fn a_port_closed_mid_flow_restarts_the_flow_elsewhere() {
     let (a, _b, behind) = two().await;
     let (lab, front) = in_front_of(behind).await;
-    let client = speaks_to(front).await;
+    let client = sends_to(front).await;
     assert_eq!(asks(&client, "x").await, "ax");
     a.stop().await;
     // One datagram reveals the closed port.
@@ -169,13 +169,13 @@ pub async fn a_port_closed_mid_flow_restarts_the_flow_elsewhere() {
 }
 
 #[tokio::test]
-async fn when_no_server_is_there_the_flow_ends_and_the_next_datagram_tries_again() {
+async fn a_flow_without_a_server_ends_and_the_next_datagram_retries() {
     let (a, b, behind) = two().await;
     let at = a.at;
     a.stop().await;
     b.stop().await;
     let (lab, front) = in_front_of(behind).await;
-    let client = speaks_to(front).await;
+    let client = sends_to(front).await;
     client.send(b"x").await.unwrap();
     until("the flow ends", || {
         let counters = lab.proxy.counters();
@@ -187,18 +187,17 @@ async fn when_no_server_is_there_the_flow_ends_and_the_next_datagram_tries_again
 }
 
 #[tokio::test]
-async fn flows_of_a_server_that_is_cut_move_with_the_next_datagram_and_those_of_a_drained_one_stay()
-{
+async fn flows_leave_a_cut_server_and_stay_on_a_drained_one() {
     let cuts = [CutReason::Down, CutReason::Maintenance, CutReason::Drained];
     for cut in cuts {
         let (_a, _b, behind) = two().await;
         let (lab, front) = in_front_of(behind).await;
-        let client = speaks_to(front).await;
+        let client = sends_to(front).await;
         assert_eq!(asks(&client, "x").await, "ax");
         lab.change(|_, b| b.servers[0].admin = ha_core::model::AdminState::Drain);
         assert_eq!(asks(&client, "x").await, "ax", "a drain keeps the flow");
-        let newcomer = speaks_to(front).await;
-        assert_eq!(asks(&newcomer, "x").await, "bx", "new flows go elsewhere");
+        let new_client = sends_to(front).await;
+        assert_eq!(asks(&new_client, "x").await, "bx", "new flows go elsewhere");
         lab.change(|_, b| {
             (b.on_down, b.servers[0].cut) = (OnDown::Purge, Some(cut));
         });
@@ -215,7 +214,7 @@ async fn datagrams_from_a_listener_address_are_dropped() {
     let lab = Lab::start(1, routes(udp_frontend(address, &[one]), behind)).await;
     // Bind the address before it becomes a listener, so that this socket can imitate spoofed
     // datagrams.
-    let forger = speaks_from(address, SocketAddr::new(address, one)).await;
+    let forger = sends_from(address, SocketAddr::new(address, one)).await;
     let forged = forger.local_addr().unwrap().port();
     lab.change(|f, _| {
         f.spec.listeners = udp_frontend(address, &[one, forged, two]).spec.listeners;

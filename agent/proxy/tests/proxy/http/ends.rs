@@ -60,7 +60,7 @@ async fn slow_request_headers_time_out() {
 }
 
 #[tokio::test]
-async fn heads_have_bounds() {
+async fn header_sizes_are_limited() {
     let (at, heard) = echoing_paths().await;
     let (_lab, at) = in_front_of(at).await;
     let head = |lines: usize, length: usize| {

@@ -67,11 +67,14 @@ async fn a_clients_forwarding_headers_are_kept_or_replaced() {
         .await;
         client.hear().await;
         let request = heard.last();
-        let told = request.values("x-forwarded-for");
-        assert_eq!(told.len(), expected.len(), "{told:?}");
+        let reported = request.values("x-forwarded-for");
+        assert_eq!(reported.len(), expected.len(), "{reported:?}");
         assert!(
-            told.iter().zip(&expected).all(|(t, e)| t.starts_with(e)),
-            "{told:?}"
+            reported
+                .iter()
+                .zip(&expected)
+                .all(|(t, e)| t.starts_with(e)),
+            "{reported:?}"
         );
     }
 }
@@ -259,7 +262,7 @@ pub async fn pipelined_requests_are_answered_in_order() {
 async fn the_proxy_header_precedes_the_first_request() {
     let at = serve(own_address(), |mut s| async move {
         let mut bytes = Vec::new();
-        let told = loop {
+        let reported = loop {
             s.read_buf(&mut bytes).await?;
             if let HeaderParse::Complete { length, ends } = proxy_header::read(&bytes)
                 && bytes.ends_with(b"\r\n\r\n")
@@ -268,7 +271,7 @@ async fn the_proxy_header_precedes_the_first_request() {
                 break ends.unwrap().source;
             }
         };
-        s.write_all(&whole("200 OK", told.to_string().as_bytes()))
+        s.write_all(&whole("200 OK", reported.to_string().as_bytes()))
             .await
     })
     .await;

@@ -78,7 +78,7 @@ async fn async_mode_waits_for_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn first_connections_of_one_client_on_several_ports_and_workers_get_one_server() {
+async fn concurrent_first_connections_of_one_client_get_one_server() {
     let servers = [
         echo_server("a").await,
         echo_server("b").await,

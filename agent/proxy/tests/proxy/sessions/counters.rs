@@ -11,10 +11,10 @@ use tokio::net::TcpStream;
 /// Echoes, and aborts or closes on command.
 async fn obedient() -> SocketAddr {
     serve(own_address(), |mut s| async move {
-        let mut said = [0; 100];
+        let mut reported = [0; 100];
         loop {
-            let n = s.read(&mut said).await?;
-            match &said[..n] {
+            let n = s.read(&mut reported).await?;
+            match &reported[..n] {
                 b"" => return s.shutdown().await,
                 b"RST" => {
                     reset(s);

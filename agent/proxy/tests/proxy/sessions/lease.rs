@@ -34,7 +34,7 @@ async fn a_closed_gate_resets_sessions_and_rejects_connections() {
 }
 
 #[tokio::test]
-pub async fn sessions_do_not_survive_a_close_that_an_open_follows_at_once() {
+pub async fn sessions_end_even_if_the_gate_reopens_at_once() {
     let (lab, front) = Lab::in_front_of(2, echo_server("a").await).await;
     let mut clients = sessions(front, 10).await;
     lab.gate.close();
@@ -67,7 +67,7 @@ async fn lease_expiry_ends_sessions_without_a_notification() {
 async fn a_busy_port_is_reported_and_bound_once_free() {
     let server_at = echo_server("a").await;
     let at = free_address().await;
-    let holder = tokio::net::TcpListener::bind(at).await.unwrap();
+    let owner = tokio::net::TcpListener::bind(at).await.unwrap();
     let mut lab = closed(BIND, routes(frontend_at(at), backend_of(server_at)));
     lab.gate.open(boot() + Duration::from_secs(60));
     lab.event(
@@ -75,7 +75,7 @@ async fn a_busy_port_is_reported_and_bound_once_free() {
         |e| matches!(e, ProxyEvent::BindFailed { address, .. } if *address == at),
     )
     .await;
-    drop(holder);
+    drop(owner);
     until("it is taken", || is_listening(at)).await;
     sessions(at, 1).await;
 }
@@ -154,7 +154,7 @@ async fn a_stalled_worker_fails_the_self_check_after_several_readings() {
     let lab = Lab::start(1, routes(frontend(address, &[port]), b.clone())).await;
     let (view, seen) = tokio::sync::watch::channel(lab.view.borrow().clone());
     lab.proxy.shutdown();
-    let (events, _told) = tokio::sync::mpsc::channel(100);
+    let (events, _events) = tokio::sync::mpsc::channel(100);
     let (gate, clock) = (WatchedGate::new(), Clock { now: boot, wall });
     gate.open(boot() + Duration::from_secs(3600));
     let settings = ProxySettings { workers: 1, ..BIND };

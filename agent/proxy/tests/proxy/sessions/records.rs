@@ -13,11 +13,11 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// Waits for the first record.
-async fn first<T: Clone>(told: &mut OutboxReader<T>) -> T {
+async fn first<T: Clone>(reported: &mut OutboxReader<T>) -> T {
     let look = async {
         loop {
             let mut found = None;
-            told.take(|all| found = found.take().or_else(|| all.first().cloned()));
+            reported.take(|all| found = found.take().or_else(|| all.first().cloned()));
             match found {
                 Some(found) => return found,
                 None => sleep(Duration::from_millis(1)).await,
@@ -39,7 +39,7 @@ pub async fn session_records_have_the_server_and_close_reason() {
         ..(*routes(front, behind)).clone()
     };
     let lab = Lab::start(2, Arc::new(all)).await;
-    let mut told = lab.proxy.take_feeds().expect("the first call");
+    let mut reported = lab.proxy.take_feeds().expect("the first call");
     assert!(lab.proxy.take_feeds().is_none());
 
     let began = wall();
@@ -49,7 +49,7 @@ pub async fn session_records_have_the_server_and_close_reason() {
     let from = client.local_addr().unwrap();
     drop(client);
 
-    let entry: JournalEntry = first(&mut told.journal).await;
+    let entry: JournalEntry = first(&mut reported.journal).await;
     assert_eq!((entry.client, entry.port), (from.ip(), port));
     assert_eq!(
         (&*entry.frontend, entry.server.as_deref()),
@@ -60,7 +60,7 @@ pub async fn session_records_have_the_server_and_close_reason() {
     assert!(began <= entry.began && entry.began <= end.at && end.at <= wall());
     assert!(entry.bytes_in > 0 && entry.bytes_out > entry.bytes_in);
 
-    let line: LogLine = first(&mut told.log).await;
+    let line: LogLine = first(&mut reported.log).await;
     let mut text = String::new();
     line.write(0, &mut text);
     assert!(text.starts_with(&format!("{from} [")), "{text}");

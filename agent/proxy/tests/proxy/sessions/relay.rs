@@ -26,14 +26,14 @@ async fn say_and_hear(
         }
         w.shutdown().await
     };
-    let (said, all) = tokio::join!(say, r.read_to_end(&mut heard));
-    said?;
+    let (reported, all) = tokio::join!(say, r.read_to_end(&mut heard));
+    reported?;
     all?;
     Ok(heard)
 }
 
 #[tokio::test]
-pub async fn every_byte_arrives_in_both_directions_whoever_stops_first() {
+pub async fn every_byte_arrives_in_either_closing_order() {
     let rows: [(usize, usize, usize); 6] = [
         (8 << 20, 5 << 20, 1 << 20),
         (3 << 20, 9 << 20, 100_000),
@@ -108,16 +108,16 @@ pub async fn a_client_that_reads_slowly_gets_everything() {
 
 #[tokio::test]
 pub async fn a_reset_is_forwarded_in_both_directions() {
-    let (tell, mut told) = tokio::sync::mpsc::channel(1);
+    let (sender, mut reported) = tokio::sync::mpsc::channel(1);
     let at = serve(own_address(), move |mut s| {
-        let tell = tell.clone();
+        let sender = sender.clone();
         async move {
             let mut b = [0];
             let got = s.read(&mut b).await;
             if matches!(got, Ok(1)) {
                 socket2::SockRef::from(&s).set_linger(Some(Duration::ZERO))?;
             } else {
-                let _ = tell.send(got.err().map(|e| e.kind())).await;
+                let _ = sender.send(got.err().map(|e| e.kind())).await;
             }
             Ok(())
         }
@@ -134,7 +134,7 @@ pub async fn a_reset_is_forwarded_in_both_directions() {
     .await;
     reset(client);
     assert_eq!(
-        timeout(BOUND, told.recv()).await.unwrap().unwrap(),
+        timeout(BOUND, reported.recv()).await.unwrap().unwrap(),
         Some(std::io::ErrorKind::ConnectionReset)
     );
 }
@@ -205,13 +205,13 @@ pub async fn a_half_close_starts_the_fin_timeout() {
     let mut b = backend_of(mute.await);
     b.server_fin_timeout = Duration::from_millis(300);
     let (lab, at) = Lab::tcp(1, b).await;
-    let (mut goes_on, mut has_said_all) = (connect(at).await, connect(at).await);
-    for client in [&mut goes_on, &mut has_said_all] {
+    let (mut goes_on, mut has_sent_all) = (connect(at).await, connect(at).await);
+    for client in [&mut goes_on, &mut has_sent_all] {
         assert_eq!(name_of(client).await, 'a');
     }
     let begin = Instant::now();
-    has_said_all.shutdown().await.unwrap();
-    expect_reset(&mut has_said_all).await;
+    has_sent_all.shutdown().await.unwrap();
+    expect_reset(&mut has_sent_all).await;
     assert!(
         begin.elapsed() >= Duration::from_millis(200),
         "{:?}",
@@ -222,7 +222,7 @@ pub async fn a_half_close_starts_the_fin_timeout() {
 
 #[tokio::test]
 async fn a_client_times_out_after_the_servers_eof() {
-    let has_said_all = serve(own_address(), |mut s| async move {
+    let has_sent_all = serve(own_address(), |mut s| async move {
         s.write_all(b"a").await?;
         s.shutdown().await?;
         std::future::pending().await
@@ -230,7 +230,7 @@ async fn a_client_times_out_after_the_servers_eof() {
     let (address, [port]) = (own_address(), free_ports(own_address()).await);
     let mut f = frontend(address, &[port]);
     f.spec.client_fin_timeout = Duration::from_millis(300);
-    let lab = Lab::start(1, routes(f, backend_of(has_said_all.await))).await;
+    let lab = Lab::start(1, routes(f, backend_of(has_sent_all.await))).await;
     let begin = Instant::now();
     let mut stays = connect(SocketAddr::new(address, port)).await;
     assert_eq!(name_of(&mut stays).await, 'a');
@@ -251,16 +251,16 @@ async fn a_thousand_view_changes_disturb_no_session() {
                 let (message, mut back) = (noise(1, 50_000), vec![0; 50_000]);
                 for _ in 0..100 {
                     let (mut r, mut w) = client.split();
-                    let (said, heard) =
+                    let (reported, heard) =
                         tokio::join!(w.write_all(&message), r.read_exact(&mut back));
-                    said.unwrap();
+                    reported.unwrap();
                     heard.unwrap();
                     assert!(back == message);
                 }
                 for _ in 0..20 {
-                    let mut newcomer = connect(at).await;
-                    name_of(&mut newcomer).await;
-                    echoes(&mut newcomer).await;
+                    let mut new_client = connect(at).await;
+                    name_of(&mut new_client).await;
+                    echoes(&mut new_client).await;
                 }
             })
         })

@@ -135,7 +135,7 @@ async fn a_backup_server_is_used_only_when_no_other_is_usable() {
 }
 
 #[tokio::test]
-async fn the_sessions_of_a_server_that_is_cut_are_reset_and_no_others() {
+async fn cutting_a_server_resets_only_its_sessions() {
     for (n, cut) in [CutReason::Down, CutReason::Maintenance, CutReason::Drained]
         .into_iter()
         .enumerate()

@@ -86,7 +86,7 @@ async fn acks_and_the_fin_share_packets_with_data() {
 }
 
 #[tokio::test]
-async fn a_server_that_speaks_first_does_not_wait_for_the_handshake() {
+async fn a_server_greeting_does_not_wait_for_the_handshake() {
     let (_lab, at, listener) = start(Mode::Tcp).await;
     assert!(succeeds(|| {
         let (began, mut client) = (Instant::now(), client_of(at));

@@ -34,7 +34,7 @@ async fn a_pinned_client_gets_its_server_or_none_and_others_are_balanced() {
 }
 
 #[tokio::test]
-async fn a_backup_server_uses_its_own_port_and_its_sessions_can_be_cut() {
+async fn a_backup_server_uses_its_own_port_and_can_be_cut() {
     let (a, c) = (echo_server("a").await, echo_server("c").await);
     let mut two = backend("b", vec![server(1, a), server(2, c)]);
     two.persistence = sticky(BindingMode::Commit);

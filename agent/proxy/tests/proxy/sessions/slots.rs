@@ -37,17 +37,14 @@ async fn connect_named(at: SocketAddr, name: char) -> TcpStream {
 }
 
 #[tokio::test]
-async fn any_freed_slot_serves_the_oldest_that_may_use_it_whichever_worker_it_is_on() {
+async fn a_freed_slot_serves_the_oldest_eligible_waiter_across_workers() {
     for (workers, balance) in [(1, Balance::LeastConn), (4, Balance::First)] {
         let mut b = two().await;
         b.balance = balance;
         let (lab, at) = Lab::tcp(workers, b).await;
-        let mut holders = [connect(at).await, connect(at).await];
-        let names = [
-            name_of(&mut holders[0]).await,
-            name_of(&mut holders[1]).await,
-        ];
-        let mut holders: Vec<(char, TcpStream)> = names.into_iter().zip(holders).collect();
+        let mut owners = [connect(at).await, connect(at).await];
+        let names = [name_of(&mut owners[0]).await, name_of(&mut owners[1]).await];
+        let mut owners: Vec<(char, TcpStream)> = names.into_iter().zip(owners).collect();
         let mut waiting = Vec::new();
         for n in 1..=12 {
             waiting.push(connect(at).await);
@@ -55,10 +52,10 @@ async fn any_freed_slot_serves_the_oldest_that_may_use_it_whichever_worker_it_is
         }
         // Free the two servers' slots alternately. The oldest waiter gets each one.
         for (n, mut next) in waiting.into_iter().enumerate() {
-            let (name, freed) = holders.remove(usize::from(n % 3 == 0));
+            let (name, freed) = owners.remove(usize::from(n % 3 == 0));
             drop(freed);
             assert_eq!(name_of(&mut next).await, name, "{workers} workers, {n}");
-            holders.push((name, next));
+            owners.push((name, next));
         }
         assert_eq!(queued(&lab), (0, 0, 0));
     }
@@ -161,7 +158,7 @@ async fn a_recovered_server_serves_the_backend_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_server_is_never_given_one_too_many_and_its_queue_moves_in_order() {
+async fn maxconn_is_never_exceeded_and_the_queue_keeps_its_order() {
     const MAX: usize = 3;
     let (now, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (n, m) = (now.clone(), most.clone());

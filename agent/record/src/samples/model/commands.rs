@@ -1,7 +1,7 @@
 //! Samples of every command.
 
 use super::failovers::{course, plan};
-use super::hooks::belongings;
+use super::hooks::node_labels;
 use super::state::state;
 use super::*;
 use ha_core::state::SurvivorPhase;
@@ -134,7 +134,7 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
         ),
         (
             "agent-said",
-            Command::AgentSaid {
+            Command::AgentReported {
                 server: ServerId(1),
                 says: says(),
             },
@@ -187,9 +187,9 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
         ),
         (
             "belongs",
-            Command::Belongs {
+            Command::SetLabels {
                 node: node(1),
-                belongings: belongings(),
+                node_labels: node_labels(),
             },
         ),
         (
@@ -226,14 +226,14 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
             Command::Describe {
                 node: node(2),
                 agent_version: text("0.2.1"),
-                speaks: speaks(),
+                record_versions: record_versions(),
                 checks: checks(),
             },
         ),
         ("activate", Command::Activate(RecordVersion(2))),
         (
             "holder",
-            Command::Holder {
+            Command::Owner {
                 node: node(1),
                 epoch: Epoch(8),
                 reason: text("elected in term 8"),
@@ -242,7 +242,7 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
         ("notify", Command::Notify(notify::step())),
         (
             "tell",
-            Command::Tell {
+            Command::SetTimeline {
                 number: 1,
                 course: course(),
             },

@@ -24,9 +24,9 @@ pub(super) fn happened() -> Vec<EventKind> {
             purpose: text("rolling restart"),
         },
         EventKind::LockReturned,
-        EventKind::AgentSaid {
+        EventKind::AgentReported {
             server: "b/server-1".to_owned(),
-            said: "down (ink)".to_owned(),
+            state: "down (ink)".to_owned(),
         },
         EventKind::Overridden {
             servers: vec!["b/server-1".to_owned()],
@@ -61,7 +61,7 @@ pub(super) fn happened() -> Vec<EventKind> {
             server: text("a/server-1"),
             why: finding(),
         },
-        EventKind::HolderChanged {
+        EventKind::OwnerChanged {
             node: text("node-1"),
             epoch: Epoch(8),
             reason: text("elected"),
@@ -82,7 +82,7 @@ pub(super) fn happened() -> Vec<EventKind> {
             node: text("node-2"),
             agent_version: text("0.2.1"),
             before: text("0.2.0"),
-            speaks: speaks(),
+            record_versions: record_versions(),
         },
         EventKind::VersionActivated {
             version: RecordVersion(2),

@@ -5,8 +5,8 @@ use ha_core::state::failover_report::{
     Downtime, FailoverReport, FailoverReports, FailoverSubject, FailoverTimeline, TimelineEntry,
 };
 
-pub(super) fn stories() -> FailoverReports {
-    let holder = FailoverSubject::Holder {
+pub(super) fn failovers() -> FailoverReports {
+    let owner = FailoverSubject::Owner {
         from: "node-1".to_owned(),
         to: "node-2".to_owned(),
         epoch: Epoch(8),
@@ -17,7 +17,7 @@ pub(super) fn stories() -> FailoverReports {
         count: 2,
         why: "L4CON".to_owned(),
     };
-    let story = |number, what, course| {
+    let failover_report = |number, what, course| {
         let at = NOW;
         Arc::new(FailoverReport {
             number,
@@ -29,8 +29,8 @@ pub(super) fn stories() -> FailoverReports {
     FailoverReports {
         last: 4,
         kept: [
-            story(3, holder, Some(Arc::new(course()))),
-            story(4, servers, None),
+            failover_report(3, owner, Some(Arc::new(course()))),
+            failover_report(4, servers, None),
         ]
         .into(),
     }
@@ -85,7 +85,7 @@ pub(super) fn happened() -> [EventKind; 3] {
     let target = || EventTarget::Node("node-2".to_owned());
     let text = || "a text".to_owned();
     [
-        EventKind::HolderUnsteady { node: text() },
+        EventKind::OwnerFlapping { node: text() },
         EventKind::MaintenancePlanned {
             target: target(),
             from: NOW,
@@ -101,7 +101,7 @@ pub(super) fn happened() -> [EventKind; 3] {
 
 pub(super) fn recovery(at: RecordVersion) -> Recovery {
     let former = |i: u8, admin| FormerMember {
-        belongings: hooks::belongings(),
+        node_labels: hooks::node_labels(),
         name: format!("node-{i}"),
         listen: ([10, 0, 0, i], 7400).into(),
         admin,

@@ -6,23 +6,23 @@ use ha_core::control::mesh::{BrokenPath, CrossCheckReport, DigestReport, MeshRep
 use ha_core::state::hooks::HookTurn;
 use ha_core::state::labels::NodeLabels;
 
-pub(in crate::samples) fn belongings() -> NodeLabels {
+pub(in crate::samples) fn node_labels() -> NodeLabels {
     NodeLabels {
         labels: ["management".to_owned()].into(),
         facts: [("guid".to_owned(), "4d36".to_owned())].into(),
     }
 }
 
-pub(in crate::samples) fn hook_said() -> HookReport {
+pub(in crate::samples) fn hook_report() -> HookReport {
     HookReport {
         turn: 3,
         failed: "no room".to_owned(),
         differs: "+serverIP2=10.0.0.2".to_owned(),
-        trouble: "no such file".to_owned(),
+        problem: "no such file".to_owned(),
     }
 }
 
-pub(in crate::samples) fn among_said() -> CrossCheckReport {
+pub(in crate::samples) fn cross_check_report() -> CrossCheckReport {
     let broken = BrokenPath {
         to: node(3),
         port: 7200,
@@ -34,7 +34,7 @@ pub(in crate::samples) fn among_said() -> CrossCheckReport {
     };
     let copy = DigestReport {
         digest: digest(7),
-        trouble: "no such file".to_owned(),
+        problem: "no such file".to_owned(),
     };
     CrossCheckReport {
         meshes: [("agents".to_owned(), mesh)].into(),
@@ -51,7 +51,7 @@ pub(super) fn meshes() -> Vec<Mesh> {
     }]
 }
 
-pub(super) fn sames() -> Vec<ConsistencyCheck> {
+pub(super) fn consistency_checks() -> Vec<ConsistencyCheck> {
     let copies = [
         DigestSource::Action("export".to_owned()),
         DigestSource::File("queues".to_owned()),

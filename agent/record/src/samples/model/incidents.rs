@@ -16,7 +16,7 @@ const OFFER: ActionOffer = ActionOffer {
     timeout: MINUTE,
 };
 
-pub(super) fn whens() -> Vec<Trigger> {
+pub(super) fn triggers() -> Vec<Trigger> {
     let text = |text: &str| text.to_owned();
     let down = TriggerCondition::Down {
         servers: vec![ServerName {
@@ -82,7 +82,7 @@ pub(super) fn incidents() -> Incidents {
         }),
         tries: 1,
         touched: true,
-        said: ended(RunOutcome::Done).text,
+        result: ended(RunOutcome::Done).text,
     };
     Incidents {
         last: 300,
@@ -90,7 +90,7 @@ pub(super) fn incidents() -> Incidents {
     }
 }
 
-pub(in crate::samples) fn runs_said() -> ActionReport {
+pub(in crate::samples) fn action_report() -> ActionReport {
     let ways = [
         RunOutcome::Done,
         RunOutcome::Failed,

@@ -82,7 +82,7 @@ fn lane(up_to: u64) -> DeliveryCursor {
         }),
         counted_since: NOW,
         counted: 4,
-        trail: AuditHead {
+        audit_head: AuditHead {
             lines: 17,
             last: digest(8),
         },
@@ -90,7 +90,7 @@ fn lane(up_to: u64) -> DeliveryCursor {
 }
 
 /// The delivery position of each lane.
-pub(super) fn told() -> BTreeMap<LaneKey, DeliveryCursor> {
+pub(super) fn delivery_cursors() -> BTreeMap<LaneKey, DeliveryCursor> {
     let each = Lane::ALL.into_iter().zip([5, 300]);
     each.map(|(l, up_to)| (("notify-0".to_owned(), l), lane(up_to)))
         .collect()

@@ -1,7 +1,7 @@
 //! Samples of the whole replicated state.
 
-use super::failovers::{planned, recovery, stories};
-use super::hooks::{belongings, hook_turn};
+use super::failovers::{failovers, planned, recovery};
+use super::hooks::{hook_turn, node_labels};
 use super::*;
 use ha_core::state::SurvivorPhase;
 
@@ -89,13 +89,13 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
             .into(),
         ),
         dns: Arc::new(dns()),
-        holder: Some(HolderRecord {
+        owner: Some(OwnerRecord {
             node: node(1),
             epoch: Epoch(7),
             since: NOW,
             reason: "elected".to_owned(),
         }),
-        told: Arc::new(notify::told()),
+        delivery_cursors: Arc::new(notify::delivery_cursors()),
         maintenance: Some(MaintenanceLock {
             owner: "owner".to_owned(),
             purpose: "rolling restart".to_owned(),
@@ -106,10 +106,10 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
         trust: Arc::new(trust(at)),
         events: Arc::new(events),
         recovery: Some(recovery(at)),
-        belongings: Arc::new([(node(1), belongings())].into()),
+        node_labels: Arc::new([(node(1), node_labels())].into()),
         hooks: Arc::new([("spoc".to_owned(), hook_turn())].into()),
         incidents: Arc::new(incidents::incidents()),
-        stories: Arc::new(stories()),
+        failovers: Arc::new(failovers()),
         planned: Arc::new(planned()),
         plans_made: 3,
         survivors: match at >= RecordVersion(3) {
@@ -227,7 +227,7 @@ fn answers(at: RecordVersion) -> ResponseCache {
             kind: text(),
             node: text(),
         },
-        Rejection::VersionNotSpoken {
+        Rejection::VersionUnsupported {
             version: RecordVersion(2),
             node: text(),
         },
@@ -237,7 +237,7 @@ fn answers(at: RecordVersion) -> ResponseCache {
         },
         Rejection::VersionUnsuitable {
             node: text(),
-            speaks: speaks(),
+            record_versions: record_versions(),
             needed: RecordVersion(2),
         },
         Rejection::TextRefused {
@@ -251,7 +251,7 @@ fn answers(at: RecordVersion) -> ResponseCache {
         Rejection::AlreadyFounded,
         Rejection::EpochOver(Epoch(1), Epoch(2)),
         Rejection::AddressOfVirtualIp(text(), text()),
-        Rejection::ToldMeanwhile(text()),
+        Rejection::CursorMoved(text()),
         Rejection::SecretUnknown(text()),
     ];
     let outcomes = [

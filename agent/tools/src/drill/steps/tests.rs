@@ -1,8 +1,9 @@
 //! Runs drills against a model of the leader, with lost replies and late duplicates.
 
 use super::*;
+use crate::CallError;
+use crate::drill::Outcome;
 use crate::drill::plan::tests::{healthy, survey};
-use crate::drill::{CallError, Outcome};
 use ha_proto::control as pb;
 
 /// The epoch serves as the term too.
@@ -31,10 +32,10 @@ impl Model {
 
 impl Cluster for Model {
     async fn status(&mut self) -> Result<StatusReply, CallError> {
-        let [leader, holder, answered_by] = [(); 3].map(|()| self.now.owner.clone());
+        let [leader, owner, answered_by] = [(); 3].map(|()| self.now.owner.clone());
         let mut status = StatusReply {
             leader,
-            holder,
+            holder: owner,
             answered_by,
             term: self.now.epoch,
             ..healthy()
@@ -135,7 +136,7 @@ async fn finish(drill: &mut Drill, model: &mut Model) -> Report {
 }
 
 #[tokio::test(start_paused = true)]
-async fn repeated_requests_cause_each_fault_once_and_in_the_order_of_the_plan() {
+async fn repeated_requests_cause_each_fault_once_and_in_order() {
     let (mut drill, mut model) = start();
     let mut sent: Vec<Drill> = Vec::new();
     while !drill.is_over() {
@@ -182,7 +183,7 @@ async fn a_stop_at_any_point_reports_each_fault_and_restores_the_owner() {
 
 #[tokio::test(start_paused = true)]
 async fn a_refusal_or_an_expired_wait_ends_the_drill() {
-    for (trouble, faults, restored, reason) in [
+    for (problem, faults, restored, reason) in [
         ([true, false, false], 0, true, "b handover: refused"),
         (
             [false, true, false],
@@ -193,7 +194,7 @@ async fn a_refusal_or_an_expired_wait_ends_the_drill() {
         ([false, false, true], 1, true, "not healthy after 5"),
     ] {
         let (mut drill, mut model) = start();
-        [model.refuses_steps, model.refuses_moves, model.loses_server] = trouble;
+        [model.refuses_steps, model.refuses_moves, model.loses_server] = problem;
         let report = finish(&mut drill, &mut model).await;
         assert_eq!(
             (report.outcome(), model.faults.len(), report.restored),
@@ -289,7 +290,7 @@ fn a_suspension_that_failed_or_ended_in_a_restart_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_native_owner_gets_time_to_become_reachable_before_and_after_each_step() {
+async fn each_step_waits_until_a_native_owner_is_reachable() {
     let (mut drill, mut model) = start();
     drill.plan.is_native = true;
     let began = Instant::now();

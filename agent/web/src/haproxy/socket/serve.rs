@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_says_too_much_or_nothing_is_closed_and_one_too_many_waits() {
+    async fn request_size_idle_time_and_connections_are_limited() {
         with_server(async |path| {
             let long = vec![b'x'; LINE_MAX + 1];
             let mut stream = ipc::connect(&path).await.unwrap();

@@ -4,8 +4,8 @@ use crate::{Client, snapshot};
 use ha_core::base::units::millis;
 use ha_proto::control as pb;
 use ha_proto::{AGAIN, CUT_OFF, HINT};
-use ha_tools::bundle;
-use ha_tools::drill::{self, CallError, LOCK_PURPOSE, REQUEST_TIMEOUT, RESULT_TIMEOUT};
+use ha_tools::drill::{self, LOCK_PURPOSE, REQUEST_TIMEOUT, RESULT_TIMEOUT};
+use ha_tools::{CallError, bundle};
 use std::time::Duration;
 use tonic::{Code, Response, Status};
 
@@ -38,10 +38,8 @@ pub async fn within<T>(
     })
 }
 
-async fn read<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, String> {
-    within(REQUEST_TIMEOUT, call)
-        .await
-        .map_err(|error| error.message)
+async fn read<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, CallError> {
+    within(REQUEST_TIMEOUT, call).await
 }
 
 impl Agent {
@@ -92,27 +90,27 @@ impl drill::Cluster for Agent {
 }
 
 impl bundle::Cluster for Agent {
-    async fn status(&mut self) -> Result<pb::StatusReply, String> {
+    async fn status(&mut self) -> Result<pb::StatusReply, CallError> {
         read(self.0.status(pb::StatusRequest {})).await
     }
 
-    async fn explain_vip(&mut self) -> Result<pb::ExplainVipReply, String> {
+    async fn explain_vip(&mut self) -> Result<pb::ExplainVipReply, CallError> {
         read(self.0.explain_vip(pb::ExplainVipRequest::default())).await
     }
 
-    async fn failovers(&mut self) -> Result<pb::FailoversReply, String> {
+    async fn failovers(&mut self) -> Result<pb::FailoversReply, CallError> {
         read(self.0.failovers(pb::FailoversRequest::default())).await
     }
 
-    async fn authorities(&mut self) -> Result<pb::AuthoritiesReply, String> {
+    async fn authorities(&mut self) -> Result<pb::AuthoritiesReply, CallError> {
         read(self.0.authorities(pb::AuthoritiesRequest {})).await
     }
 
-    async fn config_history(&mut self, version: u64) -> Result<pb::ConfigHistoryReply, String> {
+    async fn config_history(&mut self, version: u64) -> Result<pb::ConfigHistoryReply, CallError> {
         read(self.0.config_history(pb::ConfigHistoryRequest { version })).await
     }
 
-    async fn events(&mut self) -> Result<Vec<pb::EventRecord>, String> {
+    async fn events(&mut self) -> Result<Vec<pb::EventRecord>, CallError> {
         let newest_first = async { snapshot::events(&self.0, 0, "", 0).await.map(Response::new) };
         Ok(read(newest_first).await?.into_iter().rev().collect())
     }

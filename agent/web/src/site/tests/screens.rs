@@ -142,7 +142,7 @@ async fn a_long_list_begins_with_the_servers_that_are_not_up() {
 }
 
 #[tokio::test]
-async fn without_quorum_no_page_shows_an_owner_a_green_server_or_a_button() {
+async fn without_quorum_pages_show_no_owner_green_server_or_button() {
     let agent = with_service();
     lose_quorum(&mut agent.status.lock().unwrap());
     for path in PATHS {

@@ -137,7 +137,7 @@ impl Alerts {
     }
 
     pub(super) fn forget(&mut self) {
-        self.forgotten = self.receivers.told().len();
+        self.forgotten = self.receivers.received().len();
     }
 
     pub(super) fn has(&self, severity: &str, text: &str) -> Result<(), String> {
@@ -147,7 +147,8 @@ impl Alerts {
             "/all"
         };
         let events = self.events(path);
-        let found = (events.iter()).any(|(level, said)| level == severity && said.contains(text));
+        let found =
+            (events.iter()).any(|(level, output)| level == severity && output.contains(text));
         found
             .then_some(())
             .ok_or_else(|| format!("no {severity} alert with {text:?} in {events:#?}"))
@@ -161,7 +162,7 @@ impl Alerts {
 
     /// Severity and text of each event.
     fn events(&self, path: &str) -> Vec<(String, String)> {
-        let received = self.receivers.told();
+        let received = self.receivers.received();
         let messages = received[self.forgotten..].iter();
         let field = |event: &Value, key: &str| event[key].as_str().unwrap_or_default().to_owned();
         messages

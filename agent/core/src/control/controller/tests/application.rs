@@ -108,7 +108,7 @@ fn a_drain_waits_for_the_warm_up_of_its_successor() {
 }
 
 #[test]
-fn a_drain_neither_ends_nor_moves_the_vip_if_all_other_nodes_fail_or_are_drained() {
+fn a_drain_without_a_usable_successor_neither_ends_nor_moves() {
     for are_drained in [false, true] {
         let mut node = failover_only(Node::holding());
         if are_drained {
@@ -123,7 +123,7 @@ fn a_drain_neither_ends_nor_moves_the_vip_if_all_other_nodes_fail_or_are_drained
 }
 
 #[test]
-fn an_elected_node_that_is_warming_or_out_passes_the_vip_on_without_taking_it() {
+fn a_warming_or_drained_leader_passes_the_vip_on_untouched() {
     for admin in [
         AdminState::Ready,
         AdminState::Drain,
@@ -148,7 +148,7 @@ fn an_elected_node_that_is_warming_or_out_passes_the_vip_on_without_taking_it() 
 }
 
 #[test]
-fn a_warming_node_serves_if_no_node_is_warm_and_then_keeps_the_vip() {
+fn without_a_warm_node_a_warming_one_keeps_the_vip() {
     for others in [warming(), Arc::default()] {
         let mut node = failover_only(Node::new(Role::Server));
         let warm = std::mem::replace(&mut node.healthy, others);

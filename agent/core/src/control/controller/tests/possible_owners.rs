@@ -80,7 +80,7 @@ fn a_leader_that_cannot_own_the_vip_hands_over_at_once() {
 }
 
 #[test]
-fn with_vip_none_on_all_running_nodes_nobody_owns_the_vip_and_the_voters_stay() {
+fn vip_none_everywhere_leaves_no_owner_and_keeps_the_voters() {
     let (node, seen) = lead(NEVER_OWNS_VIP, &[1, 2], &[1, 2], 70_000);
     assert_eq!((held(&seen), new_voters(&seen)), (None, None));
     let tolerance = node.c.fault_tolerance(at(node.now)).unwrap();

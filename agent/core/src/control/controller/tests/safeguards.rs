@@ -6,27 +6,27 @@
 //! | action | wrong evidence | fault on every node |
 //! |---|---|---|
 //! | Lease expiry | `an_owner_whose_grants_were_lost_briefly_takes_the_vip_back` | `with_every_link_down_the_vip_is_down_until_a_quorum_returns` |
-//! | Election | `a_follower_cut_off_and_healed_disturbs_nobody` | `a_stall_of_all_machines_at_once_ends_with_one_holder` |
+//! | Election | `a_followers_partition_does_not_affect_clients` | `a_stall_of_all_machines_ends_with_one_owner` |
 //! | Leader pause or handover | `a_returning_voter_ends_the_pause_early` | `with_every_link_down_the_vip_is_down_until_a_quorum_returns` |
-//! | Voter demotion | `a_voter_that_another_voter_hears_keeps_its_vote` | `voters_change_only_to_raise_fault_tolerance` |
-//! | Ineligible owner | `a_false_obstacle_moves_the_vip_only_to_an_eligible_node`, `down_after_three_misses_and_up_after_two_replies` | `with_an_obstacle_on_every_node_the_leader_keeps_or_takes_the_vip` |
-//! | Address conflict | `conflicts_are_reported_once_a_second_and_yielded_to_for_10_s` | `with_an_obstacle_on_every_node_the_leader_keeps_or_takes_the_vip` |
+//! | Voter demotion | `a_voter_that_another_voter_reaches_keeps_its_vote` | `voters_change_only_to_raise_fault_tolerance` |
+//! | Ineligible owner | `a_false_obstacle_moves_the_vip_only_to_an_eligible_node`, `down_after_three_misses_and_up_after_two_replies` | `with_obstacles_everywhere_the_leader_keeps_or_takes_the_vip` |
+//! | Address conflict | `conflicts_are_reported_once_a_second_and_yielded_to_for_10_s` | `with_obstacles_everywhere_the_leader_keeps_or_takes_the_vip` |
 //! | VIP check | `the_first_result_decides_and_later_ones_count_by_rise_and_fall` | `when_the_check_fails_everywhere_only_a_required_check_releases_the_vip` |
 //! | VIP probe | `clients_outweigh_standbys_that_reach_no_port`, `a_users_move_overrides_known_failures_but_not_new_ones` | `the_vip_returns_to_the_first_owner_once` |
 //! | Failback | `a_preferred_node_that_flaps_gets_no_failback` | `no_failback_while_every_node_has_an_obstacle` |
-//! | Handover by role | `witness_falls_back_to_a_drained_server` | `with_vip_none_on_all_running_nodes_nobody_owns_the_vip_and_the_voters_stay` |
+//! | Handover by role | `witness_falls_back_to_a_drained_server` | `vip_none_everywhere_leaves_no_owner_and_keeps_the_voters` |
 //! | Handover at shutdown | `failed_vote_move_keeps_the_vote_and_the_vip` | `a_stopping_leader_hands_over_although_the_check_fails_everywhere` |
 //! | Stalled log | `a_slow_log_that_makes_progress_keeps_the_vip` | `a_stalled_log_keeps_the_vip_when_every_disk_is_stalled` |
-//! | Disk fault | `an_owner_that_cannot_write_hands_over_only_if_a_quorum_can`, `an_owner_with_a_failed_log_exits_only_if_the_vip_can_return` | `the_vip_stays_in_service_when_every_disk_is_full` |
-//! | Watchdogs and exits | `a_stall_moves_the_address_once_at_most_and_is_counted` | `when_power_is_back_the_second_of_three_that_starts_brings_service_in_every_order` |
-//! | Unconfirmed sole voter | `the_last_survivor_serves_after_a_reboot_and_yields_until_it_is_confirmed` | `the_last_survivor_serves_after_a_reboot_and_yields_until_it_is_confirmed` |
+//! | Disk fault | `an_owner_that_cannot_write_hands_over_only_if_a_quorum_can`, `log_failure_exits_the_owner_only_if_the_vip_can_return` | `the_vip_stays_in_service_when_every_disk_is_full` |
+//! | Watchdogs and exits | `a_stall_moves_the_address_once_at_most_and_is_counted` | `any_two_of_three_nodes_restore_service_after_a_power_cut` |
+//! | Unconfirmed sole voter | `a_rebooted_last_survivor_serves_and_yields_until_confirmed` | `a_rebooted_last_survivor_serves_and_yields_until_confirmed` |
 //! | Fencing | `a_sole_voter_must_have_every_committed_entry` | `of_any_two_diverged_nodes_exactly_one_is_fenced` |
 //! | Exit as obsolete | `a_quorum_ignores_the_recovery_of_a_node_that_it_removed` | `a_removed_node_stops_and_cannot_recover`, `detects_removal_and_rival_recoveries` |
-//! | Server down | `sporadic_failures_of_checks_and_connects_take_no_server_out`, `agent_check_is_proposed_only_when_changed`, `who_tracks_another_is_as_that_one_is` | `when_every_server_fails_the_vip_stays_and_checks_bring_them_back`, `when_nothing_is_usable_the_client_gets_a_reset_at_once` |
+//! | Server down | `sporadic_failures_of_checks_and_connects_take_no_server_out`, `agent_check_is_proposed_only_when_changed`, `a_tracking_server_follows_the_tracked_server` | `when_every_server_fails_the_vip_stays_and_checks_bring_them_back`, `when_nothing_is_usable_the_client_gets_a_reset_at_once` |
 //! | Suspect server | `answering_server_with_a_stopped_agent_stays_up` | `a_suspect_server_is_better_than_none` |
 //! | DNS | `unusable_addresses_are_rejected` | `name_keeps_its_last_address_when_resolution_fails` |
-//! | Direct server out | `a_server_behind_a_closed_firewall_loses_new_clients_and_keeps_its_connections`, `servers_that_no_probe_has_ever_reached_are_reported_and_keep_their_clients` | `a_fault_takes_a_server_out_unless_every_server_has_one` |
-//! | Direct rules | `the_newest_plan_wins_and_a_slow_install_keeps_only_a_standby_from_the_vip` | `a_direct_frontend_keeps_serving_if_no_node_can_install_a_second_one` |
+//! | Direct server out | `a_firewalled_server_loses_new_clients_and_keeps_its_connections`, `never_reached_servers_are_reported_and_keep_their_clients` | `a_fault_takes_a_server_out_unless_every_server_has_one` |
+//! | Direct rules | `the_newest_plan_wins_and_slow_installs_block_only_standbys` | `a_direct_frontend_survives_the_failed_install_of_another` |
 //! | Flush guard | `three_nodes_upgrade_roll_back_and_upgrade_under_traffic` | `a_flushed_ruleset_exposes_no_server` |
 //! | Dead host | `arp_requests_are_answered_until_the_host_returns` | `node_has_failed_when_a_majority_cannot_reach_it` |
 //! | Scheduled maintenance | `a_clock_that_jumps_past_the_window_takes_no_node_out` | `plans_for_every_node_take_only_one_out`, `the_vip_stays_when_every_node_is_in_maintenance` |
@@ -137,7 +137,7 @@ fn a_false_obstacle_moves_the_vip_only_to_an_eligible_node() {
 }
 
 #[test]
-fn with_an_obstacle_on_every_node_the_leader_keeps_or_takes_the_vip() {
+fn with_obstacles_everywhere_the_leader_keeps_or_takes_the_vip() {
     let others = [ineligible(), ineligible()];
     assert_keeps_vip(&mut owner(ineligible(), &others), 60_000, &others);
 
@@ -187,7 +187,7 @@ fn an_owner_that_cannot_write_hands_over_only_if_a_quorum_can() {
 }
 
 #[test]
-fn an_owner_with_a_failed_log_exits_only_if_the_vip_can_return() {
+fn log_failure_exits_the_owner_only_if_the_vip_can_return() {
     for (case, others, can_restart, stays) in [
         ("successor", [healthy(), healthy()], false, false),
         ("no successor", [ineligible(), ineligible()], false, true),
@@ -205,7 +205,7 @@ fn an_owner_with_a_failed_log_exits_only_if_the_vip_can_return() {
 }
 
 #[test]
-fn a_follower_with_a_failed_log_stays_for_the_lease_until_it_can_restart() {
+fn a_follower_with_a_failed_log_grants_leases_until_restartable() {
     let mut node = Node::new(Role::Server);
     node.wait(5000);
     node.feed(Event::LeaseGranted { to: n(2) });

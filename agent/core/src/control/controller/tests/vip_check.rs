@@ -29,7 +29,7 @@ fn when_the_check_fails_everywhere_only_a_required_check_releases_the_vip() {
 }
 
 #[test]
-fn a_new_leader_waits_for_the_other_reports_before_it_overrides_its_check() {
+fn a_new_leader_awaits_all_reports_before_overriding_its_check() {
     for (why, owns) in [(FAILING, true), (BARRED, false), (PENDING, false)] {
         let mut node = Node::new(Role::Server);
         node.healthy = ineligible(why);
@@ -60,7 +60,7 @@ fn leader(role: Role, own: &str, others: &str) -> Node {
 }
 
 #[test]
-fn a_leader_that_cannot_be_the_last_resort_hands_over_to_a_node_that_can() {
+fn the_leader_hands_over_to_a_possible_last_resort() {
     for (role, own, others, to) in [
         (Role::Witness, "it is a witness", FAILING, Some(n(2))),
         (Role::Witness, NEVER_OWNS_VIP, FAILING, Some(n(2))),
@@ -75,7 +75,7 @@ fn a_leader_that_cannot_be_the_last_resort_hands_over_to_a_node_that_can() {
 }
 
 #[test]
-fn a_node_with_a_second_obstacle_is_the_last_resort_only_if_no_other_can_be() {
+fn a_node_with_two_obstacles_ranks_last_as_last_resort() {
     let both = |check: &str| {
         let other = Some("it has no carrier".to_owned());
         let ObstacleKind::Check(state) = ObstacleKind::of_older_text(check) else {
@@ -116,7 +116,7 @@ fn a_stopping_leader_hands_over_although_the_check_fails_everywhere() {
 }
 
 #[test]
-fn an_unconfirmed_drop_after_a_required_check_delays_the_release_until_the_lease_has_ended() {
+fn an_unconfirmed_drop_delays_the_release_until_lease_expiry() {
     let mut node = Node::holding_under(Duration::from_secs(10));
     node.feed(Event::Own(ineligible(BARRED)));
     assert_eq!(node.c.handing_over_to(), Some(n(2)));
@@ -125,7 +125,7 @@ fn an_unconfirmed_drop_after_a_required_check_delays_the_release_until_the_lease
 }
 
 #[test]
-fn a_report_from_before_the_check_was_configured_does_not_permit_a_takeover() {
+fn a_report_older_than_the_check_permits_no_takeover() {
     let mut node = Node::new(Role::Server);
     let mut state = state_with(node.c.facts());
     let facts = Arc::make_mut(&mut state.facts);

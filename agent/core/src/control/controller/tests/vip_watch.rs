@@ -203,7 +203,7 @@ fn a_standby_that_cannot_probe_a_port_has_no_veto() {
 }
 
 #[test]
-fn a_late_timeout_on_a_local_port_may_be_overload_but_a_rejection_is_not() {
+fn only_a_timeout_on_a_local_port_may_be_overload() {
     use ProbeFault::{NoAnswer, NoRoute};
     for (ports, after, fault, moves) in [
         (2, 5, NoAnswer, true),
@@ -239,7 +239,7 @@ fn a_client_disproves_no_failure_that_begins_later() {
 }
 
 #[test]
-fn an_owner_without_routes_tries_a_node_that_gave_up_for_another_fault() {
+fn an_unrouted_owner_retries_a_node_that_had_another_fault() {
     for may_have_routes in [false, true] {
         let mut node = owner(0);
         let unrouted = standby(&node, &[(0, ProbeFault::NoReturnRoute)]);
@@ -282,7 +282,7 @@ fn a_node_that_is_still_unreachable_returns_the_vip() {
 }
 
 #[test]
-fn a_closed_node_prefers_the_unrouted_owner_to_the_first_even_without_routes() {
+fn a_closed_node_prefers_the_unrouted_owner_to_the_first() {
     for own in [&[][..], &[(0, ProbeFault::NoReturnRoute)]] {
         let mut node = owner(0);
         node.feed(Event::Own(report(standby(&node, own))));
@@ -312,7 +312,7 @@ fn report_native(node: &mut Node, outage: Option<&str>, closed: &[u16]) {
 const SILENT_PORT: [(u16, ProbeFault); 1] = [(1, ProbeFault::NoAnswer)];
 
 #[test]
-fn a_native_owner_tells_a_stopped_program_from_its_firewall() {
+fn a_native_owner_distinguishes_a_stopped_program_from_its_firewall() {
     for (closed, moves, advice) in [
         (1, false, "No program on node-1"),
         (2, true, "Windows Firewall on node-1"),
@@ -332,7 +332,7 @@ fn a_native_owner_tells_a_stopped_program_from_its_firewall() {
 }
 
 #[test]
-fn an_unused_port_in_a_range_may_be_silent_on_a_native_owner() {
+fn unused_range_ports_may_be_silent_on_a_native_owner() {
     let mut node = owner(0);
     let mut facts = Facts::clone(node.c.facts());
     Arc::make_mut(&mut facts.config).virtual_ips[0]

@@ -224,7 +224,7 @@ fn node_has_failed_when_a_majority_cannot_reach_it() {
 }
 
 #[test]
-fn a_voter_that_another_voter_hears_keeps_its_vote() {
+fn a_voter_that_another_voter_reaches_keeps_its_vote() {
     let mut led = Led::of(&[1, 2, 3], &[]);
     led.live.retain(|n| *n != 3);
     led.pass(3 * MINUTE);
@@ -412,7 +412,7 @@ fn sole_voter_with_lossy_learner() -> Led {
 }
 
 #[test]
-fn a_sole_voter_keeps_the_vip_until_the_link_to_its_successor_is_stable() {
+fn a_sole_voter_hands_over_only_on_a_stable_link() {
     let reason = || HandoverReason::Operator("alice".into());
     let mut led = sole_voter_with_lossy_learner();
     led.node.move_leader(2, reason());
@@ -426,7 +426,7 @@ fn a_sole_voter_keeps_the_vip_until_the_link_to_its_successor_is_stable() {
 }
 
 #[test]
-fn a_sole_voter_that_shuts_down_hands_over_even_on_a_lossy_link() {
+fn a_stopping_sole_voter_hands_over_on_a_lossy_link() {
     let mut led = sole_voter_with_lossy_learner();
     led.node.feed(Event::MoveLeader {
         to: led.node.c.fallback_successor(),

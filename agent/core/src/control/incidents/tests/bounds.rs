@@ -5,9 +5,9 @@ use crate::state::incidents::OUTPUT_MAX;
 
 #[test]
 fn dry_run_only_logs() {
-    let mut whens = whens();
-    whens.iter_mut().for_each(|w| w.dry_run = true);
-    let mut site = site(whens);
+    let mut triggers = triggers();
+    triggers.iter_mut().for_each(|w| w.dry_run = true);
+    let mut site = site(triggers);
     site.health(3, false, false);
     site.later(120);
     for _ in 0..4 {
@@ -17,34 +17,40 @@ fn dry_run_only_logs() {
     site.health(3, true, false);
     site.lead();
     assert!(site.begun.is_empty() && site.is_quiet());
-    let said = site.state.facts.events.kept().map(|e| e.what.to_string());
-    assert_eq!(said.filter(|l| l.contains("purge would be run")).count(), 1);
+    let reported = site.state.facts.events.kept().map(|e| e.what.to_string());
+    assert_eq!(
+        reported
+            .filter(|l| l.contains("purge would be run"))
+            .count(),
+        1
+    );
     assert!(site.state.facts.incidents.open.is_empty());
 }
 
 #[test]
 fn runner_needs_the_label_and_the_action() {
-    let mut whens = whens();
-    whens[0].label = Some("sql".into());
-    let mut site = site(whens);
+    let mut triggers = triggers();
+    triggers[0].label = Some("sql".into());
+    let mut site = site(triggers);
     site.health(3, false, false);
     site.later(120);
     site.lead();
     assert!(site.is_quiet(), "nobody may");
     let labels = ["sql".to_owned()].into();
-    let belongings = crate::state::labels::NodeLabels {
+    let node_labels = crate::state::labels::NodeLabels {
         labels,
         ..Default::default()
     };
     let node = node(2);
-    site.apply(Command::Belongs { node, belongings }).unwrap();
+    site.apply(Command::SetLabels { node, node_labels })
+        .unwrap();
     site.one(RunOutcome::Done);
     assert_eq!(site.begun[0].0, node);
 }
 
 #[test]
 fn invalid_steps_change_nothing() {
-    let mut site = site(whens());
+    let mut site = site(triggers());
     let number = 1;
     let unknown = Err(Rejection::IncidentUnknown(1));
     assert_eq!(site.order(IncidentCommand::Retry { number }), unknown);
@@ -86,12 +92,13 @@ fn invalid_steps_change_nothing() {
 
 #[test]
 fn incidents_and_reports_are_bounded() {
-    let mut site = site(whens());
+    let mut site = site(triggers());
     (2..600).for_each(|epoch| site.holds(1, epoch));
     assert_eq!(site.state.facts.incidents.open.len(), INCIDENTS_MAX);
-    let said = site.state.facts.events.kept().map(|e| e.what.to_string());
+    let reported = site.state.facts.events.kept().map(|e| e.what.to_string());
     assert!(
-        said.last()
+        reported
+            .last()
             .unwrap()
             .contains("was not run for holder-changed")
     );

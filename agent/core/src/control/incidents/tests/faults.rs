@@ -24,7 +24,7 @@ struct Place {
 /// The number of runs started, and whether an outcome is unknown at the end.
 fn live(seed: u64, idempotent: bool) -> (u32, bool) {
     let mut dice = Dice(seed);
-    let mut site = site(whens());
+    let mut site = site(triggers());
     site.idempotent = idempotent;
     let place = || Place {
         log: site.state.facts.clone(),

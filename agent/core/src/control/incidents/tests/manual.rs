@@ -26,7 +26,7 @@ fn manual_run_runs_once_and_its_result_is_retained() {
         (RunOutcome::Failed, IncidentState::Failed),
         (RunOutcome::NotBegun, IncidentState::Failed),
     ] {
-        let mut site = site(whens());
+        let mut site = site(triggers());
         site.idempotent = true;
         let number = wanted(&mut site, "purge");
         let run = site.one(how);
@@ -35,7 +35,7 @@ fn manual_run_runs_once_and_its_result_is_retained() {
         let seen = ["HA_EVENT", "HA_NODE", "HA_STEP"].map(|name| variable(&run, name));
         assert_eq!(seen, ["ordered", "node-2", "do"]);
         assert_eq!(
-            (site.incident().stands, site.incident().said.as_str()),
+            (site.incident().stands, site.incident().result.as_str()),
             (stands, "exit 0")
         );
         site.later(500);
@@ -52,7 +52,7 @@ fn manual_run_runs_once_and_its_result_is_retained() {
 
 #[test]
 fn manual_run_is_never_deferred_or_moved() {
-    let mut site = site(whens());
+    let mut site = site(triggers());
     site.silent.insert(node(2));
     wanted(&mut site, "purge");
     assert!(site.is_quiet());
@@ -62,7 +62,7 @@ fn manual_run_is_never_deferred_or_moved() {
     site.lead();
     site.lead();
     assert!(site.run().is_empty() && site.incident().stands == IncidentState::Dropped);
-    assert!(site.incident().said.contains("node-2 does not offer it"));
+    assert!(site.incident().result.contains("node-2 does not offer it"));
     // The agent is killed during the run, so the user must check the outcome.
     wanted(&mut site, "purge");
     site.lead();
@@ -89,7 +89,7 @@ fn manual_run_is_never_deferred_or_moved() {
 
 #[test]
 fn interrupting_run_is_rejected_like_a_drain() {
-    let mut site = site(whens());
+    let mut site = site(triggers());
     let restart = |lock: &str| IncidentCommand::Run {
         manual: ManualRun {
             node: node(2),
@@ -110,7 +110,7 @@ fn interrupting_run_is_rejected_like_a_drain() {
 
 #[test]
 fn manual_runs_are_independent_and_cancellable() {
-    let mut site = site(whens());
+    let mut site = site(triggers());
     wanted(&mut site, "purge");
     wanted(&mut site, "route");
     site.lead();
@@ -118,12 +118,12 @@ fn manual_runs_are_independent_and_cancellable() {
     let number = wanted(&mut site, "purge");
     site.order(IncidentCommand::Forget { number }).unwrap();
     assert_eq!(site.incident().stands, IncidentState::Dropped);
-    assert!(site.incident().said.contains("not to be run"));
+    assert!(site.incident().result.contains("not to be run"));
 }
 
 #[test]
 fn finished_manual_runs_are_evicted_first() {
-    let mut site = site(whens());
+    let mut site = site(triggers());
     wanted(&mut site, "purge");
     site.one(RunOutcome::Done);
     (2..300).for_each(|epoch| site.holds(1, epoch));

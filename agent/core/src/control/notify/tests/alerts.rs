@@ -144,11 +144,11 @@ fn the_cause_of_an_unplanned_handover_is_sent_once_as_a_warning() {
 fn a_failover_that_the_usual_lane_has_passed_is_not_sent_again() {
     let mut world = World::new(vec![by_default()]);
     world.apply(vip_owner(1, 1, "elected"));
-    let was = world.state.facts.told[&("a".to_owned(), Lane::Usual)].clone();
+    let was = world.state.facts.delivery_cursors[&("a".to_owned(), Lane::Usual)].clone();
     let now = was.with(
         None,
         world.state.facts.events.last_seq(),
-        was.trail,
+        was.audit_head,
         Timestamp(0),
     );
     let (notify, lane) = ("a".to_owned(), Lane::Usual);
@@ -495,7 +495,7 @@ fn a_refused_login_pauses_the_channel_until_its_secret_changes() {
 }
 
 #[test]
-fn a_failed_channel_stays_a_condition_under_the_next_leader_until_it_delivers() {
+fn a_failed_channel_stays_a_condition_across_leaders_until_it_delivers() {
     let mut world = World::new(vec![mail("x")]);
     world.event(condition(
         ConditionKind::ChannelFailed,

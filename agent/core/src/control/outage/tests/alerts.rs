@@ -127,10 +127,13 @@ impl Paged {
                             self.under_way
                                 .push((n, self.site.now + self.latency, attempt))
                         }
-                        NotifyAction::Report { key, up_to, told } => self
-                            .with(self.leader, |leader, m| {
-                                leader.on_peer_result(key, up_to, told, m.now)
-                            }),
+                        NotifyAction::Report {
+                            key,
+                            up_to,
+                            delivered,
+                        } => self.with(self.leader, |leader, m| {
+                            leader.on_peer_result(key, up_to, delivered, m.now)
+                        }),
                     }
                 }
             }

@@ -38,7 +38,7 @@ fn the_alert_follows_the_service_and_ends_once() {
 }
 
 #[test]
-fn a_leader_that_hears_a_survivor_reports_no_outage() {
+fn a_leader_that_reaches_a_survivor_reports_no_outage() {
     let mut site = serving_site();
     (site.owns, site.survivor) = (false, Some(node(2)));
     assert_eq!(site.found(), [("quorum-lost", Warning)]);

@@ -59,16 +59,16 @@ fn beacon(from: u8, role: SegmentRole) -> VipBeacon {
 }
 
 #[test]
-fn an_established_survivor_outlasts_a_better_newcomer_that_is_contested_less_often() {
-    let (mut established, mut newcomer) = (Driven::survivor(0), Driven::survivor(2));
+fn an_established_survivor_outlasts_a_better_and_less_contested_rival() {
+    let (mut established, mut joiner) = (Driven::survivor(0), Driven::survivor(2));
     assert!((0..200).all(|_| established.round(false)));
-    let rounds = (0..100).position(|n| !newcomer.round(n % 2 == 0)).unwrap();
+    let rounds = (0..100).position(|n| !joiner.round(n % 2 == 0)).unwrap();
     assert!((0..=rounds).all(|_| established.round(true)));
     assert!((0..100).any(|_| !established.round(true)));
 }
 
 #[test]
-fn a_survivor_that_yielded_to_a_leader_and_is_elected_skips_the_probe() {
+fn a_survivor_elected_after_yielding_skips_the_probe() {
     for (rival, skips) in [(Ready, true), (Survivor, false)] {
         let Driven {
             mut arbiter, now, ..

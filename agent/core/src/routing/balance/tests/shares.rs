@@ -124,13 +124,13 @@ fn shares_stay_even_after_a_failover() {
         let b = backend(balance, (1..=3).map(one).collect());
         let mut bindings = StickIndex::default();
         let mut sessions = [0u32; 3];
-        for holder in 1..=6 {
+        for owner in 1..=6 {
             let mut loads = FakeLoads::default();
             let mut turns: Vec<RoundRobinStates> =
                 (0..4).map(RoundRobinStates::of_worker).collect();
             sessions = [0; 3];
             // All earlier clients return, mixed with 300 new ones.
-            let all = holder * 300;
+            let all = owner * 300;
             for n in (0..all).map(|n| n * 7919 % all) {
                 let (who, turns) = (info(client(n)), turns[n as usize % 4].of(&b.name));
                 let stick = bindings.table().clone();

@@ -23,12 +23,12 @@ fn started(n: u128, life: u64, file: BTreeMap<NodeId, NodeCounters>) -> CounterL
 }
 
 /// Sends the changes since `told` to another ledger.
-fn tell(from: &CounterLedger, told: &mut u64, to: &mut CounterLedger) {
-    let (look, news) = from.changes_since(*told);
+fn feed(from: &CounterLedger, reported: &mut u64, to: &mut CounterLedger) {
+    let (look, news) = from.changes_since(*reported);
     let objects = news.into_iter().map(|(o, n)| (o.clone(), *n)).collect();
     let life = from.life();
     to.merge_account(from.me, from.cleared(), NodeCounters { life, objects });
-    *told = look;
+    *reported = look;
 }
 
 fn sessions(ledger: &CounterLedger) -> u64 {
@@ -43,9 +43,9 @@ fn totals_include_failed_nodes() {
     );
     let (mut to_two, mut to_one) = (0, 0);
     one.count(live(100, 5));
-    tell(&one, &mut to_two, &mut two);
+    feed(&one, &mut to_two, &mut two);
     one.count(live(130, 5));
-    tell(&one, &mut to_two, &mut two);
+    feed(&one, &mut to_two, &mut two);
     assert_eq!(one.changes_since(to_two).1.len(), 0, "no changes to send");
     // The first node fails and the second takes over.
     two.count(live(7, 2));
@@ -67,10 +67,10 @@ fn totals_include_failed_nodes() {
     assert_eq!(sessions(&one), 130 + 3 + 7);
     // Repeating the exchange counts nothing twice.
     one.merge_ledger(two.cleared(), two.accounts().clone());
-    let mut told = 0;
-    tell(&one, &mut told, &mut two);
+    let mut reported = 0;
+    feed(&one, &mut reported, &mut two);
     one.merge_ledger(two.cleared(), two.accounts().clone());
-    tell(&two, &mut to_one, &mut one);
+    feed(&two, &mut to_one, &mut one);
     assert_eq!((sessions(&one), sessions(&two)), (140, 140));
 }
 
@@ -90,8 +90,8 @@ fn reset_applies_to_every_copy() {
         started(2, 10, BTreeMap::new()),
     );
     one.count(live(100, 9));
-    let mut told = 0;
-    tell(&one, &mut told, &mut two);
+    let mut reported = 0;
+    feed(&one, &mut reported, &mut two);
     let cleared = CounterResets {
         all: Timestamp(50),
         peaks: Timestamp(50),
@@ -101,11 +101,11 @@ fn reset_applies_to_every_copy() {
     assert_eq!(sessions(&one), 1);
     // The other node has not seen the reset, so its values are void.
     let mut late = 0;
-    tell(&two, &mut late, &mut one);
+    feed(&two, &mut late, &mut one);
     one.merge_ledger(two.cleared(), two.accounts().clone());
     assert_eq!(sessions(&one), 1);
-    let mut told = 0;
-    tell(&one, &mut told, &mut two);
+    let mut reported = 0;
+    feed(&one, &mut reported, &mut two);
     assert_eq!((sessions(&two), two.cleared()), (1, cleared));
 }
 
@@ -123,11 +123,11 @@ fn unconfigured_objects_expire() {
     // Peers cannot grow the ledger without limit.
     let most = OBJECTS_MAX as u32 + 10;
     let many = (0..most).map(|n| (CounterScope::Server(ServerId(n)), Counters::default()));
-    let said = NodeCounters {
+    let reported = NodeCounters {
         life: Timestamp(1),
         objects: many.collect(),
     };
-    ledger.merge_account(node(2), CounterResets::default(), said);
+    ledger.merge_account(node(2), CounterResets::default(), reported);
     for n in 3..3 + 2 * ACCOUNTS_MAX as u128 {
         ledger.merge_account(node(n), CounterResets::default(), NodeCounters::default());
     }

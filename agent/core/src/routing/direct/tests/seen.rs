@@ -42,7 +42,7 @@ impl Owner {
 }
 
 #[test]
-fn a_new_client_is_bound_once_and_refreshed_after_a_quarter_of_expire() {
+fn a_client_is_bound_once_and_refreshed_at_quarter_expiry() {
     let mut owner = Owner::new(cluster(|_| {}), None);
     let new = binding(ServerId(2), 2, Timestamp(5), 1800);
     assert_eq!(owner.poll(5, Some(2)), Some(new));

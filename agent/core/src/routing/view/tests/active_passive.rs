@@ -40,7 +40,7 @@ fn pin(log: &Log, clients: &str, server: &str) -> Command {
 }
 
 #[test]
-fn the_active_server_changes_only_when_it_fails_and_another_can_take_over() {
+fn the_active_server_changes_only_on_failure_with_a_successor() {
     let mut log = started();
     for (server, up, expected) in [
         ("s3", false, "s1"),

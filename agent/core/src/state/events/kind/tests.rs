@@ -119,7 +119,7 @@ fn every_event_has_its_kind_and_its_line() {
             "server b/s1 is DOWN: connection refused or host unreachable (L4CON)",
         ),
         (
-            EventKind::HolderChanged {
+            EventKind::OwnerChanged {
                 node: node(),
                 epoch: Epoch(7),
                 reason: "elected in term 7".into(),
@@ -128,7 +128,7 @@ fn every_event_has_its_kind_and_its_line() {
             "node-1 acquired the virtual IP, epoch 7: elected in term 7",
         ),
         (
-            EventKind::HolderUnsteady { node: node() },
+            EventKind::OwnerFlapping { node: node() },
             "holder",
             "the virtual IP moved twice within a minute and is now on node-1: `ha-cli failovers` shows why",
         ),
@@ -159,7 +159,7 @@ fn every_event_has_its_kind_and_its_line() {
                 node: node(),
                 agent_version: "0.3.0".into(),
                 before: "0.2.0".into(),
-                speaks: VersionRange {
+                record_versions: VersionRange {
                     min: RecordVersion(1),
                     max: RecordVersion(2),
                 },

@@ -25,7 +25,7 @@ const MARGIN: Duration = Duration::from_secs(1);
 
 /// The inputs for the timeline of a change of VIP owner.
 #[derive(Clone, Copy, Debug)]
-pub struct HolderChange<'a> {
+pub struct OwnerChange<'a> {
     pub facts: &'a Facts,
     pub from: Option<NodeId>,
     pub to: Option<NodeId>,
@@ -54,7 +54,7 @@ pub fn concerns_takeover(sightings: &[Observation], held: Instant) -> bool {
     sightings.iter().any(window)
 }
 
-impl HolderChange<'_> {
+impl OwnerChange<'_> {
     /// When the new owner acquired the VIP.
     pub fn held_at(&self, now: ClockReading) -> Instant {
         let by_log = now.boot_at(self.at);

@@ -13,48 +13,48 @@ use ha_tests::system::System;
 use ha_tests::wait;
 
 in_both_families!(
-    a_holder_that_is_killed_is_replaced_within_a_second,
-    a_holder_that_is_stopped_loses_the_address_and_does_not_answer_when_it_wakes,
-    a_holder_whose_cable_is_pulled_is_replaced_and_stays_silent_when_it_is_back,
-    nftables_alone_keeps_two_from_answering,
-    lifetimes_alone_keep_two_from_answering,
+    a_killed_owner_is_replaced_within_a_second,
+    a_suspended_owner_loses_the_vip_and_resumes_silently,
+    an_unplugged_owner_is_replaced_and_reconnects_silently,
+    nftables_alone_prevents_split_brain,
+    lifetimes_alone_prevent_split_brain,
 );
 
 /// `docs/dev/design.md`, "Failover bounds": another node answers within a second.
-const PROMISED: Duration = Duration::from_secs(1);
+const DOWNTIME_MAX: Duration = Duration::from_secs(1);
 /// The time from the last refresh until the `valid_lft` fence removes the VIP.
 const LIFETIME: Duration = Duration::from_millis(1100);
 
-fn a_holder_that_is_killed_is_replaced_within_a_second(family: Family) {
+fn a_killed_owner_is_replaced_within_a_second(family: Family) {
     let mut run = Watched::start(Plan::default().in_family(family));
-    let old = run.holder();
+    let old = run.owner();
     let at = run.cluster.kill_process(old);
     let (new, gap) = run.taken_over(old, at);
-    assert_gap(&gap, PROMISED, &run.client.history());
+    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
     assert_ne!(new, old);
     gone_from(&run, old, at);
 
     run.phase("the killed agent starts again");
     run.cluster.restore(old);
     // It returns as a follower, because failback is off by default.
-    run.assert_still_holder(new);
+    run.assert_still_owner(new);
     run.served_again();
     run.finish().assert_changes_of_hand(1);
 }
 
-fn a_holder_that_is_stopped_loses_the_address_and_does_not_answer_when_it_wakes(family: Family) {
+fn a_suspended_owner_loses_the_vip_and_resumes_silently(family: Family) {
     let run = Watched::start(Plan::default().in_family(family));
-    let old = run.holder();
+    let old = run.owner();
     let at = run.cluster.freeze(old);
     let (new, gap) = run.taken_over(old, at);
-    assert_gap(&gap, PROMISED, &run.client.history());
+    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
     gone_from(&run, old, at);
 
     // No new phase: the resumed node must stay silent.
     run.cluster.thaw(old);
     wait::until("the woken node to follow", SOON, || {
         let status = run.cluster.status_at(old)?;
-        if status.holder == Some(format!("node-{new}")) {
+        if status.owner == Some(format!("node-{new}")) {
             Ok(())
         } else {
             Err(format!("{status:?}"))
@@ -64,36 +64,36 @@ fn a_holder_that_is_stopped_loses_the_address_and_does_not_answer_when_it_wakes(
     run.finish().assert_changes_of_hand(1);
 }
 
-fn a_holder_whose_cable_is_pulled_is_replaced_and_stays_silent_when_it_is_back(family: Family) {
+fn an_unplugged_owner_is_replaced_and_reconnects_silently(family: Family) {
     let run = Watched::start(Plan::default().in_family(family));
-    let old = run.holder();
+    let old = run.owner();
     let at = run.cluster.machine(old).unplug();
     let (new, gap) = run.taken_over(old, at);
-    assert_gap(&gap, PROMISED, &run.client.history());
+    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
 
     run.cluster.machine(old).plug();
     run.cluster.wait_for_all_serving();
-    run.assert_still_holder(new);
+    run.assert_still_owner(new);
     run.finish().assert_changes_of_hand(1);
 }
 
 #[test]
-fn a_holder_that_loses_power_is_replaced_and_comes_back() {
+fn an_owner_that_loses_power_is_replaced_and_returns() {
     require_root!();
     let mut run = Watched::start(Plan::default());
-    let old = run.holder();
+    let old = run.owner();
     let at = run.cluster.kill_machine(old);
     let (new, gap) = run.taken_over(old, at);
-    assert_gap(&gap, PROMISED, &run.client.history());
+    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
     run.cluster.restore(old);
-    run.assert_still_holder(new);
+    run.assert_still_owner(new);
     run.finish().assert_changes_of_hand(1);
 }
 
 #[test]
-fn power_lost_again_and_again_and_each_time_the_client_is_back_within_a_second() {
+fn repeated_power_losses_each_fail_over_within_a_second() {
     require_root!();
-    kills(Plan::default(), PROMISED, 5);
+    kills(Plan::default(), DOWNTIME_MAX, 5);
 }
 
 #[test]
@@ -106,19 +106,19 @@ fn fast_timing_is_back_within_half_a_second() {
 fn a_follower_that_dies_is_not_noticed_by_clients_of_other_servers() {
     require_root!();
     let mut run = Watched::start(Plan::default());
-    let holder = run.holder();
-    let victim = run.bystander(holder);
+    let owner = run.owner();
+    let victim = run.bystander(owner);
     let at = run.cluster.kill_machine(victim);
     let gap = run.noticed_since(at);
     assert_gap(&gap, Duration::from_millis(100), &run.client.history());
-    run.assert_still_holder(holder);
+    run.assert_still_owner(owner);
     run.finish()
         .assert_changes_of_hand(0)
         .assert_nothing_failed();
 }
 
 #[test]
-fn two_servers_and_a_witness_survive_the_loss_of_the_holder() {
+fn two_servers_and_a_witness_survive_the_loss_of_the_owner() {
     require_root!();
     let plan = Plan {
         witnesses: vec![3],
@@ -126,36 +126,36 @@ fn two_servers_and_a_witness_survive_the_loss_of_the_holder() {
         ..Plan::default()
     };
     let mut run = Watched::start(plan);
-    let old = run.holder();
+    let old = run.owner();
     assert_ne!(old, 3, "a witness never holds the address");
     let at = run.cluster.kill_machine(old);
     let (new, gap) = run.taken_over(old, at);
     assert_ne!(new, 3, "a witness never holds the address");
     // A witness may win the election first and hand over: two seconds, not one.
-    assert_gap(&gap, 2 * PROMISED, &run.client.history());
+    assert_gap(&gap, 2 * DOWNTIME_MAX, &run.client.history());
     run.finish().assert_changes_of_hand(1);
 }
 
-fn nftables_alone_keeps_two_from_answering(family: Family) {
+fn nftables_alone_prevents_split_brain(family: Family) {
     fenced_by(family, "nftables", None);
 }
 
-fn lifetimes_alone_keep_two_from_answering(family: Family) {
+fn lifetimes_alone_prevent_split_brain(family: Family) {
     // The kernel counts lifetimes in seconds, so leases must be longer without nftables.
     fenced_by(family, "lifetime", Some("1600ms"));
 }
 
-fn fenced_by(family: Family, fence: &'static str, promise: Option<&'static str>) {
+fn fenced_by(family: Family, fence: &'static str, failover_timeout: Option<&'static str>) {
     let plan = Plan::beside_others().in_family(family);
     let run = Watched::start(Plan {
         fence,
         config: Config {
-            promise,
+            failover_timeout,
             ..plan.config
         },
         ..plan
     });
-    let old = run.holder();
+    let old = run.owner();
     let _session = unacknowledged_session(&run);
     let at = run.cluster.freeze(old);
     run.taken_over(old, at);
@@ -179,10 +179,10 @@ fn unacknowledged_session(run: &Watched) -> TcpStream {
     stream
 }
 
-fn kills(plan: Plan, promised: Duration, times: usize) {
+fn kills(plan: Plan, downtime_max: Duration, times: usize) {
     let mut run = Watched::start(plan);
     for number in 1..=times {
-        let old = run.holder();
+        let old = run.owner();
         run.phase(&format!("kill {number}"));
         let at = run.cluster.kill_machine(old);
         let (new, gap) = run.taken_over(old, at);
@@ -190,7 +190,7 @@ fn kills(plan: Plan, promised: Duration, times: usize) {
             "kill {number}: node-{old} -> node-{new}, gap {:?}, {} failed",
             gap.gap, gap.failed
         );
-        assert_gap(&gap, promised, &run.client.history());
+        assert_gap(&gap, downtime_max, &run.client.history());
         run.cluster.restore(old);
         run.served_again();
     }

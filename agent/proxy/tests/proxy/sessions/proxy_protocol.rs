@@ -14,7 +14,7 @@ use tokio::time::{Duration, Instant};
 
 /// The address of the trusted proxies.
 const PEER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 0, 77));
-const STRANGER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 0, 78));
+const UNTRUSTED: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 0, 78));
 const BIG: usize = 8 << 20;
 
 async fn lab(backend: BackendView) -> (Lab, SocketAddr) {
@@ -46,10 +46,10 @@ async fn reporting_server() -> SocketAddr {
                 HeaderParse::Invalid(why) => panic!("{why}: {bytes:?}"),
             }
         };
-        let told = ends.map_or("itself".to_owned(), |e| {
+        let reported = ends.map_or("itself".to_owned(), |e| {
             format!("{} {}", e.source, e.destination)
         });
-        s.write_all(format!("{told}\n").as_bytes()).await?;
+        s.write_all(format!("{reported}\n").as_bytes()).await?;
         s.write_all(&bytes[length..]).await?;
         let (mut r, mut w) = s.split();
         tokio::io::copy(&mut r, &mut w).await?;
@@ -111,8 +111,8 @@ async fn a_trusted_proxy_header_sets_the_client() {
                 .write_all(&[&header[..], b"hello"].concat())
                 .await
                 .unwrap();
-            let told = line(&mut client).await;
-            assert_eq!(told, format!("{} {}", ends.source, ends.destination));
+            let reported = line(&mut client).await;
+            assert_eq!(reported, format!("{} {}", ends.source, ends.destination));
             let mut hello = [0; 5];
             client.read_exact(&mut hello).await.unwrap();
             assert_eq!(&hello, b"hello");
@@ -142,29 +142,29 @@ async fn a_trusted_proxy_header_sets_the_client() {
 }
 
 #[tokio::test]
-async fn nobody_else_is_let_in_with_or_without_a_header() {
+async fn untrusted_peers_are_refused_with_or_without_a_header() {
     let (lab, at) = lab(backend_of(echo_server("a").await)).await;
     let header = proxy_header::for_client(SendProxy::V1, ends("192.0.2.7:1", "10.0.0.1:2"));
-    for said in [&header[..], b"", b"GET / HTTP/1.1\r\n\r\n"] {
+    for sent in [&header[..], b"", b"GET / HTTP/1.1\r\n\r\n"] {
         let socket = TcpSocket::new_v4().unwrap();
-        socket.bind((STRANGER, 0).into()).unwrap();
+        socket.bind((UNTRUSTED, 0).into()).unwrap();
         // The reset may arrive during the connect or before this write.
-        if let Ok(mut stranger) = socket.connect(at).await {
-            let _ = stranger.write_all(said).await;
-            expect_reset(&mut stranger).await;
+        if let Ok(mut outsider) = socket.connect(at).await {
+            let _ = outsider.write_all(sent).await;
+            expect_reset(&mut outsider).await;
         }
     }
     assert_eq!(
         (lab.proxy.counters().refused, lab.proxy.counters().total),
         (3, 0)
     );
-    for said in [
+    for sent in [
         &b"GET / HTTP/1.1\r\n\r\n"[..],
         b"PROXY TCP4 1\r\n",
         &[0; 5000],
     ] {
         let mut peer = connect_from(PEER, at).await;
-        peer.write_all(said).await.unwrap();
+        peer.write_all(sent).await.unwrap();
         expect_reset(&mut peer).await;
     }
     // A truncated header.
