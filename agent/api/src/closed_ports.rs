@@ -6,10 +6,10 @@ mod batch;
 
 use crate::context::Context;
 use crate::error::RequestError;
-use crate::lock;
 use crate::member_client::{MemberClient, channel_pool};
 use batch::Batch;
 use ha_core::base::id::{NodeId, ServerId};
+use ha_core::base::sync::lock;
 use ha_core::routing::listeners::ListenerHistory;
 use ha_core::state::placement;
 use ha_proto::control as pb;

@@ -47,12 +47,6 @@ pub mod web_access;
 mod work_queue;
 
 pub use api::{Api, BackgroundTasks};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The Raft node on the tokio runtime.
 pub type Consensus = ha_node::consensus::Consensus<openraft_rt_tokio::TokioRuntime>;
-
-/// Locks a mutex even if it is poisoned: a panic leaves the data in this crate consistent.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

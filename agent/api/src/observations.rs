@@ -1,8 +1,8 @@
 //! What each node observed during failovers. Members exchange observations with their counters, so
 //! that they survive the node that made them.
 
-use crate::lock;
 use ha_core::base::id::{NodeId, ServerId};
+use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::failover_report::NodeObservations;
 use ha_core::control::recorder::{

@@ -10,11 +10,12 @@ use crate::neighbours;
 use crate::plan::preflight;
 use crate::stack::IpStack;
 use crate::watchdog::Watchdog;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::history::SegmentProbe;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use ha_os::boot_now;
-use ha_packet::sync::{Alarm, lock};
+use ha_packet::sync::Alarm;
 use ha_segment::gateway::GatewayStatus;
 use ha_segment::{
     AddressInUse, ArpAnswer, Intercept, ReleaseReason, Traffic, Vip, VipEvent, VipSettings,

@@ -9,12 +9,13 @@
 use crate::consensus::Consensus;
 use crate::consensus::types::Runtime;
 use crate::environment::Clock;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::routing::dispatch::{PendingBindings, RecentBinding};
 use ha_core::state::command::Command;
 use ha_core::state::stick::{StickEntry, StickKey};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -103,7 +104,7 @@ impl LogBinder {
     }
 
     fn lock(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.pending)
     }
 
     /// Proposes pending bindings, one log entry at a time, until the process exits.

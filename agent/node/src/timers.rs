@@ -7,9 +7,10 @@
 use crate::consensus::Consensus;
 use crate::consensus::types::Runtime;
 use crate::environment::{Boxed, Environment};
+use ha_core::base::sync::lock;
 use ha_core::model::{StoredTimers, TimersReport, Timing};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Writes the timers for the next start atomically, and completes once they are durable.
 pub type TimerStore = Arc<dyn Fn(StoredTimers) -> Boxed<io::Result<()>> + Send + Sync>;
@@ -88,6 +89,6 @@ impl TimerKeeper {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }

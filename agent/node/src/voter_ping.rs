@@ -8,11 +8,12 @@ use crate::consensus::Consensus;
 use crate::consensus::types::Runtime;
 use crate::environment::{Call, CallTarget, Environment};
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::RaftRole;
 use ha_core::control::lease::Lease;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// Interval between two pings to the same voter.
@@ -91,6 +92,6 @@ impl PingTracker {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }

@@ -3,11 +3,12 @@
 
 use crate::http::{self, Body, Response, Url};
 use crate::outcome::{DeliveryError, FailureKind};
+use ha_core::base::sync::lock;
 use ha_core::model::OAuthClient;
 use ring::digest::{SHA256, digest};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::Instant;
 use ureq::http::header::{ACCEPT, CONTENT_TYPE};
@@ -37,7 +38,7 @@ impl Token {
 
 fn cache() -> MutexGuard<'static, Cache> {
     static CACHE: Mutex<Cache> = Mutex::new(BTreeMap::new());
-    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cache = lock(&CACHE);
     cache.retain(|_, (_, expiry)| Instant::now() < *expiry);
     cache
 }

@@ -3,7 +3,7 @@
 use crate::egress::Egress;
 use crate::engine::packets::Message;
 use crate::queue::Queue;
-use crate::sync::lock;
+use ha_core::base::sync::lock;
 use ha_tcp::{Connection, Hop, Wire as _};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};

@@ -6,7 +6,8 @@ use crate::engine::packets::{Fragmenter, Message};
 use crate::fence::{Fence, Phase};
 use crate::link::Link;
 use crate::neighbours::Fallback;
-use crate::sync::{Alarm, lock};
+use crate::sync::Alarm;
+use ha_core::base::sync::{lock, read_lock, write_lock};
 use ha_segment::frames;
 use ha_tcp::{Hop, Wire};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -39,7 +40,7 @@ impl Egress {
     }
 
     pub(crate) fn set_links(&self, new: Links) {
-        let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
+        let mut links = write_lock(&self.links);
         let old = std::mem::replace(&mut *links, new);
         // Closing a device takes milliseconds.
         drop(links);
@@ -48,7 +49,7 @@ impl Egress {
 
     /// Calls `queue` with the adapter's link. Counts a lost frame if the adapter is not open.
     pub(crate) fn with_link(&self, adapter: u16, queue: impl FnOnce(&Link)) {
-        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = read_lock(&self.links);
         match links.iter().find(|link| link.own.adapter == adapter) {
             Some(link) => queue(link),
             None => self.totals.send_errors.add(1),

@@ -1,9 +1,10 @@
 //! The lease as the data path sees it. The lease thread writes it without waiting for anybody.
 
 use crate::engine::Mode;
+use ha_core::base::sync::read_lock;
 use ha_core::base::time::Instant;
+use std::sync::RwLock;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::SeqCst};
-use std::sync::{PoisonError, RwLock};
 
 /// The progress of a release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +77,7 @@ impl Fence {
 
     /// Runs `send`, which must call its argument immediately before each system call.
     pub(crate) fn guard<R>(&self, send: impl FnOnce(&dyn Fn() -> bool) -> R) -> R {
-        let _sending = self.sending.read().unwrap_or_else(PoisonError::into_inner);
+        let _sending = read_lock(&self.sending);
         send(&|| ha_os::boot_now() < self.until())
     }
 
@@ -105,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blocked_send_delays_the_end_of_a_release_but_not_the_lease_thread() {
+    fn a_blocked_send_delays_a_release_but_not_the_lease_thread() {
         let fence = &Fence::default();
         fence.open(Instant(u64::MAX), Instant(1));
         let (ended, has_ended) = mpsc::channel();

@@ -8,7 +8,7 @@
 
 use crate::fence::Phase;
 use crate::plane::Plane;
-use crate::sync::lock;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_os::boot_now;
 use ha_segment::{ReleaseReason, Traffic};

@@ -1,6 +1,6 @@
 //! A bounded queue from the packet threads to any number of tasks.
 
-use crate::sync::lock;
+use ha_core::base::sync::lock;
 use std::collections::VecDeque;
 use std::sync::Mutex;
 use tokio::sync::Notify;

@@ -1,13 +1,8 @@
 //! Small tools for the threads of packet mode and native mode.
 
 use ha_os::process::{Priority, set_thread_priority};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::thread::Thread;
-
-/// No critical section of these modes leaves its value half updated.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Starts a thread that runs before the applications' threads, if the agent has that privilege.
 pub fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> std::io::Result<Thread> {

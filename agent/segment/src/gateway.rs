@@ -1,6 +1,7 @@
 //! Probes the configured gateways every second on the segment of the virtual IP.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use ha_core::base::sync::lock;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use crate::types::{Vip, VipSettings};
@@ -62,10 +63,7 @@ impl GatewayStatus {
 
     /// Returns the reason why this node cannot reach its clients, if any.
     pub fn obstacle(&self) -> Option<String> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        lock(&self.0).clone()
     }
 }
 
@@ -94,8 +92,7 @@ fn run(
                 "no gateway answers ({}, `gateway` in agent.toml): check this node's network connection",
                 names.join(", ")
             );
-            *gateway.0.lock().unwrap_or_else(PoisonError::into_inner) =
-                monitor.is_lost.then_some(message);
+            *lock(&gateway.0) = monitor.is_lost.then_some(message);
         }
         drop(gateway);
         std::thread::sleep(PROBE_INTERVAL);

@@ -33,6 +33,7 @@ pub use monitor::StoreMonitor;
 use durable_mark::{DurableMark, DurablePoint};
 use error::open_error_from_sled;
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::base::version::RecordVersion;
 use ha_node::log_store::{Batch, FlushCallback, LogStore, Meta, StoredSnapshot};
 use ha_os::fs::{open_to_sync, remove_file, rename, sync_directory};
@@ -43,7 +44,7 @@ use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use trial::TrialCopy;
 use writer::{Blobs, write_loop};
 
@@ -191,7 +192,7 @@ impl SledStore {
     /// Applies a batch without making it durable.
     fn apply(&self, batch: Batch) -> io::Result<()> {
         let mut changes = sled::Batch::default();
-        let mut writes = self.writes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut writes = lock(&self.writes);
         let number = *writes + 1;
         if let Some(range) = batch.remove {
             // The mark must not require entries that are truncated, or purged with the whole log.
@@ -298,10 +299,6 @@ fn open_sled(dir: &Path) -> sled::Result<sled::Db> {
         .cache_capacity(16 << 20)
         .flush_every_ms(Some(2000))
         .open()
-}
-
-fn lock(mark: &Mutex<DurableMark>) -> MutexGuard<'_, DurableMark> {
-    mark.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl LogStore for SledStore {

@@ -1,11 +1,12 @@
 //! What can be known about an open store without using it.
 
 use super::snapshot::read_snapshot;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_os::boot_now;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// Observes a store, and does not keep it open.
@@ -31,7 +32,7 @@ impl StoreMonitor {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Runs a flush, and notes how long it takes.

@@ -2,7 +2,8 @@
 
 use super::durable_mark::DurableMark;
 use super::monitor::StoreMonitor;
-use super::{lock, pending_durable_point};
+use super::pending_durable_point;
+use ha_core::base::sync::lock;
 use ha_node::log_store::FlushCallback;
 use ha_os::fs::{open_to_sync, sync_directory};
 use std::collections::BTreeMap;

@@ -5,6 +5,7 @@ use super::history;
 use super::pool::ChannelPool;
 use super::streams::{StreamKind, StreamPool};
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::control::history::{HistoryReply, HistoryRequest};
 use ha_core::control::survivor::VipBeacon;
 use ha_node::environment::{Boxed, Call, CallError, CallTarget, MESSAGE_MAX, Peers};
@@ -15,7 +16,7 @@ use ha_trust::tls;
 use hyper_util::rt::TokioIo;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -238,10 +239,7 @@ impl PeerChannels {
         if refused.is_none() && !self.any_errors.load(Ordering::Relaxed) {
             return;
         }
-        let mut last_errors = self
-            .last_errors
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last_errors = lock(&self.last_errors);
         match refused {
             None => {
                 if last_errors.remove(&peer.at).is_some() {

@@ -2,9 +2,10 @@
 
 use super::channels::{IdlePolicy, channel, client_tls};
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_trust::store::{TrustSnapshot, TrustStore};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tonic::transport::{Channel, Error};
@@ -127,8 +128,4 @@ async fn close_unused(open: Arc<Mutex<OpenChannels>>, key: (NodeId, String)) {
         }
         tokio::time::sleep(IDLE_TIMEOUT).await;
     }
-}
-
-fn lock(open: &Mutex<OpenChannels>) -> MutexGuard<'_, OpenChannels> {
-    open.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -11,12 +11,13 @@
 //! requests in flight are lost.
 
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_node::environment::CallTarget;
 use ha_proto::consensus::Numbered;
 use ha_proto::consensus::consensus_client::ConsensusClient;
 use ha_trust::store::{TrustSnapshot, TrustStore};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
@@ -221,9 +222,4 @@ async fn run_stream(
         }
     };
     lock(&waiting).end(&why);
-}
-
-/// Ignores poisoning, because every update leaves the data consistent.
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,10 +4,11 @@ use crate::TrustError;
 use crate::identity::{CertificateClaims, key_id};
 use crate::keyring::Keyring;
 use crate::tls::{self, KeyedCertificate};
+use ha_core::base::sync::{read_lock, write_lock};
 use ha_core::state::trust::Credentials;
 use rustls::{ClientConfig, ServerConfig};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 
 /// Holds the current certificate and trusted CAs.
 pub struct TrustStore {
@@ -88,10 +89,7 @@ impl TrustStore {
 
     /// The current credentials.
     pub fn live(&self) -> Arc<TrustSnapshot> {
-        self.live
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        read_lock(&self.live).clone()
     }
 
     /// Saves a new keyring, then activates it.
@@ -101,7 +99,7 @@ impl TrustStore {
     pub fn replace(&self, keyring: Keyring) -> Result<(), TrustError> {
         let live = Arc::new(TrustSnapshot::of(keyring)?);
         live.keyring.save(&self.data_dir)?;
-        *self.live.write().unwrap_or_else(PoisonError::into_inner) = live;
+        *write_lock(&self.live) = live;
         Ok(())
     }
 }

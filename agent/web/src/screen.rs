@@ -6,11 +6,12 @@ use crate::history::{History, Range, Subject};
 use crate::host::Host;
 use crate::snapshot::{self, events};
 use crate::view::{self, Filter, Graphs, Scene};
+use ha_core::base::sync::lock;
 use ha_core::base::text::printable;
 use ha_core::state::trust::Access;
 use ha_proto::control::SessionsRequest;
 use maud::Markup;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use tonic::Status;
 
 /// The number of sessions on a server's page.
@@ -124,10 +125,7 @@ impl Screen {
                 .map(tonic::Response::into_inner);
         }
         let graphs = |subject, has_direct| {
-            let history = source
-                .history
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let history = lock(&source.history);
             Graphs {
                 points: history.of(subject, self.range, source.host.now()),
                 range: self.range,

@@ -9,6 +9,7 @@ use crate::site::{Ingress, Site};
 use bytes::Bytes;
 use ha_core::base::limiter::limit_key;
 use ha_core::base::network::Network;
+use ha_core::base::sync::lock;
 use http::header::{CONNECTION, HeaderValue};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
@@ -21,7 +22,7 @@ use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{
@@ -248,7 +249,7 @@ impl ConnectionCounts {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -14,8 +14,7 @@ const KEEPALIVE: &str = "TCP keepalive is on by default (`keepalive`)";
 const FULL_SERVER: &str = "clients that hash to a full server queue for that server";
 const PAGES: &str = "the agent uses its own short error pages";
 pub(super) const NAMES: &str = "only a descriptive label";
-pub(super) const HTTP: &str =
-    "tunes HAProxy's HTTP connection handling (for the agent's, see docs/modes.md#client-addresses)";
+pub(super) const HTTP: &str = "tunes HAProxy's HTTP connection handling (for the agent's, see docs/modes.md#client-addresses)";
 
 /// The finding for an HTTP-only keyword in a TCP proxy.
 pub(super) const IN_TCP: &str = "HAProxy also ignores this in mode tcp";

@@ -1,7 +1,7 @@
 //! Checks that everything a release offered to scripts and other programs still exists.
 //!
 //! The public surface is a set of one-line items. `released/` has one snapshot per release,
-//! recorded by this code from that release's binaries and sources. `docs/compatibility.md` explains
+//! recorded by this code from that release's binaries and sources. `docs/dev/testing.md` explains
 //! how to add one.
 
 mod commands;

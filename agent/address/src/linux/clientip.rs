@@ -19,9 +19,10 @@ pub(crate) use prerequisites::preflight;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ha_core::base::sync::lock;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 
 use super::clock::boot_now;
@@ -66,12 +67,12 @@ impl ClientIpControl {
 
     /// Returns what prevents the feature on this machine, if anything.
     pub(crate) fn problem(&self) -> Option<ClientIpProblem> {
-        let problem = self.problem.lock().unwrap_or_else(PoisonError::into_inner);
+        let problem = lock(&self.problem);
         problem.clone()
     }
 
     fn set_problem(&self, problem: Option<ClientIpProblem>) {
-        *self.problem.lock().unwrap_or_else(PoisonError::into_inner) = problem;
+        *lock(&self.problem) = problem;
     }
 }
 

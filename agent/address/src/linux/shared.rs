@@ -1,5 +1,6 @@
 //! The state that the threads share: mailboxes, the event channel and the plan.
 
+use ha_core::base::sync::lock;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -71,7 +72,7 @@ impl<T> Mailbox<T> {
 
     fn lock(&self) -> MutexGuard<'_, T> {
         // No critical section can panic with the value half updated.
-        self.value.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.value)
     }
 }
 
@@ -130,7 +131,7 @@ impl Shared {
     /// Reports a failure to the agent. Identical messages are sent at most every 5 s.
     pub(crate) fn report_failure(&self, what: String) {
         let now = boot_now();
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = lock(&self.reported);
         reported.retain(|_, at| now.saturating_sub(*at) < REPEAT_INTERVAL);
         if reported.len() < MAX_REPORTED && !reported.contains_key(&what) {
             reported.insert(what.clone(), now);
@@ -140,20 +141,15 @@ impl Shared {
     }
 
     pub(crate) fn conflicts(&self) -> MutexGuard<'_, ConflictTracker> {
-        self.conflicts
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.conflicts)
     }
 
     pub(crate) fn plan(&self) -> Arc<VipPlan> {
-        self.plan
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        lock(&self.plan).clone()
     }
 
     pub(crate) fn set_plan(&self, plan: VipPlan) {
-        *self.plan.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(plan);
+        *lock(&self.plan) = Arc::new(plan);
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

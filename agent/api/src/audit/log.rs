@@ -7,8 +7,8 @@
 //!                  place                               the last processed event
 //! ```
 
-use crate::lock;
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::state::Facts;
 use ha_core::state::events::EventKind;
 use ha_core::state::notify::AuditHead;

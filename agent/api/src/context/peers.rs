@@ -1,9 +1,9 @@
 //! What this node learns from the other members directly, without a leader.
 
 use crate::context::Context;
-use crate::lock;
 use futures_util::future::join_all;
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::history::HistoryRequest;
 use ha_core::control::quorum_advice::Survey;

@@ -2,9 +2,9 @@
 //! `ha_core::control::certificates` decides what is a problem.
 
 use crate::context::Context;
-use crate::lock;
 use futures_util::stream::{self, StreamExt as _};
 use ha_check::FetchError;
+use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::certificates::{name_problem, names_of, problems};
 use ha_core::state::events::EventKind;

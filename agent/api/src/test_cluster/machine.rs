@@ -1,8 +1,8 @@
 //! What a node of a test cluster runs on. A machine outlives its agent.
 
 use crate::data_plane::DataPlane;
-use crate::lock;
 use ha_core::base::id::{NodeId, ServerId};
+use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::model::check::{CheckResult, Probe};
 use ha_core::model::{Member, VirtualIp};

@@ -3,11 +3,12 @@
 //! Windows may take longer to download the root than a check may run. That check therefore fails,
 //! and a later one finds the root in the store.
 
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use rustls::pki_types::{CertificateDer, ServerName};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The shortest time between two refreshes for one issuer.
@@ -35,7 +36,7 @@ impl Refresher {
         name: &ServerName<'_>,
     ) {
         let now = ha_os::boot_now();
-        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = lock(&self.recent);
         recent.retain(|_, (at, thread)| {
             now.saturating_since(*at) < INTERVAL || !thread.is_finished()
         });

@@ -8,9 +8,10 @@
 
 use super::scm::{self, Service};
 use super::threads;
+use ha_core::base::sync::lock;
 use ha_core::model::check::{CheckResult, CheckStatus};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 use windows_sys::Win32::System::Services::SERVICE_RUNNING;
@@ -32,7 +33,7 @@ struct Watched {
 
 impl Watched {
     fn names(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.names)
     }
 }
 

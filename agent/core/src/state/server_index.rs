@@ -3,6 +3,7 @@
 
 use super::Facts;
 use crate::base::id::ServerId;
+use crate::base::sync::lock;
 use crate::model::{ClusterConfig, Frontend};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,10 +26,7 @@ struct Index {
 
 impl ServerIndex {
     fn get(&self) -> Option<Arc<Index>> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        lock(&self.0).clone()
     }
 }
 

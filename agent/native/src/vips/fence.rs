@@ -4,9 +4,9 @@ use super::shared::Shared;
 use crate::owner::{Lease, Outcome, Owner};
 use crate::plan::Plan;
 use crate::watchdog::Order;
+use ha_core::base::sync::lock;
 use ha_os::boot_now;
 use ha_os::process::{Priority, set_thread_priority};
-use ha_packet::sync::lock;
 use ha_segment::VipEvent;
 use std::time::Duration;
 

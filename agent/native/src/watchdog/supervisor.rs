@@ -1,9 +1,10 @@
 //! The agent's side of the watchdog: starts the process, sends it orders and replaces it.
 
 use super::{COMMAND, Order};
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_os::boot_now;
-use ha_packet::sync::{lock, spawn};
+use ha_packet::sync::spawn;
 use std::io::{self, Read as _, Write as _};
 use std::process::{Child, Stdio};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};

@@ -9,8 +9,9 @@
 //! process that has never led knows nothing about its peers.
 
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Maximum tracked peers; more than a cluster has. Further peers are not tracked.
 const PEERS_MAX: usize = 256;
@@ -31,7 +32,7 @@ struct PeerAcks {
 impl AckTracker {
     /// Records that `peer` acknowledged `index` in `term`, when the commit index was `committed`.
     pub(super) fn note(&self, peer: NodeId, term: u64, index: u64, committed: u64) {
-        let mut all = self.lock();
+        let mut all = lock(&self.0);
         if all.len() >= PEERS_MAX && !all.contains_key(&peer) {
             return;
         }
@@ -45,7 +46,7 @@ impl AckTracker {
 
     /// `peer` reported in `term` that it lacks entry `index`. Returns whether it once had it.
     pub(super) fn contradicts(&self, peer: NodeId, term: u64, index: u64) -> bool {
-        let mut all = self.lock();
+        let mut all = lock(&self.0);
         let Some(acks) = all.get_mut(&peer) else {
             return false;
         };
@@ -56,7 +57,7 @@ impl AckTracker {
 
     /// `peer` reported that its log ends at `last`. Returns whether it has lost a committed entry.
     pub(super) fn ends_early(&self, peer: NodeId, last: u64) -> bool {
-        let mut all = self.lock();
+        let mut all = lock(&self.0);
         let Some(acks) = all.get_mut(&peer) else {
             return false;
         };
@@ -67,15 +68,11 @@ impl AckTracker {
 
     /// Peers that have lost acknowledged entries.
     pub(super) fn lost(&self) -> BTreeSet<NodeId> {
-        let all = self.lock();
+        let all = lock(&self.0);
         all.iter()
             .filter(|(_, k)| k.has_lost)
             .map(|(n, _)| *n)
             .collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, PeerAcks>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

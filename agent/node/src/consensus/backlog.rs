@@ -14,6 +14,7 @@ use super::types::Runtime;
 use crate::environment::{Call, CallTarget};
 use crate::publisher::Publisher;
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::base::units::{millis, span};
 use ha_core::base::version::CURRENT;
 use ha_core::control::controller::RaftStatus;
@@ -22,7 +23,7 @@ use ha_core::state::events::EventKind;
 use ha_core::state::stick::{LocalBindings, StickEntry, StickKey, StickTable};
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -71,7 +72,7 @@ impl Backlog {
     }
 
     fn lock(&self) -> MutexGuard<'_, Data> {
-        self.data.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.data)
     }
 
     fn update(&self, change: impl FnOnce(&mut Data)) {

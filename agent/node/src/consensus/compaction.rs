@@ -3,10 +3,11 @@
 
 use super::Consensus;
 use super::types::{LogId, Runtime};
+use ha_core::base::sync::lock;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The log may also grow to the size of the last snapshot, so that a large state is not written
 /// out after every few entries.
@@ -31,13 +32,13 @@ enum Step {
 
 impl EntrySizes {
     pub(super) fn insert(&self, index: u64, size: usize) {
-        let mut sizes = self.lock();
+        let mut sizes = lock(&self.0);
         sizes.total += size;
         sizes.total -= sizes.by_index.insert(index, size).unwrap_or(0);
     }
 
     pub(super) fn remove(&self, range: Range<u64>) {
-        let mut sizes = self.lock();
+        let mut sizes = lock(&self.0);
         while let Some((&index, &size)) = sizes.by_index.range(range.clone()).next() {
             sizes.by_index.remove(&index);
             sizes.total -= size;
@@ -45,13 +46,13 @@ impl EntrySizes {
     }
 
     pub(super) fn total(&self) -> usize {
-        self.lock().total
+        lock(&self.0).total
     }
 
     /// Only applied entries count, because no snapshot can replace the others. A fifth of `limit`
     /// stays for lagging followers.
     fn next_step(&self, limit: usize, applied: Option<u64>, snapshot: Option<u64>) -> Option<Step> {
-        let sizes = self.lock();
+        let sizes = lock(&self.0);
         let newest_beyond = |bytes: usize| {
             let mut sum = 0;
             sizes
@@ -68,10 +69,6 @@ impl EntrySizes {
             Some(last) => Step::Purge(newest_beyond(limit / 5)?.min(last)),
             None => Step::Snapshot,
         })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Sizes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

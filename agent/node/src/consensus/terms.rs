@@ -7,8 +7,9 @@
 
 use super::validate::{InvalidMessage, TERM_AHEAD_MAX, Validate};
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// The allowed rise per second, in addition to elections. 2^64 terms last more than a century.
@@ -71,7 +72,7 @@ impl TermGuard {
         if !matches!(why, InvalidMessage::Term(..)) {
             return Err(why);
         }
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.0);
         state.note_far_term(now, term);
         let further = term.saturating_add(state.allowance(now));
         message.check(from, further).map_err(|_| why)?;

@@ -2,10 +2,11 @@
 
 use crate::environment::Call;
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// Minimum time between two warnings about one member.
@@ -27,7 +28,7 @@ impl WarningThrottle {
 
     /// Counts a rejection. If a warning is due, returns the rejections since the previous one.
     pub fn note(&self, now: Instant, from: NodeId) -> Option<u64> {
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = lock(&self.0);
         if seen.len() >= MEMBERS_MAX && !seen.contains_key(&from) {
             seen.clear();
         }

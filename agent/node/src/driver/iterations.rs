@@ -4,7 +4,8 @@
 //! of an iteration in which the thread blocked on a lock, memory or a disk.
 
 use crate::environment::ThreadUsage;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use ha_core::base::sync::lock;
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 /// The handling of one input by the driver.
@@ -96,7 +97,7 @@ impl IterationStats {
 
     fn lock(&self) -> MutexGuard<'_, SlowestIterations> {
         // The values are consistent between updates, so poisoning is harmless.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -5,11 +5,12 @@
 
 use crate::consensus::versions::Versions;
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::control::controller::NodeReport;
 use ha_core::control::lease::LeaseRefusal;
 use ha_record::lease::LeaseAnswer;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Maximum size of a reply in bytes. Larger replies are ignored.
 const REPLY_MAX: usize = 256 << 10;
@@ -36,7 +37,7 @@ impl LeaseReplyCache {
         from: NodeId,
         body: Vec<u8>,
     ) -> Option<LeaseReply> {
-        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = lock(&self.0);
         if let Some(last) = cache.get(&from).filter(|last| last.body == body) {
             versions.note_version(from, &body);
             return Some(last.answer.clone());

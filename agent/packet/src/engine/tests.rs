@@ -178,7 +178,7 @@ fn frames_from_before_a_suspension_are_dropped() {
 }
 
 #[test]
-fn the_system_can_vouch_for_a_checksum_but_not_for_that_of_fragments() {
+fn offloaded_checksum_validation_does_not_cover_fragments() {
     let trusted = |engine: &mut Engine, bytes: &[u8]| {
         let mut frame = untrusted(bytes);
         frame.is_trusted = true;

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_the_system_are_told_from_its_other_traffic() {
+    fn system_replies_are_distinguished_from_other_traffic() {
         let mut tally = Tally::new(SPARE, [2; 6], Some(PEER));
         let ip = |from, to, protocol, parts: &[&[u8]]| {
             Header {

@@ -1,9 +1,10 @@
 //! What a running agent remembers for its own support bundle. Its account may not read the journal.
 
+use ha_core::base::sync::lock;
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 
 /// The size of the recent log, in bytes.
 const LOG_MAX: usize = 128 << 10;
@@ -32,14 +33,14 @@ impl<W: Write> Write for RecordedLog<W> {
 
 fn record(bytes: &[u8]) {
     let bytes = &bytes[..bytes.len().min(LOG_MAX)];
-    let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut log = lock(&LOG);
     let excess = (log.len() + bytes.len()).saturating_sub(LOG_MAX);
     log.drain(..excess);
     log.extend(bytes);
 }
 
 pub(super) fn recent_log() -> Option<String> {
-    let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut log = lock(&LOG);
     (!log.is_empty()).then(|| String::from_utf8_lossy(log.make_contiguous()).into_owned())
 }
 

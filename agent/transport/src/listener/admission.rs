@@ -10,10 +10,11 @@
 
 use super::connection_limits::{self, SharedSlots, SlotGuard, SlotOwner, make_room, new_slots};
 use ha_core::base::limiter::{RateLimiter, limit_key};
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -158,10 +159,6 @@ impl Drop for PriorityPermit {
             }
         }
     }
-}
-
-pub(super) fn lock(limiter: &Mutex<ConnectionLimiter>) -> MutexGuard<'_, ConnectionLimiter> {
-    limiter.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -2,9 +2,10 @@
 //! connection is evicted.
 
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 
 /// Who a connection counts against.
@@ -160,10 +161,6 @@ impl Drop for RequestGuard {
             slot.active_requests = slot.active_requests.saturating_sub(1);
         }
     }
-}
-
-fn lock(slots: &SharedSlots) -> MutexGuard<'_, ConnectionSlots> {
-    slots.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

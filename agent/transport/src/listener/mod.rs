@@ -24,8 +24,9 @@ pub use connection_limits::{RequestGuard, SlotHandle};
 pub use local::local_socket;
 
 use crate::threads::Handles;
-use admission::{ConnectionLimiter, PriorityPermit, SlotGrant, lock};
+use admission::{ConnectionLimiter, PriorityPermit, SlotGrant};
 use connection_limits::SlotOwner;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::state::trust::{Access, Digest};
 use ha_node::environment::Clock;

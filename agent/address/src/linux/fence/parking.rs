@@ -1,13 +1,14 @@
 //! The `ha-parking` thread, which forwards SYNs from the old VIP owner to the new one in a
 //! handover. [`ha_segment::handover`] has the rules.
 
+use ha_core::base::sync::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _, Write as _};
 use std::net::IpAddr;
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use ha_segment::handover::{MAX_BUFFERED, SendOutcome, SynForwarder};
@@ -102,7 +103,7 @@ impl Parking {
 
     fn lock(&self) -> MutexGuard<'_, ParkingRequests> {
         // No critical section can panic with the value half updated.
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.requests)
     }
 }
 

@@ -3,10 +3,11 @@
 
 use crate::form::Form;
 use crate::request::PageRequest;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_edit::SECRET_FIELDS;
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tonic::Status;
 
@@ -25,7 +26,7 @@ struct Held {
 
 fn all() -> MutexGuard<'static, VecDeque<Held>> {
     static ALL: Mutex<VecDeque<Held>> = Mutex::new(VecDeque::new());
-    ALL.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&ALL)
 }
 
 /// Returns the submitted form with a reference in place of its secret. Drops expired values.
