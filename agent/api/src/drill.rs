@@ -19,7 +19,7 @@ use futures_util::future::join_all;
 use ha_core::base::id::{Epoch, NodeId};
 use ha_core::base::units::millis;
 use ha_core::base::version::RecordVersion;
-use ha_core::control::controller::NodeReport;
+use ha_core::control::controller::{NodeReport, TakeoverRefusal};
 use ha_core::control::drill::{Fault, initial_owner};
 use ha_core::model::Member;
 use ha_core::state::events::typed::TypedEvent;
@@ -107,7 +107,7 @@ impl Drills {
                 let able = cx.driver.ask(move |c| c.may_take_over(id)).await;
                 node.cannot_own = match able {
                     Some(Ok(())) => String::new(),
-                    Some(Err(why)) => why.to_string(),
+                    Some(Err(why)) => exclusion_reason(&why),
                     None => "the leader is stopping".to_owned(),
                 };
             }
@@ -449,6 +449,16 @@ fn is_steady(observations: &[pb::DrillObservation], owner: &str) -> bool {
     timelines.clone().all(|t| t.runs.len() <= 1) && timelines.any(reaches)
 }
 
+/// Why the drill has no steps for a node. A learner may stay one, so waiting is no remedy.
+fn exclusion_reason(why: &TakeoverRefusal) -> String {
+    match why {
+        TakeoverRefusal::NotVoter { name } => {
+            format!("{name} is a learner, and a drill tests only voters")
+        }
+        other => other.to_string(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -466,6 +476,15 @@ mod tests {
             }],
             ..pb::DrillObservation::default()
         }
+    }
+
+    #[test]
+    fn a_learner_is_excluded_without_advice_to_wait() {
+        let why = TakeoverRefusal::NotVoter { name: "d".into() };
+        assert_eq!(
+            exclusion_reason(&why),
+            "d is a learner, and a drill tests only voters"
+        );
     }
 
     #[test]

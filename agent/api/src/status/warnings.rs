@@ -153,7 +153,7 @@ fn recovery_warning(facts: &Facts) -> Option<String> {
     let names: Vec<&str> = facts.awaited_members().into_keys().collect();
     let recovery = facts.recovery.as_ref().filter(|_| !names.is_empty())?;
     Some(format!(
-        "generation {}: the cluster was recovered on {} at {}; run `ha-agent rejoin` on {}, or `ha-cli member remove NAME` for a node that is permanently lost; for a new machine, see `ha-cli token create --replace NAME`",
+        "generation {}: the cluster was recovered on {} at {}; run `ha-agent rejoin` on {}, or `ha-cli token create --replace NAME` for a new machine; run `ha-cli member remove NAME` only for a node that will not be replaced",
         recovery.generation,
         recovery.by,
         recovery.at,

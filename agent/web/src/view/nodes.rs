@@ -69,7 +69,7 @@ fn list(scene: &Scene<'_>) -> Markup {
 }
 
 pub(super) fn role(node: &NodeStatus) -> String {
-    let vote = if node.voter { "voter" } else { "non-voter" };
+    let vote = if node.voter { "voter" } else { "learner" };
     format!("{}, {vote}", node.role)
 }
 
