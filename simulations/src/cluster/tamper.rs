@@ -99,7 +99,7 @@ pub fn asked(planted: Planted, to: usize, call: Call, body: &[u8]) -> Vec<u8> {
     tampered.unwrap_or_else(|| body.to_vec())
 }
 
-/// The apparent sender of a call to a node that has granted its lease to `promised`.
+/// The apparent sender of a call to a node that has granted its lease to `granted`.
 pub fn heard_as(planted: Planted, call: Call, from: NodeId, granted: Option<NodeId>) -> NodeId {
     match (planted, call) {
         (Planted::ReleasesFromAnyone, Call::Release) => granted.unwrap_or(from),

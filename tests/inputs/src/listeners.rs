@@ -272,7 +272,8 @@ pub fn table() -> Vec<EntryPoint> {
             "Ethernet frames for the virtual IP, in packet mode",
             "",
             "anyone who can reach the virtual IP; the host's firewall does not apply",
-            "see [Packet mode](design-internals.md#frames-in-packet-mode)".to_owned(),
+            "see [Packet mode](../../docs/dev/design-internals.md#frames-in-packet-mode)"
+                .to_owned(),
             "dropped and counted; SYN cookies",
             (
                 "agent/packet/tests/netns/traffic.rs",

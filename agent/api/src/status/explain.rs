@@ -150,7 +150,7 @@ fn why_candidate(facts: &Facts, snapshot: &ControllerStatus, m: &Member) -> Stri
         return "cannot take over: its data is stale; run `ha-agent rejoin` on it".to_owned();
     }
     if snapshot.raft.learners.contains(&m.id) && !facts.survivors_possible() {
-        return "cannot take over: not a voter yet".to_owned();
+        return "cannot take over: a learner, not a voter".to_owned();
     }
     if snapshot.unreachable.contains(&m.id) {
         return "cannot take over: unreachable".to_owned();

@@ -4,7 +4,7 @@
 //! owner adds its timeline.
 //!
 //! ```text
-//!   Holder, Health --apply--> FailoverReport <--Command::Tell-- FailoverTimeline <-- observations
+//!   Owner, Health ---apply--> FailoverReport <---SetTimeline--- FailoverTimeline <-- observations
 //! ```
 
 mod owner;

@@ -1,7 +1,7 @@
 //! The lease protocol, which prevents two nodes from answering for one VIP.
 //!
 //! ```text
-//!   leader (LeaseGrants)                 each voter, including the leader (Promise)
+//!   leader (LeaseGrants)                 each voter, including the leader (VoterGrant)
 //!     |-- Lease { term, sent } ------------>|  refuses: later term known, granted to another,
 //!     |<-- granted, from memory ------------|    just started, sent before a Release, unknown term
 //!     owns the VIP until sent + LEASE       |  grant lasts for PROMISE

@@ -57,7 +57,6 @@ struct LastLeader {
 }
 
 impl Recorder {
-    /// `promise` is the failover timeout.
     pub fn new(failover_timeout: Duration) -> Self {
         Recorder {
             silence: failover_timeout / 2,

@@ -18,7 +18,7 @@ const STARTED_WITHIN: u64 = 5000;
 /// With `on_down = "purge"`, a dead server's clients are reset within this many milliseconds.
 const RESET_WITHIN: u64 = 5000;
 
-/// Waits until `trouble` finds none, and reports a violation after `within` milliseconds.
+/// Waits until `problem` finds none, and reports a violation after `within` milliseconds.
 async fn require(
     universe: &Universe,
     (within, since): (u64, &str),

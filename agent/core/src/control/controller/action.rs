@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 /// An action for the driver to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Apply this `Lease` to the local promise, then send it. The replies come as events.
+    /// Apply this `Lease` to the local grant, then send it. The replies come as events.
     SendLease {
         lease: Lease,
         to: BTreeSet<NodeId>,
@@ -26,7 +26,7 @@ pub enum Action {
     },
     /// Send no entries, heartbeats or snapshots as leader of this term. `None` resumes sending.
     PauseReplication(Option<u64>),
-    /// End the local promise, then send `Release` to the peers. The replies come as events.
+    /// End the local grant, then send `Release` to the peers. The replies come as events.
     SendRelease {
         release: Lease,
         to: BTreeSet<NodeId>,

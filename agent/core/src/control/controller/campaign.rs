@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   last Lease received     grant expires
-//!         |---- promise ----|-- turn of the 1st --|-- turn of the 2nd --|-- 1st again ...
+//!         |----- grant -----|-- turn of the 1st --|-- turn of the 2nd --|-- 1st again ...
 //! ```
 //!
 //! The Raft library would also wait for a random election timeout to keep followers apart. Taking

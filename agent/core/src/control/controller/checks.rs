@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   own probes ----+
-//!                  +--> judge --> Command::Health      agent checks --> Command::AgentSaid
+//!                  +--> judge --> Command::Health      agent checks --> Command::AgentReported
 //!   node reports --+
 //! ```
 

@@ -53,7 +53,8 @@ impl Links {
         link.needed = link.needed.saturating_sub(1);
     }
 
-    /// Whether `peer` answered a message sent within `promise` and missed none shortly before it.
+    /// Whether `peer` answered a message sent within the failover timeout and missed none shortly
+    /// before it.
     pub fn is_stable(&self, now: Instant, peer: NodeId, failover_timeout: Duration) -> bool {
         let is_recent = |sent| now.saturating_since(sent) < failover_timeout;
         let link = self.0.get(&peer);

@@ -32,11 +32,11 @@ pub struct ControllerSettings {
 }
 
 impl ControllerSettings {
-    /// The production settings. The lease is four fifths of `promise` and is renewed after a fifth
+    /// The production settings. The lease is four fifths of the timeout and is renewed after a fifth
     /// of its length. When all nodes have replied, a short lease is renewed after up to two fifths,
     /// and still survives two lost messages in a row.
     ///
-    /// `lease * (1 + rho) + stop <= promise * (1 - rho)`: four fifths leave 20 % for clock drift
+    /// `lease * (1 + rho) + stop <= timeout * (1 - rho)`: four fifths leave 20 % for clock drift
     /// and for stopping.
     pub fn of(me: NodeId, role: Role, failover_timeout: Duration) -> Self {
         let lease = Self::lease_of(failover_timeout);

@@ -13,7 +13,9 @@ use std::collections::BTreeSet;
 pub enum TakeoverRefusal {
     #[error("{name} is a witness and cannot own the VIP")]
     Witness { name: String },
-    #[error("{name} is not a voter yet: wait until it has caught up (`ha-cli status`)")]
+    #[error(
+        "{name} is a learner, not a voter: choose a follower from `ha-cli status`, or wait if it is still catching up"
+    )]
     NotVoter { name: String },
     #[error(
         "the link to {name} is unstable or has only just recovered: try again in a few seconds"

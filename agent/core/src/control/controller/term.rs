@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The controller replaces this whole when the Raft term changes, and when this node becomes or
-/// ceases to be the leader. No grant, report or handover can therefore count in another term.
+/// ceases to be the leader. Nothing in it can therefore count in another term.
 #[derive(Debug)]
 pub(super) struct Term {
     pub grants: LeaseGrants,

@@ -47,7 +47,7 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
     ),
     ("sessions-ended", "a user ended sessions"),
     // The names from here on need record version 2.
-    ("outage", "the beginning and the end of every condition"),
+    ("outage", "the beginning and the end of most conditions"),
     ("quorum-lost", "a node has no quorum"),
     ("quorum-restored", "that node has quorum again"),
     ("vip-down", "no node can serve the virtual IPs"),
