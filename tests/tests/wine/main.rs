@@ -1,4 +1,4 @@
-//! Tests of the Windows programs under wine. `docs/windows.md` says what wine cannot show.
+//! Tests of the Windows programs under wine. `docs/dev/testing.md` says what wine cannot show.
 
 mod backup;
 mod installer;

@@ -22,7 +22,7 @@ pub struct RawMesh {
     pub name: Spanned<String>,
     /// Label of the nodes to check.
     label: Spanned<String>,
-    /// Up to 16 TCP ports at each node's `address`.
+    /// Up to 16 TCP ports at each node's `address`, and 64 in all checks together.
     ports: Spanned<RawMeshPorts>,
     /// Connection timeout, 1ms to 2s. Use the longest round trip that the application tolerates.
     /// Default: `"2s"`.
