@@ -96,8 +96,13 @@ fn start_firewalld(machine: &Machine, ports: &[u16]) -> Vec<Process> {
         format!(r#"<zone target="ACCEPT"><interface name="{CONTAINER_BRIDGE}"/></zone>"#),
     );
     let address = format!("unix:path={dir}/bus");
-    let words = ["--system", "--nofork", "--nopidfile", "--address", &address];
-    let bus = machine.spawn("dbus", "dbus-daemon", &words);
+    // An activated polkit cannot find this bus. firewalld would launch it about 290 times in each
+    // reload, which can exceed the timeout of `firewall-cmd`, so the bus activates no services.
+    let script = format!(
+        "mount -t tmpfs none /usr/share/dbus-1/system-services && \
+         exec dbus-daemon --system --nofork --nopidfile --address {address}"
+    );
+    let bus = machine.spawn("dbus", "unshare", &["--mount", "sh", "-c", &script]);
     wait::until("the message bus", STARTED_WITHIN, || {
         machine
             .dir()
