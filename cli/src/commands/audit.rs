@@ -4,6 +4,7 @@ use std::io::BufRead as _;
 use std::path::{Path, PathBuf};
 
 use ha_core::base::text::printable;
+use ha_core::state::events::label::label;
 use ha_os::text::{self, ReadError};
 use ha_trust::audit::{self, AuditVerifier};
 use serde_json::json;
@@ -22,13 +23,7 @@ pub(super) async fn run(ctx: &mut Context, command: AuditCommand) -> Result<Exit
     match command {
         AuditCommand::Show { files, grep } => {
             let out = ctx.out;
-            let mut show = |line: &str| {
-                if line.contains(&grep) {
-                    print(&out, line)?;
-                }
-                Ok(())
-            };
-            read(ctx, &files, &mut show).await?;
+            read(ctx, &files, &mut |line| print(&out, line, &grep)).await?;
             Ok(Exit::Done)
         }
         AuditCommand::Verify { files } => verify(ctx, &files).await,
@@ -92,10 +87,15 @@ fn from_file(
     Ok(())
 }
 
-fn print(out: &Output, line: &str) -> Result<(), Failure> {
-    let Some(line) = audit::read(line) else {
+/// Prints an entry that matches `grep`. Its text is not reworded, so that it matches other copies.
+fn print(out: &Output, stored: &str, grep: &str) -> Result<(), Failure> {
+    let Some(line) = audit::read(stored) else {
         return Ok(());
     };
+    let kind = label(&line.kind);
+    if !stored.contains(grep) && kind != grep {
+        return Ok(());
+    }
     if out.is_json() {
         return out.json_line(&line);
     }
@@ -105,8 +105,8 @@ fn print(out: &Output, line: &str) -> Result<(), Failure> {
         format!("  (by {})", line.by)
     };
     let when = out.painter.paint(&printable(&line.at), Tint::Quiet);
-    let (kind, text) = (printable(&line.kind), printable(&line.text));
-    out.line(&format!("{when}  {kind:<12}  {text}{}", printable(&by)))
+    let text = printable(&line.text);
+    out.line(&format!("{when}  {kind:<19}  {text}{}", printable(&by)))
 }
 
 async fn verify(ctx: &mut Context, files: &[PathBuf]) -> Result<Exit, Failure> {

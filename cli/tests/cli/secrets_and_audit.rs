@@ -84,6 +84,21 @@ fn lines(n: u64) -> (Vec<String>, AuditHead) {
 }
 
 #[test]
+fn audit_show_prints_and_finds_the_label_of_a_kind() {
+    let piece = AuditPiece {
+        text: (lines(1).0.concat() + "\n").into(),
+        ..AuditPiece::default()
+    };
+    let mock = Mock::with(|state| state.audit_head = vec![piece]);
+    for search in ["", "Administration", "admin"] {
+        let shown = mock.run(&["audit", "show", "--grep", search]);
+        shown.assert_success(&["Administration", "node node-2 is set to drain"]);
+    }
+    assert_eq!(mock.run(&["audit", "show", "--grep", "Security"]).out, "");
+    assert_eq!(mock.json(&["audit", "show"]).1["kind"], "admin");
+}
+
+#[test]
 fn audit_log_is_verified_on_the_node_and_in_a_file() {
     let (lines, end) = lines(30);
     let whole = lines.join("\n") + "\n";

@@ -4,7 +4,7 @@ use super::filter::EVENT_NAMES;
 use crate::base::text::printable;
 
 /// The manual's terms for the event kinds whose names do not explain themselves.
-const LABELS: [(&str, &str); 17] = [
+const LABELS: [(&str, &str); 18] = [
     ("holder", "VIP owner"),
     ("health", "Server health"),
     ("admin", "Administration"),
@@ -22,6 +22,7 @@ const LABELS: [(&str, &str); 17] = [
     ("label", "Node label"),
     ("notify-failed", "Alerts failed"),
     ("notify-recovered", "Alerts recovered"),
+    ("trail", "Missing entries"),
 ];
 
 pub fn label(kind: &str) -> String {
