@@ -81,7 +81,7 @@ impl CounterService {
     }
 
     /// Restores the counters saved by a previous run. Fails if the file is corrupt.
-    pub fn restore(&self, file: &[u8]) -> Result<(), String> {
+    fn restore(&self, file: &[u8]) -> Result<(), String> {
         let read = decode_file(file)?;
         let cleared = decode_resets(read.cleared);
         let mut store = lock(&self.store);

@@ -5,6 +5,7 @@ use crate::context::Context;
 use crate::context::quorum::ControllerStatus;
 use crate::error::RequestError;
 use crate::work_queue::{QueuePermit, WorkQueue};
+use ha_check::ActionError;
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use ha_core::control::mesh::{
@@ -16,8 +17,11 @@ use ha_core::state::Facts;
 use ha_core::state::labels::with_label;
 use ha_proto::control as pb;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::task::JoinError;
 
 /// How long a request waits for a fresh copy, and how often it polls.
 const READ_WITHIN: Duration = Duration::from_secs(3);
@@ -25,11 +29,28 @@ const READ_POLL: Duration = Duration::from_millis(100);
 /// How often the leader evaluates the members' reports.
 const EVALUATE_EVERY: Duration = Duration::from_secs(5);
 
+/// Why a node cannot read its copy for a consistency check.
+#[derive(Debug, thiserror::Error)]
+pub enum CopyError {
+    #[error("[[file]] {0} is not defined in agent.toml")]
+    UndefinedFile(String),
+    #[error("{path}: {error}")]
+    Unreadable { path: PathBuf, error: io::Error },
+    #[error("{0}: the file is larger than 1 MiB")]
+    FileTooLarge(PathBuf),
+    #[error(transparent)]
+    Interrupted(#[from] JoinError),
+    #[error(transparent)]
+    Action(#[from] ActionError),
+    #[error("action {0}: the output is larger than 64 KiB")]
+    OutputTooLarge(String),
+}
+
 /// This node's copies for the consistency checks.
 #[derive(Default)]
 pub(crate) struct LocalDigests {
     /// By check: the number of reads so far, and the latest content or error.
-    found: BTreeMap<String, (u64, Result<Vec<u8>, String>)>,
+    found: BTreeMap<String, (u64, Result<Vec<u8>, CopyError>)>,
     /// Checks for which a request waits for a fresh read.
     wanted: BTreeSet<String>,
 }
@@ -180,7 +201,7 @@ impl CrossChecks {
     }
 
     /// Stores the result of reading this node's copy for the check `name`.
-    pub fn store_copy(&self, name: &str, copy: Result<Vec<u8>, String>) {
+    pub fn store_copy(&self, name: &str, copy: Result<Vec<u8>, CopyError>) {
         let facts = self.cx.consensus.facts();
         let mut copies = lock(&self.copies);
         let reads = copies.found.get(name).map_or(0, |(reads, _)| *reads);
@@ -218,9 +239,11 @@ impl CrossChecks {
         while reads(&lock(&self.copies)) == before && clock.now() < until {
             clock.sleep(READ_POLL).await;
         }
-        let found = lock(&self.copies).found.get(&r.name).cloned();
-        let heard = found.is_some();
-        let copy = found.map_or_else(|| Err("not checked yet".to_owned()), |(_, copy)| copy);
+        let (heard, copy) = match lock(&self.copies).found.get(&r.name) {
+            Some((_, Ok(content))) => (true, Ok(content.clone())),
+            Some((_, Err(error))) => (true, Err(error.to_string())),
+            None => (false, Err("not checked yet".to_owned())),
+        };
         let (digest, problem, content) = match copy {
             Ok(content) => (ha_trust::digest(&content).short(), String::new(), content),
             Err(problem) => (String::new(), problem, Vec::new()),

@@ -7,6 +7,7 @@ use crate::context::{Context, internal_command};
 use ha_core::control::dns::{CONCURRENT_LOOKUPS_MAX, Lookups};
 use ha_core::state::command::{Command, DnsAnswer};
 use ha_os::dns::resolve;
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ const EVERY: Duration = Duration::from_millis(500);
 const PROPOSED_WITHIN: Duration = Duration::from_secs(5);
 
 /// A name with its addresses or the resolver's error.
-type LookupResult = (String, Result<Vec<IpAddr>, String>);
+type LookupResult = (String, io::Result<Vec<IpAddr>>);
 
 /// Keeps the addresses of named servers up to date while this node is the leader.
 pub(crate) async fn resolve_server_names(cx: Arc<Context>) {
@@ -66,6 +67,6 @@ fn look_up(name: String, results_tx: mpsc::Sender<LookupResult>) {
     });
     if let Err(error) = started {
         // The channel has room for one result per lookup in flight.
-        results_tx.try_send((name, Err(error.to_string()))).ok();
+        results_tx.try_send((name, Err(error))).ok();
     }
 }

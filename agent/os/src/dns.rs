@@ -33,10 +33,7 @@ pub async fn look_up(name: &str) -> io::Result<(IpAddr, Vec<IpAddr>)> {
                 sender.send(resolve(&name)).ok();
                 drop(permit);
             })?;
-        answer
-            .await
-            .map_err(io::Error::other)?
-            .map_err(io::Error::other)
+        answer.await.map_err(io::Error::other)?
     };
     let too_slow = |_| io::Error::new(io::ErrorKind::TimedOut, "the DNS server does not answer");
     let mut found = tokio::time::timeout(TIMEOUT, lookup)
@@ -51,13 +48,16 @@ pub async fn look_up(name: &str) -> io::Result<(IpAddr, Vec<IpAddr>)> {
 }
 
 /// Resolves a name with the system resolver. Blocks without a timeout.
-pub fn resolve(name: &str) -> Result<Vec<IpAddr>, String> {
+pub fn resolve(name: &str) -> io::Result<Vec<IpAddr>> {
     let found = (name, 0).to_socket_addrs();
     let found = found.map(|all| all.map(|at| at.ip()).collect());
     found.map_err(|error| {
         // Strip the standard library's prefix from the system's message.
         let message = error.to_string();
-        message.rsplit(": ").next().unwrap_or(&message).to_owned()
+        io::Error::new(
+            error.kind(),
+            message.rsplit(": ").next().unwrap_or(&message),
+        )
     })
 }
 
@@ -77,7 +77,7 @@ mod tests {
     fn the_system_resolver_returns_addresses_or_a_reason() {
         let local = resolve("localhost").unwrap();
         assert!(local.iter().all(IpAddr::is_loopback) && !local.is_empty());
-        let why = resolve("no-such-name.invalid").unwrap_err();
+        let why = resolve("no-such-name.invalid").unwrap_err().to_string();
         assert!(!why.is_empty() && !why.contains("failed to"), "{why}");
     }
 }

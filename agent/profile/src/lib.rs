@@ -20,7 +20,7 @@ mod tests;
 pub use failover::serve_locally;
 pub use join::{JoinCommand, Shell};
 pub use label::{NodeTemplate, Platform};
-pub use setting::{Setting, SettingError, SettingKind, assignment};
+pub use setting::{AssignmentError, Setting, SettingError, SettingKind, assignment};
 
 use std::fmt;
 use template::{Servers, Template};

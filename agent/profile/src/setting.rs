@@ -171,11 +171,14 @@ pub(super) fn values(
     }
 }
 
+/// An argument without `=`.
+#[derive(Debug, thiserror::Error)]
+#[error("use KEY=VALUE, for example nodes=node-1,node-2")]
+pub struct AssignmentError;
+
 /// Parses a `KEY=VALUE` command line argument.
-pub fn assignment(text: &str) -> Result<(String, String), &'static str> {
-    let (key, value) = text
-        .split_once('=')
-        .ok_or("use KEY=VALUE, for example nodes=node-1,node-2")?;
+pub fn assignment(text: &str) -> Result<(String, String), AssignmentError> {
+    let (key, value) = text.split_once('=').ok_or(AssignmentError)?;
     Ok((key.to_owned(), value.to_owned()))
 }
 

@@ -20,6 +20,17 @@ const MISSES: u32 = 3;
 /// Timeout of the network test.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Why the data plane fails its self-check.
+#[derive(Debug, thiserror::Error)]
+pub enum SelfCheckError {
+    #[error("the proxy does not respond on {at}: {error}")]
+    Listener { at: SocketAddr, error: io::Error },
+    #[error("not all proxy workers responded within {PROBE_TIMEOUT:?}")]
+    TimedOut,
+    #[error("proxy workers {0:?} are stalled")]
+    Stalled(Vec<usize>),
+}
+
 /// The state of the self-check.
 #[derive(Debug, Default)]
 pub(super) struct ProxyHealth {
@@ -35,7 +46,7 @@ impl ProxyHealth {
     }
 
     /// See [`super::Proxy::self_check`].
-    pub(super) async fn check(&self, shared: &Shared) -> Result<(), String> {
+    pub(super) async fn check(&self, shared: &Shared) -> Result<(), SelfCheckError> {
         if !self.listeners_answered.load(Relaxed) {
             let shed = shared.events().shed();
             // A shed connection is counted just after its reset, so recent shedding counts too.
@@ -47,14 +58,8 @@ impl ProxyHealth {
                 Ok(Ok(())) => self.listeners_answered.store(true, Relaxed),
                 // A full proxy still serves its sessions. The test is repeated later.
                 Ok(Err((_, error))) if is_full(&error) => {}
-                Ok(Err((at, error))) => {
-                    return Err(format!("the proxy does not respond on {at}: {error}"));
-                }
-                Err(_) => {
-                    return Err(format!(
-                        "not all proxy workers responded within {PROBE_TIMEOUT:?}"
-                    ));
-                }
+                Ok(Err((at, error))) => return Err(SelfCheckError::Listener { at, error }),
+                Err(_) => return Err(SelfCheckError::TimedOut),
             }
         }
         let late = late_workers(shared);
@@ -67,7 +72,7 @@ impl ProxyHealth {
         if misses < MISSES {
             return Ok(());
         }
-        Err(format!("proxy workers {late:?} are stalled"))
+        Err(SelfCheckError::Stalled(late))
     }
 
     /// Connects to the listeners until every worker has responded.

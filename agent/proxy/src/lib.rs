@@ -72,6 +72,7 @@ pub use ha_core::routing::proxy_stats::{
 pub use capacity::sessions_for;
 pub use events::ProxyEvent;
 pub use gate::WatchedGate;
+pub use health::SelfCheckError;
 pub use http::HEADERS_MAX;
 #[cfg(feature = "testing")]
 pub use http::passed_on;
@@ -270,7 +271,7 @@ impl Proxy {
     ///
     /// # Errors
     /// A worker was stalled in several consecutive calls, or the listeners fail their first test.
-    pub async fn self_check(&self) -> Result<(), String> {
+    pub async fn self_check(&self) -> Result<(), SelfCheckError> {
         self.health.check(&self.shared).await
     }
 

@@ -3,8 +3,8 @@
 use super::hooks::SharedDetails;
 use futures_util::stream::{self, StreamExt as _};
 use ha_api::context::Context;
-use ha_api::cross_checks::CrossChecks;
-use ha_check::OUTPUT_MAX;
+use ha_api::cross_checks::{CopyError, CrossChecks};
+use ha_check::{ActionError, OUTPUT_MAX};
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::{Instant, format_duration};
@@ -138,7 +138,7 @@ pub async fn check_consistency(
                     problem: String::new(),
                 },
                 Err(problem) => DigestReport {
-                    problem: problem.clone(),
+                    problem: problem.to_string(),
                     ..DigestReport::default()
                 },
             };
@@ -158,34 +158,29 @@ async fn read_copy(
     cx: &Context,
     files: &BTreeMap<String, PathBuf>,
     copy: &DigestSource,
-) -> Result<Vec<u8>, String> {
+) -> Result<Vec<u8>, CopyError> {
     match copy {
         DigestSource::File(name) => {
             let path = files.get(name).cloned();
-            let path =
-                path.ok_or_else(|| format!("[[file]] {name} is not defined in agent.toml"))?;
-            let reading = tokio::task::spawn_blocking(move || {
-                let content = file::read(&path);
-                let content = content.map_err(|error| format!("{}: {error}", path.display()))?;
-                if content.len() > FILE_MAX {
-                    return Err(format!("{}: the file is larger than 1 MiB", path.display()));
-                }
-                Ok(content)
-            });
-            reading.await.map_err(|error| error.to_string())?
+            let path = path.ok_or_else(|| CopyError::UndefinedFile(name.clone()))?;
+            let read = move || match file::read(&path) {
+                Ok(content) if content.len() > FILE_MAX => Err(CopyError::FileTooLarge(path)),
+                Ok(content) => Ok(content),
+                Err(error) => Err(CopyError::Unreadable { path, error }),
+            };
+            tokio::task::spawn_blocking(read).await?
         }
         DigestSource::Action(name) => {
-            let ran = cx.actions.run_with_output(name, &[], RUNS_WITHIN).await;
-            let ran = ran.map_err(|error| error.to_string())?;
-            let took = Duration::ZERO;
+            let ran = cx.actions.run_with_output(name, &[], RUNS_WITHIN).await?;
+            let (action, took) = (name.clone(), Duration::ZERO);
             let result = CheckResult { took, ..ran.result };
-            match result {
-                failed if !failed.passed() => Err(format!("action {name}: {failed}")),
-                _ if ran.stdout.len() >= OUTPUT_MAX => {
-                    Err(format!("action {name}: the output is larger than 64 KiB"))
-                }
-                _ => Ok(ran.stdout),
+            if !result.passed() {
+                return Err(ActionError::Failed { action, result }.into());
             }
+            if ran.stdout.len() >= OUTPUT_MAX {
+                return Err(CopyError::OutputTooLarge(action));
+            }
+            Ok(ran.stdout)
         }
     }
 }

@@ -58,7 +58,7 @@ impl HostCheck {
 impl SelfCheck for HostCheck {
     fn data_plane(&self) -> Boxed<Option<String>> {
         let proxy = self.proxy.clone();
-        Box::pin(async move { proxy.self_check().await.err() })
+        Box::pin(async move { proxy.self_check().await.err().map(|e| e.to_string()) })
     }
 
     fn obstacle(&self) -> Option<String> {

@@ -112,7 +112,8 @@ async fn several_workers_serve_one_port() {
         assert_eq!(read_all(&mut client).await, b"");
     }
     lab.wait_idle().await;
-    assert_eq!(lab.proxy.self_check().await, Ok(()));
+    let checked = lab.proxy.self_check().await;
+    assert!(checked.is_ok(), "{checked:?}");
 }
 
 /// The client has sent a job that the server has not read, and both have half-closed.

@@ -11,6 +11,7 @@ use ha_core::state::events::EventKind;
 use ha_core::state::stored_text::reword;
 use ha_core::state::{Facts, placement};
 use ha_os::dns::resolve;
+use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -128,7 +129,7 @@ async fn check_names(facts: &Facts) -> Vec<String> {
             let asking = tokio::task::spawn_blocking(move || resolve(&asked));
             let found = match tokio::time::timeout(CHECK_WITHIN, asking).await {
                 Ok(Ok(found)) => found,
-                _ => Err("no answer".to_owned()),
+                _ => Err(io::Error::new(io::ErrorKind::TimedOut, "no answer")),
             };
             name_problem(&facts.config, frontend, name, &found)
         })

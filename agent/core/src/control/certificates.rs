@@ -7,6 +7,7 @@ use crate::base::time::Timestamp;
 use crate::model::{CertificateRule, ClusterConfig, Frontend};
 use crate::state::placement::Placement;
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -87,7 +88,7 @@ pub fn name_problem(
     config: &ClusterConfig,
     frontend: &Frontend,
     name: &str,
-    found: &Result<Vec<IpAddr>, String>,
+    found: &Result<Vec<IpAddr>, impl Display>,
 ) -> Option<String> {
     let ours = config.virtual_ips.iter();
     let ours = ours.filter(|v| frontend.virtual_ips.contains(&v.name));

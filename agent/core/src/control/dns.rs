@@ -12,6 +12,7 @@ use crate::model::{ClusterConfig, VirtualIp};
 use crate::state::Facts;
 use crate::state::command::DnsAnswer;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -65,12 +66,13 @@ impl Lookups {
         &mut self,
         now: Instant,
         name: &str,
-        found: Result<Vec<IpAddr>, String>,
+        found: Result<Vec<IpAddr>, impl Display>,
         facts: &Facts,
     ) -> Option<DnsAnswer> {
         let lookup = self.0.get_mut(name)?;
         lookup.in_flight = false;
         let known = facts.dns.get(name);
+        let found = found.map_err(|error| error.to_string());
         let (address, why) = match found.and_then(|all| choose(&all, facts, name)) {
             Ok(address) => (Some(address), String::new()),
             Err(why) => (None, why),

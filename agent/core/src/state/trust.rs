@@ -43,11 +43,16 @@ impl fmt::Debug for Digest {
     }
 }
 
+/// A text that is not a [`Digest`].
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid fingerprint {0:?}: expected 64 hexadecimal digits")]
+pub struct ParseDigestError(String);
+
 impl FromStr for Digest {
-    type Err = String;
+    type Err = ParseDigestError;
     /// Parses 64 hexadecimal digits.
-    fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("invalid fingerprint {text:?}: expected 64 hexadecimal digits");
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let wrong = || ParseDigestError(text.to_owned());
         let digits: Vec<u8> = text
             .chars()
             .map(|c| c.to_digit(16).map(|d| d as u8))

@@ -54,7 +54,7 @@ impl Leader {
         let due = self.lookups.due(now, &facts);
         let name = due.first()?;
         assert!(self.lookups.due(now, &facts).is_empty(), "it is under way");
-        let found = found.map(<[_]>::to_vec).map_err(str::to_owned);
+        let found = found.map(<[_]>::to_vec);
         let news = self.lookups.answered(now, name, found, &facts);
         let written = news.is_some();
         if let Some(news) = news {
@@ -136,7 +136,7 @@ fn concurrent_lookups_are_limited_and_fair() {
     let mut in_flight = first;
     for second in 61..64 {
         for name in in_flight {
-            lookups.answered(at(second), &name, Ok(vec![ip(7)]), &facts);
+            lookups.answered(at(second), &name, Ok::<_, &str>(vec![ip(7)]), &facts);
         }
         in_flight = lookups.due(at(second), &facts);
         seen.extend(in_flight.iter().cloned());

@@ -168,7 +168,7 @@ async fn a_stalled_worker_fails_the_self_check_after_several_readings() {
     let looks: Vec<bool> = [proxy.self_check().await, proxy.self_check().await]
         .map(|look| look.is_ok())
         .to_vec();
-    let third = proxy.self_check().await.unwrap_err();
+    let third = proxy.self_check().await.unwrap_err().to_string();
     assert_eq!(looks, [true, true], "one late check is tolerated");
     assert!(third.contains("[0]"), "{third}");
     stuck.0.store(false, Relaxed);
