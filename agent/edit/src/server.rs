@@ -230,6 +230,25 @@ fn write(server: &mut Item, input: &Filled) -> Result<()> {
     Ok(())
 }
 
+/// The name of the backend's server that has the same location and port as `new`.
+fn same_place(draft: &Draft, backend: usize, new: &Item) -> Option<String> {
+    let table = &draft.document["backend"][backend];
+    let node = tree::text(new, "node");
+    names(table, "server")
+        .into_iter()
+        .enumerate()
+        .find_map(|(at, name)| {
+            let agrees = |key| tree::text(&table["server"][at], key) == tree::text(new, key);
+            if !agrees("port") {
+                None
+            } else if labelled_nodes(draft, backend, at).contains(&node) {
+                Some(format!("{name}-{node}"))
+            } else {
+                LOCATIONS.iter().all(|(_, key)| agrees(key)).then_some(name)
+            }
+        })
+}
+
 pub fn add(draft: &mut Draft, backend: &str, input: &Filled) -> Result<()> {
     let (index, name) = (draft.backend(backend)?, input.get("name"));
     if find(draft, index, name).is_ok() {
@@ -247,6 +266,9 @@ pub fn add(draft: &mut Draft, backend: &str, input: &Filled) -> Result<()> {
         draft.notes.push(format!("the new server has no health check, so it gets clients even while it is down: set a check for backend {backend}"));
     }
     write(&mut server, input)?;
+    if let Some(other) = same_place(draft, index, &server) {
+        draft.notes.push(format!("server {backend}/{other} is already on that machine and port, so the machine would get two shares of the clients"));
+    }
     tree::push(&mut draft.document["backend"][index], "server", server);
     Ok(())
 }

@@ -391,3 +391,23 @@ fn an_empty_user_removes_the_login_of_the_sender() {
     .unwrap();
     assert_eq!(config(&new.text).notifies[1].secret, None);
 }
+
+#[test]
+fn a_second_server_at_the_same_place_gets_a_note() {
+    for (place, port, existing) in [
+        (("node", "node-1"), "", Some("s-node-1")),
+        (("host", "10.0.0.9"), "", Some("old")),
+        (("label", "app"), "", Some("s")),
+        (("node", "node-1"), "516", None),
+        (("host", "10.0.0.7"), "", None),
+    ] {
+        let values = [("name", "new"), place, ("port", port)];
+        let notes = edit(SITE, &add_server("b"), &values)
+            .unwrap()
+            .notes_with(&[]);
+        assert_eq!(notes.len(), usize::from(existing.is_some()), "{place:?}");
+        if let Some(name) = existing {
+            assert!(notes[0].contains(&format!("b/{name} ")), "{notes:?}");
+        }
+    }
+}
