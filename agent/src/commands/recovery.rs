@@ -10,6 +10,7 @@ use ha_bootstrap::recover::StoppedNode;
 use ha_bootstrap::{JoinOutcome, staging};
 use ha_config::AgentConfig;
 use ha_core::base::text::printable;
+use ha_core::base::units::count;
 use ha_core::model::ClusterConfig;
 use ha_os::wall_now;
 use ha_setup::preflight::{PreflightContext, PreflightStage};
@@ -94,9 +95,10 @@ pub fn export(args: &ExportArgs, output: Output) -> Result<(), BoxError> {
     }
     let passphrase = passphrase::ask(args.passphrase_file.as_deref(), true)?;
     let bindings = ha_bootstrap::export::export(&stopped, &args.file, &passphrase)?;
+    let sessions = count(bindings as u64, "sticky session");
     let end = stopped.disk.end();
     let message = format!(
-        "wrote {} from the data of {}, with {bindings} sticky sessions: {end}. Later changes on other nodes are not included",
+        "wrote {} from the data of {}, with {sessions}: {end}. Later changes on other nodes are not included",
         args.file.display(),
         agent.name
     );
@@ -152,12 +154,12 @@ pub async fn recover(args: RecoverArgs, output: Output) -> Result<(), BoxError> 
     let done = stopped.recover(&agent, id).await?;
     let others: Vec<String> = others.into_iter().collect();
     let mut message = format!(
-        "recovered cluster {cluster} as generation {}, with {} ({}) as its only member and {} sticky sessions\nchanges made after {at} (Raft log index {index}) are lost\nthe previous data is in {}\nnext: {}\nthen run `ha-agent rejoin` on {}, with \
+        "recovered cluster {cluster} as generation {}, with {} ({}) as its only member and {}\nchanges made after {at} (Raft log index {index}) are lost\nthe previous data is in {}\nnext: {}\nthen run `ha-agent rejoin` on {}, with \
          a token from `ha-cli token create --replace NAME` on this node, which also prints the command for a new machine\nwarning: until they have rejoined, do not start their agents while this node is off or unreachable, or they could cause a split brain",
         done.identity.generation,
         agent.name,
         done.identity.node_id,
-        done.bindings,
+        count(done.bindings as u64, "sticky session"),
         done.kept.display(),
         start_command(&config),
         others.join(", ")

@@ -7,8 +7,7 @@ use ha_config::{Problems, parse_cluster};
 
 const QUESTION: &str = "Should the last running server keep serving if all others fail? A split network can then have the virtual IP on two servers [y/N]";
 const TABLE: &str = "\n[cluster]\n";
-const SERVE: &str =
-    "on_quorum_loss = \"serve\"             # the last running server keeps serving\n";
+const SERVE: &str = "on_quorum_loss = \"serve\"             # with \"serve\", the last running server keeps serving\n";
 
 /// `--yes` suppresses the question, because a script may run on a terminal.
 pub(super) fn choose(

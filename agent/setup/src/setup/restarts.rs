@@ -9,7 +9,7 @@ pub(super) fn notes(request: &Request, config: &AgentConfig) -> Vec<String> {
         let services = config.actions.iter().filter_map(|a| a.service.as_ref());
         let note = |service| {
             format!(
-                "the agent may RESTART the service {service} within seconds, here and on other nodes, to update its list of servers"
+                "the agent may RESTART the service {service} right after setup, here and on other nodes, to update its list of servers"
             )
         };
         return services.map(note).collect();
@@ -23,7 +23,7 @@ pub(super) fn notes(request: &Request, config: &AgentConfig) -> Vec<String> {
         };
         let file = config.files.iter().find(|file| file.name == hook.file);
         if let Some(file) = file.filter(|_| request.labels.contains(&hook.label)) {
-            notes.push(format!("the agent will edit {} and {does} within seconds, if its list of {} servers is out of date", file.path.display(), hook.of));
+            notes.push(format!("the agent will edit {} and {does} right after setup or when other nodes have finished, if its list of {} servers is out of date", file.path.display(), hook.of));
         }
         let was_listed = request
             .predecessor()

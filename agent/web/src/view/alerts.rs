@@ -64,7 +64,7 @@ fn card(frame: Frame<'_>, channel: &NotifyInfo) -> Markup {
                     (hidden("token", frame.token)) (hidden("name", &channel.name))
                     button { "Send a test" }
                     @if allows(frame, Access::Admin) {
-                        a.button href={ "/edit/channel?name=" (encoded(&channel.name)) } { "Change" }
+                        a.button href={ "/edit/channel?name=" (encoded(&channel.name)) } { "Edit" }
                     }
                 }
             }

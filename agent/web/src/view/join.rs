@@ -53,7 +53,7 @@ pub fn form(frame: Frame<'_>, form: &JoinForm<'_>) -> Markup {
                 ul {
                     li { "The new machine gets the name, labels and admin state of " (replaced) "." }
                     @for server in servers { li { "It takes over the server " (server.path()) "." } }
-                    li { "Power the old machine off first, or stop its agent. It cannot return afterwards." }
+                    li { "Power the old machine off first, or stop its agent. It can return only by rejoining." }
                 }
             }
             @if status.nodes.iter().all(|node| node.name != replaced) {
