@@ -4,6 +4,8 @@
 mod failures;
 mod sessions;
 
+pub use sessions::PENDING_FILE;
+
 use crate::context::Context;
 use crate::error::{ErrorKind, RequestError, trust_error};
 use crate::trust::{message_reply, parse_access, propose_revoking};

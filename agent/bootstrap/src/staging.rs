@@ -24,7 +24,7 @@ const MARKER: &str = "switch.json";
 const LOCK: &str = "switch.lock";
 
 /// The files that belong to the node. The disk failure marker is absent: it belongs to the disk.
-const NODE_FILES: [&str; 7] = [
+const NODE_FILES: [&str; 8] = [
     "identity.json",
     "keyring.json",
     "version.json",
@@ -32,6 +32,8 @@ const NODE_FILES: [&str; 7] = [
     "snapshot",
     "snapshot.new",
     "log",
+    // These sessions must not reach a later generation.
+    ha_api::sign_in::PENDING_FILE,
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -293,6 +295,15 @@ mod tests {
         let name = kept.file_name().unwrap().to_str().unwrap().to_owned();
         assert_eq!(name, "before-20270115T080000123Z");
         assert_eq!(files(dir.path()), after(&OLD, &NEW, &name));
+    }
+
+    /// The agent would load them, and have the new generation record them as open sessions.
+    #[test]
+    fn pending_sign_ins_stay_with_the_previous_node() {
+        let dir = staged(&["identity.json", "pending-sign-ins"], &NEW);
+        let kept = commit(dir.path(), NOW).unwrap();
+        assert!(!dir.path().join("pending-sign-ins").exists());
+        assert!(kept.join("pending-sign-ins").exists());
     }
 
     #[test]

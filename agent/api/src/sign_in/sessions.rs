@@ -26,7 +26,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The pending sessions as a `RecordSignInsRequest`. The file exists only while there are any.
-const FILE: &str = "pending-sign-ins";
+pub const PENDING_FILE: &str = "pending-sign-ins";
 /// How long a browser waits for another member, or for the disk.
 const WITHIN: Duration = Duration::from_secs(2);
 
@@ -53,7 +53,7 @@ impl Sessions {
             members: Members::new(cx.clone()),
             cx,
             pending: Mutex::default(),
-            file: data_dir.join(FILE),
+            file: data_dir.join(PENDING_FILE),
             saved: Arc::new(Some(Vec::new()).into()),
         }
     }
