@@ -166,6 +166,7 @@ impl StoppedNode {
         write_first_keyring(&staged, &identity, &authority, seal, 0, lifetime)?;
         let generation = NewGeneration {
             node: &config.name,
+            id: me,
             reason: "recovered with `ha-agent recover --alone`",
             data_from: self.disk.last_at,
             now: wall_now(),

@@ -72,6 +72,7 @@ pub async fn restore(
     let term = owner.map_or(0, |h| h.epoch.0);
     let generation = NewGeneration {
         node: &config.name,
+        id: me,
         reason: "restored from a backup with `ha-agent restore`",
         data_from: backup.made,
         now: ha_os::wall_now(),

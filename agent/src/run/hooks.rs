@@ -239,7 +239,8 @@ impl ManagedFiles {
             self.save_managed(&ours)?;
             let replaced = file::replace(&file.path, &old, &edited.content, &self.undo_path(file));
             replaced.map_err(|e| format!("{}: {e}", file.path.display()))?;
-            tracing::info!(hook = %hook.name, file = %file.path.display(), "hook updated the file:\n{}", edited.diff);
+            let changes = Vec::from_iter(edited.diff.lines());
+            tracing::info!(hook = %hook.name, file = %file.path.display(), ?changes, "hook updated the file");
         }
         ours.insert(hook.name.clone(), edited.ours);
         self.save_managed(&ours)

@@ -61,25 +61,32 @@ pub(super) async fn run(ctx: &mut Context, command: HooksCommand) -> Result<Exit
 fn table(hooks: &[HookStatus]) -> Table {
     let mut table = Table::new(&["HOOK", "LISTED NODES", "NODE", "FILE", "STATE"]);
     for hook in hooks {
-        if hook.nodes.is_empty() {
+        let mut row = |node: &str, state: String, tint| {
             table.row([
                 hook.name.as_str().into(),
                 hook.named.join(", ").into(),
-                "-".into(),
+                node.into(),
                 hook.file.as_str().into(),
-                Cell::tinted(why_no_nodes(hook).to_owned(), Tint::Bad),
+                Cell::tinted(state, tint),
             ]);
+        };
+        if hook.nodes.is_empty() {
+            row("-", why_no_nodes(hook).to_owned(), Tint::Bad);
+        }
+        if !hook.stopped.is_empty() && hook.nodes.iter().all(|n| n.node != hook.turn) {
+            let node = format!("{} (removed)", hook.turn);
+            row(&node, format!("stopped: {}", hook.stopped), Tint::Bad);
         }
         for node in &hook.nodes {
             let is_turn = hook.turn == node.node;
-            let (state, tint) = if !node.heard {
+            let (state, tint) = if is_turn && !hook.stopped.is_empty() {
+                (format!("stopped: {}", hook.stopped), Tint::Bad)
+            } else if !node.heard {
                 ("no data".to_owned(), Tint::Held)
             } else if !node.trouble.is_empty() {
                 (node.trouble.clone(), Tint::Bad)
             } else if is_turn && hook.under_way {
                 ("updating".to_owned(), Tint::Held)
-            } else if is_turn && !hook.stopped.is_empty() {
-                (format!("stopped: {}", hook.stopped), Tint::Bad)
             } else if node.differs.is_empty() {
                 ("up to date".to_owned(), Tint::Good)
             } else if !hook.awaited.is_empty() {
@@ -89,13 +96,7 @@ fn table(hooks: &[HookStatus]) -> Table {
                 let lines = node.differs.lines().count();
                 (format!("differs by {lines} lines"), Tint::Held)
             };
-            table.row([
-                hook.name.as_str().into(),
-                hook.named.join(", ").into(),
-                node.node.as_str().into(),
-                hook.file.as_str().into(),
-                Cell::tinted(state, tint),
-            ]);
+            row(&node.node, state, tint);
         }
     }
     table
@@ -124,4 +125,29 @@ fn preview(hook: &HookStatus) -> String {
         text.push_str(&format!("== {} {}\n{what}", node.node, hook.file));
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::paint::Painter;
+    use ha_proto::control::HookNode;
+
+    #[test]
+    fn a_stop_is_shown_at_an_unreachable_or_removed_node() {
+        for turn in ["node-1", "node-2"] {
+            let hook = HookStatus {
+                turn: turn.into(),
+                stopped: "timeout".into(),
+                nodes: vec![HookNode {
+                    node: "node-1".into(),
+                    ..HookNode::default()
+                }],
+                ..HookStatus::default()
+            };
+            let text = table(&[hook]).render(Painter::plain());
+            let stops = Vec::from_iter(text.lines().filter(|l| l.contains("stopped: timeout")));
+            assert!(matches!(stops[..], [line] if line.contains(turn)), "{text}");
+        }
+    }
 }

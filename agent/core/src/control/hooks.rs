@@ -203,18 +203,19 @@ fn next_step<'a>(
         return None;
     }
     let turn = now.0.max(last.map_or(0, |t| t.turn) + 1);
-    if let Some(last) = last.filter(|t| t.again && is_written_on(facts, hook, t.node)) {
-        let node = last.node;
-        return Some(HookCommand::Begin { turn, node });
-    }
     if unchanged < SETTLE_TIME {
         return None;
+    }
+    // Removing a node that is about to rejoin would restart the application twice for nothing.
+    let keeps_lines = !awaited_nodes(facts, hook).is_empty();
+    if let Some(last) = last.filter(|t| t.again && is_written_on(facts, hook, t.node)) {
+        let node = last.node;
+        let waits = keeps_lines && of_hook(node).is_none_or(HookReport::removes_lines);
+        return (!waits).then_some(HookCommand::Begin { turn, node });
     }
     // A label that no node has is probably a typo, so do not empty the files.
     with_label(facts, &hook.of).first()?;
     let mut written = with_label(facts, &hook.label).into_iter();
-    // Removing a node that is about to rejoin would restart the application twice for nothing.
-    let keeps_lines = !awaited_nodes(facts, hook).is_empty();
     let is_due = |s: &HookReport| !(s.differs.is_empty() || keeps_lines && s.removes_lines());
     let differs = |id| of_hook(id).is_some_and(is_due);
     let (next, _) = written.find(|(m, _)| differs(m.id))?;

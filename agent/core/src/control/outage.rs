@@ -351,7 +351,8 @@ impl Observation<'_> {
             let stopped = facts.hooks.get(name).filter(|t| !t.failed.is_empty());
             let mut is_planned = stopped.is_none();
             let mut faults = Vec::from_iter(stopped.map(|turn| {
-                let (node, why) = (facts.node_name(turn.node), &turn.failed);
+                let (member, why) = (facts.members.get(&turn.node), &turn.failed);
+                let node = member.map_or("a former member", |m| &m.name);
                 format!("stopped at {node}: {why} (resume with `ha-cli hooks run {name}`)")
             }));
             for (node, report) in self.heard().filter(|(n, _)| is_written_on(facts, hook, *n)) {

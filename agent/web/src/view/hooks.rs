@@ -17,6 +17,11 @@ pub(super) fn hooks(snapshot: &Snapshot) -> Markup {
                 td data-label="File" { (hook.file) }
                 td data-label="Listed nodes" { (hook.named.join(", ")) }
             } }
+            @if !hook.stopped.is_empty() && hook.nodes.iter().all(|n| n.node != hook.turn) { tr {
+                th scope="row" { (hook.name) }
+                td data-label="Node" { (hook.turn) " (removed)" }
+                td.wide data-label="State" colspan="3" { strong.bad { "stopped: " (prose(&hook.stopped)) } }
+            } }
             @if hook.nodes.is_empty() { tr {
                 th scope="row" { (hook.name) }
                 td.quiet colspan="4" {

@@ -4,8 +4,8 @@ use super::*;
 use crate::base::id::ServerId;
 use crate::model::ClusterConfig;
 use crate::model::check::HealthReason;
-use crate::state::ClusterState;
 use crate::state::hooks::HookTurn;
+use crate::state::{ClusterState, NewGeneration};
 use crate::testing::{apply_at, backend, configure, health_change, member, node, server};
 
 const WAIT: Duration = Duration::from_secs(300);
@@ -54,15 +54,7 @@ fn round() -> Round {
 #[test]
 fn a_node_awaited_after_a_recovery_stays_in_the_files() {
     let mut round = round();
-    let facts = Box::new((*round.state.facts).clone());
-    let member = Member {
-        id: node(11),
-        ..member(1)
-    };
-    round.state = ClusterState::default();
-    let was = node(1);
-    round.apply(Command::Recover { facts, was, member });
-    round.reported(11).node_labels = round.reported(1).node_labels.clone();
+    round.continue_on(1, false);
     round.says(11, "-serverIP2=10.0.0.2\n");
     assert_eq!(round.step(), None, "node-2 is expected back");
     let waiting = round.state.clone();
@@ -76,7 +68,74 @@ fn a_node_awaited_after_a_recovery_stays_in_the_files() {
     assert_eq!(round.begins(), Some(node(11)), "node-3 is not listed");
 }
 
+#[test]
+fn an_interrupted_turn_is_repeated_once_it_removes_no_awaited_node() {
+    for from_backup in [false, true] {
+        let mut round = round();
+        round.begins();
+        round.continue_on(1, from_backup);
+        assert_eq!(round.step(), None, "the file has not been inspected");
+        round.says(11, "-serverIP2=10.0.0.2\n");
+        assert_eq!(round.step(), None, "node-2 is expected back");
+        round.apply(Command::AddMember(Member {
+            id: node(12),
+            ..member(2)
+        }));
+        round.says(11, "");
+        assert_eq!(
+            round.begins(),
+            Some(node(11)),
+            "the action may not have run"
+        );
+    }
+}
+
+#[test]
+fn the_turn_of_a_lost_node_does_not_block_the_next_generation() {
+    for from_backup in [false, true] {
+        let mut round = round();
+        round.begins();
+        round.continue_on(2, from_backup);
+        round.says(11, "+serverIP2=10.0.0.2\n");
+        assert_eq!(round.begins(), Some(node(11)));
+    }
+}
+
+#[test]
+fn a_stopped_rollout_stays_stopped_at_the_recovered_node() {
+    let mut round = round();
+    round.begins();
+    round.ends(1, "no licence");
+    round.step();
+    round.continue_on(1, false);
+    round.says(11, "+serverIP2=10.0.0.2\n");
+    assert_eq!((round.step(), round.turn().node), (None, node(11)));
+}
+
 impl Round {
+    /// Recovers or restores the cluster on node `i`, whose id becomes 11.
+    fn continue_on(&mut self, i: u8, from_backup: bool) {
+        let mut facts = Box::new((*self.state.facts).clone());
+        let (was, now) = (node(i), Timestamp(self.now));
+        let member = Member {
+            id: node(11),
+            ..member(i)
+        };
+        let generation = NewGeneration {
+            node: &member.name,
+            id: member.id,
+            reason: "",
+            data_from: now,
+            now,
+        };
+        generation.prepare(&mut facts);
+        self.state = ClusterState::default();
+        self.apply(match from_backup {
+            true => Command::Restore { facts, member },
+            false => Command::Recover { facts, was, member },
+        });
+        self.reported(11).node_labels = self.reported(i).node_labels.clone();
+    }
     fn reported(&mut self, i: u8) -> &mut NodeDetails {
         self.reported.entry(node(i)).or_default()
     }

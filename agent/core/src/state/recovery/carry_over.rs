@@ -2,7 +2,7 @@
 //!
 //! This runs once, before the state is written to the new Raft log, and is no part of `apply`.
 
-use crate::base::id::Epoch;
+use crate::base::id::{Epoch, NodeId};
 use crate::base::time::Timestamp;
 use crate::model::check::HealthReason;
 use crate::state::command::{Command, HealthChange};
@@ -15,6 +15,8 @@ use std::sync::Arc;
 pub struct NewGeneration<'a> {
     /// The name of its only member.
     pub node: &'a str,
+    /// That member's new id.
+    pub id: NodeId,
     /// The reason in the failover report.
     pub reason: &'a str,
     /// The time of the newest change in the carried state.
@@ -24,8 +26,9 @@ pub struct NewGeneration<'a> {
 
 impl NewGeneration<'_> {
     /// Adds a failover report for the outage, and forgets which servers were up, so that the first
-    /// failed check takes a server down.
+    /// failed check takes a server down. Also carries the hook rollouts over.
     pub fn prepare(&self, facts: &mut Facts) {
+        self.carry_hook_turns(facts);
         Arc::make_mut(&mut facts.health).retain(|_, health| !health.up);
         let owner = facts.owner.as_ref().map(|h| facts.node_name(h.node));
         let subject = FailoverSubject::Owner {
@@ -52,6 +55,19 @@ impl NewGeneration<'_> {
         let reports = Arc::make_mut(&mut facts.failovers);
         reports.begin(self.now, subject);
         reports.set_timeline(reports.last, &timeline);
+    }
+
+    /// Ends the open turns, whose node ids are about to be banned. This node keeps its turns under
+    /// its new id, and repeats an interrupted one, because the action may not have run.
+    fn carry_hook_turns(&self, facts: &mut Facts) {
+        let was = facts.member_named(self.node).map(|member| member.id);
+        for turn in Arc::make_mut(&mut facts.hooks).values_mut() {
+            if Some(turn.node) == was {
+                turn.node = self.id;
+                turn.again |= turn.ended.is_none();
+            }
+            turn.ended.get_or_insert(self.now);
+        }
     }
 
     /// The command that marks the checked servers of all other nodes down. Those nodes are powered

@@ -122,6 +122,7 @@ fn a_new_generation_reports_the_outage_and_distrusts_old_health() {
     apply(&mut before, Command::Health(vec![up(1), up(2)])).unwrap();
     let generation = super::NewGeneration {
         node: "node-2",
+        id: node(12),
         reason: "recovered",
         data_from: Timestamp(1000),
         now: Timestamp(9000),
