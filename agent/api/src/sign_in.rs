@@ -4,7 +4,7 @@
 mod failures;
 mod sessions;
 
-pub use sessions::PENDING_FILE;
+pub use sessions::{PENDING_FILE, copy_pending_as_ended};
 
 use crate::context::Context;
 use crate::error::{ErrorKind, RequestError, trust_error};

@@ -11,6 +11,7 @@
 //!
 //! Everything stays inside the directory, which may be a mount point or have a read-only parent.
 
+use ha_api::sign_in::{PENDING_FILE, copy_pending_as_ended};
 use ha_core::base::time::Timestamp;
 use ha_trust::keyring::write_private;
 use serde::{Deserialize, Serialize};
@@ -32,8 +33,7 @@ const NODE_FILES: [&str; 8] = [
     "snapshot",
     "snapshot.new",
     "log",
-    // These sessions must not reach a later generation.
-    ha_api::sign_in::PENDING_FILE,
+    PENDING_FILE,
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +64,9 @@ pub fn stage(data_dir: &Path) -> io::Result<PathBuf> {
 /// # Errors
 /// An I/O error. [`finish`] then resumes the swap.
 pub fn commit(data_dir: &Path, now: Timestamp) -> io::Result<PathBuf> {
-    ha_os::fs::sync_directory(&data_dir.join(STAGING))?;
+    let next = data_dir.join(STAGING);
+    copy_pending_as_ended(data_dir, &next, now)?;
+    ha_os::fs::sync_directory(&next)?;
     let stamp: String = now
         .to_string()
         .chars()
@@ -297,13 +299,44 @@ mod tests {
         assert_eq!(files(dir.path()), after(&OLD, &NEW, &name));
     }
 
-    /// The agent would load them, and have the new generation record them as open sessions.
+    /// No session may stay open, and the cluster has yet to record the sign-outs and sign-ins.
     #[test]
-    fn pending_sign_ins_stay_with_the_previous_node() {
-        let dir = staged(&["identity.json", "pending-sign-ins"], &NEW);
+    fn pending_sessions_reach_the_new_node_as_ended() {
+        use ha_proto::{Message as _, control as pb};
+        let encoded = |ends: [Option<u64>; 3]| {
+            let session = |(ended_ms, expires_ms)| pb::SignInSession {
+                ended_ms,
+                expires_ms,
+                ..Default::default()
+            };
+            let sessions = ends
+                .into_iter()
+                .zip([u64::MAX, u64::MAX, 7])
+                .map(session)
+                .collect();
+            pb::RecordSignInsRequest {
+                sessions,
+                ..Default::default()
+            }
+            .encode_to_vec()
+        };
+        let dir = staged(&OLD, &NEW);
+        let file = dir.path().join(PENDING_FILE);
+        fs::write(&file, encoded([None, Some(5), None])).unwrap();
+        commit(dir.path(), NOW).unwrap();
+        assert_eq!(
+            fs::read(file).ok(),
+            Some(encoded([Some(NOW.0), Some(5), Some(7)]))
+        );
+    }
+
+    #[test]
+    fn corrupt_pending_sessions_do_not_block_the_swap() {
+        let dir = staged(&OLD, &NEW);
+        fs::write(dir.path().join(PENDING_FILE), [0xff]).unwrap();
         let kept = commit(dir.path(), NOW).unwrap();
-        assert!(!dir.path().join("pending-sign-ins").exists());
-        assert!(kept.join("pending-sign-ins").exists());
+        assert!(!dir.path().join(PENDING_FILE).exists());
+        assert!(kept.join(PENDING_FILE).exists());
     }
 
     #[test]

@@ -20,6 +20,7 @@ use ha_proto::{Message as _, control as pb};
 use ha_trust::keyring::write_private;
 use ha_web::SESSION_TTL;
 use std::collections::BTreeMap;
+use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -296,6 +297,25 @@ impl Sessions {
         }
         Ok(())
     }
+}
+
+/// Copies the pending sessions to the data directory of a node's successor, and ends the open ones.
+/// A recovery ends all sessions, but the cluster must still record these. Like the agent, this
+/// function ignores an unreadable file.
+///
+/// # Errors
+/// The copy cannot be written.
+pub fn copy_pending_as_ended(from: &Path, to: &Path, now: Timestamp) -> io::Result<()> {
+    let bytes = std::fs::read(from.join(PENDING_FILE)).ok();
+    let Some(mut all) = bytes.and_then(|b| pb::RecordSignInsRequest::decode(&b[..]).ok()) else {
+        return Ok(());
+    };
+    for session in &mut all.sessions {
+        session
+            .ended_ms
+            .get_or_insert(now.0.min(session.expires_ms));
+    }
+    write_private(&to.join(PENDING_FILE), &all.encode_to_vec())
 }
 
 fn encode(Pending { record, by, .. }: &Pending) -> pb::SignInSession {
