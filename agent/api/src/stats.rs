@@ -78,10 +78,11 @@ impl StatsService {
             .ask(move |c| (ControllerStatus::of(now, c), c.availability()));
         let snapshot = snapshot.await;
         drop(turn);
-        let (snapshot, outages) =
+        let (mut snapshot, outages) =
             snapshot.ok_or_else(|| RequestError::unavailable("the agent is stopping"))?;
         let checks = self.cx.ask_per_server(|c, id| Some(c.check_snapshot(id)));
         let checks = checks.await;
+        snapshot.survivor_changes = self.cx.survivor_changes().await;
         let facts = &self.cx.consensus.facts();
         let counters = self.counters.totals(of.as_ref().map(|m| m.id)).await;
         let sources = StatsSources {
@@ -242,7 +243,12 @@ impl StatsSources<'_> {
         let [check_health, check_rise, check_fall] =
             checks.health.filter(|_| checked).unwrap_or_default();
         let health = self.facts.health.get(&place.id);
-        let down_since = health.filter(|h| !h.up).map(|h| h.since);
+        let down_since = match self.snapshot.survivor_changes.get(&place.id) {
+            Some(at) => {
+                (self.snapshot.overlay.health.get(&place.id) == Some(&false)).then_some(*at)
+            }
+            None => health.filter(|h| !h.up).map(|h| h.since),
+        };
         let down_now = down_since.map_or(Duration::ZERO, |at| self.now.saturating_since(at));
         let tracked = place.server.track.as_ref();
         let drains = s.status.starts_with("DRAIN");

@@ -80,6 +80,7 @@ impl StatusService {
     ) -> Result<pb::StatusReply, RequestError> {
         let (now, mut snapshot, old) = self.cx.status_and_staleness().await?;
         snapshot.checks = self.cx.check_statuses().await;
+        snapshot.survivor_changes = self.cx.survivor_changes().await;
         let applied = self.cx.consensus.read();
         let (facts, counters) = (&applied.facts, self.counters.totals(None).await);
         let mut conditions = self.outages.observe(now, facts, &snapshot).await;
@@ -407,8 +408,9 @@ pub(crate) fn server_status(
     let forced = adjusted.forced.as_ref();
     let throttle = snapshot.overlay.grown.get(&id).copied();
     let checks = snapshot.checks.get(&id);
+    let changed = snapshot.survivor_changes.get(&id).copied();
     let since = [
-        health.map_or(0, |h| h.since.0),
+        changed.or(health.map(|h| h.since)).map_or(0, |at| at.0),
         standing.order.since.0,
         forced.map_or(0, |f| f.since.0),
     ];

@@ -7,6 +7,7 @@ use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::units::millis;
 use ha_core::control::controller::{Controller, FaultTolerance, NodeReport, RaftRole, RaftStatus};
+use ha_core::control::failover_report::ClockReading;
 use ha_core::control::lease::VoterSets;
 use ha_core::control::outage::serving_without_quorum;
 use ha_core::control::quorum_advice::{Survey, advise};
@@ -142,6 +143,17 @@ impl Context {
                 .unwrap_or_default(),
             false => Overlay::default(),
         }
+    }
+
+    /// When a survivor's checks last changed each server's health. Empty on any other node.
+    pub(crate) async fn survivor_changes(&self) -> BTreeMap<ServerId, Timestamp> {
+        if !self.is_survivor() {
+            return BTreeMap::new();
+        }
+        let changes = self.ask_per_server(Controller::health_changed_at).await;
+        let (boot, wall) = (self.env.clock.now(), self.env.clock.wall());
+        let dated = |(id, at)| (id, ClockReading { boot, wall }.wall_at(at));
+        changes.into_iter().map(dated).collect()
     }
 
     /// The error for a request that found no leader. Nothing was changed.
@@ -303,6 +315,8 @@ pub(crate) struct ControllerStatus {
     pub(crate) reports: BTreeMap<NodeId, NodeReport>,
     /// Filled in by [`Context::check_statuses`] where it is needed.
     pub(crate) checks: BTreeMap<ServerId, (String, String, bool)>,
+    /// Filled in by [`Context::survivor_changes`] where it is needed.
+    pub(crate) survivor_changes: BTreeMap<ServerId, Timestamp>,
     pub(crate) overlay: Overlay,
     pub(crate) successor: Option<NodeId>,
     /// Built lazily and off the driver's thread, because it takes milliseconds with many servers.
@@ -348,6 +362,7 @@ impl ControllerStatus {
                 .filter_map(|id| Some((*id, c.report_of(*id)?.clone())))
                 .collect(),
             checks: BTreeMap::new(),
+            survivor_changes: BTreeMap::new(),
             successor: c.best_successor(),
             drain_successor: c.drain_successor(),
             local_connections: c.local_connections(),

@@ -4,6 +4,7 @@ use crate::data_plane::DataPlane;
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
+use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
 use ha_core::model::check::{CheckResult, Probe};
 use ha_core::model::{Member, VirtualIp};
 use ha_core::routing::proxy_stats::{ProxyCounters, SessionFilter, SessionInfo};
@@ -163,6 +164,14 @@ impl Addresses for Machine {
     }
 
     fn announce(&self) {}
+
+    fn query_segment(&self, _: SegmentQuery) -> Boxed<SegmentAnswer> {
+        Box::pin(std::future::ready(SegmentAnswer {
+            is_live: true,
+            vip_answered: vip_owner().is_some_and(|owner| owner != self.member.id),
+            ..SegmentAnswer::default()
+        }))
+    }
 
     fn fence_minimum(&self) -> Duration {
         *self.fence_minimum.lock().unwrap()

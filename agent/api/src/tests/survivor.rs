@@ -1,4 +1,4 @@
-//! A survivor's sticky sessions on their way into the Raft log.
+//! A survivor's status, and its sticky sessions on their way into the Raft log.
 
 use super::*;
 use ha_core::base::time::Timestamp;
@@ -44,5 +44,28 @@ async fn sticky_sessions_outlive_a_leader_that_acknowledged_and_could_not_commit
         assert_eq!(node.read().stick.len(), 1);
         // No local copy remains.
         assert_eq!(node.sticky_sessions(), node.read().stick);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_survivor_dates_the_changes_that_it_cannot_commit() {
+    let site = SITE.replace(r#"voter_timeout = "10s""#, r#"on_quorum_loss = "serve""#);
+    let mut cluster = TestCluster::start(3, &site).await;
+    cluster.set_failing([10, 0, 1, 1].into(), true);
+    sleep(Duration::from_secs(60)).await;
+    cluster.kill(1).await;
+    cluster.kill(2).await;
+    cluster.wait_for_status(3, |s| s.survivor == "node-3").await;
+    for (state, downtime_s) in [("UP", 0), ("DOWN", 10)] {
+        cluster.set_failing([10, 0, 1, 1].into(), state == "DOWN");
+        let has_changed = |s: &pb::StatusReply| s.servers[0].status == state;
+        cluster.wait_for_status(3, has_changed).await;
+        sleep(Duration::from_millis(10_500)).await;
+        let stats = cluster.admin(3).stats(pb::StatsRequest::default()).await;
+        let stats = stats.unwrap().into_inner();
+        let since_ms = cluster.status(3).await.servers[0].since_ms;
+        assert_eq!((stats.at_ms - since_ms) / 1000, 10, "{state}");
+        let row = &stats.backends[0].servers[0];
+        assert_eq!((row.changed_s, row.downtime_s), (10, downtime_s));
     }
 }

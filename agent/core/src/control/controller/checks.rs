@@ -261,6 +261,11 @@ impl Checks {
         self.watched.iter().map(|(id, w)| (*id, w.up)).collect()
     }
 
+    /// When this node's verdict on a server last changed.
+    pub fn changed_at(&self, server: ServerId) -> Option<Instant> {
+        self.watched.get(&server)?.changed_at
+    }
+
     /// The status and last check result, in HAProxy's format.
     pub fn words(&self, server: ServerId) -> Option<(String, String)> {
         let watched = self.watched.get(&server)?;
@@ -384,6 +389,7 @@ struct CheckedServer {
     /// The last verdict. With `warms`, the server is down only because it is warming up.
     up: bool,
     warms: bool,
+    changed_at: Option<Instant>,
     /// When the last verdict was proposed.
     proposed_at: Option<Instant>,
     warmup: Duration,
@@ -440,7 +446,9 @@ impl CheckedServer {
         let is_overdue = |at| now.saturating_since(at) > RETRY_INTERVAL;
         let was_lost = self.proposed_at.is_some_and(is_overdue)
             && facts.health.get(&server).map(|stored| stored.up) != Some(up);
-        if (up, warms) == (self.up, self.warms) && !was_lost {
+        if (up, warms) != (self.up, self.warms) {
+            self.changed_at = Some(now);
+        } else if !was_lost {
             return None;
         }
         (self.up, self.warms, self.proposed_at) = (up, warms, Some(now));
@@ -552,6 +560,7 @@ fn checked_server(
         },
         up: known.map_or(init.is_up(), |h| h.up),
         warms: known.is_some_and(|h| h.warms),
+        changed_at: None,
         proposed_at: None,
         warmup: place.server.warmup,
         warm_at: None,

@@ -60,6 +60,11 @@ impl Controller {
         Some((status, last, self.health.checks().is_silent(server)))
     }
 
+    /// When this node's checks last changed a server's health.
+    pub fn health_changed_at(&self, server: ServerId) -> Option<Instant> {
+        self.health.checks().changed_at(server)
+    }
+
     /// This node's check counters and last result for a server.
     pub fn check_snapshot(&self, server: ServerId) -> CheckSnapshot {
         self.health.checks().snapshot(server)
