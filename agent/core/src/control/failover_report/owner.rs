@@ -3,7 +3,8 @@
 //! Downtime runs from the VIP's last answer to its next one. No node sees the last answer of a
 //! failed owner, because probing starts only when the owner is missed. If its agent was killed, the
 //! estimate is the moment its connections closed. If it lost power or network, the estimate is
-//! halfway between its last `Lease` and the first missing one.
+//! halfway between its last `Lease` and the first missing one. The same applies to a frozen agent,
+//! whose kernel answers the probes while its proxy serves nobody.
 
 use super::{ClockReading, NodeObservations};
 use crate::base::id::{Epoch, NodeId};
@@ -54,6 +55,29 @@ pub fn concerns_takeover(sightings: &[Observation], held: Instant) -> bool {
     sightings.iter().any(window)
 }
 
+/// Keeps, of the outages that `observer` saw, only the one that the takeover at `held` ended.
+fn drop_other_outages(seen: &mut Vec<NodeObservation>, observer: NodeId, held: Instant) {
+    use ObservationKind::{AddressAnswers, AddressSilent};
+    let (mut silent, mut again) = (None, None);
+    for s in seen.iter().filter(|s| s.by == observer) {
+        match s.sight {
+            AddressSilent if s.at > held + CLOCK_ERROR => break,
+            AddressSilent => silent = Some(s.at),
+            AddressAnswers if s.at + CLOCK_ERROR < held => silent = None,
+            AddressAnswers => {
+                again = Some(s.at);
+                break;
+            }
+            _ => {}
+        }
+    }
+    seen.retain(|s| match s.sight {
+        AddressSilent if s.by == observer => Some(s.at) == silent,
+        AddressAnswers if s.by == observer => Some(s.at) == again,
+        _ => true,
+    });
+}
+
 impl OwnerChange<'_> {
     /// When the new owner acquired the VIP.
     pub fn held_at(&self, now: ClockReading) -> Instant {
@@ -67,12 +91,13 @@ impl OwnerChange<'_> {
     }
 
     pub fn timeline(&self, now: ClockReading) -> FailoverTimeline {
-        let seen = self.observations();
+        let mut seen = self.observations();
         let held = self.held_at(now);
+        for account in self.accounts {
+            drop_other_outages(&mut seen, account.node, held);
+        }
         let answers = |s: &&NodeObservation| {
-            s.sight == ObservationKind::AddressAnswers
-                && Some(s.by) != self.to
-                && s.at + CLOCK_ERROR >= held
+            s.sight == ObservationKind::AddressAnswers && Some(s.by) != self.to
         };
         let again = seen.iter().find(answers);
         let end = again.map_or(held, |s| s.at);
@@ -139,6 +164,12 @@ impl OwnerChange<'_> {
             found.map(|s| s.at).max()
         };
         let heard = last(&|s| s.sight == ObservationKind::LastHeard(from));
+        let silent = last(&|s| s.sight == ObservationKind::AddressSilent);
+        if let Some((heard, silent)) = heard.zip(silent)
+            && let Some(frozen) = self.frozen_since(seen, heard, silent)
+        {
+            return Some(frozen);
+        }
         let sure = last(&|s| match s.sight {
             ObservationKind::Disconnected(leader) => leader == from,
             ObservationKind::AddressSilent => true,
@@ -151,6 +182,32 @@ impl OwnerChange<'_> {
             }
             (_, Some(heard)) => Some((heard + self.lease_every / 2, self.lease_every / 2)),
             _ => None,
+        }
+    }
+
+    /// When the old owner's proxy stopped, and the margin of error, if probes were answered from its
+    /// last `Lease` at `heard` until `silent` and its agent did not release the VIP in time.
+    fn frozen_since(
+        &self,
+        seen: &[NodeObservation],
+        heard: Instant,
+        silent: Instant,
+    ) -> Option<(Instant, Duration)> {
+        let (from, half) = (self.from?, self.lease_every / 2);
+        let (began, expired) = (heard + half, heard + self.lease + half);
+        let has_proxy = self.facts.config.frontends.iter().any(|f| !f.is_direct());
+        if !has_proxy || !(began..=expired).contains(&silent) {
+            return None;
+        }
+        let mut recent = seen.iter().filter(|s| s.at + self.lease > heard);
+        let release = recent.find(|s| {
+            s.sight == ObservationKind::Released(from)
+                || (s.by, s.sight) == (from, ObservationKind::Gone)
+        });
+        match release {
+            Some(release) => (release.at > expired).then_some((began, half)),
+            // It may instead be partitioned, and have served until `silent`.
+            None => Some((began, half.max(silent.saturating_since(began)))),
         }
     }
 

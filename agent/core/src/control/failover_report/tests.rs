@@ -4,15 +4,17 @@ use super::*;
 use crate::base::id::Epoch;
 use crate::control::controller::DropReason;
 use crate::control::recorder::ObservationKind;
+use crate::model::Frontend;
 use crate::state::command::Command;
 use crate::state::events::EventKind;
 use crate::state::failover_report::{
     FailoverSubject, FailoverTimeline, LINES_MAX, NAMES_MAX, REPORTS_MAX, TimelineEntry,
 };
 use crate::testing::{
-    apply, apply_at, backend, config, configure, health_change, node, server, three_members,
-    vip_owner,
+    apply, apply_at, backend, config, configure, frontend, health_change, node, server,
+    three_members, vip_owner,
 };
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The second node builds the timeline. This is its wall clock when the first node is lost.
@@ -37,9 +39,14 @@ fn account(i: u8, seen: &[(i64, ObservationKind)]) -> NodeObservations {
 
 /// The timeline of the second node's takeover at 305 ms, built 3 s after the loss.
 fn timeline_of(accounts: &[NodeObservations]) -> FailoverTimeline {
-    let state = three_members();
+    timeline_with(vec![frontend("f", "b", 80)], accounts)
+}
+
+fn timeline_with(frontends: Vec<Frontend>, accounts: &[NodeObservations]) -> FailoverTimeline {
+    let mut facts = Arc::unwrap_or_clone(three_members().facts);
+    Arc::make_mut(&mut facts.config).frontends = frontends;
     let change = OwnerChange {
-        facts: &state.facts,
+        facts: &facts,
         from: Some(node(1)),
         to: Some(node(2)),
         epoch: Epoch(5),
@@ -134,17 +141,55 @@ fn partitioned_owner_answers_until_its_lease_ends() {
         (225, released),
         (226, ObservationKind::Gone),
     ];
-    let others = [second, third];
-    let gap =
-        |accounts: &[NodeObservations]| timeline_of(accounts).gap.map(|g| g.length.as_millis());
-    assert_eq!(gap(&others), Some(87), "as it was seen");
-    let [second, third] = others;
     let all = timeline_of(&[second, third, account(1, &own)]);
     assert_eq!(gap_of(&all), Some((85, 5, "node-3")));
     assert_eq!(all.sessions, Some(9), "it knows better");
     let text = "released the VIP, with 9 sessions, because no quorum renewed the lease in time";
     assert!(all.lines.iter().any(|l| l.text == text), "{all:#?}");
     assert!(!all.lines.iter().any(|l| l.text.contains("lease expired")));
+}
+
+#[test]
+fn frozen_agent_is_down_although_its_kernel_answers() {
+    let mut accounts = taken_over(-15).to_vec();
+    let silent = observed(224, ObservationKind::AddressSilent);
+    accounts[1].observations.insert(1, silent);
+    // Until the old owner reports, it may only have been partitioned.
+    assert_eq!(gap_of(&timeline_of(&accounts)), Some((302, 220, "node-3")));
+    let without_proxy = timeline_with(vec![], &accounts);
+    assert_eq!(gap_of(&without_proxy), Some((87, 5, "node-3")));
+    for (by, at, kind, length, within) in [
+        (1, 290, ObservationKind::Gone, 302, 29),
+        (1, 900, ObservationKind::Gone, 302, 29),
+        (2, 226, ObservationKind::Released(node(1)), 87, 5),
+    ] {
+        let all = [accounts.clone(), vec![account(by, &[(at, kind)])]].concat();
+        assert_eq!(gap_of(&timeline_of(&all)), Some((length, within, "node-3")));
+    }
+}
+
+#[test]
+fn pauses_before_and_after_a_handover_are_not_part_of_it() {
+    let with_pauses = |pauses: &[(i64, i64)]| {
+        let probes = pauses.iter().flat_map(|(from, to)| {
+            [
+                (*from, ObservationKind::AddressSilent),
+                (*to, ObservationKind::AddressAnswers),
+            ]
+        });
+        timeline_of(&[
+            account(1, &[(281, ObservationKind::Gone)]),
+            account(2, &[(305, ObservationKind::Held(Epoch(5)))]),
+            account(3, &Vec::from_iter(probes)),
+        ])
+    };
+    let plain = with_pauses(&[(280, 311)]);
+    assert_eq!(
+        (gap_of(&plain), plain.lines.len()),
+        (Some((30, 5, "node-3")), 4)
+    );
+    assert_eq!(with_pauses(&[(200, 230), (280, 311), (500, 540)]), plain);
+    assert_eq!(with_pauses(&[(500, 540)]), with_pauses(&[]));
 }
 
 #[test]

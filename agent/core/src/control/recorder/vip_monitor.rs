@@ -3,7 +3,7 @@
 //! ```text
 //!   idle --owner is silent, disconnects or releases--> probe every 5 ms
 //!        --after 3 s--> probe every 100 ms, for up to a minute
-//!        --answered for a second, or this node owns the VIP--> idle
+//!        --answered for a second after the failover, or this node owns the VIP--> idle
 //! ```
 
 use super::{Observation, ObservationKind};
@@ -30,11 +30,17 @@ pub struct VipMonitor {
     answered: Option<Instant>,
     /// Since when every probe has been answered.
     steady: Option<Instant>,
+    /// The leader is silent, but its kernel may answer until its lease ends.
+    expects_outage: bool,
 }
 
 impl VipMonitor {
     /// Handles a local observation and returns whether it starts the probing.
     pub fn on_seen(&mut self, now: Instant, sight: ObservationKind) -> bool {
+        if let ObservationKind::LastHeard(_) | ObservationKind::Heard(_) = sight {
+            self.expects_outage = matches!(sight, ObservationKind::LastHeard(_));
+            self.steady = None;
+        }
         match sight {
             // The owner cannot probe the VIP from outside.
             ObservationKind::Held(_) => *self = VipMonitor::default(),
@@ -58,7 +64,7 @@ impl VipMonitor {
             .steady
             .zip(self.answered)
             .is_some_and(|(since, last)| last.saturating_since(since) >= STEADY);
-        if is_steady || looked > PROBING_MAX {
+        if (is_steady && !self.expects_outage) || looked > PROBING_MAX {
             *self = VipMonitor::default();
             return None;
         }
@@ -86,7 +92,7 @@ impl VipMonitor {
             self.steady.get_or_insert(at);
             return Vec::new();
         }
-        self.steady = Some(at);
+        (self.steady, self.expects_outage) = (Some(at), false);
         let silent = last.map(|at| Observation {
             at,
             kind: ObservationKind::AddressSilent,
@@ -117,6 +123,9 @@ mod tests {
         assert!(!lookout.on_seen(ms(1001), ObservationKind::LastHeard(node(1))));
         let (mut now, mut seen) = (1000, Vec::new());
         while let Some(pace) = lookout.next_delay(ms(now)) {
+            if now == 1500 {
+                lookout.on_seen(ms(now), ObservationKind::Heard(node(2)));
+            }
             if answers(now) {
                 seen.extend(lookout.on_answered(ms(now)));
             }
@@ -147,7 +156,20 @@ mod tests {
     #[test]
     fn late_answer_is_not_downtime() {
         let (seen, end) = watch(|now| now % 15 == 0);
-        assert_eq!((seen, end < 2050), (vec![], true), "{end}");
+        assert_eq!((seen, end < 2550), (vec![], true), "{end}");
+    }
+
+    #[test]
+    fn answers_from_the_kernel_of_a_silent_owner_do_not_end_the_probing() {
+        let mut monitor = VipMonitor::default();
+        monitor.on_seen(ms(0), ObservationKind::LastHeard(node(1)));
+        for now in (0..=1200).step_by(5) {
+            monitor.on_answered(ms(now));
+            assert!(monitor.next_delay(ms(now)).is_some(), "{now}");
+        }
+        monitor.on_seen(ms(1990), ObservationKind::Heard(node(2)));
+        assert!(monitor.next_delay(ms(1995)).is_some());
+        assert_eq!(monitor.on_answered(ms(2000)).len(), 2);
     }
 
     #[test]
