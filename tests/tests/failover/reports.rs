@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ha_tests::cluster::{Cluster, Plan};
+use ha_tests::cluster::{Cluster, Plan, Timing};
 use ha_tests::require_root;
 use ha_tests::scenario::{SOON, Watched};
 use ha_tests::system::System;
@@ -78,6 +78,26 @@ fn lose_owner(run: &mut Watched, name: &str, is_power: bool) -> u64 {
     run.cluster.restore(old);
     run.served_again();
     apart
+}
+
+/// The kernel of a frozen owner answers for most of the outage, so only a client can measure it.
+#[test]
+fn the_downtime_of_a_frozen_agent_is_that_of_its_clients() {
+    require_root!();
+    let mut plan = Plan::default();
+    plan.config.timing = Timing::Wan;
+    let run = Watched::start(plan);
+    let (old, before) = (run.owner(), newest(&run.cluster));
+    let at = run.cluster.freeze(old);
+    let (_, client) = run.taken_over(old, at);
+    run.cluster.thaw(old);
+    let reported = report_after(&run.cluster, before, "holder");
+    let recorded = Duration::from_millis(reported["gap_ms"].as_u64().expect("a downtime"));
+    println!("recorded {recorded:?}, seen by the client {:?}", client.gap);
+    let is_close = recorded.abs_diff(client.gap) <= client.gap / 4;
+    ha_tests::assert_timing!(Latency, is_close, "{:?}: {reported:#}", client.gap);
+    run.served_again();
+    run.finish();
 }
 
 #[test]
