@@ -243,12 +243,8 @@ impl StatsSources<'_> {
         let [check_health, check_rise, check_fall] =
             checks.health.filter(|_| checked).unwrap_or_default();
         let health = self.facts.health.get(&place.id);
-        let down_since = match self.snapshot.survivor_changes.get(&place.id) {
-            Some(at) => {
-                (self.snapshot.overlay.health.get(&place.id) == Some(&false)).then_some(*at)
-            }
-            None => health.filter(|h| !h.up).map(|h| h.since),
-        };
+        // A survivor's verdicts are left out, because the counter would fall when they change.
+        let down_since = health.filter(|h| !h.up).map(|h| h.since);
         let down_now = down_since.map_or(Duration::ZERO, |at| self.now.saturating_since(at));
         let tracked = place.server.track.as_ref();
         let drains = s.status.starts_with("DRAIN");

@@ -446,9 +446,9 @@ impl CheckedServer {
         let is_overdue = |at| now.saturating_since(at) > RETRY_INTERVAL;
         let was_lost = self.proposed_at.is_some_and(is_overdue)
             && facts.health.get(&server).map(|stored| stored.up) != Some(up);
-        if (up, warms) != (self.up, self.warms) {
+        if up != self.up {
             self.changed_at = Some(now);
-        } else if !was_lost {
+        } else if warms == self.warms && !was_lost {
             return None;
         }
         (self.up, self.warms, self.proposed_at) = (up, warms, Some(now));
