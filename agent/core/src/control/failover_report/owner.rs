@@ -196,7 +196,12 @@ impl OwnerChange<'_> {
         let (from, half) = (self.from?, self.lease_every / 2);
         let (began, expired) = (heard + half, heard + self.lease + half);
         let has_proxy = self.facts.config.frontends.iter().any(|f| !f.is_direct());
-        if !has_proxy || !(began..=expired).contains(&silent) {
+        let was_killed = seen.iter().any(|s| {
+            s.sight == ObservationKind::Disconnected(from)
+                && s.at + CLOCK_ERROR >= heard
+                && s.at <= heard + self.lease_every + CLOCK_ERROR
+        });
+        if !has_proxy || was_killed || !(began..=expired).contains(&silent) {
             return None;
         }
         let mut recent = seen.iter().filter(|s| s.at + self.lease > heard);

@@ -162,6 +162,7 @@ fn frozen_agent_is_down_although_its_kernel_answers() {
         (1, 290, ObservationKind::Gone, 302, 29),
         (1, 900, ObservationKind::Gone, 302, 29),
         (2, 226, ObservationKind::Released(node(1)), 87, 5),
+        (2, 0, ObservationKind::Disconnected(node(1)), 87, 5),
     ] {
         let all = [accounts.clone(), vec![account(by, &[(at, kind)])]].concat();
         assert_eq!(gap_of(&timeline_of(&all)), Some((length, within, "node-3")));

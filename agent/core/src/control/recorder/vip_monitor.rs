@@ -92,7 +92,7 @@ impl VipMonitor {
             self.steady.get_or_insert(at);
             return Vec::new();
         }
-        (self.steady, self.expects_outage) = (Some(at), false);
+        self.steady = Some(at);
         let silent = last.map(|at| Observation {
             at,
             kind: ObservationKind::AddressSilent,
@@ -163,7 +163,8 @@ mod tests {
     fn answers_from_the_kernel_of_a_silent_owner_do_not_end_the_probing() {
         let mut monitor = VipMonitor::default();
         monitor.on_seen(ms(0), ObservationKind::LastHeard(node(1)));
-        for now in (0..=1200).step_by(5) {
+        // The first answer is late, which does not end the outage.
+        for now in (50..=1200).step_by(5) {
             monitor.on_answered(ms(now));
             assert!(monitor.next_delay(ms(now)).is_some(), "{now}");
         }
