@@ -74,7 +74,7 @@ fn table(hooks: &[HookStatus]) -> Table {
             row("-", why_no_nodes(hook).to_owned(), Tint::Bad);
         }
         if !hook.stopped.is_empty() && hook.nodes.iter().all(|n| n.node != hook.turn) {
-            let node = format!("{} (removed)", hook.turn);
+            let node = format!("{} (no longer managed)", hook.turn);
             row(&node, format!("stopped: {}", hook.stopped), Tint::Bad);
         }
         for node in &hook.nodes {

@@ -110,7 +110,7 @@ pub(super) fn notes(request: &Request, config: &AgentConfig) -> Vec<String> {
     };
     let (name, own) = (&request.name, &config.node_labels);
     let mut notes = vec![format!(
-        "the old {name} cannot return afterwards, so keep it powered off. Only labels and facts are restored: repeat your other agent.toml settings"
+        "the old {name} can return only by rejoining, so keep it powered off. Only labels and facts are restored: repeat your other agent.toml settings"
     )];
     notes.extend(preview::losses(old, &own.labels).map(|lost| format!("{name} LOSES {lost}")));
     let kept = own

@@ -19,7 +19,7 @@ pub(super) fn hooks(snapshot: &Snapshot) -> Markup {
             } }
             @if !hook.stopped.is_empty() && hook.nodes.iter().all(|n| n.node != hook.turn) { tr {
                 th scope="row" { (hook.name) }
-                td data-label="Node" { (hook.turn) " (removed)" }
+                td data-label="Node" { (hook.turn) " (no longer managed)" }
                 td.wide data-label="State" colspan="3" { strong.bad { "stopped: " (prose(&hook.stopped)) } }
             } }
             @if hook.nodes.is_empty() { tr {
