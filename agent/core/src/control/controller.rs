@@ -14,47 +14,32 @@
 //! The controller routes each event to its parts and fixes the order of their actions. A part
 //! changes only its own state, and reads the shared state through `Inputs` or a `Context`. An election
 //! replaces `Term` and `Leadership`; the other parts outlive it.
+//!
+//! module | subject
+//! ---|---
+//! `owner` | which node owns the VIP, and the order of precedence of those rules
+//! `health` | which servers get clients
+//! `membership` | elections, voters, and changes that every member must follow
+//! `maintenance` | drains and scheduled maintenance
+//! `survival` | serving without quorum
 
 mod action;
-mod age;
-mod application;
-mod availability;
-mod campaign;
-mod check_quorum;
-mod checks;
 mod context;
 mod direct;
-mod disks;
-mod drains;
 mod event;
-mod handover;
-mod handover_policy;
 mod health;
-mod health_batch;
-mod hold_down;
 mod inputs;
 mod leader;
-mod leader_history;
 mod leadership;
-mod links;
-mod ownership;
-mod planned;
-mod possible_owners;
+mod maintenance;
+mod membership;
+mod owner;
 mod queries;
-mod server_timers;
 mod settings;
-mod successor;
 mod survival;
-mod survivor_phase;
-mod suspicion;
-mod takeover;
 mod term;
 #[cfg(test)]
 mod tests;
-mod timing;
-mod upgrade;
-mod vip_watch;
-mod voters;
 
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, Timestamp, scan_pause};
@@ -63,33 +48,34 @@ pub use crate::control::vip_check::{NEVER_OWNS_VIP, ObstacleKind};
 use crate::routing::view::Routes;
 use crate::state::Facts;
 pub use action::{Action, DropReason};
-use availability::AvailabilityTracker;
-pub use availability::BackendAvailability;
-use campaign::Campaign;
-pub use checks::{CheckCounts, CheckSnapshot};
 use context::context_of;
 pub use event::{CheckPurpose, Event, NodeReport, RaftRole, RaftStatus, Stalls};
-pub use handover::HandoverReason;
 use health::ServerHealth;
+use health::availability::AvailabilityTracker;
+pub use health::availability::BackendAvailability;
+pub use health::checks::{CheckCounts, CheckSnapshot};
+use health::suspicion::Suspicion;
 use inputs::Inputs;
-use leader_history::LeaderHistory;
 use leadership::Leadership;
-pub use ownership::OwnerState;
-use ownership::Ownership;
-use planned::PlanScheduler;
+use maintenance::planned::PlanScheduler;
+use membership::campaign::Campaign;
+use membership::timing::TimingWatch;
+use membership::upgrade::Upgrade;
+pub use membership::voters::{FaultTolerance, LagPolicy, VoterChangeRefusal};
+use membership::{campaign, timing};
+pub use owner::handover::HandoverReason;
+use owner::leader_history::LeaderHistory;
+pub use owner::ownership::OwnerState;
+use owner::ownership::Ownership;
+pub use owner::successor::TakeoverRefusal;
+use owner::vip_watch::VipWatch;
 pub use settings::{ACTIVATE_AFTER, ControllerSettings, LOG_STALL_MAX, STEADY_FOR, VOTERS_MAX};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-pub use successor::TakeoverRefusal;
 use survival::Survival;
-use survivor_phase::PhaseWatch;
-use suspicion::Suspicion;
+use survival::phase::PhaseWatch;
 use term::Term;
-use timing::TimingWatch;
-use upgrade::Upgrade;
-use vip_watch::VipWatch;
-pub use voters::{FaultTolerance, LagPolicy, VoterChangeRefusal};
 
 /// The decision state machine of one node.
 #[derive(Debug)]

@@ -1,11 +1,11 @@
 //! Read-only access to the state that the controller's parts share.
 
 use super::NodeReport;
+use super::health::suspicion::Suspicion;
 use super::inputs::Inputs;
-use super::leader_history::LeaderHistory;
-use super::ownership::Ownership;
+use super::owner::leader_history::LeaderHistory;
+use super::owner::ownership::Ownership;
 use super::survival::Survival;
-use super::suspicion::Suspicion;
 use super::term::Term;
 use crate::base::id::NodeId;
 use crate::base::time::Instant;

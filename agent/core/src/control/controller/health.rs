@@ -1,17 +1,25 @@
 //! Feeds check results and node reports to the health checks, and runs the servers' timers.
 
-use super::age::HealthTimes;
-use super::checks::{Checks, propose_health};
+pub mod age;
+pub mod availability;
+pub mod batch;
+pub mod checks;
+pub mod hold_down;
+pub mod server_timers;
+pub mod suspicion;
+
 use super::context::Context;
 use super::event::ServersReport;
 use super::inputs::Inputs;
-use super::server_timers::ServerTimers;
 use super::{Action, NodeReport};
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, Timestamp};
 use crate::model::check::CheckResult;
 use crate::state::overlay::Overlay;
 use crate::state::{Facts, placement};
+use age::HealthTimes;
+use checks::{Checks, propose_health};
+use server_timers::ServerTimers;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// This node's knowledge of the servers' health. A survivor keeps it when it wins an election.

@@ -1,11 +1,9 @@
 //! The order of the leader's work: it requests the lease, owns the VIP under it, and hands over.
 
 use super::context::context_of;
-use super::handover::Handover;
-use super::{
-    Action, Controller, DropReason, HandoverReason, application, direct, disks, handover_policy,
-    successor, takeover,
-};
+use super::owner::handover::Handover;
+use super::owner::{application, disks, handover_policy, successor, takeover};
+use super::{Action, Controller, DropReason, HandoverReason, direct};
 use crate::base::id::{Epoch, NodeId};
 use crate::base::time::{Instant, Timestamp};
 use crate::control::lease::{Lease, LeaseGrants};

@@ -1,8 +1,8 @@
 //! The timers and plans that a node starts afresh when it wins an election.
 
-use super::drains::Drains;
-use super::handover_policy::HandoverPolicy;
-use super::voters::Voters;
+use super::maintenance::drains::Drains;
+use super::membership::voters::Voters;
+use super::owner::handover_policy::HandoverPolicy;
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::control::direct::Planner;

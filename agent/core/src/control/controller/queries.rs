@@ -1,11 +1,12 @@
 //! Answers the questions that the driver and the API ask between steps.
 
 use super::context::context_of;
-use super::handover::Handover;
+use super::membership::voters;
+use super::owner::handover::Handover;
+use super::owner::{application, disks, successor, vip_watch};
 use super::{
     BackendAvailability, CheckCounts, CheckSnapshot, Controller, FaultTolerance, LagPolicy,
-    NodeReport, OwnerState, RaftStatus, TakeoverRefusal, VoterChangeRefusal, application, direct,
-    disks, successor, vip_watch, voters,
+    NodeReport, OwnerState, RaftStatus, TakeoverRefusal, VoterChangeRefusal, direct,
 };
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::Instant;

@@ -1,7 +1,9 @@
 //! Serves as a survivor while the [`Arbiter`] permits it, and exchanges the beacons.
 
+pub mod phase;
+
 use super::inputs::Inputs;
-use super::ownership::Ownership;
+use super::owner::ownership::Ownership;
 use super::{Action, DropReason};
 use crate::base::id::{Epoch, NodeId};
 use crate::base::network::Network;

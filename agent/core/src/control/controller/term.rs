@@ -1,10 +1,10 @@
 //! The state that is valid for only one leadership term.
 
 use super::NodeReport;
-use super::check_quorum::CheckQuorum;
-use super::handover::Handover;
-use super::health_batch::HealthBatch;
-use super::links::Links;
+use super::health::batch::HealthBatch;
+use super::membership::check_quorum::CheckQuorum;
+use super::membership::links::Links;
+use super::owner::handover::Handover;
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::control::lease::LeaseGrants;

@@ -10,9 +10,9 @@
 //! refuses while it hears the leader. The rules for voting and for owning the VIP do not depend on
 //! it.
 
-use super::{ControllerSettings, RaftRole, RaftStatus};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use crate::control::controller::{ControllerSettings, RaftRole, RaftStatus};
 use crate::model::Failback;
 use crate::state::Facts;
 use std::collections::BTreeSet;

@@ -1,8 +1,8 @@
 //! Chooses the node that gets the VIP in a handover.
 
-use super::context::Context;
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use crate::control::controller::context::Context;
 use crate::control::vip_check::{ObstacleKind, VipCheckState};
 use crate::model::{AdminState, Role};
 use std::cmp::Reverse;
@@ -44,7 +44,7 @@ fn attribution(user: &str) -> String {
 
 /// A node whose check fails, but which would serve better than this one. Only the leader can
 /// own the VIP, so it must make way for that node.
-pub(super) fn better_last_resort(cx: &Context<'_>) -> Option<NodeId> {
+pub fn better_last_resort(cx: &Context<'_>) -> Option<NodeId> {
     let worst = match (cx.settings.role, cx.own.vip_check()) {
         (Role::Witness, _) | (_, Some(VipCheckState::Barred)) => VipCheckState::Impaired,
         (_, Some(VipCheckState::Impaired)) => VipCheckState::Failing,
@@ -55,7 +55,7 @@ pub(super) fn better_last_resort(cx: &Context<'_>) -> Option<NodeId> {
 
 /// The successor of a stopping leader. A node whose check fails will do, because a sole voter
 /// would otherwise take the quorum with it.
-pub(super) fn at_shutdown(cx: &Context<'_>) -> Option<NodeId> {
+pub fn at_shutdown(cx: &Context<'_>) -> Option<NodeId> {
     fallback(cx).or_else(|| best_failing(cx, VipCheckState::Barred))
 }
 
@@ -71,19 +71,19 @@ fn best_failing(cx: &Context<'_>, worst: VipCheckState) -> Option<NodeId> {
     ranked.min().map(|(_, _, node)| node)
 }
 
-pub(super) fn is_any_known(cx: &Context<'_>) -> bool {
+pub fn is_any_known(cx: &Context<'_>) -> bool {
     cx.other_voters()
         .any(|n| cx.term.reports.get(&n).is_some_and(|r| r.eligible))
 }
 
 /// The best ready successor.
-pub(super) fn best(cx: &Context<'_>) -> Option<NodeId> {
+pub fn best(cx: &Context<'_>) -> Option<NodeId> {
     fallback(cx).filter(|n| cx.facts.may_lead(*n))
 }
 
 /// The successor when the VIP cannot stay here. It may be drained or in maintenance, because
 /// such a node can still forward, which is better than an outage.
-pub(super) fn fallback(cx: &Context<'_>) -> Option<NodeId> {
+pub fn fallback(cx: &Context<'_>) -> Option<NodeId> {
     // The node with the longest log takes over fastest.
     all(cx).min_by_key(|n| {
         let matched = cx.raft.matched.get(n).copied().unwrap_or(0);
@@ -100,7 +100,7 @@ pub(super) fn fallback(cx: &Context<'_>) -> Option<NodeId> {
 }
 
 /// Checks whether a user may move the VIP to `node`.
-pub(super) fn may_take_over(cx: &Context<'_>, node: NodeId) -> Result<(), TakeoverRefusal> {
+pub fn may_take_over(cx: &Context<'_>, node: NodeId) -> Result<(), TakeoverRefusal> {
     let name = cx.facts.node_name(node);
     if !cx.facts.is_server(node) {
         return Err(TakeoverRefusal::Witness { name });
@@ -139,7 +139,7 @@ fn check_admin_state(cx: &Context<'_>, node: NodeId, name: &str) -> Result<(), T
 }
 
 /// The electable servers that are eligible.
-pub(super) fn all(cx: &Context<'_>) -> impl Iterator<Item = NodeId> {
+pub fn all(cx: &Context<'_>) -> impl Iterator<Item = NodeId> {
     electable_servers(cx).filter(|n| cx.term.reports.get(n).is_some_and(|r| r.eligible))
 }
 
@@ -163,7 +163,7 @@ fn is_successor_without_vote(cx: &Context<'_>, node: NodeId) -> bool {
 
 /// Whether a handover would move the only vote over an unstable link. That change cannot be
 /// undone, and the VIP is down until both nodes have committed it.
-pub(super) fn vote_transfer_may_stall(cx: &Context<'_>, to: NodeId) -> bool {
+pub fn vote_transfer_may_stall(cx: &Context<'_>, to: NodeId) -> bool {
     cx.is_only_voter()
         && !cx
             .term
@@ -172,7 +172,7 @@ pub(super) fn vote_transfer_may_stall(cx: &Context<'_>, to: NodeId) -> bool {
 }
 
 /// Whether this node is the only voter and can move its vote to `node`.
-pub(super) fn can_receive_vote(cx: &Context<'_>, now: Instant, node: NodeId) -> bool {
+pub fn can_receive_vote(cx: &Context<'_>, now: Instant, node: NodeId) -> bool {
     cx.is_only_voter()
         && cx.raft.learners.contains(&node)
         && cx.facts.members.contains_key(&node)

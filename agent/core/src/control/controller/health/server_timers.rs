@@ -1,10 +1,10 @@
 //! State that changes with time alone: `slowstart`, `hold_down`, `down_for` and expiring overrides.
 
-use super::Action;
 use super::age::{Age, HealthTimes};
 use super::hold_down::{HoldDown, has_hold_down};
 use crate::base::id::ServerId;
 use crate::base::time::{Instant, Timestamp};
+use crate::control::controller::Action;
 use crate::model::{AdminState, Backend, OnDown, Server};
 use crate::state::command::Command;
 use crate::state::overlay::Overlay;

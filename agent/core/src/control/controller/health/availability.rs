@@ -48,7 +48,7 @@ impl BackendAvailability {
 
 /// The availability of all backends.
 #[derive(Debug, Default)]
-pub(super) struct AvailabilityTracker {
+pub struct AvailabilityTracker {
     backends: Arc<BTreeMap<String, BackendAvailability>>,
 }
 

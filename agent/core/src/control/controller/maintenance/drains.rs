@@ -1,10 +1,11 @@
 //! Ends drains that are empty or past their deadline. Only the VIP owner knows the sessions, so
 //! only it decides.
 
-use super::context::Context;
-use super::{Action, application, direct};
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, Timestamp, scan_pause};
+use crate::control::controller::context::Context;
+use crate::control::controller::owner::application;
+use crate::control::controller::{Action, direct};
 use crate::control::direct::Planner;
 use crate::model::AdminState;
 use crate::state::command::{AdminTarget, Command, DrainEnd};

@@ -1,9 +1,11 @@
-//! Decides when a leader hands over without a user's request.
+//! Decides when a leader hands over without a user's request. The [parent module](super) states
+//! the order of precedence.
 
-use super::context::Context;
-use super::{HandoverReason, application, successor};
+use super::{application, successor};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use crate::control::controller::HandoverReason;
+use crate::control::controller::context::Context;
 use crate::control::survivor::SegmentFault;
 use crate::model::{AdminState, Failback, Role};
 use std::time::Duration;
@@ -14,7 +16,7 @@ const FAILBACK_DELAY: Duration = Duration::from_secs(2);
 const BLIND_HANDOVER_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
-pub(super) struct HandoverPolicy {
+pub struct HandoverPolicy {
     /// Since when the preferred node has been able to take over.
     preferred_since: Option<Instant>,
 }
@@ -98,7 +100,7 @@ impl HandoverPolicy {
 
 /// Whether the log has stalled for so long that another leader should try. An owner without a
 /// successor keeps serving.
-pub(super) fn log_is_stuck(cx: &Context<'_>, now: Instant) -> bool {
+pub fn log_is_stuck(cx: &Context<'_>, now: Instant) -> bool {
     cx.raft.committed < cx.raft.last_log
         && now.saturating_since(cx.log_moved) > cx.settings.log_stall_max
         && (cx.ownership.holding().is_none() || successor::fallback(cx).is_some())

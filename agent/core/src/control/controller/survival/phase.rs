@@ -1,9 +1,9 @@
 //! Ends `on_quorum_loss = "serve"` once no member can act on it any more.
 
-use super::Action;
-use super::context::Context;
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use crate::control::controller::Action;
+use crate::control::controller::context::Context;
 use crate::state::SurvivorPhase;
 use crate::state::command::Command;
 use std::time::Duration;
@@ -12,7 +12,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The leader's progress in one phase of one configuration.
 #[derive(Debug, Default)]
-pub(super) struct PhaseWatch {
+pub struct PhaseWatch {
     /// The term, the configuration version and the phase.
     subject: (u64, u64, SurvivorPhase),
     /// An index at or after the entry that began the phase.

@@ -8,10 +8,10 @@
 //! Every node can be downgraded until activation, so the hold-down gives the administrator time to
 //! notice a faulty agent.
 
-use super::NodeReport;
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::base::version::{RecordVersion, VersionRange, newest_common};
+use crate::control::controller::NodeReport;
 use crate::model::Member;
 use crate::state::Facts;
 use crate::state::command::Command;

@@ -9,9 +9,9 @@
 //! ends. A sole voter first moves its vote in one membership change. While that membership is
 //! joint, both nodes must agree and neither owns the VIP.
 
-use super::Action;
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use crate::control::controller::Action;
 use crate::control::lease::{Lease, VoterSets};
 use crate::model::AdminState;
 use crate::state::events::typed::HandoverCause;

@@ -4,10 +4,11 @@
 //! leader recognises it by its report. A node with `vip = "none"` also runs its controller as a
 //! witness, so it does not own the VIP even as the last resort.
 
-use super::context::Context;
-use super::{FaultTolerance, NodeReport, successor};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use crate::control::controller::context::Context;
+use crate::control::controller::owner::successor;
+use crate::control::controller::{FaultTolerance, NodeReport};
 use crate::control::vip_check::{ApplicationPhase, ObstacleKind, VipCheckState};
 use crate::model::{ClusterConfig, OnQuorumLoss};
 use std::collections::BTreeSet;
@@ -35,7 +36,7 @@ impl NodeReport {
             && Some(all.filter(|r| r.eligible).count()) >= expected.max()
     }
 
-    pub(super) const fn vip_check(&self) -> Option<VipCheckState> {
+    pub const fn vip_check(&self) -> Option<VipCheckState> {
         match self.obstacle {
             ObstacleKind::Check(state) => Some(state),
             ObstacleKind::Other | ObstacleKind::Disk | ObstacleKind::NeverOwnsVip => None,
@@ -49,7 +50,7 @@ fn has_servers_without_vip(cx: &Context<'_>) -> bool {
 }
 
 /// Lowers the tolerance of the quorum to that of the VIP, which needs one possible owner.
-pub(super) fn limit_to_owners(
+pub fn limit_to_owners(
     cx: &Context<'_>,
     mut tolerance: FaultTolerance,
     is_live: impl Fn(NodeId) -> bool,
@@ -96,7 +97,7 @@ fn count_survivors(cx: &Context<'_>, tolerance: &mut FaultTolerance, owners: &[N
 
 /// Adds a learner that can own the VIP if no voter can. The VIP is down until then, so the
 /// learner need not be stable, and the fault tolerance need not rise.
-pub(super) fn voters_with_an_owner(
+pub fn voters_with_an_owner(
     cx: &Context<'_>,
     now: Instant,
     current: &BTreeSet<NodeId>,

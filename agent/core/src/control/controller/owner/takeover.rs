@@ -1,9 +1,9 @@
 //! The conditions under which a leader with a lease may own the VIP.
 
-use super::context::Context;
-use super::inputs::Inputs;
 use super::successor;
 use crate::base::time::Instant;
+use crate::control::controller::context::Context;
+use crate::control::controller::inputs::Inputs;
 use crate::control::vip_check::VipCheckState;
 use crate::model::Role;
 
@@ -22,7 +22,7 @@ fn awaits_direct_table(inputs: &Inputs) -> bool {
 /// A leader may own the VIP once it has applied an entry of its own term, because it then knows
 /// every committed entry. An owner that becomes ineligible keeps the VIP until it has handed
 /// over.
-pub(super) fn may_own_vip(cx: &Context<'_>) -> bool {
+pub fn may_own_vip(cx: &Context<'_>) -> bool {
     cx.ownership.is_claim_permitted()
         && cx.settings.role == Role::Server
         && cx.raft.applied_term == cx.raft.term
@@ -36,7 +36,7 @@ pub(super) fn may_own_vip(cx: &Context<'_>) -> bool {
 
 /// Whether the checks of the virtual IPs let this node own them. Taking them runs `on_gain`,
 /// so this node must not do that on a guess.
-pub(super) fn checks_permit_vip(cx: &Context<'_>, now: Instant) -> bool {
+pub fn checks_permit_vip(cx: &Context<'_>, now: Instant) -> bool {
     let state = cx.own.vip_check();
     if cx.ownership.holding().is_some() {
         return state != Some(VipCheckState::Barred);
@@ -57,7 +57,7 @@ pub(super) fn checks_permit_vip(cx: &Context<'_>, now: Instant) -> bool {
     }
 }
 
-pub(super) fn reason(cx: &Context<'_>) -> String {
+pub fn reason(cx: &Context<'_>) -> String {
     match cx.leaders.previous() {
         Some(old) if cx.leaders.has_released(old, cx.raft.term.saturating_sub(1)) => {
             format!("handed over by {}", cx.facts.node_name(old))

@@ -2,21 +2,22 @@
 //!
 //! Both are preferences. Such a node stays eligible, and serves if no better node can.
 
-use super::context::Context;
-use super::{HandoverReason, successor};
+use super::successor;
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use crate::control::controller::HandoverReason;
+use crate::control::controller::context::Context;
 use crate::model::AdminState;
 use crate::state::command::DrainEnd;
 
 /// The node that would get the VIP from a draining owner.
-pub(super) fn drain_successor(cx: &Context<'_>) -> Option<NodeId> {
+pub fn drain_successor(cx: &Context<'_>) -> Option<NodeId> {
     successor::best(cx).filter(|to| would_keep_vip(cx, *to))
 }
 
 /// The handover of an owner whose drain has reached its deadline, or of a leader that has just
 /// been elected although another node would serve better.
-pub(super) fn handover(cx: &Context<'_>, now: Instant) -> Option<(NodeId, HandoverReason)> {
+pub fn handover(cx: &Context<'_>, now: Instant) -> Option<(NodeId, HandoverReason)> {
     let me = cx.settings.me;
     if cx.is_draining_owner() {
         cx.facts
@@ -39,7 +40,7 @@ pub(super) fn handover(cx: &Context<'_>, now: Instant) -> Option<(NodeId, Handov
 
 /// Whether a new leader leaves the VIP alone, because it is about to hand over or a better node
 /// may still report. Taking the VIP first would run `on_gain` and accept jobs.
-pub(super) fn defers_takeover(cx: &Context<'_>, now: Instant) -> bool {
+pub fn defers_takeover(cx: &Context<'_>, now: Instant) -> bool {
     let awaits_reports = || {
         now.saturating_since(cx.led_since) < cx.settings.lease_every
             && cx

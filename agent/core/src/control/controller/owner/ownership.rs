@@ -1,9 +1,9 @@
 //! Records whether this node owns the VIP under a lease, and numbers the drops of the VIP.
 
-use super::inputs::Inputs;
-use super::{Action, DropReason};
 use crate::base::id::Epoch;
 use crate::base::time::Instant;
+use crate::control::controller::inputs::Inputs;
+use crate::control::controller::{Action, DropReason};
 
 /// This node's ownership of the VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct OwnerState {
 }
 
 #[derive(Debug)]
-pub(super) struct Ownership {
+pub struct Ownership {
     holding: Option<OwnerState>,
     has_held: bool,
     claim_permitted: bool,

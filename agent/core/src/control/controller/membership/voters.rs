@@ -16,11 +16,12 @@
 //!
 //! See "The last of three" in `docs/dev/design.md`.
 
-use super::context::Context;
-use super::inputs::Inputs;
-use super::{Action, possible_owners};
+use super::possible_owners;
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use crate::control::controller::Action;
+use crate::control::controller::context::Context;
+use crate::control::controller::inputs::Inputs;
 use crate::model::Role;
 use crate::state::command::Command;
 use std::cmp::Reverse;
@@ -312,7 +313,7 @@ impl Voters {
 
 /// The fault tolerance if the `reverted` nodes count as failed. They still grant leases, but
 /// they store no changes and cannot be elected.
-pub(super) fn fault_tolerance_without(
+pub fn fault_tolerance_without(
     cx: &Context<'_>,
     now: Instant,
     reverted: &BTreeSet<NodeId>,
@@ -357,7 +358,7 @@ pub(super) fn fault_tolerance_without(
 /// Checks that a change to `target` can commit and leaves a quorum. In each voter set involved,
 /// a majority must answer a `Lease` and be caught up. A node's log position alone does not show
 /// that it is alive.
-pub(super) fn may_change_to(
+pub fn may_change_to(
     cx: &Context<'_>,
     now: Instant,
     target: &BTreeSet<NodeId>,
@@ -397,7 +398,7 @@ fn may_be_sole_voter(cx: &Context<'_>) -> bool {
 /// Members that neither the VIP owner nor a majority of each voter set can reach. Includes
 /// unreachable learners, because demoting a voter needed such a majority. Empty on all other
 /// nodes.
-pub(super) fn failed_nodes(cx: &Context<'_>) -> BTreeSet<NodeId> {
+pub fn failed_nodes(cx: &Context<'_>) -> BTreeSet<NodeId> {
     if cx.ownership.holding().is_none() {
         return BTreeSet::new();
     }

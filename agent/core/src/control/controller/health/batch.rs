@@ -3,9 +3,9 @@
 //! Each change rebuilds the routes of all servers, so a fault of many servers would cost quadratic
 //! time. The first change passes at once, and those that follow within a pause pass together.
 
-use super::Action;
 use crate::base::id::ServerId;
 use crate::base::time::{Instant, scan_pause};
+use crate::control::controller::Action;
 use crate::state::command::{Command, HealthChange};
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ const PAUSES: u32 = 8;
 const CHANGES_MAX: usize = 256;
 
 #[derive(Debug, Default)]
-pub(super) struct HealthBatch {
+pub struct HealthBatch {
     changes: BTreeMap<ServerId, HealthChange>,
     needs_refresh: bool,
     rests_until: Instant,
@@ -23,7 +23,7 @@ pub(super) struct HealthBatch {
 
 impl HealthBatch {
     /// Takes the refreshes and health changes out of `actions`, and adds those that are due.
-    pub(super) fn merge(&mut self, now: Instant, servers: usize, actions: &mut Vec<Action>) {
+    pub fn merge(&mut self, now: Instant, servers: usize, actions: &mut Vec<Action>) {
         let pause = scan_pause(servers) * PAUSES;
         if pause.is_zero() && self.due_at().is_none() {
             return;
@@ -50,7 +50,7 @@ impl HealthBatch {
     }
 
     /// Discards the waiting changes for which `actions` has newer ones.
-    pub(super) fn discard_superseded(&mut self, actions: &[Action]) {
+    pub fn discard_superseded(&mut self, actions: &[Action]) {
         for action in actions {
             if let Action::Propose(Command::Health(changes)) = action {
                 for change in changes {
@@ -61,7 +61,7 @@ impl HealthBatch {
     }
 
     /// `None` if nothing waits.
-    pub(super) fn due_at(&self) -> Option<Instant> {
+    pub fn due_at(&self) -> Option<Instant> {
         (self.needs_refresh || !self.changes.is_empty()).then_some(self.rests_until)
     }
 }

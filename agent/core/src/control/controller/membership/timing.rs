@@ -3,10 +3,10 @@
 //! Safety does not depend on the phases: each `Lease` reply states the length of its grant, and the
 //! leader never relies on more. The phases keep the renewals frequent enough for every grant.
 
-use super::context::Context;
-use super::inputs::Inputs;
-use super::{Action, ControllerSettings, NodeReport};
 use crate::base::time::Instant;
+use crate::control::controller::context::Context;
+use crate::control::controller::inputs::Inputs;
+use crate::control::controller::{Action, ControllerSettings, NodeReport};
 use crate::model::{Timers, Timing};
 use crate::state::command::Command;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This node's progress in a timing change.
 #[derive(Debug, Default)]
-pub(super) struct TimingWatch {
+pub struct TimingWatch {
     /// The step whose end this node last proposed, and when.
     phase_end_proposed: Option<(u64, Instant)>,
     /// When the last lease from before a rise of the failover timeout ends.
@@ -70,7 +70,7 @@ fn changed_timers(inputs: &Inputs) -> Option<Timers> {
 }
 
 /// How long this node may rely on a grant that came with `report`.
-pub(super) fn lease_under(inputs: &Inputs, report: &NodeReport) -> Duration {
+pub fn lease_under(inputs: &Inputs, report: &NodeReport) -> Duration {
     let expected =
         changed_timers(inputs).map_or(inputs.settings.failover_timeout, |t| t.shortest_grant);
     let grant = match report.timers {

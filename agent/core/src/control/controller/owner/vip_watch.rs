@@ -11,10 +11,11 @@
 //! - if no client shows that the last node is better, the VIP returns to the first, once;
 //! - failures that were known when a user chose the owner move nothing until they have ended.
 
-use super::context::Context;
-use super::{HandoverReason, NodeReport, successor};
+use super::successor;
 use crate::base::id::{Epoch, NodeId};
 use crate::base::time::Instant;
+use crate::control::controller::context::Context;
+use crate::control::controller::{HandoverReason, NodeReport};
 use crate::control::vip_probe;
 use crate::control::vip_probe::{
     ProbeContext, ProbeFailure, ProbeFault, VipFault, VipObservation, VipVerdict,
@@ -46,7 +47,7 @@ const RETURN_PORTS: usize = 10;
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(super) struct VipWatch {
+pub struct VipWatch {
     verdict: VipVerdict,
     /// This node's last report from before it owned the VIP.
     as_standby: Arc<NodeReport>,
@@ -85,7 +86,7 @@ enum Attempt {
 
 /// A handover that the watch asks for.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct VipMove {
+pub struct VipMove {
     pub to: NodeId,
     attempt: Attempt,
     wants_vip_back: bool,
@@ -412,7 +413,7 @@ fn may_be_application(cx: &Context<'_>, failure: &ProbeFailure, began: Instant) 
 }
 
 /// Whether the port would pass with a reset, if Windows Firewall let this node send one.
-pub(super) fn is_unused_in_range(cx: &Context<'_>, at: SocketAddr) -> bool {
+pub fn is_unused_in_range(cx: &Context<'_>, at: SocketAddr) -> bool {
     cx.own.vip_probe.is_closed(at) && is_in_local_range(cx, at)
 }
 

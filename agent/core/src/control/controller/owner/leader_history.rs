@@ -4,7 +4,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Instant;
 
 #[derive(Debug, Default)]
-pub(super) struct LeaderHistory {
+pub struct LeaderHistory {
     previous: Option<NodeId>,
     /// The leader that last released the VIP, and its term, until a lease is granted again.
     released_by: Option<(NodeId, u64)>,

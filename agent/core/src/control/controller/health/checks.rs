@@ -8,9 +8,9 @@
 //! ```
 
 use super::age::HealthTimes;
-use super::{Action, CheckPurpose, NodeReport};
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, scan_pause};
+use crate::control::controller::{Action, CheckPurpose, NodeReport};
 use crate::model::check::{
     CheckKind, CheckResult, CheckRun, CheckStatus, HealthReason, Probe, ProbeOrigin,
 };
@@ -41,14 +41,14 @@ pub struct Checks {
 
 impl Checks {
     /// Starts a new VIP owner's checks from the replicated health.
-    pub(super) fn taking_over(facts: &Facts, learned: &HealthTimes, now: Instant) -> Self {
+    pub fn taking_over(facts: &Facts, learned: &HealthTimes, now: Instant) -> Self {
         let mut checks = Checks::default();
         checks.follow(facts, learned, now);
         checks
     }
 
     /// Adapts to added, changed and removed servers.
-    pub(super) fn follow(&mut self, facts: &Facts, learned: &HealthTimes, now: Instant) {
+    pub fn follow(&mut self, facts: &Facts, learned: &HealthTimes, now: Instant) {
         let mut wanted = BTreeSet::new();
         for (i, (place, check)) in checked(facts).enumerate() {
             wanted.insert(place.id);
@@ -73,7 +73,7 @@ impl Checks {
     }
 
     /// Updates the warm-up of servers that have entered or left maintenance.
-    pub(super) fn follow_maintenance(&mut self, now: Instant, facts: &Facts) -> Vec<HealthChange> {
+    pub fn follow_maintenance(&mut self, now: Instant, facts: &Facts) -> Vec<HealthChange> {
         let concerned = |w: &CheckedServer| !w.warmup.is_zero() && (w.up || w.warms);
         let warming = self.watched.iter_mut().filter(|(_, w)| concerned(w));
         let changes = warming.filter_map(|(id, watched)| watched.evaluate(now, *id, facts));
@@ -81,12 +81,7 @@ impl Checks {
     }
 
     /// Proposes each verdict that the log lacks, because a survivor could not commit it.
-    pub(super) fn propose_differences(
-        &mut self,
-        now: Instant,
-        facts: &Facts,
-        actions: &mut Vec<Action>,
-    ) {
+    pub fn propose_differences(&mut self, now: Instant, facts: &Facts, actions: &mut Vec<Action>) {
         for (id, watched) in &mut self.watched {
             if facts.health.get(id).is_none_or(|stored| stored.up) != watched.up {
                 watched.proposed_at = Some(Instant::ZERO);
@@ -577,10 +572,7 @@ fn agent_probe(place: &Placement<'_>, agent: AgentCheck) -> Option<Probe> {
     CheckKind::Agent { port: agent.port }.probe(place.address()?, None, agent.inter)
 }
 
-pub(super) fn propose_health(
-    changes: impl IntoIterator<Item = HealthChange>,
-    actions: &mut Vec<Action>,
-) {
+pub fn propose_health(changes: impl IntoIterator<Item = HealthChange>, actions: &mut Vec<Action>) {
     let changes: Vec<HealthChange> = changes.into_iter().collect();
     if !changes.is_empty() {
         actions.extend([Action::Refresh, Action::Propose(Command::Health(changes))]);

@@ -3,9 +3,9 @@
 //! A node that cannot write casts no vote and stores no entry, but a lease needs no disk. The owner
 //! can therefore serve for as long as a quorum of agents runs.
 
-use super::context::Context;
 use super::{successor, takeover};
 use crate::base::time::Instant;
+use crate::control::controller::context::Context;
 use crate::control::vip_check::VipCheckState;
 use crate::model::Role;
 use std::time::Duration;
@@ -18,7 +18,7 @@ const QUORUM_GRACE: Duration = Duration::from_secs(4);
 const REPORTED_WITHIN: Duration = Duration::from_secs(3);
 
 /// Whether a leader that can serve must not hand over, because the election might not finish.
-pub(super) fn prevent_handover(cx: &Context<'_>, now: Instant) -> bool {
+pub fn prevent_handover(cx: &Context<'_>, now: Instant) -> bool {
     cx.settings.role == Role::Server
         && cx.own.vip_check() != Some(VipCheckState::Barred)
         && (awaits_disk_reports(cx, now) || cx.lacks_write_quorum())
@@ -33,7 +33,7 @@ fn awaits_disk_reports(cx: &Context<'_>, now: Instant) -> bool {
 
 /// Whether an agent whose Raft log has failed should keep running, because it owns the VIP or
 /// grants the lease. `can_restart` means that a new process could write again.
-pub(super) fn is_needed_without_log(cx: &Context<'_>, now: Instant, can_restart: bool) -> bool {
+pub fn is_needed_without_log(cx: &Context<'_>, now: Instant, can_restart: bool) -> bool {
     let silence = now.saturating_since(cx.last_quorum_contact());
     if silence > cx.settings.failover_timeout * 2 + QUORUM_GRACE {
         return false;

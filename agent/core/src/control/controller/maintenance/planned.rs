@@ -1,7 +1,7 @@
 //! Proposes the due steps of planned maintenance. Runs only on the VIP owner.
 
-use super::Action;
 use crate::base::time::{Instant, Timestamp};
+use crate::control::controller::Action;
 use crate::state::Facts;
 use crate::state::command::Command;
 use std::collections::BTreeMap;
@@ -12,11 +12,11 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The last proposal for each plan.
 #[derive(Debug, Default)]
-pub(super) struct PlanScheduler(BTreeMap<u64, (Instant, Timestamp)>);
+pub struct PlanScheduler(BTreeMap<u64, (Instant, Timestamp)>);
 
 impl PlanScheduler {
     /// Proposes each step that is due.
-    pub(super) fn reconcile(
+    pub fn reconcile(
         &mut self,
         now: Instant,
         wall: Timestamp,

@@ -6,9 +6,9 @@
 //! failures the server is down and its sessions end, which with `lan` timing is within a second of
 //! the node's failure.
 
-use super::{Action, CheckPurpose, ControllerSettings};
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, scan_pause};
+use crate::control::controller::{Action, CheckPurpose, ControllerSettings};
 use crate::model::check::CheckResult;
 use crate::state::Facts;
 use crate::state::placement;

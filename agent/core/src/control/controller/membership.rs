@@ -1,0 +1,9 @@
+//! Elections, the choice of voters, and the changes of timing and version that all members follow.
+
+pub mod campaign;
+pub mod check_quorum;
+pub mod links;
+pub mod possible_owners;
+pub mod timing;
+pub mod upgrade;
+pub mod voters;
