@@ -34,6 +34,7 @@ mod leadership;
 mod maintenance;
 mod membership;
 mod owner;
+mod proposal;
 mod queries;
 mod settings;
 mod survival;

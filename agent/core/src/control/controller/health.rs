@@ -7,6 +7,7 @@ pub mod checks;
 pub mod hold_down;
 pub mod server_timers;
 pub mod suspicion;
+mod verdict;
 
 use super::context::Context;
 use super::event::ServersReport;

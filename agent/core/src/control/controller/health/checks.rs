@@ -8,8 +8,10 @@
 //! ```
 
 use super::age::HealthTimes;
+use super::verdict::{HealthEvidence, HealthVerdict};
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, scan_pause};
+use crate::control::controller::proposal::Proposal;
 use crate::control::controller::{Action, CheckPurpose, NodeReport};
 use crate::model::check::{
     CheckKind, CheckResult, CheckRun, CheckStatus, HealthReason, Probe, ProbeOrigin,
@@ -17,16 +19,13 @@ use crate::model::check::{
 use crate::model::{AgentCheck, Check};
 use crate::state::command::{Command, HealthChange};
 use crate::state::placement::Placement;
-use crate::state::{Facts, placement};
+use crate::state::{Facts, HealthRecord, placement};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Offset between the first checks of successive servers, which spreads the load.
 const START_SPREAD: Duration = Duration::from_millis(7);
-/// How long a verdict may stay uncommitted before it is proposed again. A leader that has briefly
-/// lost its quorum refuses proposals, and keeps its term.
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Characters of the last result that a table shows. Events have the full text.
 const SHOWN_MAX: usize = 80;
 
@@ -84,7 +83,7 @@ impl Checks {
     pub fn propose_differences(&mut self, now: Instant, facts: &Facts, actions: &mut Vec<Action>) {
         for (id, watched) in &mut self.watched {
             if facts.health.get(id).is_none_or(|stored| stored.up) != watched.up {
-                watched.proposed_at = Some(Instant::ZERO);
+                watched.proposal.record(Instant::ZERO, ());
                 propose_health(watched.evaluate(now, *id, facts), actions);
             }
         }
@@ -385,8 +384,7 @@ struct CheckedServer {
     up: bool,
     warms: bool,
     changed_at: Option<Instant>,
-    /// When the last verdict was proposed.
-    proposed_at: Option<Instant>,
+    proposal: Proposal,
     warmup: Duration,
     /// End of the warm-up, during which the server stays down although its checks pass.
     warm_at: Option<Instant>,
@@ -418,36 +416,58 @@ impl CheckedServer {
         [look, agent, self.warm_at].into_iter().flatten().min()
     }
 
-    /// Re-evaluates the server and returns the change, if any.
+    /// Re-evaluates the server and returns the change to propose, if any.
     fn evaluate(&mut self, now: Instant, server: ServerId, facts: &Facts) -> Option<HealthChange> {
-        let passes = self.here.health().is_up() && !matches!(self.node, NodeVerdict::Down(_));
-        // No check sees a restart during maintenance, so the warm-up always follows it.
-        // Version 1 has no event for a server that then fails to return.
-        let waits = !self.warmup.is_zero()
-            && (self.up || self.warms)
-            && facts.active_version.0 >= 2
-            && facts.in_maintenance(server);
-        // A server that is forced UP already has clients.
+        let verdict = self.evidence(server, facts).verdict(now);
+        self.adopt(now, server, verdict, facts)
+    }
+
+    fn evidence(&self, server: ServerId, facts: &Facts) -> HealthEvidence {
         let forced = facts.adjusted.get(&server).and_then(|a| a.forced.as_ref());
-        let is_cold = !self.up && !forced.is_some_and(|forced| forced.up);
-        let running = !waits && passes && is_cold && !self.warmup.is_zero() && {
-            now < *self.warm_at.get_or_insert(now + self.warmup)
-        };
-        if !running {
-            self.warm_at = None;
+        let has_warmup = !self.warmup.is_zero();
+        HealthEvidence {
+            passes: self.here.health().is_up() && !matches!(self.node, NodeVerdict::Down(_)),
+            was_up: self.up,
+            was_warming: self.warms,
+            warmup: self.warmup,
+            warm_at: self.warm_at,
+            // Version 1 has no event for a server that fails to return from maintenance.
+            may_restart_unseen: has_warmup
+                && facts.active_version.0 >= 2
+                && facts.in_maintenance(server),
+            is_forced_up: forced.is_some_and(|forced| forced.up),
         }
-        let warms = waits || running;
-        let up = passes && !warms;
-        let is_overdue = |at| now.saturating_since(at) > RETRY_INTERVAL;
-        let was_lost = self.proposed_at.is_some_and(is_overdue)
-            && facts.health.get(&server).map(|stored| stored.up) != Some(up);
+    }
+
+    /// Whether the replicated state lacks the last verdict, although it was proposed some time ago.
+    fn is_verdict_lost(&self, now: Instant, server: ServerId, facts: &Facts) -> bool {
+        let is_stored = |stored: &HealthRecord| stored.up == self.up;
+        self.proposal.is_overdue(now) && !facts.health.get(&server).is_some_and(is_stored)
+    }
+
+    /// Records the verdict. Returns it as a change if it is new, or if its proposal was lost.
+    fn adopt(
+        &mut self,
+        now: Instant,
+        server: ServerId,
+        verdict: HealthVerdict,
+        facts: &Facts,
+    ) -> Option<HealthChange> {
+        self.warm_at = match verdict {
+            HealthVerdict::WarmsUntil(end) => Some(end),
+            _ => None,
+        };
+        let up = verdict == HealthVerdict::Up;
+        let warms = self.warm_at.is_some() || verdict == HealthVerdict::WarmsAfterMaintenance;
         if up != self.up {
             self.changed_at = Some(now);
-        } else if warms == self.warms && !was_lost {
+        } else if warms == self.warms && !self.is_verdict_lost(now, server, facts) {
             return None;
         }
-        (self.up, self.warms, self.proposed_at) = (up, warms, Some(now));
-        let why = if waits {
+        self.up = up;
+        self.warms = warms;
+        self.proposal.record(now, ());
+        let why = if verdict == HealthVerdict::WarmsAfterMaintenance {
             HealthReason {
                 code: HealthReason::MAINTENANCE.to_owned(),
                 ..HealthReason::from_text("warm-up after maintenance")
@@ -556,7 +576,7 @@ fn checked_server(
         up: known.map_or(init.is_up(), |h| h.up),
         warms: known.is_some_and(|h| h.warms),
         changed_at: None,
-        proposed_at: None,
+        proposal: Proposal::default(),
         warmup: place.server.warmup,
         warm_at: None,
         failed_connects: 0,

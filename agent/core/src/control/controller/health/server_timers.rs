@@ -5,6 +5,7 @@ use super::hold_down::{HoldDown, has_hold_down};
 use crate::base::id::ServerId;
 use crate::base::time::{Instant, Timestamp};
 use crate::control::controller::Action;
+use crate::control::controller::proposal::Proposal;
 use crate::model::{AdminState, Backend, OnDown, Server};
 use crate::state::command::Command;
 use crate::state::overlay::Overlay;
@@ -14,8 +15,6 @@ use std::time::Duration;
 
 /// Interval between updates. A slow start of one second has five steps.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(200);
-/// Interval before an uncommitted proposal is repeated.
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The time-dependent state of servers at the last update.
 #[derive(Debug, Default)]
@@ -25,7 +24,7 @@ pub struct ServerTimers {
     usable: BTreeMap<ServerId, Option<Age>>,
     /// Progress of each server in slow start, from 1 to 99 percent.
     grown: BTreeMap<ServerId, u8>,
-    proposed: BTreeMap<ServerId, Instant>,
+    proposed: BTreeMap<ServerId, Proposal>,
     hold_down: HoldDown,
     lost: LostServers,
 }
@@ -140,13 +139,10 @@ impl ServerTimers {
             let Some(forced) = &adjusted.forced else {
                 continue;
             };
-            let recent = |at: &Instant| now.saturating_since(*at) <= RETRY_INTERVAL;
-            if forced.until.is_none_or(|until| wall < until)
-                || self.proposed.get(server).is_some_and(recent)
-            {
+            let has_expired = forced.until.is_some_and(|until| wall >= until);
+            if !has_expired || !self.proposed.entry(*server).or_default().attempt(now, ()) {
                 continue;
             }
-            self.proposed.insert(*server, now);
             actions.push(Action::Propose(Command::OverrideEnded {
                 server: *server,
                 began: forced.since,

@@ -5,6 +5,7 @@ use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, Timestamp, scan_pause};
 use crate::control::controller::context::Context;
 use crate::control::controller::owner::application;
+use crate::control::controller::proposal::Proposal;
 use crate::control::controller::{Action, direct};
 use crate::control::direct::Planner;
 use crate::model::AdminState;
@@ -14,8 +15,6 @@ use crate::state::{AdminRecord, Facts, placement};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Interval before an uncommitted proposal is repeated.
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Minimum length of a drain, so that sessions being opened at its start are counted.
 const DRAIN_MIN: Duration = Duration::from_secs(1);
 
@@ -24,7 +23,7 @@ const DRAIN_MIN: Duration = Duration::from_secs(1);
 pub struct Drains {
     next_scan: Instant,
     sessions: Option<BTreeMap<ServerId, u32>>,
-    proposed: BTreeMap<String, Instant>,
+    proposed: BTreeMap<String, Proposal>,
 }
 
 /// The draining VIP owner of a failover-only cluster. It serves until the VIP moves, so the next
@@ -97,12 +96,7 @@ impl Drains {
                 continue;
             };
             let key = format!("{target:?} since {}", record.since.0);
-            if self
-                .proposed
-                .get(&key)
-                .is_none_or(|at| now.saturating_since(*at) > RETRY_INTERVAL)
-            {
-                self.proposed.insert(key, now);
+            if self.proposed.entry(key).or_default().attempt(now, ()) {
                 actions.push(Action::Propose(Command::DrainEnded {
                     target,
                     began: record.since,

@@ -2,17 +2,14 @@
 
 use crate::base::time::{Instant, Timestamp};
 use crate::control::controller::Action;
+use crate::control::controller::proposal::Proposal;
 use crate::state::Facts;
 use crate::state::command::Command;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-/// Interval before a step is proposed again, in case it is uncommitted or was refused.
-const RETRY_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The last proposal for each plan.
+/// The time of the last proposed step of each plan. A refused step is repeated too.
 #[derive(Debug, Default)]
-pub struct PlanScheduler(BTreeMap<u64, (Instant, Timestamp)>);
+pub struct PlanScheduler(BTreeMap<u64, Proposal<Timestamp, 10>>);
 
 impl PlanScheduler {
     /// Proposes each step that is due.
@@ -29,13 +26,12 @@ impl PlanScheduler {
         self.0
             .retain(|number, _| facts.planned.iter().any(|p| p.number == *number));
         for plan in facts.planned.iter().filter(|p| p.is_due(wall)) {
-            // The interval does not delay the plan's next step.
-            let next = plan.next();
-            let recent = |(at, step): &(Instant, Timestamp)| {
-                *step == next && now.saturating_since(*at) <= RETRY_INTERVAL
-            };
-            if !self.0.get(&plan.number).is_some_and(recent) {
-                self.0.insert(plan.number, (now, next));
+            if self
+                .0
+                .entry(plan.number)
+                .or_default()
+                .attempt(now, plan.next())
+            {
                 let number = plan.number;
                 actions.push(Action::Propose(Command::PlanDue { number }));
             }
@@ -52,6 +48,7 @@ mod tests {
     use crate::testing::{
         apply_at, backend, config, configure, node, server, set_admin, three_members,
     };
+    use std::time::Duration;
 
     /// Noon before the night in which Central Europe sets its clocks an hour ahead:
     /// 2027-03-27T12:00:00Z.

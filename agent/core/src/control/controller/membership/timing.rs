@@ -6,19 +6,17 @@
 use crate::base::time::Instant;
 use crate::control::controller::context::Context;
 use crate::control::controller::inputs::Inputs;
+use crate::control::controller::proposal::Proposal;
 use crate::control::controller::{Action, ControllerSettings, NodeReport};
 use crate::model::{Timers, Timing};
 use crate::state::command::Command;
 use std::time::Duration;
 
-/// Interval before a proposal without effect is repeated.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
 /// This node's progress in a timing change.
 #[derive(Debug, Default)]
 pub struct TimingWatch {
-    /// The step whose end this node last proposed, and when.
-    phase_end_proposed: Option<(u64, Instant)>,
+    /// The step whose end this node last proposed.
+    phase_end: Proposal<u64, 1>,
     /// When the last lease from before a rise of the failover timeout ends.
     short_lease_until: Instant,
 }
@@ -49,17 +47,15 @@ impl TimingWatch {
             return;
         };
         let step = change.timers.step;
-        let is_recent = |(proposed, at)| proposed == step && now < at + RETRY_INTERVAL;
         let members = || cx.facts.members.keys().copied();
         let is_done = |node| {
             change
                 .task(cx.report_of(node).and_then(|r| r.timers))
                 .is_none()
         };
-        if !self.phase_end_proposed.is_some_and(is_recent) && members().all(is_done) {
+        if members().all(is_done) && self.phase_end.attempt(now, step) {
             let done = members().collect();
             actions.push(Action::Propose(Command::EndTimingPhase { step, done }));
-            self.phase_end_proposed = Some((step, now));
         }
     }
 }

@@ -12,24 +12,22 @@ use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::base::version::{RecordVersion, VersionRange, newest_common};
 use crate::control::controller::NodeReport;
+use crate::control::controller::proposal::Proposal;
 use crate::model::Member;
 use crate::state::Facts;
 use crate::state::command::Command;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Interval before an uncommitted or lost proposal is repeated.
-const RETRY_INTERVAL: Duration = Duration::from_secs(10);
-
 /// The leader's upgrade state.
 #[derive(Debug, Default)]
 pub struct Upgrade {
     /// The last proposal for each member whose report differs from its record.
-    described: BTreeMap<NodeId, (Command, Instant)>,
+    described: BTreeMap<NodeId, Proposal<Command, 10>>,
     /// The newer version that all members support, and since when all have been reachable.
     ready: Option<(RecordVersion, Instant)>,
-    /// The last version that was proposed, and when.
-    proposed: Option<(RecordVersion, Instant)>,
+    /// The last version that was proposed.
+    proposed: Proposal<RecordVersion, 10>,
 }
 
 impl Upgrade {
@@ -87,26 +85,15 @@ impl Upgrade {
             record_versions: reported.record_versions,
             checks: reported.checks.clone(),
         };
-        if let Some((asked, at)) = self.described.get(&member.id)
-            && *asked == command
-            && now.saturating_since(*at) < RETRY_INTERVAL
-        {
-            return None;
-        }
-        self.described.insert(member.id, (command.clone(), now));
-        Some(command)
+        let proposal = self.described.entry(member.id).or_default();
+        proposal.attempt(now, command.clone()).then_some(command)
     }
 
     fn activate(&mut self, now: Instant, hold_down: Duration) -> Option<Command> {
         let (version, since) = self.ready?;
-        let asked = self
-            .proposed
-            .is_some_and(|(v, at)| v == version && now.saturating_since(at) < RETRY_INTERVAL);
-        if asked || now.saturating_since(since) < hold_down {
-            return None;
-        }
-        self.proposed = Some((version, now));
-        Some(Command::Activate(version))
+        let is_due =
+            now.saturating_since(since) >= hold_down && self.proposed.attempt(now, version);
+        is_due.then_some(Command::Activate(version))
     }
 }
 
@@ -247,7 +234,7 @@ mod tests {
         assert_eq!(leader.wait(0), []);
         assert_eq!(leader.wait(59), []);
         assert!(activates(&leader.wait(1)));
-        assert_eq!(leader.wait(9), [], "the proposal is under way");
+        assert_eq!(leader.wait(10), [], "the proposal is under way");
         assert!(activates(&leader.wait(1)), "it was lost");
         leader.apply(Command::Activate(RecordVersion(2)));
         assert_eq!(leader.wait(1000), []);

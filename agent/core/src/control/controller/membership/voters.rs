@@ -22,14 +22,12 @@ use crate::base::time::Instant;
 use crate::control::controller::Action;
 use crate::control::controller::context::Context;
 use crate::control::controller::inputs::Inputs;
+use crate::control::controller::proposal::Proposal;
 use crate::model::Role;
 use crate::state::command::Command;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// Interval before the same change is requested again.
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The leader's record of node availability.
 #[derive(Debug, Default)]
@@ -40,17 +38,12 @@ pub struct Voters {
     steady_since: BTreeMap<NodeId, Instant>,
     /// Nodes that were unreachable or demoted. They must be stable for a while before promotion.
     returning: BTreeSet<NodeId>,
-    /// The last requested change.
-    asked: Option<VoterChange>,
+    /// The last requested voters.
+    asked: Proposal<BTreeSet<NodeId>>,
+    /// The reason for that request, for the event that reports its completion.
+    reason: String,
     /// When this leader first saw the joint membership, or last tried to settle it.
     joint_since: Option<Instant>,
-}
-
-#[derive(Debug)]
-struct VoterChange {
-    to: BTreeSet<NodeId>,
-    at: Instant,
-    why: String,
 }
 
 /// The fault tolerance of a voter set. Greater is better.
@@ -122,17 +115,18 @@ impl Voters {
         let [current] = cx.raft.voters.as_slice() else {
             return;
         };
-        if let Some(asked) = self.asked.take_if(|asked| asked.to == *current) {
-            let mut names: Vec<String> = asked.to.iter().map(|n| cx.facts.node_name(*n)).collect();
+        if self.asked.value() == Some(current) {
+            self.asked = Proposal::default();
+            let mut names: Vec<String> = current.iter().map(|n| cx.facts.node_name(*n)).collect();
             names.sort();
-            let vote = if asked.to.len() == 1 {
+            let vote = if current.len() == 1 {
                 "is now the only voter"
             } else {
                 "are now the voters"
             };
             actions.push(Action::Propose(Command::Note {
                 kind: "member".to_owned(),
-                text: format!("{} {vote}: {}", names.join(", "), asked.why),
+                text: format!("{} {vote}: {}", names.join(", "), self.reason),
             }));
         }
         if cx.raft.applied_term != cx.raft.term || cx.holds_longer_lease(now) {
@@ -143,21 +137,14 @@ impl Voters {
         let Some((to, why)) = with_owner.or_else(|| self.better_voters(cx, now, current)) else {
             return;
         };
-        let asked_before = self.asked.as_ref().is_some_and(|asked| {
-            asked.to == to && now.saturating_since(asked.at) <= RETRY_INTERVAL
-        });
-        if asked_before {
+        if !self.asked.attempt(now, to.clone()) {
             return;
         }
         let from = current.clone();
         let gone = from.difference(&to).filter(|n| !cx.is_reachable(now, **n));
         let gone: Vec<NodeId> = gone.copied().collect();
         self.returning.extend(gone);
-        self.asked = Some(VoterChange {
-            to: to.clone(),
-            at: now,
-            why,
-        });
+        self.reason = why;
         actions.push(Action::ChangeVoters { from, to });
     }
 
