@@ -1,5 +1,10 @@
 //! Combines the standbys' probes of the VIP into a verdict, and hands over if none reaches it.
 //!
+//! ```text
+//!   reports --gather_evidence--> VipEvidence --finding--> VipVerdict
+//!                                     +-- blames_owner --choose_move--> VipMove
+//! ```
+//!
 //! A node that hands over for this reason reports it until it has seen no failure for
 //! [`HOLD_DOWN`], and is not chosen again meanwhile. If every node has the fault, each therefore
 //! owns the VIP once. A closed port says nothing about a node's routes, so an owner without routes
@@ -11,6 +16,11 @@
 //! - if no client shows that the last node is better, the VIP returns to the first, once;
 //! - failures that were known when a user chose the owner move nothing until they have ended.
 
+mod ports;
+mod verdict;
+
+pub use ports::is_unused_in_range;
+
 use super::successor;
 use crate::base::id::{Epoch, NodeId};
 use crate::base::time::Instant;
@@ -20,29 +30,21 @@ use crate::control::vip_probe;
 use crate::control::vip_probe::{
     ProbeContext, ProbeFailure, ProbeFault, VipFault, VipObservation, VipVerdict,
 };
+use crate::model::AdminState;
 use crate::model::native::REACHABLE_WITHIN;
-use crate::model::{AdminState, LocalPorts, PortRange, Protocol};
+use crate::state::Facts;
 use crate::state::events::EventKind;
 use crate::state::events::typed::{HandoverCause, TypedEvent};
-use crate::state::{Facts, placement};
+use ports::{is_in_local_range, may_be_application};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use verdict::{Finding, RETURN_TIME, SharedFailure, VipEvidence};
 
 const HOLD_DOWN: Duration = Duration::from_secs(3600);
-/// All standbys must fail for this long. One whose link has just recovered needs the time to
-/// withdraw its failures.
-const CONFIRM_TIME: Duration = Duration::from_secs(2);
-/// Some standbys must fail for this long. It exceeds the time that the others need to get to the
-/// same port.
-const DOUBT_TIME: Duration = Duration::from_secs(10);
 /// A new owner counts its own last probes for this long, until its predecessor reports.
 const INHERIT_TIME: Duration = Duration::from_secs(5);
-/// After its return or a takeover, a standby needs up to this long to report one port of ten.
-const RETURN_TIME: Duration = Duration::from_secs(15);
-/// The ports that [`RETURN_TIME`] covers. Each further port takes a standby one more second.
-const RETURN_PORTS: usize = 10;
 /// The shortest silence of the owner that suspends the probes.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 
@@ -142,14 +144,21 @@ impl VipWatch {
         }
         self.weigh_clients(cx, now);
         let is_new = now.saturating_since(holding.since) < INHERIT_TIME;
-        if !self.judge_vip(cx, now, holding.epoch, is_new) {
+        let evidence = self.gather_evidence(cx, now, holding.epoch, is_new);
+        self.adopt_verdict(cx, now, &evidence);
+        if !evidence.blames_owner(now) {
             return None;
         }
+        self.choose_move(cx, holding.epoch)
+    }
+
+    /// Chooses the next owner for a VIP that is unreachable through this node's fault.
+    fn choose_move(&self, cx: &Context<'_>, epoch: Epoch) -> Option<(VipMove, HandoverReason)> {
         let VipVerdict::Unreachable(fault) = &self.verdict else {
             return None;
         };
-        let mut failures = fault.failures.iter();
-        let is_hearsay = failures.all(|f| f.fault.prevents_handshake());
+        // A firewall on the standbys would cause the same failures.
+        let is_hearsay = fault.failures.iter().all(|f| f.fault.prevents_handshake());
         let may_return = self.disproved.is_empty()
             && fault.failures.iter().any(|f| f.fault.prevents_handshake());
         let mut attempts = [
@@ -171,7 +180,7 @@ impl VipWatch {
                 }
             };
             Some((
-                self.untried_successor(cx, holding.epoch, attempt, accepts)?,
+                self.untried_successor(cx, epoch, attempt, accepts)?,
                 attempt,
             ))
         });
@@ -224,93 +233,135 @@ impl VipWatch {
         });
     }
 
-    /// Updates the owner's verdict. Returns whether this node is confirmed to be at fault.
-    fn judge_vip(&mut self, cx: &Context<'_>, now: Instant, epoch: Epoch, is_new: bool) -> bool {
-        let me = cx.settings.me;
-        let mut observers: Vec<Observer<'_>> = observers(cx).collect();
-        let is_observed = !observers.is_empty();
-        // Moving a flood to another node would not help.
-        let is_flood = |f: &ProbeFailure| cx.own.vip_probe.overloaded && f.fault.is_timeout();
-        let counts = |f: &ProbeFailure| {
-            !is_flood(f)
-                && !f.is_isolated()
-                && !is_unused_in_range(cx, f.at)
-                && now >= self.excused_until
-        };
-        let is_current = |f: &ProbeFailure| f.epoch == epoch && counts(f);
-        let facts = &*cx.facts;
-        let is_disproved = |at| self.has_clients || self.disproved.contains(&at);
-        let stands = |f: &ProbeFailure| !(f.fault.prevents_handshake() && is_disproved(f.at));
-        let mut unanimous = failures(facts, &observers, |f| is_current(f) && stands(f), true);
+    /// Reads the reports. `is_new` means that this node has owned the VIP for less than
+    /// [`INHERIT_TIME`].
+    fn gather_evidence(
+        &self,
+        cx: &Context<'_>,
+        now: Instant,
+        epoch: Epoch,
+        is_new: bool,
+    ) -> VipEvidence {
+        let observers: Vec<Observer<'_>> = observers(cx).collect();
+        let own = &cx.own.vip_probe.failures;
+        let is_current = |f: &ProbeFailure| f.epoch == epoch && self.counts(cx, now, f);
+
+        let stands = |f: &ProbeFailure| is_current(f) && !self.is_disproved(f);
+        let mut unanimous = failures(&cx.facts, &observers, stands, true);
         // The owner's own failures are missing routes, which need no second opinion.
-        let own = cx.own.vip_probe.failures.iter().copied();
-        unanimous.extend(own.clone().filter(is_current));
-        let mut any = failures(facts, &observers, is_current, false);
-        any.extend(own.filter(|f| f.epoch == epoch && f.is_isolated()));
-        let began = |f: &ProbeFailure| self.unanimous_since.get(&f.at).copied().unwrap_or(now);
-        let lasts = |since: Option<Instant>, time| {
-            since.is_some_and(|since| now.saturating_since(since) >= time)
-        };
-        let confirmed = unanimous.iter();
-        let mut confirmed = confirmed.filter(|f| lasts(Some(began(f)), CONFIRM_TIME));
-        let is_confirmed = confirmed.clone().next().is_some();
-        let is_own_fault = confirmed.any(|f| {
-            let confirms =
-                |(_, seen): &&Observer<'_>| seen.failures.iter().any(|own| own.at == f.at);
-            let is_owners =
-                !f.fault.is_ambiguous() || observers.iter().filter(confirms).count() >= 2;
-            is_owners
-                && !self.overridden.contains_key(&f.at)
-                && !may_be_application(cx, f, began(f))
-        });
-        let unanimous_since = unanimous.iter().map(|f| (f.at, began(f))).collect();
-        let doubted_since = (!any.is_empty()).then(|| self.doubted_since.unwrap_or(now));
-        // A former owner that fails as a standby too has a fault of its own, such as its MTU.
-        let fails_again =
-            |(_, seen): &Observer<'_>| seen.gave_up && seen.failures.iter().any(is_current);
-        let is_doubted = lasts(doubted_since, DOUBT_TIME)
-            || (unanimous.is_empty() && observers.iter().any(fails_again));
-        // An outage that began under the previous owner lasts until a standby reaches the port.
-        let inherited = &self.as_standby.vip_probe;
+        unanimous.extend(own.iter().copied().filter(is_current));
+
+        let mut reported = failures(&cx.facts, &observers, is_current, false);
+        // The route to a minority of the networks may have been withdrawn on purpose.
+        reported.extend(own.iter().filter(|f| f.epoch == epoch && f.is_isolated()));
+
+        let was_observed = !matches!(self.verdict, VipVerdict::Unknown | VipVerdict::Unobserved);
+        let lacks_observers = observers.is_empty() && (was_observed || !cx.silent.is_empty());
+        VipEvidence {
+            unanimous: unanimous
+                .into_iter()
+                .map(|failure| self.examine(cx, now, &observers, failure))
+                .collect(),
+            unresolved: self.unresolved_failures(cx, now, is_new),
+            reported_since: (!reported.is_empty()).then(|| self.doubted_since.unwrap_or(now)),
+            reported,
+            former_owner_fails: observers
+                .iter()
+                .any(|(_, seen)| seen.gave_up && seen.failures.iter().any(is_current)),
+            has_observers: !observers.is_empty(),
+            lacks_observers,
+            // Standbys seem silent during a handover, but keep their failures.
+            lacked_observers_at: (lacks_observers && !is_new)
+                .then_some(now)
+                .or(self.unobserved_at),
+        }
+    }
+
+    /// Whether a failed probe says anything about the VIP.
+    fn counts(&self, cx: &Context<'_>, now: Instant, failure: &ProbeFailure) -> bool {
+        // Moving a flood to another node would not help.
+        let is_flood = cx.own.vip_probe.overloaded && failure.fault.is_timeout();
+        !is_flood
+            && !failure.is_isolated()
+            && !is_unused_in_range(cx, failure.at)
+            && now >= self.excused_until
+    }
+
+    /// Whether a client has completed the handshake that the standbys cannot.
+    fn is_disproved(&self, failure: &ProbeFailure) -> bool {
+        failure.fault.prevents_handshake()
+            && (self.has_clients || self.disproved.contains(&failure.at))
+    }
+
+    fn examine(
+        &self,
+        cx: &Context<'_>,
+        now: Instant,
+        observers: &[Observer<'_>],
+        failure: ProbeFailure,
+    ) -> SharedFailure {
+        let since = self
+            .unanimous_since
+            .get(&failure.at)
+            .copied()
+            .unwrap_or(now);
+        let reports_it =
+            |(_, seen): &&Observer<'_>| seen.failures.iter().any(|f| f.at == failure.at);
+        SharedFailure {
+            failure,
+            since,
+            standbys: observers.iter().filter(reports_it).count(),
+            is_overridden: self.overridden.contains_key(&failure.at),
+            may_be_application: may_be_application(cx, &failure, since),
+        }
+    }
+
+    /// See [`VipEvidence::unresolved`].
+    fn unresolved_failures(
+        &self,
+        cx: &Context<'_>,
+        now: Instant,
+        is_new: bool,
+    ) -> Vec<ProbeFailure> {
+        let as_standby = &self.as_standby.vip_probe;
+        // Before all have reported, this node's own failures would seem unanimous.
         let all_reported = cx.term.reports.len() + cx.silent.len() + 1 >= cx.facts.members.len();
         // This node does not know yet which ports of a range are unused.
-        let inherits = is_new
-            && all_reported
-            && inherited
-                .failures
-                .iter()
-                .any(|f| f.fault != ProbeFault::NeverOpen || !is_in_local_range(cx, f.at));
-        let unreached = if is_confirmed {
-            unanimous
-        } else if inherits || matches!(self.verdict, VipVerdict::Unreachable(_)) {
-            if inherits {
-                observers.push((me, inherited));
+        let may_be_unused =
+            |f: &ProbeFailure| f.fault == ProbeFault::NeverOpen && is_in_local_range(cx, f.at);
+        let inherits = is_new && all_reported && !as_standby.failures.iter().all(may_be_unused);
+        if !inherits && !matches!(self.verdict, VipVerdict::Unreachable(_)) {
+            return Vec::new();
+        }
+        let inherited = inherits.then_some((cx.settings.me, as_standby));
+        let observers: Vec<Observer<'_>> = observers(cx).chain(inherited).collect();
+        let stands = |f: &ProbeFailure| self.counts(cx, now, f) && !self.is_disproved(f);
+        failures(&cx.facts, &observers, stands, true)
+    }
+
+    /// Stores the verdict, and the times that the next evidence builds on.
+    fn adopt_verdict(&mut self, cx: &Context<'_>, now: Instant, evidence: &VipEvidence) {
+        self.unanimous_since = evidence
+            .unanimous
+            .iter()
+            .map(|shared| (shared.failure.at, shared.since))
+            .collect();
+        self.doubted_since = evidence.reported_since;
+        self.unobserved_at = evidence.lacked_observers_at;
+        self.unreached.clear();
+        let fault = |failures, is_unanimous| {
+            vip_fault(cx, &Vec::from_iter(observers(cx)), failures, is_unanimous)
+        };
+        self.verdict = match evidence.finding(now) {
+            Finding::Unreachable(failures) => {
+                self.unreached.clone_from(&failures);
+                VipVerdict::Unreachable(fault(failures, true))
             }
-            failures(facts, &observers, |f| counts(f) && stands(f), true)
-        } else {
-            Vec::new()
+            Finding::Doubtful(failures) => VipVerdict::Doubtful(fault(failures, false)),
+            Finding::Unobserved => VipVerdict::Unobserved,
+            Finding::Reachable => VipVerdict::Reachable,
+            Finding::Unknown => VipVerdict::Unknown,
         };
-        let was_observed = !matches!(self.verdict, VipVerdict::Unknown | VipVerdict::Unobserved);
-        let is_unobserved = !is_observed && (was_observed || !cx.silent.is_empty());
-        // Standbys seem silent during a handover, but keep their failures.
-        let unobserved_at = (is_unobserved && !is_new).then_some(now);
-        let unobserved_at = unobserved_at.or(self.unobserved_at);
-        let is_returning = unobserved_at.is_some() && !lasts(unobserved_at, RETURN_TIME);
-        let verdict = if !unreached.is_empty() {
-            VipVerdict::Unreachable(vip_fault(cx, &observers, unreached.clone(), true))
-        } else if is_doubted {
-            VipVerdict::Doubtful(vip_fault(cx, &observers, any, false))
-        } else if is_unobserved || is_returning {
-            VipVerdict::Unobserved
-        } else if is_observed {
-            VipVerdict::Reachable
-        } else {
-            VipVerdict::Unknown
-        };
-        (self.verdict, self.unreached) = (verdict, unreached);
-        (self.unanimous_since, self.doubted_since) = (unanimous_since, doubted_since);
-        self.unobserved_at = unobserved_at;
-        is_own_fault
     }
 
     /// A report from an earlier epoch may predate the node's own handover. A node in maintenance
@@ -384,58 +435,6 @@ fn standby_verdict(cx: &Context<'_>, now: Instant) -> VipVerdict {
         return VipVerdict::Reachable;
     }
     VipVerdict::Doubtful(vip_fault(cx, &observers, failures, false))
-}
-
-/// Whether the program on a direct or local port may be the cause, so that a move would not help.
-/// It may be starting. If timeouts `began` long after the takeover, it may be overloaded.
-fn may_be_application(cx: &Context<'_>, failure: &ProbeFailure, began: Instant) -> bool {
-    let config = &cx.facts.config;
-    let mut vips = config.virtual_ips.iter();
-    let Some(vip) = vips.find(|vip| vip.address == failure.at.ip()) else {
-        return false;
-    };
-    let has_port = |ports: &[PortRange]| {
-        ports
-            .iter()
-            .any(|p| p.contains(Protocol::Tcp, failure.at.port()))
-    };
-    let may_be_overload = || failure.fault.is_timeout() && !is_soon_after_takeover(cx, began);
-    if matches!(&vip.floating.local_ports, LocalPorts::Listed(ports) if has_port(ports)) {
-        return failure.fault == ProbeFault::Refused
-            || cx.own.vip_probe.is_closed(failure.at)
-            || vip.floating.on_gain.is_some()
-            || may_be_overload();
-    }
-    let local = placement::on_node(&cx.facts, cx.settings.me);
-    let mut served = local.flat_map(|place| cx.facts.frontends_of(&place.backend.name));
-    served.any(|f| f.is_direct() && f.virtual_ips.contains(&vip.name) && has_port(&f.listeners))
-        && may_be_overload()
-}
-
-/// Whether the port would pass with a reset, if Windows Firewall let this node send one.
-pub fn is_unused_in_range(cx: &Context<'_>, at: SocketAddr) -> bool {
-    cx.own.vip_probe.is_closed(at) && is_in_local_range(cx, at)
-}
-
-fn is_in_local_range(cx: &Context<'_>, at: SocketAddr) -> bool {
-    let has_port =
-        |range: &PortRange| range.first < range.last && range.contains(Protocol::Tcp, at.port());
-    cx.facts.config.virtual_ips.iter().any(|vip| {
-            vip.address == at.ip() && matches!(&vip.floating.local_ports, LocalPorts::Listed(ports) if ports.iter().any(has_port))
-        })
-}
-
-/// Whether a port that is first reported `at` that time may have failed since the takeover.
-fn is_soon_after_takeover(cx: &Context<'_>, at: Instant) -> bool {
-    let facts = &*cx.facts;
-    let (Some(holding), Some(me)) = (cx.ownership.holding(), facts.members.get(&cx.settings.me))
-    else {
-        return false;
-    };
-    let vips = facts.config.virtual_ips.iter();
-    let ports: usize = vips.map(|vip| vip_probe::ports(facts, me, vip).len()).sum();
-    let more = Duration::from_secs(ports.saturating_sub(RETURN_PORTS) as u64);
-    at.saturating_since(holding.since) < RETURN_TIME + more
 }
 
 fn vip_fault(
