@@ -20,7 +20,7 @@ mod survivors;
 mod trigger;
 mod virtual_ip;
 
-pub use check::KIND_KEYS;
+pub use check::kind_options;
 pub use direct::{direct_line, direct_owner_problem};
 pub use survivors::leaving_serve_problems;
 

@@ -229,7 +229,7 @@ pub struct Member {
     /// The record versions that the agent supports.
     #[serde(rename = "speaks")]
     pub record_versions: VersionRange,
-    /// The check kinds that the agent supports; see [`check::CheckKind::known`].
+    /// The check kinds that the agent supports; see [`check::KindName`].
     pub checks: BTreeSet<String>,
 }
 

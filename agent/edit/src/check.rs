@@ -3,9 +3,10 @@
 use crate::draft::{Draft, names};
 use crate::form::{EditForm, Field, Filled, Input, Place, Result, one_of, words};
 use crate::tree;
-use ha_config::cluster_file::KIND_KEYS;
+use ha_config::cluster_file::kind_options;
 use ha_core::base::time::format_duration;
 use ha_core::model::Check;
+use ha_core::model::check::KindName;
 use toml_edit::{Item, Value};
 
 const KINDS: [(&str, &str); 7] = [
@@ -22,15 +23,6 @@ const SCHEDULE: [(&str, [&str; 3]); 3] = [
     ("interval", ["inter", "interval", "probe_interval"]),
     ("fall", ["fall", "fail_detect_count", "faildetect"]),
     ("rise", ["rise", "pass_detect_count", "passdetect_count"]),
-];
-const WITH_PORT: [&str; 7] = [
-    "tcp",
-    "http",
-    "https",
-    "tls",
-    "tls_hello",
-    "exchange",
-    "udp",
 ];
 
 /// The table that has the check, or that gets it.
@@ -79,15 +71,22 @@ fn http_part(check: &Item) -> Option<(&'static str, usize)> {
 
 /// The key that names a check's kind.
 fn kind_key(check: &Item) -> &'static str {
-    let mut kinds = KIND_KEYS.iter().map(|(kind, _)| *kind);
-    kinds
+    KindName::KNOWN
+        .iter()
+        .filter(|kind| kind_options(**kind).is_some())
+        .map(|kind| kind.word())
         .find(|kind| check.get(kind).is_some())
         .unwrap_or("tcp")
 }
 
 fn options_of(kind: &str) -> &'static [&'static str] {
-    let found = KIND_KEYS.iter().find(|(name, _)| *name == kind);
-    found.map_or(&[], |(_, options)| options)
+    KindName::from_word(kind)
+        .and_then(kind_options)
+        .unwrap_or_default()
+}
+
+fn has_a_port(kind: &str) -> bool {
+    KindName::from_word(kind).is_some_and(KindName::has_a_port)
 }
 
 /// The kind and the ports for the form, in which `all` of TCP checks is TCP with several ports.
@@ -98,7 +97,7 @@ fn kind_and_ports(check: &Item) -> (&'static str, String) {
     match kind_key(check) {
         _ if check.is_none() => ("none", String::new()),
         "all" if !ports.contains(&String::new()) => ("tcp", ports.join(", ")),
-        kind if WITH_PORT.contains(&kind) => (kind, tree::text(check, kind)),
+        kind if has_a_port(kind) => (kind, tree::text(check, kind)),
         kind => (kind, String::new()),
     }
 }
@@ -171,7 +170,7 @@ pub fn form(draft: &mut Draft, backend: &str, server: Option<&str>) -> Result<Ed
 /// Refuses new input that the kind would ignore.
 fn check_relevance(kind: &str, has_http_part: bool, input: &Filled) -> Result<()> {
     let by_kind = [
-        ("ports", WITH_PORT.contains(&kind)),
+        ("ports", has_a_port(kind)),
         ("path", has_http_part || options_of(kind).contains(&"path")),
         ("service", kind == "service"),
     ];
@@ -234,9 +233,7 @@ pub fn change(
     match kind {
         "icmp" => tree::set(check, kind, Some(true.into())),
         "service" if is_due("service") => tree::set(check, kind, Some(input.get("service").into())),
-        _ if WITH_PORT.contains(&kind) && is_due("ports") => {
-            set_ports(check, kind, input.get("ports"))?
-        }
+        _ if has_a_port(kind) && is_due("ports") => set_ports(check, kind, input.get("ports"))?,
         _ => {}
     }
     match part {

@@ -85,7 +85,16 @@ impl Connection {
                 rules.line("option ssl-hello-chk");
                 (Dialogue::Whole(rules), None)
             }
-            _ => return None,
+            CheckKind::Udp { .. }
+            | CheckKind::Icmp
+            | CheckKind::Service { .. }
+            | CheckKind::Command { .. }
+            | CheckKind::Agent { .. }
+            | CheckKind::Always { .. }
+            | CheckKind::All(..)
+            | CheckKind::Any(..)
+            | CheckKind::Connect(..)
+            | CheckKind::Other { .. } => return None,
         };
         let gets_clients = addr.is_none()
             && server

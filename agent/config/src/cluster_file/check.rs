@@ -6,8 +6,8 @@ use crate::problems::Checker;
 use crate::units::ConfigDuration;
 use ha_core::base::hex;
 use ha_core::model::check::{
-    CheckClose, CheckKind, ExchangeStep, HttpCheck, HttpsCheck, ProbeOrigin, WITHIN_DEFAULT,
-    WITHIN_MAX,
+    CheckClose, CheckKind, ExchangeStep, HttpCheck, HttpsCheck, KindName, ProbeOrigin,
+    WITHIN_DEFAULT, WITHIN_MAX,
 };
 use ha_core::model::{AgentCheck, Check, SeenBy};
 use serde::Deserialize;
@@ -22,12 +22,12 @@ const NESTED_MAX: usize = 2;
 const SEND_MAX: usize = 4096;
 /// HAProxy's limit for `spread-checks`.
 const SPREAD_MAX: u8 = 50;
-/// The options of each kind.
-pub const KIND_KEYS: &[(&str, &[&str])] = &[
-    ("tcp", &["close", "send_proxy"]),
-    (
-        "exchange",
-        &[
+
+/// The options of a kind, or `None` if no key of the file selects it.
+pub const fn kind_options(kind: KindName) -> Option<&'static [&'static str]> {
+    Some(match kind {
+        KindName::Tcp => &["close", "send_proxy"],
+        KindName::Exchange => &[
             "steps",
             "send",
             "send_hex",
@@ -40,14 +40,8 @@ pub const KIND_KEYS: &[(&str, &[&str])] = &[
             "ca_file",
             "verifyhost",
         ],
-    ),
-    (
-        "http",
-        &["method", "path", "host", "status", "expect", "send_proxy"],
-    ),
-    (
-        "https",
-        &[
+        KindName::Http => &["method", "path", "host", "status", "expect", "send_proxy"],
+        KindName::Https => &[
             "method",
             "path",
             "host",
@@ -59,10 +53,7 @@ pub const KIND_KEYS: &[(&str, &[&str])] = &[
             "verifyhost",
             "send_proxy",
         ],
-    ),
-    (
-        "tls",
-        &[
+        KindName::Tls => &[
             "sni",
             "days",
             "verify",
@@ -70,16 +61,17 @@ pub const KIND_KEYS: &[(&str, &[&str])] = &[
             "verifyhost",
             "send_proxy",
         ],
-    ),
-    ("tls_hello", &["sni", "send_proxy"]),
-    ("udp", &["send", "send_hex", "expect"]),
-    ("icmp", &[]),
-    ("service", &[]),
-    ("command", &[]),
-    ("always", &[]),
-    ("all", &[]),
-    ("any", &[]),
-];
+        KindName::TlsHello => &["sni", "send_proxy"],
+        KindName::Udp => &["send", "send_hex", "expect"],
+        KindName::Icmp
+        | KindName::Service
+        | KindName::Command
+        | KindName::Always
+        | KindName::All
+        | KindName::Any => &[],
+        KindName::Agent | KindName::Connect => return None,
+    })
+}
 
 /// Boxed, because a check is large and most servers have none.
 pub type SpannedCheck = Spanned<Box<RawCheck>>;
@@ -200,9 +192,28 @@ pub struct RawCheck {
 }
 
 impl RawCheck {
-    /// A valid check has at most one.
-    pub fn kinds(&self) -> PresentKeys {
-        present!(self: tcp, exchange, http, https, tls, tls_hello, udp, icmp, service, command, always, all, any)
+    /// The kinds whose keys are set, with their byte offsets. A valid check has at most one.
+    fn kinds(&self) -> Vec<(KindName, usize)> {
+        let present = |kind: &KindName| {
+            let span = match kind {
+                KindName::Tcp => self.tcp.as_ref()?.span(),
+                KindName::Exchange => self.exchange.as_ref()?.span(),
+                KindName::Http => self.http.as_ref()?.span(),
+                KindName::Https => self.https.as_ref()?.span(),
+                KindName::Tls => self.tls.as_ref()?.span(),
+                KindName::TlsHello => self.tls_hello.as_ref()?.span(),
+                KindName::Udp => self.udp.as_ref()?.span(),
+                KindName::Icmp => self.icmp.as_ref()?.span(),
+                KindName::Service => self.service.as_ref()?.span(),
+                KindName::Command => self.command.as_ref()?.span(),
+                KindName::Always => self.always.as_ref()?.span(),
+                KindName::All => self.all.as_ref()?.span(),
+                KindName::Any => self.any.as_ref()?.span(),
+                KindName::Agent | KindName::Connect => return None,
+            };
+            Some((*kind, span.start))
+        };
+        KindName::KNOWN.iter().filter_map(present).collect()
     }
 
     pub fn options(&self) -> PresentKeys {
@@ -411,6 +422,7 @@ fn parse_kind(checker: &mut Checker<'_>, spanned: &SpannedCheck, depth: usize) -
     let raw = spanned.get_ref();
     let kinds = raw.kinds();
     if let [(first, _), (second, at), ..] = kinds[..] {
+        let [first, second] = [first, second].map(KindName::word);
         checker.problem(
             at,
             &key(second),
@@ -418,9 +430,9 @@ fn parse_kind(checker: &mut Checker<'_>, spanned: &SpannedCheck, depth: usize) -
             format!("keep one, or write `all = [{{ {first} = .. }}, {{ {second} = .. }}]`"),
         );
     }
-    let name = kinds.first().map_or("tcp", |(name, _)| *name);
-    let allowed = KIND_KEYS.iter().find(|(kind, _)| *kind == name);
-    let allowed = allowed.map_or(&[][..], |(_, keys)| keys);
+    let selected = kinds.first().map_or(KindName::Tcp, |(kind, _)| *kind);
+    let name = selected.word();
+    let allowed = kind_options(selected).unwrap_or_default();
     for (option, at) in raw.options() {
         if !allowed.contains(&option) {
             let remedy = match allowed {
@@ -445,7 +457,7 @@ fn parse_kind(checker: &mut Checker<'_>, spanned: &SpannedCheck, depth: usize) -
             "move it up, next to `all` or `any`",
         );
     }
-    let kind = parse_kind_named(checker, name, spanned, depth);
+    let kind = parse_kind_named(checker, selected, spanned, depth);
     if let Some(addr) = raw.addr.as_ref().filter(|_| depth > 0)
         && !kind.has_a_port()
         && kind != CheckKind::Icmp
@@ -462,20 +474,20 @@ fn parse_kind(checker: &mut Checker<'_>, spanned: &SpannedCheck, depth: usize) -
 
 fn parse_kind_named(
     checker: &mut Checker<'_>,
-    name: &str,
+    name: KindName,
     spanned: &SpannedCheck,
     depth: usize,
 ) -> CheckKind {
     let raw = spanned.get_ref();
     match name {
-        "exchange" => {
+        KindName::Exchange => {
             let port = parse_port(checker, "exchange", raw.exchange.as_ref());
             let steps = parse_steps(checker, spanned);
             CheckKind::Exchange { port, steps }
         }
-        "http" => CheckKind::Http(parse_http(checker, raw, false)),
-        "https" => CheckKind::Http(parse_http(checker, raw, true)),
-        "tls" => CheckKind::Tls {
+        KindName::Http => CheckKind::Http(parse_http(checker, raw, false)),
+        KindName::Https => CheckKind::Http(parse_http(checker, raw, true)),
+        KindName::Tls => CheckKind::Tls {
             port: parse_port(checker, "tls", raw.tls.as_ref()),
             sni: raw.sni.as_ref().map(|s| s.get_ref().clone()),
             days: raw
@@ -483,11 +495,11 @@ fn parse_kind_named(
                 .as_ref()
                 .map_or(CheckKind::DEFAULT_TLS_DAYS, |d| *d.get_ref()),
         },
-        "tls_hello" => CheckKind::TlsHello {
+        KindName::TlsHello => CheckKind::TlsHello {
             port: parse_port(checker, "tls_hello", raw.tls_hello.as_ref()),
             sni: parse_server_name(checker, "sni", raw.sni.as_ref()),
         },
-        "udp" => {
+        KindName::Udp => {
             let port = parse_port(checker, "udp", raw.udp.as_ref());
             let send = parse_payload(checker, raw.send.as_ref(), raw.send_hex.as_ref());
             if send.is_empty() {
@@ -501,29 +513,30 @@ fn parse_kind_named(
             let expect = parse_pattern(checker, raw.expect.as_ref());
             CheckKind::Udp { port, send, expect }
         }
-        "icmp" => {
+        KindName::Icmp => {
             if let Some(icmp) = raw.icmp.as_ref().filter(|i| !i.get_ref()) {
                 let remedy = "write `icmp = true`, or remove the key";
                 checker.problem(icmp.span().start, "backend.check.icmp", "false", remedy);
             }
             CheckKind::Icmp
         }
-        "service" => CheckKind::Service {
+        KindName::Service => CheckKind::Service {
             name: parse_name(checker, "service", raw.service.as_ref()),
         },
-        "command" => CheckKind::Command {
+        KindName::Command => CheckKind::Command {
             action: parse_name(checker, "command", raw.command.as_ref()),
         },
-        "always" => {
+        KindName::Always => {
             let words = [("up", true), ("down", false)];
             let found = raw.always.as_ref();
             CheckKind::Always {
                 up: checker.choice("backend.check.always", found, &words, true),
             }
         }
-        "all" => CheckKind::All(parse_parts(checker, "all", raw.all.as_ref(), depth)),
-        "any" => CheckKind::Any(parse_parts(checker, "any", raw.any.as_ref(), depth)),
-        _ => {
+        KindName::All => CheckKind::All(parse_parts(checker, "all", raw.all.as_ref(), depth)),
+        KindName::Any => CheckKind::Any(parse_parts(checker, "any", raw.any.as_ref(), depth)),
+        // No key selects the last two.
+        KindName::Tcp | KindName::Agent | KindName::Connect => {
             let closes = [CheckClose::Rst, CheckClose::Fin].map(|c| (c.word(), c));
             let found = raw.close.as_ref();
             CheckKind::Tcp {

@@ -1,6 +1,6 @@
 //! The kinds of health check and their settings.
 
-use super::{CheckClose, ConnectOptions, Probe, ProbeOrigin};
+use super::{CheckClose, ConnectOptions, KindName, Probe, ProbeOrigin};
 use crate::model::secrets::without_query;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -119,52 +119,42 @@ impl Default for HttpCheck {
 impl CheckKind {
     pub const DEFAULT_TLS_DAYS: u16 = 14;
 
-    /// The names of the kinds that this release supports.
-    pub const fn known() -> &'static [&'static str] {
-        &[
-            "tcp",
-            "always",
-            "exchange",
-            "http",
-            "https",
-            "tls",
-            "udp",
-            "icmp",
-            "service",
-            "command",
-            "all",
-            "any",
-            "agent",
-            "tls_hello",
-            "connect-options",
-        ]
-    }
-
-    /// [`CheckKind::known`] as a set, for a member's entry.
+    /// The names of the kinds that this release supports, for a member's entry.
     pub fn known_set() -> BTreeSet<String> {
-        CheckKind::known().iter().map(|k| (*k).to_owned()).collect()
+        KindName::KNOWN
+            .iter()
+            .map(|name| name.word().to_owned())
+            .collect()
     }
 
     /// The name in the configuration file and in records.
     pub fn name(&self) -> &str {
-        match self {
-            CheckKind::Tcp { .. } => "tcp",
-            CheckKind::Exchange { .. } => "exchange",
-            CheckKind::Http(HttpCheck { tls: None, .. }) => "http",
-            CheckKind::Http(_) => "https",
-            CheckKind::Tls { .. } => "tls",
-            CheckKind::TlsHello { .. } => "tls_hello",
-            CheckKind::Connect(..) => "connect-options",
-            CheckKind::Udp { .. } => "udp",
-            CheckKind::Icmp => "icmp",
-            CheckKind::Service { .. } => "service",
-            CheckKind::Command { .. } => "command",
-            CheckKind::Agent { .. } => "agent",
-            CheckKind::Always { .. } => "always",
-            CheckKind::All(_) => "all",
-            CheckKind::Any(_) => "any",
-            CheckKind::Other { name, .. } => name,
+        match self.known_name() {
+            Ok(known) => known.word(),
+            Err(other) => other,
         }
+    }
+
+    /// The error is the name of a kind from another release.
+    fn known_name(&self) -> Result<KindName, &str> {
+        Ok(match self {
+            CheckKind::Tcp { .. } => KindName::Tcp,
+            CheckKind::Exchange { .. } => KindName::Exchange,
+            CheckKind::Http(HttpCheck { tls: None, .. }) => KindName::Http,
+            CheckKind::Http(_) => KindName::Https,
+            CheckKind::Tls { .. } => KindName::Tls,
+            CheckKind::TlsHello { .. } => KindName::TlsHello,
+            CheckKind::Connect(..) => KindName::Connect,
+            CheckKind::Udp { .. } => KindName::Udp,
+            CheckKind::Icmp => KindName::Icmp,
+            CheckKind::Service { .. } => KindName::Service,
+            CheckKind::Command { .. } => KindName::Command,
+            CheckKind::Agent { .. } => KindName::Agent,
+            CheckKind::Always { .. } => KindName::Always,
+            CheckKind::All(_) => KindName::All,
+            CheckKind::Any(_) => KindName::Any,
+            CheckKind::Other { name, .. } => return Err(name),
+        })
     }
 
     /// Returns its name and those of all nested kinds.
@@ -224,7 +214,15 @@ impl CheckKind {
             CheckKind::Connect(options, kind) if options.addr.is_none() => kind.connects(),
             CheckKind::All(parts) => parts.iter().find_map(CheckKind::connects),
             CheckKind::Any(parts) if parts.len() == 1 => parts[0].connects(),
-            _ => None,
+            CheckKind::Connect(..)
+            | CheckKind::Any(..)
+            | CheckKind::Udp { .. }
+            | CheckKind::Icmp
+            | CheckKind::Service { .. }
+            | CheckKind::Command { .. }
+            | CheckKind::Agent { .. }
+            | CheckKind::Always { .. }
+            | CheckKind::Other { .. } => None,
         }
     }
 
@@ -248,8 +246,8 @@ impl CheckKind {
     }
 
     /// Whether only the agent on the server's machine can run it.
-    pub const fn needs_local_agent(&self) -> bool {
-        matches!(self, CheckKind::Service { .. } | CheckKind::Command { .. })
+    pub fn needs_local_agent(&self) -> bool {
+        self.known_name().is_ok_and(KindName::needs_local_agent)
     }
 
     /// Returns the part that can run from `side`, if any. The other side evaluates the rest.
@@ -282,22 +280,20 @@ impl CheckKind {
             | CheckKind::Udp { port, .. } => *port,
             CheckKind::Http(http) => http.port,
             CheckKind::Agent { port } => Some(*port),
-            _ => None,
+            CheckKind::Connect(..)
+            | CheckKind::Icmp
+            | CheckKind::Service { .. }
+            | CheckKind::Command { .. }
+            | CheckKind::Always { .. }
+            | CheckKind::All(..)
+            | CheckKind::Any(..)
+            | CheckKind::Other { .. } => None,
         }
     }
 
     /// Whether the kind uses a port.
     pub fn has_a_port(&self) -> bool {
-        matches!(
-            self.plain(),
-            CheckKind::Tcp { .. }
-                | CheckKind::Exchange { .. }
-                | CheckKind::Tls { .. }
-                | CheckKind::TlsHello { .. }
-                | CheckKind::Udp { .. }
-                | CheckKind::Http(_)
-                | CheckKind::Agent { .. }
-        )
+        self.plain().known_name().is_ok_and(KindName::has_a_port)
     }
 
     /// Builds the probe for a server. Returns `None` if a port is missing or the kind is unknown.

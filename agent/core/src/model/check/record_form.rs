@@ -2,7 +2,7 @@
 
 use super::kind::{CheckKind, ExchangeStep, HttpCheck, HttpsCheck, WITHIN_DEFAULT, WITHIN_MAX};
 use super::settings::{SettingsText, Value};
-use super::{CheckClose, ConnectOptions};
+use super::{CheckClose, ConnectOptions, KindName};
 use crate::base::hex;
 
 /// Allows `all` of `any`, or `any` of `all`.
@@ -108,32 +108,33 @@ fn some(text: &str) -> Option<Value> {
 }
 
 fn read(name: &str, mut given: SettingsText, depth: usize) -> Result<CheckKind, Unsupported> {
-    let kind = match name {
-        "tcp" => CheckKind::Tcp {
+    let kind = match KindName::from_word(name).ok_or(())? {
+        KindName::Tcp => CheckKind::Tcp {
             port: port(&mut given)?,
             close: match given.text("close")? {
                 None => CheckClose::default(),
                 Some(word) => CheckClose::from_word(&word).ok_or(())?,
             },
         },
-        "exchange" => {
+        KindName::Exchange => {
             let steps = given.list("steps")?.into_iter().map(read_step);
             CheckKind::Exchange {
                 port: port(&mut given)?,
                 steps: steps.collect::<Result<_, _>>()?,
             }
         }
-        "http" | "https" => CheckKind::Http(read_http(&mut given, name == "https")?),
-        "tls" => CheckKind::Tls {
+        KindName::Http => CheckKind::Http(read_http(&mut given, false)?),
+        KindName::Https => CheckKind::Http(read_http(&mut given, true)?),
+        KindName::Tls => CheckKind::Tls {
             port: port(&mut given)?,
             sni: given.text("sni")?,
             days: given.number("days", 0)?.unwrap_or_default(),
         },
-        "tls_hello" => CheckKind::TlsHello {
+        KindName::TlsHello => CheckKind::TlsHello {
             port: port(&mut given)?,
             sni: given.text("sni")?,
         },
-        "connect-options" => {
+        KindName::Connect => {
             let Some(Value::Table(options)) = given.take("connect") else {
                 return Err(());
             };
@@ -143,22 +144,22 @@ fn read(name: &str, mut given: SettingsText, depth: usize) -> Result<CheckKind, 
             let options = ConnectOptions::read(options)?;
             return Ok(CheckKind::Connect(Box::new(options), Box::new(kind)));
         }
-        "udp" => CheckKind::Udp {
+        KindName::Udp => CheckKind::Udp {
             port: port(&mut given)?,
             send: read_bytes(&mut given)?,
             expect: given.text("expect")?,
         },
-        "icmp" => CheckKind::Icmp,
-        "service" => CheckKind::Service {
+        KindName::Icmp => CheckKind::Icmp,
+        KindName::Service => CheckKind::Service {
             name: given.text("service")?.ok_or(())?,
         },
-        "command" => CheckKind::Command {
+        KindName::Command => CheckKind::Command {
             action: given.text("command")?.ok_or(())?,
         },
-        "agent" => CheckKind::Agent {
+        KindName::Agent => CheckKind::Agent {
             port: port(&mut given)?.ok_or(())?,
         },
-        "always" => CheckKind::Always {
+        KindName::Always => CheckKind::Always {
             up: match given.text("always")? {
                 None => true,
                 Some(word) if word == up_word(true) => true,
@@ -166,9 +167,8 @@ fn read(name: &str, mut given: SettingsText, depth: usize) -> Result<CheckKind, 
                 Some(_) => return Err(()),
             },
         },
-        "all" => CheckKind::All(read_parts(&mut given, depth)?),
-        "any" => CheckKind::Any(read_parts(&mut given, depth)?),
-        _ => return Err(()),
+        KindName::All => CheckKind::All(read_parts(&mut given, depth)?),
+        KindName::Any => CheckKind::Any(read_parts(&mut given, depth)?),
     };
     given.is_empty().then_some(kind).ok_or(())
 }
