@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// The pause in units of [`scan_pause`]: 128 ms with 4096 servers.
 const PAUSES: u32 = 8;
 /// Limits the size of one log entry.
-const CHANGES_MAX: usize = 256;
+pub const CHANGES_MAX: usize = 256;
 
 #[derive(Debug, Default)]
 pub struct HealthBatch {

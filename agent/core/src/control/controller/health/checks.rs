@@ -8,6 +8,7 @@
 //! ```
 
 use super::age::HealthTimes;
+use super::batch::CHANGES_MAX;
 use super::verdict::{HealthEvidence, HealthVerdict};
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, scan_pause};
@@ -89,13 +90,15 @@ impl Checks {
         }
     }
 
-    /// Starts the checks that are due. A server in maintenance is not checked.
+    /// Starts the checks that are due, and repeats lost verdicts. A server in maintenance is not
+    /// checked.
     pub fn start_due(&mut self, now: Instant, facts: &Facts, actions: &mut Vec<Action>) {
         if self.next_scan.is_some_and(|at| now < at) {
             return;
         }
         let pause = scan_pause(self.watched.len());
         self.next_scan = (!pause.is_zero()).then(|| now + pause);
+        self.repeat_lost_verdicts(now, facts, actions);
         for (id, watched) in &mut self.watched {
             if watched.wanted_at().is_none_or(|at| at > now) {
                 continue;
@@ -108,6 +111,20 @@ impl Checks {
             } else {
                 watched.start_probes(now, *id, placement::of(facts, *id), actions);
             }
+        }
+    }
+
+    /// The next result would repeat a verdict too, but none comes if only the server's node checks it.
+    fn repeat_lost_verdicts(&mut self, now: Instant, facts: &Facts, actions: &mut Vec<Action>) {
+        let lost: Vec<HealthChange> = self
+            .watched
+            .iter_mut()
+            .filter(|(id, watched)| watched.is_verdict_lost(now, **id, facts))
+            .filter_map(|(id, watched)| watched.evaluate(now, *id, facts))
+            .collect();
+        // An entry for each server would further delay a log that is merely slow.
+        for changes in lost.chunks(CHANGES_MAX) {
+            propose_health(changes.iter().cloned(), actions);
         }
     }
 
@@ -441,7 +458,7 @@ impl CheckedServer {
 
     /// Whether the replicated state lacks the last verdict, although it was proposed some time ago.
     fn is_verdict_lost(&self, now: Instant, server: ServerId, facts: &Facts) -> bool {
-        let is_stored = |stored: &HealthRecord| stored.up == self.up;
+        let is_stored = |stored: &HealthRecord| stored.up == self.up && stored.warms == self.warms;
         self.proposal.is_overdue(now) && !facts.health.get(&server).is_some_and(is_stored)
     }
 

@@ -117,6 +117,52 @@ fn a_verdict_is_proposed_again_until_it_is_committed() {
     assert_eq!(proposals(10, &committed), []);
 }
 
+/// Only a changed report reaches the checks, and the next probe may be far away.
+#[test]
+fn a_lost_verdict_is_proposed_again_without_new_results() {
+    for (check, warmup) in [
+        (Check::of(service()), 0),
+        (Check::of(service()), 60),
+        (tcp(SeenBy::Both), 0),
+    ] {
+        let facts = on_a_node(check, |s| s.warmup = Duration::from_secs(warmup));
+        let (mut checks, _) = taken_over(&facts);
+        let mut state = state_with(&facts);
+        for (second, down) in [(10, Some("stopped")), (20, None)] {
+            let lost = checks.on_report(at(second), node(1), &report(&facts, down), &state.facts);
+            let mut proposals = |later: u64, facts: &Facts| {
+                let mut actions = Vec::new();
+                checks.start_due(at(second + later), facts, &mut actions);
+                actions.retain(|action| matches!(action, Action::Propose(_)));
+                actions
+            };
+            let again = Command::Health(lost);
+            assert_eq!(proposals(1, &state.facts), []);
+            assert_eq!(proposals(3, &state.facts), [Action::Propose(again.clone())]);
+            assert_eq!(proposals(4, &state.facts), []);
+            assert_eq!(proposals(9, &apply(&mut state, again)), []);
+        }
+    }
+}
+
+#[test]
+fn lost_verdicts_share_one_log_entry() {
+    let mut config = config(vec![backend("b", (1..=3).map(server).collect())]);
+    config.backends[0].check = Some(tcp(SeenBy::Owner));
+    let facts = apply(&mut crate::testing::three_members(), configure(config));
+    let (mut checks, _) = taken_over(&facts);
+    let fail = |id: &ServerId| {
+        checks
+            .on_checked(at(2), *id, CheckResult::refused(), &facts)
+            .unwrap()
+    };
+    let lost = facts.server_ids.values().map(fail).collect();
+    let mut actions = Vec::new();
+    checks.start_due(at(5), &facts, &mut actions);
+    actions.retain(|action| matches!(action, Action::Propose(_)));
+    assert_eq!(actions, [Action::Propose(Command::Health(lost))]);
+}
+
 /// The server is down if any observer that counts finds it down, and the reason names that
 /// observer.
 #[test]
