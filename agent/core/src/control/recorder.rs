@@ -8,6 +8,7 @@
 //! nothing in the usual case, when there is nothing to record.
 
 mod clocks;
+mod first_failures;
 mod observation;
 mod vip_monitor;
 
@@ -19,14 +20,12 @@ pub use vip_monitor::{PROBE_TIMEOUT, VipMonitor};
 
 use crate::base::id::{Epoch, NodeId, ServerId};
 use crate::base::time::Instant;
-use crate::control::controller::{Action, Controller, DropReason, Event, RaftRole};
+use crate::control::controller::{Action, CheckPurpose, Controller, DropReason, Event, RaftRole};
 use crate::state::{Facts, HealthRecord};
+use first_failures::{FirstFailures, Observer};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Limit on the tracked failing servers, equal to the size limit of a backend.
-const FAILING_MAX: usize = 4096;
 
 /// Derives one node's observations.
 #[derive(Debug)]
@@ -42,8 +41,7 @@ pub struct Recorder {
     answered: BTreeMap<NodeId, Instant>,
     /// The latest count of open sessions on this node.
     sessions: u32,
-    /// When each failing server first failed a check.
-    failing: BTreeMap<ServerId, Instant>,
+    failing: FirstFailures,
     health: Arc<BTreeMap<ServerId, HealthRecord>>,
     noted: Vec<Observation>,
 }
@@ -66,7 +64,7 @@ impl Recorder {
             is_survivor: false,
             answered: BTreeMap::new(),
             sessions: 0,
-            failing: BTreeMap::new(),
+            failing: FirstFailures::default(),
             health: Arc::default(),
             noted: Vec::new(),
         }
@@ -83,21 +81,27 @@ impl Recorder {
                 ..
             } => {
                 self.answered.insert(*from, now);
-                for server in report.failing.iter().chain(report.down.keys()) {
-                    self.failing.entry(*server).or_insert(now);
-                }
+                self.failing
+                    .on_report(now, Observer::ReportOf(*from), report);
             }
-            Event::Checked { server, result, .. } if result.passed() => {
-                self.failing.remove(server);
-            }
-            Event::Checked { server, .. } => {
-                self.failing.entry(*server).or_insert(now);
+            Event::Own(report) => self.failing.on_report(now, Observer::OwnReport, report),
+            Event::Checked {
+                server,
+                purpose,
+                result,
+            } => {
+                let by = match purpose {
+                    CheckPurpose::Scheduled => Observer::ScheduledChecks,
+                    CheckPurpose::Suspicion => Observer::SuspectProbes,
+                    CheckPurpose::AgentCheck => return,
+                };
+                self.failing.on_probed(now, by, *server, result.passed());
             }
             Event::Sessions(counts) => {
                 self.sessions = counts.values().fold(0, |sum, n| sum.saturating_add(*n));
             }
             Event::Dropped { .. } => self.note(now, ObservationKind::Gone),
-            Event::Applied(facts) => self.on_applied(facts),
+            Event::Applied(facts) => self.on_applied(now, facts),
             _ => {}
         }
     }
@@ -108,6 +112,10 @@ impl Recorder {
         let raft = controller.raft();
         let leads = (raft.role == RaftRole::Leader).then_some(raft.term);
         if leads != self.leads {
+            if self.leads.is_some() {
+                // A former leader would not see these failures end.
+                self.failing = FirstFailures::default();
+            }
             self.leads = leads;
             if let Some(term) = leads {
                 self.forget_leader();
@@ -196,20 +204,21 @@ impl Recorder {
     }
 
     /// Records the first failed check of each server that went down.
-    fn on_applied(&mut self, facts: &Facts) {
+    fn on_applied(&mut self, now: Instant, facts: &Facts) {
         if Arc::ptr_eq(&self.health, &facts.health) {
             return;
         }
-        let was_up = |id: &ServerId| self.health.get(id).is_none_or(|h| h.up);
-        let down = facts.health.iter().filter(|(id, h)| !h.up && was_up(id));
-        let failing = down.filter_map(|(id, _)| Some((*id, *self.failing.get(id)?)));
-        for (id, since) in failing.collect::<Vec<_>>() {
-            self.note(since, ObservationKind::CheckFailed(id));
-        }
-        self.health = facts.health.clone();
-        // Some entries belong to servers that are no longer configured.
-        if self.failing.len() > FAILING_MAX {
-            self.failing.clear();
+        let before = std::mem::replace(&mut self.health, facts.health.clone());
+        for (id, health) in facts.health.iter() {
+            let was_up = before.get(id).is_none_or(|h| h.up);
+            if health.up && !was_up {
+                self.failing.forget(*id);
+            } else if was_up
+                && !health.up
+                && let Some(since) = self.failing.since(now, *id)
+            {
+                self.note(since, ObservationKind::CheckFailed(*id));
+            }
         }
     }
 }

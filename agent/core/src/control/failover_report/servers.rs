@@ -56,7 +56,11 @@ impl NodeObservations {
         // The latest such observation belongs to this outage.
         let failed = self.observations.iter().rev();
         let failed = failed.filter(|s| s.kind == ObservationKind::CheckFailed(server));
-        failed.map(|s| now.wall_at(s.at)).find(|t| *t <= at)
+        // With `fall = 1`, the check and the verdict share a millisecond, and `wall_at` may round up.
+        let first = failed
+            .map(|s| now.wall_at(s.at))
+            .find(|t| t.0 <= at.0.saturating_add(1))?;
+        Some(first.min(at))
     }
 }
 

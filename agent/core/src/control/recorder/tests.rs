@@ -222,3 +222,69 @@ fn first_failed_check_is_recorded() {
         ]
     );
 }
+
+#[test]
+fn a_failure_is_not_dated_by_an_earlier_one() {
+    // The steps are 3 s apart. The number is the step with which the last failure began.
+    for (steps, first) in [
+        // Only the server's node checks it.
+        ("reported down cleared up reported down", 4),
+        ("reported cleared reported reported down", 2),
+        ("own down", 0),
+        // The leader probed it while its node was unreachable.
+        ("suspect down up reported down", 3),
+        ("suspect cleared cleared cleared reported down", 4),
+        // Its agent stops after one failure.
+        ("reported passed passed passed failed down", 4),
+        // The leader runs only a part of the check, which passes.
+        ("reported passed reported down", 0),
+        ("failed cleared failed down", 0),
+        ("agent-check failed down", 1),
+    ] {
+        use crate::control::controller::CheckPurpose::{AgentCheck, Scheduled, Suspicion};
+        use crate::model::check::CheckResult;
+        let mut seen = Seen::new();
+        let mut state = state_with(seen.controller.facts());
+        let facts = apply(
+            &mut state,
+            configure(config(vec![backend("b", vec![server(3)])])),
+        );
+        let server = facts.server_id("b", "s3").unwrap();
+        let failing = || NodeReport {
+            failing: [server].into(),
+            ..fit()
+        };
+        let answer = |report: NodeReport| Event::LeaseAnswered {
+            from: node(3),
+            lease: Lease {
+                term: 5,
+                sent: Instant::ZERO,
+            },
+            result: Ok(()),
+            report: report.into(),
+        };
+        let checked = |purpose, result| Event::Checked {
+            server,
+            purpose,
+            result,
+        };
+        for (ms, step) in (0..).step_by(3000).zip(steps.split(' ')) {
+            let event = match step {
+                "reported" => answer(failing()),
+                "cleared" => answer(fit()),
+                "own" => Event::Own(failing().into()),
+                "failed" => checked(Scheduled, CheckResult::refused()),
+                "suspect" => checked(Suspicion, CheckResult::refused()),
+                "passed" => checked(Scheduled, CheckResult::connected()),
+                "agent-check" => checked(AgentCheck, CheckResult::refused()),
+                verdict => {
+                    let change = health_change(server, verdict == "up", "");
+                    Event::Applied(apply(&mut state, Command::Health(vec![change])))
+                }
+            };
+            seen.at(ms, event);
+        }
+        let expected = (first * 3000, ObservationKind::CheckFailed(server));
+        assert_eq!(seen.noted.last(), Some(&expected), "{steps}");
+    }
+}
