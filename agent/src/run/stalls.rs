@@ -28,6 +28,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const RECORD_WITHIN: Duration = Duration::from_secs(300);
 /// Least time between two events about one node. The later event has the total count.
 const RECORD_EVERY: Duration = Duration::from_secs(60);
+/// The member dates a pause, and the leader its event. If the member's clock is further ahead than
+/// this, a new leader may record the last pause again. A clock that is behind can hide an equal
+/// pause that follows within that difference.
+const CLOCK_SKEW: Duration = Duration::from_secs(2);
 
 /// One wake-up, on the clocks with and without suspended time.
 #[derive(Clone, Copy, Debug)]
@@ -147,7 +151,7 @@ pub async fn record_stalls(env: Environment, consensus: Consensus, driver: Drive
             };
             // Only the leader can commit the event.
             let record = || consensus.propose(facts.record(event.clone()).stamp(at, ""));
-            if is_written(&facts, &event) || record().await.is_ok() {
+            if is_written(&facts, &event, stalls.last_at) || record().await.is_ok() {
                 recorded.insert(id, ReportedStalls { stalls, at: now });
             }
         }
@@ -183,9 +187,14 @@ fn words(node: &str, stalls: &Stalls) -> String {
     )
 }
 
-fn is_written(facts: &Facts, event: &TypedEvent) -> bool {
+/// Whether the log has the event of the pause that ended at `ended`. The numbers restart with the
+/// agent, so an older event can have the same text.
+fn is_written(facts: &Facts, event: &TypedEvent, ended: Timestamp) -> bool {
     let event = Some(event.map(String::as_str));
-    facts.events.kept().any(|e| e.what.typed() == event)
+    facts
+        .events
+        .kept()
+        .any(|e| e.at + CLOCK_SKEW >= ended && e.what.typed() == event)
 }
 
 #[cfg(test)]
@@ -257,5 +266,22 @@ mod tests {
         };
         assert!(later(10), "a new leader records it");
         assert!(!later(301), "old pauses are not recorded");
+    }
+
+    #[test]
+    fn an_equal_pause_after_a_restart_is_recorded() {
+        let event = TypedEvent::Stall {
+            node: "node-1".to_owned(),
+            text: words("node-1", &Stalls::default()),
+        };
+        let mut facts = Facts::default();
+        let what = ha_core::state::events::EventKind::Typed(event.clone());
+        Arc::make_mut(&mut facts.events).add(Timestamp(100_000), what, "");
+        assert!(is_written(&facts, &event, Timestamp(99_000)));
+        assert!(
+            is_written(&facts, &event, Timestamp(101_000)),
+            "the node's clock is ahead"
+        );
+        assert!(!is_written(&facts, &event, Timestamp(110_000)));
     }
 }
