@@ -1,38 +1,49 @@
 //! Decides which node owns the VIP.
 //!
-//! Raft elects a leader, and only the leader can hold a lease. The controller therefore chooses an
-//! owner by handing leadership over. The four lists below are the whole order of precedence.
+//! Only the Raft leader can hold a lease. The controller therefore chooses an owner by timing the
+//! campaigns after a failure, and otherwise by handing leadership over. Without quorum, the rules
+//! for a [survivor](crate::control::survivor) apply in place of the lists below.
 //!
-//! # 1. Whether the leader takes the VIP
+//! # Who campaigns when the leader fails
+//!
+//! `campaign` gives turns to the voting servers with the best administrative state: first the
+//! preferred node, then the others by ID. An ineligible node lets its turn pass. If none of them
+//! wins, Raft's own timer lets any voter campaign.
+//!
+//! # Whether the leader takes the VIP
 //!
 //! A leader with a lease takes the VIP, unless one of these rules holds it back:
 //!
 //! rule | decided in
 //! ---|---
-//! It is a witness, is fenced, or lacks the committed log or the table of direct mode. | `takeover`
+//! It is a witness, is fenced, is a sole voter with an unconfirmed log, or lacks the committed log or the table of direct mode. | `takeover`
 //! It is ineligible, and another node can be elected. | `takeover`
 //! A check of the VIP bars it, is pending, or fails while a better node may exist. | `takeover`
 //! It won the election while warming up or out of service, and a better node may exist. | `application`
-//! A survivor may be answering for the VIP. | `survival`
+//! Survivors are possible, and one may be answering for the VIP, or no host answers. | `survival`
 //!
-//! # 2. Why the leader hands over
+//! # Why the leader hands over
 //!
-//! In each step, the first handover that starts wins, and no later reason changes its target. Among
-//! rows 4 to 9, only the first reason that applies is tried, even if it has no target.
+//! In each step, the first handover that starts wins, and no later reason changes its target. Rows 6
+//! to 9 wait until the leader has applied an entry of its term. A witness, an ineligible leader and
+//! one in maintenance try no later row, even if they find no target.
 //!
 //! no. | reason | target | decided in
 //! ---|---|---|---
-//! 1 | A user asks, the agent stops, or a draining owner becomes idle. | the named node, or the first successor | the event's sender
-//! 2 | The VIP is unreachable through the owner's fault. | a node that has not been tried | `vip_watch`
-//! 3 | The drain of a failover-only owner is due. | the first successor, if it is ready | `drains`
+//! 1 | A user asks. | the named node, or the first successor if it is ready | the API
+//! 1 | The agent stops. | the first successor, or else any last resort | `successor`
+//! 1 | A draining failover-only owner becomes idle. | the drain successor, unless it is warming up | `leader`
+//! 2 | The VIP is unreachable through the owner's fault. | an untried node, or else one that may be tried again | `vip_watch`
+//! 3 | The drain of such an owner expires, and `ready` follows it. | the drain successor | `drains`
 //! 4 | The Raft log is stuck. | the first successor | `handover_policy`
 //! 5 | No quorum grants the lease. | the first successor, if it is ready | `handover_policy`
 //! 6 | The leader is a witness, is ineligible, or reaches no host. | the first successor, or else a better last resort | `handover_policy`
-//! 7 | The leader is in maintenance. | the first successor, unless that is too | `handover_policy`
-//! 8 | Its drain has expired, or it was elected while warming up or drained. | the first successor, if that serves better | `application`
+//! 7 | The leader is in maintenance. | the first successor, unless it is also in maintenance | `handover_policy`
+//! 8 | The drain of a failover-only owner has expired. | the drain successor | `application`
+//! 8 | The leader was elected while warming up or drained. | the first successor, if that serves better | `application`
 //! 9 | Failback is due. | the preferred node | `handover_policy`
 //!
-//! # 3. Which node is the first successor
+//! # Which node is the first successor
 //!
 //! `successor` ranks the servers that are reachable, electable and eligible. Each criterion only
 //! breaks the ties of those before it:
@@ -44,14 +55,16 @@
 //! 5. It is not warming up.
 //! 6. It has the longest log, and then the lowest ID.
 //!
-//! `vip_watch` ranks the same servers by its own attempts, then by criterion 2 and the ID. A last
-//! resort is a server that is ineligible only because of a check of the VIP or a full disk.
+//! The drain successor is the first successor, if that is ready and would keep the VIP. A last resort
+//! is a server that is ineligible only because of a check of the VIP or a full disk. `vip_watch`
+//! leaves out nodes in maintenance, and ranks by its own attempts, then by criterion 2 and the ID.
 //!
-//! # 4. What prevents a handover
+//! # What prevents a handover
 //!
 //! `Controller::start_handover` refuses while this node serves as a survivor, and for a target that
 //! cannot get a vote. Unless the agent is stopping, it also refuses if the election might not
-//! finish: the only vote would cross an unstable link, or too few voters can write (`disks`).
+//! finish: the only vote would cross an unstable link, too few voters can write, or the owner's
+//! disk has just failed. The last two do not hold back a witness or a barred leader (`disks`).
 
 pub mod application;
 pub mod disks;
