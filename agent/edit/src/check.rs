@@ -230,11 +230,18 @@ pub fn change(
             .for_each(|key| tree::set(check, key, None));
     }
     let is_due = |field| is_new_kind || input.is_changed(field);
-    match kind {
-        "icmp" => tree::set(check, kind, Some(true.into())),
-        "service" if is_due("service") => tree::set(check, kind, Some(input.get("service").into())),
-        _ if has_a_port(kind) && is_due("ports") => set_ports(check, kind, input.get("ports"))?,
-        _ => {}
+    use KindName::*;
+    match KindName::from_word(kind) {
+        Some(Icmp) => tree::set(check, kind, Some(true.into())),
+        Some(Service) if is_due("service") => {
+            tree::set(check, kind, Some(input.get("service").into()))
+        }
+        Some(Tcp | Exchange | Http | Https | Tls | TlsHello | Udp) => {
+            if is_due("ports") {
+                set_ports(check, kind, input.get("ports"))?;
+            }
+        }
+        Some(Service | Command | Always | All | Any | Agent | Connect) | None => {}
     }
     match part {
         Some((key, at)) if is_due("path") => {

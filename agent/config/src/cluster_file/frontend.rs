@@ -8,6 +8,7 @@ use crate::units::ConfigDuration;
 use crate::values::{RawNames, RawNetworks};
 use ha_core::base::network::Network;
 use ha_core::model::check::CheckKind;
+use ha_core::model::check::KindName;
 use ha_core::model::{
     Backend, ClientLimit, ClusterConfig, ForwardFor, ForwardMode, Frontend, HttpMode, Mode,
     PortRange, Protocol, SessionLog,
@@ -463,7 +464,8 @@ fn tls_evidence(backend: &Backend) -> Option<String> {
     let checks = backend.check.as_ref().into_iter().chain(of_servers);
     let leaves = checks.flat_map(|c| c.kind.leaves());
     let mut kinds = leaves.map(CheckKind::plain).map(CheckKind::name);
-    let kind = kinds.find(|kind| ["https", "tls"].contains(kind))?;
+    let kind = kinds
+        .find(|kind| KindName::from_word(kind).is_some_and(KindName::completes_tls_handshake))?;
     Some(format!("which is checked by {kind}"))
 }
 

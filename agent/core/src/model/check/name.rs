@@ -2,7 +2,7 @@
 //!
 //! Code that treats each kind in its own way matches on [`KindName`] or on
 //! [`CheckKind`](super::CheckKind) without a wildcard, so that the compiler names every place that a
-//! new kind must extend.
+//! new kind must extend. A wildcard remains only where its default suits any kind.
 
 /// Declares the enum and its list together, so that neither can lack a kind.
 macro_rules! kind_names {
@@ -54,6 +54,15 @@ impl KindName {
         match self {
             Tcp | Exchange | Http | Https | Tls | TlsHello | Udp | Agent => true,
             Icmp | Service | Command | Always | All | Any | Connect => false,
+        }
+    }
+
+    pub const fn completes_tls_handshake(self) -> bool {
+        use KindName::*;
+        match self {
+            Https | Tls => true,
+            Tcp | Exchange | Http | TlsHello | Udp | Icmp | Service | Command | Always | All
+            | Any | Agent | Connect => false,
         }
     }
 
