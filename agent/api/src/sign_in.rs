@@ -4,8 +4,6 @@
 mod failures;
 mod sessions;
 
-pub use sessions::{PENDING_FILE, copy_pending_as_ended};
-
 use crate::context::Context;
 use crate::error::{ErrorKind, RequestError, trust_error};
 use crate::trust::{message_reply, parse_access, propose_revoking};

@@ -16,7 +16,6 @@ pub use rejoin::{check_stopped, rejoin};
 pub use restore::restore;
 
 use crate::identity::Identity;
-use ha_api::Consensus;
 use ha_config::{AgentConfig, ClusterFile};
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Instant;
@@ -26,6 +25,7 @@ use ha_core::model::{Member, Role, VirtualIp};
 use ha_core::state::command::Command;
 use ha_core::state::trust::TrustCommand;
 use ha_host::environment;
+use ha_host::environment::Consensus;
 use ha_node::bootstrap::create_cluster;
 use ha_node::consensus::{ConsensusSettings, SNAPSHOT_EVERY};
 use ha_node::environment::{Addresses, InterceptedPorts, ReleaseReason};

@@ -11,8 +11,9 @@
 //!
 //! Everything stays inside the directory, which may be a mount point or have a read-only parent.
 
-use ha_api::sign_in::{PENDING_FILE, copy_pending_as_ended};
 use ha_core::base::time::Timestamp;
+use ha_proto::{Message as _, control as pb};
+use ha_trust::PENDING_SIGN_INS_FILE;
 use ha_trust::keyring::write_private;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -33,7 +34,7 @@ const NODE_FILES: [&str; 8] = [
     "snapshot",
     "snapshot.new",
     "log",
-    PENDING_FILE,
+    PENDING_SIGN_INS_FILE,
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -187,6 +188,22 @@ impl SwapMarker {
     }
 }
 
+/// Copies the pending sessions to the data directory of a node's successor, and ends the open ones.
+/// A recovery ends all sessions, but the cluster must still record these. Like the agent, this
+/// function ignores an unreadable file.
+fn copy_pending_as_ended(from: &Path, to: &Path, now: Timestamp) -> io::Result<()> {
+    let bytes = fs::read(from.join(PENDING_SIGN_INS_FILE)).ok();
+    let Some(mut all) = bytes.and_then(|b| pb::RecordSignInsRequest::decode(&b[..]).ok()) else {
+        return Ok(());
+    };
+    for session in &mut all.sessions {
+        session
+            .ended_ms
+            .get_or_insert(now.0.min(session.expires_ms));
+    }
+    write_private(&to.join(PENDING_SIGN_INS_FILE), &all.encode_to_vec())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -321,7 +338,7 @@ mod tests {
             .encode_to_vec()
         };
         let dir = staged(&OLD, &NEW);
-        let file = dir.path().join(PENDING_FILE);
+        let file = dir.path().join(PENDING_SIGN_INS_FILE);
         fs::write(&file, encoded([None, Some(5), None])).unwrap();
         commit(dir.path(), NOW).unwrap();
         assert_eq!(
@@ -333,10 +350,10 @@ mod tests {
     #[test]
     fn corrupt_pending_sessions_do_not_block_the_swap() {
         let dir = staged(&OLD, &NEW);
-        fs::write(dir.path().join(PENDING_FILE), [0xff]).unwrap();
+        fs::write(dir.path().join(PENDING_SIGN_INS_FILE), [0xff]).unwrap();
         let kept = commit(dir.path(), NOW).unwrap();
-        assert!(!dir.path().join(PENDING_FILE).exists());
-        assert!(kept.join(PENDING_FILE).exists());
+        assert!(!dir.path().join(PENDING_SIGN_INS_FILE).exists());
+        assert!(kept.join(PENDING_SIGN_INS_FILE).exists());
     }
 
     #[test]

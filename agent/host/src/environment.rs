@@ -19,6 +19,8 @@ use tokio::runtime::Handle;
 use tracing::Instrument as _;
 
 pub type Node = ha_node::Node<TokioRuntime>;
+/// The Raft node on the tokio runtime.
+pub type Consensus = ha_node::consensus::Consensus<TokioRuntime>;
 
 /// An environment that runs everything on the current runtime.
 pub fn on_current_runtime(

@@ -5,12 +5,13 @@ use ha_host::vip::VipManager;
 use ha_setup::preflight::{self, PreflightContext, PreflightStage, Verdict};
 
 use ha_api::node_checks::ConfigChecker;
-use ha_api::node_checks::survivors::{self, SegmentHosts};
+use ha_api::node_checks::survivors;
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
 use ha_core::model::ClusterConfig;
 use ha_node::environment::Boxed;
 use ha_proto::control::ConfigFinding;
+use ha_transport::segment_hosts::SegmentHosts;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 

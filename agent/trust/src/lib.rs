@@ -27,6 +27,10 @@ pub mod web;
 
 use ha_core::state::trust::Digest;
 
+/// The file in the data directory with the browser sessions that the Raft log still lacks, as a
+/// `RecordSignInsRequest`. It exists only while there are any.
+pub const PENDING_SIGN_INS_FILE: &str = "pending-sign-ins";
+
 /// The SHA-256 of the bytes.
 pub fn digest(bytes: &[u8]) -> Digest {
     let mut digest = Digest::default();

@@ -6,6 +6,7 @@
 
 pub mod generated;
 pub mod manual;
+pub mod states;
 pub mod turn;
 
 use std::fs::File;
@@ -110,6 +111,23 @@ pub fn require_namespaces() -> bool {
         skip("needs root with permission to create namespaces");
     }
     allowed && require_programs(&["ip", "nft"])
+}
+
+/// Returns whether this user ID exists, and calls [`skip`] if it does not. A rootless container may
+/// have only one.
+#[track_caller]
+pub fn require_user_id(id: u64) -> bool {
+    let has_id = |range: &str| {
+        let numbers: Vec<u64> = range.split_whitespace().flat_map(str::parse).collect();
+        matches!(numbers[..], [first, _, count] if (first..first + count).contains(&id))
+    };
+    // A kernel without user namespaces has no map.
+    let exists =
+        std::fs::read_to_string("/proc/self/uid_map").map_or(true, |map| map.lines().any(has_id));
+    if !exists {
+        skip("needs a user ID that this container lacks");
+    }
+    exists
 }
 
 /// Returns whether all these programs are installed, and calls [`skip`] if they are not.

@@ -17,9 +17,9 @@ static EXCLUSIVE_TURNS: AtomicUsize = AtomicUsize::new(0);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// For tests that measure time or use every CPU.
+    /// For tests that have a tight time limit or use every CPU.
     Alone,
-    /// For tests that only wait, with generous timeouts.
+    /// For tests that mostly wait, and have generous limits.
     BesideOthers,
 }
 

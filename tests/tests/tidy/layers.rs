@@ -36,10 +36,10 @@ const ALLOWED: &str = "
         ha-transport ha-trust ha-web openraft-rt-tokio tokio tonic
     agent/host: ha-address ha-check ha-config ha-core ha-native ha-node ha-os ha-packet ha-proxy \
         ha-segment ha-transport ha-trust openraft-rt-tokio socket2 tokio libc
-    agent/bootstrap: ha-api ha-config ha-core ha-host ha-node ha-os ha-proto ha-record ha-store ha-transport \
+    agent/bootstrap: ha-config ha-core ha-host ha-node ha-os ha-proto ha-record ha-store ha-transport \
         ha-trust tokio tonic
     agent/migrate: ha-bootstrap ha-core ha-node ha-os ha-record ha-store ha-trust
-    agent/setup: ha-address ha-api ha-bootstrap ha-check ha-config ha-core ha-file-edit ha-host ha-native \
+    agent/setup: ha-address ha-bootstrap ha-check ha-config ha-core ha-file-edit ha-host ha-native \
         ha-os ha-packet ha-profile ha-proto ha-proxy ha-segment ha-transport ha-trust tokio tonic \
         libc
     agent/selftest: ha-check ha-core ha-native ha-os ha-packet ha-segment ha-setup socket2 tokio

@@ -1,7 +1,7 @@
 //! The `Control` service: validates requests, forwards them to the leader, and handles the RPCs
 //! that `methods` marks as `custom`.
 
-use super::guard::{FORWARDED, NAMED, ON_BEHALF, principal};
+use super::guard::{FORWARDED, NAMED, principal};
 use super::kind_of;
 use super::web_ui::{WebStream, WebUiHandle};
 use crate::api::Api;
@@ -20,6 +20,7 @@ use ha_core::base::time::Timestamp;
 use ha_proto::Message;
 use ha_proto::control as pb;
 use ha_proto::control::control_server::ControlServer;
+use ha_transport::ON_BEHALF;
 use ha_transport::listener::ClientCredential;
 use ha_transport::pool::ChannelPool;
 use serde::Serialize;

@@ -9,6 +9,7 @@ use futures_util::future::{Either, Ready, ready};
 use ha_core::base::id::NodeId;
 use ha_core::state::trust::TrustState;
 use ha_node::environment::Boxed;
+use ha_transport::ON_BEHALF;
 use ha_transport::listener::{ClientCredential, ConnectionInfo, RequestGuard};
 use http_body_util::{BodyExt as _, Limited};
 use std::convert::Infallible;
@@ -19,8 +20,6 @@ use tonic::body::Body;
 
 /// Marks a forwarded request, so that it is not forwarded again.
 pub const FORWARDED: &str = "ha-forwarded";
-/// The role of the user whose request is forwarded.
-pub const ON_BEHALF: &str = "ha-access";
 /// The name and key of the user whose request is forwarded; absent for a local account.
 pub const NAMED: &str = "ha-user";
 

@@ -17,17 +17,15 @@ use ha_core::state::command::Command;
 use ha_core::state::trust::sign_in::{FIRST_VERSION, SESSIONS_PER_USER_MAX, Session, UserSession};
 use ha_core::state::trust::{Access, Digest, TrustCommand};
 use ha_proto::{Message as _, control as pb};
+use ha_trust::PENDING_SIGN_INS_FILE;
 use ha_trust::keyring::write_private;
 use ha_web::SESSION_TTL;
 use std::collections::BTreeMap;
-use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The pending sessions as a `RecordSignInsRequest`. The file exists only while there are any.
-pub const PENDING_FILE: &str = "pending-sign-ins";
 /// How long a browser waits for another member, or for the disk.
 const WITHIN: Duration = Duration::from_secs(2);
 
@@ -54,7 +52,7 @@ impl Sessions {
             members: Members::new(cx.clone()),
             cx,
             pending: Mutex::default(),
-            file: data_dir.join(PENDING_FILE),
+            file: data_dir.join(PENDING_SIGN_INS_FILE),
             saved: Arc::new(Some(Vec::new()).into()),
         }
     }
@@ -297,25 +295,6 @@ impl Sessions {
         }
         Ok(())
     }
-}
-
-/// Copies the pending sessions to the data directory of a node's successor, and ends the open ones.
-/// A recovery ends all sessions, but the cluster must still record these. Like the agent, this
-/// function ignores an unreadable file.
-///
-/// # Errors
-/// The copy cannot be written.
-pub fn copy_pending_as_ended(from: &Path, to: &Path, now: Timestamp) -> io::Result<()> {
-    let bytes = std::fs::read(from.join(PENDING_FILE)).ok();
-    let Some(mut all) = bytes.and_then(|b| pb::RecordSignInsRequest::decode(&b[..]).ok()) else {
-        return Ok(());
-    };
-    for session in &mut all.sessions {
-        session
-            .ended_ms
-            .get_or_insert(now.0.min(session.expires_ms));
-    }
-    write_private(&to.join(PENDING_FILE), &all.encode_to_vec())
 }
 
 fn encode(Pending { record, by, .. }: &Pending) -> pb::SignInSession {

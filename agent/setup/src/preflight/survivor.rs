@@ -1,13 +1,13 @@
 //! The check for `on_quorum_loss = "serve"`, with which every VIP owner probes its segment.
 
 use super::{CheckOutcome, Finding, PreflightContext, PreflightStage, Verdict, finding};
-use ha_api::node_checks::survivors::SegmentHosts;
 use ha_bootstrap::UnfitSegment;
 use ha_config::{AgentConfig, VipMode};
 use ha_core::control::survivor::{QueryTopic, SegmentQuery};
 use ha_host::platform;
 use ha_host::vip;
 use ha_segment::query::QueryError;
+use ha_transport::segment_hosts::SegmentHosts;
 use std::time::Duration;
 
 const NAME: &str = "segment";

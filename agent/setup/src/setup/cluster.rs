@@ -5,7 +5,6 @@
 //! never started.
 
 use super::error::ClusterError;
-use ha_api::grpc::guard::ON_BEHALF;
 use ha_core::state::request::RequestId;
 use ha_core::state::trust::Access;
 use ha_os::boot_now;
@@ -14,6 +13,7 @@ use ha_proto::control::{
     Asked, ConfigHistoryRequest, EnableWebUiRequest, RemoveMemberRequest, SetUserRequest,
     StatusReply, StatusRequest, WebUiStatusReply, WebUiStatusRequest,
 };
+use ha_transport::ON_BEHALF;
 use ha_transport::channels::{self, IdlePolicy};
 use ha_trust::store::TrustStore;
 use ha_trust::tls::cause;
@@ -199,7 +199,7 @@ fn fault(status: &StatusReply, name: &str, owner_expected: bool) -> Option<Strin
     let state = node.map_or("unknown", |node| node.state.as_str());
     if !status.cut_off.is_empty() {
         Some(status.cut_off.clone())
-    } else if status.leader.is_empty() || !["leader", "follower", "learner"].contains(&state) {
+    } else if status.leader.is_empty() || !node.is_some_and(|node| node.state().replicates()) {
         Some(format!(
             "its state is {state}. Check that the firewalls let all nodes reach its `listen` address"
         ))
@@ -232,5 +232,16 @@ mod tests {
         };
         assert_eq!(retry(attempt).await.unwrap_err().code(), codes[2]);
         assert_eq!(ids, [ids[0].as_str(); 3]);
+    }
+
+    #[test]
+    fn the_wait_for_the_agent_ends_rightly_for_every_state() {
+        ha_testkit::states::check("nodes", "replicates", |row| {
+            let status = StatusReply {
+                leader: "node-1".into(),
+                ..ha_testkit::cluster_of!(row["state"])
+            };
+            fault(&status, "", false).is_none()
+        });
     }
 }
