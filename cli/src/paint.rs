@@ -1,6 +1,7 @@
 //! Terminal colours. They are off when output is not a terminal or `NO_COLOR` is set.
 
 use ha_core::base::text::printable;
+use ha_proto::{NodeState, ServerDetail, ServerMode, ServerState};
 
 /// The meaning of a piece of text, which determines its colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -91,14 +92,24 @@ pub fn sanitise(text: &str) -> String {
 
 /// The colour of a server status, approximating HAProxy's stats page.
 pub fn server_tint(status: &str) -> Tint {
-    match status {
-        "UP" => Tint::Good,
-        s if s.starts_with("UP ") || s.starts_with("DOWN ") => Tint::Warn,
-        s if s.starts_with("DOWN") => Tint::Bad,
-        s if s.starts_with("DRAIN") || s.starts_with("NOLB") || s.starts_with("MAINT") => {
-            Tint::Held
-        }
-        _ => Tint::Plain,
+    let state = ServerState::parse(status);
+    match (state.mode, state.detail) {
+        (ServerMode::Up, ServerDetail::None) if !state.is_stale => Tint::Good,
+        (ServerMode::Up, _)
+        | (ServerMode::Down, ServerDetail::Changing(..) | ServerDetail::Warmup) => Tint::Warn,
+        (ServerMode::Down, _) => Tint::Bad,
+        (ServerMode::Drain | ServerMode::Maintenance, _) => Tint::Held,
+        (ServerMode::Unchecked | ServerMode::Unknown, _) => Tint::Plain,
+    }
+}
+
+pub fn node_tint(state: NodeState) -> Tint {
+    if state.votes() {
+        Tint::Good
+    } else if state.is_reachable() || state == NodeState::Unknown {
+        Tint::Warn
+    } else {
+        Tint::Bad
     }
 }
 
@@ -133,5 +144,15 @@ mod tests {
     #[test]
     fn a_plain_painter_leaves_text_alone() {
         assert_eq!(Painter::plain().paint("DOWN", Tint::Bad), "DOWN");
+    }
+
+    #[test]
+    fn the_colour_is_right_for_every_state() {
+        ha_testkit::states::check("nodes", "colour", |row| {
+            format!("{:?}", node_tint(NodeState::parse(&row["state"])))
+        });
+        ha_testkit::states::check("servers", "colour", |row| {
+            format!("{:?}", server_tint(&row["state"]))
+        });
     }
 }

@@ -1,22 +1,25 @@
 //! Follows a node that is being added or replaced.
 
 use crate::control::{NodeStatus, ServerStatus, StatusReply, TokenInfo};
+use crate::{AdminMode, NodeState};
 
 impl NodeStatus {
     /// Whether the node does not take part in the cluster, so that a machine may replace it.
     pub fn is_lost(&self) -> bool {
-        !["leader", "follower", "learner", "reachable"].contains(&self.state.as_str())
+        !self.state().is_reachable()
     }
 }
 
 impl StatusReply {
     /// The address of a node to join through, preferably the leader.
     pub fn join_address(&self) -> Option<&str> {
-        let with_state = |state: &str| {
+        let with_state = |state: NodeState| {
             let mut nodes = self.nodes.iter();
-            nodes.find(|n| n.state == state && !n.address.is_empty())
+            nodes.find(|n| n.state() == state && !n.address.is_empty())
         };
-        let found = ["leader", "follower"].into_iter().find_map(with_state);
+        let found = [NodeState::Leader, NodeState::Follower]
+            .into_iter()
+            .find_map(with_state);
         found.map(|node| node.address.as_str())
     }
 
@@ -78,7 +81,7 @@ fn of_node(name: &str, status: &StatusReply) -> (JoinStage, String) {
     let servers = || status.servers.iter().filter(|server| server.node == name);
     let application = node.application.as_ref().map(|a| {
         (
-            a.is_settled() || node.admin != "ready",
+            a.is_settled() || node.admin() != AdminMode::Ready,
             format!("its state is {}", a.describe()),
         )
     });
@@ -88,7 +91,7 @@ fn of_node(name: &str, status: &StatusReply) -> (JoinStage, String) {
         true => format!("{name} has joined and has no servers"),
         false => format!("{name} has joined; {}", states.join(", ")),
     };
-    if node.admin != "ready" {
+    if node.admin() != AdminMode::Ready {
         text += "; the node is still drained or in maintenance, so return it to service";
     }
     match settled.contains(&false) {
@@ -100,11 +103,11 @@ fn of_node(name: &str, status: &StatusReply) -> (JoinStage, String) {
 /// Whether the server has reached the state that it should have, and its state in words.
 fn of_server(server: &ServerStatus) -> (bool, String) {
     let (is_settled, state) = match server.status.as_str() {
-        status if server.admin != "ready" => (true, status),
+        status if server.admin() != AdminMode::Ready || server.is_held_out() => (true, status),
         // A new server counts as up before its first check.
-        _ if server.check == "INI" => (false, "not checked yet"),
-        _ if server.role == "passive" => (true, "passive"),
-        status => (["UP", "no check"].contains(&status), status),
+        _ if server.awaits_first_check() => (false, "not checked yet"),
+        _ if server.is_passive() && server.has_settled_health() => (true, "passive"),
+        status => (server.has_settled_health(), status),
     };
     (is_settled, format!("{} is {state}", server.path()))
 }

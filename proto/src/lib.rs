@@ -13,8 +13,12 @@ mod endpoints;
 mod joining;
 mod last_use;
 mod machine;
+mod node_state;
 mod plugin;
+mod server_state;
 mod stale;
+#[cfg(test)]
+mod state_tests;
 mod verdict;
 mod web_ui;
 
@@ -24,9 +28,11 @@ pub use endpoints::{ListForm, listed, unsigned};
 pub use joining::{JoinProgress, JoinStage};
 pub use last_use::{LastUse, last_uses};
 pub use machine::{Machine, MachinePhase};
+pub use node_state::{AdminMode, NodeState};
 pub use plugin::{plugin_line, said};
 /// Encodes and decodes messages.
 pub use prost::Message;
+pub use server_state::{ServerDetail, ServerMode, ServerState};
 pub use stale::STALE;
 pub use verdict::{Service, Verdict};
 
@@ -59,11 +65,6 @@ pub mod control {
         /// Returns `BACKEND/SERVER`, the server's name as a target.
         pub fn path(&self) -> String {
             format!("{}/{}", self.backend, self.server)
-        }
-
-        /// Whether the server passes its checks, or has none, and is not drained or in maintenance.
-        pub fn is_up(&self) -> bool {
-            self.status.starts_with("UP") || self.status == "no check"
         }
     }
 }

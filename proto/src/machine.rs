@@ -1,10 +1,9 @@
 //! Empties a whole machine for patching, and returns it to service. A machine is a node, or the
 //! address of servers that have no agent.
 
-use crate::control::{
-    ApplicationStatus, DirectStatus, NodeStatus, ServerStatus, SetStateRequest, StatusReply,
-};
+use crate::control::{ApplicationStatus, NodeStatus, ServerStatus, SetStateRequest, StatusReply};
 use crate::direct::open_sessions;
+use crate::{AdminMode, ServerDetail};
 use std::net::{IpAddr, SocketAddr};
 
 /// A machine with all of its servers, according to one status reply.
@@ -71,7 +70,8 @@ impl<'a> Machine<'a> {
 
     /// Says why the machine's servers cannot all be found, if that is so.
     pub fn limitation(&self) -> Option<&'static str> {
-        let is_unknown = |s: &ServerStatus| s.node.is_empty() && s.own_admin.is_empty();
+        let is_unknown =
+            |s: &ServerStatus| s.node.is_empty() && s.own_admin() == AdminMode::Unknown;
         self.status.servers.iter().any(is_unknown).then_some(
             "the leader runs an older release, which cannot tell the machine of a server without a node: upgrade it, or use `ha-cli drain` and `ha-cli ready` for each server",
         )
@@ -81,8 +81,12 @@ impl<'a> Machine<'a> {
     /// to finish, and maintenance follows. The node comes last, because it can move the VIP. If
     /// only a later request is refused, the caller sends [`Machine::undo_requests`].
     pub fn patch_requests(&self, deadline_ms: u64) -> Vec<SetStateRequest> {
-        let node = self.node.filter(|node| node.admin != "maint");
-        let by_address = self.by_address().find(|s| s.own_admin != "maint");
+        let node = self
+            .node
+            .filter(|node| node.admin() != AdminMode::Maintenance);
+        let by_address = self
+            .by_address()
+            .find(|s| s.own_admin() != AdminMode::Maintenance);
         let targets = by_address
             .map(address_target)
             .into_iter()
@@ -100,16 +104,18 @@ impl<'a> Machine<'a> {
 
     /// The requests that reverse the first of two patch requests.
     pub fn undo_requests(&self) -> Vec<SetStateRequest> {
-        let servers = self.by_address().filter(|s| s.own_admin == "ready");
+        let servers = self
+            .by_address()
+            .filter(|s| s.own_admin() == AdminMode::Ready);
         servers.map(|s| ready(s.path())).collect()
     }
 
     /// The requests that return the machine to service. A server that was taken out separately
     /// stays out: only the last command is reversed, and only if it left no server in service.
     pub fn return_requests(&self) -> Vec<SetStateRequest> {
-        let node = self.node.filter(|node| node.admin != "ready");
+        let node = self.node.filter(|node| node.admin() != AdminMode::Ready);
         let last = self.by_address().map(|s| s.order).max();
-        let are_out = self.by_address().all(|s| s.own_admin != "ready")
+        let are_out = self.by_address().all(|s| s.own_admin() != AdminMode::Ready)
             && node.is_some() == self.node.is_some();
         let servers = self
             .by_address()
@@ -133,8 +139,8 @@ impl<'a> Machine<'a> {
     pub fn phase(&self) -> MachinePhase {
         let status = self.status;
         let states = || {
-            let servers = self.by_address().map(|s| s.own_admin.as_str());
-            servers.chain(self.node.map(|node| node.admin.as_str()))
+            let servers = self.by_address().map(|s| s.own_admin());
+            servers.chain(self.node.map(|node| node.admin()))
         };
         let is_critical = status
             .endures
@@ -150,9 +156,9 @@ impl<'a> Machine<'a> {
                 true => MachinePhase::InService,
                 false => MachinePhase::Returning,
             }
-        } else if states().any(|state| state == "ready") {
+        } else if states().any(|state| state == AdminMode::Ready) {
             MachinePhase::PartlyInService
-        } else if states().any(|state| state != "maint")
+        } else if states().any(|state| state != AdminMode::Maintenance)
             || self.sessions() > 0
             || self.application().is_some_and(|a| a.serves)
         {
@@ -178,7 +184,7 @@ impl<'a> Machine<'a> {
                 let out: Vec<_> = self
                     .servers
                     .iter()
-                    .filter(|s| is_out(s))
+                    .filter(|s| self.stays_out(s))
                     .map(|s| s.path())
                     .collect();
                 match out.is_empty() {
@@ -210,15 +216,12 @@ impl<'a> Machine<'a> {
 
     /// The parts of a ready machine that do not work yet.
     fn awaited(&self) -> Vec<String> {
-        let is_running =
-            |n: &NodeStatus| matches!(n.state.as_str(), "leader" | "follower" | "learner");
-        let agent = self.node.filter(|node| !is_running(node));
+        let agent = self.node.filter(|node| !node.state().replicates());
         let agent = agent.map(|node| format!("its agent ({})", node.state));
-        // A passive server is DOWN by design, but must have answered a check.
         let servers = self
             .servers
             .iter()
-            .filter(|s| !s.is_serving() && !is_out(s) && (s.role != "passive" || s.check == "INI"));
+            .filter(|s| !s.has_returned() && !self.stays_out(s));
         let application = self
             .application()
             .filter(|a| agent.is_none() && !a.is_settled());
@@ -229,6 +232,20 @@ impl<'a> Machine<'a> {
             .collect()
     }
 
+    /// Whether the server, or one that it tracks, is not meant to come up when the machine returns.
+    fn stays_out(&self, server: &ServerStatus) -> bool {
+        let servers = &self.status.servers;
+        let tracked_by = |tracker: &ServerStatus| match tracker.state().detail {
+            ServerDetail::Via(path) => servers.iter().find(|s| s.path() == path),
+            _ => None,
+        };
+        // The limit ends a cycle in a faulty reply.
+        let mut tracked =
+            std::iter::successors(tracked_by(server), |s| tracked_by(s)).take(servers.len());
+        server.is_held_out()
+            || tracked.any(|s| s.is_held_out() || (s.is_passive() && s.has_returned()))
+    }
+
     /// The servers that the state of the node does not cover.
     fn by_address(&self) -> impl Iterator<Item = &ServerStatus> {
         self.servers
@@ -236,10 +253,6 @@ impl<'a> Machine<'a> {
             .copied()
             .filter(|s| self.node.is_none_or(|node| node.name != s.node))
     }
-}
-
-fn is_out(server: &ServerStatus) -> bool {
-    matches!(server.own_admin.as_str(), "drain" | "maint")
 }
 
 fn ready(target: String) -> SetStateRequest {
@@ -268,15 +281,6 @@ impl StatusReply {
             Some((left, right)) => last_of(&|s| s.backend == left && s.server == right)
                 .or_else(|| last_of(&|s| s.node == left && s.backend == right)),
         }
-    }
-}
-
-impl ServerStatus {
-    /// Whether the server is fully UP and, in direct mode, gets its share of the clients.
-    pub fn is_serving(&self) -> bool {
-        let is_forwarded_to = |d: &DirectStatus| d.phase == "active" && d.problem.is_empty();
-        (self.status == "UP" || self.status == "no check")
-            && self.direct.as_ref().is_none_or(is_forwarded_to)
     }
 }
 

@@ -63,12 +63,10 @@ fn summary(status: &StatusReply) -> String {
 /// Returns the label, value and maximum of each performance data item.
 fn performance_data(status: &StatusReply) -> [(&'static str, u64, Option<u64>); 6] {
     let count = |n: usize| n as u64;
-    let is_reachable =
-        |state: &str| ["leader", "follower", "learner", "reachable"].contains(&state);
     let nodes = status
         .nodes
         .iter()
-        .filter(|n| is_reachable(&n.state))
+        .filter(|n| n.state().is_reachable())
         .count();
     let applications = status.applications().map(|(_, a)| a.is_up());
     let are_up = Vec::from_iter(status.servers.iter().map(|s| s.is_up()).chain(applications));

@@ -1,5 +1,6 @@
 //! Separates what a node without quorum observes from what it only remembers.
 
+use crate::NodeState;
 use crate::control::StatusReply;
 
 /// Ends the status of a server, frontend or group member that is only the last known one.
@@ -32,8 +33,14 @@ impl StatusReply {
                 vip.holder.clear();
             }
         }
-        for node in self.nodes.iter_mut().filter(|n| n.state == "leader") {
-            "last known leader".clone_into(&mut node.state);
+        for node in self
+            .nodes
+            .iter_mut()
+            .filter(|n| n.state() == NodeState::Leader)
+        {
+            NodeState::LastKnownLeader
+                .word()
+                .clone_into(&mut node.state);
         }
         if !self.is_stale() {
             return self;

@@ -149,12 +149,12 @@ fn add_warnings(found: &mut Vec<Finding>, status: &StatusReply) {
 fn degraded(status: &StatusReply) -> Vec<Finding> {
     let nodes = status.nodes.iter();
     let unreachable = nodes
-        .filter(|n| !["leader", "follower", "learner", "reachable"].contains(&n.state.as_str()))
+        .filter(|n| !n.state().is_reachable())
         .filter(|n| !has_condition(status, "node-down", &n.name))
         .map(|n| format!("node {} is {}", n.name, n.state));
     let servers = status.servers.iter();
     let down = servers
-        .filter(|s| s.status.starts_with("DOWN"))
+        .filter(|s| s.state().is_down())
         .filter(|s| !has_condition(status, "server-down", &s.path()))
         .filter(|s| !has_condition(status, "direct-failed", &s.path()))
         .map(|s| format!("server {} is {}", s.path(), s.status));

@@ -19,6 +19,7 @@ use ha_core::routing::proxy_stats::ProxyCounters;
 use ha_core::routing::view::BackendView;
 use ha_core::state::Facts;
 use ha_core::state::placement::{self, Placement};
+use ha_proto::ServerMode;
 use ha_proto::control as pb;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -238,7 +239,7 @@ impl StatsSources<'_> {
         let counted = self.counters.servers.get(&place.id);
         let counted = counted.copied().unwrap_or_default();
         let checks = self.checks.get(&place.id).cloned().unwrap_or_default();
-        let checked = place.check().is_some() && !s.status.starts_with("MAINT");
+        let checked = place.check().is_some() && !s.state().is_in_maintenance();
         let last = checks.last.as_ref().filter(|_| checked);
         let [check_health, check_rise, check_fall] =
             checks.health.filter(|_| checked).unwrap_or_default();
@@ -247,7 +248,7 @@ impl StatsSources<'_> {
         let down_since = health.filter(|h| !h.up).map(|h| h.since);
         let down_now = down_since.map_or(Duration::ZERO, |at| self.now.saturating_since(at));
         let tracked = place.server.track.as_ref();
-        let drains = s.status.starts_with("DRAIN");
+        let drains = s.state().mode == ServerMode::Drain;
         let row = pb::Stats {
             direct_problem: s.direct.map(|d| d.problem).unwrap_or_default(),
             name: s.server,

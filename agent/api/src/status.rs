@@ -38,6 +38,7 @@ use ha_core::state::placement::{self, Placement};
 use ha_core::state::server_status::{self, EffectiveState, StateCause};
 use ha_core::state::{Facts, OwnerRecord, ServerOverrides, Weight};
 use ha_proto::control as pb;
+use ha_proto::{NodeState, ServerDetail, ServerMode, ServerState};
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
@@ -282,25 +283,25 @@ fn ended_drains(facts: &Facts) -> Vec<pb::DrainEnd> {
 fn node_status(facts: &Facts, snapshot: &ControllerStatus, m: &Member) -> pb::NodeStatus {
     let voter = snapshot.raft.votes(m.id);
     let state = if snapshot.fenced.contains(&m.id) {
-        "fenced"
+        NodeState::Fenced
     } else if snapshot.quorum_lost && m.id != snapshot.me {
         match snapshot.unreachable.contains(&m.id) {
-            true => "unreachable",
-            false => "reachable",
+            true => NodeState::Unreachable,
+            false => NodeState::Reachable,
         }
     } else if snapshot.raft.leader == Some(m.id) {
-        "leader"
+        NodeState::Leader
     } else if !voter && !snapshot.raft.learners.contains(&m.id) {
         // An interrupted join or removal: a member that does not receive the Raft log.
-        "detached"
+        NodeState::Detached
     } else if snapshot.unreachable.contains(&m.id) {
-        "unreachable"
+        NodeState::Unreachable
     } else if snapshot.has_lost_its_log.contains(&m.id) {
-        "reverted"
+        NodeState::Reverted
     } else if !voter {
-        "learner"
+        NodeState::Learner
     } else {
-        "follower"
+        NodeState::Follower
     };
     let report = snapshot.reports.get(&m.id);
     let stalls = report.map_or_else(Default::default, |r| r.stalls);
@@ -316,7 +317,7 @@ fn node_status(facts: &Facts, snapshot: &ControllerStatus, m: &Member) -> pb::No
         name: m.name.clone(),
         address: m.listen.to_string(),
         role: m.role.word().to_owned(),
-        state: state.to_owned(),
+        state: state.word().to_owned(),
         admin: admin.unwrap_or(AdminState::Ready).word().to_owned(),
         // The Raft log has only the version from the join or the last update.
         version: report
@@ -425,10 +426,10 @@ pub(crate) fn server_status(
         status: match place.awaits() {
             // Without an address it can be neither checked nor used.
             Some(_) if place.address().is_none() && standing.admin != AdminState::Maintenance => {
-                "DOWN (not joined)".to_owned()
+                ServerState::new(ServerMode::Down, ServerDetail::NotJoined).to_string()
             }
             _ if gets_no_clients && standing.up && standing.admin == AdminState::Ready => {
-                "DOWN (direct)".to_owned()
+                ServerState::new(ServerMode::Down, ServerDetail::Direct).to_string()
             }
             _ => standing.status_text(checks.map(|(words, ..)| words.as_str())),
         },
@@ -633,5 +634,55 @@ mod tests {
         assert!(progress([2, 1, 2]).contains("2 is activated after you upgrade node-2 ("));
         assert!(progress([2, 1, 1]).contains("upgrade node-2, node-3 ("));
         assert!(progress([2, 2, 2]).contains("2 is activated once all members"));
+    }
+
+    #[test]
+    fn the_table_has_a_row_for_every_state() {
+        use StateCause::*;
+        let other = || ha_core::model::ServerName {
+            backend: "a".into(),
+            server: "b".into(),
+        };
+        let causes = [
+            Unchecked,
+            Order,
+            Unresolved,
+            DrainOf(other()),
+            MaintenanceOf(other()),
+            Override,
+            Checks,
+            ChecksOf(other()),
+            Itself(String::new()),
+        ];
+        // `server_status` adds these two.
+        let mut texts = std::collections::BTreeSet::from(
+            ["DOWN (not joined)", "DOWN (direct)"].map(String::from),
+        );
+        for cause in causes {
+            for admin in [
+                AdminState::Ready,
+                AdminState::Drain,
+                AdminState::Maintenance,
+            ] {
+                for checks in ["UP", "UP 2/3", "DOWN", "DOWN 1/2", "DOWN (warmup)"] {
+                    texts.extend([0, 100].map(|share| {
+                        let state = EffectiveState {
+                            order: Default::default(),
+                            admin,
+                            sticky: Default::default(),
+                            up: checks.starts_with("UP"),
+                            cause: cause.clone(),
+                            weight: 1,
+                            share,
+                            maxconn: 0,
+                            minconn: 0,
+                        };
+                        state.status_text(Some(checks))
+                    }));
+                }
+            }
+        }
+        let rows = ha_testkit::states::rows("servers");
+        assert_eq!(texts, rows.iter().map(|row| row["state"].clone()).collect());
     }
 }

@@ -428,7 +428,7 @@ impl<'a> Targets<'a> {
             |o: &&ServerStatus| servers.iter().any(|s| s.backend == o.backend) && o.is_up();
         let has_passive = rest
             .iter()
-            .any(|o| o.role == "passive" && servers.iter().any(|s| s.backend == o.backend));
+            .any(|o| o.is_passive() && servers.iter().any(|s| s.backend == o.backend));
         let others = rest.into_iter().filter(is_alternative).collect();
         Targets {
             servers,

@@ -17,6 +17,7 @@
 use std::collections::BTreeSet;
 
 use ha_core::base::units::count;
+use ha_proto::AdminMode;
 use ha_proto::control::{ServerStatus, SetStateReply, StatusReply};
 
 use crate::exit::{Exit, Failure};
@@ -199,7 +200,7 @@ impl Drain {
         is_ended: bool,
     ) -> Option<Observation> {
         let (node, application) = status.applications().find(|(n, _)| n.name == self.target)?;
-        let is_cancelled = node.admin == "ready" && !(is_ended && self.ready_follows);
+        let is_cancelled = node.admin() == AdminMode::Ready && !(is_ended && self.ready_follows);
         if is_cancelled && now_ms >= self.started_ms + SETTLE_MS {
             return Some(Observation::Ended(End::Cancelled(node.name.clone())));
         }
@@ -287,15 +288,12 @@ pub fn uncounted_cut(cut: u64, servers: &[String]) -> String {
 
 /// Whether both the server and its node are administratively ready.
 fn is_ready(server: &ServerStatus, status: &StatusReply) -> bool {
-    let held = ["DRAIN", "MAINT", "NOLB"]
-        .iter()
-        .any(|word| server.status.starts_with(word));
     let node_ready = status
         .nodes
         .iter()
         .find(|node| node.name == server.node)
-        .is_none_or(|node| node.admin == "ready");
-    server.admin == "ready" && node_ready && !held
+        .is_none_or(|node| node.admin() == AdminMode::Ready);
+    server.admin() == AdminMode::Ready && node_ready
 }
 
 #[cfg(test)]
@@ -493,5 +491,12 @@ mod tests {
             servers: vec![server],
             ..StatusReply::default()
         }
+    }
+
+    #[test]
+    fn a_cancelled_drain_is_recognised_for_every_state() {
+        ha_testkit::states::check("servers", "drain", |row| {
+            is_ready(&ha_testkit::server_of!(row), &StatusReply::default())
+        });
     }
 }

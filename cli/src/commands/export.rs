@@ -41,7 +41,7 @@ pub(super) async fn run(ctx: &mut Context) -> Result<Exit, Failure> {
         let with_port = s.address.parse::<SocketAddr>().map(|at| at.ip());
         ActiveServer {
             address: s.host.parse().or(s.address.parse()).or(with_port).ok(),
-            is_out_of_service: matches!(s.admin.as_str(), "drain" | "maint"),
+            is_out_of_service: s.admin().is_out(),
             is_chosen: s.role == "active",
             backend: s.backend,
             name: s.server,

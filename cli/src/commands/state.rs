@@ -263,21 +263,26 @@ fn conclude(ctx: &Context, target: &str, end: End, took_ms: u64) -> Result<Exit,
 }
 
 pub(super) async fn ready(ctx: &mut Context, args: StateArgs) -> Result<Exit, Failure> {
+    set_and_wait(ctx, args, "ready", "is not UP yet", ends_ready_wait).await
+}
+
+pub(super) async fn maintenance(ctx: &mut Context, args: StateArgs) -> Result<Exit, Failure> {
     set_and_wait(
         ctx,
         args,
-        "ready",
-        "is not UP yet",
-        ServerStatus::is_serving,
+        "maint",
+        "still has sessions",
+        ends_maintenance_wait,
     )
     .await
 }
 
-pub(super) async fn maintenance(ctx: &mut Context, args: StateArgs) -> Result<Exit, Failure> {
-    let out = |server: &ServerStatus| {
-        server.status.starts_with("MAINT") && server.sessions == 0 && server.is_count_settled()
-    };
-    set_and_wait(ctx, args, "maint", "still has sessions", out).await
+fn ends_ready_wait(server: &ServerStatus) -> bool {
+    server.has_returned()
+}
+
+fn ends_maintenance_wait(server: &ServerStatus) -> bool {
+    server.state().is_in_maintenance() && server.sessions == 0 && server.is_count_settled()
 }
 
 /// Sets a state. With `--wait`, polls until `reached` is true for every affected server.
@@ -395,4 +400,19 @@ async fn accepted(
     };
     ctx.out.line(&format!("{target} is {word}{servers}"))?;
     Ok(Exit::Done)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_waits_end_rightly_for_every_state() {
+        ha_testkit::states::check("servers", "maint", |row| {
+            ends_maintenance_wait(&ha_testkit::server_of!(row))
+        });
+        ha_testkit::states::check("servers", "ready", |row| {
+            ends_ready_wait(&ha_testkit::server_of!(row))
+        });
+    }
 }

@@ -4,10 +4,11 @@ use ha_core::base::units::{ago, bytes, count, span};
 use ha_proto::ApplicationState;
 use ha_proto::control::{NodeStatus, ServerStatus, StatusReply};
 use ha_proto::open_sessions;
+use ha_proto::{AdminMode, NodeState};
 
 use super::scheduled;
 use crate::local_time;
-use crate::paint::{Painter, Tint, server_tint};
+use crate::paint::{Painter, Tint, node_tint, server_tint};
 use crate::table::{Cell, Table};
 
 /// Renders the status as text. Ages are relative to `now_ms`, in Unix milliseconds.
@@ -221,15 +222,11 @@ pub(super) fn nodes(status: &StatusReply, detail: Detail, now_ms: u64) -> Table 
     let differ = fences.any(|n| !n.fence.is_empty() && n.fence != status.fence);
     let all = detail == Detail::All;
     for node in &status.nodes {
-        let state = match node.state.as_str() {
-            "leader" if !status.cut_off.is_empty() => "last known leader",
-            state => state,
+        let state = match node.state() {
+            NodeState::Leader if !status.cut_off.is_empty() => NodeState::LastKnownLeader.word(),
+            _ => &node.state,
         };
-        let tint = match state {
-            "leader" | "follower" => Tint::Good,
-            "learner" | "unknown" | "reachable" | "last known leader" => Tint::Warn,
-            _ => Tint::Bad,
-        };
+        let tint = node_tint(NodeState::parse(state));
         let is_owner = status.knows_owner() && node.name == status.holder;
         table.row([
             node.name.as_str().into(),
@@ -414,7 +411,7 @@ fn frontends(status: &StatusReply) -> Table {
 fn admin(state: &str) -> Cell {
     Cell::tinted(
         state,
-        if state == "ready" {
+        if AdminMode::parse(state) == AdminMode::Ready {
             Tint::Plain
         } else {
             Tint::Held

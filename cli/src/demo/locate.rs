@@ -44,7 +44,7 @@ fn repository() -> Option<PathBuf> {
 
 /// Builds the agent. Cargo shows its progress on standard error.
 async fn build(root: &Path, screen: &mut Screen) -> Result<PathBuf, Failure> {
-    let text = "building ha-agent (the first time this takes a few minutes)";
+    let text = "building ha-agent (the first time this can take a quarter of an hour)";
     screen.phase("build", text, serde_json::json!({ "root": root }))?;
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let failed = |why: String| {

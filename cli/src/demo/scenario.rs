@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use ha_core::base::units::millis;
+use ha_proto::NodeState;
 use ha_proto::control::StatusReply;
 use serde_json::json;
 
@@ -332,7 +333,7 @@ impl Stage<'_> {
 /// voters tolerate no more failures than one.
 fn follows(status: &StatusReply, name: &str) -> bool {
     let mut nodes = status.nodes.iter();
-    nodes.any(|node| node.name == name && node.state == "learner")
+    nodes.any(|node| node.name == name && node.state() == NodeState::Learner)
 }
 
 /// Whether the node is a reachable voter.
@@ -340,5 +341,5 @@ fn votes(status: &StatusReply, name: &str) -> bool {
     status
         .nodes
         .iter()
-        .any(|node| node.name == name && matches!(node.state.as_str(), "leader" | "follower"))
+        .any(|node| node.name == name && node.state().votes())
 }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use ha_proto::NodeState;
 use ha_proto::control::StatusReply;
 use serde_json::{Value, json};
 
@@ -127,9 +128,10 @@ impl Screen {
                 Some(pid) => (state, format!("pid {pid}")),
                 None => ("not running", String::new()),
             };
-            let tint = match state {
-                "leader" | "follower" => Tint::Good,
-                "not running" | "unreachable" => Tint::Bad,
+            let tint = match NodeState::parse(state) {
+                _ if pid.is_empty() => Tint::Bad,
+                NodeState::Leader | NodeState::Follower => Tint::Good,
+                NodeState::Unreachable => Tint::Bad,
                 _ => Tint::Warn,
             };
             let owner = if owner && !pid.is_empty() {

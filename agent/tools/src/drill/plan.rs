@@ -2,10 +2,11 @@
 
 use ha_core::base::units::{count, span};
 use ha_core::control::drill::Fault;
+use ha_proto::AdminMode;
 use ha_proto::control::{DrillNode, DrillSurveyReply, StatusReply};
 use serde::{Deserialize, Serialize};
 
-use crate::health::{is_healthy, serves};
+use crate::health::is_healthy;
 
 /// The first record version whose agents support drills.
 const FIRST_VERSION: u32 = 2;
@@ -108,7 +109,7 @@ pub(super) fn health_problem(status: &StatusReply) -> Option<String> {
         if !is_healthy(status, node) {
             return Some(format!("{} is {}", node.name, node.state));
         }
-        if node.admin != "ready" {
+        if node.admin() != AdminMode::Ready {
             return Some(format!("{} is in the state {}", node.name, node.admin));
         }
     }
@@ -128,7 +129,7 @@ pub(super) fn health_problem(status: &StatusReply) -> Option<String> {
 
 /// The paths of the servers that accept no clients.
 pub(super) fn idle_servers(status: &StatusReply) -> Vec<String> {
-    let idle = status.servers.iter().filter(|s| !serves(s));
+    let idle = status.servers.iter().filter(|s| !s.serves_clients());
     idle.map(|s| s.path()).collect()
 }
 
@@ -137,7 +138,7 @@ pub(super) fn lost_server(idle: &[String], now: &StatusReply) -> Option<String> 
     let lost = now
         .servers
         .iter()
-        .find(|s| !serves(s) && !idle.contains(&s.path()))?;
+        .find(|s| !s.serves_clients() && !idle.contains(&s.path()))?;
     Some(format!("server {} is {}", lost.path(), lost.status))
 }
 

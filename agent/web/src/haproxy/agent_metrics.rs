@@ -98,8 +98,8 @@ fn samples(status: &pb::StatusReply, mut one: impl FnMut(&str, &str, &[(&str, &s
         }),
         (
             "node_reachable",
-            "0 if the leader, or without quorum this node, cannot reach the node, otherwise 1.",
-            |_, n| !["unreachable", "fenced"].contains(&n.state.as_str()),
+            "0 if the leader, or without quorum this node, cannot reach the node, or if the node is detached or must rejoin, otherwise 1.",
+            |_, n| n.state().is_reachable(),
         ),
         ("node_votes", "1 if the node is a voter.", |_, n| n.voter),
     ];
@@ -458,5 +458,15 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn reachability_is_right_for_every_state() {
+        ha_testkit::states::check("nodes", "reachable", |row| {
+            let filter = Filter::default();
+            let mut metrics = Metrics::new(&filter);
+            cluster(&mut metrics, &ha_testkit::cluster_of!(row["state"]));
+            metrics.finish().contains("node_reachable{node=\"\"} 1")
+        });
     }
 }

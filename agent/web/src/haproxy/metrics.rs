@@ -6,6 +6,7 @@ use super::columns::{COLUMNS, Column};
 use super::info::{self, FIELDS, Process};
 use super::rows::{Kind, Row, Selection};
 use super::value::Value;
+use ha_proto::ServerMode;
 use ha_proto::control as pb;
 use std::fmt::{Display, Write as _};
 
@@ -218,7 +219,7 @@ impl<'a> Metrics<'a> {
         match column.name {
             "status" => {
                 for state in states(row.kind) {
-                    one("state", state, &u8::from(state_of(&row.status) == *state));
+                    one("state", state, &u8::from(state_of(row) == *state));
                 }
             }
             "check_status" => {
@@ -264,11 +265,15 @@ fn states(kind: Kind) -> &'static [&'static str] {
     }
 }
 
-fn state_of(status: &str) -> &str {
-    match status.split(' ').next() {
-        Some("OPEN" | "FULL" | "no") => "UP",
-        Some("STOP" | "WAITING") | None => "DOWN",
-        Some(word) => word,
+fn state_of(row: &Row<'_>) -> &'static str {
+    let is_up = match row.kind {
+        Kind::Frontend => matches!(row.status.as_str(), "OPEN" | "FULL"),
+        Kind::Backend | Kind::Server => row.state().is_up(),
+    };
+    match row.state().mode {
+        mode @ (ServerMode::Drain | ServerMode::Maintenance) => mode.word(),
+        _ if is_up => "UP",
+        _ => "DOWN",
     }
 }
 
@@ -284,7 +289,7 @@ pub(super) fn aggregates(metrics: &mut Metrics<'_>, stats: &pb::StatsReply) {
     let rows = all.of(stats);
     let states: Vec<&str> = states(Kind::Server).to_vec();
     let found: Vec<&str> = checks::states().collect();
-    let state: StateOf = |row| state_of(&row.status).to_owned();
+    let state: StateOf = |row| state_of(row).to_owned();
     let check: StateOf = |row| row.check_status.clone();
     let sums: [(&str, &[&str], StateOf); 3] = [
         ("agg_server_status", &states, state),
@@ -407,5 +412,13 @@ mod tests {
         let mut metrics = Metrics::new(&filter);
         metrics.sample("a", "b", &[("c", "d\"\\\n")], 1);
         assert!(metrics.finish().ends_with("a{c=\"d\\\"\\\\\\n\"} 1\n"));
+    }
+
+    #[test]
+    fn the_label_is_right_for_every_state() {
+        ha_testkit::states::check("servers", "metric", |row| {
+            state_of(&Selection::default().of(&crate::haproxy::testing::reply_of(row))[0])
+                .to_owned()
+        });
     }
 }

@@ -2,6 +2,7 @@
 
 use super::value::Value;
 use ha_proto::control as pb;
+use ha_proto::{AdminMode, ServerDetail, ServerMode, ServerState};
 use std::ops::Deref;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +66,11 @@ impl<'a> Row<'a> {
         }
     }
 
+    /// The state in HAProxy's terms.
+    pub(super) fn state(&self) -> ServerState<'_> {
+        ServerState::parse(&self.status)
+    }
+
     /// Returns the server id, or 0 for other rows.
     pub(super) fn sid(&self) -> u32 {
         match self.kind {
@@ -81,12 +87,14 @@ impl<'a> Row<'a> {
     /// Returns whether this is a server without a health check.
     pub(super) fn is_unchecked(&self) -> bool {
         let says_nothing = self.check_fall == 0 && self.check_status.is_empty();
-        self.kind == Kind::Server && says_nothing && !self.status.starts_with("MAINT")
+        self.kind == Kind::Server && says_nothing && !self.state().is_in_maintenance()
     }
 
     /// Returns whether health checks are running. They are suspended during maintenance.
     pub(super) fn is_checking(&self) -> bool {
-        !self.is_unchecked() && self.admin != "maint" && !self.status.starts_with("MAINT")
+        !self.is_unchecked()
+            && self.admin() != AdminMode::Maintenance
+            && !self.state().is_in_maintenance()
     }
 
     pub(super) fn is_http(&self) -> bool {
@@ -128,8 +136,8 @@ impl Selection {
             .is_none_or(|mask| mask & 1 << row.kind.number() != 0);
         let is_server = row.kind == Kind::Server;
         let selected = self.sid.is_none_or(|sid| !is_server || sid == row.sid());
-        let maint = row.status.starts_with("MAINT");
-        let down = maint || row.status == "DOWN" || row.status == "DOWN (agent)";
+        let maint = row.state().is_in_maintenance();
+        let down = maint || (row.state().is_down() && !row.state().is_changing());
         let hidden = is_server && (self.no_maint && maint || self.up && down);
         of_kind && selected && !hidden
     }
@@ -162,8 +170,7 @@ impl Selection {
             // HAProxy's default `fullconn` is a tenth of the frontend limit.
             let mut all = row(Kind::Backend, proxy, proxy, default_limit.div_ceil(10));
             if self.up || self.no_maint {
-                let up =
-                    |s: &&pb::Stats| !["DOWN", "MAINT"].iter().any(|w| s.status.starts_with(w));
+                let up = |s: &&pb::Stats| !s.state().is_down() && !s.state().is_in_maintenance();
                 let up = b.servers.iter().filter(up).count();
                 all.status += &format!(" ({up}/{})", b.servers.len());
             }
@@ -177,19 +184,22 @@ impl Selection {
 /// Maps a status to HAProxy's. The reason in brackets stays only if HAProxy has it too, and weight
 /// 0 is not reported as DRAIN.
 fn haproxy_status(stats: &pb::Stats) -> String {
-    let (status, plain) = (stats.status.as_str(), |word: &str| word.to_owned());
-    if stats.admin == "ready" && status.starts_with("DRAIN") && !status.contains('(') {
-        return match stats.check_fall {
-            0 => plain("no check"),
-            _ => status.replacen("DRAIN", "UP", 1),
-        };
-    }
-    match status.split_once(" (") {
-        Some(("MAINT", why)) if why.starts_with("via ") => plain(status),
-        Some(("DOWN" | "DRAIN", "agent)")) => plain(status),
-        Some((word, _)) => plain(word),
-        None => plain(status),
-    }
+    use ServerDetail::{Agent, Changing, Via};
+    use ServerMode::*;
+    let ServerState { mode, detail, .. } = stats.state();
+    let (mode, detail) = match (mode, detail) {
+        // A frontend.
+        (Unknown, _) => return stats.status.trim_end_matches(ha_proto::STALE).to_owned(),
+        (Drain, ServerDetail::None | Changing(..)) if stats.admin() == AdminMode::Ready => {
+            match stats.check_fall {
+                0 => (Unchecked, ServerDetail::None),
+                _ => (Up, detail),
+            }
+        }
+        (_, Changing(..)) | (Maintenance, Via(_)) | (Down | Drain, Agent) => (mode, detail),
+        _ => (mode, ServerDetail::None),
+    };
+    ServerState::new(mode, detail).to_string()
 }
 
 #[cfg(test)]
@@ -276,5 +286,14 @@ mod tests {
         ] {
             assert_eq!(haproxy_status(&stats("DRAIN", admin, fall)), theirs);
         }
+    }
+
+    #[test]
+    fn the_status_is_right_for_every_state() {
+        ha_testkit::states::check("servers", "haproxy", |row| {
+            Selection::default().of(&crate::haproxy::testing::reply_of(row))[0]
+                .status
+                .clone()
+        });
     }
 }

@@ -168,3 +168,18 @@ pub(super) fn client(answers: Vec<(&'static str, Vec<u8>)>) -> (Client, Requests
     });
     (Client::new(BoxCloneSyncService::new(service)), log)
 }
+
+/// The statistics of one checked server, in a state from `tests/kit/states`.
+pub(super) fn reply_of(row: &ha_testkit::states::Row) -> pb::StatsReply {
+    let mut reply = reply();
+    reply.frontends.clear();
+    reply.backends[0].servers = vec![pb::Stats {
+        status: row["state"].clone(),
+        admin: row["admin"].clone(),
+        weight: u32::from(!row["state"].starts_with("DRAIN")),
+        check_fall: 3,
+        address: "10.0.0.1:80".into(),
+        ..pb::Stats::default()
+    }];
+    reply
+}

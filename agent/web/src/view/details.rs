@@ -13,6 +13,7 @@ use ha_core::base::units::{bytes, count};
 use ha_core::state::trust::Access;
 use ha_proto::control::{EventRecord, NodeStatus, ServerStatus, SessionsReply};
 use ha_proto::open_sessions;
+use ha_proto::{AdminMode, NodeState, ServerDetail};
 use maud::{Markup, html};
 
 /// The admin states: their form value and their label.
@@ -31,7 +32,7 @@ fn admin_label(admin: &str) -> &str {
 fn state_buttons(target: &str, admin: &str) -> Markup {
     let states = ADMIN_STATES
         .into_iter()
-        .filter(|(word, _)| *word != "ready" || admin != "ready");
+        .filter(|(word, _)| *word != "ready" || AdminMode::parse(admin) != AdminMode::Ready);
     buttons(target, &Vec::from_iter(states))
 }
 
@@ -56,7 +57,7 @@ pub fn server(
 ) -> Markup {
     let (snapshot, path) = (scene.snapshot, s.path());
     let (state, reason) = of_server(snapshot, s);
-    let is_forced = s.forced_until_ms > 0 || s.status.contains("(forced)");
+    let is_forced = s.forced_until_ms > 0 || s.state().detail == ServerDetail::Forced;
     let title = html! {
         div #title.title {
             p.quiet { a href="/" { "Services" } " / " (s.backend) }
@@ -134,7 +135,7 @@ pub fn node(scene: &Scene<'_>, n: &NodeStatus, events: &[EventRecord]) -> Markup
                 (node_buttons(n, "go"))
                 (state_buttons(&n.name, &n.admin))
                 @if n.name == status.leader { (buttons(&n.name, &[("lead", "Move VIP away")])) }
-                @else if n.role != "witness" && n.state != "unreachable" { (buttons(&n.name, &[("lead", "Move VIP here")])) }
+                @else if n.role != "witness" && n.state() != NodeState::Unreachable { (buttons(&n.name, &[("lead", "Move VIP here")])) }
                 (replace_button(scene, &n.name, ""))
             } }
         }

@@ -4,12 +4,16 @@ use super::{Frame, may_change, page, time};
 use crate::form::encoded;
 use ha_core::base::text::printable;
 use ha_core::base::units::count;
+use ha_proto::AdminMode;
 use ha_proto::{Machine, MachinePhase};
 use maud::{Markup, html};
 
 pub fn progress(frame: Frame<'_>, machine: &Machine<'_>) -> Markup {
     let phase = machine.phase();
-    let draining = machine.servers.iter().filter(|s| s.admin == "drain");
+    let draining = machine
+        .servers
+        .iter()
+        .filter(|s| s.admin() == AdminMode::Drain);
     let deadline = draining
         .map(|s| s.deadline_ms)
         .chain(machine.application().map(|a| a.deadline_ms))

@@ -4,6 +4,7 @@ use super::prose;
 use crate::form::encoded;
 use crate::snapshot::Snapshot;
 use ha_core::state::trust::Access;
+use ha_proto::AdminMode;
 use ha_proto::Machine;
 use ha_proto::control::{NodeStatus, ServerStatus, StatusReply};
 use maud::{Markup, html};
@@ -77,8 +78,8 @@ pub fn change_url(action: &str, target: &str) -> String {
 /// Renders Return for a node that is out of service, and Patch unless it is in maintenance.
 pub fn node_buttons(node: &NodeStatus, class: &str) -> Markup {
     html! {
-        @if node.admin != "ready" { (button("Return", "return", &node.name, class)) }
-        @if node.admin != "maint" { (button("Patch", "patch", &node.name, class)) }
+        @if node.admin() != AdminMode::Ready { (button("Return", "return", &node.name, class)) }
+        @if node.admin() != AdminMode::Maintenance { (button("Patch", "patch", &node.name, class)) }
     }
 }
 
@@ -87,12 +88,12 @@ pub fn node_buttons(node: &NodeStatus, class: &str) -> Markup {
 pub fn server_buttons(status: &StatusReply, server: &ServerStatus, class: &str) -> Markup {
     let path = server.path();
     // `admin` also follows tracked servers and agent checks, which Return cannot change.
-    let is_out = server.admin != "ready" && server.admin_since_ms > 0;
+    let is_out = server.admin() != AdminMode::Ready && server.admin_since_ms > 0;
     let is_whole = is_machine_out(status, server);
     html! {
         @if is_whole { (button("Return", "return", &path, class)) }
         @else if is_out { (button("Return", "ready", &path, class)) }
-        @if !is_whole || (server.admin == "drain" && server.deadline_ms == 0) {
+        @if !is_whole || (server.admin() == AdminMode::Drain && server.deadline_ms == 0) {
             (button("Patch", "patch", &path, class))
         }
     }
@@ -102,9 +103,9 @@ pub fn server_buttons(status: &StatusReply, server: &ServerStatus, class: &str) 
 pub fn is_machine_out(status: &StatusReply, server: &ServerStatus) -> bool {
     let path = server.path();
     match status.nodes.iter().find(|n| n.name == server.node) {
-        Some(node) => node.admin != "ready",
+        Some(node) => node.admin() != AdminMode::Ready,
         None => {
-            server.admin != "ready"
+            server.admin() != AdminMode::Ready
                 && Machine::find(status, &path)
                     .is_some_and(|m| m.return_requests().iter().any(|r| r.target == path))
         }

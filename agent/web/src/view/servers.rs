@@ -5,6 +5,7 @@ use super::states::{Tone, of_server};
 use super::{age, grouped, prose};
 use crate::form::encoded;
 use ha_core::state::trust::Access;
+use ha_proto::AdminMode;
 use ha_proto::control::ServerStatus;
 use ha_proto::open_sessions;
 use maud::{Markup, html};
@@ -25,10 +26,10 @@ pub fn row(scene: &Scene<'_>, server: &ServerStatus, name: &str) -> Markup {
             }
             div.condition {
                 (state)
-                @if server.admin == "drain" && server.deadline_ms > 0 && is_machine_out(&snapshot.status, server) {
+                @if server.admin() == AdminMode::Drain && server.deadline_ms > 0 && is_machine_out(&snapshot.status, server) {
                     @let machine = if server.node.is_empty() { server.path() } else { server.node.clone() };
                     " " a href={ "/patch/" (encoded(&machine)) } { "Progress" }
-                } @else if server.status == "DOWN" && server.admin == "ready" && server.since_ms > 0 {
+                } @else if server.state().fails_its_checks() && server.admin() == AdminMode::Ready && server.since_ms > 0 {
                     " " span.quiet { "for " (age(server.since_ms, snapshot.now_ms)) }
                 }
             }
@@ -63,7 +64,7 @@ fn sessions(count: u64, is_lower_bound: bool) -> String {
 /// Says how many of the servers are in service: `2 of 3 up`, or `1 of 1 up, 1 passive`.
 pub fn share_up<'a>(servers: impl Iterator<Item = &'a ServerStatus> + Clone) -> String {
     let up = servers.clone().filter(|s| s.is_up()).count();
-    let passive = servers.clone().filter(|s| s.role == "passive").count();
+    let passive = servers.clone().filter(|s| s.is_passive()).count();
     match (servers.count() - passive, passive) {
         (0, 0) => "none".to_owned(),
         (0, _) => format!("{passive} passive"),

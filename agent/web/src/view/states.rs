@@ -3,8 +3,8 @@
 use crate::snapshot::Snapshot;
 use ha_core::base::units::span;
 use ha_core::model::check::HealthReason;
-use ha_proto::STALE;
 use ha_proto::control::{FrontendStatus, NodeStatus, ServerStatus, StatusReply};
+use ha_proto::{AdminMode, NodeState, ServerDetail, ServerMode, ServerState};
 use maud::{Markup, Render, html};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,14 +83,15 @@ pub fn of_service(status: &StatusReply, frontend: &FrontendStatus) -> State {
 }
 
 pub fn of_node(status: &StatusReply, node: &NodeStatus) -> State {
-    match (node.state.as_str(), node.admin.as_str()) {
-        ("unreachable", "maint") => State(Tone::Planned, "Offline for maintenance"),
-        ("unreachable", _) => State(Tone::Bad, "Unreachable"),
-        ("fenced" | "reverted", _) => State(Tone::Bad, "Must rejoin"),
-        ("detached", _) => State(Tone::Bad, "Detached"),
-        (_, "maint") => State(Tone::Planned, "Maintenance"),
-        (_, "drain") => State(Tone::Planned, "Draining"),
-        ("leader" | "follower" | "learner" | "reachable", _) => State(Tone::Good, "Online"),
+    use NodeState::*;
+    match (node.state(), node.admin()) {
+        (Unreachable, AdminMode::Maintenance) => State(Tone::Planned, "Offline for maintenance"),
+        (Unreachable, _) => State(Tone::Bad, "Unreachable"),
+        (Fenced | Reverted, _) => State(Tone::Bad, "Must rejoin"),
+        (Detached, _) => State(Tone::Bad, "Detached"),
+        (_, AdminMode::Maintenance) => State(Tone::Planned, "Maintenance"),
+        (_, AdminMode::Drain) => State(Tone::Planned, "Draining"),
+        (Leader | Follower | Learner | Reachable, _) => State(Tone::Good, "Online"),
         _ if node.name == status.answered_by => State(Tone::Good, "Online"),
         _ => UNKNOWN,
     }
@@ -98,55 +99,53 @@ pub fn of_node(status: &StatusReply, node: &NodeStatus) -> State {
 
 /// Translates HAProxy's status, such as `DOWN 1/2` or `MAINT (via a/b)`, into a state and a remark.
 fn translate(status: &str) -> (State, String) {
+    use ServerDetail::{Changing, NotJoined, Unresolved, Via, Warmup};
+    use ServerMode::*;
     use Tone::{Bad, Good, Planned, Warning};
-    let (word, rest) = status.split_once(' ').unwrap_or((status, ""));
-    let detail = rest.trim_matches(['(', ')']);
-    let is_changing = detail.starts_with(|c: char| c.is_ascii_digit());
-    let state = match word {
-        "UP" if is_changing => State(Warning, "Failing"),
-        "UP" => State(Good, "Up"),
-        "DOWN" if is_changing => State(Warning, "Recovering"),
-        "DOWN" if detail == "warmup" => State(Planned, "Warming up"),
-        "DOWN" => State(Bad, "Down"),
-        "DRAIN" => State(Planned, "Draining"),
-        "MAINT" if detail == "resolution" => State(Bad, "No address"),
-        "MAINT" => State(Planned, "Maintenance"),
-        _ if status == "no check" => State(Good, "Not checked"),
-        _ => return (UNKNOWN, status.to_owned()),
+    let ServerState { mode, detail, .. } = ServerState::parse(status);
+    let (state, remark) = match (mode, detail) {
+        (Up, Changing(..)) => (
+            State(Warning, "Failing"),
+            "failed a check, but still gets clients",
+        ),
+        (Up, _) => (State(Good, "Up"), ""),
+        (Down, Changing(..)) => (State(Warning, "Recovering"), "passes its check again"),
+        (Down, Warmup) => (
+            State(Planned, "Warming up"),
+            "passes its check, and gets clients after the warm-up",
+        ),
+        (Down, NotJoined) => (State(Bad, "Down"), "its node has not joined the cluster"),
+        (Down, _) => (State(Bad, "Down"), ""),
+        (Drain, _) => (State(Planned, "Draining"), "gets no new clients"),
+        (Maintenance, Unresolved) => (State(Bad, "No address"), "its DNS name does not resolve"),
+        (Maintenance, _) => (State(Planned, "Maintenance"), ""),
+        (Unchecked, _) => (State(Good, "Not checked"), ""),
+        (Unknown, _) => (UNKNOWN, status),
     };
-    if let Some(tracked) = detail.strip_prefix("via ") {
+    if let Via(tracked) = detail {
         return (state, format!("follows the state of {tracked}"));
     }
-    let remark = match (word, detail) {
-        ("UP", _) if is_changing => "failed a check, but still gets clients",
-        ("DOWN", _) if is_changing => "passes its check again",
-        (_, "warmup") => "passes its check, and gets clients after the warm-up",
-        (_, "resolution") => "its DNS name does not resolve",
-        (_, "not joined") => "its node has not joined the cluster",
-        ("DRAIN", _) => "gets no new clients",
-        _ => "",
-    };
     (state, remark.to_owned())
 }
 
 /// A server's state, and the reasons for it.
 pub fn of_server(snapshot: &Snapshot, server: &ServerStatus) -> (State, String) {
-    if let Some(last) = server.status.strip_suffix(STALE) {
-        let last = translate(last).0.1.to_lowercase();
+    if server.state().is_stale {
+        let last = translate(&server.status).0.1.to_lowercase();
         return (UNKNOWN, format!("last known state: {last}"));
     }
     let mut nodes = snapshot.status.nodes.iter();
-    let is_node_lost = nodes.any(|n| n.name == server.node && n.state == "unreachable");
-    let (state, remark) = match server.role == "passive" && server.admin == "ready" && !is_node_lost
-    {
-        true => (
-            State(Tone::Planned, "Passive"),
-            "another server is active".to_owned(),
-        ),
-        false => translate(&server.status),
-    };
+    let is_node_lost = nodes.any(|n| n.name == server.node && n.state() == NodeState::Unreachable);
+    let (state, remark) =
+        match server.is_passive() && server.admin() == AdminMode::Ready && !is_node_lost {
+            true => (
+                State(Tone::Planned, "Passive"),
+                "another server is active".to_owned(),
+            ),
+            false => translate(&server.status),
+        };
     let mut reasons = vec![remark];
-    if server.status == "DOWN" {
+    if server.state().fails_its_checks() {
         if is_node_lost {
             reasons.push(format!("{} is unreachable", server.node));
         }
@@ -233,5 +232,26 @@ mod tests {
             let (state, found) = of_server(&Snapshot::default(), &server);
             assert_eq!((state.1, found.as_str()), (word, reason), "{status}");
         }
+    }
+
+    #[test]
+    fn the_badge_is_right_for_every_state() {
+        ha_testkit::states::check("servers", "badge", |row| {
+            of_server(&Snapshot::default(), &ha_testkit::server_of!(row))
+                .0
+                .1
+        });
+        for row in ha_testkit::states::rows("servers") {
+            let mut server = ha_testkit::server_of!(row);
+            server.status += ha_proto::STALE;
+            assert_eq!(of_server(&Snapshot::default(), &server).0, UNKNOWN);
+        }
+        ha_testkit::states::check("nodes", "badge", |row| {
+            let status = StatusReply {
+                answered_by: "another".into(),
+                ..ha_testkit::cluster_of!(row["state"])
+            };
+            of_node(&status, &status.nodes[0]).1
+        });
     }
 }

@@ -7,6 +7,7 @@ use crate::snapshot::Snapshot;
 use ha_core::base::units::{bytes, span};
 use ha_proto::control::{BackendStats, Stats};
 use ha_proto::open_sessions;
+use ha_proto::{ServerMode, ServerState};
 use maud::{Markup, html};
 
 /// The column groups and their columns.
@@ -64,18 +65,18 @@ impl Filter {
 
 /// Returns the CSS class for HAProxy's colour of a server status.
 fn class_of(status: &str, backup: bool, weight: u32) -> &'static str {
-    let climbing = status.starts_with("DOWN ") && status.contains('/');
-    match status {
-        _ if status.ends_with(ha_proto::STALE) => "stale",
-        "no check" => "no_check",
-        _ if status.starts_with("MAINT") => "maintain",
-        _ if climbing && backup => "going_up backup",
-        _ if climbing => "going_up",
-        _ if status.starts_with("DOWN") => "down",
-        _ if status.starts_with("DRAIN") => "draining",
-        "UP" | "UP (forced)" if weight == 0 => "draining",
-        "UP" | "UP (forced)" if backup => "up backup",
-        "UP" | "UP (forced)" => "up",
+    let state = ServerState::parse(status);
+    match (state.mode, state.is_changing()) {
+        _ if state.is_stale => "stale",
+        (ServerMode::Unchecked, _) => "no_check",
+        (ServerMode::Maintenance, _) => "maintain",
+        (ServerMode::Down, true) if backup => "going_up backup",
+        (ServerMode::Down, true) => "going_up",
+        (ServerMode::Down, false) => "down",
+        (ServerMode::Drain, _) => "draining",
+        (ServerMode::Up, false) if weight == 0 => "draining",
+        (ServerMode::Up, false) if backup => "up backup",
+        (ServerMode::Up, false) => "up",
         _ if backup => "going_down backup",
         _ => "going_down",
     }
@@ -114,9 +115,8 @@ pub fn tables(scene: &Scene<'_>, filter: &Filter) -> Markup {
 /// Returns the servers of a backend that match the filter.
 fn wanted<'a>(b: &'a BackendStats, filter: &'a Filter) -> impl Iterator<Item = &'a Stats> {
     let name = b.backend.as_ref().map_or("", |b| b.name.as_str());
-    let shown = move |s: &&Stats| {
-        filter.wants(name, &s.name) && !(filter.up && s.status.starts_with("DOWN"))
-    };
+    let shown =
+        move |s: &&Stats| filter.wants(name, &s.name) && !(filter.up && s.state().is_down());
     b.servers.iter().filter(shown)
 }
 
@@ -231,7 +231,7 @@ fn cells(snapshot: &Snapshot, kind: Kind, proxy: &str, s: &Stats) -> Markup {
 fn state(snapshot: &Snapshot, kind: Kind, s: &Stats) -> Markup {
     let arrow = match class_of(&s.status, false, 1) {
         "going_up" => " ↑",
-        "going_down" if s.status.contains('/') => " ↓",
+        "going_down" if s.state().is_changing() => " ↓",
         _ => "",
     };
     let changed = snapshot.now_ms.saturating_sub(s.changed_s * 1000);
@@ -306,5 +306,10 @@ mod tests {
         for (status, backup, weight, class) in rows {
             assert_eq!(class_of(status, backup, weight), class, "{status}");
         }
+    }
+
+    #[test]
+    fn the_row_is_right_for_every_state() {
+        ha_testkit::states::check("servers", "row", |row| class_of(&row["state"], false, 1));
     }
 }

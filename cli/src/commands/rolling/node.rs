@@ -6,7 +6,7 @@ use std::time::Duration;
 use ha_core::base::units::millis;
 use ha_proto::ApplicationState;
 use ha_proto::control::{ServerStatus, SetStateRequest, StatusReply};
-use ha_tools::health::{is_healthy, serves};
+use ha_tools::health::is_healthy;
 use serde::Serialize;
 
 use super::{Work, command, wait_for_leader};
@@ -265,7 +265,9 @@ impl NodeStep<'_> {
         let look = |status: &StatusReply, _: u64| {
             let mut servers = status.servers.iter().filter(|s| up.contains(&s.path()));
             let application = status.application_on(self.node).filter(|_| had_application);
-            (servers.all(serves) && application.is_none_or(|a| a.is_settled())).then_some(())
+            (servers.all(ServerStatus::serves_clients)
+                && application.is_none_or(|a| a.is_settled()))
+            .then_some(())
         };
         let end = wait(
             self.ctx,
@@ -288,7 +290,7 @@ impl NodeStep<'_> {
 fn serving(status: &StatusReply, node: &str) -> Vec<String> {
     let servers = status.servers.iter();
     servers
-        .filter(|s| s.node == node && serves(s))
+        .filter(|s| s.node == node && s.serves_clients())
         .map(ServerStatus::path)
         .collect()
 }
@@ -327,7 +329,7 @@ fn is_name(name: &str) -> bool {
 fn is_back(status: &StatusReply, node: &str, up: &[String]) -> bool {
     let nodes = &status.nodes;
     let down = |s: &ServerStatus| {
-        up.contains(&s.path()) && (s.status.starts_with("DOWN") || s.direct_problem().is_some())
+        up.contains(&s.path()) && (s.state().is_down() || s.direct_problem().is_some())
     };
     nodes
         .iter()
@@ -372,5 +374,22 @@ mod tests {
         for name in ["-oProxyCommand", "a b", "a;id", "a\x1b[2J"] {
             assert!(of(name, "10.0.0.1:7400").is_err(), "{name}");
         }
+    }
+
+    #[test]
+    fn the_wait_for_a_node_ends_rightly_for_every_state() {
+        ha_testkit::states::check("nodes", "rolling", |row| {
+            is_back(&ha_testkit::cluster_of!(row["state"]), "", &[])
+        });
+        let with_server = |row: &ha_testkit::states::Row| StatusReply {
+            servers: vec![ha_testkit::server_of!(row)],
+            ..ha_testkit::cluster_of!("follower")
+        };
+        ha_testkit::states::check("servers", "rolling", |row| {
+            is_back(&with_server(row), "", &["/".to_owned()])
+        });
+        ha_testkit::states::check("servers", "serves", |row| {
+            !serving(&with_server(row), "").is_empty()
+        });
     }
 }

@@ -3,6 +3,7 @@
 use super::super::checks::description;
 use super::super::rows::{Kind, Row};
 use super::html::{Html, human};
+use ha_proto::ServerMode;
 
 /// The actions of the admin form.
 const ACTIONS: &[(&str, &str)] = &[
@@ -261,14 +262,14 @@ fn server(h: &mut Html, r: &Row<'_>, forms: bool) {
     name(h, &class(r), r, forms.then_some(true));
     traffic(h, r);
     h.raw("<td class=\"ac\">");
-    if r.status == "no check" {
+    if r.state().mode == ServerMode::Unchecked {
         h.raw("<i>no check</i>");
     } else {
         h.text(human(r.changed_s)).raw(" ").text(&r.status);
-        let way = match (r.status.contains('/'), r.status.starts_with("DOWN")) {
+        let way = match (r.state().is_changing(), r.state().is_down()) {
             (true, true) => " &uarr;",
-            (true, false) if !r.status.starts_with("MAINT") => " &darr;",
-            _ => "",
+            (true, false) => " &darr;",
+            (false, _) => "",
         };
         h.raw(way);
     }
@@ -323,7 +324,7 @@ fn server(h: &mut Html, r: &Row<'_>, forms: bool) {
 fn backend(h: &mut Html, r: &Row<'_>, forms: bool) {
     name(h, "backend", r, forms.then_some(false));
     traffic(h, r);
-    h.raw(if r.status.starts_with("DOWN") {
+    h.raw(if r.state().is_down() {
         "<td class=\"ac down\">"
     } else {
         "<td class=\"ac\">"
@@ -347,15 +348,13 @@ fn backend(h: &mut Html, r: &Row<'_>, forms: bool) {
 /// Returns HAProxy's CSS class for a server row.
 fn class(r: &Row<'_>) -> String {
     let role = if r.backup > 0 { "backup" } else { "active" };
-    let partly = r.status.contains('/');
-    let how = match r.status.split(' ').next().unwrap_or("") {
-        "MAINT" => return "maintain".to_owned(),
-        "DOWN" if partly => "going_up",
-        "DOWN" => "down",
-        "DRAIN" => "draining",
-        "NOLB" if partly => "going_down",
-        "NOLB" => "nolb",
-        "no" => "no_check",
+    let partly = r.state().is_changing();
+    let how = match r.state().mode {
+        ServerMode::Maintenance => return "maintain".to_owned(),
+        ServerMode::Down if partly => "going_up",
+        ServerMode::Down => "down",
+        ServerMode::Drain => "draining",
+        ServerMode::Unchecked => "no_check",
         _ if partly => "going_down",
         _ if r.weight == 0 => "draining",
         _ => "up",
@@ -379,4 +378,19 @@ fn actions(h: &mut Html, iid: u32, token: &str) {
     h.raw("\"><input type=\"hidden\" name=\"token\" value=\"")
         .text(token);
     h.raw("\"> <input type=\"submit\" value=\"Apply\"></p></form>\n");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_class_is_right_for_every_state() {
+        ha_testkit::states::check("servers", "page", |row| {
+            class(
+                &crate::haproxy::rows::Selection::default()
+                    .of(&crate::haproxy::testing::reply_of(row))[0],
+            )
+        });
+    }
 }

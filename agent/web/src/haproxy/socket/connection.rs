@@ -7,6 +7,7 @@ use super::command::{Command, DENIED, Prompt, Severity, parse};
 use super::{help, show};
 use crate::Client;
 use ha_core::state::trust::Access;
+use ha_proto::ServerMode;
 use ha_proto::control as pb;
 use std::time::Duration;
 use tonic::{Code, Status};
@@ -197,7 +198,10 @@ impl Connection {
         let stats = self.stats().await?;
         match server(&stats, name) {
             Err(error) => return Ok(refused(error)),
-            Ok(s) if *command == ServerCommand::Checked && s.status == "no check" => {
+            Ok(s)
+                if *command == ServerCommand::Checked
+                    && s.state().mode == ServerMode::Unchecked =>
+            {
                 return Ok(refused(
                     "Health check was not configured on this server, cannot enable.",
                 ));

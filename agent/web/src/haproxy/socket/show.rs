@@ -2,6 +2,7 @@
 
 use super::super::checks;
 use ha_proto::control as pb;
+use ha_proto::{AdminMode, ServerMode};
 use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, UNIX_EPOCH};
@@ -50,18 +51,18 @@ pub(super) fn servers_state(stats: &pb::StatsReply, backend: Option<&str>) -> Op
     let mut text = format!("1\n{STATE}");
     for (b, s) in servers(stats, backend)? {
         let (address, port) = host(&s.address);
-        let word = s.status.split(' ').next().unwrap_or("");
-        let (running, admin) = match word {
-            "MAINT" => (0, 1),
-            "DOWN" => (0, 0),
-            "DRAIN" if s.admin != "ready" => (2, 8),
+        let mode = s.state().mode;
+        let (running, admin) = match mode {
+            ServerMode::Maintenance => (0, 1),
+            ServerMode::Down => (0, 0),
+            ServerMode::Drain if s.admin() != AdminMode::Ready => (2, 8),
             _ => (2, 0),
         };
         let (found, result) = checks::numbers(&s.check_status);
         // Configured and enabled.
         let check = if s.check_status.is_empty() { 0 } else { 6 };
         // HAProxy reports an unchecked server as if a check had just passed.
-        let unchecked = check == 0 && word != "MAINT";
+        let unchecked = check == 0 && mode != ServerMode::Maintenance;
         let health = if unchecked { 2 } else { s.check_health };
         // Writing to a string cannot fail.
         let _ = writeln!(
@@ -243,5 +244,13 @@ mod tests {
         ] {
             assert_eq!(host(text), (address.to_owned(), port));
         }
+    }
+
+    #[test]
+    fn the_numbers_are_right_for_every_state() {
+        ha_testkit::states::check("servers", "socket", |row| {
+            let text = servers_state(&crate::haproxy::testing::reply_of(row), None).unwrap();
+            text.split_once("10.0.0.1 ").unwrap().1[..3].to_owned()
+        });
     }
 }
