@@ -47,6 +47,24 @@ fn release_0_3_0_opens_whole() {
     }
 }
 
+#[test]
+fn release_0_4_0_opens_whole() {
+    opens_whole(Fixture::v0_4_0);
+    audit_log_is_reproduced(&Fixture::v0_4_0());
+    // The data of record version 3, from the backup, a snapshot and a Raft log.
+    let fixture = Fixture::v0_4_0();
+    let stored = [2, 3].map(|node| fixture.open(node).state.facts);
+    for facts in stored.into_iter().chain([fixture.backup().facts.into()]) {
+        assert_eq!(facts.active_version.0, 3);
+        assert_eq!(facts.config.backends[3].expected_up, 1);
+        let viewer = &facts.trust.users["viewer"];
+        assert!(viewer.journal && viewer.password.is_some());
+        let web_ui = facts.trust.web_ui.as_ref().unwrap();
+        assert_eq!((web_ui.enabled, web_ui.port), (true, 8431));
+        assert_eq!(web_ui.allow[0].to_string(), "127.31.4.0/24");
+    }
+}
+
 /// Nodes of different releases must write the same audit lines, or their hash chains diverge.
 fn audit_log_is_reproduced(fixture: &Fixture) {
     let dir = fixture.data_dir(3).join("audit");

@@ -13,7 +13,7 @@ use ha_tests::wait;
 use ha_tests::{assert_timing, require_root};
 use serde_json::Value;
 
-const LATEST_RELEASE: &str = "0.3.0";
+const LATEST_RELEASE: &str = "0.4.0";
 /// New sticky clients per step.
 const CLIENTS: u32 = 20;
 

@@ -58,7 +58,10 @@ impl Session {
             ("node2", 2),
             ("node3", 3),
             ("web", 4),
+            ("ui", 1),
             ("front", 99),
+            ("service", 99),
+            ("port", 99),
         ] {
             bind(name.to_owned(), host);
         }

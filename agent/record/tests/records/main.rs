@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test that caused it")]
 
+mod expiry;
+
 use ha_core::base::hex;
 use ha_core::base::version::{CURRENT, RecordVersion, VersionRange};
 use ha_record::entry::{Entry, Payload};

@@ -30,6 +30,10 @@ impl Fixture {
         Fixture::unpack("0.3.0", "127.31.3")
     }
 
+    pub fn v0_4_0() -> Fixture {
+        Fixture::unpack("0.4.0", "127.31.4")
+    }
+
     fn unpack(release: &str, net: &'static str) -> Fixture {
         let dir = tempfile::tempdir().unwrap();
         let archive = format!(
