@@ -42,6 +42,9 @@ fn rerun_under_setpriv(test: &str) {
         ha_testkit::skip("needs root");
         return;
     }
+    if !ha_testkit::require_user_id(64_000) {
+        return;
+    }
     let output = Command::new("setpriv")
         .args([
             "--reuid=64000",

@@ -281,6 +281,9 @@ mod tests {
         let (target, temporary) = (dir.path().join("t"), dir.path().join("n"));
         fs::write(&target, "old").unwrap();
         if users::current() == UserId::ROOT {
+            if !ha_testkit::require_user_id(1) {
+                return;
+            }
             std::os::unix::fs::chown(&target, Some(1), None).unwrap();
         }
         fs::set_permissions(&target, Permissions::from_mode(0o6755)).unwrap();
@@ -300,6 +303,7 @@ mod tests {
         fs::write(&target, "old").unwrap();
         match rustix::fs::setxattr(&target, ACL, acl, XattrFlags::empty()) {
             Err(Errno::NOTSUP) => return ha_testkit::skip("needs a file system with ACLs"),
+            Err(Errno::INVAL) if !ha_testkit::require_user_id(7) => return,
             set => set.unwrap(),
         }
         let file = AtomicFile::create(&target, &temporary, FileMode::LikeTarget).unwrap();
@@ -348,6 +352,9 @@ mod tests {
         mode(0o700);
         if users::current() != UserId::ROOT {
             return ha_testkit::skip("needs root");
+        }
+        if !ha_testkit::require_user_id(65_534) {
+            return;
         }
         std::os::unix::fs::chown(dir.path(), Some(65_534), None).unwrap();
         let refused = check_trusted_directory(dir.path()).unwrap_err().to_string();
