@@ -5,7 +5,13 @@
 
 #![forbid(unsafe_code)]
 
-pub mod cluster;
 pub mod controllers;
+
+// These modules take minutes to optimise, so the unit tests leave them out. Their tests belong in
+// `tests/simulation`, which links the library.
+#[cfg(not(test))]
+pub mod cluster;
+#[cfg(not(test))]
 pub mod shrink;
+#[cfg(not(test))]
 pub mod sweep;

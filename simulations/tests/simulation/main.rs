@@ -3,3 +3,4 @@
 mod cluster;
 mod controllers;
 mod direct;
+mod ideal;

@@ -115,7 +115,10 @@ fn targets_whose_tests_do_not_run_have_none() {
     let untested = [
         "agent/version/",
         "cli/src/main.rs",
+        "simulations/src/cluster",
         "simulations/src/main.rs",
+        "simulations/src/shrink",
+        "simulations/src/sweep",
         "tests/kit/",
         "tests/src/bin/",
     ];

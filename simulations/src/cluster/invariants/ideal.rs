@@ -188,23 +188,3 @@ fn found(facts: &Facts, subject: RegisterKey) -> String {
         RegisterKey::Member(node) => facts.members.contains_key(&node).to_string(),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_acknowledgement_supersedes_only_earlier_commands() {
-        let member = RegisterKey::Member(NodeId::from_random(1));
-        let (added, without_member) = (Value::Is(true), Facts::default());
-        let mut ideal = Ideal::default();
-        let add = ideal.on_given(member, added.clone());
-        ideal.on_given(member, Value::Is(false));
-        ideal.on_answer_to(add, 1, member, &added, true);
-        assert_eq!(ideal.on_claim(1, &without_member), Ok(()));
-
-        let add = ideal.on_given(member, added.clone());
-        ideal.on_answer_to(add, 2, member, &added, true);
-        assert!(ideal.on_claim(1, &without_member).is_err());
-    }
-}

@@ -38,7 +38,14 @@ impl Programs {
         };
         // `cargo run` has built only this program.
         if env::var_os("CARGO_MANIFEST_DIR").is_some() {
-            cargo_build(&["--profile", profile, "-p", "ha-tests", "--bins"]);
+            cargo_build(&[
+                "--profile",
+                profile,
+                "-p",
+                "ha-tests",
+                "--features=bench",
+                "--bins",
+            ]);
         }
         let product = env::var_os("HA_BIN_DIR").map_or_else(
             || {
