@@ -5,9 +5,9 @@ check:
 
 fix:
     cargo fmt --all
-    cargo clippy --workspace --all-targets --fix --allow-dirty
+    cargo clippy --workspace --all-targets --features bench --fix --allow-dirty
 
-# Formatting, clippy and basic tests of the changed crates and their dependents.
+# Formatting, clippy, and the basic tests of the changed crates.
 changed:
     .ci/changed
 
@@ -17,19 +17,19 @@ core:
 
 # A failover of three nodes on this machine.
 demo:
-    cargo run --release --bin ha-cli -- demo
+    tests/run --demo
 
 # Our failover against keepalived + HAProxy, in namespaces of its own (root).
 bench-failover *ARGS:
-    cargo run --release -p ha-tests --bin bench-failover -- {{ARGS}}
+    cargo run --release -p ha-tests --features bench --bin bench-failover -- {{ARGS}}
 
 # Our proxy against HAProxy, on loopback.
 bench-proxy *ARGS:
-    cargo run --release -p ha-tests --bin bench-proxy -- {{ARGS}}
+    cargo run --release -p ha-tests --features bench --bin bench-proxy -- {{ARGS}}
 
 # Measures the packaged build and rewrites the figures in the manual (root).
 bench-report *ARGS:
-    cargo run --release -p ha-tests --bin bench-report -- {{ARGS}}
+    cargo run --release -p ha-tests --features bench --bin bench-report -- {{ARGS}}
 
 simulate *ARGS:
     cargo run --release -p ha-simulations -- {{ARGS}}

@@ -2,7 +2,7 @@
 # Runs the steps of the scripts in this directory, and prints their results as a table.
 
 logs=$(mktemp -d)
-export HA_TEST_FAILURES=$logs/failures
+export HA_TEST_FAILURES=$logs/failures HA_TEST_TIMES=$logs/test-times
 lanes=()
 # Each lane is a process group.
 trap 'kill -- "${lanes[@]/#/-}" 2>/dev/null; rm -rf "$logs"' EXIT
@@ -49,6 +49,11 @@ finish_lanes() {
 
 # Prints the table, and fails if a step has failed.
 finish() {
+    local times=${CARGO_TARGET_DIR:-target}/test-times.txt
+    if [ -s "$HA_TEST_TIMES" ]; then
+        sort -rn "$HA_TEST_TIMES" >"$times"
+        printf '\n== the slowest tests; %s has the time of each\n%s\n' "$times" "$(head -n 15 "$times")"
+    fi
     [ ! -s "$HA_TEST_FAILURES" ] || printf '\n== failed tests\n%s\n' "$(cat "$HA_TEST_FAILURES")"
     printf '\n== results after %d s; the hypervisor withheld %d s of processor time\n' \
         "$SECONDS" $(($(stolen) - stolen_before))

@@ -31,13 +31,13 @@ note_failure() {
 correct() {
     local line passed=0 failed=0 skipped=0 summary='^test result: '
     local libtest_pass='^test ([^ ]+) .*\.\.\. ok$'
-    local nextest_pass='^ +PASS \[ *([0-9]+)[.0-9]*s\] .* ([^ ]+) ([^ ]+)$'
+    local nextest_pass='^ +PASS \[ *([0-9]+\.[0-9])[0-9]*s\] .* ([^ ]+) ([^ ]+)$'
     [[ ${2:-} != nextest ]] || summary='^ +Summary \['
     while IFS= read -r line || [[ $line ]]; do
         if [[ $line =~ $libtest_pass ]] && was_skipped "${BASH_REMATCH[1]}"; then
             line=${line%ok}skipped skipped=$((skipped + 1))
         elif [[ $line =~ $nextest_pass ]]; then
-            printf '%4d s  %s %s\n' "${BASH_REMATCH[@]:1}" >>"$report/times"
+            printf '%6s s  %s %s\n' "${BASH_REMATCH[@]:1}" >>"$report/times"
             if was_skipped "${BASH_REMATCH[3]}"; then line=${line/PASS/SKIP} skipped=$((skipped + 1)); fi
         elif [[ $line =~ $summary ]]; then
             local claimed
@@ -68,6 +68,7 @@ section() { [[ -z $2 ]] || printf '\n== %s\n%s\n' "$1" "$2"; }
 
 # Prints the verdict, and fails if a runner has failed. The argument says what did not run.
 summarise() {
+    cat "$report/times" >>"${HA_TEST_TIMES:-/dev/null}"
     section 'slowest tests' "$(sort -rn "$report/times" | sed 15q)"
     section 'skipped, by reason' "$(sort "$report/skipped" | uniq -c)"
     section 'retried timing assertions' "$(cut -f3- "$report"/timing.*)"

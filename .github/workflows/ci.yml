@@ -29,3 +29,6 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: .ci/run
+      # This check needs the internet, and a new advisory can fail it without any change.
+      - run: cargo deny check advisories
+        if: ${{ !cancelled() }}

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use super::AGENT_PORT;
 use super::programs::{agent_program, cli_program};
+use crate::netns::Storage;
 use crate::netns::{Family, Machine, VIP4};
 use crate::servers::PRINT_PORTS;
 use crate::turn::Turn;
@@ -35,6 +36,7 @@ impl Timing {
 pub struct Plan {
     /// [`Turn::Alone`] by default, so that a measuring test cannot forget it.
     pub turn: Turn,
+    pub storage: Storage,
     pub family: Family,
     pub nodes: u8,
     /// The size of the initial cluster. The other nodes can join later.
@@ -67,6 +69,7 @@ impl Default for Plan {
     fn default() -> Plan {
         Plan {
             turn: Turn::Alone,
+            storage: Storage::Memory,
             family: Family::Four,
             nodes: 3,
             first_members: 3,
@@ -87,12 +90,17 @@ impl Default for Plan {
 }
 
 impl Plan {
-    /// For tests that measure no time.
+    /// For tests without a tight time limit.
     pub fn beside_others() -> Plan {
         Plan {
             turn: Turn::BesideOthers,
             ..Plan::default()
         }
+    }
+
+    pub fn on_disk(mut self) -> Plan {
+        self.storage = Storage::Disk;
+        self
     }
 
     pub fn in_family(mut self, family: Family) -> Plan {

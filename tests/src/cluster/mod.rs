@@ -61,7 +61,13 @@ impl Cluster {
 
     /// Machines without agents. The test creates the cluster.
     pub fn machines_only(plan: Plan) -> Cluster {
-        let topology = Topology::of(plan.family, plan.nodes, plan.clients, plan.turn);
+        let topology = Topology::stored(
+            plan.storage,
+            plan.family,
+            plan.nodes,
+            plan.clients,
+            plan.turn,
+        );
         Cluster {
             plan,
             moved: BTreeMap::new(),

@@ -10,6 +10,7 @@ use crate::{wait, wine};
 /// The exit code of `ha-cli` when the agent has no quorum.
 pub const CUT_OFF: i32 = 9;
 const BOUND: Duration = Duration::from_secs(20);
+const STATUS_WITHIN: Duration = Duration::from_secs(3);
 
 impl Cluster {
     /// The start of a command line that runs `ha-cli` against the node's own agent.
@@ -17,9 +18,16 @@ impl Cluster {
         if let Some(windows) = self.windows(node) {
             return windows.launcher(wine::CLI);
         }
+        vec![
+            self.plan.cli_program(),
+            "--address".to_owned(),
+            self.control_address(node),
+        ]
+    }
+
+    fn control_address(&self, node: u8) -> String {
         let socket = self.machine(node).dir().join("data/control.sock");
-        let address = format!("unix:{}", socket.display());
-        vec![self.plan.cli_program(), "--address".to_owned(), address]
+        format!("unix:{}", socket.display())
     }
 
     pub fn cli_at(&self, node: u8, words: &[&str], bound: Duration) -> Finished {
@@ -42,7 +50,14 @@ impl Cluster {
 
     /// The status that one node reports, even without quorum.
     pub fn status_at(&self, node: u8) -> Result<Status, String> {
-        let output = self.cli_at(node, &["status"], Duration::from_secs(3));
+        // The `ha-cli` of a release or for Windows is itself under test.
+        if self.plan.release.is_none()
+            && self.windows(node).is_none()
+            && let Some(status) = Status::if_settled(self.control_address(node), STATUS_WITHIN)?
+        {
+            return Ok(status);
+        }
+        let output = self.cli_at(node, &["status"], STATUS_WITHIN);
         let printed = if output.code == Some(CUT_OFF) {
             output.text()
         } else {

@@ -1,5 +1,9 @@
 //! The fields of `ha-cli status --output json` that the tests read.
 
+use std::time::Duration;
+
+use ha_proto::control::StatusRequest;
+use ha_proto::control::control_client::ControlClient;
 use serde::Deserialize;
 
 #[derive(Clone, Debug, Deserialize)]
@@ -60,6 +64,27 @@ pub struct Server {
 }
 
 impl Status {
+    /// Asks an agent without starting `ha-cli`, which would cost more than the agent's answer.
+    /// Returns `None` for a refusal or a possible election, which `ha-cli` knows how to wait out.
+    pub(super) fn if_settled(address: String, bound: Duration) -> Result<Option<Status>, String> {
+        let request = async {
+            let mut client = ControlClient::connect(address.clone()).await.ok()?;
+            Some(client.status(StatusRequest {}).await.ok()?.into_inner())
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .expect("a runtime");
+        let reply = runtime
+            .block_on(async { tokio::time::timeout(bound, request).await })
+            .map_err(|_| format!("{address} gave no status within {bound:?}"))?;
+        reply
+            .filter(|reply| reply.cut_off.is_empty() && !reply.holder.is_empty())
+            .map(|reply| serde_json::to_value(reply).and_then(serde_json::from_value))
+            .transpose()
+            .map_err(|error| format!("the status of {address} is not understood: {error}"))
+    }
+
     pub fn votes(&self, name: &str) -> bool {
         self.nodes
             .iter()

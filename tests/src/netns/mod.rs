@@ -33,6 +33,16 @@ pub const MANY_CLIENTS: &str = "10.78.0.0/16";
 /// The same for IPv6.
 const MANY_CLIENTS6: &str = "fd78::/64";
 
+/// Where the machines keep their files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Storage {
+    /// On the tmpfs that `tests/run` provides, so that a build beside the test delays no commit.
+    /// Without it, as in the benchmarks, on the disk.
+    Memory,
+    /// For the tests of disks and of a power cut of all nodes.
+    Disk,
+}
+
 /// One switch and the machines on it. Removed on drop, also after a panic.
 #[derive(Debug)]
 pub struct Topology {
@@ -50,6 +60,17 @@ impl Topology {
     }
 
     pub fn of(family: Family, nodes: u8, clients: u8, turn: Turn) -> Topology {
+        Topology::stored(Storage::Memory, family, nodes, clients, turn)
+    }
+
+    pub fn stored(
+        storage: Storage,
+        family: Family,
+        nodes: u8,
+        clients: u8,
+        turn: Turn,
+    ) -> Topology {
+        let tmpfs = std::env::var_os("HA_TEST_TMPFS").filter(|_| storage == Storage::Memory);
         let taken = turn.take();
         remove_leftovers();
         let prefix = format!(
@@ -59,7 +80,7 @@ impl Topology {
         );
         let dir = tempfile::Builder::new()
             .prefix("ha-tests-")
-            .tempdir()
+            .tempdir_in(tmpfs.map_or_else(std::env::temp_dir, PathBuf::from))
             .expect("temporary directory");
         let switch = format!("{prefix}sw");
         let mut topology = Topology {

@@ -248,6 +248,27 @@ fn set_system_variables(prefix: &Path, variables: &[(String, String)]) {
 fn copy_template(prefix: &Path) {
     let script = r#"{ cp -al "$0" "$1" || { rm -rf "$1" && cp -a "$0" "$1"; }; } &&
         cp --remove-destination "$0"/*.reg "$1""#;
-    let [from, to] = [programs::template(), prefix].map(Path::to_string_lossy);
+    let template = template_near(prefix);
+    let [from, to] = [&template, prefix].map(Path::to_string_lossy);
     must(&["sh", "-c", script, &from, &to], "");
+}
+
+/// Links do not cross file systems, so the tmpfs of a test run gets one copy of the template.
+fn template_near(prefix: &Path) -> PathBuf {
+    let Some(tmpfs) = std::env::var_os("HA_TEST_TMPFS").filter(|dir| prefix.starts_with(dir))
+    else {
+        return programs::template().to_owned();
+    };
+    let copy = Path::new(&tmpfs).join("wine-prefix");
+    let script = r#"[ -d "$1" ] || { cp -aT "$0" "$1.new" && mv "$1.new" "$1"; }"#;
+    let mut command = Command::new("flock");
+    command
+        .arg(&tmpfs)
+        .args(["sh", "-c", script])
+        .arg(programs::template())
+        .arg(&copy);
+    process::run(command, b"", Duration::from_secs(300))
+        .ok()
+        .expect("a copy of the template");
+    copy
 }

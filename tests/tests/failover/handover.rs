@@ -88,7 +88,7 @@ fn a_move_to_an_unavailable_node_is_refused() {
 }
 
 fn an_address_removed_by_hand_is_back_within_a_second(family: Family) {
-    let run = Watched::start(Plan::default().in_family(family));
+    let run = Watched::start(Plan::beside_others().in_family(family));
     let owner = run.owner();
     let machine = run.cluster.machine(owner);
     let at = Instant::now();

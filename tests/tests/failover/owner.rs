@@ -43,7 +43,7 @@ fn a_killed_owner_is_replaced_within_a_second(family: Family) {
 }
 
 fn a_suspended_owner_loses_the_vip_and_resumes_silently(family: Family) {
-    let run = Watched::start(Plan::default().in_family(family));
+    let run = Watched::start(Plan::beside_others().in_family(family));
     let old = run.owner();
     let at = run.cluster.freeze(old);
     let (new, gap) = run.taken_over(old, at);
@@ -65,7 +65,7 @@ fn a_suspended_owner_loses_the_vip_and_resumes_silently(family: Family) {
 }
 
 fn an_unplugged_owner_is_replaced_and_reconnects_silently(family: Family) {
-    let run = Watched::start(Plan::default().in_family(family));
+    let run = Watched::start(Plan::beside_others().in_family(family));
     let old = run.owner();
     let at = run.cluster.machine(old).unplug();
     let (new, gap) = run.taken_over(old, at);
@@ -80,7 +80,7 @@ fn an_unplugged_owner_is_replaced_and_reconnects_silently(family: Family) {
 #[test]
 fn an_owner_that_loses_power_is_replaced_and_returns() {
     require_root!();
-    let mut run = Watched::start(Plan::default());
+    let mut run = Watched::start(Plan::beside_others());
     let old = run.owner();
     let at = run.cluster.kill_machine(old);
     let (new, gap) = run.taken_over(old, at);
@@ -93,7 +93,7 @@ fn an_owner_that_loses_power_is_replaced_and_returns() {
 #[test]
 fn repeated_power_losses_each_fail_over_within_a_second() {
     require_root!();
-    kills(Plan::default(), DOWNTIME_MAX, 5);
+    kills(Plan::beside_others(), DOWNTIME_MAX, 5);
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn two_servers_and_a_witness_survive_the_loss_of_the_owner() {
     let plan = Plan {
         witnesses: vec![3],
         config: ha_tests::cluster::Config::print(&[1, 2]),
-        ..Plan::default()
+        ..Plan::beside_others()
     };
     let mut run = Watched::start(plan);
     let old = run.owner();

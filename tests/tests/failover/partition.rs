@@ -37,7 +37,7 @@ fn an_owner_that_only_clients_reach_loses_the_vip(family: Family) {
 #[test]
 fn an_isolated_owner_is_replaced() {
     require_root!();
-    let run = Watched::start(Plan::default());
+    let run = Watched::start(Plan::beside_others());
     let old = run.owner();
     let topology = run.cluster.topology();
     let rest: Vec<_> = topology
@@ -67,7 +67,7 @@ fn an_owner_that_cannot_send_loses_the_vip(family: Family) {
 fn a_cut_between_two_of_three_leaves_the_address_served() {
     require_root!();
     for one_way in [false, true] {
-        let run = Watched::start(Plan::default());
+        let run = Watched::start(Plan::beside_others());
         let owner = run.owner();
         let other = run.cluster.other_than(owner);
         let topology = run.cluster.topology();
@@ -159,7 +159,7 @@ enum Lost {
 }
 
 fn one_way(family: Family, lost: Lost) {
-    let run = Watched::start(Plan::default().in_family(family));
+    let run = Watched::start(Plan::beside_others().in_family(family));
     let old = run.owner();
     let topology = run.cluster.topology();
     let others: Vec<_> = topology

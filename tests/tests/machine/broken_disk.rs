@@ -19,7 +19,7 @@ fn an_owner_reports_a_full_disk_hands_over_and_recovers() {
     require_root!("mount", "umount");
     let mut run = Watched::start(Plan {
         config: Config::print(&[1, 2, 3]),
-        ..Plan::beside_others()
+        ..Plan::beside_others().on_disk()
     });
     let owner = run.owner();
     run.cluster.stop_agent(owner);
@@ -144,7 +144,7 @@ fn every_disk_fills(mode: Mode) {
 #[test]
 fn a_node_reports_that_its_files_are_gone() {
     require_root!();
-    let cluster = Cluster::start(Plan::beside_others());
+    let cluster = Cluster::start(Plan::beside_others().on_disk());
     std::fs::remove_dir_all(cluster.data(2).join("log")).expect("the log");
     std::fs::write(cluster.data(3).join("identity.json"), "{").expect("the identity");
     warns_of(
@@ -171,7 +171,7 @@ fn flushes_fail(errno: i32, output: &str) {
     let run = Watched::start(Plan {
         agent_env: disk::environment(&library),
         config: Config::print(&[1, 2, 3]),
-        ..Plan::beside_others()
+        ..Plan::beside_others().on_disk()
     });
     let owner = run.owner();
     disk::break_down(run.cluster.machine(owner), errno);

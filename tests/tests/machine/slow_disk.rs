@@ -70,7 +70,7 @@ fn a_stopping_agent_does_not_reacquire_the_vip() {
         first_members: 1,
         config: Config::print(&[1]),
         agent_env: disk::environment(&library),
-        ..Plan::beside_others()
+        ..Plan::beside_others().on_disk()
     });
     let machine = run.cluster.machine(1);
     let _monitor = machine.spawn("monitor", "ip", &["-oneline", "monitor", "address"]);
@@ -103,7 +103,7 @@ fn slow(which: impl Fn(&Watched) -> Vec<u8>) {
         .expect("the guard looked for cc");
     let run = Watched::start(Plan {
         agent_env: disk::environment(&library.1),
-        ..Plan::beside_others()
+        ..Plan::beside_others().on_disk()
     });
     let (owner, nodes) = (run.owner(), which(&run));
     for &node in &nodes {

@@ -17,10 +17,7 @@ fn any_two_of_three_nodes_restore_service_after_a_power_cut() {
     require_root!();
     let full = std::env::var("HA_FULL").is_ok();
     let apart = Duration::from_secs(if full { 60 } else { 3 });
-    let mut cluster = Cluster::start(Plan {
-        turn: Plan::default().turn,
-        ..Plan::beside_others()
-    });
+    let mut cluster = Cluster::start(Plan::default().on_disk());
     for order in [[1, 2, 3], [3, 1, 2], [2, 3, 1], [3, 2, 1]] {
         let [first, second, third] = order;
         let before = cluster.wait_for_agreed_owner(SOON);

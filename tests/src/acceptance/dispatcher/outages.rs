@@ -87,7 +87,7 @@ fn break_and_repair(site: &mut Site, alerts: &mut Alerts, fault: &Fault) {
 /// Waits for `check` and returns the time from `began` to the start of its first success.
 fn reached(what: &str, began: Instant, mut check: impl FnMut() -> Result<(), String>) -> Duration {
     let took = wait::until(what, NEVER, || {
-        // One round starts about thirty programs, so a pause leaves the agents processor time.
+        // One round starts about ten programs, so a pause leaves the agents processor time.
         std::thread::sleep(Duration::from_millis(250));
         let took = began.elapsed();
         check().map(|()| took)

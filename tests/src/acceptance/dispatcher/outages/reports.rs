@@ -1,6 +1,7 @@
 //! Reads what devices experience, and what each of the cluster's reports says about it.
 
-use std::net::IpAddr;
+use std::io::{self, Write as _};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use serde_json::Value;
@@ -8,6 +9,7 @@ use serde_json::Value;
 use crate::acceptance::SOON;
 use crate::acceptance::dispatcher::site::Site;
 use crate::client::many;
+use crate::netns::Machine;
 use crate::servers::receivers::Receivers;
 use crate::system::System as _;
 
@@ -61,12 +63,9 @@ pub(super) fn agree(
             ("", format!("data-health=\"{word}\"")),
             ("metrics", format!("\nha_agent_health_state {code}\n")),
         ] {
-            let url = format!("http://127.0.0.1:8404/{path}");
-            let page = site
-                .cluster
-                .machine(node)
-                .run(&["curl", "-sSf", &url], SOON);
-            if !page.ok()?.contains(&expected) {
+            let page = fetch(site.cluster.machine(node), path)
+                .map_err(|error| format!("/{path} on node-{node}: {error}"))?;
+            if !(page.starts_with("HTTP/1.0 200 ") && page.contains(&expected)) {
                 return Err(format!("/{path} on node-{node} lacks {expected}"));
             }
         }
@@ -77,6 +76,15 @@ pub(super) fn agree(
             "all report {health:?}, and the service is {found:?}"
         )),
     }
+}
+
+/// The whole response of a node's web UI. HTTP/1.0 rules out chunks.
+fn fetch(machine: &Machine, path: &str) -> io::Result<String> {
+    let address = SocketAddr::from(([127, 0, 0, 1], 8404));
+    let mut stream = machine.connect(address, SOON)?;
+    stream.set_read_timeout(Some(SOON))?;
+    stream.write_all(format!("GET /{path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
+    io::read_to_string(stream)
 }
 
 /// Two failovers within a minute, which the table causes, are a warning for ten minutes.
