@@ -124,6 +124,9 @@ async fn directory_accounts_work_for_actions_sockets_and_the_audit_log() {
     if !ha_os::process::can_switch_user() {
         return ha_testkit::skip("needs root");
     }
+    if !ha_testkit::require_user_id(65_534) {
+        return;
+    }
     let temporary = tempfile::tempdir().unwrap();
     let dir = temporary.path();
     let config = AGENT.replace("DIR", dir.to_str().unwrap());

@@ -247,6 +247,7 @@ fn serve(listener: &TcpListener) {
 #[tokio::test]
 async fn scripts_run_as_under_keepalived() {
     if !ha_testkit::require_namespaces()
+        || !ha_testkit::require_user_id(65_534)
         || !ha_testkit::require_programs(&["keepalived", "curl", "ip"])
     {
         return;

@@ -71,6 +71,10 @@ fn certificate(dir: &Path, days: i64) {
 
 #[tokio::test]
 async fn nginx_is_seen_by_http_https_and_tls() {
+    // As root, the server uses the account `nobody`.
+    if rustix::process::geteuid().is_root() && !ha_testkit::require_user_id(65_534) {
+        return;
+    }
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path();
     certificate(path, 9);
@@ -175,6 +179,10 @@ async fn nginx_is_seen_by_http_https_and_tls() {
 
 #[tokio::test]
 async fn dnsmasq_is_seen_by_udp() {
+    // As root, the server uses the account `nobody`.
+    if rustix::process::geteuid().is_root() && !ha_testkit::require_user_id(65_534) {
+        return;
+    }
     let port = closed();
     let listen = format!("--port={port}");
     let Some(dns) = Peer::start(

@@ -128,7 +128,7 @@ fn a_handshake_is_listed() {
 
 #[test]
 fn a_reset_ends_only_the_connection_with_the_cookie() {
-    if !ha_testkit::require_namespaces() {
+    if !require_net_admin() {
         return;
     }
     check_support().unwrap();
@@ -192,7 +192,7 @@ fn a_listener_must_cover_all_addresses_of_the_family() {
 /// Prints the cost of a dump. With `HA_FULL=1` it needs a limit of 10,100 open files.
 #[test]
 fn many_connections_are_listed_and_reset() {
-    if !ha_testkit::require_namespaces() {
+    if !require_net_admin() {
         return;
     }
     let is_full = std::env::var("HA_FULL").as_deref() == Ok("1");
@@ -218,4 +218,20 @@ fn many_connections_are_listed_and_reset() {
         boot_now() - start
     );
     assert_eq!(service.list(), []);
+}
+
+/// Root in a rootless container may create namespaces, but has no privilege on the host's network.
+fn require_net_admin() -> bool {
+    if !ha_testkit::require_namespaces() {
+        return false;
+    }
+    let nft = ha_testkit::find_program("nft").unwrap();
+    let listing = std::process::Command::new(nft)
+        .args(["list", "tables"])
+        .output();
+    let is_permitted = listing.unwrap().status.success();
+    if !is_permitted {
+        ha_testkit::skip("needs CAP_NET_ADMIN");
+    }
+    is_permitted
 }
