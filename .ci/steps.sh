@@ -3,6 +3,8 @@
 
 logs=$(mktemp -d)
 export HA_TEST_FAILURES=$logs/failures HA_TEST_TIMES=$logs/test-times
+# The result of a step in a lane shows at once, so that a run that is cut short says what was left.
+exec 4>&1
 lanes=()
 # Each lane is a process group.
 trap 'kill -- "${lanes[@]/#/-}" 2>/dev/null; rm -rf "$logs"' EXIT
@@ -16,11 +18,12 @@ step() {
     local result=ok wall user system TIMEFORMAT='%0R %0U %0S' times=$logs/time.$BASHPID
     printf '\n== %s (%s)\n' "$*" "$(date +%T)"
     # The subshell keeps the processor time of a lane that ends meanwhile out of this step.
-    (time "$@" 2>&3) 3>&2 2>"$times" || result=FAILED
+    (time "$@" 2>&3 4>&-) 3>&2 2>"$times" || result=FAILED
     # The shell reports a fatal signal in the lines before the times.
     sed '$d' "$times"
     read -r wall user system < <(tail -n 1 "$times" | grep -xE '[0-9 ]+' || echo 0 0 0)
-    printf '%-6s %6d %6d  %s\n' "$result" "$wall" $((user + system)) "${mark:-}$*" >>"$logs/results"
+    printf '%-6s %6d %6d  %s\n' "$result" "$wall" $((user + system)) "${mark:-}$*" |
+        tee -a "$logs/results" >&4
 }
 
 # Runs a function with steps in the background, on the processor time that the others leave idle.

@@ -17,6 +17,7 @@
 use super::control::{ControlService, Origin, ReplyStream, RpcResult, forward};
 use crate::permissions::Permission;
 use crate::{actions, admin, backup, direct, trust, web_access};
+use futures_util::future::BoxFuture;
 use ha_core::state::trust::Access;
 use ha_proto::control::control_server::Control;
 use ha_proto::control::*;
@@ -92,17 +93,26 @@ macro_rules! methods {
             $((concat!("Control/", stringify!($name)), $permission),)*
         ];
 
-        #[tonic::async_trait]
         impl Control for ControlService {
             type AuditStream = ReplyStream<AuditPiece>;
             type EventsStream = ReplyStream<EventRecord>;
             type PageStream = ReplyStream<PagePiece>;
 
-            $(async fn $rpc(&self, request: Request<$request>) -> RpcResult<$reply> {
-                #[allow(unused_variables, reason = "a local read only needs the validation")]
-                let (service, origin) = (self, Origin::of(&request)?);
-                let r = attributed!($effect service origin request);
-                dispatch!($place $name service origin r $($handler)::+ $(. $method)?)
+            $(fn $rpc<'s: 'f, 'f>(&'s self, request: Request<$request>) -> BoxFuture<'f, RpcResult<$reply>>
+            where
+                Self: 'f,
+            {
+                // Under the lifetime bounds of `async_trait`, the compiler would prove anew for each
+                // method that the whole API is `Sync`, which doubles the time to check this crate.
+                fn handle(service: &ControlService, request: Request<$request>) -> BoxFuture<'_, RpcResult<$reply>> {
+                    Box::pin(async move {
+                        #[allow(unused_variables, reason = "a local read only needs the validation")]
+                        let origin = Origin::of(&request)?;
+                        let r = attributed!($effect service origin request);
+                        dispatch!($place $name service origin r $($handler)::+ $(. $method)?)
+                    })
+                }
+                handle(self, request)
             })*
         }
     };
