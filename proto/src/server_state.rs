@@ -214,7 +214,10 @@ impl ServerStatus {
         }
         let state = self.state();
         let has_weight_0 = state.mode == ServerMode::Drain && self.admin() == AdminMode::Ready;
-        (state.is_up() || has_weight_0) && !state.is_changing() && !state.is_stale
+        (state.is_up() || has_weight_0)
+            && state.detail != ServerDetail::Warmup
+            && !state.is_changing()
+            && !state.is_stale
     }
 
     pub(crate) fn awaits_first_check(&self) -> bool {

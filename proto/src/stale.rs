@@ -14,7 +14,7 @@ impl StatusReply {
 
     /// Whether `holder` is current.
     pub fn knows_owner(&self) -> bool {
-        self.cut_off.is_empty() || !self.survivor.is_empty()
+        self.cut_off.is_empty() || !self.survivor.is_empty() || self.receives_leases
     }
 
     /// Returns the status as it should be displayed. Without quorum it names no leader, and no VIP

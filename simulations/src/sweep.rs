@@ -73,12 +73,13 @@ pub fn replay(run: &Run) -> String {
         (false, true) => format!(" --nodes {} --witness", run.nodes),
     };
     // Some planted bugs set their own failover timeout.
-    let failover_timeout =
-        if run.failover_timeout == usual.failover_timeout && run.planted == Planted::Nothing {
-            String::new()
-        } else {
-            format!(" --promise {}", run.failover_timeout)
-        };
+    let failover_timeout = if run.theme == Theme::Site
+        || (run.failover_timeout == usual.failover_timeout && run.planted == Planted::Nothing)
+    {
+        String::new()
+    } else {
+        format!(" --promise {}", run.failover_timeout)
+    };
     format!(
         "cargo run --release -p ha-simulations -- --seed {}{sized} --seconds {}{theme}{failover_timeout}{planted} --trace",
         run.seed,
@@ -151,6 +152,11 @@ impl Sweep {
         if !total.failed.is_empty() {
             return ExitCode::from(1);
         }
+        let is_common = |what: &&str| total.counts.get(what) > 5 + total.runs / 20;
+        if let Some(exception) = crate::cluster::site::EXCEPTIONS.into_iter().find(is_common) {
+            println!("more than one run in twenty is excused: {exception}");
+            return ExitCode::from(1);
+        }
         let missing = total.missing(self.theme);
         if total.runs >= COVERAGE_FROM && !missing.is_empty() {
             println!(
@@ -221,6 +227,7 @@ impl Total {
             Some(theme) if theme.copies_machines() => vec!["claims", "recoveries"],
             Some(Theme::Timing) => crate::cluster::timing::MUST_HAPPEN.to_vec(),
             Some(Theme::Survivors) => crate::cluster::survivors::MUST_HAPPEN.to_vec(),
+            Some(Theme::Site) => crate::cluster::site::must_happen(),
             Some(Theme::Direct) => {
                 let planned = self.planned.iter().copied();
                 planned.chain(direct::MUST_HAPPEN).collect()

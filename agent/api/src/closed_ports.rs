@@ -10,7 +10,7 @@ use crate::member_client::{MemberClient, channel_pool};
 use batch::Batch;
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::sync::lock;
-use ha_core::routing::listeners::ListenerHistory;
+use ha_core::routing::listeners::{ListenerHistory, Listening};
 use ha_core::state::placement;
 use ha_proto::control as pb;
 use ha_transport::pool::ChannelPool;
@@ -31,7 +31,7 @@ const ADDRESSES_MAX: usize = 1024;
 /// Lists the TCP listeners of this machine. It may block.
 pub type ListListeners = fn() -> io::Result<Vec<SocketAddr>>;
 
-type Query = Batch<Arc<[u32]>>;
+type Query = Batch<Arc<pb::ClosedPortsReply>>;
 
 /// Both ends of the query.
 pub struct ClosedPorts {
@@ -66,11 +66,11 @@ impl ClosedPorts {
         }
     }
 
-    /// Whether the server's agent reports that its application has stopped listening on `at`. It
-    /// is `false` if that is unknown, as for a server without an agent or with one before 0.4.
-    pub async fn is_closed(self: Arc<Self>, server: ServerId, at: SocketAddr) -> bool {
+    /// Asks the server's agent whether its application listens on `at`. That is unknown for a
+    /// server without an agent or with one before 0.4.
+    pub async fn listening(self: Arc<Self>, server: ServerId, at: SocketAddr) -> Listening {
         let Some(node) = self.node_of(server, at.ip()) else {
-            return false;
+            return Listening::Possibly;
         };
         let query = {
             let mut queries = lock(&self.queries);
@@ -79,10 +79,21 @@ impl ClosedPorts {
             }
             queries.entry((node, at.ip())).or_default().clone()
         };
-        let ports = query
+        let reply = query
             .run(&self.threads, self.clone().ask(node, at.ip()))
             .await;
-        ports.is_some_and(|ports| ports.contains(&at.port().into()))
+        match reply.zip(placement::of(&self.cx.consensus.facts(), server)) {
+            Some((reply, place)) if reply.ports.contains(&at.port().into()) => {
+                Listening::after_closing(
+                    &place,
+                    reply
+                        .open
+                        .iter()
+                        .filter_map(|port| u16::try_from(*port).ok()),
+                )
+            }
+            _ => Listening::Possibly,
+        }
     }
 
     fn node_of(&self, server: ServerId, address: IpAddr) -> Option<NodeId> {
@@ -91,7 +102,11 @@ impl ClosedPorts {
         Some(placement::of(&facts, server)?.node.or_else(by_address)?.id)
     }
 
-    async fn ask(self: Arc<Self>, node: NodeId, address: IpAddr) -> Option<Arc<[u32]>> {
+    async fn ask(
+        self: Arc<Self>,
+        node: NodeId,
+        address: IpAddr,
+    ) -> Option<Arc<pb::ClosedPortsReply>> {
         let request = pb::ClosedPortsRequest {
             address: address.to_string(),
         };
@@ -107,7 +122,7 @@ impl ClosedPorts {
                 .inspect_err(|error| tracing::debug!(%address, %error, "listener query failed"))
                 .ok()?
         };
-        Some(reply.ports.into())
+        Some(reply.into())
     }
 
     pub(crate) async fn answer(
@@ -118,9 +133,18 @@ impl ClosedPorts {
         let address = request.address.parse().map_err(invalid)?;
         let unreadable = || RequestError::internal("cannot list this machine's TCP listeners");
         self.scan().await.ok_or_else(unreadable)?;
-        let ports = lock(&self.history).closed_ports(address);
+        let history = lock(&self.history);
         Ok(pb::ClosedPortsReply {
-            ports: ports.into_iter().map(u32::from).collect(),
+            ports: history
+                .closed_ports(address)
+                .into_iter()
+                .map(u32::from)
+                .collect(),
+            open: history
+                .open_ports(address)
+                .into_iter()
+                .map(u32::from)
+                .collect(),
         })
     }
 

@@ -146,6 +146,11 @@ impl StatusService {
         Ok(pb::StatusReply {
             cut_off_since_ms: cut_off.as_ref().map_or(0, |(since, _)| since.0),
             cut_off: cut_off.map_or_else(String::new, |(_, why)| why),
+            receives_leases: !leads
+                && owner.is_some()
+                && snapshot
+                    .contact
+                    .is_within(now, self.cx.consensus.grant_length()),
             ended_drains: ended_drains(facts),
             failover_only: facts.config.is_failover_only(),
             awaited_nodes: facts
@@ -651,6 +656,7 @@ mod tests {
             MaintenanceOf(other()),
             Override,
             Checks,
+            LastResort,
             ChecksOf(other()),
             Itself(String::new()),
         ];

@@ -1,5 +1,6 @@
 //! Identifiers, time, units, text and networks: the lowest layer.
 
+pub mod expiry_clock;
 pub mod hash;
 pub mod hex;
 pub mod id;

@@ -22,4 +22,5 @@ pub mod survivor;
 pub mod tickle;
 pub mod vip_check;
 pub mod vip_probe;
+pub mod warm_up;
 pub mod web_ui;

@@ -82,6 +82,10 @@ impl Clock for SystemClock {
         wall_now()
     }
 
+    fn expiry_time(&self) -> Timestamp {
+        ha_os::expiry_now()
+    }
+
     fn thread_use(&self) -> ThreadUsage {
         let (processor, slept) = ha_os::process::thread_usage();
         ThreadUsage { processor, slept }
@@ -153,6 +157,11 @@ impl Prober for SystemProber {
             let result = probing.await.unwrap_or(CheckResult::timed_out());
             result.after(boot_now().saturating_since(began))
         })
+    }
+
+    fn listeners(&self) -> Boxed<Option<Vec<std::net::SocketAddr>>> {
+        let listing = self.threads.spawn_blocking(crate::platform::tcp_listeners);
+        Box::pin(async move { listing.await.ok()?.ok() })
     }
 
     fn changed(&self) -> Boxed<()> {

@@ -8,7 +8,8 @@ use std::time::Duration;
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(250);
 
-fn is_missing(mut at: SocketAddr) -> bool {
+/// Whether this machine lacks the IP address of `at`.
+pub fn is_missing(mut at: SocketAddr) -> bool {
     at.set_port(0);
     UdpSocket::bind(at).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }

@@ -37,6 +37,8 @@ pub struct Journal {
     agent_start: Timestamp,
     settings: model::Journal,
     reserve: u64,
+    /// Whether files may be deleted for their age.
+    trusts_clock: bool,
     /// Oldest first. The open file, if any, is the last one.
     known: Vec<JournalFile>,
     open: Option<OpenFile>,
@@ -64,6 +66,7 @@ impl Journal {
             agent_start,
             settings,
             reserve,
+            trusts_clock: true,
             known: files::list(dir)?,
             open: None,
         })
@@ -130,6 +133,11 @@ impl Journal {
         Ok(())
     }
 
+    /// Sets whether files are deleted for their age. The size limit always applies.
+    pub const fn trust_clock(&mut self, is_trusted: bool) {
+        self.trusts_clock = is_trusted;
+    }
+
     /// Enforces the retention and size limits, and syncs. Call it periodically.
     pub fn maintain(&mut self, now: Timestamp) -> io::Result<()> {
         self.make_room(0, now)?;
@@ -183,7 +191,7 @@ impl Journal {
             self.open = None;
         }
         let mut all: u64 = self.known.iter().map(|k| k.size).sum();
-        let too_old = |k: &JournalFile| now.saturating_since(k.newest) >= keep;
+        let too_old = |k: &JournalFile| self.trusts_clock && now.saturating_since(k.newest) >= keep;
         let mut gone = 0;
         for known in &self.known {
             if !too_old(known) && all + more <= size {

@@ -8,16 +8,18 @@
 
 use crate::consensus::Consensus;
 use crate::consensus::types::Runtime;
+use crate::driver::DriverHandle;
 use crate::environment::Clock;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
+use ha_core::base::version::RecordVersion;
 use ha_core::routing::dispatch::{PendingBindings, RecentBinding};
 use ha_core::state::command::Command;
 use ha_core::state::stick::{StickEntry, StickKey};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, oneshot};
 
 /// Maximum bindings per log entry. This keeps an entry well below the log store's record limit.
 const BATCH_MAX: usize = 1000;
@@ -25,6 +27,8 @@ const BATCH_MAX: usize = 1000;
 const PENDING_MAX: usize = 65_536;
 /// How long a committed binding stays here, so that every worker's view has time to show it.
 const RETAIN_COMMITTED: Duration = Duration::from_millis(250);
+/// The version from which a VIP owner merges the bindings that it could not commit.
+const KEEPS_FAILED_FROM: RecordVersion = RecordVersion(4);
 /// Delay after a failed batch.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
@@ -111,12 +115,14 @@ impl LogBinder {
     ///
     /// A batch that fails because this node lost leadership is dropped: its sessions ended with the
     /// lease. While this node is the `survivor`, a batch is stored locally and counts as committed.
+    /// A VIP owner also stores a failed batch locally, without acknowledging it.
     pub async fn run<R: Runtime>(
         self: Arc<Self>,
         consensus: Consensus<R>,
         clock: Arc<dyn Clock>,
-        mut survivor: watch::Receiver<bool>,
+        driver: DriverHandle,
     ) {
+        let mut survivor = driver.survivor();
         loop {
             self.wake.notified().await;
             loop {
@@ -124,7 +130,7 @@ impl LogBinder {
                 if batch.is_empty() {
                     break;
                 }
-                let stamped = Command::Bind(batch.clone()).stamp(clock.wall(), "");
+                let stamped = Command::Bind(batch.clone()).stamp(clock.expiry_time(), "");
                 let committed = tokio::select! {
                     biased;
                     // This also ends the wait for a proposal from before the loss of quorum.
@@ -134,6 +140,15 @@ impl LogBinder {
                     }
                     result = consensus.propose(stamped) => matches!(result, Ok(Ok(_))),
                 };
+                // After a loss of quorum, the lease returns before Raft accepts writes. The sessions are
+                // forwarded anyway, so their clients must keep these servers.
+                if !committed
+                    && consensus.facts().active_version >= KEEPS_FAILED_FROM
+                    && !consensus.has_storage_failed()
+                    && driver.ask(|c| c.holding().is_some()).await == Some(true)
+                {
+                    consensus.bind_locally(&batch);
+                }
                 self.complete_batch(&batch, committed);
                 if !committed {
                     clock.sleep(RETRY_DELAY).await;

@@ -290,7 +290,7 @@ impl<R: Runtime> Driver<R> {
 
     fn publish(&mut self) {
         let (before, facts) = (self.view.routes(), self.consensus.effective_facts());
-        let routes = Routes::updated(&before, &facts, &self.controller.overlay());
+        let routes = Routes::updated(&before, &facts, &self.controller.next_overlay());
         let now = self.env.clock.now();
         self.controller.note_routes(now, &before, &routes);
         self.view.set_routes(routes);

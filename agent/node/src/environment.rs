@@ -23,7 +23,7 @@ use ha_core::state::direct::Link;
 use ha_core::state::trust::Credentials;
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -61,6 +61,9 @@ pub enum CallError {
     /// The request was not delivered.
     #[error("unreachable: {0}")]
     Unreachable(String),
+    /// One side found the certificate of the other expired or not yet valid.
+    #[error("unreachable: {0}")]
+    OutOfDate(String),
     /// The call timed out or the connection broke. The request may have been delivered.
     #[error("no response: {0}")]
     NoAnswer(String),
@@ -89,6 +92,10 @@ pub trait Clock: Send + Sync + 'static {
     fn now(&self) -> Instant;
     /// The machine's wall-clock time.
     fn wall(&self) -> Timestamp;
+    /// The time by which sticky sessions expire. It ignores a short step of the wall clock.
+    fn expiry_time(&self) -> Timestamp {
+        self.wall()
+    }
     /// The calling thread's usage. The default counts all elapsed time as CPU time.
     fn thread_use(&self) -> ThreadUsage {
         ThreadUsage {
@@ -152,6 +159,10 @@ pub trait Peers: Send + Sync + 'static {
 pub trait Prober: Send + Sync + 'static {
     /// Checks a server once.
     fn probe(&self, probe: Probe) -> Boxed<CheckResult>;
+    /// This machine's TCP listeners, or `None` if they cannot be read.
+    fn listeners(&self) -> Boxed<Option<Vec<SocketAddr>>> {
+        Box::pin(std::future::ready(None))
+    }
     /// Completes when local state that probes depend on has changed. Never completes if that cannot
     /// be detected.
     fn changed(&self) -> Boxed<()> {

@@ -31,6 +31,7 @@ pub mod node;
 mod publisher;
 pub mod recovery;
 mod report;
+mod restarts;
 pub mod timers;
 mod vip_checks;
 pub mod voter_ping;

@@ -8,11 +8,13 @@
 //! ```
 
 use crate::environment::{Boxed, Clock, Prober};
+use crate::restarts::Restarts;
 use crate::vip_checks::VipProbes;
 use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::time::Instant;
+use ha_core::control::warm_up::Warmth;
 use ha_core::model::AdminState;
 use ha_core::model::check::{CheckKind, CheckResult, CheckRun, HealthReason, Probe, ProbeOrigin};
 use ha_core::state::Facts;
@@ -39,6 +41,7 @@ pub(crate) struct LocalChecks {
     servers: BTreeMap<ServerId, LocalServer>,
     in_flight: FuturesUnordered<Boxed<LocalProbe>>,
     pub(crate) vips: VipProbes,
+    restarts: Restarts,
     config_version: u64,
     /// The position of the first server that [`CONCURRENCY`] left out. The next round starts there.
     resume_at: usize,
@@ -71,6 +74,7 @@ pub(crate) struct LocalHealth {
     pub down: BTreeMap<ServerId, HealthReason>,
     /// Servers whose last probe failed.
     pub failing: BTreeSet<ServerId>,
+    pub warmth: BTreeMap<ServerId, Warmth>,
     /// The configuration version that was checked.
     pub config_version: u64,
 }
@@ -83,6 +87,7 @@ impl LocalChecks {
             clock,
             servers: BTreeMap::new(),
             in_flight: FuturesUnordered::new(),
+            restarts: Restarts::default(),
             config_version: 0,
             resume_at: 0,
         }
@@ -131,6 +136,12 @@ impl LocalChecks {
             self.begin(server, probe, now);
         }
         self.servers.retain(|id, _| wanted.contains(id));
+        let passes = |id| {
+            self.servers
+                .get(&id)
+                .is_some_and(|local| local.run.health().is_up())
+        };
+        self.restarts.poll(now, (facts, me), &*self.prober, passes);
     }
 
     /// Makes all cheap probes due, after a change on this machine.
@@ -267,6 +278,7 @@ impl LocalChecks {
         LocalHealth {
             down: down.map(|(id, local)| (*id, why(local))).collect(),
             failing: failing.map(|(id, _)| *id).collect(),
+            warmth: self.restarts.report(),
             config_version: self.config_version,
         }
     }

@@ -206,7 +206,7 @@ impl<R: Runtime> Node<R> {
             node.start_forwarder(kernel, binder.clone());
         }
         // The binder shares a lock with every data plane worker.
-        let binding = node.essential(Box::pin(binder.run(binding, clock, node.driver.survivor())));
+        let binding = node.essential(Box::pin(binder.run(binding, clock, node.driver.clone())));
         node.env.tasks.spawn_background("binder", binding);
         node.start_backlog();
         node.spawn("report", reporter.run(found, servers));

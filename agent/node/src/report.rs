@@ -247,6 +247,7 @@ impl<R: Runtime> Reporter<R> {
             fence: self.env.addresses.fence(),
             down,
             failing: found.servers.failing.clone(),
+            warmth: found.servers.warmth.clone(),
             config_version: found.servers.config_version,
             credentials: self.self_check.credentials(),
             agent_version: self.agent_version.clone(),

@@ -12,8 +12,16 @@ use windows as platform;
 
 pub use platform::{Timer, awake_now, boot_now, is_synchronised, local_offset};
 
+use ha_core::base::expiry_clock::ExpiryClock;
 use ha_core::base::time::Timestamp;
+use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Unix time for sticky sessions and the connection history: see [`ExpiryClock`].
+pub fn expiry_now() -> Timestamp {
+    static CLOCK: LazyLock<ExpiryClock> = LazyLock::new(ExpiryClock::default);
+    CLOCK.read(boot_now(), wall_now())
+}
 
 /// Unix time. It can jump, so use [`boot_now`] to measure durations.
 #[allow(

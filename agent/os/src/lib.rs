@@ -25,7 +25,7 @@ pub mod users;
 #[cfg(windows)]
 pub mod windows;
 
-pub use clock::{awake_now, boot_now, wall_now};
+pub use clock::{awake_now, boot_now, expiry_now, wall_now};
 
 /// Whether this is the Windows build. Code that only chooses a text or a setting tests this.
 pub const WINDOWS: bool = cfg!(windows);

@@ -12,6 +12,7 @@ pub(super) fn apply(table: &Table, counted: &CountedView, before: &Routes) {
     let routes = &counted.view().routes;
     cut_servers(table, counted);
     cut_inactive_servers(table, routes, before);
+    cut_orphaned_flows(table, routes, before);
     cut_direct_ports(table, routes, before);
 }
 
@@ -56,6 +57,18 @@ fn cut_inactive_servers(table: &Table, routes: &Routes, before: &Routes) {
         table.cut(|entry| {
             let is_inactive = inactive.contains(&entry.held_server()?);
             is_inactive.then_some(CloseReason::ServerInactive)
+        });
+    }
+}
+
+/// A TCP session to a removed server ends by itself, but a client's datagrams keep its flow alive.
+fn cut_orphaned_flows(table: &Table, routes: &Routes, before: &Routes) {
+    let replaced = routes.replaced_servers(before);
+    if !replaced.is_empty() {
+        table.cut(|entry| {
+            let is_orphaned =
+                entry.protocol() == Protocol::Udp && replaced.contains(&entry.held_server()?);
+            is_orphaned.then_some(CloseReason::ServerDown)
         });
     }
 }

@@ -304,6 +304,7 @@ async fn run_steps<C: Connector>(
                     server,
                     address,
                     within,
+                    ask_agent,
                 };
                 if let Some(stats) = &held.stats {
                     held.trace
@@ -356,6 +357,12 @@ async fn run_steps<C: Connector>(
             Step::Forward(forward) => {
                 if forward.binding == BindingState::Uncommitted {
                     worker.shared().stats().count_uncommitted_binding();
+                }
+                for server in dispatch.abandoned_servers() {
+                    let shared = worker.shared();
+                    shared
+                        .client_sessions()
+                        .end(shared.now(), entry.client().ip(), *server);
                 }
                 return Ok(forward);
             }

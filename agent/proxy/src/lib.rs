@@ -27,6 +27,7 @@ mod atomic_counters;
 mod binder;
 mod capacity;
 mod client_limits;
+mod client_sessions;
 mod cutoff;
 mod dispatch;
 mod entry;

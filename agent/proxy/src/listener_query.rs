@@ -3,6 +3,8 @@
 //! A firewall may keep a closed port silent, so the connect alone would last its whole timeout.
 
 use ha_core::base::id::ServerId;
+use ha_core::routing::dispatch::AskAgent;
+use ha_core::routing::listeners::Listening;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::Duration;
@@ -15,10 +17,10 @@ const REPEAT_AFTER: Duration = Duration::from_millis(500);
 /// How long a refused session waits for the answer. The time counts towards its turn-around.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 
-/// Resolves to `true` if the server's application is known to have stopped listening on the
-/// address. It runs on worker threads, so it must never block.
+/// Finds out whether the server's application listens on the address. It runs on worker threads, so
+/// it must never block.
 pub type ListenerQuery =
-    Box<dyn Fn(ServerId, SocketAddr) -> Pin<Box<dyn Future<Output = bool>>> + Send + Sync>;
+    Box<dyn Fn(ServerId, SocketAddr) -> Pin<Box<dyn Future<Output = Listening>>> + Send + Sync>;
 
 /// One connection attempt.
 pub(super) struct Attempt {
@@ -26,6 +28,7 @@ pub(super) struct Attempt {
     pub(super) address: SocketAddr,
     /// The connect timeout.
     pub(super) within: Duration,
+    pub(super) ask_agent: AskAgent,
 }
 
 impl Attempt {
@@ -44,7 +47,9 @@ impl Attempt {
 
     async fn ask(&self, query: Option<&ListenerQuery>) -> bool {
         match query {
-            Some(query) => query(self.server, self.address).await,
+            Some(query) => self
+                .ask_agent
+                .gives_up_at(query(self.server, self.address).await),
             None => false,
         }
     }

@@ -2,6 +2,7 @@
 
 use super::binder::Binder;
 use super::capacity::Capacity;
+use super::client_sessions::ClientSessions;
 use super::events::{EventSender, ProxyEvent};
 use super::gate::WatchedGate;
 use super::listener_query::ListenerQuery;
@@ -41,6 +42,7 @@ pub(super) struct Shared {
     capacity: Capacity,
     reserves: Reserves,
     tables: Vec<Arc<Table>>,
+    client_sessions: ClientSessions,
     /// When each worker's loop last ran, in nanoseconds of boot time.
     last_ticks: Vec<AtomicU64>,
 }
@@ -54,6 +56,7 @@ impl Shared {
         clock: Clock,
         events: mpsc::Sender<ProxyEvent>,
     ) -> Shared {
+        let tables: Vec<Arc<Table>> = (0..workers).map(|_| Arc::default()).collect();
         Shared {
             capacity: Capacity::new(gate.counter(), settings.sessions_max as u64),
             intercepts: matches!(settings.listen_mode, ListenMode::Transparent { .. }),
@@ -71,7 +74,8 @@ impl Shared {
             events: EventSender::new(events, clock),
             stop_token: CancellationToken::new(),
             reserves: Reserves::open(),
-            tables: (0..workers).map(|_| Arc::default()).collect(),
+            client_sessions: ClientSessions::new(tables.clone()),
+            tables,
             last_ticks: (0..workers).map(|_| Default::default()).collect(),
         }
     }
@@ -163,6 +167,10 @@ impl Shared {
 
     pub(super) fn reserves(&self) -> &Reserves {
         &self.reserves
+    }
+
+    pub(super) fn client_sessions(&self) -> &ClientSessions {
+        &self.client_sessions
     }
 
     pub(super) fn tables(&self) -> &[Arc<Table>] {

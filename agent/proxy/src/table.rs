@@ -76,6 +76,13 @@ impl Table {
         }
     }
 
+    /// Visits the session at a position, if there is one.
+    pub(super) fn visit(&self, index: u32, visit: impl FnOnce(&SessionEntry, &AbortHandle)) {
+        if let Some(Some((entry, task))) = self.slots().live.get(index as usize) {
+            visit(entry, task);
+        }
+    }
+
     pub(super) fn count(&self, matches: impl Fn(&SessionEntry) -> bool) -> usize {
         let slots = self.slots();
         slots

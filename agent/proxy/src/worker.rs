@@ -12,6 +12,7 @@ use super::table::Table;
 use crate::platform::splice::Pipes;
 use crate::tcp::stream::Accepted;
 use ha_core::base::hash::mix;
+use ha_core::base::id::ServerId;
 use ha_core::base::time::Instant;
 use ha_core::model::Protocol;
 use ha_core::routing::balance::{Loads, RoundRobinStates};
@@ -385,6 +386,13 @@ impl Loads for WorkerLoads<'_> {
         let stats = self.counted.server(server.id);
         // The session being dispatched counts towards its backend.
         stats.map_or(server.maxconn, |s| s.pool().limit(1))
+    }
+
+    fn has_session(&self, client: IpAddr, server: ServerId) -> bool {
+        let shared = self.worker.shared();
+        shared
+            .client_sessions()
+            .any_open(shared.now(), client, server)
     }
 
     fn random(&mut self) -> u64 {

@@ -17,6 +17,7 @@ use ha_core::control::vip_check::{ApplicationPhase, VipCheckState};
 use ha_core::control::vip_probe::{
     ClientPath, NativeObservation, ProbeFailure, ProbeFault, VipObservation,
 };
+use ha_core::control::warm_up::Warmth;
 use ha_core::model::TimersReport;
 use ha_core::model::check::HealthReason;
 use ha_core::state::labels::NodeLabels;
@@ -85,6 +86,7 @@ structs! {
         [3] segment_fault: Option<SegmentFault> = None,
         [3] adapter: String = String::new(),
         [3] application: ApplicationPhase = ApplicationPhase::Normal,
+        [4] warmth: BTreeMap<ServerId, Warmth> = BTreeMap::new(),
     }
     NodeDetails { node_labels: NodeLabels, hooks: BTreeMap<String, HookReport>, runs: ActionReport, cross_checks: CrossCheckReport }
     CrossCheckReport { meshes: BTreeMap<String, MeshReport>, copies: BTreeMap<String, DigestReport> }
@@ -102,6 +104,7 @@ structs! {
 enums! {
     ObstacleKind { 0 => Other, 1 => NeverOwnsVip, 2 => Check(state: VipCheckState), 3 => Disk }
     ApplicationPhase { 0 => Normal, 1 => Warming, 2 => Passive }
+    Warmth { 0 => Restarted, 1 => Warm }
     SegmentFault { 0 => NoHost, 1 => NoBeacon, 2 => ForeignAnswer, 3 => Contested }
     VipCheckState { 0 => Failing, 1 => Impaired, 2 => Pending, 3 => Barred }
     ProbeFault { 0 => Refused, 1 => NoAnswer, 2 => NoRoute, 3 => Silent, 4 => LargePackets, 5 => Foreign, 6 => NoReturnRoute, [3] 7 => NeverOpen }

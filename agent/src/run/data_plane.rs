@@ -5,6 +5,7 @@ use ha_api::data_plane::DataPlane;
 use ha_core::base::id::ServerId;
 use ha_core::control::controller::Event;
 use ha_core::routing::dispatch::{PendingBindings, RecentBinding};
+use ha_core::routing::listeners::Listening;
 use ha_core::state::stick::{StickEntry, StickKey};
 use ha_node::binder::LogBinder;
 use ha_node::driver::DriverHandle;
@@ -46,8 +47,8 @@ pub fn ask_agents(proxy: &Proxy, closed_ports: &Arc<ClosedPorts>) {
     // The API owns the proxy, so a strong reference would form a cycle.
     let closed_ports = Arc::downgrade(closed_ports);
     proxy.set_listener_query(Box::new(move |server, at| match closed_ports.upgrade() {
-        Some(closed_ports) => Box::pin(closed_ports.is_closed(server, at)),
-        None => Box::pin(std::future::ready(false)),
+        Some(closed_ports) => Box::pin(closed_ports.listening(server, at)),
+        None => Box::pin(std::future::ready(Listening::Possibly)),
     }));
 }
 

@@ -11,17 +11,20 @@ use ha_core::control::controller::Stalls;
 use ha_core::control::hooks::NodeDetails;
 use ha_core::control::vip_probe::VipObservation;
 use ha_core::state::trust::Credentials;
+use ha_host::local_address;
 use ha_host::vip::VipManager;
 use ha_node::environment::{Boxed, DiskHealth, SelfCheck};
 use ha_node::incidents::ActionRuns;
 use ha_proxy::Proxy;
 use ha_trust::store::TrustStore;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::watch;
 
 /// Collects this machine's health for the node's report.
 pub struct HostCheck {
+    listen: SocketAddr,
     journal: Arc<LocalJournal>,
     disk: Arc<DiskWatch>,
     stalls: SharedStalls,
@@ -41,6 +44,7 @@ impl HostCheck {
         stalls: SharedStalls,
     ) -> HostCheck {
         HostCheck {
+            listen: services.config.listen,
             disk,
             stalls,
             journal: services.journal.clone(),
@@ -62,7 +66,13 @@ impl SelfCheck for HostCheck {
     }
 
     fn obstacle(&self) -> Option<String> {
-        self.vips.obstacle()
+        let address = self.listen.ip();
+        match self.vips.obstacle() {
+            None if local_address::is_missing(self.listen) => Some(format!(
+                "its machine has lost the address {address}, which is `listen` in agent.toml: restore the address"
+            )),
+            obstacle => obstacle,
+        }
     }
 
     fn never_owns_vip(&self) -> bool {

@@ -10,6 +10,7 @@
 use ha_api::Consensus;
 use ha_api::journal::{LocalJournal, SessionOutput};
 use ha_config::LogConfig;
+use ha_core::base::expiry_clock::STEP_CONFIRMED_AFTER;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
 use ha_core::routing::journal::JournalEntry;
@@ -17,8 +18,8 @@ use ha_core::routing::session_log::LogLine;
 use ha_core::state::{Erasure, Facts};
 use ha_journal::{Journal, RESERVE, SessionLog};
 use ha_os::clock::local_offset;
+use ha_os::expiry_now;
 use ha_os::process::lower_thread_priority;
-use ha_os::wall_now;
 use ha_proxy::{OutboxReader, SessionFeeds};
 use std::io;
 use std::path::Path;
@@ -110,7 +111,7 @@ impl SessionLogWriter {
             let last = ending.load(SeqCst);
             let (log, local) = (&mut self.log, &self.local);
             self.feed.take(|lines| {
-                let lost = log.write(lines, wall_now());
+                let lost = log.write(lines, expiry_now());
                 local.note(SessionOutput::Log, lost, log.failure());
             });
             if last {
@@ -153,7 +154,7 @@ impl JournalWriter {
                     0
                 });
             }
-            let now = wall_now();
+            let now = expiry_now();
             feed.take(|entries| self.write(&facts, entries, now));
             let tidied = self.with_journal(&facts, |journal| journal.maintain(now));
             self.note(now, 0, tidied);
@@ -195,6 +196,8 @@ impl JournalWriter {
             }
         };
         journal.set(settings);
+        // A machine may boot with a wrong date, which its time service then corrects.
+        journal.trust_clock(ha_os::boot_now().since_boot() >= STEP_CONFIRMED_AFTER);
         act(journal)
     }
 
@@ -243,7 +246,7 @@ impl JournalWriter {
             let erased = self.with_journal(facts, |journal| {
                 let entries = journal.erase(clients, |journal| {
                     feed.take(|entries| {
-                        if journal.write(entries, wall_now()).is_err() {
+                        if journal.write(entries, expiry_now()).is_err() {
                             lost += entries.len() as u64;
                         }
                     });

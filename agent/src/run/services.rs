@@ -20,7 +20,7 @@ use ha_node::environment::Environment;
 use ha_node::incidents::ActionRuns;
 use ha_node::log_store::LogStore;
 use ha_node::node::NodeParts;
-use ha_os::{boot_now, wall_now};
+use ha_os::{boot_now, expiry_now};
 use ha_proxy::SessionFeeds;
 use ha_proxy::{Clock, ListenMode, Proxy, ProxyEvent, WatchedGate};
 use ha_transport::threads::Handles;
@@ -84,7 +84,7 @@ impl Services {
             .ok_or("the session feeds already have a reader")?;
         let dropped = [feeds.journal.lost(), feeds.log.lost()];
         let queue_drops = move |output| dropped[output as usize].count();
-        let journal = LocalJournal::new(&config.data_dir, wall_now(), queue_drops);
+        let journal = LocalJournal::new(&config.data_dir, expiry_now(), queue_drops);
         let action_runs = actions::runner(
             me,
             &config.actions,
@@ -153,7 +153,7 @@ fn start_proxy(
     let (events, received) = mpsc::channel(PROXY_EVENTS_MAX);
     let clock = Clock {
         now: boot_now,
-        wall: wall_now,
+        wall: expiry_now,
     };
     let binder = Arc::new(ProxyBinder(parts.binder()));
     let proxy = Proxy::start(

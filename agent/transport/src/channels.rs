@@ -341,7 +341,9 @@ impl Peers for SharedPeers {
 
 fn call_error(status: &Status) -> CallError {
     let text = format!("{:?}: {}", status.code(), status.message());
-    if status.code() == Code::Unavailable {
+    if tls::is_out_of_date(status) {
+        CallError::OutOfDate(text)
+    } else if status.code() == Code::Unavailable {
         CallError::Unreachable(text)
     } else {
         CallError::NoAnswer(text)

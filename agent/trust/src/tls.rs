@@ -186,6 +186,26 @@ pub fn cause(error: &dyn std::error::Error) -> String {
     cause.to_string()
 }
 
+/// Whether either side of a connection found the other's certificate expired or not yet valid.
+pub fn is_out_of_date(error: &(dyn std::error::Error + 'static)) -> bool {
+    use rustls::CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
+    use rustls::Error::{AlertReceived, InvalidCertificate};
+    if let Some(error) = error.downcast_ref() {
+        return matches!(
+            error,
+            AlertReceived(rustls::AlertDescription::CertificateExpired)
+                | InvalidCertificate(
+                    Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. }
+                )
+        );
+    }
+    // The source of an I/O error skips the error that it wraps.
+    match error.downcast_ref().and_then(io::Error::get_ref) {
+        Some(wrapped) => is_out_of_date(wrapped),
+        None => error.source().is_some_and(is_out_of_date),
+    }
+}
+
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -29,7 +29,7 @@ pub(super) async fn once(ctx: &mut Context) -> Result<Exit, Failure> {
         ctx.out
             .text(&render(&status, clock::unix_ms(), ctx.out.painter))?;
     }
-    Ok(if status.cut_off.is_empty() {
+    Ok(if status.cut_off.is_empty() || status.receives_leases {
         Exit::Done
     } else {
         Exit::NoMajority

@@ -69,7 +69,7 @@ fn no_quorum_banner(status: &StatusReply, now_ms: u64, painter: Painter) -> Stri
     if status.cut_off.is_empty() {
         return String::new();
     }
-    if !status.survivor.is_empty() {
+    if status.knows_owner() {
         return painter.paint(&format!("WARNING: {}", status.cut_off), Tint::Warn) + "\n\n";
     }
     // The agent's message starts with the duration, which the banner already gives.

@@ -25,7 +25,7 @@ use ha_core::base::version::VersionRange;
 use ha_core::control::controller::{ControllerSettings, LagPolicy};
 use ha_core::control::lineage::StaleReason;
 use ha_core::model::check::CheckKind;
-use ha_core::model::{Member, Role, Timing};
+use ha_core::model::{Member, Role};
 use ha_core::state::command::{Command, StampedCommand};
 use ha_node::Node;
 use ha_node::bootstrap::create_cluster;
@@ -93,6 +93,7 @@ async fn run(universe: Arc<Universe>, me: usize, founding: bool) -> std::io::Res
     };
     let vip_control = VipControl::new(me, &universe, planted);
     let world = Arc::new(NodeWorld {
+        expiry_clock: Default::default(),
         me,
         id: universe.id_of(me),
         universe: universe.clone(),
@@ -190,6 +191,12 @@ fn settings(
         steady_for: STEADY_FOR,
         ..ControllerSettings::of(universe.id_of(me), role, stored.timers.grant)
     };
+    let (mut snapshot_every, mut ping_interval) = (SNAPSHOT_EVERY, KNOCK_EVERY);
+    if universe.theme == Theme::Site {
+        controller = ControllerSettings::of(universe.id_of(me), role, stored.timers.grant);
+        snapshot_every = ha_node::consensus::SNAPSHOT_EVERY;
+        ping_interval = ha_node::voter_ping::PING_INTERVAL;
+    }
     if universe.planted == Planted::LeaseTooLong {
         controller.lease = Duration::from_millis(450);
     }
@@ -200,14 +207,14 @@ fn settings(
             stored,
             bootstrapping: founding || universe.planted == Planted::NoWaitAfterRestart,
             record_versions,
-            snapshot_every: SNAPSHOT_EVERY,
+            snapshot_every,
         },
         controller,
         timer_store: timing::store(universe, me),
         cluster: None,
         listen: universe.listen_of(me),
         agent_version: version_of(record_versions),
-        ping_interval: KNOCK_EVERY,
+        ping_interval,
     }
 }
 
@@ -249,7 +256,7 @@ pub async fn found(universe: &Arc<Universe>) -> Result<(), String> {
     let commands = vec![
         Command::Found {
             cluster_id: NodeId::from_random(7),
-            timing: Timing::Lan,
+            timing: universe.initial_timing(),
             version: upgrade::initial(universe.theme).max,
         },
         Command::AddMember(member_as(universe, 1, universe.id_of(1))),
@@ -268,6 +275,7 @@ pub async fn found(universe: &Arc<Universe>) -> Result<(), String> {
     let listen = universe.listen_of(1).to_string();
     let written = scheduler::spawn_on(1, async move {
         let world = NodeWorld {
+            expiry_clock: Default::default(),
             me: 1,
             id: whole.id_of(1),
             universe: whole,
@@ -326,6 +334,7 @@ async fn join(universe: &Arc<Universe>, node: usize) {
             universe.owner() == Some(at) && news.voters.len() == 1,
             // With automatic voter changes, a new node may have to wait for a free vote.
             !universe.voter_timeout().is_zero()
+                || universe.site.is_some()
                 || news
                     .voters
                     .iter()

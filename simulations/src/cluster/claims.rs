@@ -44,7 +44,10 @@ impl Universe {
         self.with(|s| {
             s.counts.add("claims");
             let is_witness = s.nodes[me].role == Role::Witness;
-            if self.survivors.is_some() && running.is_survivor() && !is_witness {
+            if (self.survivors.is_some() || self.site.is_some())
+                && running.is_survivor()
+                && !is_witness
+            {
                 return s.counts.add("claims without quorum");
             }
             if s.has_forked {

@@ -18,7 +18,7 @@ pub async fn set_back(node: usize, fault: Fault) {
     trace::note(&format!(
         "the wall clock of node-{node} is set back by {by} ms"
     ));
-    scheduler::set_wall_back(node, by);
+    scheduler::set_wall_back(node, by as i64);
     scheduler::world_ms(fault.lasts).await;
     scheduler::set_wall_back(node, 0);
 }

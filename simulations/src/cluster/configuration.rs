@@ -37,6 +37,9 @@ pub fn expire(universe: &Universe) -> Duration {
 
 /// The configuration and its file text. `weight` is that of the first server.
 pub fn of(universe: &Universe, weight: u64) -> (ClusterConfig, String) {
+    if let Some(site) = &universe.site {
+        return (site.config.clone(), site.text.clone());
+    }
     let mut config = ClusterConfig {
         hooks: Vec::new(),
         meshes: Vec::new(),

@@ -41,8 +41,8 @@ pub(super) struct Connection<'a> {
     /// The client's own server, with the time of the refusal, if it has only refused.
     refused: BTreeMap<ServerId, u64>,
     asked: Option<(StickKey, StickEntry, oneshot::Receiver<()>)>,
-    /// The client's own server, while the session avoids it on its agent's report.
-    stopped: Option<ServerId>,
+    /// The servers that the session has found silent, and may therefore leave.
+    silent: Vec<ServerId>,
     /// The server that has accepted the connection.
     reached: Option<ServerId>,
     slot: Option<Slot>,
@@ -67,7 +67,7 @@ impl<'a> Connection<'a> {
             failed: Vec::new(),
             refused: BTreeMap::new(),
             asked: None,
-            stopped: None,
+            silent: Vec::new(),
             reached: None,
             slot: None,
             goes_at: world_now() + PATIENCE.as_nanos() as u64,
@@ -80,6 +80,9 @@ impl<'a> Connection<'a> {
     }
 
     pub(super) fn decided_from(&mut self, view: Arc<View>) {
+        let servers = view.routes.backends.iter().flat_map(|b| &b.servers);
+        self.silent
+            .extend(servers.filter(|s| s.silent).map(|s| s.id));
         (self.decided, self.decided_at) = (view, wall_of(WORLD));
     }
 
@@ -111,18 +114,15 @@ impl<'a> Connection<'a> {
         let node = own.address.and_then(|a| self.universe.node_with(a));
         // Otherwise the session is replacing the unusable binding of a concurrent one.
         let is_move = self.failed.contains(&own.id);
-        let refused = node.zip(self.refused.get(&own.id));
+        let may_leave = [&self.failed[..], &self.silent].concat();
+        let refused = node
+            .zip(self.refused.get(&own.id))
+            .filter(|_| !self.silent.contains(&own.id));
         self.universe.with(|s| {
-            let outcome = affinity::on_bind(self.client, own, proposed, &self.failed);
+            let outcome = affinity::on_bind(self.client, own, proposed, &may_leave);
             s.check(outcome);
             if is_move {
-                s.check(affinity::on_move(
-                    self.client,
-                    own,
-                    proposed,
-                    self.reached,
-                    self.stopped,
-                ));
+                s.check(affinity::on_move(self.client, own, proposed, self.reached));
             }
             if let Some((node, at)) = refused
                 && own.accepts(ClientKind::Bound)
@@ -184,7 +184,7 @@ impl<'a> Connection<'a> {
                 server, ask_agent, ..
             } => self.connect(server, ask_agent).await,
             Step::Pause(pause) => {
-                (self.stopped, self.slot) = (None, None);
+                self.slot = None;
                 scheduler::sleep(pause).await;
                 StepResult::Paused
             }
@@ -261,7 +261,8 @@ impl<'a> Connection<'a> {
         match reached {
             ConnectResult::Nothing => StepResult::ConnectTimedOut,
             ConnectResult::Refused if is_answered => {
-                self.stopped = self.stopped.or(Some(id).filter(|_| belonged));
+                // The turn-around does not apply once the agent has confirmed the stop.
+                self.refused.remove(&id);
                 self.universe.with(|s| s.counts.add("sessions diverted"));
                 StepResult::NotListening
             }
@@ -313,7 +314,7 @@ impl<'a> Connection<'a> {
             (&self.decided, self.decided_at),
             server,
             how,
-            &self.failed,
+            &[&self.failed[..], &self.silent].concat(),
         );
     }
 }
@@ -469,7 +470,9 @@ impl Connection<'_> {
             return waits_for.clone();
         }
         let servers = self.decided.routes.backends.iter().flat_map(|b| &b.servers);
-        let excluded = servers.filter(|s| s.cut.is_some() || self.failed.contains(&s.id));
+        let excluded = servers.filter(|s| {
+            s.cut.is_some() || self.failed.contains(&s.id) || self.silent.contains(&s.id)
+        });
         Queue::Backend {
             except: excluded.map(|s| s.id).collect(),
         }

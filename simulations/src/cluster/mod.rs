@@ -48,6 +48,7 @@ pub mod runtime;
 pub mod scheduler;
 pub mod segment;
 pub mod sessions;
+pub mod site;
 pub mod slots;
 mod stalls;
 pub mod state;
@@ -134,6 +135,7 @@ impl Run {
             Theme::Direct => DIRECT_SIZES,
             Theme::Survivors => survivors::SIZES,
             Theme::Timing => TIMING_SIZES,
+            Theme::Site => site::SIZES,
             _ => SIZES,
         };
         let (nodes, witness) = sizes[(seed % sizes.len() as u64) as usize];
@@ -142,7 +144,10 @@ impl Run {
             nodes,
             witness,
             length,
-            failover_timeout: FAILOVER_TIMEOUT,
+            failover_timeout: match theme {
+                Theme::Site => site::timing_of(seed).failover_timeout().as_millis() as u64,
+                _ => FAILOVER_TIMEOUT,
+            },
             theme,
             planted: Planted::Nothing,
             faults: None,
@@ -173,6 +178,10 @@ pub fn run(mut run: Run) -> Outcome {
         // One node has no member to diverge from, and two nodes always have a sole voter.
         run.nodes = run.nodes.max(2);
         run.witness &= run.nodes > 2 || run.theme != Theme::Survivors;
+    }
+    if run.theme == Theme::Site {
+        (run.nodes, run.witness) = (run.nodes.clamp(2, 3), false);
+        run.failover_timeout = Run::themed(run.seed, run.length, run.theme).failover_timeout;
     }
     panics::install_hook();
     let name = format!("seed {}", run.seed);
@@ -231,6 +240,15 @@ fn on_this_thread(run: &Run) -> Outcome {
                 &(1..=run.nodes + 1).map(drift).collect::<Vec<_>>(),
             );
             let universe = Universe::new(run);
+            if run.theme == Theme::Site {
+                // A machine that has just booted would warm up.
+                (1..=run.nodes).for_each(|node| {
+                    scheduler::set_uptime(
+                        node,
+                        std::time::Duration::from_secs(86_400 * node as u64),
+                    )
+                });
+            }
             let found = tokio::time::timeout(
                 std::time::Duration::from_millis(JOINED_WITHIN),
                 agent::found(&universe),
@@ -268,6 +286,9 @@ fn on_this_thread(run: &Run) -> Outcome {
 async fn live(universe: &Arc<Universe>, faults: &[Fault], length: u64) {
     trace::note("the cluster is complete");
     let scenario = async {
+        if let Some(setup) = &universe.site {
+            return site::run(universe, setup.clone()).await;
+        }
         match (universe.theme, universe.survivors) {
             (_, Some(setup)) => survivors::run(universe, setup).await,
             (Theme::Reverts | Theme::Clones, _) => vm_copies::run(universe).await,
@@ -305,7 +326,8 @@ async fn serve_under_faults(universe: &Arc<Universe>, faults: &[Fault]) {
 async fn watch_for_errors(universe: Arc<Universe>) {
     let (mut term, mut membership) = (0, None);
     loop {
-        scheduler::world_ms(20).await;
+        // A site's runs last minutes.
+        scheduler::world_ms(if universe.site.is_some() { 500 } else { 20 }).await;
         if let Some(error) = trace::errors().into_iter().next() {
             universe.with(|s| s.check(Err(format!("ERROR was logged: {error}"))));
         }

@@ -12,6 +12,20 @@ pub use table::ALL;
 pub enum Planted {
     #[default]
     Nothing,
+    /// The quick probes of a frozen machine mark its servers down.
+    ProbesCountAsChecks,
+    /// Only failed checks start a warm-up.
+    RestartUnreported,
+    /// A warming server takes no client, even if no other is left.
+    NoLastResort,
+    /// A client leaves its server as soon as one port closes.
+    DivertsForOnePort,
+    /// A client that moves keeps its sessions to its old server.
+    MoveKeepsSessions,
+    /// A short step of the wall clock expires the sticky sessions.
+    ExpiresByWallClock,
+    /// A node that boots in maintenance alerts its lack of quorum at once.
+    PagesInMaintenance,
     /// A restarted voter does not wait out its earlier lease grant.
     NoWaitAfterRestart,
     /// The lease lasts 450 ms, but its grant only 300.

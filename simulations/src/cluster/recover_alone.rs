@@ -107,6 +107,7 @@ async fn write(
     let (whole, listen) = (universe.clone(), universe.listen_of(node).to_string());
     let written = scheduler::spawn_on(node, async move {
         let world = Arc::new(NodeWorld {
+            expiry_clock: Default::default(),
             me: node,
             id,
             universe: whole.clone(),

@@ -42,7 +42,7 @@ struct NodeTasks {
     paused: bool,
     still: Option<Stall>,
     /// The lag of its wall clock, in milliseconds.
-    wall_behind: u64,
+    wall_behind: i64,
     wakers: Vec<Waker>,
     tasks: Vec<AbortHandle>,
     draws: u64,
@@ -193,12 +193,18 @@ pub fn end_stall(node: usize) {
     wakers.into_iter().for_each(Waker::wake);
 }
 
+/// Restarts a node's boot-time clock. None of its tasks may be running.
+pub fn set_uptime(node: usize, uptime: Duration) {
+    let now = world_now();
+    with(|s| (s.nodes[node].lost, s.nodes[node].offset) = (now, uptime.as_nanos() as u64));
+}
+
 /// Sets the lag of a node's wall clock, in milliseconds.
-pub fn set_wall_back(node: usize, by: u64) {
+pub fn set_wall_back(node: usize, by: i64) {
     with(|s| s.nodes[node].wall_behind = by);
 }
 
-pub fn wall_behind(node: usize) -> u64 {
+pub fn wall_behind(node: usize) -> i64 {
     with(|s| s.nodes[node].wall_behind)
 }
 

@@ -89,13 +89,13 @@ impl SelfCheck for Open {
     }
 }
 
-struct Carried {
+pub(super) struct Carried {
     open: Arc<Open>,
     server: ServerId,
 }
 
 impl Carried {
-    fn begin(open: Arc<Open>, server: ServerId) -> Self {
+    pub(super) fn begin(open: Arc<Open>, server: ServerId) -> Self {
         *open.counts().entry(server).or_default() += 1;
         Carried { open, server }
     }

@@ -15,6 +15,7 @@ pub struct State {
     pub network: Network,
     pub segment: Segment,
     pub direct: Model,
+    pub site: super::site::Model,
     /// A copy or a recovery has begun a second log, so the invariants of one log do not apply.
     pub has_forked: bool,
     pub timers: TimerFiles,

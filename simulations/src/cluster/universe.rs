@@ -20,6 +20,7 @@ use super::tracked;
 use super::upgrade;
 use ha_core::base::hash::mix;
 use ha_core::base::id::{NodeId, ServerId};
+use ha_core::model::Timing;
 use ha_core::model::{AdminState, Role};
 use ha_core::state::placement;
 use ha_node::consensus::Consensus;
@@ -43,6 +44,8 @@ pub struct Universe {
     pub theme: Theme,
     /// Set in the theme `survivors`.
     pub survivors: Option<survivors::Setup>,
+    /// Set in the theme `site`.
+    pub site: Option<Arc<super::site::Setup>>,
     /// The failover timeout.
     pub failover_timeout: Duration,
     /// The `maxconn` of each server, or 0 for unlimited.
@@ -84,6 +87,7 @@ impl Universe {
             direct: Model::new(Variant::of(run.seed), run.nodes + 2),
             nodes: (0..=run.nodes + 1).map(node).collect(),
             timers: Default::default(),
+            site: Default::default(),
             has_forked: run.theme.copies_machines(),
             invariants: Invariants::default(),
             counts: Counts::default(),
@@ -100,6 +104,7 @@ impl Universe {
             planted,
             theme,
             survivors: (theme == Theme::Survivors).then(|| survivors::Setup::of(run)),
+            site: (theme == Theme::Site).then(|| Arc::new(super::site::Setup::of(run))),
             failover_timeout: Duration::from_millis(run.failover_timeout),
             slots_each: match run.theme {
                 Theme::Crowded => 2 + (mix(run.seed ^ 0x736c_6f74) % 3) as u32,
@@ -120,6 +125,11 @@ impl Universe {
         (self.failover_timeout.as_millis() as u64).saturating_sub(super::FAILOVER_TIMEOUT)
     }
 
+    /// The timing with which the cluster is created.
+    pub fn initial_timing(&self) -> Timing {
+        self.site.as_ref().map_or(Timing::Lan, |site| site.timing)
+    }
+
     pub fn calm_down(&self) {
         self.calm.store(true, Ordering::Relaxed);
     }
@@ -132,7 +142,7 @@ impl Universe {
     pub fn usual_loss(&self) -> u64 {
         if matches!(
             self.theme,
-            Theme::Quiet | Theme::Draining | Theme::Timing | Theme::Survivors
+            Theme::Quiet | Theme::Draining | Theme::Timing | Theme::Survivors | Theme::Site
         ) || self.theme.copies_machines()
         {
             0

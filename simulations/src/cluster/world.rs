@@ -9,6 +9,7 @@ use super::segment::VipControl;
 use super::survivors::wire;
 use super::tamper;
 use super::universe::{EPOCH_MS, Universe};
+use ha_core::base::expiry_clock::ExpiryClock;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::history::{HistoryReply, HistoryRequest};
@@ -33,6 +34,7 @@ pub struct NodeWorld {
     pub universe: Arc<Universe>,
     pub disk: Disk,
     pub vip_control: Arc<VipControl>,
+    pub expiry_clock: ExpiryClock,
 }
 
 pub fn node_now() -> Instant {
@@ -42,7 +44,7 @@ pub fn node_now() -> Instant {
 /// A node's wall clock. Clocks are slightly skewed, as with NTP, unless one was set back.
 pub fn wall_of(node: usize) -> Timestamp {
     let right = EPOCH_MS + scheduler::world_now() / 1_000_000 + 7 * node as u64;
-    Timestamp(right - scheduler::wall_behind(node))
+    Timestamp(right.saturating_add_signed(-scheduler::wall_behind(node)))
 }
 
 impl NodeWorld {
@@ -71,6 +73,13 @@ impl Clock for NodeWorld {
             0
         };
         Timestamp(wall_of(self.me).0 + wrong)
+    }
+
+    fn expiry_time(&self) -> Timestamp {
+        match self.universe.planted {
+            Planted::ExpiresByWallClock => self.wall(),
+            _ => self.expiry_clock.read(self.now(), self.wall()),
+        }
     }
 
     fn sleep(&self, duration: Duration) -> Boxed<()> {
@@ -138,8 +147,18 @@ impl Peers for NodeWorld {
 }
 
 impl Prober for NodeWorld {
+    fn listeners(&self) -> Boxed<Option<Vec<std::net::SocketAddr>>> {
+        Box::pin(std::future::ready(super::site::listeners(
+            &self.universe,
+            self.me,
+        )))
+    }
+
     fn probe(&self, probe: Probe) -> Boxed<CheckResult> {
         let (universe, me) = (self.universe.clone(), self.me);
+        if let Some(setup) = universe.site.clone() {
+            return Box::pin(super::site::probe(universe, setup, me, probe));
+        }
         let within = scheduler::in_world(probe.within);
         Box::pin(async move {
             let Some(target) = universe.node_with(probe.address) else {

@@ -199,7 +199,7 @@ fn server_failure_fails_no_connection_and_recovery_restores_traffic() {
     run.served_again();
     run.cluster.kill_server(node);
     let gap = run.noticed_since(before);
-    // The server's agent reports the closed port, so the client is diverted without a turn-around.
+    // The server's agent reports the closed port, so the client is rebound without a turn-around.
     // It is never refused, but an open request may fail.
     ha_tests::assert_timing!(
         Latency,

@@ -14,11 +14,11 @@ const PORT: u16 = 5022;
 const UNUSED: u16 = 5012;
 
 /// Returns the cluster and the device's server. No check or timeout can help the device in time.
-fn start() -> (Cluster, u8) {
+fn start(settings: &str) -> (Cluster, u8) {
     let mut plan = Plan::beside_others();
     plan.ports = vec![PORT];
     plan.config.backends[0].settings = format!(
-        "persistence = {{}}\nconnect_timeout = \"2m\"\ncheck = {{ tcp = {PORT}, inter = \"1s\", fall = 100 }}\n"
+        "persistence = {{}}\nconnect_timeout = \"2m\"\ncheck = {{ tcp = {PORT}, inter = \"1s\", fall = 100 }}\n{settings}\n"
     );
     let cluster = Cluster::start(plan);
     let home = served_by(&cluster, SOON).expect("a server");
@@ -26,18 +26,23 @@ fn start() -> (Cluster, u8) {
 }
 
 #[test]
-fn a_device_is_diverted_while_its_application_restarts() {
+fn a_device_is_rebound_when_its_application_restarts() {
     require_root!();
-    let (mut cluster, home) = start();
-    for owner in [home, cluster.other_than(home)] {
-        cluster.make_owner(owner, SOON);
+    let (mut cluster, mut home) = start("");
+    for is_on_owner in [true, false] {
         for is_silent in [true, false] {
+            let owner = match is_on_owner {
+                true => home,
+                false => cluster.other_than(home),
+            };
+            cluster.make_owner(owner, SOON);
             set_silent(cluster.machine(home), PORT, is_silent);
             cluster.kill_server(home);
             let other = served_by(&cluster, SOON).expect("another server");
             assert_eq!(served_by(&cluster, SOON), Ok(other));
             cluster.start_server(home);
-            assert_eq!(served_by(&cluster, SOON), Ok(home));
+            assert_eq!(served_by(&cluster, SOON), Ok(other));
+            home = other;
         }
     }
 }
@@ -45,7 +50,7 @@ fn a_device_is_diverted_while_its_application_restarts() {
 #[test]
 fn a_port_that_is_unused_or_behind_nat_moves_no_device() {
     require_root!();
-    let (cluster, home) = start();
+    let (cluster, home) = start("");
     cluster.make_owner(cluster.other_than(home), SOON);
     let open = || {
         Session::open(
@@ -71,4 +76,27 @@ fn a_port_that_is_unused_or_behind_nat_moves_no_device() {
         let session = session.join().expect("no panic").expect("a session");
         assert_eq!(session.server, format!("server-{home}"));
     });
+}
+
+#[test]
+fn a_quick_restart_starts_a_warm_up_in_which_the_last_servers_serve() {
+    require_root!();
+    let (mut cluster, home) = start("default_server = { warmup = \"30s\" }");
+    let restart = |cluster: &mut Cluster, node| {
+        cluster.kill_server(node);
+        std::thread::sleep(Duration::from_millis(1500));
+        cluster.start_server(node);
+    };
+    restart(&mut cluster, home);
+    cluster.wait_for_server(&format!("server-{home}"), "DOWN (warmup)");
+    let other = served_by(&cluster, SOON).expect("a warm server");
+    assert_ne!(other, home);
+
+    for node in (1..=3).filter(|node| *node != home) {
+        restart(&mut cluster, node);
+    }
+    cluster.wait_for_server(&format!("server-{other}"), "UP (warmup)");
+    assert_eq!(served_by(&cluster, SOON), Ok(other));
+    let check = cluster.cli_at(home, &["status", "--check"], SOON);
+    assert_eq!(check.code, Some(1), "{}", check.text());
 }

@@ -1,6 +1,7 @@
 //! Sessions to a server on a follower, when that node loses power or its agent freezes.
 
 use std::io::ErrorKind;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use ha_tests::client::Session;
@@ -11,18 +12,25 @@ use ha_tests::system::System;
 use ha_tests::wait;
 
 /// One second, plus a margin for the harness and a busy machine.
-const RESET_WITHIN: Duration = Duration::from_millis(1500);
+const AT_ONCE: Duration = Duration::from_millis(1500);
+/// The interval and the timeout of a check.
+const INTER: Duration = Duration::from_secs(1);
+const FALL: u32 = 3;
+/// More failed checks than fit into a test.
+const NEVER_DOWN: u32 = 100;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval between a client's messages.
 const PACE: Duration = Duration::from_millis(5);
 /// Ten failover timeouts. A node is suspect after two.
 const LOOKED_AT_FOR: Duration = Duration::from_secs(3);
 
-/// A check every 5 s, of servers on the followers only.
-fn cluster() -> Cluster {
+/// The servers are on the followers only.
+fn cluster(fall: u32) -> Cluster {
     let mut config = Config::print(&[2, 3]);
-    let backend = &mut config.backends[0];
-    backend.settings = backend.settings.replace("inter = \"1s\"", "inter = \"5s\"");
-    assert!(backend.settings.contains("inter = \"5s\""));
+    config.backends[0].settings = format!(
+        "persistence = {{}}\non_down = \"purge\"\nconnect_timeout = \"{CONNECT_TIMEOUT:?}\"\n\
+         check = {{ tcp = 5022, inter = \"{INTER:?}\", fall = {fall}, rise = 2 }}\n"
+    );
     let cluster = Cluster::start(Plan {
         config,
         ..Plan::default()
@@ -41,34 +49,78 @@ fn node_of(server: &str) -> u8 {
     number.unwrap_or_else(|| panic!("{server} is not server-N"))
 }
 
-/// Checks alone would take 10 s, but the node's silence is noticed after 0.3 s.
-#[test]
-fn a_followers_power_loss_resets_its_sessions_within_a_second() {
-    require_root!();
-    let mut cluster = cluster();
-    let mut kept = session(&cluster);
-    let server = kept.server.clone();
-    let asking = std::thread::spawn(move || {
+/// Uses the session until it is reset, and returns the time of the reset.
+fn await_reset(mut kept: Session) -> JoinHandle<Instant> {
+    std::thread::spawn(move || {
         loop {
             if let Err(error) = kept.ping() {
-                return (error, Instant::now());
+                assert_eq!(error.kind(), ErrorKind::ConnectionReset, "{error}");
+                return Instant::now();
             }
             std::thread::sleep(PACE);
         }
+    })
+}
+
+/// The node's silence is noticed after 0.3 s, but only the checks mark its server DOWN.
+#[test]
+fn a_followers_power_loss_resets_its_sessions_when_the_checks_fail() {
+    require_root!();
+    let mut cluster = cluster(FALL);
+    let kept = session(&cluster);
+    let server = kept.server.clone();
+    let reset = await_reset(kept);
+    let at = cluster.kill_machine(node_of(&server));
+    let took = reset.join().expect("a reset").saturating_duration_since(at);
+    println!("the session to {server} was reset after {took:?}");
+    assert!(took >= INTER * (FALL - 1), "{took:?}");
+    ha_tests::assert_timing!(Latency, took <= INTER * 2 * FALL + AT_ONCE, "{took:?}");
+    cluster.wait_for_server(&server, "DOWN");
+    assert_ne!(session(&cluster).server, server);
+}
+
+#[test]
+fn a_client_without_a_session_leaves_a_dead_follower_within_a_second() {
+    require_root!();
+    let mut cluster = cluster(NEVER_DOWN);
+    let server = session(&cluster).server;
+    wait::until("the session to end", SOON, || {
+        let open = cluster.cli_json(&["status"])?["sessions"].clone();
+        (open == 0).then_some(()).ok_or(open.to_string())
     });
     let at = cluster.kill_machine(node_of(&server));
-    let (error, ended) = asking.join().expect("no panic");
-    let took = ended.saturating_duration_since(at);
-    println!("the session to {server} ended after {took:?}: {error}");
-    assert_eq!(error.kind(), ErrorKind::ConnectionReset, "{error}");
-    ha_tests::assert_timing!(Latency, took <= RESET_WITHIN, "{took:?}");
+    let other = session(&cluster).server;
+    let took = at.elapsed();
+    assert_ne!(other, server);
+    ha_tests::assert_timing!(Latency, took <= AT_ONCE, "{took:?}");
+    cluster.wait_for_server(&server, "UP");
+    cluster.restore(node_of(&server));
+    assert_eq!(session(&cluster).server, other, "the client is rebound");
+}
+
+#[test]
+fn a_client_with_a_session_leaves_a_dead_follower_after_one_connect_timeout() {
+    require_root!();
+    let mut cluster = cluster(NEVER_DOWN);
+    let kept = session(&cluster);
+    let server = kept.server.clone();
+    let reset = await_reset(kept);
+    cluster.kill_machine(node_of(&server));
+    let began = Instant::now();
     assert_ne!(session(&cluster).server, server);
+    let moved = Instant::now();
+    for at in [moved, reset.join().expect("a reset")] {
+        let took = at.saturating_duration_since(began);
+        assert!(took >= CONNECT_TIMEOUT, "{took:?}");
+        ha_tests::assert_timing!(Latency, took <= CONNECT_TIMEOUT + AT_ONCE, "{took:?}");
+    }
+    cluster.wait_for_server(&server, "UP");
 }
 
 #[test]
 fn a_client_keeps_its_server_while_that_agent_is_suspended() {
     require_root!();
-    let cluster = cluster();
+    let cluster = cluster(FALL);
     let mut kept = session(&cluster);
     let server = kept.server.clone();
     let node = node_of(&server);

@@ -154,6 +154,7 @@ fn three_nodes_upgrade_roll_back_and_upgrade_under_traffic() {
         let pending = json(&upgrade.run.cluster, &["status"])["upgrade"].clone();
         (pending == "").then_some(()).ok_or(pending.to_string())
     });
+    assert_eq!(active_version(&upgrade.run.cluster), activation::NEWEST);
     upgrade.write();
     upgrade.verify();
     // Release 0.2.0 rates every move as a failover.

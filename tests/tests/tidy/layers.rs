@@ -45,7 +45,7 @@ const ALLOWED: &str = "
     agent/selftest: ha-check ha-core ha-native ha-os ha-packet ha-segment ha-setup socket2 tokio
     import: ha-config ha-core
     cli: ha-config ha-core ha-edit ha-import ha-os ha-profile ha-proto ha-tools ha-trust ha-version hyper tokio tonic
-    simulations: ha-core ha-node ha-record openraft openraft-rt openraft-rt-tokio tokio";
+    simulations: ha-config ha-core ha-node ha-profile ha-record openraft openraft-rt openraft-rt-tokio tokio";
 
 /// Libraries that perform I/O.
 const WATCHED: &str = "hyper libc netlink-sys openraft openraft-rt openraft-rt-tokio rustls sled socket2 tokio tonic ureq";

@@ -65,7 +65,7 @@ async fn change_pin(
 
 /// Counts the clients that a sticky session would still send to one of these servers.
 pub(super) fn clients_of(cx: &Context, servers: impl Iterator<Item = ServerId>) -> u64 {
-    let (applied, now) = (cx.consensus.read(), cx.env.clock.wall());
+    let (applied, now) = (cx.consensus.read(), cx.env.clock.expiry_time());
     let routes = Routes::from_facts(&applied.facts, &Overlay::default());
     // A session that another backend of the table created leads to the same host.
     let hosts: BTreeSet<(&str, IpAddr)> = servers
@@ -125,7 +125,7 @@ pub(crate) async fn tables(
 ) -> Result<pb::TablesReply, RequestError> {
     let may_be_old = cx.staleness().await?;
     let applied = cx.consensus.read();
-    let (facts, now) = (&applied.facts, cx.env.clock.wall());
+    let (facts, now) = (&applied.facts, cx.env.clock.expiry_time());
     let config = &facts.config;
     let backends = config.backends.iter();
     let configured = backends.filter_map(|b| b.persistence.as_ref());
@@ -166,8 +166,16 @@ pub(super) async fn whereis(
     let may_be_old = cx.staleness().await?;
     let client = client_address(&r.client)?;
     let applied = cx.consensus.read();
-    let now = cx.env.clock.wall();
-    let routes = Routes::from_facts(&applied.facts, &cx.survivor_overlay().await);
+    let now = cx.env.clock.expiry_time();
+    let overlay = Overlay {
+        early: cx
+            .driver
+            .ask(|c| c.overlay().early)
+            .await
+            .unwrap_or_default(),
+        ..cx.survivor_overlay().await
+    };
+    let routes = Routes::from_facts(&applied.facts, &overlay);
     let keys: Vec<IpAddr> = routes
         .backends
         .iter()

@@ -7,7 +7,7 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::history::HistoryRequest;
 use ha_core::control::quorum_advice::Survey;
-use ha_node::environment::CallTarget;
+use ha_node::environment::{CallError, CallTarget};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Duration;
@@ -47,9 +47,16 @@ impl Context {
             let target = CallTarget { node, at };
             let peers = &self.env.peers;
             let reply = peers.history(target, HistoryRequest::Query, ANSWER_WITHIN);
-            async move { Some((node, reply.await.ok()?.map(|reply| reply.history))) }
+            async move { (node, reply.await) }
         });
-        let mut running: BTreeMap<_, _> = join_all(answers).await.into_iter().flatten().collect();
+        let (mut running, mut out_of_date) = (BTreeMap::new(), BTreeSet::new());
+        for (node, answer) in join_all(answers).await {
+            match answer {
+                Ok(reply) => drop(running.insert(node, reply.map(|reply| reply.history))),
+                Err(CallError::OutOfDate(_)) => drop(out_of_date.insert(node)),
+                Err(_) => {}
+            }
+        }
         let own = self
             .consensus
             .answer_history(me, HistoryRequest::Query)
@@ -57,6 +64,7 @@ impl Context {
         running.insert(me, own.ok().map(|reply| reply.history));
         let survey = Survey {
             running,
+            out_of_date,
             fenced: self.fenced_members(),
         };
         *last = Some((self.env.clock.now(), survey.clone()));

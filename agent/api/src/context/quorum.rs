@@ -54,6 +54,10 @@ pub(crate) struct VoterContact {
 }
 
 impl VoterContact {
+    pub(crate) fn is_within(&self, now: Instant, period: Duration) -> bool {
+        now.saturating_since(self.last) < period
+    }
+
     fn of(now: Instant, c: &Controller) -> VoterContact {
         let serves_since = c.serving_without_quorum();
         let heard = || c.heard_survivor(now).filter(|_| c.holding().is_none());

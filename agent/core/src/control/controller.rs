@@ -48,6 +48,7 @@ use crate::control::lease::LeaseRefusal;
 pub use crate::control::vip_check::{NEVER_OWNS_VIP, ObstacleKind};
 use crate::routing::view::Routes;
 use crate::state::Facts;
+use crate::state::overlay::{EarlyService, Overlay};
 pub use action::{Action, DropReason};
 use context::context_of;
 pub use event::{CheckPurpose, Event, NodeReport, RaftRole, RaftStatus, Stalls};
@@ -71,7 +72,7 @@ use owner::ownership::Ownership;
 pub use owner::successor::TakeoverRefusal;
 use owner::vip_watch::VipWatch;
 pub use settings::{ACTIVATE_AFTER, ControllerSettings, LOG_STALL_MAX, STEADY_FOR, VOTERS_MAX};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use survival::Survival;
@@ -96,6 +97,8 @@ pub struct Controller {
     suspects: BTreeSet<ServerId>,
     /// The earliest time to update `suspects` while the same nodes are unreachable.
     next_suspects: Instant,
+    /// The warming servers that have clients in the last published routes.
+    early: BTreeMap<ServerId, EarlyService>,
     campaign: Campaign,
     planned: PlanScheduler,
     upgrade: Upgrade,
@@ -120,6 +123,7 @@ impl Controller {
             suspicion: Suspicion::default(),
             suspects: BTreeSet::new(),
             next_suspects: now,
+            early: BTreeMap::new(),
             campaign: Campaign::default(),
             planned: PlanScheduler::default(),
             upgrade: Upgrade::default(),
@@ -355,6 +359,16 @@ impl Controller {
     /// Sets whether this node's log is [confirmed](crate::control::history::Confirmation).
     pub const fn confirm_log(&mut self, is_confirmed: bool) {
         self.survival.confirm_log(is_confirmed);
+    }
+
+    /// The overlay for the next routes. Warming servers that it gives clients to keep them.
+    pub fn next_overlay(&mut self) -> Overlay {
+        let overlay = self.overlay();
+        self.early = health::last_resort::update(&self.inputs.facts, overlay.clone());
+        Overlay {
+            early: self.early.clone(),
+            ..overlay
+        }
     }
 
     /// Records the routes that apply from `now`.

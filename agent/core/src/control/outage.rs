@@ -381,6 +381,9 @@ impl Observation<'_> {
     fn servers(&self) -> impl Iterator<Item = Condition> {
         placement::all(self.facts).filter_map(|place| {
             let state = server_status::of(self.facts, self.overlay, &place);
+            if state.cause == StateCause::LastResort {
+                return Some(serves_early(&place.name()));
+            }
             if state.up || state.admin == AdminState::Maintenance {
                 return None;
             }
@@ -421,6 +424,13 @@ impl Observation<'_> {
             text,
         ))
     }
+}
+
+fn serves_early(server: &str) -> Condition {
+    let text = format!(
+        "server {server} has clients before its warm-up has ended, because no other server was usable: they may fail until its application is ready"
+    );
+    Condition::new(ConditionKind::ServerDown, server, Severity::Warning, text)
 }
 
 const fn warning_unless(is_planned: bool) -> Severity {

@@ -16,6 +16,8 @@ pub struct Survey {
     pub running: BTreeMap<NodeId, Option<History>>,
     /// The nodes that report that they are fenced. Starting them does not help.
     pub fenced: BTreeSet<NodeId>,
+    /// The nodes with which TLS fails, because one side finds a certificate expired or not yet valid.
+    pub out_of_date: BTreeSet<NodeId>,
 }
 
 impl Survey {
@@ -74,6 +76,10 @@ pub fn advise(
                 names(&blocking)
             );
         }
+        _ if !survey.out_of_date.is_disjoint(&stopped) => format!(
+            "{this} reaches {}, but a certificate seems expired or not yet valid. Correct the clock of the machine that has the wrong date; if all clocks are right, see `ha-agent rejoin --help`",
+            names(&survey.out_of_date)
+        ),
         (1, 0) if voters.contains(&me) => {
             format!("{this} is the only voter and is not ready. Check its agent's log")
         }
@@ -205,12 +211,22 @@ mod tests {
             let survey = Survey {
                 running: answers.split(' ').map(answer).collect(),
                 fenced: nodes(fenced),
+                ..Survey::default()
             };
             let advice = advise(node(me), &Vec::new(), &survey, name) + "$";
             for part in parts {
                 assert!(advice.contains(part), "{answers}: {advice}");
             }
         }
+        let survey = Survey {
+            out_of_date: nodes("1"),
+            ..Survey::default()
+        };
+        let advice = advise(node(2), &vec![nodes("123")], &survey, name);
+        assert!(
+            advice.contains("n2 reaches n1") && advice.contains("clock"),
+            "{advice}"
+        );
         let unasked = advise(node(2), &vec![nodes("1")], &Survey::default(), name);
         assert!(unasked.contains("Start n1 or"), "{unasked}");
     }

@@ -13,6 +13,7 @@ const DAY: u64 = 86_400;
 pub const AUTHORITY_LIFETIME: Duration = Duration::from_secs(3650 * DAY);
 pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * DAY);
 const RENEW_BEFORE: Duration = Duration::from_secs(60 * DAY);
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3600);
 const WARN_BEFORE: Duration = Duration::from_secs(30 * DAY);
 
 /// The addresses of the virtual IPs and the nodes.
@@ -53,7 +54,12 @@ pub fn needs_certificate(facts: &Facts, web: &WebUiState, now: Timestamp) -> boo
         return false;
     };
     let (wanted, _) = certifiable(facts, authority);
-    now + RENEW_BEFORE >= web.certificate.expires
+    // A certificate from a clock that was ahead is not valid yet. If the CA seems to start in the
+    // future too, this clock is behind, and a new certificate would not help.
+    let starts_later = web.certificate.expires > now + CERTIFICATE_LIFETIME + CLOCK_SKEW_MAX
+        && authority.expires <= now + AUTHORITY_LIFETIME;
+    starts_later
+        || now + RENEW_BEFORE >= web.certificate.expires
         || wanted
             .iter()
             .any(|a| !web.certificate.addresses.contains(a))

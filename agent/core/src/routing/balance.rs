@@ -11,6 +11,7 @@ pub use member::{GroupClient, member};
 pub use ramp::slots;
 
 use crate::base::hash::mix;
+use crate::base::id::ServerId;
 use crate::base::time::Timestamp;
 use crate::model::{Balance, HashKey};
 use crate::routing::view::{BackendView, ClientKind, ServerView};
@@ -42,6 +43,10 @@ pub trait Loads {
     /// see [`slots`].
     fn limit(&self, server: &ServerView) -> u32 {
         server.maxconn
+    }
+    /// Whether the client has a TCP session to the server that it has not closed. It may be slow.
+    fn has_session(&self, _client: IpAddr, _: ServerId) -> bool {
+        false
     }
     /// A uniformly distributed random number.
     fn random(&mut self) -> u64;

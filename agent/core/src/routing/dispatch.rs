@@ -11,7 +11,7 @@
 //!
 //! A new client is bound before it connects, so that its concurrent sessions agree. An existing
 //! binding moves only after the connect, so that a port on which no server listens moves nobody.
-//! `retry` decides what follows a failed connect.
+//! `retry` decides what follows a failed connect, and `departure` when a silent server is left.
 //!
 //! A UDP connect proves nothing. A closed port shows only after the first datagram, and the caller
 //! then reports [`StepResult::ConnectFailed`]. Such a flow is redispatched immediately, because
@@ -21,6 +21,7 @@
 //! [`Dispatch`] performs no I/O. The proxy and the simulation both execute each [`Step`] and pass
 //! back a [`StepResult`]. [`crate::routing::balance`] chooses the server.
 
+mod departure;
 mod retry;
 mod step;
 
@@ -69,13 +70,17 @@ pub struct Dispatch {
     /// diverted and the binding is unchanged.
     diverted: bool,
     /// The sticky server that this session could not use, although the binding stays: local ports
-    /// ran out, its UDP port is closed, or its application is not listening.
+    /// ran out, or its UDP port is closed.
     set_aside: Option<ServerId>,
     diversion: retry::Diversion,
     /// The binding moves to the current server if the connect succeeds.
     moves: bool,
     /// The session is connected to the server of its slot.
     is_connected: bool,
+    /// The server to which the client's binding led at the last choice.
+    followed: Option<ServerId>,
+    has_noticed_silence: bool,
+    abandoned: Vec<ServerId>,
 }
 
 /// The result that the session waits for. Servers are indexes into the route's backend.
@@ -117,6 +122,9 @@ impl Dispatch {
             diversion: retry::Diversion::Untried,
             moves: false,
             is_connected: false,
+            followed: None,
+            has_noticed_silence: false,
+            abandoned: Vec::new(),
         }
     }
 
@@ -145,13 +153,19 @@ impl Dispatch {
                 self.full.extend(self.server(i).map(|s| s.id));
                 self.choose(ctx)
             }
-            (Phase::Queued(_) | Phase::QueuedForAny | Phase::Connecting(_), H::ServerChanged) => {
+            (Phase::QueuedForAny, H::ServerChanged) => self.choose(ctx),
+            (Phase::Queued(i) | Phase::Connecting(i), H::ServerChanged) => {
+                let current = self.server(i).and_then(|s| ctx.view.routes.server(s.id));
+                self.has_noticed_silence |= current.is_some_and(|(_, s)| s.silent);
                 self.choose(ctx)
             }
             (Phase::Queued(_) | Phase::QueuedForAny, H::QueueTimeout) => {
                 Step::GiveUp(CloseReason::QueueTimeout)
             }
             (Phase::Connecting(i), H::Connected) if self.moves => self.move_binding(i, ctx),
+            (Phase::Connecting(_), H::Connected) if self.has_left(self.slot, ctx) => {
+                self.choose(ctx)
+            }
             (Phase::Connecting(i), H::Connected) => self.connected(i),
             (
                 Phase::Connecting(i) | Phase::Unproven(i),
@@ -222,8 +236,18 @@ impl Dispatch {
     fn choose(&mut self, ctx: &mut DispatchContext<'_>) -> Step {
         let routes = &ctx.view.routes;
         let frontend = routes.frontend_at(self.protocol, self.local);
-        let own = self.sticky_server(ctx.view, ctx.now);
-        let again = self.again.take();
+        let mut own = self.sticky_server(ctx.view, ctx.now);
+        let mut suspect = None;
+        if let Some(server) = own.filter(|server| server.suspect) {
+            suspect = self.try_or_leave_suspect(server, ctx);
+            own = self.sticky_server(ctx.view, ctx.now);
+        }
+        let again = self
+            .again
+            .take()
+            .filter(|id| !self.has_left(Some(*id), ctx))
+            .or(suspect);
+        self.followed = None;
         let backend = frontend.and_then(|f| self.backend_for(f, own, again, ctx));
         let Some((frontend, backend)) = frontend.zip(backend) else {
             return Step::GiveUp(CloseReason::NoFrontend);
@@ -236,9 +260,7 @@ impl Dispatch {
             let there = backend.servers.iter().position(same);
             there.filter(|i| pinned.is_none_or(|p| p == backend.bound_as(*i)))
         });
-        let is_away = own.is_some_and(|own| {
-            self.diversion.is_from(own.id) || backend.servers.iter().all(|s| s.id != own.id)
-        });
+        let is_away = own.is_some_and(|own| backend.servers.iter().all(|s| s.id != own.id));
         let picked = again.map_or_else(|| self.pick(&backend, is_away, ctx), Pick::Sticky);
         self.balanced = !matches!(picked, Pick::Sticky(_));
         let i = match picked {
@@ -256,6 +278,7 @@ impl Dispatch {
         }
         let is_own = own.is_some_and(|own| own.id == backend.servers[i].id);
         self.diverted = own.is_some() && !is_own;
+        self.followed = own.filter(|_| is_own).map(|own| own.id);
         self.balanced &= !is_own;
         self.belongs = is_own || (backend.balance.is_by_hash() && own.is_none());
         self.go_to(i, is_own, ctx)
@@ -309,7 +332,10 @@ impl Dispatch {
             server.accepts(kind) && self.pin(ctx.view, backend).is_none()
         });
         match self.sticky_server(ctx.view, ctx.now) {
-            None if takes_client => self.bind(i, 0, ctx.now),
+            None if takes_client => {
+                self.abandon_bound_servers(ctx);
+                self.bind(i, 0, ctx.now)
+            }
             Some(own) if self.slot == Some(own.id) => self.go_to(i, true, ctx),
             _ => self.choose(ctx),
         }
@@ -431,6 +457,13 @@ impl Dispatch {
     }
 
     fn forward(&mut self, i: usize, binding: BindingState) -> Step {
+        // A concurrent binding may have sent the session back.
+        if self
+            .slot
+            .is_some_and(|server| self.abandoned.contains(&server))
+        {
+            self.abandoned.clear();
+        }
         let Some((route, server)) = self.route.as_ref().zip(self.server(i)) else {
             return Step::GiveUp(CloseReason::Internal);
         };
@@ -613,7 +646,7 @@ impl Dispatch {
                     // A backup server that is giving up its sticky clients may still accept new
                     // ones.
                     let takes = s.accepts(ClientKind::Bound) || s.accepts(ClientKind::New);
-                    takes && is_right
+                    takes && is_right && !self.has_fallen_silent(s, view)
                 })
             }
             Queue::Backend { .. } => self.backend_in(view).is_some_and(|b| {
@@ -664,6 +697,7 @@ impl Dispatch {
         match own.filter(|own| !(self.diverted && self.is_avoided(own))) {
             None => self.go_to(i, false, ctx),
             Some(own) if own.id == server => {
+                self.followed = Some(server);
                 (self.belongs, self.balanced, self.diverted) = (true, false, false);
                 self.go_to(i, true, ctx)
             }

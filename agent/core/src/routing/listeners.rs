@@ -4,6 +4,8 @@
 //! port therefore counts as closed only if it had a listener recently.
 
 use crate::base::time::Instant;
+use crate::model::Protocol;
+use crate::state::placement::Placement;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -33,13 +35,51 @@ impl ListenerHistory {
         self.current = listeners;
     }
 
+    pub fn open_ports(&self, address: IpAddr) -> BTreeSet<u16> {
+        ports_of(&self.current, address)
+    }
+
     /// The ports of `address` that have lost their last listener.
     pub fn closed_ports(&self, address: IpAddr) -> BTreeSet<u16> {
-        let port = |listener: &SocketAddr| serves(listener.ip(), address).then(|| listener.port());
-        let open: BTreeSet<u16> = self.current.iter().filter_map(port).collect();
-        let known = self.last_seen.keys().filter_map(port);
+        let open = self.open_ports(address);
+        let known = ports_of(self.last_seen.keys(), address).into_iter();
         known.filter(|port| !open.contains(port)).collect()
     }
+}
+
+/// What a server's agent knows about the port of a slow or refused connect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listening {
+    /// The port is open, or nothing is known.
+    Possibly,
+    /// The port has lost its listener, but another forwarded port of the backend has one.
+    OnOtherPorts,
+    OnNoPort,
+}
+
+impl Listening {
+    /// The state of a server on which one port has closed, given the machine's `open` ports.
+    pub fn after_closing(server: &Placement<'_>, mut open: impl Iterator<Item = u16>) -> Listening {
+        let forwarded = Vec::from_iter(server.listeners());
+        let is_forwarded = |port| {
+            forwarded
+                .iter()
+                .any(|range| range.contains(Protocol::Tcp, port))
+        };
+        match server.server.port.is_none() && open.any(is_forwarded) {
+            true => Listening::OnOtherPorts,
+            false => Listening::OnNoPort,
+        }
+    }
+}
+
+/// The ports on which `listeners` accept connections to `address`.
+pub fn ports_of<'a>(
+    listeners: impl IntoIterator<Item = &'a SocketAddr>,
+    address: IpAddr,
+) -> BTreeSet<u16> {
+    let listeners = listeners.into_iter().filter(|at| serves(at.ip(), address));
+    listeners.map(SocketAddr::port).collect()
 }
 
 /// The IPv6 wildcard may accept IPv4 connections too.

@@ -8,7 +8,7 @@ use crate::model::{
     AdminState, Backend, Balance, BindingMode, Frontend, Group, GroupBalance, OnDown, OnUp,
     Persistence, Pin, Protocol, SendProxy, Source, StickyPolicy,
 };
-use crate::state::overlay::Overlay;
+use crate::state::overlay::{EarlyService, Overlay};
 use crate::state::stick::{StickEntry, StickKey, StickTable};
 use crate::state::{Facts, placement, server_status};
 use std::cell::LazyCell;
@@ -118,6 +118,8 @@ pub struct ServerView {
     pub up: bool,
     /// Its node is unreachable: others are tried first, before any check has failed.
     pub suspect: bool,
+    /// It is suspect and has failed a quick probe, so a sticky client may leave it.
+    pub silent: bool,
     /// Set if its sessions must end now.
     pub cut: Option<CutReason>,
     /// Set if it is the substitute for another server.
@@ -213,7 +215,17 @@ impl Routes {
         let places: BTreeMap<&str, usize> = places.map(|(i, b)| (b.name.as_str(), i)).collect();
         let known: BTreeMap<&str, &Arc<GroupView>> = self.groups().collect();
         let groups = facts.config.groups.iter().map(|g| {
-            let made = GroupView::of(g, overlay, &places);
+            let mut made = GroupView::of(g, overlay, &places);
+            // Its own frontend may need a member's warming servers, while the group has better ones.
+            for member in made
+                .members
+                .iter_mut()
+                .filter(|_| !overlay.early.is_empty())
+            {
+                let mut servers = backends[member.backend].servers.iter();
+                member.held_back |=
+                    servers.any(|s| overlay.early.get(&s.id) == Some(&EarlyService::AllClients));
+            }
             let before = known
                 .get(g.name.as_str())
                 .filter(|before| ****before == made);
@@ -282,6 +294,26 @@ impl Routes {
             now != Some((old.address, old.port))
         });
         standbys.chain(replaced).map(|(_, s)| s.id)
+    }
+
+    /// The servers that were removed, or got another address or port, since `before`.
+    pub fn replaced_servers(&self, before: &Routes) -> BTreeSet<ServerId> {
+        // Unchanged backends share their view, so most calls visit no server.
+        let changed = |routes: &Routes, others: &Routes| {
+            let backends = routes.backends.iter().enumerate();
+            let backends = backends.filter(|(i, b)| {
+                others
+                    .backends
+                    .get(*i)
+                    .is_none_or(|other| !Arc::ptr_eq(b, other))
+            });
+            let servers = backends.flat_map(|(_, b)| &b.servers);
+            BTreeSet::from_iter(servers.map(|s| (s.id, s.address, s.port)))
+        };
+        changed(before, self)
+            .difference(&changed(self, before))
+            .map(|(id, ..)| *id)
+            .collect()
     }
 
     /// Whether a session may no longer use the server that it chose from earlier routes, with this
@@ -513,6 +545,7 @@ fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> BackendView {
                 sticky: status.sticky,
                 up,
                 suspect: overlay.suspects.contains(&id),
+                silent: overlay.silent.contains(&id),
                 cut,
                 substitute: None,
                 reclaimed: false,

@@ -123,7 +123,7 @@ impl Facts {
                 self.check_other_nodes_ready(Some(*node))?;
             }
         }
-        let served_before: Vec<String> = self.backends_served();
+        let served_before = self.backends_served();
         let record = AdminRecord {
             state: order.state,
             sticky: order.sticky,
@@ -293,11 +293,26 @@ impl Facts {
     }
 
     /// Backends with at least one server that accepts new sessions.
-    pub(super) fn backends_served(&self) -> Vec<String> {
-        let agreed = Overlay::default();
+    /// The second list also counts warming servers: neither the last usable server nor the last one
+    /// with clients may go.
+    pub(super) fn backends_served(&self) -> [Vec<String>; 2] {
+        [
+            self.backends_served_under(&Overlay::default()),
+            self.backends_with_clients(),
+        ]
+    }
+
+    /// The backends with a usable server, or with a warming one as their last resort.
+    pub(super) fn backends_with_clients(&self) -> Vec<String> {
+        let mut overlay = Overlay::default();
+        overlay.health = overlay.last_resorts(self).map(|id| (id, true)).collect();
+        self.backends_served_under(&overlay)
+    }
+
+    fn backends_served_under(&self, overlay: &Overlay) -> Vec<String> {
         let mut served: Vec<String> = placement::all(self)
             .filter(|p| {
-                let status = server_status::of(self, &agreed, p);
+                let status = server_status::of(self, overlay, p);
                 status.admin == AdminState::Ready && status.up && status.weight > 0
             })
             .map(|p| p.backend.name.clone())
@@ -308,8 +323,12 @@ impl Facts {
 
     /// Rejects a change that leaves a backend without servers, unless other members of all its
     /// groups can serve its clients.
-    pub(super) fn check_still_served(&self, before: Vec<String>) -> Result<(), Rejection> {
-        let now = self.backends_served();
+    pub(super) fn check_still_served(&self, before: [Vec<String>; 2]) -> Result<(), Rejection> {
+        let mut lists = before.into_iter().zip(self.backends_served());
+        lists.try_for_each(|(before, now)| self.check_none_lost(before, &now))
+    }
+
+    fn check_none_lost(&self, before: Vec<String>, now: &[String]) -> Result<(), Rejection> {
         let spills_over = |b: &String| {
             let config = &self.config;
             let mut groups = config.groups.iter().filter(|g| g.has(b)).peekable();

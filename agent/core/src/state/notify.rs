@@ -116,7 +116,7 @@ impl Facts {
         if before.is_empty() {
             return;
         }
-        let now = self.backends_served();
+        let now = self.backends_with_clients();
         for backend in before.into_iter().filter(|b| !now.contains(b)) {
             self.event(at, EventKind::BackendWentDown { backend }, "");
         }

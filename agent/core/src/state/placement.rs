@@ -87,7 +87,7 @@ impl<'a> Placement<'a> {
     }
 
     /// The listeners of all frontends that use its backend.
-    fn listeners(&self) -> impl Iterator<Item = &'a PortRange> {
+    pub(crate) fn listeners(&self) -> impl Iterator<Item = &'a PortRange> {
         let frontends = self.facts.frontends_of(&self.backend.name).into_iter();
         frontends.flat_map(|f| &f.listeners)
     }
@@ -102,8 +102,9 @@ impl<'a> Placement<'a> {
     /// The quick probe used while its node is unreachable: a connect to the check's port, else to
     /// its own port or a frontend's. `None` if there is no TCP port, as for a UDP-only service.
     pub fn quick_probe(&self, within: Duration) -> Option<Probe> {
-        if self.is_checked() {
-            let kind = self.check()?.kind.connects()?;
+        if self.is_checked()
+            && let Some(kind) = self.check()?.kind.connects()
+        {
             return kind.probe(self.address()?, self.server.port, within);
         }
         let mut listeners = self.listeners().peekable();

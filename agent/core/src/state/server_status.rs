@@ -12,7 +12,7 @@
 use crate::base::id::ServerId;
 use crate::model::check::AgentCheckState;
 use crate::model::{AdminState, ServerName, StickyPolicy};
-use crate::state::overlay::Overlay;
+use crate::state::overlay::{EarlyService, Overlay};
 use crate::state::placement::{self, Placement};
 use crate::state::{AdminRecord, Facts, Weight};
 
@@ -55,6 +55,8 @@ pub enum StateCause {
     /// A user overrode the checks.
     Override,
     Checks,
+    /// The server has clients during its warm-up, because no other was usable.
+    LastResort,
     /// The checks of the tracked server.
     ChecksOf(ServerName),
     /// The agent check, with its reply.
@@ -76,6 +78,8 @@ impl EffectiveState {
         }
         let draining = self.admin == AdminState::Drain || self.share == 0;
         match (&self.cause, self.up, draining) {
+            (StateCause::LastResort, _, false) => "UP (warmup)".to_owned(),
+            (StateCause::LastResort, _, true) => "DRAIN (warmup)".to_owned(),
             (StateCause::Override, false, _) => "DOWN (forced)".to_owned(),
             (StateCause::Override, true, false) => "UP (forced)".to_owned(),
             (StateCause::ChecksOf(other), false, _) => format!("DOWN (via {other})"),
@@ -110,7 +114,15 @@ fn effective_state(
     let order = facts.effective_admin(place.id, place.node_id());
     let nothing = crate::state::ServerOverrides::default();
     let adjusted = facts.adjusted.get(&place.id).unwrap_or(&nothing);
-    let (admin, up, cause) = resolve_state(facts, overlay, place, depth, order.state);
+    let (admin, mut up, mut cause) = resolve_state(facts, overlay, place, depth, order.state);
+    // A tracking server has another backend, which may not need it.
+    let early = overlay
+        .early
+        .get(&place.id)
+        .filter(|_| depth == 0 && !up && admin != AdminState::Maintenance);
+    if early.is_some() {
+        (up, cause) = (true, StateCause::LastResort);
+    }
     let (weight, share) = weighted(
         place,
         adjusted.weight.as_ref().map(|w| w.weight),
@@ -127,7 +139,10 @@ fn effective_state(
         up,
         cause,
         weight,
-        share: of_full(share),
+        share: match early {
+            Some(EarlyService::StickyClients) => 0,
+            _ => of_full(share),
+        },
         maxconn: of_full(adjusted.agent.maxconn.unwrap_or(place.server.maxconn)),
         minconn: of_full(place.server.minconn),
         order,

@@ -164,7 +164,7 @@ impl Facts {
         let mut health = BTreeMap::clone(&self.health);
         let (mut lost, mut first) = (Vec::new(), String::new());
         let goes_down = changes.iter().any(|c| !c.up);
-        let served = goes_down.then(|| self.backends_served());
+        let served = goes_down.then(|| self.backends_with_clients());
         for change in changes {
             let Some((backend, server)) = self.server_name(change.server) else {
                 continue;
@@ -172,10 +172,13 @@ impl Facts {
             let server = format!("{backend}/{server}");
             let before = health.get_mut(&change.server);
             let was_up = before.as_ref().is_none_or(|h| h.up);
-            // No event reported the start of a warm-up after maintenance, so its failure needs one.
+            // No failed check preceded such a warm-up, so its failure needs an event.
             let failed_to_return = self.active_version.0 >= 2
                 && !(change.up || change.warms)
-                && (before.as_ref()).is_some_and(|h| h.why.code == HealthReason::MAINTENANCE);
+                && (before.as_ref()).is_some_and(|h| {
+                    [HealthReason::MAINTENANCE, HealthReason::RESTART]
+                        .contains(&h.why.code.as_str())
+                });
             match before {
                 // The state is unchanged, so keep its time and reason.
                 Some(known) if known.up == change.up && !failed_to_return => {
@@ -192,7 +195,8 @@ impl Facts {
                 }
             }
             // A new server that starts in warm-up has not gone down.
-            if (was_up != change.up && !change.warms) || failed_to_return {
+            let has_restarted = change.why.code == HealthReason::RESTART;
+            if (was_up != change.up && (!change.warms || has_restarted)) || failed_to_return {
                 let why = change.why.plain();
                 let what = if change.up {
                     EventKind::ServerWentUp { server, why }

@@ -122,9 +122,9 @@ impl<R: Runtime> Consensus<R> {
         self.read().stick.with_local(local)
     }
 
-    /// Stores and publishes the bindings of a survivor.
+    /// Stores and publishes bindings that the VIP owner cannot commit.
     pub(crate) fn bind_locally(&self, batch: &[(StickKey, StickEntry)]) {
-        let (applied, now) = (self.read(), self.env.clock.wall());
+        let (applied, now) = (self.read(), self.env.clock.expiry_time());
         let max = applied.facts.config.bindings_max;
         self.backlog
             .update(|data| data.bindings.bind(batch, &applied.stick, max, now));
@@ -135,7 +135,10 @@ impl<R: Runtime> Consensus<R> {
         let stamped: StampedCommand = ha_record::decode(CURRENT, body)?;
         match stamped.command {
             Command::MergeBindings(batch) if batch.len() <= BATCH_MAX => {
-                let (max, now) = (self.facts().config.bindings_max, self.env.clock.wall());
+                let (max, now) = (
+                    self.facts().config.bindings_max,
+                    self.env.clock.expiry_time(),
+                );
                 self.backlog
                     .update(|data| data.bindings.merge(&batch, max, now));
             }
@@ -238,7 +241,7 @@ impl<R: Runtime> Consensus<R> {
                 () = self.backlog.wait_for(|p| p != Progress::Acknowledged) => return,
                 () = clock.sleep(APPLIED_POLLS.0) => {}
             }
-            let (applied, now) = (self.read(), clock.wall());
+            let (applied, now) = (self.read(), clock.expiry_time());
             self.backlog.update(|data| {
                 data.bindings
                     .forget_applied(&applied.stick, &applied.facts, now)
@@ -252,7 +255,7 @@ impl<R: Runtime> Consensus<R> {
         if self.is_recorded(command) {
             return Some(());
         }
-        let stamped = command.clone().stamp(self.env.clock.wall(), "");
+        let stamped = command.clone().stamp(self.env.clock.expiry_time(), "");
         if leader == self.me {
             return self.propose(stamped).await.ok().map(drop);
         }

@@ -141,7 +141,9 @@ impl<R: Runtime> Peer<R> {
             self.versions.forget(self.to.node);
             self.history.on_call_failed(self.to.node);
             match e {
-                CallError::Unreachable(_) => RPCError::Unreachable(Unreachable::new(&e)),
+                CallError::Unreachable(_) | CallError::OutOfDate(_) => {
+                    RPCError::Unreachable(Unreachable::new(&e))
+                }
                 CallError::NoAnswer(_) => RPCError::Network(NetworkError::new(&e)),
             }
         })?;

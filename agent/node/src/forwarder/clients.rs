@@ -51,7 +51,7 @@ async fn poll(
         table: &derived.table,
         routes: &derived.routes,
         stick: &(forwarder.read)().stick,
-        now: clock.wall(),
+        now: clock.expiry_time(),
     };
     for (key, entry) in tracker.decide(seen, polled_at, cx) {
         // A binding that the proxy has just made wins. The next poll judges it.

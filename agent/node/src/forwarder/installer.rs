@@ -96,7 +96,7 @@ impl Installer<'_> {
             Some((_, at)) if clock.now() < at && !self.is_new => return false,
             // The kernel's side keeps the failed batch, and more would make it grow without limit.
             Some(_) => StickyBatch::default(),
-            None => (self.mirror).next_batch(&state.stick, clock.wall(), BATCH_MAX),
+            None => (self.mirror).next_batch(&state.stick, clock.expiry_time(), BATCH_MAX),
         };
         drop(state.stick);
         if self.is_new || self.retry.is_some() || !batch.changes.is_empty() {

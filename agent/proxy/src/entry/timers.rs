@@ -75,6 +75,10 @@ impl IdleTimers {
         Some(end.fin_timeout.load(Relaxed)).filter(|timeout| *timeout > 0)
     }
 
+    pub(crate) fn is_half_closed(&self, towards: Side) -> bool {
+        self.side(towards).half_closed.load(Relaxed)
+    }
+
     /// Starts the idle timer of `side`. Returns the timeout in milliseconds, or 0 for none.
     pub(crate) fn start(&self, side: Side, timeout: Duration, now: u32) -> u32 {
         let timeout = in_ms(timeout);

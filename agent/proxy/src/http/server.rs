@@ -88,7 +88,11 @@ impl ServerConnection {
         let counted = worker.counted_view();
         let view = counted.view();
         let is_superseded = view.routes.is_superseded(self.id, self.chosen);
-        let Some((_, server)) = view.routes.server(self.id).filter(|_| !is_superseded) else {
+        let Some((_, server)) = view
+            .routes
+            .server(self.id)
+            .filter(|(_, s)| !is_superseded && !s.silent)
+        else {
             return false;
         };
         let now = worker.shared().wall_time();

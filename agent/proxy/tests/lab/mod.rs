@@ -109,6 +109,7 @@ pub fn server(id: u32, at: SocketAddr) -> ServerView {
         sticky: StickyPolicy::Honour,
         up: true,
         suspect: false,
+        silent: false,
         cut: None,
         substitute: None,
         reclaimed: false,

@@ -24,6 +24,7 @@ use ha_core::control::vip_check::{ApplicationPhase, VipCheckState};
 use ha_core::control::vip_probe::{
     ClientPath, NativeObservation, ProbeFailure, ProbeFault, VipObservation,
 };
+use ha_core::control::warm_up::Warmth;
 use ha_core::state::trust::Credentials;
 use model::hooks::{hook_report, node_labels};
 use model::incidents::action_report;
@@ -265,6 +266,14 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
         disk: if is_typed { "its disk is full" } else { "" }.to_owned(),
         adapter: if is_typed { "wrong checksums" } else { "" }.to_owned(),
         cannot_write: is_typed,
+        warmth: match samples.at >= RecordVersion(4) {
+            true => [
+                (ServerId(1), Warmth::Restarted),
+                (ServerId(2), Warmth::Warm),
+            ]
+            .into(),
+            false => [].into(),
+        },
         application: match is_typed {
             true => ApplicationPhase::Warming,
             false => ApplicationPhase::Normal,

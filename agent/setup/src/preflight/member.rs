@@ -23,6 +23,8 @@ const ROUNDS: usize = 5;
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(100);
 /// A LAN is faster than this.
 const ROUND_TRIP_LAN: Duration = Duration::from_millis(20);
+/// A certificate is valid from one day before it was issued.
+const CERTIFICATE_SKEW_MAX_MS: u64 = 86_400_000;
 /// The acceptable clock skew in milliseconds. Skew shifts event times and drain deadlines.
 const SKEW_MAX_MS: u64 = 1000;
 
@@ -199,6 +201,11 @@ fn skew(apart: u64) -> CheckOutcome {
     let found = format!("the wall clocks are {apart} ms apart");
     if apart <= SKEW_MAX_MS {
         CheckOutcome::ok(found)
+    } else if apart > CERTIFICATE_SKEW_MAX_MS {
+        CheckOutcome::failed(
+            found,
+            "correct the wrong clock, or the nodes may reject each other's certificates",
+        )
     } else {
         CheckOutcome::warning(found, "synchronise both machines with the same time source")
     }

@@ -47,7 +47,7 @@ fn samples(status: &pb::StatusReply, mut one: impl FnMut(&str, &str, &[(&str, &s
         "quorum_lost",
         "1 if the responding node has no quorum. Its other metrics may then be stale.",
         &[],
-        is(!s.cut_off.is_empty()),
+        is(!s.cut_off.is_empty() && !s.receives_leases),
     );
     one(
         "serving_without_quorum",

@@ -196,6 +196,9 @@ fn haproxy_status(stats: &pb::Stats) -> String {
                 _ => (Up, detail),
             }
         }
+        (Drain, ServerDetail::Warmup) if stats.admin() == AdminMode::Ready => {
+            (Up, ServerDetail::None)
+        }
         (_, Changing(..)) | (Maintenance, Via(_)) | (Down | Drain, Agent) => (mode, detail),
         _ => (mode, ServerDetail::None),
     };

@@ -108,6 +108,10 @@ fn translate(status: &str) -> (State, String) {
             State(Warning, "Failing"),
             "failed a check, but still gets clients",
         ),
+        (Up | Drain, Warmup) => (
+            State(Warning, "Warming up"),
+            "already has clients, because no other server was usable",
+        ),
         (Up, _) => (State(Good, "Up"), ""),
         (Down, Changing(..)) => (State(Warning, "Recovering"), "passes its check again"),
         (Down, Warmup) => (

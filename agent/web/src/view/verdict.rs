@@ -65,6 +65,9 @@ fn headline(status: &StatusReply, service: Service) -> String {
         Service::CutOff | Service::Unknown => {
             "Services are probably down: this node has no quorum".to_owned()
         }
+        Service::Degraded if status.receives_leases => format!(
+            "{owner} owns the virtual IP, but this node cannot ask it for the state of the services"
+        ),
         Service::Degraded if status.is_stale() => format!(
             "Serving without quorum: {owner} owns the virtual IP, but the state of its services is unknown"
         ),

@@ -325,11 +325,14 @@ fn is_name(name: &str) -> bool {
     (1..=63).contains(&name.len()) && name.chars().all(letter) && !name.starts_with('-')
 }
 
-/// Whether the node has rejoined and none of the servers in `up` is down.
+/// Whether the node has rejoined and none of the servers in `up` is down or warming up.
 fn is_back(status: &StatusReply, node: &str, up: &[String]) -> bool {
     let nodes = &status.nodes;
     let down = |s: &ServerStatus| {
-        up.contains(&s.path()) && (s.state().is_down() || s.direct_problem().is_some())
+        up.contains(&s.path())
+            && (s.state().is_down()
+                || s.state().detail == ha_proto::ServerDetail::Warmup
+                || s.direct_problem().is_some())
     };
     nodes
         .iter()

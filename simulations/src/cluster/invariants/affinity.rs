@@ -126,7 +126,7 @@ pub fn on_bind(
     failed: &[ServerId],
 ) -> Result<(), String> {
     let could_be_kept = own.accepts(ClientKind::Bound) && !failed.contains(&own.id);
-    if own.suspect && could_be_kept && own.id != proposed {
+    if own.suspect && !own.silent && could_be_kept && own.id != proposed {
         return Err(format!(
             "suspicion: client {client} is rebound from server {}, which is only suspect, to {}",
             own.id.0, proposed.0
@@ -135,24 +135,18 @@ pub fn on_bind(
     Ok(())
 }
 
-/// A binding moves only to a server that the session has `reached`, and not because the application
-/// on a usable server has `stopped`.
+/// A binding moves only to a server that the session has `reached`.
 pub fn on_move(
     client: usize,
     own: &ServerView,
     proposed: ServerId,
     reached: Option<ServerId>,
-    stopped: Option<ServerId>,
 ) -> Result<(), String> {
-    let fault = if reached != Some(proposed) {
-        "before it has connected"
-    } else if stopped == Some(own.id) && own.accepts(ClientKind::Bound) {
-        "although it was only diverted"
-    } else {
+    if reached == Some(proposed) {
         return Ok(());
-    };
+    }
     Err(format!(
-        "affinity: client {client} is rebound from server {} to {} {fault}",
+        "affinity: client {client} is rebound from server {} to {} before it has connected",
         own.id.0, proposed.0
     ))
 }

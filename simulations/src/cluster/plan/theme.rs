@@ -62,10 +62,12 @@ pub enum Theme {
     Timing,
     /// Nodes and the VIP's segment fail with `on_quorum_loss = "serve"`.
     Survivors,
+    /// Devices print through a shipped profile during a site's routine events.
+    Site,
 }
 
 impl Theme {
-    pub const ALL: [(&'static str, Theme); 29] = [
+    pub const ALL: [(&'static str, Theme); 30] = [
         ("anything", Theme::Anything),
         ("restart-all", Theme::RestartAll),
         ("blinks", Theme::Blinks),
@@ -95,6 +97,7 @@ impl Theme {
         ("direct", Theme::Direct),
         ("timing", Theme::Timing),
         ("survivors", Theme::Survivors),
+        ("site", Theme::Site),
     ];
 
     /// Whether a run is one scenario with a copied machine instead of a plan of faults.

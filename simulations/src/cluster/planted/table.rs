@@ -8,6 +8,48 @@ const ONE_OWNER: &[&str] = &["one holder", "epoch grows"];
 /// Each bug with the theme that exposes it and the invariants that must detect it.
 pub const ALL: &[Bug] = &[
     bug(
+        "probes-count-as-checks",
+        Planted::ProbesCountAsChecks,
+        Theme::Site,
+        &["affinity", "availability"],
+    ),
+    bug(
+        "restart-unreported",
+        Planted::RestartUnreported,
+        Theme::Site,
+        &["warm-up"],
+    ),
+    bug(
+        "no-last-resort",
+        Planted::NoLastResort,
+        Theme::Site,
+        &["availability"],
+    ),
+    bug(
+        "diverts-for-one-port",
+        Planted::DivertsForOnePort,
+        Theme::Site,
+        &["affinity"],
+    ),
+    bug(
+        "move-keeps-sessions",
+        Planted::MoveKeepsSessions,
+        Theme::Site,
+        &["affinity"],
+    ),
+    bug(
+        "expires-by-wall-clock",
+        Planted::ExpiresByWallClock,
+        Theme::Site,
+        &["affinity"],
+    ),
+    bug(
+        "pages-in-maintenance",
+        Planted::PagesInMaintenance,
+        Theme::Site,
+        &["truth"],
+    ),
+    bug(
         "renews-on-silence",
         Planted::RenewsOnSilence,
         Theme::Survivors,

@@ -37,7 +37,7 @@ pub(super) fn durable(universe: &Universe, node: usize) -> StoredTimers {
     universe.with(|s| {
         let joined = match s.timers.newest {
             Some(change) => StoredTimers::initial(change.to.timing, change.timers.grant),
-            None => StoredTimers::initial(Timing::Lan, universe.failover_timeout),
+            None => StoredTimers::initial(universe.initial_timing(), universe.failover_timeout),
         };
         *s.timers.durable.entry(id).or_insert(joined)
     })

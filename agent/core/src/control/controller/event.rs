@@ -12,6 +12,7 @@ use crate::control::survivor::SegmentFault;
 use crate::control::survivor::{Round, SegmentAnswer, VipBeacon};
 use crate::control::vip_check::ApplicationPhase;
 use crate::control::vip_probe::VipObservation;
+use crate::control::warm_up::Warmth;
 use crate::model::TimersReport;
 use crate::model::check::{CheckResult, HealthReason};
 use crate::state::Facts;
@@ -121,6 +122,8 @@ pub struct NodeReport {
     /// Why it drops frames in packet mode, or empty.
     pub adapter: String,
     pub application: ApplicationPhase,
+    /// What it knows of its local servers that have a `warmup`. Empty before record version 4.
+    pub warmth: BTreeMap<ServerId, Warmth>,
 }
 
 /// The part of a report that concerns servers.
@@ -128,6 +131,7 @@ pub struct NodeReport {
 pub(super) struct ServersReport {
     down: BTreeMap<ServerId, HealthReason>,
     failing: BTreeSet<ServerId>,
+    warmth: BTreeMap<ServerId, Warmth>,
     config_version: u64,
 }
 
@@ -135,6 +139,7 @@ impl ServersReport {
     pub(super) fn is_of(&self, report: &NodeReport) -> bool {
         self.down == report.down
             && self.failing == report.failing
+            && self.warmth == report.warmth
             && self.config_version == report.config_version
     }
 
@@ -142,6 +147,7 @@ impl ServersReport {
         ServersReport {
             down: report.down.clone(),
             failing: report.failing.clone(),
+            warmth: report.warmth.clone(),
             config_version: report.config_version,
         }
     }

@@ -5,6 +5,7 @@ pub mod availability;
 pub mod batch;
 pub mod checks;
 pub mod hold_down;
+pub mod last_resort;
 pub mod server_timers;
 pub mod suspicion;
 mod verdict;
@@ -41,17 +42,19 @@ impl ServerHealth {
     /// What the checks and timers add to the replicated state.
     pub fn overlay(&self) -> Overlay {
         Overlay {
-            suspects: BTreeSet::new(),
+            warming: self.checks.warming(),
             health: self.checks.up_by_server(),
             grown: self.timers.grown().clone(),
             held_back: self.timers.held_back().clone(),
             lost: self.timers.lost().clone(),
+            ..Overlay::default()
         }
     }
 
     /// Starts from the replicated health.
     pub fn restart(&mut self, inputs: &Inputs, now: Instant) {
-        let fresh = Checks::taking_over(&inputs.facts, &self.learned, now);
+        let fresh = Checks::taking_over(&inputs.facts, &self.learned, now)
+            .running_on(inputs.settings.me, &inputs.facts);
         self.checks.restart(fresh);
         self.server_reports.clear();
         self.timers = ServerTimers::default();
@@ -136,7 +139,7 @@ impl ServerHealth {
         propose_health(change, actions);
     }
 
-    /// A failed probe of a server on an unreachable node counts as a failed check. A successful
+    /// A failed probe of a server on an unreachable node may count as a failed check. A successful
     /// probe only clears the suspicion.
     pub fn on_suspect_probed(
         &mut self,
@@ -203,7 +206,8 @@ impl ServerHealth {
         if cx.leads() && !cx.answers_for_vip() {
             // An earlier leader's results may still be arriving, and this node has not run any
             // check yet.
-            let fresh = Checks::taking_over(&cx.facts, &self.learned, now);
+            let fresh = Checks::taking_over(&cx.facts, &self.learned, now)
+                .running_on(cx.settings.me, &cx.facts);
             self.checks.restart(fresh);
             self.server_reports.clear();
         } else if cx.runs_checks() {

@@ -46,10 +46,13 @@ impl Controller {
         } else {
             Overlay::default()
         };
+        let suspects = self
+            .suspicion
+            .suspects(&self.inputs.facts, &self.unreachable());
         Overlay {
-            suspects: self
-                .suspicion
-                .suspects(&self.inputs.facts, &self.unreachable()),
+            silent: self.suspicion.silent(&suspects),
+            suspects,
+            early: self.early.clone(),
             ..health
         }
     }

@@ -596,3 +596,12 @@ fn an_eligible_owner_without_its_address_is_an_outage() {
     }
     assert_eq!(site.found(), [("vip-down", Severity::Critical)]);
 }
+
+#[test]
+fn a_node_that_boots_in_maintenance_waits_for_its_switch_port() {
+    let mut site = Site::new();
+    site.admin(1, AdminState::Maintenance);
+    site.has_quorum = false;
+    assert_eq!(site.run(90), [""; 0]);
+    assert_eq!(site.run(1).len(), 1);
+}

@@ -7,7 +7,7 @@ use super::direct::any_problem;
 use super::{Condition, ConditionKind};
 use crate::base::id::ServerId;
 use crate::base::time::{Instant, Timestamp};
-use crate::model::Severity;
+use crate::model::{AdminState, Severity};
 use crate::state::Facts;
 use crate::state::events::condition::ConditionNote;
 use crate::state::events::rating::open_conditions;
@@ -28,6 +28,8 @@ const RECEIVER_RESTART: Duration = Duration::from_secs(60);
 /// A condition that stays below its announced severity for this long ends and begins again, so that
 /// a relapse is announced. A restarted standby needs less to rejoin a failing VIP probe.
 const EASED_AFTER: Duration = Duration::from_secs(15);
+/// Longer than a switch port takes to forward after a boot, with the spanning tree protocol.
+const PORT_OPENS_WITHIN: Duration = Duration::from_secs(90);
 /// Limit on the changes in one step. The others follow in the next.
 const CHANGES_MAX: usize = 16;
 
@@ -205,7 +207,20 @@ impl Tracker {
                     && now.saturating_since(seen.steady_since) >= CONFIRMED
             })
         };
+        // A patched machine that has yet to reach the others must not page anybody. It may remember
+        // only the drain, because a power loss can lose the last commit index.
+        let is_booting = |seen: &Seen| {
+            let me = facts.member_named(&self.me);
+            me.is_some_and(|me| {
+                facts
+                    .node_admin
+                    .get(&me.id)
+                    .is_some_and(|admin| admin.state != AdminState::Ready)
+            }) && seen.since <= self.started + self.settles_in()
+                && now < self.started + PORT_OPENS_WITHIN
+        };
         match (self.seen.get(&key), self.quorum_lost_at) {
+            (Some(seen), None) if is_booting(seen) => None,
             (Some(seen), earlier) if is_news(seen) && self.has_lasted(seen, now) => {
                 self.quorum_lost_at = earlier.or(Some(seen.first));
                 self.announced = Some(seen.condition.severity);

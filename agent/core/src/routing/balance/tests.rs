@@ -40,6 +40,7 @@ pub(in crate::routing) fn server(id: u32, weight: u16) -> ServerView {
         sticky: StickyPolicy::Honour,
         up: true,
         suspect: false,
+        silent: false,
         cut: None,
         substitute: None,
         reclaimed: false,

@@ -3,9 +3,9 @@
 //! As in HAProxy, a sticky or hashed client retries its server after the turn-around delay and is
 //! redispatched only on its last attempt. Other clients are redispatched immediately.
 //!
-//! If the server's agent reports that the application is not listening, the session is diverted at
-//! once and the binding stays. If no other server takes the session, it returns and has the retries
-//! that it would have had without that report.
+//! If the server's agent reports that the application is not listening, the session is redispatched
+//! at once. If no other server takes the session, it returns and has the retries that it would have
+//! had without that report.
 
 use super::{AskAgent, Dispatch, DispatchContext, Phase, Step, StepResult};
 use crate::base::id::ServerId;
@@ -30,12 +30,6 @@ pub(super) enum Diversion {
     Undone,
 }
 
-impl Diversion {
-    pub(super) fn is_from(self, id: ServerId) -> bool {
-        matches!(self, Diversion::From { server, .. } if server == id)
-    }
-}
-
 impl Dispatch {
     /// Whether the current connect should continue under a new view.
     pub fn still_connects(&self, view: &View) -> bool {
@@ -46,7 +40,10 @@ impl Dispatch {
         current.is_some_and(|(_, server)| {
             // A down server that keeps its sessions is better than no server.
             let is_best = server.up || !self.has_alternative(server.id, view);
-            is_best && server.cut.is_none() && !self.is_superseded(i, view)
+            is_best
+                && !self.has_fallen_silent(server, view)
+                && server.cut.is_none()
+                && !self.is_superseded(i, view)
         })
     }
 
@@ -70,7 +67,7 @@ impl Dispatch {
     }
 
     /// Whether a healthy server other than `current` could take the session.
-    fn has_alternative(&self, current: ServerId, view: &View) -> bool {
+    pub(super) fn has_alternative(&self, current: ServerId, view: &View) -> bool {
         let frontend = view.routes.frontend_at(self.protocol, self.local);
         let backends = frontend.into_iter().flat_map(|f| view.routes.behind(f));
         let takes =
@@ -91,7 +88,6 @@ impl Dispatch {
         let pause = self.backend()?.connect_timeout.min(TURN_AROUND);
         self.failed.truncate(failed);
         self.full.clear();
-        self.set_aside.take_if(|aside| *aside == server);
         (self.retried, self.again) = (retried, Some(server));
         (self.diversion, self.phase) = (Diversion::Undone, Phase::Pausing);
         Some(Step::Pause(pause))
@@ -118,6 +114,20 @@ impl Dispatch {
                 || self.has_other_members(&backend.name, ctx.view));
         let no_port = how == StepResult::NoPortLeft;
         let by_udp = self.protocol == Protocol::Udp;
+        if !by_udp && self.has_left(Some(id), ctx) {
+            return self.choose(ctx);
+        }
+        let found = ctx.view.routes.server(id);
+        // A client without a session would have left at once, whatever the retries.
+        if !by_udp
+            && !no_port
+            && found.is_some_and(|(_, s)| s.silent)
+            && self.has_alternative(id, ctx.view)
+            && !self.failed.contains(&id)
+        {
+            self.failed.push(id);
+            return self.choose(ctx);
+        }
         if self.retried >= retries {
             return Step::GiveUp(if no_port {
                 CloseReason::Resources
@@ -128,7 +138,6 @@ impl Dispatch {
         self.retried += 1;
         self.full.clear();
         self.slot = None;
-        let found = ctx.view.routes.server(id);
         let serves = found.is_some_and(|(_, s)| s.accepts(ClientKind::Bound));
         let is_stopped = how == StepResult::NotListening;
         let is_closed = by_udp || is_stopped;
@@ -140,10 +149,8 @@ impl Dispatch {
                     retried: self.retried,
                     failed: self.failed.len(),
                 };
-                // A pending refresh does not concern the next server.
-                self.asked.take_if(|_| self.belongs);
             }
-            let stays_bound = no_port || (is_closed && self.belongs);
+            let stays_bound = no_port || (by_udp && self.belongs);
             self.set_aside = self.set_aside.or(Some(id).filter(|_| stays_bound));
             self.failed.push(id);
             return self.choose(ctx);

@@ -5,6 +5,7 @@ use crate::base::time::Timestamp;
 use crate::model::SendProxy;
 use crate::routing::balance::{Loads, RoundRobinStates};
 use crate::routing::close::CloseReason;
+use crate::routing::listeners::Listening;
 use crate::routing::view::View;
 use crate::routing::waiters::Queue;
 use crate::state::stick::{StickEntry, StickKey};
@@ -62,7 +63,20 @@ pub enum AskAgent {
     Never,
     /// A refusal sends the session to another server anyway.
     IfSlow,
+    /// The client is tied to this server.
     IfSlowOrRefused,
+}
+
+impl AskAgent {
+    /// Whether the answer makes the result [`StepResult::NotListening`]. A sticky client waits for a
+    /// single port, because it may have sessions on the others.
+    pub fn gives_up_at(self, answer: Listening) -> bool {
+        match self {
+            AskAgent::Never => false,
+            AskAgent::IfSlow => answer != Listening::Possibly,
+            AskAgent::IfSlowOrRefused => answer == Listening::OnNoPort,
+        }
+    }
 }
 
 /// How a binding request treats a binding that was committed a moment ago.

@@ -22,6 +22,9 @@ impl Loads for Each {
     fn sessions(&self, _: &ServerView) -> u32 {
         self.0
     }
+    fn has_session(&self, _: IpAddr, _: ServerId) -> bool {
+        self.0 > 0
+    }
     fn random(&mut self) -> u64 {
         7
     }
@@ -266,20 +269,24 @@ fn suspicion_alone_never_rewrites_a_binding() {
     let mut suspect = backend();
     suspect.servers[0].suspect = true;
     let bound_to_1 = || view(suspect.clone(), Some((1, Timestamp(NOW.0 - 450_000))));
-    let mut script = Script::in_view(bound_to_1());
+    assert_eq!(
+        Script::in_view(bound_to_1()).play(&[H::Arrived, H::Refreshed]),
+        ["refresh 1", "wait 1"]
+    );
+    let mut script = flow(bound_to_1());
     assert_eq!(
         script.play(&[H::Arrived, SLOT, H::Connected]),
-        ["wait 2", "connect 2 10.0.0.2:5022", "forward 2 AsBefore"],
-        "served elsewhere meanwhile, and not even refreshed"
+        ["wait 2", "connect 2 10.0.0.2:137", "forward 2 AsBefore"],
+        "a flow is served elsewhere meanwhile, and not even refreshed"
     );
-    let mut full = Script::in_view(bound_to_1());
+    let mut full = flow(bound_to_1());
     full.view = view(limited(suspect.clone()), Some((1, NOW)));
     full.sessions = 1;
     assert_eq!(
         full.play(&[H::Arrived, H::GotSlot(ServerId(2)), H::Connected]),
         [
             "wait for any",
-            "connect 2 10.0.0.2:5022",
+            "connect 2 10.0.0.2:137",
             "forward 2 AsBefore"
         ]
     );
@@ -582,7 +589,12 @@ fn queued_session_returns_to_its_recovered_sticky_server() {
     let mut suspect = limited(backend());
     suspect.servers[0].suspect = true;
     for away in [in_maintenance, suspect] {
-        let mut script = Script::in_view(view(away, Some((1, NOW))));
+        let begin = if away.servers[0].suspect {
+            flow
+        } else {
+            Script::in_view
+        };
+        let mut script = begin(view(away, Some((1, NOW))));
         script.sessions = 1;
         assert!(script.next(H::Arrived).starts_with("wait for any"));
         let queue = Queue::Backend { except: vec![] };

@@ -107,3 +107,15 @@ async fn shutdown_ends_flows_and_is_quick() {
     ha_testkit::assert_timing!(Latency, begin.elapsed() < Duration::from_secs(1));
     assert!(!is_receiving(front));
 }
+
+#[tokio::test]
+async fn a_flow_ends_when_its_server_is_removed_or_readdressed() {
+    let (lab, front, a) = lab(BOUND * 10).await;
+    let (client, b) = (sends_to(front).await, Answering::start("b").await);
+    for (id, at) in [(1, b.at), (2, a.at)] {
+        let before = asks(&client, "x").await;
+        lab.change(|_, backend| backend.servers = vec![server(id, at)]);
+        until("the flow ends", || lab.proxy.counters().flows == 0).await;
+        assert_ne!(asks(&client, "x").await, before);
+    }
+}

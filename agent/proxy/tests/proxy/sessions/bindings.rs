@@ -209,16 +209,12 @@ async fn a_server_that_goes_down_during_the_turn_around_is_replaced_transparentl
 }
 
 #[tokio::test]
-async fn a_client_of_a_suspect_server_is_served_elsewhere_and_stays_bound() {
-    let (lab, at, gone, client) = bound_to_one_that_refuses().await;
-    lab.change(|_, b| b.servers[0].suspect = true);
+async fn a_client_of_a_silent_server_moves_on_all_ports_without_trying_it() {
+    let (lab, at, _, client) = bound_to_one_that_refuses().await;
+    lab.change(|_, b| (b.servers[0].suspect, b.servers[0].silent) = (true, true));
     for port in at {
         assert_eq!(name_of(&mut connect_from(client, port).await).await, 'b');
     }
-    assert!(lab.binder.bound_servers().is_empty());
-    let back = tokio::net::TcpListener::bind(gone).await.unwrap();
-    lab.change(|_, b| b.servers[0].suspect = false);
-    let _session = connect_from(client, at[0]).await;
-    let comes_back = timeout(BOUND, back.accept()).await;
-    comes_back.expect("it comes back").unwrap();
+    assert_eq!(lab.binder.bound_servers().last(), Some(&ServerId(2)));
+    assert_eq!(lab.server_counters(1).connect_errors, 0);
 }

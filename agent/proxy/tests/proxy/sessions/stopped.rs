@@ -3,6 +3,7 @@
 use crate::lab::*;
 use ha_core::base::id::ServerId;
 use ha_core::model::{BindingMode, HttpMode, Mode};
+use ha_core::routing::listeners::Listening;
 use ha_core::routing::view::CutReason;
 use ha_core::state::stick::StickEntry;
 use std::future::{pending, ready};
@@ -53,17 +54,22 @@ async fn expect_served(mut client: TcpStream) {
 }
 
 #[tokio::test]
-async fn the_agents_report_diverts_the_session_and_keeps_the_binding() {
+async fn the_agents_report_moves_the_client_at_once() {
     let (silent, _listener, _fillers) = hanging().await;
     for own in [silent, refusing().await] {
         for mode in modes() {
             let (lab, at) = lab(mode, own).await;
-            lab.proxy
-                .set_listener_query(Box::new(move |_, at| Box::pin(ready(at == own))));
+            lab.proxy.set_listener_query(Box::new(move |_, at| {
+                Box::pin(ready(if at == own {
+                    Listening::OnNoPort
+                } else {
+                    Listening::Possibly
+                }))
+            }));
             expect_served(request(at).await).await;
             let counters = lab.server_counters(1);
             assert_eq!((counters.connect_errors, counters.now), (1, 0));
-            assert!(lab.binder.bound_servers().is_empty());
+            assert_eq!(lab.binder.bound_servers(), [ServerId(2)]);
         }
     }
 }
@@ -90,4 +96,14 @@ async fn a_purge_dispatches_a_connecting_session_again() {
         expect_served(client).await;
         assert_eq!(lab.binder.bound_servers(), [ServerId(2)]);
     }
+}
+
+#[tokio::test]
+async fn a_client_has_its_retries_while_another_forwarded_port_listens() {
+    let (lab, at) = lab(Mode::Tcp, refusing().await).await;
+    lab.change(|_, b| b.connect_timeout = Duration::from_millis(300));
+    lab.proxy
+        .set_listener_query(Box::new(|_, _| Box::pin(ready(Listening::OnOtherPorts))));
+    expect_served(request(at).await).await;
+    assert_eq!(lab.server_counters(1).connect_errors, 3);
 }

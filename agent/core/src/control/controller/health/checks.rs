@@ -14,6 +14,7 @@ use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, scan_pause};
 use crate::control::controller::proposal::Proposal;
 use crate::control::controller::{Action, CheckPurpose, NodeReport};
+use crate::control::warm_up::Warmth;
 use crate::model::check::{
     CheckKind, CheckResult, CheckRun, CheckStatus, HealthReason, Probe, ProbeOrigin,
 };
@@ -37,6 +38,8 @@ pub struct Checks {
     /// With many servers, no check starts before this time. See [`scan_pause`].
     next_scan: Option<Instant>,
     counts: Arc<BTreeMap<ServerId, CheckCounts>>,
+    /// The node that runs the checks. The recorded VIP owner may still be its predecessor.
+    me: Option<NodeId>,
 }
 
 impl Checks {
@@ -45,6 +48,23 @@ impl Checks {
         let mut checks = Checks::default();
         checks.follow(facts, learned, now);
         checks
+    }
+
+    /// Names the checking node. A server that was never down has no replicated health, and would go
+    /// down at its first failure like a new one. After a failover it needs `fall` failures instead.
+    #[must_use]
+    pub fn running_on(mut self, me: NodeId, facts: &Facts) -> Self {
+        self.me = Some(me);
+        if facts.owner.as_ref().is_some_and(|owner| owner.node != me) {
+            for (_, watched) in self
+                .watched
+                .iter_mut()
+                .filter(|(id, w)| w.up && !facts.in_maintenance(**id))
+            {
+                watched.here.settle(true);
+            }
+        }
+        self
     }
 
     /// Adapts to added, changed and removed servers.
@@ -141,11 +161,15 @@ impl Checks {
             note_failure(&mut self.counts, server);
         }
         watched.here.on_checked(now, result);
+        watched.checked_from = self.me;
         watched.evaluate(now, server, facts)
     }
 
-    /// Counts a failed quick probe of a server on an unreachable node as a failed check, because
-    /// the check would have made the same connection. The schedule is unaffected.
+    /// Handles a failed quick probe of a server on an unreachable node.
+    ///
+    /// The machine may only be frozen, so the configured checks usually decide. The probes replace
+    /// the checks that only the silent node ran, at the same interval. Where clients cannot move one
+    /// by one, every probe counts.
     pub fn on_suspect_failed(
         &mut self,
         now: Instant,
@@ -154,6 +178,15 @@ impl Checks {
         facts: &Facts,
     ) -> Option<HealthChange> {
         let watched = self.watched.get_mut(&server)?;
+        // The check must have made the same connection.
+        watched.here.check().kind.connects()?;
+        if facts.routes_each_client(placement::of(facts, server)?.backend) {
+            if watched.scheduled || now < watched.here.next_deadline() {
+                return None;
+            }
+            return self.on_checked(now, server, result, facts);
+        }
+        watched.checked_from = self.me;
         if !watched.here.health().is_fully_down() {
             note_failure(&mut self.counts, server);
         }
@@ -208,7 +241,12 @@ impl Checks {
             if report.failing.contains(&place.id) {
                 watched.here.recheck(now);
             }
+            let warmth = report.warmth.get(&place.id).copied();
+            let has_news = std::mem::replace(&mut watched.warmth, warmth) != warmth;
             if !watched.here.check().seen_by.counts(ProbeOrigin::Node) {
+                if has_news {
+                    changes.extend(watched.evaluate(now, place.id, facts));
+                }
                 continue;
             }
             watched.node = match report.down.get(&place.id) {
@@ -238,8 +276,10 @@ impl Checks {
     ) -> Vec<HealthChange> {
         let there = |w: &CheckedServer| w.on.is_some_and(|n| nodes.contains(&n));
         let mut changes = Vec::new();
-        for (id, watched) in &mut self.watched {
-            if watched.scheduled && there(watched) {
+        for (id, watched) in self.watched.iter_mut().filter(|(_, w)| there(w)) {
+            // A silent machine may be rebooting, and cannot report the end of a warm-up.
+            watched.warmth = None;
+            if watched.scheduled {
                 watched.node = NodeVerdict::Nothing;
                 changes.extend(watched.evaluate(now, *id, facts));
             }
@@ -270,6 +310,15 @@ impl Checks {
     /// Whether each checked server is up.
     pub fn up_by_server(&self) -> BTreeMap<ServerId, bool> {
         self.watched.iter().map(|(id, w)| (*id, w.up)).collect()
+    }
+
+    /// The servers that are down only because they are warming up.
+    pub fn warming(&self) -> BTreeSet<ServerId> {
+        self.watched
+            .iter()
+            .filter(|(_, w)| w.warms)
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// When this node's verdict on a server last changed.
@@ -405,6 +454,10 @@ struct CheckedServer {
     warmup: Duration,
     /// End of the warm-up, during which the server stays down although its checks pass.
     warm_at: Option<Instant>,
+    warmth: Option<Warmth>,
+    /// The warm-up follows maintenance, which the server's agent may have been too slow to see.
+    follows_maintenance: bool,
+    checked_from: Option<NodeId>,
     failed_connects: u32,
     agent: Option<AgentCheckRun>,
 }
@@ -453,6 +506,9 @@ impl CheckedServer {
                 && facts.active_version.0 >= 2
                 && facts.in_maintenance(server),
             is_forced_up: forced.is_some_and(|forced| forced.up),
+            warmth: self
+                .warmth
+                .filter(|warmth| *warmth != Warmth::Warm || !self.follows_maintenance),
         }
     }
 
@@ -476,6 +532,8 @@ impl CheckedServer {
         };
         let up = verdict == HealthVerdict::Up;
         let warms = self.warm_at.is_some() || verdict == HealthVerdict::WarmsAfterMaintenance;
+        self.follows_maintenance &= !up;
+        self.follows_maintenance |= verdict == HealthVerdict::WarmsAfterMaintenance;
         if up != self.up {
             self.changed_at = Some(now);
         } else if warms == self.warms && !self.is_verdict_lost(now, server, facts) {
@@ -488,6 +546,11 @@ impl CheckedServer {
             HealthReason {
                 code: HealthReason::MAINTENANCE.to_owned(),
                 ..HealthReason::from_text("warm-up after maintenance")
+            }
+        } else if warms && self.warmth == Some(Warmth::Restarted) {
+            HealthReason {
+                code: HealthReason::RESTART.to_owned(),
+                ..HealthReason::from_text("the application has restarted, and warms up")
             }
         } else {
             self.why(facts)
@@ -503,7 +566,7 @@ impl CheckedServer {
     /// The deciding result and the node that observed it.
     fn why(&self, facts: &Facts) -> HealthReason {
         let itself = self.on.map_or(String::new(), |node| facts.node_name(node));
-        let owner = facts.owner.as_ref().map(|h| facts.node_name(h.node));
+        let checker = self.checked_from.map(|node| facts.node_name(node));
         match (&self.node, self.here.last()) {
             (NodeVerdict::Down(why), _) => why.clone(),
             (NodeVerdict::Up, None) => HealthReason {
@@ -513,7 +576,7 @@ impl CheckedServer {
             },
             (NodeVerdict::Nothing, None) => HealthReason::from_text("not checked yet"),
             (_, Some(last)) => HealthReason {
-                seen_by: owner.unwrap_or_default(),
+                seen_by: checker.unwrap_or_default(),
                 ..HealthReason::of(last, &self.here.check().kind)
             },
         }
@@ -596,6 +659,9 @@ fn checked_server(
         proposal: Proposal::default(),
         warmup: place.server.warmup,
         warm_at: None,
+        warmth: None,
+        follows_maintenance: false,
+        checked_from: None,
         failed_connects: 0,
         agent: check.agent.map(|check| AgentCheckRun {
             check,

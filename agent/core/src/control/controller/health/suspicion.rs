@@ -1,15 +1,14 @@
 //! Marks the servers of an unreachable node as suspect and probes them before any check fails.
 //!
 //! A follower starts probing before the leader's silence triggers an election, so the next leader
-//! already knows which of the old leader's servers answer. Suspicion only diverts clients and
-//! changes no state. On the VIP owner, a failed probe also counts as a failed check. After `fall`
-//! failures the server is down and its sessions end, which with `lan` timing is within a second of
-//! the node's failure.
+//! already knows which of the old leader's servers answer. New clients avoid a suspect server. Once
+//! its probe has failed, it is *silent*, and a sticky client that connects may leave it. The
+//! server stays up until its checks fail, because a frozen machine is silent too.
 
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, scan_pause};
 use crate::control::controller::{Action, CheckPurpose, ControllerSettings};
-use crate::model::check::CheckResult;
+use crate::model::check::{CheckResult, CheckStatus};
 use crate::state::Facts;
 use crate::state::placement;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,12 +23,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long a successful probe clears a server.
 const CLEARED_FOR: Duration = Duration::from_secs(2);
 
+/// The failed probes that silence a server which has just answered, so that one lost packet during
+/// a restart of its agent moves nobody.
+const SILENT_AFTER: u8 = 3;
+
 /// The probes of suspect servers and their results.
 #[derive(Debug, Default)]
 pub struct Suspicion {
     heard_leader: Option<(NodeId, Instant)>,
     probed: BTreeMap<ServerId, Instant>,
     answered: BTreeMap<ServerId, Instant>,
+    /// The time of the last result, and how many more failures make the server silent.
+    failures_left: BTreeMap<ServerId, (Instant, u8)>,
+    /// The probed servers whose check names no TCP port. Their application may not use the probe's.
+    unsure_of_port: BTreeSet<ServerId>,
     now: Instant,
     next_scan: Instant,
 }
@@ -48,13 +55,37 @@ impl Suspicion {
     /// Records a probe result and returns whether the server's status changed.
     pub fn on_checked(&mut self, now: Instant, server: ServerId, result: &CheckResult) -> bool {
         self.now = now;
+        let before = self.failures_left(server);
+        let left = if result.passed() {
+            SILENT_AFTER
+        } else if result.status == CheckStatus::L4Con && self.unsure_of_port.contains(&server) {
+            before
+        } else {
+            before.saturating_sub(1)
+        };
+        self.failures_left.insert(server, (now, left));
         if result.passed() {
             return self
                 .answered
                 .insert(server, now)
                 .is_none_or(|at| now.saturating_since(at) > CLEARED_FOR);
         }
-        self.answered.remove(&server).is_some()
+        self.answered.remove(&server).is_some() || (before, left) == (1, 0)
+    }
+
+    fn failures_left(&self, server: ServerId) -> u8 {
+        let last = self.failures_left.get(&server);
+        last.filter(|(at, _)| self.now.saturating_since(*at) <= CLEARED_FOR)
+            .map_or(1, |(_, left)| *left)
+    }
+
+    /// The `suspects` that have failed their probes.
+    pub fn silent(&self, suspects: &BTreeSet<ServerId>) -> BTreeSet<ServerId> {
+        suspects
+            .iter()
+            .copied()
+            .filter(|id| self.failures_left(*id) == 0)
+            .collect()
     }
 
     /// Probes the servers of unreachable nodes.
@@ -78,6 +109,7 @@ impl Suspicion {
             .map(|(heard, _)| heard);
         if unreachable.is_empty() && old_leader.is_none() {
             self.probed.clear();
+            self.unsure_of_port.clear();
             return;
         }
         if now < self.next_scan {
@@ -95,6 +127,13 @@ impl Suspicion {
                 continue;
             }
             self.probed.insert(id, now);
+            if place
+                .check()
+                .and_then(|check| check.kind.connects())
+                .is_none()
+            {
+                self.unsure_of_port.insert(id);
+            }
             if let Some(probe) = place.quick_probe(PROBE_TIMEOUT.max(settings.failover_timeout / 4))
             {
                 actions.push(Action::Probe {

@@ -1,7 +1,11 @@
 //! Derives a server's health from the results of its checks and from its warm-up.
 
 use crate::base::time::Instant;
+use crate::control::warm_up::Warmth;
 use std::time::Duration;
+
+/// The step by which a warm-up is extended until the server's agent reports its end.
+const AWAITS_REPORT: Duration = Duration::from_secs(1);
 
 /// Everything that the verdict on one server depends on.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +21,8 @@ pub struct HealthEvidence {
     /// The server has a warm-up and is in maintenance, where no check would see a restart.
     pub may_restart_unseen: bool,
     pub is_forced_up: bool,
+    /// The report of the server's own agent, if that is reachable and knows.
+    pub warmth: Option<Warmth>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,14 +45,15 @@ impl HealthEvidence {
             return HealthVerdict::Down;
         }
         // A server that is forced UP already has clients, and must not go down when that ends.
-        if self.was_up || self.is_forced_up || self.warmup.is_zero() {
+        if self.is_forced_up || self.warmup.is_zero() {
             return HealthVerdict::Up;
         }
         let end = self.warm_at.unwrap_or(now + self.warmup);
-        if now < end {
-            HealthVerdict::WarmsUntil(end)
-        } else {
-            HealthVerdict::Up
+        match self.warmth {
+            Some(Warmth::Warm) => HealthVerdict::Up,
+            Some(Warmth::Restarted) => HealthVerdict::WarmsUntil(end.max(now + AWAITS_REPORT)),
+            None if !self.was_up && now < end => HealthVerdict::WarmsUntil(end),
+            None => HealthVerdict::Up,
         }
     }
 }
@@ -73,6 +80,12 @@ mod tests {
             (running, 60, "", Down),
             (running, 60, "passes forced", Up),
             (ending, 60, "passes", Up),
+            (Down, 60, "passes warm", Up),
+            (Down, 60, "warm", Down),
+            (running, 60, "passes warm", Up),
+            (Up, 60, "passes restarted", WarmsUntil(at(160))),
+            (Up, 60, "passes restarted forced", Up),
+            (ending, 60, "passes restarted", WarmsUntil(at(101))),
             (Up, 60, "maintenance", WarmsAfterMaintenance),
             (Up, 60, "maintenance passes forced", WarmsAfterMaintenance),
             (running, 60, "maintenance passes", WarmsAfterMaintenance),
@@ -91,6 +104,8 @@ mod tests {
                 },
                 may_restart_unseen: facts.contains("maintenance"),
                 is_forced_up: facts.contains("forced"),
+                warmth: (facts.contains("warm").then_some(Warmth::Warm))
+                    .or(facts.contains("restarted").then_some(Warmth::Restarted)),
             };
             assert_eq!(evidence.verdict(at(100)), expected, "{evidence:?}");
         }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::base::id::ServerId;
 use crate::model::check::{CheckClose, CheckKind, CheckResult};
-use crate::model::{Backend, Check};
+use crate::model::{Backend, Balance, Check};
 use crate::state::command::HealthChange;
 use crate::testing::{apply_at, backend, check, config, configure, server};
 
@@ -19,10 +19,15 @@ fn readme_check() -> Check {
 
 /// A VIP owner with a server on each node. Node 3 has answered so far.
 fn holding(check: Option<Check>) -> Node {
+    balancing(Balance::RoundRobin, check)
+}
+
+fn balancing(balance: Balance, check: Option<Check>) -> Node {
     let mut node = Node::holding();
     let servers = (1..=3).map(server).collect();
     let of = |servers| Backend {
         check,
+        balance,
         ..backend("b", servers)
     };
     let mut state = state_with(node.c.facts());
@@ -75,8 +80,30 @@ fn silent(node: &mut Node, ms: u64, result: CheckResult) -> Vec<(u64, HealthChan
 }
 
 #[test]
-fn server_on_a_failed_node_is_down_within_a_second() {
+fn server_on_a_failed_node_is_silent_within_a_second_but_stays_up() {
     let mut node = holding(Some(readme_check()));
+    assert_eq!(silent(&mut node, 1000, CheckResult::timed_out()), []);
+    assert_eq!(node.c.overlay().silent, [SERVER].into());
+    assert_eq!(silent(&mut node, 9000, CheckResult::timed_out()), []);
+}
+
+#[test]
+fn one_lost_probe_does_not_silence_a_server_that_answers() {
+    let mut node = holding(Some(readme_check()));
+    silent(&mut node, 1000, CheckResult::connected());
+    for is_silent in [false, false, true] {
+        node.feed(Event::Checked {
+            server: SERVER,
+            purpose: CheckPurpose::Suspicion,
+            result: CheckResult::timed_out(),
+        });
+        assert_eq!(node.c.overlay().silent.contains(&SERVER), is_silent);
+    }
+}
+
+#[test]
+fn active_passive_server_on_a_failed_node_is_down_within_a_second() {
+    let mut node = balancing(Balance::ActivePassive, Some(readme_check()));
     let decided = silent(&mut node, 3000, CheckResult::timed_out());
     let [(after, change)] = decided.as_slice() else {
         panic!("{decided:?}")

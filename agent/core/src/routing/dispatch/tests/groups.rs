@@ -239,16 +239,16 @@ fn suspect_only_server_diverts_to_another_member() {
     let mut view = centres(GroupBalance::Priority, &[]);
     view.bind(CLIENT, 1);
     view.server_mut(1).suspect = true;
-    let mut script = Script::in_view(view.clone());
+    let mut script = flow(view.clone());
     assert_eq!(script.play(&[H::Arrived]), ["wait 2"], "in its own centre");
     view.server_mut(2).suspect = true;
-    let mut script = Script::in_view(view.clone());
+    let mut script = flow(view.clone());
     let to_america = script.play(&[H::Arrived, SLOT, H::Connected]);
     assert_eq!(to_america[0], "wait 4", "and no binding is asked for");
     assert_eq!(to_america[2], "forward 4 AsBefore");
     view.server_mut(3).suspect = true;
     view.server_mut(4).suspect = true;
-    let mut script = Script::in_view(view);
+    let mut script = flow(view);
     assert_eq!(script.play(&[H::Arrived]), ["wait 1"], "nothing is better");
 }
 
@@ -275,13 +275,13 @@ fn fresh_choice_stays_valid_in_the_same_view() {
         view.server_mut(id).maxconn = 1;
         view.server_mut(id).suspect = id < 3;
     }
-    let mut script = Script::in_view(view);
+    let mut script = flow(view);
     script.sessions = 1;
     let line = wants_what_it_chose(&mut script, H::Arrived);
     assert_eq!(line, "wait for any");
     assert_eq!(
         script.next(H::GotSlot(ServerId(3))),
-        "connect 3 10.0.0.3:5022"
+        "connect 3 10.0.0.3:137"
     );
     // Without a group: no source port is left for the sticky server, and the other is full.
     let mut backend = backend();
@@ -352,7 +352,7 @@ fn suspect_member_diverts_a_client_to_one_server() {
     for _ in 0..10 {
         let mut script = Script {
             turns: std::mem::take(&mut turns),
-            ..Script::in_view(view.clone())
+            ..flow(view.clone())
         };
         met.insert(script.play(&[H::Arrived]).concat());
         turns = script.turns;

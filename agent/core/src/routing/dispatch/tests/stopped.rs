@@ -1,6 +1,7 @@
 //! An application that is not listening, a server that fails during a connect, and moving bindings.
 
 use super::*;
+use crate::model::OnDown;
 
 /// Three servers and a client of the first.
 fn sticky(change: impl FnOnce(&mut BackendView)) -> View {
@@ -16,27 +17,70 @@ fn connecting(view: View) -> Script {
     script
 }
 
-#[test]
-fn all_sessions_are_diverted_to_one_server_and_the_binding_stays() {
-    let (mut turns, mut ends) = (RoundRobinStates::default(), Vec::new());
-    for retries in 1..=3 {
-        let mut script = connecting(sticky(|b| b.retries = retries));
-        script.turns = turns;
-        ends.extend(script.play(&[H::NotListening, SLOT, H::Connected]).pop());
-        turns = script.turns;
-    }
-    ends.dedup();
-    assert!(
-        ends == ["forward 2 AsBefore"] || ends == ["forward 3 AsBefore"],
-        "{ends:?}"
+/// The session has chosen the second server. Returns the servers on which the client's sessions end.
+#[track_caller]
+fn expect_move(mut script: Script) -> Vec<ServerId> {
+    assert_eq!(
+        script.play(&[SLOT, H::Connected, bound(2), H::Committed]),
+        [
+            "connect 2 10.0.0.2:5022",
+            "bind again 2",
+            "commit",
+            "forward 2 Committed"
+        ]
     );
+    script.dispatch.abandoned_servers().to_vec()
+}
+
+fn silence(backend: &mut BackendView) {
+    (backend.servers[0].suspect, backend.servers[0].silent) = (true, true);
+    backend.on_down = OnDown::Purge;
 }
 
 #[test]
-fn a_diverted_session_does_not_wait_for_its_refresh() {
-    let mut script = Script::in_view(view(backend(), Some((1, Timestamp(NOW.0 - 450_000)))));
-    script.play(&[H::Arrived, H::Refreshed, SLOT, H::NotListening, SLOT]);
-    assert_eq!(script.next(H::Connected), "forward 2 AsBefore");
+fn a_client_leaves_a_stopped_application_whole() {
+    for (on_down, ended) in [(OnDown::Purge, vec![ServerId(1)]), (OnDown::Keep, vec![])] {
+        let mut script = connecting(sticky(|b| b.on_down = on_down));
+        script.next(H::NotListening);
+        assert_eq!(expect_move(script), ended);
+    }
+}
+
+#[test]
+fn a_client_without_a_session_leaves_a_silent_server_at_once() {
+    let mut script = Script::in_view(sticky(silence));
+    script.next(H::Arrived);
+    expect_move(script);
+
+    let mut script = connecting(sticky(|_| ()));
+    script.view = sticky(silence);
+    assert!(!script.dispatch.still_connects(&script.view));
+    script.next(H::ServerChanged);
+    expect_move(script);
+}
+
+#[test]
+fn a_client_with_a_session_waits_one_connect_timeout_for_a_silent_server() {
+    let waiting = || {
+        let mut script = Script {
+            sessions: 1,
+            ..Script::in_view(sticky(silence))
+        };
+        assert_eq!(script.play(&[H::Arrived, SLOT])[0], "wait 1");
+        assert!(script.dispatch.still_connects(&script.view));
+        script
+    };
+    let mut thawed = waiting();
+    thawed.view = sticky(|_| ());
+    assert_eq!(
+        thawed.play(&[H::ConnectTimedOut, SLOT, H::Connected])[2],
+        "forward 1 AsBefore"
+    );
+    assert_eq!(thawed.dispatch.abandoned_servers(), []);
+
+    let mut dead = waiting();
+    dead.next(H::ConnectTimedOut);
+    assert_eq!(expect_move(dead), [ServerId(1)]);
 }
 
 #[test]
@@ -137,4 +181,13 @@ fn a_diverted_session_that_gets_no_slot_returns_to_its_server() {
         script.play(&[H::QueueTimeout, H::Paused]),
         ["pause 1s", "wait 1"]
     );
+}
+
+#[test]
+fn a_waiting_session_follows_a_client_that_has_moved() {
+    for result in [H::Connected, H::ConnectTimedOut] {
+        let mut script = connecting(sticky(|_| ()));
+        script.view = view(backend(), Some((2, NOW)));
+        assert_eq!(script.next(result), "wait 2");
+    }
 }

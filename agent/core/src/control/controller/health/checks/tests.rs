@@ -408,11 +408,17 @@ fn node_checked_server_recovers_with_its_node() {
         assert_eq!(checks.on_connect_failed(&facts, id), None);
     }
     let fall = facts.config.backends[0].check.as_ref().unwrap().fall;
-    let lost = (0..fall)
-        .find_map(|_| checks.on_suspect_failed(at(2), id, CheckResult::timed_out(), &facts));
+    let lost = (0..fall).find_map(|n| {
+        checks.on_suspect_failed(
+            at(2 + 5 * u64::from(n)),
+            id,
+            CheckResult::timed_out(),
+            &facts,
+        )
+    });
     assert!(!lost.expect("its node is dead").up);
     let healthy = report(&facts, None);
-    let back = checks.on_report(at(3), node(1), &healthy, &facts);
+    let back = checks.on_report(at(30), node(1), &healthy, &facts);
     assert!(back[0].up, "{back:?}");
 }
 
@@ -509,4 +515,18 @@ fn check_counters_span_all_terms() {
     let counts = checks.snapshot(id).counts;
     let seen = (counts.failures, counts.downs, counts.down_for.as_millis());
     assert_eq!(seen, (1 + fall, 1, 3500));
+}
+
+#[test]
+fn a_new_owner_needs_fall_failures_and_names_itself() {
+    let mut state = state_with(&on_a_node(tcp(SeenBy::Both), |_| {}));
+    apply(&mut state, Command::AddMember(member(2)));
+    let facts = apply(&mut state, crate::testing::vip_owner(1, 1, "elected"));
+    let (checks, id) = taken_over(&facts);
+    let mut checks = checks.running_on(node(2), &facts);
+    let mut fail = || checks.on_checked(at(2), id, CheckResult::timed_out(), &facts);
+    for _ in 1..tcp(SeenBy::Both).fall {
+        assert_eq!(fail(), None);
+    }
+    assert_eq!(fail().expect("it is down").why.seen_by, "node-2");
 }

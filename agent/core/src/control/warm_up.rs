@@ -1,0 +1,125 @@
+//! What a server's own agent knows about restarts of its application.
+//!
+//! From another machine, a freeze or a dead switch port looks like a restart, and a quick restart
+//! looks like nothing. The agent reports a state instead of events, so a new VIP owner needs no
+//! history.
+
+use crate::base::time::Instant;
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A new agent believes the replicated health after this time, by which it has caught up.
+const CATCHES_UP_IN: Duration = Duration::from_secs(3);
+
+/// A node's report on a local server that has a `warmup`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum Warmth {
+    /// The application has started, and has passed its check for less than the warm-up.
+    Restarted,
+    /// The application has kept running, so it needs no warm-up.
+    Warm,
+}
+
+/// One look at a local server.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalState {
+    /// Its own agent's check finds it up, and it is not in maintenance.
+    pub passes: bool,
+    pub is_up_in_cluster: bool,
+    pub is_forced_up: bool,
+}
+
+/// Watches one local server.
+#[derive(Debug, Default)]
+pub struct RestartWatch {
+    warmth: Option<Warmth>,
+    passes_since: Option<Instant>,
+    has_failed: bool,
+    /// The checked ports that had no listener at the last look.
+    closed_ports: BTreeSet<u16>,
+}
+
+impl RestartWatch {
+    /// The watch of an agent that has just started. `now` is the machine's uptime, which no
+    /// application on it can exceed.
+    pub fn at_start(now: Instant, warmup: Duration) -> RestartWatch {
+        RestartWatch {
+            warmth: (now.since_boot() < warmup).then_some(Warmth::Restarted),
+            ..RestartWatch::default()
+        }
+    }
+
+    /// `None` leaves the decision to the checks of the VIP owner.
+    pub const fn warmth(&self) -> Option<Warmth> {
+        self.warmth
+    }
+
+    /// A port that gains a listener proves a start. One that merely lacks it may be behind NAT.
+    pub fn on_listeners(&mut self, checked: &BTreeSet<u16>, open: &BTreeSet<u16>) {
+        if !self.closed_ports.is_disjoint(open) {
+            (self.warmth, self.passes_since) = (Some(Warmth::Restarted), None);
+        }
+        self.closed_ports = checked - open;
+    }
+
+    pub fn update(&mut self, now: Instant, warmup: Duration, state: LocalState) {
+        if !state.passes {
+            self.warmth.take_if(|warmth| *warmth == Warmth::Warm);
+            (self.passes_since, self.has_failed) = (None, true);
+            return;
+        }
+        let passes_for = now.saturating_since(*self.passes_since.get_or_insert(now));
+        let was_warm_before = self.warmth.is_none()
+            && !self.has_failed
+            && state.is_up_in_cluster
+            && passes_for >= CATCHES_UP_IN;
+        if passes_for >= warmup || state.is_forced_up || was_warm_before {
+            self.warmth = Some(Warmth::Warm);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Warmth::*;
+    use super::*;
+    use crate::testing::at_ms;
+
+    #[test]
+    fn only_a_boot_or_a_new_listener_is_a_restart() {
+        // The uptime, and a look for each second: (p)asses, port (c)losed, (f)ails, (o)verridden,
+        // or (d)own in the cluster. The warm-up lasts 6 s.
+        for (uptime, looks, expected) in [
+            (99, "pp", None),
+            (99, "pppp", Some(Warm)),
+            (99, "cccc", Some(Warm)),
+            (99, "dddd", None),
+            (99, "ppppcp", Some(Restarted)),
+            (99, "cpppppp", Some(Restarted)),
+            (99, "cppppppp", Some(Warm)),
+            (99, "cppppcpppp", Some(Restarted)),
+            (99, "ppppfpppp", None),
+            (99, "ppppfppppppp", Some(Warm)),
+            (99, "cpop", Some(Warm)),
+            (5, "ppppp", Some(Restarted)),
+            (5, "ffffffffp", Some(Restarted)),
+        ] {
+            let warmup = Duration::from_secs(6);
+            let mut watch = RestartWatch::at_start(at_ms(uptime * 1000), warmup);
+            for (second, look) in (uptime..).zip(looks.chars()) {
+                watch.on_listeners(
+                    &[5022].into(),
+                    &(look != 'c').then_some(5022).into_iter().collect(),
+                );
+                let state = LocalState {
+                    passes: look != 'f',
+                    is_up_in_cluster: look != 'd',
+                    is_forced_up: look == 'o',
+                };
+                watch.update(at_ms(second * 1000), warmup, state);
+            }
+            assert_eq!(watch.warmth(), expected, "{uptime} {looks}");
+        }
+    }
+}

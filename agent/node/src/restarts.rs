@@ -1,0 +1,84 @@
+//! Watches the listeners of the local servers that have a `warmup`, which shows restarts that are
+//! over before the next check.
+
+use crate::environment::{Boxed, Prober};
+use futures_util::FutureExt;
+use ha_core::base::id::{NodeId, ServerId};
+use ha_core::base::time::Instant;
+use ha_core::control::warm_up::{LocalState, RestartWatch, Warmth};
+use ha_core::model::check::ProbeOrigin;
+use ha_core::routing::listeners::ports_of;
+use ha_core::state::placement::Placement;
+use ha_core::state::{Facts, placement};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// A later watch is for a new `warmup`, which must not take a serving application out.
+const STARTS_WITHIN: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(crate) struct Restarts {
+    started: Option<Instant>,
+    watches: BTreeMap<ServerId, RestartWatch>,
+    /// The listing that the last poll started. The node's report never waits for it.
+    listing: Option<Boxed<Option<Vec<SocketAddr>>>>,
+}
+
+impl Restarts {
+    /// `passes` gives the verdict of this node's own check.
+    pub(crate) fn poll(
+        &mut self,
+        now: Instant,
+        (facts, me): (&Facts, NodeId),
+        prober: &dyn Prober,
+        passes: impl Fn(ServerId) -> bool,
+    ) {
+        let is_starting = now < *self.started.get_or_insert(now) + STARTS_WITHIN;
+        let listed = self.listing.as_mut().and_then(FutureExt::now_or_never);
+        self.listing.take_if(|_| listed.is_some());
+        let (mut before, listeners) = (std::mem::take(&mut self.watches), listed.flatten());
+        for place in placement::on_node(facts, me) {
+            let (id, warmup) = (place.id, place.server.warmup);
+            if warmup.is_zero() || !facts.follows_restarts() {
+                continue;
+            }
+            let mut watch = before
+                .remove(&id)
+                .or_else(|| is_starting.then(|| RestartWatch::at_start(now, warmup)))
+                .unwrap_or_default();
+            if let Some((checked, open)) = listeners.as_ref().and_then(|all| ports(&place, all)) {
+                watch.on_listeners(&checked, &open);
+            }
+            let forced = facts.adjusted.get(&id).and_then(|a| a.forced.as_ref());
+            let state = LocalState {
+                passes: passes(id) && !facts.in_maintenance(id),
+                is_up_in_cluster: facts.is_up(id),
+                is_forced_up: forced.is_some_and(|forced| forced.up),
+            };
+            watch.update(now, warmup, state);
+            self.watches.insert(id, watch);
+        }
+        if self.listing.is_none() && !self.watches.is_empty() {
+            self.listing = Some(prober.listeners());
+        }
+    }
+
+    pub(crate) fn report(&self) -> BTreeMap<ServerId, Warmth> {
+        let watches = self.watches.iter();
+        watches
+            .filter_map(|(id, watch)| Some((*id, watch.warmth()?)))
+            .collect()
+    }
+}
+
+/// The TCP ports of a server's check, and the ports that are open at its address.
+fn ports(
+    place: &Placement<'_>,
+    listeners: &[SocketAddr],
+) -> Option<(BTreeSet<u16>, BTreeSet<u16>)> {
+    let probe = place.probe(ProbeOrigin::Node)?;
+    let parts = probe.kind.leaves().into_iter();
+    let checked = parts.filter_map(|part| part.connects()?.port().or(place.server.port));
+    Some((checked.collect(), ports_of(listeners, probe.address)))
+}

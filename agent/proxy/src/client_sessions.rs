@@ -1,0 +1,97 @@
+//! Finds a client's sessions to one server, in all workers.
+//!
+//! Only a client that may leave a failing server needs this, so no session pays for an index. Many
+//! such clients ask at once, and they share one scan of the tables.
+
+use crate::entry::{SessionEntry, Side};
+use crate::table::Table;
+use ha_core::base::id::ServerId;
+use ha_core::base::sync::lock;
+use ha_core::base::time::Instant;
+use ha_core::model::Protocol;
+use ha_core::routing::close::CloseReason;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::task::AbortHandle;
+
+/// A scan is reused for many times as long as it takes, which limits its share of the processor.
+const REUSE_PER_SESSION: Duration = Duration::from_micros(3);
+
+pub(super) struct ClientSessions {
+    tables: Vec<Arc<Table>>,
+    scans: Mutex<BTreeMap<ServerId, Scan>>,
+}
+
+struct Scan {
+    expires: Instant,
+    /// The client, the worker and the position in its table, in ascending order.
+    sessions: Vec<(IpAddr, usize, u32)>,
+}
+
+impl ClientSessions {
+    pub(super) fn new(tables: Vec<Arc<Table>>) -> ClientSessions {
+        ClientSessions {
+            tables,
+            scans: Mutex::default(),
+        }
+    }
+
+    /// A session that the client has closed lingers until the server answers, and does not count.
+    pub(super) fn any_open(&self, now: Instant, client: IpAddr, server: ServerId) -> bool {
+        let mut found = false;
+        self.visit(now, client, server, |entry, _| {
+            found |=
+                entry.protocol() == Protocol::Tcp && !entry.timers().is_half_closed(Side::Server)
+        });
+        found
+    }
+
+    pub(super) fn end(&self, now: Instant, client: IpAddr, server: ServerId) {
+        self.visit(now, client, server, |entry, task| {
+            entry.end(CloseReason::ServerDown, task)
+        });
+    }
+
+    fn visit(
+        &self,
+        now: Instant,
+        client: IpAddr,
+        server: ServerId,
+        mut visit: impl FnMut(&SessionEntry, &AbortHandle),
+    ) {
+        let mut scans = lock(&self.scans);
+        scans.retain(|_, scan| now < scan.expires);
+        let sessions = &scans
+            .entry(server)
+            .or_insert_with(|| self.scan(now, server))
+            .sessions;
+        let first = sessions.partition_point(|(other, ..)| *other < client);
+        for (_, worker, index) in sessions[first..]
+            .iter()
+            .take_while(|(other, ..)| *other == client)
+        {
+            self.tables[*worker].visit(*index, |entry, task| {
+                // Another session may have taken the position since the scan.
+                if entry.held_server() == Some(server) && entry.client().ip() == client {
+                    visit(entry, task);
+                }
+            });
+        }
+    }
+
+    fn scan(&self, now: Instant, server: ServerId) -> Scan {
+        let (mut sessions, mut expires) = (Vec::new(), now);
+        for (worker, table) in self.tables.iter().enumerate() {
+            expires = expires + REUSE_PER_SESSION * table.len() as u32;
+            table.for_each(|entry| {
+                if entry.held_server() == Some(server) {
+                    sessions.push((entry.client().ip(), worker, entry.index()));
+                }
+            });
+        }
+        sessions.sort_unstable();
+        Scan { expires, sessions }
+    }
+}

@@ -1,0 +1,269 @@
+//! The events of a site's year.
+
+use super::Site;
+use super::machines::Trouble;
+use crate::cluster::operator::within_patience;
+use crate::cluster::planted::Planted;
+use crate::cluster::scheduler::{self, WORLD, below, between, happens, world_ms};
+use crate::cluster::world::wall_of;
+use crate::cluster::{agent, trace};
+use ha_core::model::{AdminState, StickyPolicy};
+use ha_core::state::command::{AdminChange, AdminTarget, Command};
+use ha_core::state::{Facts, placement};
+use std::time::Duration;
+
+/// The names of the counters that a sweep reports for one kind of event.
+pub(super) struct Report {
+    pub runs: &'static str,
+    pub downtime: &'static str,
+    pub cut: &'static str,
+    pub moved: &'static str,
+}
+
+macro_rules! report {
+    ($name:literal) => {
+        Report {
+            runs: concat!($name, ": runs"),
+            downtime: concat!($name, ": avoidable downtime in ms"),
+            cut: concat!($name, ": cut jobs"),
+            moved: concat!($name, ": moved devices"),
+        }
+    };
+}
+
+macro_rules! events {
+    ($($event:ident $name:literal,)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(super) enum SiteEvent { $($event,)* }
+
+        pub(super) const EVENTS: [SiteEvent; [$($name),*].len()] = [$(SiteEvent::$event),*];
+
+        impl SiteEvent {
+            pub(super) const fn report(self) -> Report {
+                match self { $(SiteEvent::$event => report!($name),)* }
+            }
+        }
+    };
+}
+
+events! {
+    Backup "backup",
+    ApplicationRestart "application restart",
+    ServiceRestart "restart of one service",
+    PatchDay "patch day",
+    Reboot "reboot",
+    SpanningTree "reboot with a spanning-tree delay",
+    PowerLoss "power loss",
+    SwitchReboot "switch reboot",
+    GatewayReboot "gateway reboot",
+    DeadPort "dead switch port",
+    CrashLoop "crash loop",
+    FullDisk "full disk",
+    ClockStep "clock step",
+}
+
+pub(super) const PAIRS: Report = report!("two events");
+const DAY: i64 = 86_400_000;
+const SPANNING_TREE_DELAY: u64 = 30_000;
+/// Devices that stay connected would hold a drain for the default 30 minutes.
+const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
+/// How many seconds an administrator waits for one step of a patch.
+const PATIENCE: u64 = 400;
+
+/// What a sweep must cover.
+pub fn must_happen() -> Vec<&'static str> {
+    vec![
+        PAIRS.runs,
+        "sessions",
+        "machines patched",
+        "claims without quorum",
+    ]
+}
+
+/// Returns when the events have ended and everything is repaired.
+pub(super) async fn play(site: &Site) {
+    let first = site.setup.event;
+    // One administrator does not patch twice at once.
+    let second = site.setup.second_event;
+    let second =
+        second.filter(|event| (first, *event) != (SiteEvent::PatchDay, SiteEvent::PatchDay));
+    tokio::join!(happen(site, first), async {
+        if let Some(second) = second {
+            world_ms(below(30_000)).await;
+            happen(site, second).await;
+        }
+    });
+}
+
+async fn happen(site: &Site, event: SiteEvent) {
+    let size = site.universe.size();
+    let node = 1 + below(size as u64) as usize;
+    let in_turn = (0..size).map(|turn| 1 + (node + turn) % size);
+    let restart = between(700, [2000, 10_000, 50_000][below(3) as usize]);
+    match event {
+        SiteEvent::Backup => {
+            for node in in_turn {
+                site.suffer(node, Trouble::Frozen, between(1000, 10_000))
+                    .await;
+                world_ms(between(5000, 15_000)).await;
+            }
+        }
+        SiteEvent::ApplicationRestart => {
+            site.suffer(node, Trouble::ApplicationStopped, restart)
+                .await
+        }
+        SiteEvent::ServiceRestart => {
+            // The checks of the first backend come first, and have one port or two.
+            let port = site.setup.checked_ports().take(2).last();
+            let trouble = Trouble::PortClosed(port.expect("a profile checks a port"));
+            let lasts = match site.universe.planted {
+                Planted::DivertsForOnePort => 1700,
+                Planted::MoveKeepsSessions => 8000,
+                _ => restart,
+            };
+            site.suffer(node, trouble, lasts).await;
+        }
+        SiteEvent::PatchDay => {
+            for node in in_turn {
+                if patch(site, node).await.is_none() {
+                    return site.violate(format!(
+                        "liveness: the patch of node-{node} does not finish"
+                    ));
+                }
+            }
+        }
+        SiteEvent::Reboot => reboot(site, node, between(8000, 50_000), 0).await,
+        SiteEvent::SpanningTree => {
+            reboot(site, node, between(8000, 20_000), SPANNING_TREE_DELAY).await
+        }
+        SiteEvent::PowerLoss => {
+            on_all(site, |site, node| async move {
+                // The batteries do not last equally long.
+                world_ms(below(5000)).await;
+                reboot(&site, node, between(10_000, 60_000), 0).await;
+            })
+            .await;
+        }
+        SiteEvent::SwitchReboot => {
+            let lasts = between(20_000, 50_000);
+            on_all(site, |site, node| async move {
+                site.suffer(node, Trouble::Unplugged, lasts + below(3000))
+                    .await;
+            })
+            .await;
+        }
+        SiteEvent::GatewayReboot => {
+            trace::note("FAULT of the gateway");
+            site.universe.with(|s| s.segment.has_no_hosts = true);
+            world_ms(60_000).await;
+            site.universe.with(|s| s.segment.has_no_hosts = false);
+        }
+        SiteEvent::DeadPort => {
+            site.suffer(node, Trouble::Unplugged, between(40_000, 70_000))
+                .await
+        }
+        SiteEvent::CrashLoop => {
+            for _ in 0..3 {
+                reboot(site, node, between(8000, 15_000), 0).await;
+                world_ms(between(1000, 15_000)).await;
+            }
+        }
+        SiteEvent::FullDisk => site.suffer(node, Trouble::FullDisk, 60_000).await,
+        SiteEvent::ClockStep => {
+            let behind = if happens(700) { -55 * DAY } else { DAY / 24 };
+            trace::note(&format!(
+                "FAULT of node-{node}: its clock is {behind} ms behind"
+            ));
+            scheduler::set_wall_back(node, behind);
+            world_ms(between(5000, 20_000)).await;
+            scheduler::set_wall_back(node, 0);
+        }
+    }
+}
+
+async fn on_all<F>(site: &Site, event: impl Fn(Site, usize) -> F)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let begin = |node| scheduler::spawn_on(WORLD, event(site.clone(), node));
+    for task in Vec::from_iter(site.nodes().map(begin)) {
+        task.await.expect("the event does not panic");
+    }
+}
+
+/// The application opens its ports together with the agent, or some seconds later.
+async fn reboot(site: &Site, node: usize, off_for: u64, blocked_for: u64) {
+    let starts_in = if happens(300) { 0 } else { below(10_000) };
+    tokio::join!(
+        site.suffer(node, Trouble::Off, off_for),
+        site.suffer(node, Trouble::Unplugged, off_for + blocked_for),
+        site.suffer(node, Trouble::ApplicationStopped, off_for + starts_in),
+    );
+}
+
+/// Follows the steps of docs/maintenance.md.
+async fn patch(site: &Site, node: usize) -> Option<()> {
+    let id = site.universe.id_of(node);
+    site.begin(node, Trouble::TakenOut);
+    order(site, node, || AdminChange {
+        state: AdminState::Drain,
+        sticky: StickyPolicy::Move,
+        deadline: Some(wall_of(WORLD) + DRAIN_DEADLINE),
+        then: Some(AdminState::Maintenance),
+        ..AdminChange::default()
+    })
+    .await?;
+    until(site, |facts| {
+        placement::on_node(facts, id).all(|server| facts.in_maintenance(server.id))
+            && site.universe.owner().is_some_and(|owner| owner != node)
+    })
+    .await?;
+    world_ms(2000).await;
+    let blocked_for = if happens(400) { SPANNING_TREE_DELAY } else { 0 };
+    reboot(site, node, between(8000, 15_000), blocked_for).await;
+    until(site, |_| site.with(|m| !m.machines[node].is_cold())).await?;
+    order(site, node, AdminChange::default).await?;
+    site.end(node, Trouble::TakenOut);
+    until(site, |facts| {
+        placement::on_node(facts, id).all(|server| facts.is_up(server.id))
+    })
+    .await?;
+    // The fault tolerance is back once the node has its vote.
+    world_ms(super::SETTLES_IN).await;
+    site.universe.with(|s| s.counts.add("machines patched"));
+    Some(())
+}
+
+/// Repeats a command until the cluster accepts it.
+async fn order(site: &Site, node: usize, change: impl Fn() -> AdminChange) -> Option<()> {
+    for _ in 0..PATIENCE {
+        if let Some((at, leader)) = site.universe.leader() {
+            let command = Command::SetAdmin {
+                target: AdminTarget::Node(site.universe.id_of(node)),
+                order: change(),
+                force: false,
+                expect: None,
+            };
+            let mut stamped = agent::stamped(&leader, command);
+            stamped.at = wall_of(at);
+            let proposal =
+                scheduler::spawn_on(at, async move { leader.consensus.propose(stamped).await });
+            if let Some(Ok(Ok(_))) = within_patience(proposal).await {
+                return Some(());
+            }
+        }
+        world_ms(1000).await;
+    }
+    None
+}
+
+async fn until(site: &Site, holds: impl Fn(&Facts) -> bool) -> Option<()> {
+    for _ in 0..PATIENCE {
+        world_ms(1000).await;
+        let leader = site.universe.leader();
+        if leader.is_some_and(|(_, leader)| holds(&leader.consensus.facts())) {
+            return Some(());
+        }
+    }
+    None
+}

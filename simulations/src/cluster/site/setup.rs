@@ -1,0 +1,155 @@
+//! Draws a site from the seed: its profile, timing, quorum policy and events.
+
+use super::calendar::{EVENTS, SiteEvent};
+use crate::cluster::Run;
+use ha_core::base::hash::mix;
+use ha_core::base::units::millis;
+use ha_core::model::{Check, ClusterConfig, OnQuorumLoss, Protocol, Timing};
+use std::fmt;
+
+/// The node counts that a sweep cycles through. No node is a witness.
+pub const SIZES: [(usize, bool); 5] = [(3, false), (2, false), (3, false), (2, false), (3, false)];
+
+/// Repetition raises the weight. `paragon-management` is missing because its servers need labels.
+const PROFILES: [&str; 12] = [
+    "paragon",
+    "paragon",
+    "paragon",
+    "dispatcher-suite",
+    "windows-print",
+    "windows-print",
+    "phoenix",
+    "blueprint-tracker",
+    "blueprint-release",
+    "imagenow",
+    "papercut",
+    "custom",
+];
+
+/// The choices of a run that must be known before the cluster is created.
+pub struct Setup {
+    pub(super) seed: u64,
+    profile: &'static str,
+    pub timing: Timing,
+    pub config: ClusterConfig,
+    pub text: String,
+    /// A closed port sends no reset, as with Windows Firewall.
+    pub(super) has_firewall: bool,
+    pub(super) event: SiteEvent,
+    pub(super) second_event: Option<SiteEvent>,
+}
+
+pub fn timing_of(seed: u64) -> Timing {
+    choose(seed, 1, &[Timing::Lan, Timing::Wan])
+}
+
+fn choose<T: Copy>(seed: u64, question: u64, answers: &[T]) -> T {
+    answers[(mix(mix(seed) ^ question) % answers.len() as u64) as usize]
+}
+
+impl Setup {
+    pub fn of(run: &Run) -> Setup {
+        let seed = run.seed;
+        // The number of events shares no factor with that of the sizes.
+        let event = EVENTS[(seed % EVENTS.len() as u64) as usize];
+        let second_event = choose(seed, 2, &[None, Some(choose(seed, 3, &EVENTS))]);
+        let (profile, event, second_event) = match super::tamper::scenario(run.planted) {
+            Some((profile, event)) => (profile, event, None),
+            None => (choose(seed, 4, &PROFILES), event, second_event),
+        };
+        let (timing, policy) = (timing_of(seed), choose(seed, 5, &["stop", "serve"]));
+        let text = profile_text(profile, run.nodes).replacen(
+            "timing = \"lan\"",
+            &format!("on_quorum_loss = {policy:?}\ntiming = {:?}", timing.word()),
+            1,
+        );
+        let file = ha_config::parse_cluster(profile, &text).expect("a profile is valid");
+        assert_eq!(file.config.on_quorum_loss.word(), policy);
+        Setup {
+            seed,
+            profile,
+            timing,
+            config: file.config,
+            text,
+            has_firewall: choose(seed, 6, &[false, true]),
+            event,
+            second_event,
+        }
+    }
+
+    pub(super) fn has_survivors(&self) -> bool {
+        self.config.on_quorum_loss == OnQuorumLoss::Serve
+    }
+
+    fn checks(&self) -> impl Iterator<Item = &Check> {
+        self.config.backends.iter().flat_map(|b| &b.check)
+    }
+
+    /// The forwarded TCP ports, each with the index of its backend.
+    pub(super) fn ports(&self) -> Vec<(u16, usize)> {
+        let mut ports = Vec::new();
+        for (index, backend) in self.config.backends.iter().enumerate() {
+            let ranges = self
+                .config
+                .frontends_of(&backend.name)
+                .flat_map(|f| &f.listeners);
+            let ranges = ranges.filter(|range| range.protocol == Protocol::Tcp);
+            ports.extend(
+                ranges
+                    .flat_map(|r| r.first..=r.last)
+                    .map(|port| (port, index)),
+            );
+        }
+        ports
+    }
+
+    pub(super) fn checked_ports(&self) -> impl Iterator<Item = u16> {
+        let leaves = self.checks().flat_map(|check| check.kind.leaves());
+        leaves.filter_map(|kind| kind.port())
+    }
+
+    pub(super) fn warmup(&self, backend: usize) -> u64 {
+        millis(self.config.backends[backend].servers[0].warmup)
+    }
+
+    /// How long a device may fail: the check time, the failover or the survivor's wait, and 2 s.
+    pub(super) fn bound(&self) -> u64 {
+        let check_time = |check: &Check| {
+            let to_fall = (check.inter + check.timeout) * check.fall.into();
+            to_fall.max(check.timeout + check.downinter * check.rise.into())
+        };
+        // An election may need a second round, and a survivor waits for several.
+        let timeouts = if self.has_survivors() { 12 } else { 3 };
+        let checks = self.checks().map(check_time).max().unwrap_or_default();
+        millis(checks + self.timing.failover_timeout() * timeouts) + 2000
+    }
+}
+
+/// The profile with its defaults, and with its own examples for the required settings.
+fn profile_text(name: &str, nodes: usize) -> String {
+    let profile = ha_profile::find(name).expect("the profile exists");
+    let names = Vec::from_iter((1..=nodes).map(|node| format!("node-{node}"))).join(",");
+    let required = profile
+        .settings()
+        .into_iter()
+        .filter(|s| s.default.is_none());
+    let given = required.map(|setting| {
+        let value = match setting.kind {
+            ha_profile::SettingKind::Names => &names,
+            _ => setting.example,
+        };
+        (setting.name.to_owned(), value.to_owned())
+    });
+    profile
+        .write(&Vec::from_iter(given))
+        .expect("the examples are valid")
+}
+
+impl fmt::Display for Setup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (timing, policy) = (self.timing.word(), self.config.on_quorum_loss.word());
+        write!(f, "{}, {timing}, {policy}, {:?}", self.profile, self.event)?;
+        self.second_event
+            .map_or(Ok(()), |second| write!(f, " and {second:?}"))
+    }
+}

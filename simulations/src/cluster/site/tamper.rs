@@ -1,0 +1,58 @@
+//! Planted bugs that restore rules under which a site's routine stopped printing.
+
+use super::calendar::SiteEvent;
+use crate::cluster::machine::Running;
+use crate::cluster::planted::Planted;
+use ha_core::control::controller::{CheckPurpose, Event};
+use ha_core::routing::view::{Routes, View};
+use ha_core::state::Facts;
+use ha_core::state::overlay::Overlay;
+use std::sync::Arc;
+
+/// The profile and the event that expose a bug.
+pub(super) const fn scenario(planted: Planted) -> Option<(&'static str, SiteEvent)> {
+    Some(match planted {
+        Planted::ProbesCountAsChecks => ("paragon", SiteEvent::Backup),
+        Planted::RestartUnreported => ("paragon", SiteEvent::ApplicationRestart),
+        Planted::NoLastResort => ("paragon", SiteEvent::PowerLoss),
+        Planted::DivertsForOnePort | Planted::MoveKeepsSessions => {
+            ("windows-print", SiteEvent::ServiceRestart)
+        }
+        Planted::ExpiresByWallClock => ("windows-print", SiteEvent::ClockStep),
+        Planted::PagesInMaintenance => ("windows-print", SiteEvent::PatchDay),
+        _ => return None,
+    })
+}
+
+pub fn on_event(planted: Planted, event: &mut Event) {
+    match (planted, event) {
+        (Planted::ProbesCountAsChecks, Event::Checked { purpose, .. }) => {
+            *purpose = CheckPurpose::Scheduled
+        }
+        (Planted::RestartUnreported, Event::Own(report) | Event::LeaseAnswered { report, .. }) => {
+            Arc::make_mut(report).warmth.clear()
+        }
+        _ => {}
+    }
+}
+
+pub(super) fn view(planted: Planted, running: &Running) -> Arc<View> {
+    let view = running.view.borrow().clone();
+    if planted != Planted::NoLastResort {
+        return view;
+    }
+    Arc::new(View {
+        routes: Arc::new(Routes::from_facts(
+            &running.consensus.facts(),
+            &Overlay::default(),
+        )),
+        stick: view.stick.clone(),
+    })
+}
+
+pub(super) fn facts_for_alerts(planted: Planted, mut facts: Arc<Facts>) -> Arc<Facts> {
+    if planted == Planted::PagesInMaintenance {
+        Arc::make_mut(&mut facts).node_admin = Default::default();
+    }
+    facts
+}
