@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::{CONTROLLER_PORT, HTTP_PORT};
 use crate::netns::{Topology, VIP4};
 
 /// The VRRP advertisement interval.
@@ -53,12 +54,25 @@ pub enum Tuning {
     Fast,
     /// As in the `paragon` profile: the vendor's checks, and the default timeout and retries.
     Vendor,
+    /// Like `Vendor`, but also forwards [`HTTP_PORT`] and checks [`CONTROLLER_PORT`].
+    Site,
 }
 
 pub(super) fn haproxy(topology: &Topology, number: u8, port: u16, tuning: Tuning) -> String {
     let (inter, connect, redispatch) = match tuning {
         Tuning::Fast => ("1s", "1s", "redispatch 1"),
-        Tuning::Vendor => ("5s", "5s", "redispatch"),
+        Tuning::Vendor | Tuning::Site => ("5s", "5s", "redispatch"),
+    };
+    // A server without a port gets each connection on the port that the client chose.
+    let (server_port, second_bind, checks) = match tuning {
+        Tuning::Fast | Tuning::Vendor => (format!(":{port}"), String::new(), String::new()),
+        Tuning::Site => (
+            String::new(),
+            format!("  bind {VIP4}:{HTTP_PORT}\n"),
+            format!(
+                "  option tcp-check\n  tcp-check connect port {CONTROLLER_PORT}\n  tcp-check connect port {port}\n"
+            ),
+        ),
     };
     let me = topology.node(number);
     let peers: String = topology
@@ -69,14 +83,14 @@ pub(super) fn haproxy(topology: &Topology, number: u8, port: u16, tuning: Tuning
     let servers: String = topology
         .nodes()
         .iter()
-        .map(|node| format!("  server server-{} {}:{port} check inter {inter} fall 3 rise 2 on-marked-down shutdown-sessions\n", node.number, node.ip4()))
+        .map(|node| format!("  server server-{} {}{server_port} check inter {inter} fall 3 rise 2 on-marked-down shutdown-sessions\n", node.number, node.ip4()))
         .collect();
     format!(
         "global\n  maxconn 8000\n  nbthread 2\n  localpeer {name}\n  stats socket {dir}/haproxy.sock mode 600 level admin\n\
          defaults\n  mode tcp\n  timeout connect {connect}\n  timeout client 30m\n  timeout server 30m\n  retries 3\n  option {redispatch}\n\
          peers nodes\n{peers}\
-         frontend paragon\n  bind {VIP4}:{port}\n  default_backend terminal-servers\n\
-         backend terminal-servers\n  balance roundrobin\n  stick-table type ip size 200k expire 30m peers nodes\n  stick on src\n{servers}",
+         frontend paragon\n  bind {VIP4}:{port}\n{second_bind}  default_backend terminal-servers\n\
+         backend terminal-servers\n  balance roundrobin\n  stick-table type ip size 200k expire 30m peers nodes\n  stick on src\n{checks}{servers}",
         name = me.name,
         dir = me.dir().display(),
     )

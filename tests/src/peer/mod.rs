@@ -18,6 +18,8 @@ use crate::wait;
 pub use config::{Adverts, Tuning};
 
 pub const PORT: u16 = 5022;
+pub const HTTP_PORT: u16 = 5012;
+pub const CONTROLLER_PORT: u16 = 5555;
 
 pub struct Peer {
     tuning: Tuning,
@@ -48,11 +50,12 @@ impl Peer {
         Peer::tuned(nodes, adverts, Tuning::Fast, Turn::Alone)
     }
 
-    pub fn tuned(nodes: u8, adverts: Adverts, tuning: Tuning, turn: Turn) -> Peer {
+    /// Machines without processes. The caller starts the servers and the balancers.
+    pub fn machines_only(nodes: u8, adverts: Adverts, tuning: Tuning, turn: Turn) -> Peer {
         let name = format!("keepalived ({adverts}) + HAProxy");
         let (keepalived, haproxy, servers) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let topology = Topology::new(nodes, 1, turn);
-        let mut peer = Peer {
+        Peer {
             tuning,
             topology,
             adverts,
@@ -60,7 +63,11 @@ impl Peer {
             haproxy,
             servers,
             name,
-        };
+        }
+    }
+
+    pub fn tuned(nodes: u8, adverts: Adverts, tuning: Tuning, turn: Turn) -> Peer {
+        let mut peer = Peer::machines_only(nodes, adverts, tuning, turn);
         for node in 1..=nodes {
             peer.start_node(node);
         }
@@ -82,10 +89,21 @@ impl Peer {
         Instant::now()
     }
 
+    /// Sends a line to the runtime socket of a node's HAProxy, and returns the reply.
+    pub fn runtime_command(&self, node: u8, line: &str) -> Result<String, String> {
+        let socket = self.topology.node(node).dir().join("haproxy.sock");
+        ask(&socket, &format!("{line}\n")).map_err(|error| error.to_string())
+    }
+
     fn start_node(&mut self, number: u8) {
+        self.start_server(number);
+        self.start_balancer(number);
+    }
+
+    /// Starts HAProxy and keepalived, and does not wait for them.
+    pub fn start_balancer(&mut self, number: u8) {
         let machine = self.topology.node(number);
         machine.sysctl("net/ipv4/ip_nonlocal_bind", "1");
-        self.start_server(number);
         self.start_haproxy(number);
         self.start_keepalived(number);
     }
@@ -159,20 +177,18 @@ impl Peer {
     }
 
     /// Waits until HAProxy sees every running server up and keepalived has a state.
-    fn wait_for_checks(&mut self, number: u8) {
+    pub fn wait_for_checks(&mut self, number: u8) {
         let running = self
             .topology
             .nodes()
             .iter()
             .filter(|node| node.is_on())
             .count();
-        let machine = self.topology.node(number);
-        let socket = machine.dir().join("haproxy.sock");
         wait::until(
             &format!("HAProxy of node-{number} to see {running} servers up"),
             Duration::from_secs(20),
             || {
-                let stat = ask(&socket, "show stat\n").map_err(|error| error.to_string())?;
+                let stat = self.runtime_command(number, "show stat")?;
                 let up = stat
                     .lines()
                     .filter(|line| {

@@ -1,0 +1,126 @@
+//! Sets up and operates both systems with the settings of the `paragon` profile.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use ha_tests::cluster::{Cluster, Config, Plan, Timing};
+use ha_tests::peer::{Adverts, CONTROLLER_PORT, HTTP_PORT, PORT, Peer, Tuning};
+use ha_tests::system::System;
+use ha_tests::turn::Turn;
+use ha_tests::wait;
+
+pub const NODES: [u8; 3] = [1, 2, 3];
+const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
+
+pub trait Balancer: System {
+    /// Starts all nodes for the first time, and waits until their servers are up.
+    fn install(&mut self, timeout: Duration);
+
+    /// Starts a node after a boot, without waiting.
+    fn launch(&mut self, node: u8);
+
+    /// Drains a node and puts it in maintenance.
+    fn take_out(&self, node: u8, timeout: Duration);
+
+    /// Ends the maintenance, and waits until the node's server is up.
+    fn bring_back(&mut self, node: u8, timeout: Duration);
+}
+
+/// Creates the machines for ha-agent, or without a timing for keepalived and HAProxy.
+pub fn create(timing: Option<Timing>, warmup: Duration) -> Box<dyn Balancer> {
+    let Some(timing) = timing else {
+        let peer = Peer::machines_only(3, Adverts::Default, Tuning::Site, Turn::BesideOthers);
+        return Box::new(peer);
+    };
+    let mut config = Config::simple(PORT, &NODES);
+    config.timing = timing;
+    config.on_quorum_loss = Some("serve");
+    config.frontends[0].listeners = format!("{PORT}, {HTTP_PORT}");
+    config.backends[0].settings = format!(
+        r#"balance = "roundrobin"
+persistence = {{ by = "client-ip", expire = "30m", table = "devices" }}
+on_down = "purge"
+default_server = {{ warmup = "{}s" }}
+[backend.check]
+all = [{{ tcp = {CONTROLLER_PORT}, close = "rst" }}, {{ tcp = {PORT}, close = "rst" }}]
+inter = "5s"
+fall = 3
+rise = 2
+"#,
+        warmup.as_secs()
+    );
+    Box::new(Cluster::machines_only(Plan {
+        config,
+        ..Plan::beside_others()
+    }))
+}
+
+impl Balancer for Cluster {
+    fn install(&mut self, timeout: Duration) {
+        self.init_three();
+        wait::until("any warm-up to end", timeout, || {
+            let servers = self.status()?.servers;
+            let are_up = servers.iter().all(|server| server.status == "UP");
+            are_up.then_some(()).ok_or_else(|| format!("{servers:?}"))
+        });
+        self.wait_for_all_serving();
+    }
+
+    fn launch(&mut self, node: u8) {
+        self.start_agent(node);
+    }
+
+    fn take_out(&self, node: u8, timeout: Duration) {
+        let (name, deadline) = (format!("node-{node}"), format!("{DRAIN_DEADLINE:?}"));
+        let words = ["patch", &name, "--deadline", &deadline, "--yes"];
+        let result = self.cli_at(self.other_than(node), &words, timeout);
+        // The command exits with 3 if the deadline has closed sessions.
+        assert!(matches!(result.code, Some(0 | 3)), "{}", result.stderr);
+    }
+
+    fn bring_back(&mut self, node: u8, timeout: Duration) {
+        let words = ["return", self.machine(node).name.as_str()];
+        let result = self.cli_at(self.other_than(node), &words, timeout).ok();
+        result.expect("ha-cli return");
+    }
+}
+
+impl Balancer for Peer {
+    fn install(&mut self, timeout: Duration) {
+        for node in NODES {
+            self.start_balancer(node);
+        }
+        for node in NODES {
+            self.wait_for_checks(node);
+        }
+        self.wait_for_owner(timeout);
+    }
+
+    fn launch(&mut self, node: u8) {
+        self.start_balancer(node);
+    }
+
+    fn take_out(&self, node: u8, timeout: Duration) {
+        let server = format!("server terminal-servers/server-{node}");
+        // Sticky clients then move at their next connection, as with `ha-cli patch`.
+        let clear = format!("clear table terminal-servers data.server_id eq {node}");
+        command_all(self, &format!("set {server} state drain; {clear}"), timeout);
+        sleep(DRAIN_DEADLINE);
+        let stop = format!("set {server} state maint; shutdown sessions {server}");
+        command_all(self, &stop, timeout);
+    }
+
+    fn bring_back(&mut self, node: u8, timeout: Duration) {
+        let ready = format!("set server terminal-servers/server-{node} state ready");
+        command_all(self, &ready, timeout);
+        self.restore(node);
+    }
+}
+
+/// HAProxy's peers do not share server states, so each one needs the command.
+fn command_all(peer: &Peer, line: &str, timeout: Duration) {
+    for node in NODES {
+        let reply = wait::until("HAProxy", timeout, || peer.runtime_command(node, line));
+        assert!(reply.trim().is_empty(), "{line}: {reply}");
+    }
+}

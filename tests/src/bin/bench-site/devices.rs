@@ -1,0 +1,193 @@
+//! Nine devices: each server has one that polls, one that stays connected and one that is idle.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::thread::{sleep, spawn};
+use std::time::{Duration, Instant};
+
+use ha_tests::client::{Session, connect_from};
+use ha_tests::netns::Machine;
+use ha_tests::peer::{HTTP_PORT, PORT};
+use ha_tests::{sys, wait};
+use serde::Serialize;
+
+const INTERVAL: Duration = Duration::from_millis(250);
+const SLOW_INTERVAL: Duration = Duration::from_secs(3);
+const PATIENCE: Duration = Duration::from_secs(15);
+/// Service is steady after this long without a gap above `MAX_GAP`.
+const STEADY: Duration = Duration::from_secs(5);
+const MAX_GAP: Duration = Duration::from_secs(1);
+
+#[derive(Serialize)]
+pub struct Impact {
+    pub downtime_ms: f64,
+    /// The mean of the active devices' longest outages.
+    pub mean_downtime_ms: f64,
+    pub cut_jobs: usize,
+    pub moved_devices: usize,
+}
+
+#[derive(Default)]
+struct Record {
+    last_reply: Option<Instant>,
+    steady_for: Duration,
+    downtime: Duration,
+    cut_jobs: usize,
+    has_moved: bool,
+}
+
+#[derive(Clone)]
+struct Route {
+    namespace: String,
+    source: IpAddr,
+    vip: IpAddr,
+}
+
+impl Route {
+    fn open(&self, port: u16) -> Result<Session, String> {
+        let connect = || connect_from(self.source, SocketAddr::new(self.vip, port));
+        let stream = sys::in_netns(&self.namespace, connect).ok().flatten();
+        Session::over(stream.ok_or("cannot connect")?, PATIENCE).map_err(|error| error.to_string())
+    }
+}
+
+struct Device {
+    route: Route,
+    first_server: String,
+    record: Mutex<Record>,
+}
+
+impl Device {
+    fn record(&self) -> MutexGuard<'_, Record> {
+        self.record.lock().expect("no device thread panics")
+    }
+
+    fn note_reply(&self, session: &Session) {
+        let mut record = self.record();
+        let now = Instant::now();
+        let gap = now - record.last_reply.replace(now).unwrap_or(now);
+        record.downtime = record.downtime.max(gap.saturating_sub(INTERVAL));
+        record.has_moved |= session.server != self.first_server;
+        record.steady_for += gap;
+        if gap > MAX_GAP {
+            record.steady_for = Duration::ZERO;
+        }
+    }
+
+    fn is_steady(&self) -> bool {
+        let record = self.record();
+        record.steady_for >= STEADY && record.last_reply.is_some_and(|at| at.elapsed() <= MAX_GAP)
+    }
+}
+
+/// Polls overlap, so that one that hangs does not hide the recovery.
+fn poll(device: Weak<Device>, interval: Duration) {
+    while let Some(route) = device.upgrade().map(|device| device.route.clone()) {
+        let device = device.clone();
+        spawn(move || {
+            if let (Ok(session), Some(device)) = (route.open(PORT), device.upgrade()) {
+                device.note_reply(&session);
+            }
+        });
+        sleep(interval);
+    }
+}
+
+fn stay_connected(device: Weak<Device>) {
+    let mut job: Option<Session> = None;
+    while let Some(device) = device.upgrade() {
+        if job.take_if(|session| session.ping().is_err()).is_some() {
+            device.record().cut_jobs += 1;
+        }
+        job = job.or_else(|| device.route.open(HTTP_PORT).ok());
+        if let Some(session) = &job {
+            device.note_reply(session);
+        }
+        sleep(INTERVAL);
+    }
+}
+
+/// The threads hold weak references, so they end after this is dropped.
+#[derive(Default)]
+pub struct Devices {
+    active: Vec<Arc<Device>>,
+    idle: Vec<Arc<Device>>,
+}
+
+impl Devices {
+    /// Returns when the service is steady.
+    pub fn start(client: &Machine, vip: IpAddr, timeout: Duration) -> Devices {
+        let mut devices = Devices::default();
+        let mut hosts = 1..=100;
+        while devices.all().count() < 9 {
+            let host = hosts.next().expect("each server gets three devices");
+            let route = Route {
+                namespace: client.namespace().into(),
+                source: IpAddr::from([10, 78, 0, host]),
+                vip,
+            };
+            let first_server = wait::until("a server", timeout, || route.open(PORT)).server;
+            let earlier = devices
+                .all()
+                .filter(|d| d.first_server == first_server)
+                .count();
+            let device = Arc::new(Device {
+                route,
+                first_server,
+                record: Mutex::default(),
+            });
+            let (for_polls, for_job) = (Arc::downgrade(&device), Arc::downgrade(&device));
+            match earlier {
+                0 => {
+                    spawn(move || poll(for_polls, INTERVAL));
+                    devices.active.push(device);
+                }
+                1 => {
+                    spawn(move || poll(for_polls, SLOW_INTERVAL));
+                    spawn(move || stay_connected(for_job));
+                    devices.active.push(device);
+                }
+                2 => devices.idle.push(device),
+                _ => {}
+            }
+        }
+        devices.wait_until_steady(timeout);
+        for mut record in devices.all().map(|device| device.record()) {
+            assert!(!record.has_moved, "a device moved before the event");
+            (record.downtime, record.cut_jobs) = (Duration::ZERO, 0);
+        }
+        devices
+    }
+
+    /// Waits for steady service, and then connects the idle devices.
+    pub fn finish(&self, timeout: Duration) -> Impact {
+        self.wait_until_steady(timeout);
+        for device in &self.idle {
+            device.record().last_reply = Some(Instant::now());
+            let open = || device.route.open(PORT);
+            device.note_reply(&wait::until("an idle device's server", timeout, open));
+        }
+        let downtime = |device: &Arc<Device>| device.record().downtime.as_secs_f64() * 1e3;
+        let total: f64 = self.active.iter().map(downtime).sum();
+        Impact {
+            downtime_ms: self.all().map(downtime).fold(0.0, f64::max),
+            mean_downtime_ms: total / self.active.len() as f64,
+            cut_jobs: self.all().map(|device| device.record().cut_jobs).sum(),
+            moved_devices: self.all().filter(|d| d.record().has_moved).count(),
+        }
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Arc<Device>> {
+        self.active.iter().chain(&self.idle)
+    }
+
+    fn wait_until_steady(&self, timeout: Duration) {
+        sleep(STEADY);
+        wait::until("steady service", timeout, || {
+            match self.active.iter().filter(|d| !d.is_steady()).count() {
+                0 => Ok(()),
+                count => Err(format!("{count} devices without it")),
+            }
+        });
+    }
+}

@@ -1,0 +1,177 @@
+//! Compares ha-agent with keepalived and HAProxy in the routine events of a print site.
+
+mod balancers;
+mod devices;
+mod events;
+
+use std::process::ExitCode;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use ha_tests::bench::{option, refuse_unknown};
+use ha_tests::cluster::{Timing, agent_program, cli_program};
+use ha_tests::{guard, process, sys};
+use serde_json::json;
+
+use devices::Impact;
+use events::{EVENTS, Event};
+
+const USAGE: &str = "usage: bench-site [--only EVENT[,EVENT...]] [--jobs N] [--warmup 20s|2m|...] [--output table|json]
+
+Needs root (network namespaces), keepalived and HAProxy. Each event runs once on each system, on
+fresh machines, with --jobs runs at a time (default 3). --warmup (default 20s) applies to ha-agent;
+HAProxy has no such setting. The exit code is 1 if a run fails.";
+
+/// The reference system is last.
+const SYSTEMS: [(&str, Option<Timing>); 3] = [
+    ("lan", Some(Timing::Lan)),
+    ("wan", Some(Timing::Wan)),
+    ("theirs", None),
+];
+/// A smaller difference in downtime is within the resolution of the polls.
+const TOLERANCE_MS: f64 = 500.0;
+
+type Cell = Result<Impact, String>;
+
+fn main() -> ExitCode {
+    let names = EVENTS.map(|(name, _)| name);
+    let usage = format!("{USAGE}\n\nEvents: {}", names.join(", "));
+    refuse_unknown(&["--only", "--jobs", "--warmup", "--output"], &usage);
+    let events: Vec<(&str, Event)> = parsed("--only", &names.join(","), |text| {
+        let find = |name: &str| EVENTS.into_iter().find(|event| event.0 == name);
+        text.split(',').map(find).collect()
+    });
+    let jobs = parsed("--jobs", "3", |text| {
+        text.parse::<usize>().ok().filter(|&jobs| jobs > 0)
+    });
+    let warmup = parsed("--warmup", "20s", duration);
+    let is_json = parsed("--output", "table", |text| {
+        matches!(text, "table" | "json").then_some(text == "json")
+    });
+    if !guard::ready(&["ip", "nft", "keepalived", "haproxy"]) {
+        return ExitCode::from(3);
+    }
+    // Report a missing program once, and not in every run.
+    agent_program();
+    cli_program();
+    process::own_program("sample-server");
+    sys::open_files_max(20_000).expect("the open file limit can be raised");
+
+    let cells = run(&events, jobs, warmup);
+    let names = events.iter().map(|event| event.0);
+    let rows = Vec::from_iter(names.zip(cells.chunks(SYSTEMS.len())));
+    match is_json {
+        true => print_json(&rows),
+        false => print_table(&rows),
+    }
+    ExitCode::from(u8::from(cells.iter().any(Result::is_err)))
+}
+
+/// Exits with a message if the option's value is invalid.
+fn parsed<T>(name: &str, default: &str, parse: impl Fn(&str) -> Option<T>) -> T {
+    let text = option(name).unwrap_or_else(|| default.into());
+    parse(&text).unwrap_or_else(|| {
+        eprintln!("{name} {text}: invalid value, see --help");
+        std::process::exit(2)
+    })
+}
+
+fn duration(text: &str) -> Option<Duration> {
+    let (number, unit) = match text.strip_suffix('m') {
+        Some(minutes) => (minutes, 60),
+        None => (text.strip_suffix('s').unwrap_or(text), 1),
+    };
+    Some(Duration::from_secs(unit) * number.parse::<u32>().ok()?)
+}
+
+/// Runs in batches, so that the next event's setup does not disturb a measurement.
+fn run(events: &[(&str, Event)], jobs: usize, warmup: Duration) -> Vec<Cell> {
+    let timeout = warmup + Duration::from_secs(60);
+    let runs = Vec::from_iter(events.iter().flat_map(|&e| SYSTEMS.map(|s| (e, s))));
+    let mut cells = Vec::new();
+    for batch in runs.chunks(jobs) {
+        let began = Instant::now();
+        let mut threads = Vec::new();
+        for &((name, event), (system, timing)) in batch {
+            let label = format!("{name}, {system}");
+            let measure =
+                move || events::measure(balancers::create(timing, warmup), event, timeout);
+            let handle = thread::Builder::new().name(label.clone()).spawn(measure);
+            threads.push((label, handle.expect("a thread starts")));
+        }
+        for (label, handle) in threads {
+            let cell: Cell = handle.join().map_err(|panic| {
+                let literal = panic.downcast_ref::<&str>().map(|&text| text.to_owned());
+                let formatted = panic.downcast_ref::<String>().cloned();
+                formatted.or(literal).unwrap_or_default()
+            });
+            eprintln!(
+                "{label:<28}{}  after {:.0?}",
+                columns(&cell),
+                began.elapsed()
+            );
+            cells.push(cell);
+        }
+    }
+    cells
+}
+
+/// The figures of one event in which ha-agent is worse, such as `wan downtime`.
+fn losses(row: &[Cell]) -> Vec<String> {
+    let [ours @ .., Ok(theirs)] = row else {
+        return Vec::new();
+    };
+    let mut found = Vec::new();
+    for ((system, _), cell) in SYSTEMS.iter().zip(ours) {
+        let Ok(ours) = cell else {
+            found.push(format!("{system} failed"));
+            continue;
+        };
+        let extra_ms = ours.downtime_ms - theirs.downtime_ms;
+        for (figure, is_worse) in [
+            ("downtime", extra_ms > TOLERANCE_MS),
+            ("cut", ours.cut_jobs > theirs.cut_jobs),
+            ("moved", ours.moved_devices > theirs.moved_devices),
+        ] {
+            found.extend(is_worse.then(|| format!("{system} {figure}")));
+        }
+    }
+    found
+}
+
+fn columns(cell: &Cell) -> String {
+    let Ok(impact) = cell else {
+        return format!(" | {:<26}", "FAILED");
+    };
+    let (longest, mean) = (impact.downtime_ms / 1e3, impact.mean_downtime_ms / 1e3);
+    let (cut, moved) = (impact.cut_jobs, impact.moved_devices);
+    format!(" | {longest:>6.1} s {mean:>5.1} s {cut:>3} {moved:>5}")
+}
+
+fn print_table(rows: &[(&str, &[Cell])]) {
+    let titles = ["ha-agent lan", "ha-agent wan", "keepalived + HAProxy"];
+    let titles = titles.map(|title| format!(" | {title:<26}")).concat();
+    let headings = " | downtime    mean cut moved".repeat(SYSTEMS.len());
+    println!("{:<19}{titles} |\n{:<19}{headings} | we lose", "", "event");
+    for &(event, row) in rows {
+        let figures: String = row.iter().map(columns).collect();
+        println!("{event:<19}{figures} | {}", losses(row).join(", "));
+    }
+    println!(
+        "downtime: longest time without service of any device (within {TOLERANCE_MS} ms is a tie); mean: the same, averaged over the 6 active devices; cut: long sessions that were reset or timed out; moved: devices, of 9, that another server answered"
+    );
+}
+
+fn print_json(rows: &[(&str, &[Cell])]) {
+    let mut all = json!({});
+    for &(event, row) in rows {
+        for (&(system, _), cell) in SYSTEMS.iter().zip(row) {
+            all[system][event] = match cell {
+                Ok(impact) => json!(impact),
+                Err(error) => json!({ "error": error }),
+            };
+        }
+        all["losses"][event] = json!(losses(row));
+    }
+    println!("{all:#}");
+}
