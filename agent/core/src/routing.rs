@@ -12,5 +12,6 @@ pub mod journal;
 pub mod listeners;
 pub mod proxy_stats;
 pub mod session_log;
+pub mod spill_over;
 pub mod view;
 pub mod waiters;

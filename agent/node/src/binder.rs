@@ -8,8 +8,7 @@
 
 use crate::consensus::Consensus;
 use crate::consensus::types::Runtime;
-use crate::driver::DriverHandle;
-use crate::environment::Clock;
+use crate::environment::{Boxed, Clock};
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::base::version::RecordVersion;
@@ -19,7 +18,7 @@ use ha_core::state::stick::{StickEntry, StickKey};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, oneshot, watch};
 
 /// Maximum bindings per log entry. This keeps an entry well below the log store's record limit.
 const BATCH_MAX: usize = 1000;
@@ -120,9 +119,9 @@ impl LogBinder {
         self: Arc<Self>,
         consensus: Consensus<R>,
         clock: Arc<dyn Clock>,
-        driver: DriverHandle,
+        mut survivor: watch::Receiver<bool>,
+        owns_vip: impl Fn() -> Boxed<bool>,
     ) {
-        let mut survivor = driver.survivor();
         loop {
             self.wake.notified().await;
             loop {
@@ -145,7 +144,7 @@ impl LogBinder {
                 if !committed
                     && consensus.facts().active_version >= KEEPS_FAILED_FROM
                     && !consensus.has_storage_failed()
-                    && driver.ask(|c| c.holding().is_some()).await == Some(true)
+                    && owns_vip().await
                 {
                     consensus.bind_locally(&batch);
                 }

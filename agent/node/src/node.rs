@@ -205,8 +205,14 @@ impl<R: Runtime> Node<R> {
         if let Ok(kernel) = kernel {
             node.start_forwarder(kernel, binder.clone());
         }
+        let driver = node.driver.clone();
+        let owns_vip = move || -> Boxed<bool> {
+            let driver = driver.clone();
+            Box::pin(async move { driver.ask(|c| c.holding().is_some()).await == Some(true) })
+        };
         // The binder shares a lock with every data plane worker.
-        let binding = node.essential(Box::pin(binder.run(binding, clock, node.driver.clone())));
+        let binding = binder.run(binding, clock, node.driver.survivor(), owns_vip);
+        let binding = node.essential(Box::pin(binding));
         node.env.tasks.spawn_background("binder", binding);
         node.start_backlog();
         node.spawn("report", reporter.run(found, servers));

@@ -25,7 +25,8 @@ use crate::control::controller::{FaultTolerance, NodeReport, ObstacleKind};
 use crate::control::hooks::is_written_on;
 use crate::control::vip_probe::VipVerdict;
 use crate::model::check::HealthReason;
-use crate::model::{AdminState, Group, GroupMember, Severity};
+use crate::model::{AdminState, Group, Severity};
+use crate::routing::spill_over::spills_over;
 use crate::routing::view::{BackendView, ClientKind, Routes};
 use crate::state::events::rating::has_frontend;
 use crate::state::events::{EventKind, EventTarget};
@@ -457,20 +458,6 @@ pub fn no_redundancy(mut critical: Vec<String>, members: usize) -> String {
             critical.join(" or ")
         ),
     }
-}
-
-/// Whether other backends serve this backend's clients: it is reached only through groups, and each
-/// of them has a member that accepts new clients.
-pub fn spills_over(facts: &Facts, routes: &Routes, backend: &str) -> bool {
-    let takes = |m: &GroupMember| {
-        let mut all = routes.backends.iter();
-        all.any(|b| b.name == m.backend && !b.places(|_| false).is_empty())
-    };
-    let groups = facts.config.groups.iter();
-    let mut groups = groups.filter(|g| g.has(backend)).peekable();
-    groups.peek().is_some()
-        && !has_frontend(facts, backend)
-        && groups.all(|g| g.members.iter().any(takes))
 }
 
 /// Names the shared cause if all servers of a backend fail their checks in the same way.

@@ -8,7 +8,7 @@ use super::*;
 use crate::control::controller::HandoverReason;
 use crate::control::vip_probe::{ProbeFailure, ProbeFault, VipFault};
 use crate::model::check::{CheckKind, HealthReason};
-use crate::model::{Backend, Check, ClusterConfig, VirtualIp};
+use crate::model::{Backend, Check, ClusterConfig, GroupMember, VirtualIp};
 use crate::state::ClusterState;
 use crate::state::command::{AdminTarget, Command};
 use crate::state::events::rating::rated;

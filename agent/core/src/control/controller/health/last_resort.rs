@@ -4,8 +4,8 @@
 //! servers already have clients.
 
 use crate::base::id::ServerId;
-use crate::control::outage::spills_over;
 use crate::model::AdminState;
+use crate::routing::spill_over::spills_over;
 use crate::routing::view::Routes;
 use crate::state::overlay::{EarlyService, Overlay};
 use crate::state::{Facts, server_status};
