@@ -96,7 +96,9 @@ fn authenticated_floods_do_not_move_the_vip() {
                 .get(&format!("{word} {of:?}"))
                 .copied()
                 .unwrap_or_default();
-            assert!(
+            // A timing failure above ends the floods early.
+            ha_tests::assert_timing!(
+                Coverage,
                 connections > 0 && frames > 0,
                 "{word} {of:?}: {connections}, {frames}"
             );
