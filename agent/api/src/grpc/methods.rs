@@ -102,8 +102,8 @@ macro_rules! methods {
             where
                 Self: 'f,
             {
-                // Under the lifetime bounds of `async_trait`, the compiler would prove anew for each
-                // method that the whole API is `Sync`, which doubles the time to check this crate.
+                // This function has none of the lifetime bounds of `async_trait`, so the compiler can
+                // reuse its `Send` and `Sync` checks for all methods.
                 fn handle(service: &ControlService, request: Request<$request>) -> BoxFuture<'_, RpcResult<$reply>> {
                     Box::pin(async move {
                         #[allow(unused_variables, reason = "a local read only needs the validation")]

@@ -1,5 +1,5 @@
 //! Checks availability, affinity, warm-up and truth. The judge knows the true state of the machines
-//! and the devices. From the cluster it takes only the list of voters.
+//! and the devices. From the cluster it takes only the voters and the presence of a survivor.
 
 use super::calendar::{PAIRS, Report, SiteEvent};
 use super::devices::Activity;
