@@ -73,4 +73,9 @@ check_scripts() {
 # A separate directory keeps the lints from blocking the builds of the tests.
 lint() { CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/lints "$@"; }
 
-simulate() { "${CARGO_TARGET_DIR:-target}/debug/ha-simulations" "$@"; }
+# The summary names a failed sweep, because its seeds may be fresh and the log may be cut.
+simulate() {
+    "${CARGO_TARGET_DIR:-target}/debug/ha-simulations" "$@" && return
+    echo "ha-simulations $*" >>"$HA_TEST_FAILURES"
+    return 1
+}

@@ -4,9 +4,14 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use crate::{sys, wait};
+
+/// How long a command's output may stay open after its end. Its children inherit the pipes, and under
+/// wine an exiting process can hang for ever.
+const OUTPUT_ENDS_WITHIN: Duration = Duration::from_secs(20);
 
 /// One long-running process; killed and reaped when dropped. The test fails if it panicked.
 #[derive(Debug)]
@@ -144,35 +149,51 @@ pub fn run(mut command: Command, input: &[u8], bound: Duration) -> Finished {
         .spawn()
         .unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
     let mut stdin = child.stdin.take().expect("piped");
-    let mut stdout = child.stdout.take().expect("piped");
-    let mut stderr = child.stderr.take().expect("piped");
-    std::thread::scope(|scope| {
-        scope.spawn(move || stdin.write_all(input));
-        let out = scope.spawn(move || {
-            let mut bytes = Vec::new();
-            let _ = stdout.read_to_end(&mut bytes);
-            bytes
-        });
-        let err = scope.spawn(move || {
-            let mut bytes = Vec::new();
-            let _ = stderr.read_to_end(&mut bytes);
-            String::from_utf8_lossy(&bytes).into_owned()
-        });
-        let status = wait::try_until(bound, || match child.try_wait() {
-            Ok(Some(status)) => Ok(status),
-            _ => Err("running".into()),
-        });
-        if status.is_err() {
-            let _ = child.kill();
-            let _ = child.wait();
+    let input = input.to_vec();
+    std::thread::spawn(move || stdin.write_all(&input));
+    let stdout = read_in_background(child.stdout.take().expect("piped"));
+    let stderr = read_in_background(child.stderr.take().expect("piped"));
+    let status = wait::try_until(bound, || match child.try_wait() {
+        Ok(Some(status)) => Ok(status),
+        _ => Err("running".into()),
+    });
+    if status.is_err() {
+        let _ = child.kill();
+        let _ = child.wait();
+    }
+    let deadline = Instant::now() + bound.clamp(Duration::from_secs(1), OUTPUT_ENDS_WITHIN);
+    let [stdout, stderr] = [stdout, stderr].map(|chunks| {
+        let mut bytes = Vec::new();
+        loop {
+            match chunks.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+                Ok(_) if Instant::now() > deadline + OUTPUT_ENDS_WITHIN => break,
+                Ok(chunk) => bytes.extend(chunk),
+                Err(RecvTimeoutError::Disconnected) => return bytes,
+                Err(RecvTimeoutError::Timeout) => break,
+            }
         }
-        Finished {
-            code: status.ok().and_then(|status| status.code()),
-            stdout: out.join().expect("reader does not panic"),
-            stderr: err.join().expect("reader does not panic"),
-            took: began.elapsed(),
-        }
-    })
+        crate::guard::say(&format!(
+            "{command:?} has left a process that keeps its output open"
+        ));
+        bytes
+    });
+    Finished {
+        code: status.ok().and_then(|status| status.code()),
+        stdout,
+        stderr: String::from_utf8_lossy(&stderr).into_owned(),
+        took: began.elapsed(),
+    }
+}
+
+fn read_in_background(mut pipe: impl Read + Send + 'static) -> Receiver<Vec<u8>> {
+    let (sender, chunks) = mpsc::channel();
+    std::thread::spawn(move || {
+        let mut buffer = vec![0; 65_536];
+        while let Ok(length @ 1..) = pipe.read(&mut buffer)
+            && sender.send(buffer[..length].to_vec()).is_ok()
+        {}
+    });
+    chunks
 }
 
 /// Panics with the command's output if it fails.
@@ -205,4 +226,19 @@ pub fn write_executable(path: &Path, text: &str) {
     std::fs::write(path, text).expect("a script");
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
     std::fs::set_permissions(path, mode).expect("an executable script");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leftover_child_does_not_delay_the_result() {
+        let mut command = Command::new("sh");
+        command.args(["-c", "sleep 120 & echo $!"]);
+        let done = run(command, b"", Duration::from_secs(2));
+        assert!(done.took < Duration::from_secs(100));
+        let child = done.ok().unwrap().trim().parse().unwrap();
+        sys::signal(child, libc::SIGKILL).unwrap();
+    }
 }

@@ -46,6 +46,16 @@ fn params(name: &str) -> CertificateParams {
     params
 }
 
+/// Signs until both numbers of the signature have their full length. Wine rejects a valid ECDSA
+/// signature in which a number begins with a zero byte, which is one in 128.
+fn with_full_signature<T: AsRef<[u8]>>(sign: impl Fn() -> T) -> T {
+    let is_full = |der: &[u8]| der[der.len() - 72..].starts_with(&[0x30, 70, 2, 33]);
+    std::iter::repeat_with(sign)
+        .take(1000)
+        .find(|der| is_full(der.as_ref()))
+        .unwrap()
+}
+
 impl Authority {
     fn new(parent: Option<&Authority>) -> Authority {
         let mut params = params(&format!("ha-agent test {}", rand::random::<u64>()));
@@ -55,12 +65,12 @@ impl Authority {
             rcgen::KeyUsagePurpose::CrlSign,
         ];
         let key = KeyPair::generate().unwrap();
-        let signed = match parent {
+        let sign = || match parent {
             Some(parent) => params.signed_by(&key, &parent.issuer),
             None => params.self_signed(&key),
         };
         Authority {
-            certificate: signed.unwrap().into(),
+            certificate: with_full_signature(|| sign().unwrap().der().clone()),
             issuer: Issuer::new(params, key),
             parent: parent.map(|parent| parent.certificate.clone()),
         }
@@ -82,11 +92,11 @@ impl Authority {
             revoked_certs: Vec::new(),
             key_identifier_method: rcgen::KeyIdMethod::Sha256,
         };
-        let list = list.signed_by(&self.issuer).unwrap();
+        let list = with_full_signature(|| list.signed_by(&self.issuer).unwrap().der().clone());
         let mut request = [0; 4096];
         let _ = client.read(&mut request).await;
         let body: &[u8] = match String::from_utf8_lossy(&request).contains(".crl") {
-            true => list.der(),
+            true => &list,
             false => &self.certificate,
         };
         let length = body.len();
@@ -120,7 +130,8 @@ impl Authority {
             access,
         )];
         let key = KeyPair::generate().unwrap();
-        let mut chain = vec![params.signed_by(&key, &self.issuer).unwrap().into()];
+        let sign = || params.signed_by(&key, &self.issuer).unwrap().der().clone();
+        let mut chain = vec![with_full_signature(sign)];
         // Wine refuses an unknown root only if it has seen it: it accepts an incomplete chain.
         chain.extend(self.parent.clone());
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
