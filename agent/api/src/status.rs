@@ -228,7 +228,8 @@ impl StatusService {
             ),
             None => format!("{} has no leader at the moment", self.cx.member.name),
         };
-        Some((cut_off.since, why))
+        let cause = self.cx.lost_address().map(|cause| format!("{cause}; "));
+        Some((cut_off.since, cause.unwrap_or_default() + &why))
     }
 }
 

@@ -240,6 +240,11 @@ impl TestCluster {
         self.network.isolate(self.machines[&number].member.id);
     }
 
+    /// Like [`TestCluster::isolate`], but the node can still call the others.
+    pub fn block_inbound(&self, number: u8) {
+        self.network.block_inbound(self.machines[&number].member.id);
+    }
+
     pub fn set_fence_minimum(&self, number: u8, minimum: Duration) {
         *self.machines[&number].fence_minimum.lock().unwrap() = minimum;
     }

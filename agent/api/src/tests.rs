@@ -77,6 +77,22 @@ async fn an_isolated_node_refuses_changes_until_the_network_heals() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_standby_that_cannot_call_the_leader_knows_the_owner_while_it_receives_leases() {
+    let cluster = TestCluster::start(3, SITE).await;
+    cluster.block_inbound(1);
+    sleep(Duration::from_secs(3)).await;
+    let status = cluster.status(3).await;
+    assert!(status.cut_off.contains("does not respond"), "{status:?}");
+    assert!(status.receives_leases, "{status:?}");
+    assert_eq!(status.observed().holder, "node-1");
+
+    cluster.isolate(3);
+    let status = cluster.wait_for_status(3, has_no_quorum).await;
+    assert!(!status.receives_leases, "{status:?}");
+    assert_eq!(status.observed().holder, "");
+}
+
+#[tokio::test(start_paused = true)]
 async fn both_survivors_name_the_failed_sole_voter() {
     let mut cluster = TestCluster::start(3, SITE).await;
     cluster.kill(2).await;

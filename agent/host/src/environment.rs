@@ -164,6 +164,10 @@ impl Prober for SystemProber {
         Box::pin(async move { listing.await.ok()?.ok() })
     }
 
+    fn lost_address(&self, listen: std::net::SocketAddr) -> Option<String> {
+        crate::local_address::describe_loss(listen)
+    }
+
     fn changed(&self) -> Boxed<()> {
         let checks = self.checks.clone();
         Box::pin(async move { checks.changed().await })

@@ -8,10 +8,27 @@ use std::time::Duration;
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(250);
 
-/// Whether this machine lacks the IP address of `at`.
-pub fn is_missing(mut at: SocketAddr) -> bool {
+fn is_missing(mut at: SocketAddr) -> bool {
     at.set_port(0);
     UdpSocket::bind(at).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+}
+
+/// Names the fault and its remedy if this machine lacks the IP address of `listen`.
+pub fn describe_loss(mut listen: SocketAddr) -> Option<String> {
+    listen.set_port(0);
+    let address = listen.ip();
+    let is_lost = match UdpSocket::bind(listen) {
+        Err(error) => error.kind() == ErrorKind::AddrNotAvailable,
+        Ok(_) if ha_os::WINDOWS || address.is_ipv6() => false,
+        // With `ip_nonlocal_bind`, which many keepalived hosts have, only the route lookup checks the
+        // source address. Nothing is sent.
+        Ok(socket) => socket
+            .connect((address, 9))
+            .is_err_and(|error| error.kind() == ErrorKind::NetworkUnreachable),
+    };
+    is_lost.then(|| {
+        format!("its machine has lost the address {address}, which is `listen` in agent.toml: restore the address")
+    })
 }
 
 /// Returns `false` if this machine still lacks the IP address of `at` after a minute.

@@ -191,7 +191,8 @@ impl Journal {
             self.open = None;
         }
         let mut all: u64 = self.known.iter().map(|k| k.size).sum();
-        let too_old = |k: &JournalFile| self.trusts_clock && now.saturating_since(k.newest) >= keep;
+        let may_expire = self.trusts_clock || keep.is_zero();
+        let too_old = |k: &JournalFile| may_expire && now.saturating_since(k.newest) >= keep;
         let mut gone = 0;
         for known in &self.known {
             if !too_old(known) && all + more <= size {
@@ -291,6 +292,8 @@ fn rewrite(dir: &Path, known: JournalFile, clients: Network) -> io::Result<Optio
 mod tests {
     use super::*;
     use crate::search::{EntryPosition, JournalFilter, JournalMatch, search};
+    use ha_core::base::expiry_clock::{ExpiryClock, STEP_CONFIRMED_AFTER};
+    use ha_core::base::time::Instant;
     use ha_core::model::Protocol;
     use ha_core::routing::close::CloseReason;
     use ha_core::routing::journal::SessionEnd;
@@ -387,6 +390,41 @@ mod tests {
         journal.write(&[entry(1, NOW)], NOW + DAY * 109).unwrap();
         journal.maintain(NOW + DAY * 109).unwrap();
         assert_eq!(files::list(dir.path()).unwrap(), []);
+    }
+
+    #[test]
+    fn only_a_lasting_clock_step_expires_entries() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut journal = open(dir.path(), Timestamp(1), model::Journal::default());
+        journal.write(&[entry(1, NOW)], NOW).unwrap();
+        let (clock, lasting) = (ExpiryClock::default(), STEP_CONFIRMED_AFTER.as_secs());
+        for (second, days_ahead, kept) in [
+            (0, 0, 1),
+            (1, 55, 1),
+            (13, 0, 1),
+            (20, 55, 1),
+            (19 + lasting, 55, 1),
+            (20 + lasting, 55, 0),
+        ] {
+            let passed = Duration::from_secs(second);
+            let wall = NOW + passed + DAY * days_ahead;
+            let now = clock.read(Instant::from(DAY + passed), wall);
+            journal.maintain(now).unwrap();
+            let found = all(dir.path(), &JournalFilter::default());
+            assert_eq!(found.len(), kept, "after {second} s");
+        }
+    }
+
+    #[test]
+    fn entries_expire_only_while_the_clock_is_trusted() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut journal = open(dir.path(), Timestamp(1), model::Journal::default());
+        journal.write(&[entry(1, NOW)], NOW).unwrap();
+        for (is_trusted, kept) in [(false, 1), (true, 0)] {
+            journal.trust_clock(is_trusted);
+            journal.maintain(NOW + DAY * 55).unwrap();
+            assert_eq!(all(dir.path(), &JournalFilter::default()).len(), kept);
+        }
     }
 
     #[test]

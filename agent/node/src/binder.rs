@@ -28,6 +28,9 @@ const PENDING_MAX: usize = 65_536;
 const RETAIN_COMMITTED: Duration = Duration::from_millis(250);
 /// The version from which a VIP owner merges the bindings that it could not commit.
 const KEEPS_FAILED_FROM: RecordVersion = RecordVersion(4);
+/// How long a VIP owner repeats a failed binding. After a loss of quorum, its lease returns before
+/// Raft accepts writes. A binding that is merged later may move a client that another owner has served.
+const RETRY_FOR: Duration = Duration::from_secs(3);
 /// Delay after a failed batch.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
@@ -114,7 +117,7 @@ impl LogBinder {
     ///
     /// A batch that fails because this node lost leadership is dropped: its sessions ended with the
     /// lease. While this node is the `survivor`, a batch is stored locally and counts as committed.
-    /// A VIP owner also stores a failed batch locally, without acknowledging it.
+    /// A VIP owner also stores a batch locally if it keeps failing, without acknowledging it.
     pub async fn run<R: Runtime>(
         self: Arc<Self>,
         consensus: Consensus<R>,
@@ -122,10 +125,11 @@ impl LogBinder {
         mut survivor: watch::Receiver<bool>,
         owns_vip: impl Fn() -> Boxed<bool>,
     ) {
+        let mut fails_since = None;
         loop {
             self.wake.notified().await;
             loop {
-                let batch = self.next_batch();
+                let mut batch = self.next_batch();
                 if batch.is_empty() {
                     break;
                 }
@@ -139,13 +143,14 @@ impl LogBinder {
                     }
                     result = consensus.propose(stamped) => matches!(result, Ok(Ok(_))),
                 };
-                // After a loss of quorum, the lease returns before Raft accepts writes. The sessions are
-                // forwarded anyway, so their clients must keep these servers.
-                if !committed
-                    && consensus.facts().active_version >= KEEPS_FAILED_FROM
-                    && !consensus.has_storage_failed()
-                    && owns_vip().await
-                {
+                if committed || consensus.has_storage_failed() || !owns_vip().await {
+                    fails_since = None;
+                } else if clock.now() < *fails_since.get_or_insert(clock.now()) + RETRY_FOR {
+                    // A pending refresh would keep its client from moving, and the next session repeats it.
+                    let repeated = batch.extract_if(.., |(_, entry)| !entry.is_refresh());
+                    self.lock().queue.extend(repeated.map(|(key, _)| key));
+                } else if consensus.facts().active_version >= KEEPS_FAILED_FROM {
+                    // The sessions were forwarded anyway, so their clients must keep these servers.
                     consensus.bind_locally(&batch);
                 }
                 self.complete_batch(&batch, committed);

@@ -163,6 +163,10 @@ pub trait Prober: Send + Sync + 'static {
     fn listeners(&self) -> Boxed<Option<Vec<SocketAddr>>> {
         Box::pin(std::future::ready(None))
     }
+    /// Names the fault if this machine has lost the IP address of `listen`.
+    fn lost_address(&self, _listen: SocketAddr) -> Option<String> {
+        None
+    }
     /// Completes when local state that probes depend on has changed. Never completes if that cannot
     /// be detected.
     fn changed(&self) -> Boxed<()> {

@@ -6,6 +6,7 @@ use futures_util::FutureExt;
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::time::Instant;
 use ha_core::control::warm_up::{LocalState, RestartWatch, Warmth};
+use ha_core::model::check::CheckKind;
 use ha_core::model::check::ProbeOrigin;
 use ha_core::routing::listeners::ports_of;
 use ha_core::state::placement::Placement;
@@ -78,7 +79,33 @@ fn ports(
     listeners: &[SocketAddr],
 ) -> Option<(BTreeSet<u16>, BTreeSet<u16>)> {
     let probe = place.probe(ProbeOrigin::Node)?;
-    let parts = probe.kind.leaves().into_iter();
-    let checked = parts.filter_map(|part| part.connects()?.port().or(place.server.port));
-    Some((checked.collect(), ports_of(listeners, probe.address)))
+    let checked = required_ports(&probe.kind, place.server.port);
+    Some((checked, ports_of(listeners, probe.address)))
+}
+
+/// Leaves out the alternatives of `any`, because the application serves without each of them.
+fn required_ports(check: &CheckKind, default: Option<u16>) -> BTreeSet<u16> {
+    match check {
+        CheckKind::All(parts) => parts
+            .iter()
+            .flat_map(|part| required_ports(part, default))
+            .collect(),
+        _ => BTreeSet::from_iter(check.connects().and_then(|tcp| tcp.port().or(default))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_alternative_port_is_not_watched() {
+        let tcp = |port| CheckKind::Tcp {
+            port,
+            close: ha_core::model::check::CheckClose::Rst,
+        };
+        let either = CheckKind::Any(vec![tcp(Some(80)), tcp(Some(443))]);
+        let check = CheckKind::All(vec![tcp(Some(5555)), tcp(None), either]);
+        assert_eq!(required_ports(&check, Some(5022)), [5022, 5555].into());
+    }
 }

@@ -38,12 +38,10 @@ impl ClientSessions {
         }
     }
 
-    /// A session that the client has closed lingers until the server answers, and does not count.
     pub(super) fn any_open(&self, now: Instant, client: IpAddr, server: ServerId) -> bool {
         let mut found = false;
         self.visit(now, client, server, |entry, _| {
-            found |=
-                entry.protocol() == Protocol::Tcp && !entry.timers().is_half_closed(Side::Server)
+            found |= entry.protocol() == Protocol::Tcp
         });
         found
     }
@@ -54,6 +52,8 @@ impl ClientSessions {
         });
     }
 
+    /// Skips the sessions in which the client has finished sending. Such a session does not hold the
+    /// client back, and its job still arrives if the server was only frozen.
     fn visit(
         &self,
         now: Instant,
@@ -74,7 +74,10 @@ impl ClientSessions {
         {
             self.tables[*worker].visit(*index, |entry, task| {
                 // Another session may have taken the position since the scan.
-                if entry.held_server() == Some(server) && entry.client().ip() == client {
+                if entry.held_server() == Some(server)
+                    && entry.client().ip() == client
+                    && !entry.timers().is_half_closed(Side::Server)
+                {
                     visit(entry, task);
                 }
             });

@@ -66,13 +66,9 @@ impl SelfCheck for HostCheck {
     }
 
     fn obstacle(&self) -> Option<String> {
-        let address = self.listen.ip();
-        match self.vips.obstacle() {
-            None if local_address::is_missing(self.listen) => Some(format!(
-                "its machine has lost the address {address}, which is `listen` in agent.toml: restore the address"
-            )),
-            obstacle => obstacle,
-        }
+        self.vips
+            .obstacle()
+            .or_else(|| local_address::describe_loss(self.listen))
     }
 
     fn never_owns_vip(&self) -> bool {

@@ -14,6 +14,7 @@ mod followers;
 mod handover;
 mod http2_flood;
 mod last_of_three;
+mod lost_address;
 mod networks;
 mod outage_table;
 mod owner;

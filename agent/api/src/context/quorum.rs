@@ -132,6 +132,15 @@ impl Context {
         }
     }
 
+    /// Only this node can name the loss of its address, because the others no longer reach it.
+    pub(crate) fn lost_address(&self) -> Option<String> {
+        let fault = self.env.prober.lost_address(self.member.listen)?;
+        Some(format!(
+            "{} is unreachable, because {fault}",
+            self.member.name
+        ))
+    }
+
     /// Whether this node is serving without quorum.
     pub fn is_survivor(&self) -> bool {
         *self.driver.survivor().borrow()

@@ -276,7 +276,12 @@ impl ControlService {
     ) -> RpcResult<pb::StatusReply> {
         if let Ok(Some(leader)) = self.owner(origin).await {
             match leader_status(&leader, origin).await {
-                Some(Ok(reply)) => return Ok(reply),
+                Some(Ok(mut reply)) => {
+                    let (status, fault) = (reply.get_mut(), self.api.cx.lost_address());
+                    status.warnings.extend(fault.clone());
+                    status.advisories.extend(fault);
+                    return Ok(reply);
+                }
                 // The caller or this node was removed, so the local data is obsolete.
                 Some(Err(refused))
                     if matches!(

@@ -29,6 +29,7 @@ pub struct Network(watch::Sender<State>);
 struct State {
     agents: BTreeMap<NodeId, Listener>,
     isolated: BTreeSet<NodeId>,
+    inbound_blocked: BTreeSet<NodeId>,
 }
 
 #[derive(Clone)]
@@ -37,7 +38,7 @@ struct Listener {
     control: ControlServer<ControlService>,
 }
 
-/// The agents at the ends of a connection.
+/// The agents at the ends of a connection, the caller first.
 type Ends = [Arc<Context>; 2];
 
 impl State {
@@ -48,6 +49,7 @@ impl State {
 
     fn is_cut(&self, ends: &Ends) -> bool {
         ends.iter().any(|cx| self.isolated.contains(&cx.member.id))
+            || self.inbound_blocked.contains(&ends[1].member.id)
     }
 }
 
@@ -74,8 +76,15 @@ impl Network {
         self.0.send_modify(|s| s.isolated.extend([node]));
     }
 
+    pub fn block_inbound(&self, node: NodeId) {
+        self.0.send_modify(|s| s.inbound_blocked.extend([node]));
+    }
+
     pub fn heal(&self) {
-        self.0.send_modify(|s| s.isolated.clear());
+        self.0.send_modify(|s| {
+            s.isolated.clear();
+            s.inbound_blocked.clear();
+        });
     }
 
     fn connect(&self, dial: &Dial) -> io::Result<DuplexStream> {

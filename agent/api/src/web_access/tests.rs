@@ -116,6 +116,24 @@ fn the_certificate_is_renewed_in_time_and_ca_expiry_is_announced() {
 }
 
 #[test]
+fn a_certificate_that_starts_in_the_future_is_reissued() {
+    let facts = facts();
+    let mut web = facts.trust.enabled_web_ui().unwrap().clone();
+    let day = |number: u64| NOW + Duration::from_secs(number * 86_400);
+    let mut renew = |now: Timestamp| {
+        web.certificate = due_certificate(&facts, &web, &SEAL, now).unwrap()?;
+        Some(web.certificate.expires)
+    };
+    assert_eq!(renew(day(400)), Some(day(765)), "the clock is ahead");
+    assert_eq!(renew(day(1)), Some(day(366)), "the clock is corrected");
+    assert_eq!(renew(day(1)), None);
+    let slightly_behind = Timestamp(day(1).0 - 60_000);
+    assert_eq!(renew(slightly_behind), None);
+    let before_the_ca = Timestamp(NOW.0 - 30 * 86_400_000);
+    assert_eq!(renew(before_the_ca), None);
+}
+
+#[test]
 fn a_configuration_cannot_take_the_port_or_forward_to_it() {
     let (facts, server) = (facts(), "address = \"10.0.1.1\"");
     for (old, new, is_refused) in [

@@ -1,5 +1,6 @@
 //! The wall-clock time by which data expires. Expiry cannot be undone, so this clock follows a step
-//! forward only after the step has lasted.
+//! only after the step has lasted. A step back is as harmful as one forward: the entries written
+//! meanwhile look old when the clock is corrected.
 
 use super::time::{Instant, Timestamp};
 use super::units::millis;
@@ -21,7 +22,7 @@ pub struct ExpiryClock {
 }
 
 impl ExpiryClock {
-    /// Returns `wall`, or the time without its recent step forward.
+    /// Returns `wall`, or the time without its recent step.
     pub fn read(&self, now: Instant, wall: Timestamp) -> Timestamp {
         let booted_at = (wall.0 as i64).saturating_sub_unsigned(millis(now.since_boot()));
         let (confirmed, stepped_at) = (self.booted_at.load(Relaxed), self.stepped_at.load(Relaxed));
@@ -40,7 +41,7 @@ impl ExpiryClock {
         if stepped_at == 0 {
             self.stepped_at.store(now.0, Relaxed);
         }
-        Timestamp(wall.0.saturating_sub(step.max(0) as u64))
+        Timestamp(wall.0.saturating_add_signed(step.saturating_neg()))
     }
 }
 
@@ -49,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_lasting_step_forward_is_followed() {
+    fn only_a_lasting_step_is_followed() {
         let clock = ExpiryClock::default();
         // The uptime less ten minutes, and the errors of the wall clock and of the result, in seconds.
         for (uptime, error, expected) in [
@@ -59,12 +60,13 @@ mod tests {
             (2, 9000, 0),
             (500, 9000, 0),
             (501, 0, 0),
-            (502, -9000, -9000),
+            (502, -9000, 0),
             (503, 30, 30),
             (600, 9000, 30),
             (1199, 9000, 30),
             (1200, 9000, 9000),
-            (1201, 0, 0),
+            (1201, 0, 9000),
+            (1801, 0, 0),
         ] {
             let wall = |error: i64| Timestamp((1_000_000 + uptime + error) as u64 * 1000);
             let now = Instant::from(Duration::from_secs((600 + uptime) as u64));

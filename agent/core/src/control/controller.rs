@@ -203,6 +203,9 @@ impl Controller {
             Event::LeaseGranted { to } => {
                 self.leaders.on_lease_granted();
                 self.suspicion.on_granted(now, to);
+                if to != self.inputs.settings.me {
+                    self.health.on_other_leader();
+                }
                 // No action is needed. Ticks detect when these events stop.
                 return actions;
             }

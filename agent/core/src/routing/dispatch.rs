@@ -242,11 +242,10 @@ impl Dispatch {
             suspect = self.try_or_leave_suspect(server, ctx);
             own = self.sticky_server(ctx.view, ctx.now);
         }
-        let again = self
-            .again
-            .take()
-            .filter(|id| !self.has_left(Some(*id), ctx))
-            .or(suspect);
+        // Since the last attempt, the client may have moved, or its own server may have recovered.
+        let again = self.again.take();
+        let again = suspect
+            .or(again.filter(|id| own.is_none_or(|own| own.id == *id || self.is_avoided(own))));
         self.followed = None;
         let backend = frontend.and_then(|f| self.backend_for(f, own, again, ctx));
         let Some((frontend, backend)) = frontend.zip(backend) else {

@@ -50,6 +50,12 @@ pub const ALL: &[Bug] = &[
         &["truth"],
     ),
     bug(
+        "status-omits-warnings",
+        Planted::StatusOmitsWarnings,
+        Theme::Site,
+        &["truth"],
+    ),
+    bug(
         "renews-on-silence",
         Planted::RenewsOnSilence,
         Theme::Survivors,

@@ -99,7 +99,10 @@ async fn happen(site: &Site, event: SiteEvent) {
     let size = site.universe.size();
     let node = 1 + below(size as u64) as usize;
     let in_turn = (0..size).map(|turn| 1 + (node + turn) % size);
-    let restart = between(700, [2000, 10_000, 50_000][below(3) as usize]);
+    let restart = between(
+        super::machines::QUICKEST_RESTART,
+        [2000, 10_000, 50_000][below(3) as usize],
+    );
     match event {
         SiteEvent::Backup => {
             for node in in_turn {

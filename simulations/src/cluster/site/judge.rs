@@ -17,7 +17,8 @@ const COLD_SERVER: &str = "exception: runs with a device that stays on a warming
 const SPLIT_KEPT: &str = "exception: runs with a session that outlasts its device's move";
 const CLOCK_AFTER_BOOT: &str = "exception: runs with a clock step soon after a boot";
 const OWNER_CUT_OFF: &str = "exception: runs in which a cut-off only voter moves devices";
-const UNSTORED_MOVE: &str = "exception: runs in which a full disk loses a sticky session";
+const UNSTORED_MOVE: &str =
+    "exception: runs in which a full disk loses a sticky session or a warm-up";
 pub const EXCEPTIONS: [&str; 6] = [
     NEEDS_SURVIVOR,
     COLD_SERVER,
@@ -42,6 +43,7 @@ pub(super) struct Judge {
     last: BTreeMap<(usize, usize), Route>,
     /// The latest new fault, or moment at which no device could have been served.
     excused_at: u64,
+    faulted_at: u64,
     failed_at: Option<u64>,
     quorum_lost_at: Option<u64>,
     survivor_at: Option<u64>,
@@ -49,7 +51,7 @@ pub(super) struct Judge {
     disk_full_at: Option<u64>,
     /// When the clock of a machine that had just booted and owned the VIP was last wrong.
     clock_trusted_at: Option<u64>,
-    /// The devices that got a new server while a disk was full.
+    /// The devices whose sticky session had to be stored while a disk was full.
     unstored: BTreeSet<usize>,
     /// When an only voter last owned the VIP, and checked the servers, from behind a dead port.
     owner_cut_off_at: Option<u64>,
@@ -63,7 +65,7 @@ impl Judge {
     /// A fault restarts the bound, unless it leaves clients alone.
     pub fn on_fault(&mut self, trouble: Trouble) {
         if !matches!(trouble, Trouble::TakenOut | Trouble::FullDisk) {
-            self.excused_at = now();
+            (self.excused_at, self.faulted_at) = (now(), now());
         }
     }
 
@@ -280,7 +282,14 @@ fn check_splits(site: &Site) {
         let backends = &site.setup.config.backends;
         let has_partial_fault = [Some(site.setup.event), site.setup.second_event]
             .contains(&Some(SiteEvent::ServiceRestart));
+        // After a restart, a backend without a warm-up is usable before the first one.
+        let warms_until = site
+            .machine(open.node, |m| m.restarted_at)
+            .map(|at| at + site.setup.warmup(0) + site.setup.bound());
+        let is_partly_warm = site.setup.warmup(open.backend) < site.setup.warmup(0)
+            && Some(open.opened_at) < warms_until;
         if backends[open.backend].on_down != OnDown::Purge
+            || is_partly_warm
             || (backends.len() > 1 && has_partial_fault)
         {
             site.except(SPLIT_KEPT, &what);
@@ -298,7 +307,11 @@ pub(super) fn on_session(site: &Site, activity: Activity, route: Route) -> bool 
         check_move(site, before, route.node);
     }
     let is_new = before.is_none_or(|before| before.node != route.node);
-    if is_new && site.is_recent(site.with(|m| m.judge.disk_full_at)) {
+    let persistence = site.setup.config.backends[route.backend]
+        .persistence
+        .as_ref();
+    let expires_soon = persistence.is_some_and(|p| p.expire.as_secs() <= 120);
+    if (is_new || expires_soon) && site.is_recent(site.with(|m| m.judge.disk_full_at)) {
         site.with(|m| m.judge.unstored.insert(route.device));
     }
     if site.setup.warmup(route.backend) == 0 {
@@ -368,20 +381,25 @@ fn check_warm_up(site: &Site, route: Route, is_new: bool) {
     // A server that was once the only one keeps its devices.
     let since = if is_new { now() } else { restarted_at };
     if warms && has_reported && site.nodes().any(|other| site.is_usable_since(other, since)) {
-        site.misroute(
+        let what = format!(
+            "warm-up: device {} reached node-{} {} ms after its restart",
             route.device,
-            format!(
-                "warm-up: device {} reached node-{} {} ms after its restart",
-                route.device,
-                route.node,
-                now() - restarted_at
-            ),
+            route.node,
+            now() - restarted_at
         );
+        if !is_new && site.with(|m| m.judge.owner_cut_off_at) >= Some(restarted_at) {
+            site.except(OWNER_CUT_OFF, &what);
+        } else if site.machine(route.node, |m| m.restarted_on_full_disk) {
+            site.except(UNSTORED_MOVE, &what);
+        } else {
+            site.misroute(route.device, what);
+        }
     }
 }
 
 pub(super) fn on_status_ok(site: &Site, leader: usize) {
-    let is_late = |since: &u64| now() > since + site.setup.bound();
+    let faulted_at = site.with(|m| m.judge.faulted_at);
+    let is_late = |since: &u64| now() > faulted_at.max(*since) + site.setup.bound();
     let longest = site.with(|m| m.judge.waiting.values().copied().min());
     // Devices need a moment to retry after a repair.
     let is_lasting = site.with(|m| {

@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(super) const QUICKEST_RESTART: u64 = 700;
 /// The machine's uptime when its agent starts.
 const BOOTS_IN: Duration = Duration::from_secs(20);
 
@@ -39,8 +40,10 @@ pub(super) struct Machine {
     pub recovered_at: Option<u64>,
     /// When the application last opened a port.
     pub restarted_at: Option<u64>,
+    pub restarted_on_full_disk: bool,
     pub returned_at: Option<u64>,
     pub booted_at: u64,
+    thawed_at: u64,
     ready_at: u64,
 }
 
@@ -83,6 +86,16 @@ impl Site {
         self.with(|m| m.machines[node].brief_troubles += usize::from(is_brief));
         self.begin(node, trouble);
         world_ms(lasts).await;
+        // An application freezes with its machine, so its start needs time after the freeze.
+        let starts = matches!(
+            trouble,
+            Trouble::ApplicationStopped | Trouble::PortClosed(_)
+        );
+        let is_held_up =
+            |m: &Machine| m.has(Trouble::Frozen) || now() < m.thawed_at + QUICKEST_RESTART;
+        while starts && self.with(|m| is_held_up(&m.machines[node])) {
+            world_ms(super::TICK).await;
+        }
         self.end(node, trouble);
         self.with(|m| m.machines[node].brief_troubles -= usize::from(is_brief));
     }
@@ -114,9 +127,11 @@ impl Site {
                 Trouble::TakenOut => machine.returned_at = Some(now()),
                 Trouble::ApplicationStopped | Trouble::PortClosed(_) => {
                     (machine.restarted_at, machine.ready_at) = (Some(now()), now() + cold_for);
+                    machine.restarted_on_full_disk = machine.has(Trouble::FullDisk);
                 }
                 Trouble::Off => machine.booted_at = now(),
-                Trouble::Frozen | Trouble::Unplugged => {}
+                Trouble::Frozen => machine.thawed_at = now(),
+                Trouble::Unplugged => {}
             }
             machine.recovered_at = Some(now());
             trouble == Trouble::Off && !machine.has(Trouble::Off)

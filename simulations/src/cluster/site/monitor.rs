@@ -2,7 +2,9 @@
 
 use super::{Site, judge, tamper};
 use crate::cluster::machine::Running;
+use crate::cluster::planted::Planted;
 use crate::cluster::scheduler::{self, world_ms};
+use crate::cluster::trace;
 use crate::cluster::world::{node_now, wall_of};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::controller::{Controller, RaftRole};
@@ -30,6 +32,7 @@ async fn observe(site: Site, node: usize, running: Running) {
         site.universe.failover_timeout,
         node_now(),
     );
+    let mut traced = String::new();
     loop {
         // The agent's connection history reads this clock as often.
         running.clock.expiry_time();
@@ -39,6 +42,14 @@ async fn observe(site: Site, node: usize, running: Running) {
         else {
             return;
         };
+        let status = Vec::from_iter(found.iter().map(|c| c.text.as_str())).join("; ");
+        if status != traced {
+            trace::note(&format!("conditions of node-{node}: [{status}]"));
+            traced = status;
+        }
+        if site.universe.planted == Planted::StatusOmitsWarnings {
+            found.retain(|c| c.severity != Severity::Warning);
+        }
         if leads && found.iter().all(|c| c.severity < Severity::Warning) {
             judge::on_status_ok(&site, node);
         }

@@ -14,7 +14,7 @@ pub(super) const fn scenario(planted: Planted) -> Option<(&'static str, SiteEven
     Some(match planted {
         Planted::ProbesCountAsChecks => ("paragon", SiteEvent::Backup),
         Planted::RestartUnreported => ("paragon", SiteEvent::ApplicationRestart),
-        Planted::NoLastResort => ("paragon", SiteEvent::PowerLoss),
+        Planted::NoLastResort | Planted::StatusOmitsWarnings => ("paragon", SiteEvent::PowerLoss),
         Planted::DivertsForOnePort | Planted::MoveKeepsSessions => {
             ("windows-print", SiteEvent::ServiceRestart)
         }

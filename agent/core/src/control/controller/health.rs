@@ -53,11 +53,14 @@ impl ServerHealth {
 
     /// Starts from the replicated health.
     pub fn restart(&mut self, inputs: &Inputs, now: Instant) {
-        let fresh = Checks::taking_over(&inputs.facts, &self.learned, now)
-            .running_on(inputs.settings.me, &inputs.facts);
-        self.checks.restart(fresh);
+        self.checks
+            .restart(inputs.settings.me, &inputs.facts, &self.learned, now);
         self.server_reports.clear();
         self.timers = ServerTimers::default();
+    }
+
+    pub const fn on_other_leader(&mut self) {
+        self.checks.on_other_leader();
     }
 
     pub fn reconcile_timers(
@@ -206,9 +209,8 @@ impl ServerHealth {
         if cx.leads() && !cx.answers_for_vip() {
             // An earlier leader's results may still be arriving, and this node has not run any
             // check yet.
-            let fresh = Checks::taking_over(&cx.facts, &self.learned, now)
-                .running_on(cx.settings.me, &cx.facts);
-            self.checks.restart(fresh);
+            self.checks
+                .restart(cx.settings.me, &cx.facts, &self.learned, now);
             self.server_reports.clear();
         } else if cx.runs_checks() {
             self.checks.follow(&cx.facts, &self.learned, now);

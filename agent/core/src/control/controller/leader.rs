@@ -318,6 +318,16 @@ impl Controller {
             .ownership
             .hold_vip(&self.inputs, now, epoch, until, actions)
         {
+            // A leader that had to wait for the VIP may have been the node that was cut off.
+            let has_waited =
+                now >= self.leadership.led_since + self.inputs.settings.failover_timeout * 2;
+            if has_waited && !was_survivor {
+                self.suspicion.forget_failures();
+            }
+            // The first clients must not reach a local application that is still warming up.
+            let (me, own) = (self.inputs.settings.me, &self.inputs.own);
+            self.health
+                .on_report(&context_of!(self), now, me, own, actions);
             actions.push(Action::Refresh);
             let reason = takeover::reason(&context_of!(self));
             actions.push(Action::Propose(Command::Owner {

@@ -2,7 +2,7 @@
 
 use crate::lab::*;
 use ha_core::base::id::ServerId;
-use ha_core::model::{BindingMode, HttpMode, Mode};
+use ha_core::model::{BindingMode, HttpMode, Mode, OnDown};
 use ha_core::routing::listeners::Listening;
 use ha_core::routing::view::CutReason;
 use ha_core::state::stick::StickEntry;
@@ -106,4 +106,21 @@ async fn a_client_has_its_retries_while_another_forwarded_port_listens() {
         .set_listener_query(Box::new(|_, _| Box::pin(ready(Listening::OnOtherPorts))));
     expect_served(request(at).await).await;
     assert_eq!(lab.server_counters(1).connect_errors, 3);
+}
+
+#[tokio::test]
+async fn a_job_that_was_sent_whole_survives_its_clients_move() {
+    let frozen = in_time(tokio::net::TcpListener::bind((own_address(), 0))).await;
+    let (lab, at) = lab(Mode::Tcp, frozen.local_addr().unwrap()).await;
+    let mut job = request(at).await;
+    in_time(job.shutdown()).await;
+    let (mut received, _) = in_time(frozen.accept()).await;
+    in_time(received.read_to_end(&mut Vec::new())).await;
+    lab.change(|_, b| {
+        b.on_down = OnDown::Purge;
+        (b.servers[0].suspect, b.servers[0].silent) = (true, true);
+    });
+    expect_served(request(at).await).await;
+    in_time(received.write_u8(1)).await;
+    assert_eq!(in_time(job.read_u8()).await, 1);
 }

@@ -40,6 +40,8 @@ pub struct Checks {
     counts: Arc<BTreeMap<ServerId, CheckCounts>>,
     /// The node that runs the checks. The recorded VIP owner may still be its predecessor.
     me: Option<NodeId>,
+    /// This agent has checked the servers before, or has followed a leader that did.
+    follows_checks: bool,
 }
 
 impl Checks {
@@ -50,21 +52,28 @@ impl Checks {
         checks
     }
 
-    /// Names the checking node. A server that was never down has no replicated health, and would go
-    /// down at its first failure like a new one. After a failover it needs `fall` failures instead.
-    #[must_use]
-    pub fn running_on(mut self, me: NodeId, facts: &Facts) -> Self {
-        self.me = Some(me);
-        if facts.owner.as_ref().is_some_and(|owner| owner.node != me) {
-            for (_, watched) in self
-                .watched
-                .iter_mut()
-                .filter(|(id, w)| w.up && !facts.in_maintenance(**id))
-            {
-                watched.here.settle(true);
+    /// Starts again from the replicated health, on the node `me`, and keeps the counters.
+    ///
+    /// A server that was never down has no replicated health. As in HAProxy, its first check decides
+    /// after a start. After a failover or a re-election, it needs `fall` failures.
+    pub fn restart(&mut self, me: NodeId, facts: &Facts, learned: &HealthTimes, now: Instant) {
+        *self = Checks {
+            counts: std::mem::take(&mut self.counts),
+            me: Some(me),
+            follows_checks: self.follows_checks,
+            ..Checks::taking_over(facts, learned, now)
+        };
+        if self.follows_checks {
+            for (id, watched) in &mut self.watched {
+                if watched.up && !facts.in_maintenance(*id) {
+                    watched.here.settle(true);
+                }
             }
         }
-        self
+    }
+
+    pub const fn on_other_leader(&mut self) {
+        self.follows_checks = true;
     }
 
     /// Adapts to added, changed and removed servers.
@@ -161,6 +170,7 @@ impl Checks {
             note_failure(&mut self.counts, server);
         }
         watched.here.on_checked(now, result);
+        self.follows_checks = true;
         watched.checked_from = self.me;
         watched.evaluate(now, server, facts)
     }
@@ -364,12 +374,6 @@ impl Checks {
             .filter_map(CheckedServer::wanted_at)
             .min()
             .map_or(limit, |d| d.min(limit))
-    }
-
-    /// Replaces the checks and keeps the counters.
-    pub fn restart(&mut self, next: Checks) {
-        let counts = std::mem::take(&mut self.counts);
-        *self = Checks { counts, ..next };
     }
 
     /// The shared counters of all servers.

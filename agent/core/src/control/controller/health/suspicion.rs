@@ -73,6 +73,13 @@ impl Suspicion {
         self.answered.remove(&server).is_some() || (before, left) == (1, 0)
     }
 
+    /// Makes each server silent only after two more failures, because one probe may still be running.
+    pub fn forget_failures(&mut self) {
+        for (_, left) in self.failures_left.values_mut() {
+            *left = (*left).max(2);
+        }
+    }
+
     fn failures_left(&self, server: ServerId) -> u8 {
         let last = self.failures_left.get(&server);
         last.filter(|(at, _)| self.now.saturating_since(*at) <= CLEARED_FOR)

@@ -233,7 +233,7 @@ fn recent_binding_in_another_member_is_followed() {
     );
 }
 
-/// Suspicion never rewrites a binding, even across members. The client is only diverted.
+/// A UDP flow never rewrites a binding for a suspicion, even across members. It is only diverted.
 #[test]
 fn suspect_only_server_diverts_to_another_member() {
     let mut view = centres(GroupBalance::Priority, &[]);
@@ -250,6 +250,36 @@ fn suspect_only_server_diverts_to_another_member() {
     view.server_mut(4).suspect = true;
     let mut script = flow(view);
     assert_eq!(script.play(&[H::Arrived]), ["wait 1"], "nothing is better");
+}
+
+#[test]
+fn silent_server_is_left_for_another_member_at_once_or_after_one_connect_timeout() {
+    let mut view = centres(GroupBalance::Priority, &[]);
+    view.set_up(&[2], false);
+    view.bind(CLIENT, 1);
+    let own = view.server_mut(1);
+    (own.suspect, own.silent) = (true, true);
+    let idle = Script::in_view(view.clone());
+    let mut with_session = Script::in_view(view);
+    with_session.sessions = 1;
+    assert_eq!(
+        with_session.play(&[H::Arrived, SLOT]),
+        ["wait 1", "connect 1 10.0.0.1:5022"]
+    );
+    assert!(with_session.dispatch.still_connects(&with_session.view));
+    for (mut script, cause) in [(idle, H::Arrived), (with_session, H::ConnectTimedOut)] {
+        assert_eq!(
+            script.play(&[cause, SLOT, H::Connected, bound(3), H::Committed]),
+            [
+                "wait 3",
+                "connect 3 10.0.0.3:5022",
+                "bind again 3",
+                "commit",
+                "forward 3 Committed"
+            ],
+            "{cause:?}"
+        );
+    }
 }
 
 /// If `still_wants` rejected a fresh choice in the same view, the session would loop forever.

@@ -191,3 +191,10 @@ fn a_waiting_session_follows_a_client_that_has_moved() {
         assert_eq!(script.next(result), "wait 2");
     }
 }
+
+#[test]
+fn a_retry_elsewhere_yields_to_the_clients_recovered_server() {
+    let mut script = connecting(sticky(|b| (b.redispatch, b.servers[0].up) = (false, false)));
+    script.view = sticky(|b| b.redispatch = false);
+    assert_eq!(script.next(H::ConnectTimedOut), "wait 1");
+}

@@ -509,7 +509,7 @@ fn check_counters_span_all_terms() {
         at(Some(1000), Some(4500)),
     );
     checks.note_changes(&healthy, &down);
-    checks.restart(Checks::taking_over(&again, &HealthTimes::default(), start));
+    checks.restart(node(1), &again, &HealthTimes::default(), start);
     checks.note_changes(&down, &again);
     fails(&mut checks, fall + 1);
     let counts = checks.snapshot(id).counts;
@@ -518,15 +518,24 @@ fn check_counters_span_all_terms() {
 }
 
 #[test]
-fn a_new_owner_needs_fall_failures_and_names_itself() {
+fn a_new_or_re_elected_owner_needs_fall_failures_and_names_itself() {
     let mut state = state_with(&on_a_node(tcp(SeenBy::Both), |_| {}));
     apply(&mut state, Command::AddMember(member(2)));
     let facts = apply(&mut state, crate::testing::vip_owner(1, 1, "elected"));
-    let (checks, id) = taken_over(&facts);
-    let mut checks = checks.running_on(node(2), &facts);
-    let mut fail = || checks.on_checked(at(2), id, CheckResult::timed_out(), &facts);
-    for _ in 1..tcp(SeenBy::Both).fall {
-        assert_eq!(fail(), None);
+    for owner in [1, 2] {
+        let (mut checks, id) = taken_over(&facts);
+        match owner {
+            1 => drop(checks.on_checked(at(1), id, CheckResult::connected(), &facts)),
+            _ => checks.on_other_leader(),
+        }
+        checks.restart(node(owner), &facts, &HealthTimes::default(), at(1));
+        let mut fail = || checks.on_checked(at(2), id, CheckResult::timed_out(), &facts);
+        for _ in 1..tcp(SeenBy::Both).fall {
+            assert_eq!(fail(), None);
+        }
+        assert_eq!(
+            fail().expect("it is down").why.seen_by,
+            format!("node-{owner}")
+        );
     }
-    assert_eq!(fail().expect("it is down").why.seen_by, "node-2");
 }
