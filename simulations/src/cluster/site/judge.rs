@@ -56,7 +56,7 @@ pub(super) struct Judge {
     /// When an only voter last owned the VIP, and checked the servers, from behind a dead port.
     owner_cut_off_at: Option<u64>,
     /// How many statuses in a row were OK although devices had failed beyond the bound.
-    wrong_statuses: u32,
+    wrong_statuses: u64,
     voters: Vec<Vec<usize>>,
     exceptions: BTreeSet<&'static str>,
 }
@@ -401,7 +401,8 @@ pub(super) fn on_status_ok(site: &Site, leader: usize) {
     let faulted_at = site.with(|m| m.judge.faulted_at);
     let is_late = |since: &u64| now() > faulted_at.max(*since) + site.setup.bound();
     let longest = site.with(|m| m.judge.waiting.values().copied().min());
-    // Devices need a moment to retry after a repair.
+    // After a repair, devices need a moment to retry, and a new leader to find silent nodes.
+    let tolerated = 2 + (site.universe.failover_timeout * 2).as_secs();
     let is_lasting = site.with(|m| {
         let is_wrong = longest.as_ref().is_some_and(is_late) && m.machines[leader].is_connected();
         m.judge.wrong_statuses = if is_wrong {
@@ -409,7 +410,7 @@ pub(super) fn on_status_ok(site: &Site, leader: usize) {
         } else {
             0
         };
-        m.judge.wrong_statuses > 2
+        m.judge.wrong_statuses > tolerated
     });
     if is_lasting {
         site.violate(format!(
