@@ -173,8 +173,23 @@ impl Cluster {
     }
 
     pub fn start_agent_of(&mut self, number: u8, program: &str) {
+        self.spawn_agent(number, self.agent_command(number, program));
+    }
+
+    /// Starts the agent in a time namespace in which the machine booted about five seconds ago.
+    pub fn start_agent_after_boot(&mut self, number: u8) {
+        let uptime = std::fs::read_to_string("/proc/uptime").expect("/proc/uptime");
+        let (seconds, _) = uptime.split_once('.').expect("a decimal uptime");
+        let offset = 5 - seconds.parse::<i64>().expect("whole seconds");
+        // Without `--fork`, the agent keeps the process ID.
+        let mut command = self.machine(number).command("unshare");
+        command.args(["--time", &format!("--boottime={offset}")]);
+        command.arg(self.plan.agent_program());
+        self.spawn_agent(number, command);
+    }
+
+    fn spawn_agent(&mut self, number: u8, mut command: Command) {
         let agent = self.write_agent(number);
-        let mut command = self.agent_command(number, program);
         command
             .args(["run", "--config", &agent])
             .envs(self.plan.environment(self.machine(number)));

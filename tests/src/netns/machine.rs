@@ -1,9 +1,11 @@
 //! A test machine: a network namespace with `eth0` on the switch, and a directory as its disk.
 
+use std::ffi::OsString;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use super::{Family, MANY_CLIENTS, MANY_CLIENTS6, pids_in, remove_namespace};
@@ -30,6 +32,7 @@ pub struct Machine {
     namespace: String,
     switch: String,
     dir: PathBuf,
+    environment: OnceLock<Vec<(&'static str, OsString)>>,
 }
 
 impl Machine {
@@ -54,6 +57,7 @@ impl Machine {
             family,
             switch: switch.into(),
             dir,
+            environment: OnceLock::new(),
         }
     }
 
@@ -96,9 +100,16 @@ impl Machine {
         &self.dir
     }
 
+    /// Adds variables to every process that starts on this machine from now on.
+    pub fn set_environment(&self, variables: Vec<(&'static str, OsString)>) {
+        let result = self.environment.set(variables);
+        result.expect("the environment is set only once");
+    }
+
     pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = Command::new("ip");
         command
+            .envs(self.environment.get().cloned().unwrap_or_default())
             .args(["netns", "exec", &self.namespace])
             .arg(program);
         command

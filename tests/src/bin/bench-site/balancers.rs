@@ -1,5 +1,6 @@
 //! Sets up and operates both systems with the settings of the `paragon` profile.
 
+use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -19,11 +20,19 @@ pub trait Balancer: System {
     /// Starts a node after a boot, without waiting.
     fn launch(&mut self, node: u8);
 
-    /// Drains a node and puts it in maintenance.
-    fn take_out(&self, node: u8, timeout: Duration);
+    /// Drains a node, moves the VIP away from it and puts it in maintenance.
+    fn take_out(&mut self, node: u8, timeout: Duration);
 
-    /// Ends the maintenance, and waits until the node's server is up.
+    /// Ends the maintenance, without waiting for a warm-up.
     fn bring_back(&mut self, node: u8, timeout: Duration);
+
+    /// `None` if the system writes nothing.
+    fn data_dir(&self, _node: u8) -> Option<PathBuf> {
+        None
+    }
+
+    /// Restarts an agent that has exited, as its systemd unit does.
+    fn restart_if_exited(&mut self, _node: u8) {}
 }
 
 /// Creates the machines for ha-agent, or without a timing for keepalived and HAProxy.
@@ -67,10 +76,10 @@ impl Balancer for Cluster {
     }
 
     fn launch(&mut self, node: u8) {
-        self.start_agent(node);
+        self.start_agent_after_boot(node);
     }
 
-    fn take_out(&self, node: u8, timeout: Duration) {
+    fn take_out(&mut self, node: u8, timeout: Duration) {
         let (name, deadline) = (format!("node-{node}"), format!("{DRAIN_DEADLINE:?}"));
         let words = ["patch", &name, "--deadline", &deadline, "--yes"];
         let result = self.cli_at(self.other_than(node), &words, timeout);
@@ -79,9 +88,19 @@ impl Balancer for Cluster {
     }
 
     fn bring_back(&mut self, node: u8, timeout: Duration) {
-        let words = ["return", self.machine(node).name.as_str()];
+        let words = ["ready", self.machine(node).name.as_str()];
         let result = self.cli_at(self.other_than(node), &words, timeout).ok();
-        result.expect("ha-cli return");
+        result.expect("ha-cli ready");
+    }
+
+    fn data_dir(&self, node: u8) -> Option<PathBuf> {
+        Some(self.data(node))
+    }
+
+    fn restart_if_exited(&mut self, node: u8) {
+        if self.agent_ended(node) {
+            self.start_agent(node);
+        }
     }
 }
 
@@ -100,7 +119,7 @@ impl Balancer for Peer {
         self.start_balancer(node);
     }
 
-    fn take_out(&self, node: u8, timeout: Duration) {
+    fn take_out(&mut self, node: u8, timeout: Duration) {
         let server = format!("server terminal-servers/server-{node}");
         // Sticky clients then move at their next connection, as with `ha-cli patch`.
         let clear = format!("clear table terminal-servers data.server_id eq {node}");
@@ -108,6 +127,9 @@ impl Balancer for Peer {
         sleep(DRAIN_DEADLINE);
         let stop = format!("set {server} state maint; shutdown sessions {server}");
         command_all(self, &stop, timeout);
+        if self.owner() == Some(node) {
+            self.graceful_move(node);
+        }
     }
 
     fn bring_back(&mut self, node: u8, timeout: Duration) {

@@ -11,7 +11,9 @@ use ha_tests::peer::{HTTP_PORT, PORT};
 use ha_tests::{sys, wait};
 use serde::Serialize;
 
-const INTERVAL: Duration = Duration::from_millis(250);
+pub const INTERVAL: Duration = Duration::from_millis(250);
+/// A gap between replies up to this long is jitter, and does not count as downtime.
+pub const NORMAL_GAP: Duration = Duration::from_millis(500);
 const SLOW_INTERVAL: Duration = Duration::from_secs(3);
 const PATIENCE: Duration = Duration::from_secs(15);
 /// Service is steady after this long without a gap above `MAX_GAP`.
@@ -20,8 +22,9 @@ const MAX_GAP: Duration = Duration::from_secs(1);
 
 #[derive(Serialize)]
 pub struct Impact {
+    /// The total downtime of the worst device.
     pub downtime_ms: f64,
-    /// The mean of the active devices' longest outages.
+    /// The mean of the active devices' total downtimes.
     pub mean_downtime_ms: f64,
     pub cut_jobs: usize,
     pub moved_devices: usize,
@@ -66,7 +69,9 @@ impl Device {
         let mut record = self.record();
         let now = Instant::now();
         let gap = now - record.last_reply.replace(now).unwrap_or(now);
-        record.downtime = record.downtime.max(gap.saturating_sub(INTERVAL));
+        if gap > NORMAL_GAP {
+            record.downtime += gap - INTERVAL;
+        }
         record.has_moved |= session.server != self.first_server;
         record.steady_for += gap;
         if gap > MAX_GAP {

@@ -3,6 +3,7 @@
 mod balancers;
 mod devices;
 mod events;
+mod faults;
 
 use std::process::ExitCode;
 use std::thread;
@@ -13,14 +14,14 @@ use ha_tests::cluster::{Timing, agent_program, cli_program};
 use ha_tests::{guard, process, sys};
 use serde_json::json;
 
-use devices::Impact;
+use devices::{INTERVAL, Impact, NORMAL_GAP};
 use events::{EVENTS, Event};
 
 const USAGE: &str = "usage: bench-site [--only EVENT[,EVENT...]] [--jobs N] [--warmup 20s|2m|...] [--output table|json]
 
 Needs root (network namespaces), keepalived and HAProxy. Each event runs once on each system, on
-fresh machines, with --jobs runs at a time (default 3). --warmup (default 20s) applies to ha-agent;
-HAProxy has no such setting. The exit code is 1 if a run fails.";
+fresh machines, with --jobs runs at a time (default 3). --warmup (default 2m) applies to ha-agent;
+HAProxy has no such setting. clock-step needs libfaketime. The exit code is 1 if a run fails.";
 
 /// The reference system is last.
 const SYSTEMS: [(&str, Option<Timing>); 3] = [
@@ -44,7 +45,7 @@ fn main() -> ExitCode {
     let jobs = parsed("--jobs", "3", |text| {
         text.parse::<usize>().ok().filter(|&jobs| jobs > 0)
     });
-    let warmup = parsed("--warmup", "20s", duration);
+    let warmup = parsed("--warmup", "2m", duration);
     let is_json = parsed("--output", "table", |text| {
         matches!(text, "table" | "json").then_some(text == "json")
     });
@@ -62,7 +63,7 @@ fn main() -> ExitCode {
     let rows = Vec::from_iter(names.zip(cells.chunks(SYSTEMS.len())));
     match is_json {
         true => print_json(&rows),
-        false => print_table(&rows),
+        false => print_table(&rows, warmup),
     }
     ExitCode::from(u8::from(cells.iter().any(Result::is_err)))
 }
@@ -85,7 +86,7 @@ fn duration(text: &str) -> Option<Duration> {
 }
 
 /// Runs in batches, so that the next event's setup does not disturb a measurement.
-fn run(events: &[(&str, Event)], jobs: usize, warmup: Duration) -> Vec<Cell> {
+fn run(events: &[(&'static str, Event)], jobs: usize, warmup: Duration) -> Vec<Cell> {
     let timeout = warmup + Duration::from_secs(60);
     let runs = Vec::from_iter(events.iter().flat_map(|&e| SYSTEMS.map(|s| (e, s))));
     let mut cells = Vec::new();
@@ -95,7 +96,7 @@ fn run(events: &[(&str, Event)], jobs: usize, warmup: Duration) -> Vec<Cell> {
         for &((name, event), (system, timing)) in batch {
             let label = format!("{name}, {system}");
             let measure =
-                move || events::measure(balancers::create(timing, warmup), event, timeout);
+                move || events::measure(balancers::create(timing, warmup), name, event, timeout);
             let handle = thread::Builder::new().name(label.clone()).spawn(measure);
             threads.push((label, handle.expect("a thread starts")));
         }
@@ -143,12 +144,12 @@ fn columns(cell: &Cell) -> String {
     let Ok(impact) = cell else {
         return format!(" | {:<26}", "FAILED");
     };
-    let (longest, mean) = (impact.downtime_ms / 1e3, impact.mean_downtime_ms / 1e3);
+    let (worst, mean) = (impact.downtime_ms / 1e3, impact.mean_downtime_ms / 1e3);
     let (cut, moved) = (impact.cut_jobs, impact.moved_devices);
-    format!(" | {longest:>6.1} s {mean:>5.1} s {cut:>3} {moved:>5}")
+    format!(" | {worst:>6.1} s {mean:>5.1} s {cut:>3} {moved:>5}")
 }
 
-fn print_table(rows: &[(&str, &[Cell])]) {
+fn print_table(rows: &[(&str, &[Cell])], warmup: Duration) {
     let titles = ["ha-agent lan", "ha-agent wan", "keepalived + HAProxy"];
     let titles = titles.map(|title| format!(" | {title:<26}")).concat();
     let headings = " | downtime    mean cut moved".repeat(SYSTEMS.len());
@@ -158,8 +159,9 @@ fn print_table(rows: &[(&str, &[Cell])]) {
         println!("{event:<19}{figures} | {}", losses(row).join(", "));
     }
     println!(
-        "downtime: longest time without service of any device (within {TOLERANCE_MS} ms is a tie); mean: the same, averaged over the 6 active devices; cut: long sessions that were reset or timed out; moved: devices, of 9, that another server answered"
+        "downtime: total time without service of the worst device: the sum of its gaps between replies above {NORMAL_GAP:?}, each less the normal {INTERVAL:?} (within {TOLERANCE_MS} ms is a tie); mean: the same, averaged over the 6 active devices; cut: long sessions that were reset or timed out; moved: devices, of 9, that another server answered"
     );
+    println!("ha-agent: three nodes, on_quorum_loss = \"serve\", warmup = \"{warmup:?}\"");
 }
 
 fn print_json(rows: &[(&str, &[Cell])]) {
