@@ -125,9 +125,9 @@ impl LogBinder {
         mut survivor: watch::Receiver<bool>,
         owns_vip: impl Fn() -> Boxed<bool>,
     ) {
-        let mut fails_since = None;
         loop {
             self.wake.notified().await;
+            let mut fails_since = None;
             loop {
                 let mut batch = self.next_batch();
                 if batch.is_empty() {
@@ -145,13 +145,16 @@ impl LogBinder {
                 };
                 if committed || consensus.has_storage_failed() || !owns_vip().await {
                     fails_since = None;
-                } else if clock.now() < *fails_since.get_or_insert(clock.now()) + RETRY_FOR {
-                    // A pending refresh would keep its client from moving, and the next session repeats it.
-                    let repeated = batch.extract_if(.., |(_, entry)| !entry.is_refresh());
-                    self.lock().queue.extend(repeated.map(|(key, _)| key));
-                } else if consensus.facts().active_version >= KEEPS_FAILED_FROM {
-                    // The sessions were forwarded anyway, so their clients must keep these servers.
-                    consensus.bind_locally(&batch);
+                } else {
+                    if clock.now() < *fails_since.get_or_insert(clock.now()) + RETRY_FOR {
+                        // A pending refresh would keep its client from moving, so it is not repeated.
+                        let repeated = batch.extract_if(.., |(_, entry)| !entry.is_refresh());
+                        self.lock().queue.extend(repeated.map(|(key, _)| key));
+                    }
+                    if !batch.is_empty() && consensus.facts().active_version >= KEEPS_FAILED_FROM {
+                        // The sessions were forwarded anyway, so their clients must keep these servers.
+                        consensus.bind_locally(&batch);
+                    }
                 }
                 self.complete_batch(&batch, committed);
                 if !committed {

@@ -73,25 +73,38 @@ impl Restarts {
     }
 }
 
-/// The TCP ports of a server's check, and the ports that are open at its address.
+/// The TCP ports of a server's check, and those that are open at its address.
 fn ports(
     place: &Placement<'_>,
     listeners: &[SocketAddr],
 ) -> Option<(BTreeSet<u16>, BTreeSet<u16>)> {
     let probe = place.probe(ProbeOrigin::Node)?;
-    let checked = required_ports(&probe.kind, place.server.port);
-    Some((checked, ports_of(listeners, probe.address)))
+    let open = ports_of(listeners, probe.address);
+    Some(watched_ports(&probe.kind, place.server.port, &open))
 }
 
-/// Leaves out the alternatives of `any`, because the application serves without each of them.
-fn required_ports(check: &CheckKind, default: Option<u16>) -> BTreeSet<u16> {
-    match check {
-        CheckKind::All(parts) => parts
-            .iter()
-            .flat_map(|part| required_ports(part, default))
-            .collect(),
-        _ => BTreeSet::from_iter(check.connects().and_then(|tcp| tcp.port().or(default))),
+/// The first port of an `any` stands for all its alternatives, and is open while one of them is.
+fn watched_ports(
+    check: &CheckKind,
+    default: Option<u16>,
+    open: &BTreeSet<u16>,
+) -> (BTreeSet<u16>, BTreeSet<u16>) {
+    let (mut checked, mut closed, mut parts) = (BTreeSet::new(), BTreeSet::new(), vec![check]);
+    while let Some(part) = parts.pop() {
+        if let CheckKind::All(all) = part {
+            parts.extend(all);
+            continue;
+        }
+        let leaves = part.leaves().into_iter();
+        let ports: Option<BTreeSet<u16>> = leaves
+            .map(|leaf| leaf.connects()?.port().or(default))
+            .collect();
+        let ports = ports.unwrap_or_default();
+        checked.extend(ports.first().copied());
+        closed.extend(ports.first().copied().filter(|_| ports.is_disjoint(open)));
     }
+    let open = &checked - &closed;
+    (checked, open)
 }
 
 #[cfg(test)]
@@ -99,13 +112,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_alternative_port_is_not_watched() {
+    fn alternatives_are_closed_only_together() {
         let tcp = |port| CheckKind::Tcp {
             port,
             close: ha_core::model::check::CheckClose::Rst,
         };
         let either = CheckKind::Any(vec![tcp(Some(80)), tcp(Some(443))]);
-        let check = CheckKind::All(vec![tcp(Some(5555)), tcp(None), either]);
-        assert_eq!(required_ports(&check, Some(5022)), [5022, 5555].into());
+        let check = CheckKind::All(vec![tcp(None), either]);
+        for (listener, open) in [(443, 80), (5022, 5022)] {
+            assert_eq!(
+                watched_ports(&check, Some(5022), &[listener].into()),
+                ([80, 5022].into(), [open].into())
+            );
+        }
     }
 }

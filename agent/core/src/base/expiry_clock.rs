@@ -19,6 +19,8 @@ pub struct ExpiryClock {
     booted_at: AtomicI64,
     /// The first of the readings that contradict it, or 0.
     stepped_at: AtomicU64,
+    /// `booted_at` before the last lasting step forward, or 0. A return to it is a correction.
+    booted_before: AtomicI64,
 }
 
 impl ExpiryClock {
@@ -30,7 +32,12 @@ impl ExpiryClock {
         let has_lasted = stepped_at != 0 && now >= Instant(stepped_at) + STEP_CONFIRMED_AFTER;
         // A machine may boot with a wrong date, so a step soon afterwards is the correction.
         let is_unconfirmed = confirmed == 0 || now.since_boot() < STEP_CONFIRMED_AFTER;
-        if is_unconfirmed || step.unsigned_abs() < STEP_MIN_MS || has_lasted {
+        let is_correction =
+            step < 0 && booted_at.abs_diff(self.booted_before.load(Relaxed)) < STEP_MIN_MS;
+        if has_lasted && step > 0 {
+            self.booted_before.store(confirmed, Relaxed);
+        }
+        if is_unconfirmed || step.unsigned_abs() < STEP_MIN_MS || has_lasted || is_correction {
             // A write at each reading would make the workers compete for one cache line.
             if stepped_at != 0 || step.unsigned_abs() > 1000 {
                 self.booted_at.store(booted_at, Relaxed);
@@ -65,8 +72,7 @@ mod tests {
             (600, 9000, 30),
             (1199, 9000, 30),
             (1200, 9000, 9000),
-            (1201, 0, 9000),
-            (1801, 0, 0),
+            (1201, 0, 0),
         ] {
             let wall = |error: i64| Timestamp((1_000_000 + uptime + error) as u64 * 1000);
             let now = Instant::from(Duration::from_secs((600 + uptime) as u64));

@@ -41,13 +41,15 @@ pub(super) struct Judge {
     at_cold_server: BTreeSet<Activity>,
     /// The latest session of each device in each backend.
     last: BTreeMap<(usize, usize), Route>,
+    /// When each device got its server in the first backend.
+    assigned_at: BTreeMap<usize, u64>,
     /// The latest new fault, or moment at which no device could have been served.
     excused_at: u64,
     faulted_at: u64,
     failed_at: Option<u64>,
     quorum_lost_at: Option<u64>,
     survivor_at: Option<u64>,
-    /// When a disk was last full.
+    /// When a full disk last kept the VIP owner or the quorum from writing.
     disk_full_at: Option<u64>,
     /// When the clock of a machine that had just booted and owned the VIP was last wrong.
     clock_trusted_at: Option<u64>,
@@ -55,6 +57,9 @@ pub(super) struct Judge {
     unstored: BTreeSet<usize>,
     /// When an only voter last owned the VIP, and checked the servers, from behind a dead port.
     owner_cut_off_at: Option<u64>,
+    cut_off_owner: Option<usize>,
+    /// The devices that it took. A second backend of their stick table shows that move only later.
+    taken: BTreeSet<usize>,
     /// How many statuses in a row were OK although devices had failed beyond the bound.
     wrong_statuses: u64,
     voters: Vec<Vec<usize>>,
@@ -184,7 +189,9 @@ pub(super) async fn watch(site: Site) {
             );
             note(
                 &mut m.judge.disk_full_at,
-                m.machines.iter().any(|m| m.has(Trouble::FullDisk)),
+                site.nodes().any(|node| {
+                    m.machines[node].has(Trouble::FullDisk) && (owner == Some(node) || !has_quorum)
+                }),
             );
             note(
                 &mut m.judge.clock_trusted_at,
@@ -193,7 +200,7 @@ pub(super) async fn watch(site: Site) {
             if owner.is_some_and(|owner| {
                 m.judge.voters == [[owner]] && m.machines[owner].has(Trouble::Unplugged)
             }) {
-                m.judge.owner_cut_off_at = Some(now());
+                (m.judge.owner_cut_off_at, m.judge.cut_off_owner) = (Some(now()), owner);
             }
             if !has_quorum {
                 m.judge.quorum_lost_at = Some(now());
@@ -287,7 +294,10 @@ fn check_splits(site: &Site) {
             .machine(open.node, |m| m.restarted_at)
             .map(|at| at + site.setup.warmup(0) + site.setup.bound());
         let is_partly_warm = site.setup.warmup(open.backend) < site.setup.warmup(0)
-            && Some(open.opened_at) < warms_until;
+            && site.with(|m| {
+                (m.machines[open.node].restarted_at..warms_until)
+                    .contains(&m.judge.assigned_at.get(&open.device).copied())
+            });
         if backends[open.backend].on_down != OnDown::Purge
             || is_partly_warm
             || (backends.len() > 1 && has_partial_fault)
@@ -307,6 +317,15 @@ pub(super) fn on_session(site: &Site, activity: Activity, route: Route) -> bool 
         check_move(site, before, route.node);
     }
     let is_new = before.is_none_or(|before| before.node != route.node);
+    if is_new && route.backend == 0 {
+        site.with(|m| m.judge.assigned_at.insert(route.device, now()));
+    }
+    if is_new
+        && site.is_recent(site.with(|m| m.judge.owner_cut_off_at))
+        && site.with(|m| m.judge.cut_off_owner) == Some(route.node)
+    {
+        site.with(|m| m.judge.taken.insert(route.device));
+    }
     let persistence = site.setup.config.backends[route.backend]
         .persistence
         .as_ref();
@@ -353,7 +372,9 @@ fn check_move(site: &Site, from: Route, to: usize) {
         && site.machine(from.node, |m| {
             m.can_serve() && m.recovered_at < Some(since - SEEN_WITHIN)
         });
-    if !has_expired && (was_idle || site.is_usable_since(from.node, since)) {
+    if site.with(|m| m.judge.cut_off_owner == Some(to) && m.judge.taken.contains(&from.device)) {
+        site.except(OWNER_CUT_OFF, &what);
+    } else if !has_expired && (was_idle || site.is_usable_since(from.node, since)) {
         site.misroute(
             from.device,
             format!("affinity: {what}, although its server was usable"),
@@ -387,9 +408,14 @@ fn check_warm_up(site: &Site, route: Route, is_new: bool) {
             route.node,
             now() - restarted_at
         );
-        if !is_new && site.with(|m| m.judge.owner_cut_off_at) >= Some(restarted_at) {
+        let was_cut_off = |j: &Judge| {
+            j.cut_off_owner == Some(route.node) && j.owner_cut_off_at >= Some(restarted_at)
+        };
+        if !is_new && site.with(|m| was_cut_off(&m.judge)) {
             site.except(OWNER_CUT_OFF, &what);
-        } else if site.machine(route.node, |m| m.restarted_on_full_disk) {
+        } else if site.machine(route.node, |m| {
+            m.restarted_on_full_disk && !m.has(Trouble::FullDisk)
+        }) {
             site.except(UNSTORED_MOVE, &what);
         } else {
             site.misroute(route.device, what);
@@ -402,7 +428,10 @@ pub(super) fn on_status_ok(site: &Site, leader: usize) {
     let is_late = |since: &u64| now() > faulted_at.max(*since) + site.setup.bound();
     let longest = site.with(|m| m.judge.waiting.values().copied().min());
     // After a repair, devices need a moment to retry, and a new leader to find silent nodes.
-    let tolerated = 2 + (site.universe.failover_timeout * 2).as_secs();
+    let tolerated = match site.is_recent(site.with(|m| m.judge.quorum_lost_at)) {
+        true => 2 + (site.universe.failover_timeout * 2).as_secs(),
+        false => 2,
+    };
     let is_lasting = site.with(|m| {
         let is_wrong = longest.as_ref().is_some_and(is_late) && m.machines[leader].is_connected();
         m.judge.wrong_statuses = if is_wrong {

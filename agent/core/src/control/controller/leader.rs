@@ -322,7 +322,8 @@ impl Controller {
             let has_waited =
                 now >= self.leadership.led_since + self.inputs.settings.failover_timeout * 2;
             if has_waited && !was_survivor {
-                self.suspicion.forget_failures();
+                self.suspicion
+                    .forget_failures(now, self.inputs.settings.failover_timeout);
             }
             // The first clients must not reach a local application that is still warming up.
             let (me, own) = (self.inputs.settings.me, &self.inputs.own);

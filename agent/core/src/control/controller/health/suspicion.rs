@@ -39,6 +39,8 @@ pub struct Suspicion {
     unsure_of_port: BTreeSet<ServerId>,
     now: Instant,
     next_scan: Instant,
+    /// Earlier failures make no server silent.
+    counts_from: Instant,
 }
 
 impl Suspicion {
@@ -58,7 +60,9 @@ impl Suspicion {
         let before = self.failures_left(server);
         let left = if result.passed() {
             SILENT_AFTER
-        } else if result.status == CheckStatus::L4Con && self.unsure_of_port.contains(&server) {
+        } else if now < self.counts_from
+            || (result.status == CheckStatus::L4Con && self.unsure_of_port.contains(&server))
+        {
             before
         } else {
             before.saturating_sub(1)
@@ -73,11 +77,10 @@ impl Suspicion {
         self.answered.remove(&server).is_some() || (before, left) == (1, 0)
     }
 
-    /// Makes each server silent only after two more failures, because one probe may still be running.
-    pub fn forget_failures(&mut self) {
-        for (_, left) in self.failures_left.values_mut() {
-            *left = (*left).max(2);
-        }
+    /// Discards the failures so far, and those of the probes that are still running.
+    pub fn forget_failures(&mut self, now: Instant, failover_timeout: Duration) {
+        self.failures_left.retain(|_, (_, left)| *left > 0);
+        self.counts_from = now + probe_timeout(failover_timeout);
     }
 
     fn failures_left(&self, server: ServerId) -> u8 {
@@ -141,8 +144,7 @@ impl Suspicion {
             {
                 self.unsure_of_port.insert(id);
             }
-            if let Some(probe) = place.quick_probe(PROBE_TIMEOUT.max(settings.failover_timeout / 4))
-            {
+            if let Some(probe) = place.quick_probe(probe_timeout(settings.failover_timeout)) {
                 actions.push(Action::Probe {
                     server: id,
                     probe,
@@ -176,6 +178,10 @@ impl Suspicion {
             _ => now + PROBE_INTERVAL,
         }
     }
+}
+
+fn probe_timeout(failover_timeout: Duration) -> Duration {
+    PROBE_TIMEOUT.max(failover_timeout / 4)
 }
 
 /// How long the leader must be silent before its servers are probed: half the failover timeout.
