@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::{sys, wait};
 
-/// How long a command's output may stay open after its end. Its children inherit the pipes, and under
-/// wine an exiting process can hang for ever.
+/// How long a command's output may stay open after its end. Its children inherit the pipes.
 const OUTPUT_ENDS_WITHIN: Duration = Duration::from_secs(20);
 
 /// One long-running process; killed and reaped when dropped. The test fails if it panicked.

@@ -101,6 +101,8 @@ impl Drop for NativeVips {
         lock(&self.shared.state).is_stopping = true;
         self.shared.fence.ring();
         self.shared.monitor.ring();
+        // The threads would drop the watchdog too, but the program may exit before they do.
+        self.shared.watchdog.stop();
     }
 }
 

@@ -46,13 +46,21 @@ fn end_early(windows: &Windows, signal: i32) -> Finished {
         windows.signal_agent(signal);
         test.join().expect("the test ends")
     });
+    expect_nothing_left(windows);
+    done
+}
+
+#[track_caller]
+fn expect_nothing_left(windows: &Windows) {
     eventually("the cleanup", || {
-        match (stack.state(SECOND_SPARE), &windows.pids("ha-agent.exe")[..]) {
+        match (
+            windows.ip_helper().state(SECOND_SPARE),
+            &windows.pids("ha-agent.exe")[..],
+        ) {
             (None, []) => Ok(()),
             left => Err(format!("{left:?}")),
         }
     });
-    done
 }
 
 #[test]
@@ -122,6 +130,8 @@ fn the_verdict_follows_the_expiry_and_nothing_is_left_behind() {
             &[("expiry", "failed"), ("move", "skipped"), ("cleanup", "ok")],
         );
         assert!(late.text().contains("two nodes can answer"));
+        // Without a peer, the selftest ends just after it has started a watchdog.
+        expect_nothing_left(&alone);
 
         expect(
             &end_early(&alone, libc::SIGINT),

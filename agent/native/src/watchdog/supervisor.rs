@@ -37,6 +37,8 @@ struct State {
     reply_due: Option<Instant>,
     /// Why the last process never replied.
     fault: Option<String>,
+    /// The supervisor is creating a process, which is not yet in `child`.
+    is_spawning: bool,
     is_stopping: bool,
 }
 
@@ -81,7 +83,17 @@ impl Watchdog {
         let mut state = lock(&self.0.state);
         state.is_stopping = true;
         self.0.changed.notify_all();
-        state.child.take()
+        // Windows creates a process suspended. If the parent exits before it has resumed the
+        // process, that stays for ever and locks the program's file.
+        let waited = self
+            .0
+            .changed
+            .wait_timeout_while(state, START_WITHIN, |state| state.is_spawning);
+        waited
+            .unwrap_or_else(PoisonError::into_inner)
+            .0
+            .child
+            .take()
     }
 }
 
@@ -128,10 +140,19 @@ impl Shared {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::null());
-        let mut child = command.spawn()?;
+        let mut state = lock(&self.state);
+        if state.is_stopping {
+            return Ok(());
+        }
+        state.is_spawning = true;
+        drop(state);
+        let spawned = command.spawn();
+        state = lock(&self.state);
+        state.is_spawning = false;
+        self.changed.notify_all();
+        let mut child = spawned?;
         let pipes = child.stdin.take().zip(child.stdout.take());
         let (mut orders, mut replies) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
-        let mut state = lock(&self.state);
         state.child = Some(child);
         let mut within = START_WITHIN;
         while !state.is_stopping {
@@ -152,5 +173,33 @@ impl Shared {
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stop_waits_for_the_creation_of_the_process_and_prevents_another() {
+        let watchdog = Watchdog(Arc::default());
+        let shared = &watchdog.0;
+        lock(&shared.state).is_spawning = true;
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                drop(
+                    shared
+                        .changed
+                        .wait_while(lock(&shared.state), |state| !state.is_stopping),
+                );
+                std::thread::sleep(Duration::from_millis(50));
+                lock(&shared.state).is_spawning = false;
+                shared.changed.notify_all();
+            });
+            watchdog.stop();
+            assert!(!lock(&shared.state).is_spawning);
+        });
+        shared.run_process().unwrap();
+        assert!(watchdog.stop().is_none());
     }
 }
