@@ -13,9 +13,11 @@ use crate::clients::{BOUND, Dice};
 const PAUSE: (u64, u64) = (1500, 3500);
 const EXTRA: u8 = 4;
 
-/// Injects faults in turn for this long, while creating sticky sessions.
-pub fn make(cluster: &mut Cluster, length: Duration, seed: u64) {
-    let began = Instant::now();
+/// Injects faults in turn for this long, while creating sticky sessions. Returns the intervals in
+/// which server-1's machine was silent, in nanoseconds since `began`.
+pub fn make(cluster: &mut Cluster, began: Instant, length: Duration, seed: u64) -> Vec<(u64, u64)> {
+    let now = || began.elapsed().as_nanos() as u64;
+    let mut silences = Vec::new();
     let mut dice = Dice(seed);
     let mut joined = false;
     let mut turn = 0u64;
@@ -41,9 +43,11 @@ pub fn make(cluster: &mut Cluster, length: Duration, seed: u64) {
                 cluster.thaw(node);
             }
             (_, 2) => {
+                let from = now();
                 cluster.topology().cut_from_peers(node);
                 std::thread::sleep(lasts);
                 cluster.topology().heal();
+                silences.extend((node == 1).then(|| (from, now())));
             }
             _ => drop(cluster.cli_at(any, &["move-leader"], Duration::from_secs(5))),
         }
@@ -52,6 +56,7 @@ pub fn make(cluster: &mut Cluster, length: Duration, seed: u64) {
         bind(cluster);
         std::thread::sleep(until.saturating_duration_since(Instant::now()));
     }
+    silences
 }
 
 pub fn heal(cluster: &mut Cluster) {

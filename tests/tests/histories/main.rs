@@ -1,7 +1,8 @@
 //! Checks that user operations are linearizable while nodes are killed, paused and partitioned.
 //!
 //! The test records 20 seconds, an hour with `HA_FULL=1`, or `HA_HISTORY_SECONDS`. An undecided
-//! history is a timing failure, so `tests/run` records another one.
+//! history is a timing failure, so `tests/run` records another one. `HA_HISTORY_SEED` repeats the
+//! faults of an earlier run.
 
 mod clients;
 mod faults;
@@ -28,7 +29,9 @@ fn operator_requests_are_linearizable() {
     require_root!();
 
     let length = length();
-    let seed = u64::from(std::process::id());
+    let seed = std::env::var("HA_HISTORY_SEED").map_or(u64::from(std::process::id()), |seed| {
+        seed.parse().expect("HA_HISTORY_SEED is a number")
+    });
     say(&format!("histories: {length:?}, seed {seed}"));
     let mut cluster = Cluster::start(Plan {
         nodes: 4,
@@ -38,7 +41,7 @@ fn operator_requests_are_linearizable() {
     let site = Site::of(&cluster);
     let ends = AtomicBool::new(false);
     let (began, wall) = (Instant::now(), sys::wall());
-    let (mut recorded, mut witness) = std::thread::scope(|scope| {
+    let (mut recorded, mut witness, silences) = std::thread::scope(|scope| {
         let operators: Vec<_> = (0..OPERATORS)
             .map(|n| {
                 let (site, ends) = (&site, &ends);
@@ -48,7 +51,7 @@ fn operator_requests_are_linearizable() {
         let witness = scope.spawn(|| witness::watch(&site, &ends));
         // The users must stop even if fault injection panics.
         let faults = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            faults::make(&mut cluster, length, seed);
+            faults::make(&mut cluster, began, length, seed)
         }));
         ends.store(true, Ordering::Relaxed);
         let mut all = Recorded::default();
@@ -56,10 +59,8 @@ fn operator_requests_are_linearizable() {
             all.add(operator.join().expect("an operator does not panic"));
         }
         let witness = witness.join().expect("the witness does not panic");
-        if let Err(panic) = faults {
-            std::panic::resume_unwind(panic);
-        }
-        (all, witness)
+        let silences = faults.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        (all, witness, silences)
     });
     faults::heal(&mut cluster);
     let took = began.elapsed();
@@ -68,10 +69,11 @@ fn operator_requests_are_linearizable() {
     }
     say(&recorded.figures(took));
     witness.look_at_the_end(&site);
-    let down = witness.downs(wall);
+    // A client that connects while its server is silent moves before any check has failed.
+    let down = [witness.downs(wall), silences].concat();
     let (changed, explained) = recorded.bindings_that_changed(&down);
     say(&format!(
-        "server-1 was down {} times; {explained} bindings moved because of it",
+        "server-1 was down or silent {} times; {explained} bindings moved because of it",
         down.len()
     ));
     for node in 1..=3 {
