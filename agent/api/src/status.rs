@@ -220,7 +220,7 @@ impl StatusService {
         let now = self.cx.env.clock.now();
         let cut_off = self.cx.describe_quorum_loss(now, &snapshot.contact);
         let why = match snapshot.raft.leader {
-            _ if snapshot.quorum_lost => cut_off.message,
+            _ if snapshot.quorum_lost => return Some((cut_off.since, cut_off.message)),
             Some(leader) => format!(
                 "the leader, {}, does not respond to {}",
                 facts.node_name(leader),
@@ -228,8 +228,7 @@ impl StatusService {
             ),
             None => format!("{} has no leader at the moment", self.cx.member.name),
         };
-        let cause = self.cx.lost_address().map(|cause| format!("{cause}; "));
-        Some((cut_off.since, cause.unwrap_or_default() + &why))
+        Some((cut_off.since, self.cx.after_lost_address(why)))
     }
 }
 

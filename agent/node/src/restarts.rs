@@ -96,10 +96,9 @@ fn watched_ports(
             continue;
         }
         let leaves = part.leaves().into_iter();
-        let ports: Option<BTreeSet<u16>> = leaves
-            .map(|leaf| leaf.connects()?.port().or(default))
+        let ports: BTreeSet<u16> = leaves
+            .filter_map(|leaf| leaf.connects()?.port().or(default))
             .collect();
-        let ports = ports.unwrap_or_default();
         checked.extend(ports.first().copied());
         closed.extend(ports.first().copied().filter(|_| ports.is_disjoint(open)));
     }
@@ -117,7 +116,7 @@ mod tests {
             port,
             close: ha_core::model::check::CheckClose::Rst,
         };
-        let either = CheckKind::Any(vec![tcp(Some(80)), tcp(Some(443))]);
+        let either = CheckKind::Any(vec![tcp(Some(80)), CheckKind::Icmp, tcp(Some(443))]);
         let check = CheckKind::All(vec![tcp(None), either]);
         for (listener, open) in [(443, 80), (5022, 5022)] {
             assert_eq!(

@@ -17,10 +17,16 @@ use ha_core::base::time::Timestamp;
 use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+static EXPIRY_CLOCK: LazyLock<ExpiryClock> = LazyLock::new(ExpiryClock::default);
+
 /// Unix time for sticky sessions and the connection history: see [`ExpiryClock`].
 pub fn expiry_now() -> Timestamp {
-    static CLOCK: LazyLock<ExpiryClock> = LazyLock::new(ExpiryClock::default);
-    CLOCK.read(boot_now(), wall_now())
+    EXPIRY_CLOCK.read(boot_now(), wall_now())
+}
+
+/// Whether the last result of [`expiry_now`] is safe to delete data by.
+pub fn is_expiry_confirmed() -> bool {
+    EXPIRY_CLOCK.is_confirmed(boot_now())
 }
 
 /// Unix time. It can jump, so use [`boot_now`] to measure durations.

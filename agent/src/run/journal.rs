@@ -10,14 +10,13 @@
 use ha_api::Consensus;
 use ha_api::journal::{LocalJournal, SessionOutput};
 use ha_config::LogConfig;
-use ha_core::base::expiry_clock::STEP_CONFIRMED_AFTER;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
 use ha_core::routing::journal::JournalEntry;
 use ha_core::routing::session_log::LogLine;
 use ha_core::state::{Erasure, Facts};
 use ha_journal::{Journal, RESERVE, SessionLog};
-use ha_os::clock::local_offset;
+use ha_os::clock::{is_expiry_confirmed, local_offset};
 use ha_os::expiry_now;
 use ha_os::process::lower_thread_priority;
 use ha_proxy::{OutboxReader, SessionFeeds};
@@ -196,8 +195,7 @@ impl JournalWriter {
             }
         };
         journal.set(settings);
-        // A machine may boot with a wrong date, which its time service then corrects.
-        journal.trust_clock(ha_os::boot_now().since_boot() >= STEP_CONFIRMED_AFTER);
+        journal.trust_clock(is_expiry_confirmed());
         act(journal)
     }
 

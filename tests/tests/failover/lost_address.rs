@@ -34,6 +34,15 @@ fn an_owner_that_loses_its_listen_address_names_it_and_is_replaced() {
         })
     };
     expect_named();
+    // The web UI's banner and the alert show the text of the condition.
+    wait::until("the condition to name the lost address", SOON, || {
+        let text = run.cluster.cli_at(old, &["status"], SOON).text();
+        let status: serde_json::Value = serde_json::from_str(&text).map_err(|_| text.clone())?;
+        let is_named = status["conditions"]
+            .to_string()
+            .contains("lost the address");
+        is_named.then_some(()).ok_or(text)
+    });
     // With another address, the node can ask the leader for the status.
     machine.sh("ip addr add 10.77.0.77/24 dev eth0");
     expect_named();

@@ -26,7 +26,8 @@ pub(crate) async fn unbind(
     r: pb::UnbindRequest,
 ) -> Result<pb::UnbindReply, RequestError> {
     let client = client_address(&r.client)?;
-    let began = cx.env.clock.wall();
+    // The state machine looks the entries up at this time, which must be the proxy's.
+    let began = cx.env.clock.expiry_time();
     let applied = cx.consensus.read();
     let bound = applied.facts.stick_keys(client).into_iter();
     let bound = bound.filter_map(|key| applied.stick.get(&key, began).copied());

@@ -111,6 +111,7 @@ impl Context {
         };
         let advice = advise(self.member.id, &contact.voters, &contact.survey, name);
         let wall = self.env.clock.wall();
+        let advice = self.after_lost_address(advice);
         let loss = format!("no quorum for {} s: {advice}", lasts.as_secs().max(1));
         QuorumLoss {
             since: Timestamp(wall.0.saturating_sub(millis(lasts))),
@@ -139,6 +140,14 @@ impl Context {
             "{} is unreachable, because {fault}",
             self.member.name
         ))
+    }
+
+    /// Puts a lost address before the `symptom` that it causes.
+    pub(crate) fn after_lost_address(&self, symptom: String) -> String {
+        match self.lost_address() {
+            Some(cause) => format!("{cause}; {symptom}"),
+            None => symptom,
+        }
     }
 
     /// Whether this node is serving without quorum.

@@ -19,8 +19,8 @@ pub struct ExpiryClock {
     booted_at: AtomicI64,
     /// The first of the readings that contradict it, or 0.
     stepped_at: AtomicU64,
-    /// `booted_at` before the last lasting step forward, or 0. A return to it is a correction.
-    booted_before: AtomicI64,
+    /// The first reading, or the last one that followed a step.
+    set_at: AtomicU64,
 }
 
 impl ExpiryClock {
@@ -32,12 +32,12 @@ impl ExpiryClock {
         let has_lasted = stepped_at != 0 && now >= Instant(stepped_at) + STEP_CONFIRMED_AFTER;
         // A machine may boot with a wrong date, so a step soon afterwards is the correction.
         let is_unconfirmed = confirmed == 0 || now.since_boot() < STEP_CONFIRMED_AFTER;
-        let is_correction =
-            step < 0 && booted_at.abs_diff(self.booted_before.load(Relaxed)) < STEP_MIN_MS;
-        if has_lasted && step > 0 {
-            self.booted_before.store(confirmed, Relaxed);
-        }
-        if is_unconfirmed || step.unsigned_abs() < STEP_MIN_MS || has_lasted || is_correction {
+        let is_step = step.unsigned_abs() >= STEP_MIN_MS;
+        // A return to an earlier time waits like any step, because that time may have been the error.
+        if is_unconfirmed || !is_step || has_lasted {
+            if is_step {
+                self.set_at.store(now.0, Relaxed);
+            }
             // A write at each reading would make the workers compete for one cache line.
             if stepped_at != 0 || step.unsigned_abs() > 1000 {
                 self.booted_at.store(booted_at, Relaxed);
@@ -49,6 +49,12 @@ impl ExpiryClock {
             self.stepped_at.store(now.0, Relaxed);
         }
         Timestamp(wall.0.saturating_add_signed(step.saturating_neg()))
+    }
+
+    /// Whether the wall clock has confirmed this clock, whose first reading may have been wrong.
+    pub fn is_confirmed(&self, now: Instant) -> bool {
+        self.stepped_at.load(Relaxed) == 0
+            && now >= Instant(self.set_at.load(Relaxed)) + STEP_CONFIRMED_AFTER
     }
 }
 
@@ -72,11 +78,27 @@ mod tests {
             (600, 9000, 30),
             (1199, 9000, 30),
             (1200, 9000, 9000),
-            (1201, 0, 0),
+            (1201, 0, 9000),
+            (1205, 9000, 9000),
         ] {
             let wall = |error: i64| Timestamp((1_000_000 + uptime + error) as u64 * 1000);
             let now = Instant::from(Duration::from_secs((600 + uptime) as u64));
             assert_eq!(clock.read(now, wall(error)), wall(expected), "{uptime}");
         }
+    }
+
+    #[test]
+    fn a_wrong_first_reading_is_never_confirmed() {
+        let clock = ExpiryClock::default();
+        let mut is_confirmed = false;
+        for uptime in 5000..7000 {
+            let now = Instant::from(Duration::from_secs(uptime));
+            let truth = Timestamp((1_000_000 + uptime) * 1000);
+            let error = if uptime < 5300 { 9_000_000 } else { 0 };
+            let read = clock.read(now, Timestamp(truth.0 + error));
+            is_confirmed = clock.is_confirmed(now);
+            assert!(!is_confirmed || read == truth, "{uptime}");
+        }
+        assert!(is_confirmed);
     }
 }

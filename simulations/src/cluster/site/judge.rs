@@ -58,7 +58,8 @@ pub(super) struct Judge {
     /// When an only voter last owned the VIP, and checked the servers, from behind a dead port.
     owner_cut_off_at: Option<u64>,
     cut_off_owner: Option<usize>,
-    /// The devices that it took. A second backend of their stick table shows that move only later.
+    /// The devices that it took and still has. A second backend of their stick table shows that move
+    /// only later.
     taken: BTreeSet<usize>,
     /// How many statuses in a row were OK although devices had failed beyond the bound.
     wrong_statuses: u64,
@@ -320,10 +321,9 @@ pub(super) fn on_session(site: &Site, activity: Activity, route: Route) -> bool 
     if is_new && route.backend == 0 {
         site.with(|m| m.judge.assigned_at.insert(route.device, now()));
     }
-    if is_new
-        && site.is_recent(site.with(|m| m.judge.owner_cut_off_at))
-        && site.with(|m| m.judge.cut_off_owner) == Some(route.node)
-    {
+    if site.with(|m| m.judge.cut_off_owner) != Some(route.node) {
+        site.with(|m| m.judge.taken.remove(&route.device));
+    } else if is_new && site.is_recent(site.with(|m| m.judge.owner_cut_off_at)) {
         site.with(|m| m.judge.taken.insert(route.device));
     }
     let persistence = site.setup.config.backends[route.backend]
@@ -372,9 +372,12 @@ fn check_move(site: &Site, from: Route, to: usize) {
         && site.machine(from.node, |m| {
             m.can_serve() && m.recovered_at < Some(since - SEEN_WITHIN)
         });
+    if has_expired || !(was_idle || site.is_usable_since(from.node, since)) {
+        return;
+    }
     if site.with(|m| m.judge.cut_off_owner == Some(to) && m.judge.taken.contains(&from.device)) {
         site.except(OWNER_CUT_OFF, &what);
-    } else if !has_expired && (was_idle || site.is_usable_since(from.node, since)) {
+    } else {
         site.misroute(
             from.device,
             format!("affinity: {what}, although its server was usable"),
