@@ -10,15 +10,9 @@ use crate::cluster::{agent_program, cli_program};
 use crate::process::{Finished, Process, run};
 use crate::turn::{Taken, Turn};
 use crate::wait;
+use ha_testkit::loopback::{free_address, own_address};
 
 const BOUND: Duration = Duration::from_secs(20);
-
-/// An unused address.
-fn free(ip: [u8; 4]) -> SocketAddr {
-    TcpListener::bind(SocketAddr::from((ip, 0)))
-        .and_then(|l| l.local_addr())
-        .expect("a free port")
-}
 
 pub struct Site {
     pub agent: Process,
@@ -32,7 +26,7 @@ impl Site {
     pub fn start() -> Site {
         let turn = Turn::BesideOthers.take();
         let dir = tempfile::tempdir().expect("a directory");
-        let (listen, front) = (free([127, 0, 0, 1]), free([127, 0, 0, 99]));
+        let (listen, front) = (free_address(own_address()), free_address(own_address()));
         let server = TcpListener::bind("127.0.0.1:0").expect("a server");
         let port = server.local_addr().expect("its address").port();
         std::thread::spawn(move || {
@@ -48,8 +42,9 @@ impl Site {
             "name = \"node-1\"\ndata_dir = {data:?}\nlisten = \"{listen}\"\nvip = \"bind\"\nruntime_socket = {{ path = {socket:?}, level = \"admin\" }}\n"
         );
         let cluster = format!(
-            "[[virtual_ip]]\nname = \"v\"\naddress = \"127.0.0.99/8\"\n[[frontend]]\nname = \"f\"\nvirtual_ip = \"v\"\nlisteners = [{}]\nbackend = \"b\"\n\
+            "[[virtual_ip]]\nname = \"v\"\naddress = \"{}/8\"\n[[frontend]]\nname = \"f\"\nvirtual_ip = \"v\"\nlisteners = [{}]\nbackend = \"b\"\n\
              [[backend]]\nname = \"b\"\n[[backend.server]]\nname = \"s\"\naddress = \"127.0.0.1\"\nport = {port}\n[[backend.server]]\nname = \"spare\"\naddress = \"127.0.0.1\"\nport = {port}\nbackup = true\n",
+            front.ip(),
             front.port()
         );
         std::fs::write(&agent_file, agent).expect("agent.toml");

@@ -5,6 +5,7 @@
 //! recorded tests. Under plain `cargo test`, and on the last attempt, the macro is an `assert!`.
 
 pub mod generated;
+pub mod loopback;
 pub mod manual;
 pub mod states;
 pub mod turn;

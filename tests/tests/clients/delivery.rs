@@ -7,6 +7,7 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::thread::sleep;
 use std::time::Duration;
 
+use ha_testkit::loopback::free_address;
 use ha_tests::client::Session;
 use ha_tests::cluster::{Cluster, Plan, Timing};
 use ha_tests::delivery::{
@@ -33,7 +34,7 @@ impl Proxied {
     fn start(frontend: &str, backend: &str) -> Proxied {
         let site = Site::start();
         let server = listen_like_a_printer(("127.0.0.1", 0));
-        let front = free_address("127.0.0.99");
+        let front = free_address(site.front.ip());
         let file = site.data().with_file_name("cluster.toml");
         let text = format!(
             "{}[[frontend]]\nname = 'jobs'\nvirtual_ip = 'v'\nlisteners = [{}]\n\
@@ -91,10 +92,6 @@ impl Proxied {
                 .ok_or_else(|| "it is listed".to_owned())
         });
     }
-}
-
-fn free_address(ip: &str) -> SocketAddr {
-    TcpListener::bind((ip, 0)).unwrap().local_addr().unwrap()
 }
 
 fn skip_head(stream: &mut TcpStream) {

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
+use ha_testkit::loopback::own_address;
 use ha_tests::cluster::cli_program;
 use ha_tests::process::{Process, run};
 use ha_tests::site::Site;
@@ -25,7 +26,7 @@ struct Named {
 
 impl Named {
     fn start(name: &'static str) -> Named {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a server");
+        let listener = TcpListener::bind((own_address(), 0)).expect("a server");
         let at = listener.local_addr().expect("its address");
         let stopped = Arc::new(AtomicBool::new(false));
         let over = stopped.clone();
@@ -112,7 +113,7 @@ fn imported_balancing_matches_haproxy_and_moves_only_a_failed_servers_clients() 
         dir.path().join("cluster.toml"),
     );
     std::fs::write(&file, text).expect("haproxy.cfg");
-    let theirs = Ipv4Addr::new(127, 0, 0, 98);
+    let theirs = own_address();
     let mut haproxy = Command::new("haproxy");
     haproxy
         .arg("-db")
@@ -139,12 +140,7 @@ fn imported_balancing_matches_haproxy_and_moves_only_a_failed_servers_clients() 
     let applied = site.cli(&["apply", &cluster.to_string_lossy(), "--yes"]);
     applied.ok().expect("it is applied");
 
-    let both = |port| {
-        [
-            SocketAddr::new(ours, port),
-            SocketAddr::new(theirs.into(), port),
-        ]
-    };
+    let both = |port| [SocketAddr::new(ours, port), SocketAddr::new(theirs, port)];
     for at in both(by_turn).into_iter().chain(both(by_address)) {
         wait::until(&format!("{at} to serve"), SOON, || {
             ask(at, 1).map_err(|e| format!("{e}\n{}", haproxy.tail()))

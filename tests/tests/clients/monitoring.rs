@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use ha_testkit::loopback::{free_address, own_address};
 use ha_tests::process::{Process, run};
 use ha_tests::site::Site;
 use ha_tests::{require_root, wait};
@@ -106,8 +107,7 @@ fn exporter_and_plugin_see_a_healthy_haproxy() {
     let site = Site::start();
     site.holds();
     let socket = site.runtime_socket();
-    let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|l| l.local_addr());
-    let at = free.expect("a free port").to_string();
+    let at = free_address(own_address());
     let mut exporter = Command::new("prometheus-haproxy-exporter");
     exporter.arg(format!("--haproxy.scrape-uri=unix:{}", socket.display()));
     exporter.arg(format!("--web.listen-address={at}"));

@@ -1,10 +1,10 @@
 //! The web UI in a real browser: sign-in, live updates, drains, client lookup and events.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use ha_testkit::loopback::{free_address, own_address};
 use ha_tests::browser::Browser;
 use ha_tests::client::Session;
 use ha_tests::cluster::{Cluster, Plan, cli_program};
@@ -225,9 +225,7 @@ fn the_web_ui_requires_tls_and_authentication() {
     let file = |name: &str| dir.join(name).to_string_lossy().into_owned();
     let jar = file("jar");
     let [certificate, key] = certificate(&dir, "DNS:node.test");
-    let free = TcpListener::bind("127.0.0.1:0")
-        .and_then(|l| l.local_addr())
-        .expect("a port");
+    let free = free_address(own_address());
     let agent = std::fs::read_to_string(file("agent.toml")).expect("agent.toml");
     let web =
         format!("web = {{ listen = \"{free}\", certificate = {certificate:?}, key = {key:?} }}\n");
@@ -245,7 +243,7 @@ fn the_web_ui_requires_tls_and_authentication() {
         serde_json::from_str(&text).expect("JSON")
     };
     let at = format!("https://node.test:{}", free.port());
-    let resolve = format!("node.test:{}:127.0.0.1", free.port());
+    let resolve = format!("node.test:{}:{}", free.port(), free.ip());
     let secure = ["--resolve", &resolve, "--cacert", &certificate];
     let ask = |words: &[&str]| curl(&[&secure[..], words].concat());
     let link = output(&["ui", "--link"])["url"]

@@ -32,7 +32,6 @@ use ha_proxy::{Binder, Binding, Clock, ListenMode, Proxy, ProxyEvent, ProxySetti
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -56,17 +55,11 @@ thread_local! {
 
 /// A unique local address, so that tests do not collide.
 pub fn own_address() -> IpAddr {
-    static NEXT: AtomicU8 = AtomicU8::new(1);
-    if let Some(network) = NETWORK.get() {
-        return (network.own_address)();
-    }
-    let pid = std::process::id();
-    IpAddr::from([
-        127,
-        1 + (pid >> 8) as u8 % 200,
-        pid as u8,
-        NEXT.fetch_add(1, Ordering::Relaxed),
-    ])
+    NETWORK
+        .get()
+        .map_or_else(ha_testkit::loopback::own_address, |network| {
+            (network.own_address)()
+        })
 }
 
 /// Ports that were free a moment ago.
