@@ -24,7 +24,7 @@ fn complete_streams_arrive_whole_and_cut_streams_end_in_an_error() {
     require_root!("haproxy");
     let proxied = Proxied::start("", "");
     let direct = proxied.server.local_addr().unwrap();
-    let haproxy = free_address("127.0.0.98");
+    let haproxy = free_address(ha_testkit::loopback::own_address());
     let (command, data) = (
         Command::new(find_program("haproxy").unwrap()),
         proxied.site.data(),
