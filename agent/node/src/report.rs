@@ -16,9 +16,10 @@ use crate::forwarder::ForwarderLink;
 use crate::local_checks::{LocalChecks, LocalHealth};
 use crate::timers::TimerKeeper;
 use crate::voter_ping::PingTracker;
+use ha_core::base::id::ServerId;
 use ha_core::base::time::format_duration;
 use ha_core::base::version::VersionRange;
-use ha_core::control::controller::{Controller, Event, NodeReport};
+use ha_core::control::controller::{Controller, Event, NodeReport, SurvivorVerdict};
 use ha_core::control::survivor::SegmentFault;
 use ha_core::control::vip_check::{
     self, ApplicationPhase, CheckObstacle, NEVER_OWNS_VIP, ObstacleKind,
@@ -27,6 +28,7 @@ use ha_core::model::Role;
 use ha_core::model::check::{CheckKind, HealthReason};
 use ha_core::model::node_address;
 use ha_core::routing::clientip;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -71,6 +73,7 @@ pub(crate) struct SelfCheckResult {
     /// in `servers`.
     vip_check: (Option<CheckObstacle>, ApplicationPhase),
     segment_fault: Option<SegmentFault>,
+    verdicts: BTreeMap<ServerId, SurvivorVerdict>,
 }
 
 impl<R: Runtime> Reporter<R> {
@@ -83,7 +86,7 @@ impl<R: Runtime> Reporter<R> {
             fault,
             servers: servers.health(),
             vip_check: self.vip_check(servers),
-            segment_fault: None,
+            ..SelfCheckResult::default()
         };
         self.publish(&found);
         found
@@ -141,7 +144,7 @@ impl<R: Runtime> Reporter<R> {
             }
             if round.is_multiple_of(SELF_CHECK_EVERY) {
                 found.fault = self.self_check.data_plane().await;
-                found.segment_fault = self.segment_fault().await;
+                (found.segment_fault, found.verdicts) = self.survival().await.unwrap_or_default();
             }
             self.begin_due(&mut servers);
             (found.servers, found.vip_check) = (servers.health(), self.vip_check(&servers));
@@ -158,19 +161,23 @@ impl<R: Runtime> Reporter<R> {
                 if !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!(
                         error,
-                        "cannot write the Raft log; the agent keeps running for the lease, and exits once it is not needed or can restart"
+                        "cannot write the Raft log; the agent keeps running for the lease, and exits once it is not needed or can restart. A survivor keeps serving, and votes again only after you restart its agent"
                     );
                 }
             }
         }
     }
 
-    async fn segment_fault(&self) -> Option<SegmentFault> {
+    async fn survival(
+        &self,
+    ) -> Option<(Option<SegmentFault>, BTreeMap<ServerId, SurvivorVerdict>)> {
         if !self.consensus.facts().survivors_possible() {
             return None;
         }
         let now = self.env.clock.now();
-        self.driver.ask(move |c| c.segment_fault(now)).await?
+        self.driver
+            .ask(move |c| (c.segment_fault(now), c.survivor_verdicts()))
+            .await
     }
 
     async fn is_needed_without_log(&self) -> bool {
@@ -243,6 +250,7 @@ impl<R: Runtime> Reporter<R> {
             disk: disk.unwrap_or_default(),
             cannot_write,
             segment_fault: found.segment_fault,
+            verdicts: found.verdicts.clone(),
             timers: Some(timers),
             fence: self.env.addresses.fence(),
             down,

@@ -6,7 +6,7 @@ use crate::form::Codec;
 use ha_core::base::id::{Epoch, NodeId, ServerId};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::VersionRange;
-use ha_core::control::controller::{NodeReport, ObstacleKind, Stalls};
+use ha_core::control::controller::{NodeReport, ObstacleKind, Stalls, SurvivorVerdict};
 use ha_core::control::direct::DirectReport;
 use ha_core::control::hooks::{HookReport, NodeDetails};
 use ha_core::control::incidents::ActionReport;
@@ -87,6 +87,7 @@ structs! {
         [3] adapter: String = String::new(),
         [3] application: ApplicationPhase = ApplicationPhase::Normal,
         [4] warmth: BTreeMap<ServerId, Warmth> = BTreeMap::new(),
+        [4] verdicts: BTreeMap<ServerId, SurvivorVerdict> = BTreeMap::new(),
     }
     NodeDetails { node_labels: NodeLabels, hooks: BTreeMap<String, HookReport>, runs: ActionReport, cross_checks: CrossCheckReport }
     CrossCheckReport { meshes: BTreeMap<String, MeshReport>, copies: BTreeMap<String, DigestReport> }
@@ -104,6 +105,7 @@ structs! {
 enums! {
     ObstacleKind { 0 => Other, 1 => NeverOwnsVip, 2 => Check(state: VipCheckState), 3 => Disk }
     ApplicationPhase { 0 => Normal, 1 => Warming, 2 => Passive }
+    SurvivorVerdict { 0 => Up, 1 => Warming, 2 => Down, }
     Warmth { 0 => Restarted, 1 => Warm }
     SegmentFault { 0 => NoHost, 1 => NoBeacon, 2 => ForeignAnswer, 3 => Contested }
     VipCheckState { 0 => Failing, 1 => Impaired, 2 => Pending, 3 => Barred }

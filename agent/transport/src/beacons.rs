@@ -5,7 +5,8 @@ use ha_core::control::history::Beacon;
 use ha_core::control::survivor::VipBeacon;
 use ha_trust::seal::SealKey;
 
-/// Each kind is authenticated with its own label. A changed layout needs a new label.
+/// Each kind is authenticated with its own label. A changed layout needs a new label, unless it
+/// only appends bytes that older releases ignore.
 const HISTORY: &[u8] = b"beacon 1";
 const VIP: &[u8] = b"vip beacon 1";
 const TEST: &[u8] = b"test beacon 1";

@@ -43,6 +43,7 @@ enum Scenario {
     Storm,
     Failover,
     Candidates,
+    Maintenance,
     ForeignHost,
     Split,
     PortIsolation,
@@ -71,7 +72,7 @@ const SCENARIOS: [Scenario; 16] = {
         Storm,
         Split,
         Storm,
-        Storm,
+        Maintenance,
     ]
 };
 
@@ -119,6 +120,7 @@ async fn play(site: &mut Site<'_>, scenario: Scenario) -> Checked {
         Scenario::Storm => failures::storm(site).await,
         Scenario::Failover => failures::failover(site).await,
         Scenario::Candidates => rivals::candidates(site).await,
+        Scenario::Maintenance => rivals::maintenance(site).await,
         Scenario::ForeignHost => rivals::foreign_host(site).await,
         Scenario::Split => rivals::split(site).await,
         Scenario::PortIsolation => rivals::port_isolation(site).await,

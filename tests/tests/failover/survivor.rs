@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use ha_tests::client::Session;
 use ha_tests::cluster::{Cluster, Config, Plan};
 use ha_tests::netns::Family;
 use ha_tests::peer::{Adverts, Peer};
@@ -46,6 +47,45 @@ fn any_of_three_nodes_serves_in_kernel_mode() {
 fn any_of_three_nodes_serves_in_packet_mode() {
     require_root!();
     run_orders([plan(3, "packet")], "-bc +bc");
+}
+
+#[test]
+fn a_returning_voter_gives_the_survivor_its_vote_and_cuts_no_session() {
+    require_root!();
+    for mut plan in variants([plan(2, "kernel"), plan(2, "packet")]) {
+        plan.config = Config {
+            on_quorum_loss: Some("serve"),
+            ..Config::simple(5022, &[2])
+        };
+        let mut cluster = Cluster::start(plan);
+        cluster.make_owner(1, BOUND);
+        let observer = cluster.observe();
+        cluster.kill_process(1);
+        cluster.wait_for_other_owner(1, BOUND);
+        let mut session = wait::until("the survivor to serve", BOUND, || {
+            Session::open(cluster.topology().client(1), cluster.address(), BOUND / 10)
+                .map_err(|error| error.to_string())
+        });
+        cluster.start_agent(1);
+        wait::until("the survivor's episode to end", BOUND, || {
+            let events = cluster.cli_at(2, &["events"], BOUND).ok()?;
+            events
+                .contains("served without quorum")
+                .then_some(())
+                .ok_or(events)
+        });
+        cluster.kill_process(1);
+        let (ping, change) = (
+            session.ping(),
+            cluster.cli_at(2, &["drain", "node-1"], BOUND).ok(),
+        );
+        assert_timing!(
+            Stability,
+            ping.is_ok() && change.is_ok(),
+            "{ping:?}, {change:?}"
+        );
+        observer.finish().assert_no_overlap(cluster.plan.vip());
+    }
 }
 
 fn run_faults(plans: impl IntoIterator<Item = Plan>, sample: &[Fault]) {

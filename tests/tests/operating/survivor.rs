@@ -162,7 +162,7 @@ fn lose_quorum_and_regain_it(nodes: u8, lost: &[u8]) {
 }
 
 #[test]
-fn a_survivor_reports_refuses_changes_and_hands_its_sticky_sessions_over() {
+fn a_survivor_reports_refuses_changes_and_stores_its_sticky_sessions_later() {
     require_root!("curl", "openssl", "rsyslogd");
     lose_quorum_and_regain_it(2, &[1]);
 }

@@ -98,7 +98,7 @@ fn last_known_state(cx: &Context, facts: &Facts, snapshot: &ControllerStatus) ->
         format!("the leader does not respond to {}", cx.member.name)
     };
     if snapshot.contact.survivor.is_some() {
-        let next = "the survivor keeps the VIP until a leader with quorum takes over (on_quorum_loss = \"serve\")";
+        let next = "the survivor keeps the VIP, and yields only to a leader with quorum that cannot hand over to it (on_quorum_loss = \"serve\")";
         return vec![why, next.to_owned()];
     }
     let unless = match facts.survivors_possible() {

@@ -51,7 +51,7 @@ use crate::state::Facts;
 use crate::state::overlay::{EarlyService, Overlay};
 pub use action::{Action, DropReason};
 use context::context_of;
-pub use event::{CheckPurpose, Event, NodeReport, RaftRole, RaftStatus, Stalls};
+pub use event::{CheckPurpose, Event, NodeReport, RaftRole, RaftStatus, Stalls, SurvivorVerdict};
 use health::ServerHealth;
 use health::availability::AvailabilityTracker;
 pub use health::availability::BackendAvailability;
@@ -158,6 +158,9 @@ impl Controller {
                 {
                     self.health
                         .on_report(&context_of!(self), now, from, &report, &mut actions);
+                    if !report.verdicts.is_empty() && !context_of!(self).answers_for_vip() {
+                        self.term.survivor_report = Some(report.clone());
+                    }
                     // A node that has just started refuses votes for one failover timeout. Handing
                     // the VIP to it would cause that much downtime.
                     let is_starting = result == Err(LeaseRefusal::JustStarted);

@@ -16,6 +16,7 @@ use ha_core::base::id::{Epoch, ServerId};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::RecordVersion;
 use ha_core::control::controller::ObstacleKind;
+use ha_core::control::controller::SurvivorVerdict;
 use ha_core::control::controller::{NodeReport, Stalls};
 use ha_core::control::hooks::NodeDetails;
 use ha_core::control::lease::{Lease, LeaseRefusal};
@@ -266,6 +267,15 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
         disk: if is_typed { "its disk is full" } else { "" }.to_owned(),
         adapter: if is_typed { "wrong checksums" } else { "" }.to_owned(),
         cannot_write: is_typed,
+        verdicts: match samples.at >= RecordVersion(4) {
+            true => [
+                (ServerId(1), SurvivorVerdict::Up),
+                (ServerId(2), SurvivorVerdict::Warming),
+                (ServerId(3), SurvivorVerdict::Down),
+            ]
+            .into(),
+            false => [].into(),
+        },
         warmth: match samples.at >= RecordVersion(4) {
             true => [
                 (ServerId(1), Warmth::Restarted),

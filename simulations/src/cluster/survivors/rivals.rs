@@ -4,12 +4,15 @@ use super::Checked;
 use super::site::{Fault, Site, any_of, ensure};
 use crate::cluster::scheduler::{below, between};
 use crate::cluster::segment::Port;
+use ha_core::model::AdminState;
+use ha_core::state::command::{AdminChange, AdminTarget, Command};
 use std::cmp::Reverse;
 
 /// The longest gap when a survivor hands over to a leader.
 const HANDOVER_WITHIN: u64 = 500;
 
-/// The best candidate claims, a better one does not displace it, and a leader does.
+/// The best candidate claims, and a better one does not displace it. It becomes the leader if it can,
+/// and otherwise yields to one.
 pub(super) async fn candidates(site: &mut Site<'_>) -> Checked {
     if site.nodes().len() > 2 {
         let (leader, _) = site.leader().await?;
@@ -35,8 +38,24 @@ pub(super) async fn candidates(site: &mut Site<'_>) -> Checked {
     site.longest_outage = 0;
     let old_leader = site.universe.leader().filter(|(node, _)| *node == second);
     let old_term = old_leader.map(|(_, leader)| leader.consensus.raft_status().term);
-    site.repair_all();
-    let (_, leader) = site.leader().await?;
+    let is_pair = site.nodes().len() == 2;
+    let stays_blocked = !is_pair && below(2) == 0;
+    for node in site.nodes() {
+        site.set(
+            node,
+            (stays_blocked && node == second).then_some(Fault::Blocked),
+        );
+    }
+    let (owner, leader) = site.leader().await?;
+    let votes = leader
+        .consensus
+        .raft_status()
+        .votes_throughout(site.universe.id_of(second));
+    let is_electable = !stays_blocked && (is_pair || votes);
+    ensure(
+        owner == second || !is_electable || old_term.is_some(),
+        || format!("handover: node-{owner} took the VIP from the survivor node-{second}"),
+    )?;
     let mut gap = site.longest_outage;
     // A survivor that still leads an old term can regain its lease just before a newer term deposes
     // it. It then drops the VIP for one election.
@@ -49,6 +68,36 @@ pub(super) async fn candidates(site: &mut Site<'_>) -> Checked {
         });
         gap = gap.saturating_sub(site.scaled(2 * crate::cluster::FAILOVER_TIMEOUT));
     }
+    ensure(gap <= HANDOVER_WITHIN, || {
+        format!("handover: the VIP was silent for {gap} ms")
+    })
+}
+
+/// A survivor in maintenance becomes the leader, and passes the VIP on as quickly as any owner.
+pub(super) async fn maintenance(site: &mut Site<'_>) -> Checked {
+    let (leader, _) = site.leader().await?;
+    let patched = site.any_server_but(leader);
+    site.commit(Command::SetAdmin {
+        target: AdminTarget::Node(site.universe.id_of(patched)),
+        order: AdminChange {
+            state: AdminState::Maintenance,
+            ..AdminChange::default()
+        },
+        force: true,
+        expect: None,
+    })
+    .await?;
+    for node in site.nodes().into_iter().filter(|node| *node != patched) {
+        site.set(node, Some(Fault::PowerLoss));
+    }
+    site.owner().await?;
+    site.longest_outage = 0;
+    site.repair_all();
+    site.until("handover: a node in maintenance keeps the VIP", |site| {
+        site.owners().into_iter().find(|owner| *owner != patched)
+    })
+    .await?;
+    let gap = site.longest_outage;
     ensure(gap <= HANDOVER_WITHIN, || {
         format!("handover: the VIP was silent for {gap} ms")
     })

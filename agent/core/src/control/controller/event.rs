@@ -124,6 +124,16 @@ pub struct NodeReport {
     pub application: ApplicationPhase,
     /// What it knows of its local servers that have a `warmup`. Empty before record version 4.
     pub warmth: BTreeMap<ServerId, Warmth>,
+    /// The results of its own probes, while it is a survivor. Empty before record version 4.
+    pub verdicts: BTreeMap<ServerId, SurvivorVerdict>,
+}
+
+/// A server's health, which a survivor cannot commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum SurvivorVerdict {
+    Up,
+    Warming,
+    Down,
 }
 
 /// The part of a report that concerns servers.

@@ -85,7 +85,13 @@ impl ServerHealth {
         actions: &mut Vec<Action>,
     ) {
         let heard = self.server_reports.get(&node);
-        if !cx.runs_checks() || heard.is_some_and(|reported| reported.is_of(report)) {
+        // While a survivor may serve, the log's health is outdated. One more failure in it could
+        // report an outage that no client has.
+        let awaits_survivor = cx.survival.is_possible() && !cx.answers_for_vip();
+        if !cx.runs_checks()
+            || awaits_survivor
+            || heard.is_some_and(|reported| reported.is_of(report))
+        {
             return;
         }
         let changes = self.checks.on_report(now, node, report, &cx.facts);
@@ -226,6 +232,13 @@ impl ServerHealth {
     pub fn check_nodes_now(&mut self, inputs: &Inputs, now: Instant, nodes: Vec<NodeId>) {
         let servers = placement::on_nodes(&inputs.facts, nodes).map(|p| p.id);
         self.checks.check_now(now, servers);
+    }
+
+    /// Continues from the verdicts of the survivor that has yielded to this node.
+    pub fn inherit(&mut self, now: Instant, survivor: &NodeReport, actions: &mut Vec<Action>) {
+        self.checks.inherit(now, &survivor.verdicts, actions);
+        // The servers' own agents know better, so their reports must count again.
+        self.server_reports.clear();
     }
 
     /// Proposes the verdicts that this node reached as a survivor.

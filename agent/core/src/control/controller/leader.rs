@@ -325,10 +325,14 @@ impl Controller {
                 self.suspicion
                     .forget_failures(now, self.inputs.settings.failover_timeout);
             }
-            // The first clients must not reach a local application that is still warming up.
-            let (me, own) = (self.inputs.settings.me, &self.inputs.own);
-            self.health
-                .on_report(&context_of!(self), now, me, own, actions);
+            if let Some(report) = self.term.survivor_report.take().filter(|_| !was_survivor) {
+                self.health.inherit(now, &report, actions);
+            }
+            // The first clients must not reach an application that is still warming up.
+            for (node, report) in context_of!(self).reachable_reports() {
+                self.health
+                    .on_report(&context_of!(self), now, node, report, actions);
+            }
             actions.push(Action::Refresh);
             let reason = takeover::reason(&context_of!(self));
             actions.push(Action::Propose(Command::Owner {

@@ -25,7 +25,9 @@
 //! # Why the leader hands over
 //!
 //! In each step, the first handover that starts wins, and no later reason changes its target. Rows 6
-//! to 9 wait until the leader has applied an entry of its term. A witness, an ineligible leader and
+//! to 10 wait until the leader has applied an entry of its term, and until an elected survivor has
+//! announced itself as the owner.
+//! A witness, an ineligible leader and
 //! one in maintenance try no later row, even if they find no target.
 //!
 //! no. | reason | target | decided in
@@ -37,11 +39,12 @@
 //! 3 | The drain of such an owner expires, and `ready` follows it. | the drain successor | `drains`
 //! 4 | The Raft log is stuck. | the first successor | `handover_policy`
 //! 5 | No quorum grants the lease. | the first successor, if it is ready | `handover_policy`
-//! 6 | The leader is a witness, is ineligible, or reaches no host. | the first successor, or else a better last resort | `handover_policy`
-//! 7 | The leader is in maintenance. | the first successor, unless it is also in maintenance | `handover_policy`
-//! 8 | The drain of a failover-only owner has expired. | the drain successor | `application`
-//! 8 | The leader was elected while warming up or drained. | the first successor, if that serves better | `application`
-//! 9 | Failback is due. | the preferred node | `handover_policy`
+//! 6 | A survivor serves, has the log and can write. | the survivor | `successor`
+//! 7 | The leader is a witness, is ineligible, or reaches no host. | the first successor, or else a better last resort | `handover_policy`
+//! 8 | The leader is in maintenance. | the first successor, unless it is also in maintenance | `handover_policy`
+//! 9 | The drain of a failover-only owner has expired. | the drain successor | `application`
+//! 9 | The leader was elected while warming up or drained. | the first successor, if that serves better | `application`
+//! 10 | Failback is due. | the preferred node | `handover_policy`
 //!
 //! # Which node is the first successor
 //!

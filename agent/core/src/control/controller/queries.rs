@@ -1,6 +1,7 @@
 //! Answers the questions that the driver and the API ask between steps.
 
 use super::context::context_of;
+use super::event::SurvivorVerdict;
 use super::membership::voters;
 use super::owner::handover::Handover;
 use super::owner::{application, disks, successor, vip_watch};
@@ -229,6 +230,14 @@ impl Controller {
     /// Since when this node has answered for the VIPs as a survivor.
     pub fn serving_without_quorum(&self) -> Option<Instant> {
         self.survival.serving_without_quorum()
+    }
+
+    /// What a leader must know if it takes the VIP from this node. Empty unless it is a survivor.
+    pub fn survivor_verdicts(&self) -> BTreeMap<ServerId, SurvivorVerdict> {
+        match self.survival.is_serving() {
+            true => self.health.checks().verdicts(),
+            false => BTreeMap::new(),
+        }
     }
 
     /// The other node that serves as a survivor, if this node hears one.

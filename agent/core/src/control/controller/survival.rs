@@ -1,5 +1,6 @@
 //! Serves as a survivor while the [`Arbiter`] permits it, and exchanges the beacons.
 
+mod offer;
 pub mod phase;
 
 use super::inputs::Inputs;
@@ -13,8 +14,10 @@ use crate::control::survivor::{
     Arbiter, BeaconKind, Reaction, Round, SegmentAnswer, SegmentFault, SegmentQuery, SegmentRole,
     SegmentTiming, VipBeacon,
 };
+use crate::control::vip_check::ObstacleKind;
 use crate::model::{OnQuorumLoss, Role};
 use crate::state::placement;
+use offer::LeadershipOffer;
 use std::time::Duration;
 
 /// The servers that a query may use as signs of life.
@@ -28,6 +31,9 @@ pub(super) struct Survival {
     arbiter: Option<Arbiter>,
     serving: Option<Serving>,
     yielded: Option<Yielded>,
+    offer: LeadershipOffer,
+    /// When this node last changed from a survivor to an owner with quorum.
+    elected_at: Option<Instant>,
     is_unconfirmed: bool,
     /// The commit index at which this node heard a newer generation. Only a quorum can pass it.
     superseded_at: Option<u64>,
@@ -114,6 +120,28 @@ impl Survival {
         self.arbiter.as_ref()?.heard_survivor(now)
     }
 
+    /// Whether the others may still take this owner for a survivor. A successor would then probe
+    /// for the whole leader's wait, so two beacons must go out first.
+    pub fn is_newly_elected(&self, now: Instant) -> bool {
+        self.elected_at
+            .zip(self.arbiter.as_ref())
+            .is_some_and(|(at, arbiter)| now < at + arbiter.timing.round * 3 / 2)
+    }
+
+    /// The survivor to which this leader offers its leadership.
+    pub fn offered_to(&self, inputs: &Inputs, now: Instant) -> Option<NodeId> {
+        let survivor = self.arbiter.as_ref()?.blocking_survivor(now)?;
+        self.offers_leadership(inputs, now).then_some(survivor)
+    }
+
+    /// The only server makes no offer, because it claims without waiting for a release.
+    fn offers_leadership(&self, inputs: &Inputs, now: Instant) -> bool {
+        self.offer.is_open(now)
+            && !self.is_unconfirmed
+            && inputs.facts.config.on_quorum_loss == OnQuorumLoss::Serve
+            && !is_only_server(inputs)
+    }
+
     pub fn segment_fault(&self, now: Instant) -> Option<SegmentFault> {
         self.arbiter.as_ref()?.fault(now)
     }
@@ -176,20 +204,20 @@ impl Survival {
             serving.next_renewal = now + inputs.settings.lease_every;
             return None;
         }
-        let is_alone = !inputs
-            .other_members()
-            .any(|node| inputs.facts.is_server(node));
         let is_last_resort = ownership.holding().is_none() && !inputs.own.eligible;
         let permitted = match &mut self.arbiter {
-            // A survivor is eligible, and so serves better.
+            // A survivor has at worst a full disk, and so serves at least as well.
             Some(arbiter) if is_last_resort && arbiter.may_have_survivor(now, led_since) => {
                 return None;
             }
-            Some(arbiter) if is_alone => arbiter.permit_only_server(now)?,
+            Some(arbiter) if is_only_server(inputs) => arbiter.permit_only_server(now)?,
             Some(arbiter) => arbiter.permit_leader(now)?,
             None => until,
         };
-        self.end();
+        if self.end() {
+            self.elected_at = Some(now);
+        }
+        self.offer = LeadershipOffer::default();
         Some(until.min(permitted))
     }
 
@@ -220,11 +248,12 @@ impl Survival {
         !was_serving && self.is_serving()
     }
 
+    /// A full disk is no obstacle, because a survivor writes nothing.
     fn may_survive(&self, inputs: &Inputs, ownership: &Ownership) -> bool {
         inputs.facts.config.on_quorum_loss == OnQuorumLoss::Serve
             && self.superseded_at != Some(inputs.raft.committed)
             && ownership.is_claim_permitted()
-            && inputs.own.eligible
+            && (inputs.own.eligible || inputs.own.obstacle == ObstacleKind::Disk)
             && inputs.facts.members.contains_key(&inputs.settings.me)
     }
 
@@ -300,6 +329,9 @@ impl Survival {
         let Some(round) = arbiter.begin_round(now, misses_members) else {
             return;
         };
+        if round.announced == Some(SegmentRole::Ready) && !self.is_unconfirmed {
+            self.offer.on_ready_beacon(now);
+        }
         actions.extend(round.announced.map(|role| Action::SendBeacon {
             beacon: self.beacon(inputs, BeaconKind::Role(role), now),
             to_peers: !matches!(role, SegmentRole::Owner | SegmentRole::Standby),
@@ -346,6 +378,9 @@ impl Survival {
         }
         if other.node == own.node || other.generation < own.generation {
             return;
+        }
+        if other.kind == BeaconKind::Role(SegmentRole::Owner) {
+            self.offer = LeadershipOffer::default();
         }
         if other.generation > own.generation {
             self.superseded_at = Some(inputs.raft.committed);
@@ -467,7 +502,15 @@ impl Survival {
                 _ => inputs.raft.committed,
             },
             is_confirmed: !self.is_unconfirmed,
+            offers_leadership: kind == BeaconKind::Role(SegmentRole::Ready)
+                && self.offers_leadership(inputs, stamp),
             stamp,
         }
     }
+}
+
+fn is_only_server(inputs: &Inputs) -> bool {
+    !inputs
+        .other_members()
+        .any(|node| inputs.facts.is_server(node))
 }

@@ -19,6 +19,8 @@ pub(super) struct Term {
     pub handover: Option<Handover>,
     /// The report in each other node's last `Lease` reply.
     pub reports: BTreeMap<NodeId, Arc<NodeReport>>,
+    /// The last report of a survivor. Its next one may arrive before this node takes the VIP.
+    pub survivor_report: Option<Arc<NodeReport>>,
     pub links: Links,
     pub health_batch: HealthBatch,
     pub quorum_check: CheckQuorum,
@@ -30,6 +32,7 @@ impl Term {
             grants: LeaseGrants::new(number),
             handover: None,
             reports: BTreeMap::new(),
+            survivor_report: None,
             links: Links::default(),
             health_batch: HealthBatch::default(),
             quorum_check: CheckQuorum::new(now),

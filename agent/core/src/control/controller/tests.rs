@@ -4,6 +4,7 @@ mod direct;
 mod handover;
 mod possible_owners;
 mod safeguards;
+mod survivor;
 mod suspicion;
 mod timing;
 mod vip_check;

@@ -56,7 +56,7 @@ impl Observation<'_> {
         let survivor = self.survivor.filter(|_| !self.owns)?;
         let name = self.facts.node_name(survivor);
         let text = format!(
-            "{name} is serving without quorum until the leader takes over: run `ha-cli explain vip` if this lasts"
+            "{name} is serving without quorum until it becomes the leader or yields to it: run `ha-cli explain vip` if this lasts"
         );
         Some(Condition::new(
             ConditionKind::QuorumLost,

@@ -265,6 +265,8 @@ impl Arbiter {
                 .on_owner_heard(now, on_segment.is_some(), self.timing);
         }
         match (self.role, role) {
+            // This is safe, because only a release or a silent VIP lets the leader claim.
+            (Survivor, Ready) if other.offers_leadership => {}
             (Survivor, Survivor | Ready | Owner) if other.outranks(own) => {
                 if role == Ready {
                     // The leader may hand its leadership to this node next.
@@ -369,6 +371,12 @@ impl Arbiter {
     pub(crate) fn heard_survivor(&self, now: Instant) -> Option<NodeId> {
         let (node, at) = self.survivor?;
         (now < at + self.timing.lease && !matches!(self.role, Owner | Survivor)).then_some(node)
+    }
+
+    /// The survivor that keeps this leader waiting, if its beacon of the last round has arrived.
+    pub(crate) fn blocking_survivor(&self, now: Instant) -> Option<NodeId> {
+        let (node, at) = self.survivor?;
+        (self.role == Ready && now < at + self.timing.round * 3 / 2).then_some(node)
     }
 
     pub(crate) fn fault(&self, now: Instant) -> Option<SegmentFault> {

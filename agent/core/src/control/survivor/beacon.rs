@@ -40,6 +40,9 @@ pub struct VipBeacon {
     pub is_confirmed: bool,
     /// The sender's clock. A release repeats the value of the beacon that caused it.
     pub stamp: Instant,
+    /// A ready leader asks a survivor to keep serving, because it hopes to hand the leadership over.
+    /// Release 0.4.0 neither sends nor reads this.
+    pub offers_leadership: bool,
 }
 
 impl VipBeacon {
@@ -69,13 +72,14 @@ impl VipBeacon {
             BeaconKind::ReleasedTo(node) => (5, node),
             BeaconKind::Removed(node) => (6, node),
         };
-        let fields: [&[u8]; 6] = [
+        let fields: [&[u8]; 7] = [
             &[kind, self.is_confirmed.into()],
             self.node.0.as_bytes(),
             subject.0.as_bytes(),
             &self.generation.to_be_bytes(),
             &self.log.to_be_bytes(),
             &self.stamp.0.to_be_bytes(),
+            &[self.offers_leadership.into()],
         ];
         fields.concat()
     }
@@ -101,6 +105,7 @@ impl VipBeacon {
             log: number(42)?,
             is_confirmed: is_confirmed == 1,
             stamp: Instant(number(50)?),
+            offers_leadership: bytes.get(58) == Some(&1),
         })
     }
 }
@@ -126,6 +131,7 @@ mod tests {
                 log: 3,
                 is_confirmed: number % 2 == 0,
                 stamp: Instant(4),
+                offers_leadership: true,
             };
             let bytes = beacon.to_bytes();
             assert_eq!(
@@ -133,7 +139,9 @@ mod tests {
                 [number, 2, 3, 4]
             );
             assert_eq!(VipBeacon::from_bytes(&bytes), Some(beacon));
-            assert!((0..bytes.len()).all(|end| VipBeacon::from_bytes(&bytes[..end]).is_none()));
+            let released = VipBeacon::from_bytes(&bytes[..58]).unwrap();
+            assert!(!released.offers_leadership);
+            assert!((0..58).all(|end| VipBeacon::from_bytes(&bytes[..end]).is_none()));
         }
     }
 }

@@ -7,6 +7,8 @@
 //!   node reports --+
 //! ```
 
+mod survivor;
+
 use super::age::HealthTimes;
 use super::batch::CHANGES_MAX;
 use super::verdict::{HealthEvidence, HealthVerdict};
@@ -107,16 +109,6 @@ impl Checks {
         let warming = self.watched.iter_mut().filter(|(_, w)| concerned(w));
         let changes = warming.filter_map(|(id, watched)| watched.evaluate(now, *id, facts));
         changes.collect()
-    }
-
-    /// Proposes each verdict that the log lacks, because a survivor could not commit it.
-    pub fn propose_differences(&mut self, now: Instant, facts: &Facts, actions: &mut Vec<Action>) {
-        for (id, watched) in &mut self.watched {
-            if facts.health.get(id).is_none_or(|stored| stored.up) != watched.up {
-                watched.proposal.record(Instant::ZERO, ());
-                propose_health(watched.evaluate(now, *id, facts), actions);
-            }
-        }
     }
 
     /// Starts the checks that are due, and repeats lost verdicts. A server in maintenance is not

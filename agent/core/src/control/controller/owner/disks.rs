@@ -34,6 +34,10 @@ fn awaits_disk_reports(cx: &Context<'_>, now: Instant) -> bool {
 /// Whether an agent whose Raft log has failed should keep running, because it owns the VIP or
 /// grants the lease. `can_restart` means that a new process could write again.
 pub fn is_needed_without_log(cx: &Context<'_>, now: Instant, can_restart: bool) -> bool {
+    // A restart would interrupt a survivor for its whole wait.
+    if cx.survival.is_serving() || (cx.survival.is_candidate() && !can_restart) {
+        return true;
+    }
     let silence = now.saturating_since(cx.last_quorum_contact());
     if silence > cx.settings.failover_timeout * 2 + QUORUM_GRACE {
         return false;

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //!   Dropping --dropped--> Releasing --target and quorum, or 50 ms--> Transferring --new term--> done
-//!                             `--sole voter--> MovingVote --target is sole voter--^
+//!                             `--target only--> MovingVote --target is sole voter--^
 //! ```
 //!
 //! A transfer cannot be cancelled within its term, so it is repeated every 200 ms until the term
 //! ends. A sole voter first moves its vote in one membership change. While that membership is
-//! joint, both nodes must agree and neither owns the VIP.
+//! joint, both nodes must agree and neither has a lease, so the target must have answered first.
 
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
@@ -47,6 +47,8 @@ pub enum HandoverReason {
     Drained,
     /// This node was elected during its warm-up.
     Warming,
+    /// The target serves without quorum.
+    Survivor,
     /// The preferred node is back.
     Failback,
     /// The Raft log has stalled for too long.
@@ -67,6 +69,7 @@ impl HandoverReason {
             | Self::Warming
             | Self::Failback => HandoverCause::Planned,
             Self::NotEligible(_)
+            | Self::Survivor
             | Self::Witness
             | Self::LogStuck
             | Self::NoLeaseQuorum
@@ -91,6 +94,9 @@ impl fmt::Display for HandoverReason {
             HandoverReason::Unreachable(fault) => f.write_str(fault),
             HandoverReason::Drained => f.write_str("this node is drained"),
             HandoverReason::Warming => f.write_str("this node is still warming up"),
+            HandoverReason::Survivor => {
+                f.write_str("that node took the VIP while there was no quorum")
+            }
             HandoverReason::Failback => f.write_str("the preferred node is healthy again"),
             HandoverReason::LogStuck => f.write_str("the Raft log is stalled: check the disks"),
             HandoverReason::NoLeaseQuorum => f.write_str("no quorum grants the lease"),
@@ -117,6 +123,7 @@ enum HandoverStage {
     Releasing {
         release: Lease,
         answered: BTreeSet<NodeId>,
+        deadline: Instant,
     },
     MovingVote {
         began: Instant,
@@ -165,9 +172,11 @@ impl Handover {
     /// in progress.
     pub fn is_refused(&self, now: Instant, target_votes: bool, alone: bool) -> bool {
         match self.stage {
-            HandoverStage::MovingVote { began, .. } => {
-                alone && !target_votes && now.saturating_since(began) > VOTE_MOVE_TIMEOUT
-            }
+            HandoverStage::MovingVote { began, .. }
+            | HandoverStage::Releasing {
+                release: Lease { sent: began, .. },
+                ..
+            } => alone && !target_votes && now.saturating_since(began) > VOTE_MOVE_TIMEOUT,
             _ => false,
         }
     }
@@ -186,6 +195,7 @@ impl Handover {
         if let HandoverStage::Releasing {
             release: ours,
             answered,
+            ..
         } = &mut self.stage
             && *ours == release
         {
@@ -215,23 +225,34 @@ impl Handover {
             self.stage = HandoverStage::Releasing {
                 release,
                 answered: BTreeSet::from([me]),
+                deadline: now + RELEASE_TIMEOUT,
             };
         }
-        if let HandoverStage::Releasing { release, answered } = &self.stage {
+        if let HandoverStage::Releasing {
+            release,
+            answered,
+            deadline,
+        } = &mut self.stage
+        {
             let quorum = voters
                 .iter()
                 .all(|set| set.intersection(answered).count() > set.len() / 2);
-            if (quorum && answered.contains(&self.to))
-                || now.saturating_since(release.sent) >= RELEASE_TIMEOUT
-            {
-                self.stage = if voters.iter().all(|set| set.contains(&self.to)) {
-                    HandoverStage::Transferring { retry_at: now }
-                } else {
-                    HandoverStage::MovingVote {
-                        began: now,
-                        retry_at: now,
-                    }
+            let (has_answered, is_late) = (answered.contains(&self.to), now >= *deadline);
+            if voters.iter().all(|set| set.contains(&self.to)) {
+                if (quorum && has_answered) || is_late {
+                    self.stage = HandoverStage::Transferring { retry_at: now };
+                }
+            } else if has_answered {
+                self.stage = HandoverStage::MovingVote {
+                    began: now,
+                    retry_at: now,
                 };
+            } else if is_late {
+                *deadline = now + RELEASE_TIMEOUT;
+                actions.push(Action::SendRelease {
+                    release: *release,
+                    to: others.clone(),
+                });
             }
         }
         if let HandoverStage::MovingVote { retry_at, .. } = &mut self.stage {
@@ -260,8 +281,8 @@ impl Handover {
 
     pub fn next_deadline(&self) -> Instant {
         match &self.stage {
-            HandoverStage::Dropping { deadline, .. } => *deadline,
-            HandoverStage::Releasing { release, .. } => release.sent + RELEASE_TIMEOUT,
+            HandoverStage::Dropping { deadline, .. }
+            | HandoverStage::Releasing { deadline, .. } => *deadline,
             HandoverStage::MovingVote { retry_at, .. }
             | HandoverStage::Transferring { retry_at } => *retry_at,
         }

@@ -37,8 +37,11 @@ impl HandoverPolicy {
         {
             return Some((None, HandoverReason::NoLeaseQuorum));
         }
-        if cx.raft.applied_term != cx.raft.term {
+        if cx.raft.applied_term != cx.raft.term || cx.survival.is_newly_elected(now) {
             return None;
+        }
+        if let Some(survivor) = successor::survivor(cx, now) {
+            return Some((Some(survivor), HandoverReason::Survivor));
         }
         let wanted = if cx.own.never_owns_vip() {
             HandoverReason::NotEligible(cx.own.why_not.clone())

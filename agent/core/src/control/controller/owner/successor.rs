@@ -71,6 +71,13 @@ fn best_failing(cx: &Context<'_>, worst: VipCheckState) -> Option<NodeId> {
     ranked.min().map(|(_, _, node)| node)
 }
 
+/// The survivor, once it can be elected. As the leader, it keeps its connections and its verdicts.
+pub fn survivor(cx: &Context<'_>, now: Instant) -> Option<NodeId> {
+    let node = cx.survival.offered_to(cx, now)?;
+    let has_log = cx.raft.matched.get(&node) >= Some(&cx.raft.committed);
+    (has_log && all(cx).any(|n| n == node)).then_some(node)
+}
+
 pub fn is_any_known(cx: &Context<'_>) -> bool {
     cx.other_voters()
         .any(|n| cx.term.reports.get(&n).is_some_and(|r| r.eligible))

@@ -29,7 +29,7 @@ pub fn may_own_vip(cx: &Context<'_>) -> bool {
         && cx.term.handover.is_none()
         && (cx.ownership.holding().is_some() || !awaits_direct_table(cx))
         && (cx.own.eligible
-            || cx.ownership.holding().is_some()
+            || cx.answers_for_vip()
             || successor::fallback(cx).is_none()
             || cx.lacks_write_quorum())
 }

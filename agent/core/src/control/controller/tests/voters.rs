@@ -384,6 +384,7 @@ fn failed_vote_move_keeps_the_vote_and_the_vip() {
     led.pass(400);
     assert_eq!(led.node.c.handing_over_to(), None);
     assert!(led.node.c.holding().is_some(), "it goes on");
+    assert!(led.asked.is_empty(), "the target never answered");
 }
 
 #[test]

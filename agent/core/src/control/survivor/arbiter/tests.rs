@@ -55,6 +55,7 @@ fn beacon(from: u8, role: SegmentRole) -> VipBeacon {
         log: 1,
         is_confirmed: true,
         stamp: at_ms(0),
+        offers_leadership: false,
     }
 }
 

@@ -1,0 +1,172 @@
+//! Tests of a leader that meets a survivor, and of a survivor that cannot write.
+
+use super::*;
+use crate::control::survivor::{BeaconKind, SegmentAnswer, SegmentRole, VipBeacon};
+use crate::model::check::{CheckClose, CheckKind};
+use crate::model::{OnQuorumLoss, VirtualIp};
+use crate::testing::{backend, check, config, configure, health_change, server};
+
+fn serving_node() -> Node {
+    let mut node = Node::new(Role::Server);
+    let mut config = config(vec![backend("b", (1..=3).map(server).collect())]);
+    config.on_quorum_loss = OnQuorumLoss::Serve;
+    config.backends[0].check = Some(check(CheckKind::Tcp {
+        port: Some(5022),
+        close: CheckClose::Rst,
+    }));
+    config.virtual_ips = vec![VirtualIp {
+        name: "v".into(),
+        address: [10, 0, 0, 100].into(),
+        prefix: 24,
+        floating: Default::default(),
+    }];
+    node.applied(configure(config));
+    node
+}
+
+fn full_disk() -> NodeReport {
+    NodeReport {
+        obstacle: ObstacleKind::Disk,
+        cannot_write: true,
+        ..NodeReport::default()
+    }
+}
+
+fn beacon(kind: BeaconKind, stamp: Instant) -> Event {
+    let beacon = VipBeacon {
+        node: n(2),
+        kind,
+        generation: Facts::default().generation(),
+        log: 0,
+        is_confirmed: true,
+        stamp,
+        offers_leadership: false,
+    };
+    Event::Beacon {
+        beacon,
+        on_segment: None,
+    }
+}
+
+/// Runs for `ms` on a live segment. With a report, node 2 is a survivor until it has to yield.
+fn run(node: &mut Node, ms: u64, mut survivor: Option<Arc<NodeReport>>) -> Vec<Action> {
+    let mut seen = Vec::new();
+    for _ in 0..ms / 50 {
+        let mut actions = node.wait(50);
+        if survivor.is_some() {
+            actions.extend(node.feed(beacon(BeaconKind::Role(SegmentRole::Survivor), at(0))));
+        }
+        while let Some(action) = actions.pop() {
+            match action {
+                Action::QuerySegment { round, .. } => {
+                    let answer = SegmentAnswer {
+                        is_live: true,
+                        vip_answered: survivor.is_some(),
+                        is_contested: false,
+                    };
+                    actions.extend(node.feed(Event::SegmentAnswered { round, answer }));
+                }
+                Action::SendLease { lease, .. } => {
+                    let report = survivor.clone().unwrap_or_else(|| node.healthy.clone());
+                    actions.extend(node.feed(Event::LeaseAnswered {
+                        from: n(2),
+                        lease,
+                        result: Ok(()),
+                        report,
+                    }));
+                    actions.extend([1, 3].map(|from| node.answer(from, lease)).concat());
+                }
+                Action::SendBeacon { beacon: ready, .. }
+                    if ready.kind == BeaconKind::Role(SegmentRole::Ready)
+                        && !ready.offers_leadership
+                        && survivor.is_some() =>
+                {
+                    survivor = None;
+                    actions.extend(node.feed(beacon(BeaconKind::ReleasedTo(n(1)), ready.stamp)));
+                }
+                other => seen.push(other),
+            }
+        }
+    }
+    seen
+}
+
+fn lead(node: &mut Node, survivors_log: u64) {
+    node.feed(Event::Raft(RaftStatus {
+        last_log: 10,
+        committed: 10,
+        matched: [(n(2), survivors_log), (n(3), 10)].into(),
+        ..Node::news(RaftRole::Leader, 5, 5)
+    }));
+}
+
+#[test]
+fn a_survivor_gets_the_leadership_once_it_has_the_log() {
+    let mut node = serving_node();
+    let report = Some(node.healthy.clone());
+    for (log, target) in [(9, None), (10, Some(n(2)))] {
+        lead(&mut node, log);
+        assert_eq!(held(&run(&mut node, 2000, report.clone())), None);
+        assert_eq!(node.c.handing_over_to(), target);
+    }
+}
+
+#[test]
+fn a_survivor_that_cannot_write_yields_with_its_verdicts() {
+    let mut node = serving_node();
+    node.applied(Command::Health(vec![health_change(
+        ServerId(2),
+        false,
+        "outdated",
+    )]));
+    lead(&mut node, 10);
+    let verdicts = [
+        (ServerId(2), SurvivorVerdict::Up),
+        (ServerId(3), SurvivorVerdict::Down),
+    ]
+    .into();
+    let report = Some(Arc::new(NodeReport {
+        verdicts,
+        ..full_disk()
+    }));
+    assert_eq!(held(&run(&mut node, 7000, report.clone())), None);
+    for action in run(&mut node, 2500, report) {
+        if let Action::Propose(health @ Command::Health(_)) = action {
+            node.applied(health);
+        }
+    }
+    assert!(node.c.holding().is_some());
+    for (server, up) in [(ServerId(2), true), (ServerId(3), false)] {
+        assert_eq!(node.c.overlay().health[&server], up);
+        assert_eq!(node.c.facts().health[&server].up, up);
+    }
+}
+
+#[test]
+fn the_last_node_serves_with_a_full_disk_and_hands_over_if_it_is_elected() {
+    let mut node = serving_node();
+    node.feed(Event::Own(full_disk().into()));
+    assert_eq!(dropped(&run(&mut node, 10_000, None)), None);
+    assert!(node.c.serving_without_quorum().is_some());
+    assert!(node.c.is_needed_without_log(at(node.now), false));
+    lead(&mut node, 10);
+    let is_owners = |action: &Action| matches!(action, Action::SendBeacon { beacon, .. } if beacon.kind == BeaconKind::Role(SegmentRole::Owner));
+    assert!(run(&mut node, 2000, None).iter().any(is_owners));
+    assert!(node.c.handing_over_to().is_some());
+}
+
+#[test]
+fn a_leader_records_no_health_while_a_survivor_serves() {
+    let mut node = serving_node();
+    lead(&mut node, 9);
+    let report = NodeReport {
+        down: [(ServerId(2), "refused".into())].into(),
+        config_version: node.c.facts().config_version,
+        ..full_disk()
+    };
+    for (ms, expected) in [(7000, false), (2500, true)] {
+        let actions = run(&mut node, ms, Some(report.clone().into()));
+        let is_health = |action: &Action| matches!(action, Action::Propose(Command::Health(_)));
+        assert_eq!(actions.iter().any(is_health), expected);
+    }
+}
