@@ -16,7 +16,7 @@ use ha_core::routing::dispatch::{PendingBindings, RecentBinding};
 use ha_core::state::command::Command;
 use ha_core::state::stick::{StickEntry, StickKey};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -38,6 +38,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 pub struct LogBinder {
     pending: Mutex<Pending>,
     wake: Notify,
+    survivor: OnceLock<watch::Receiver<bool>>,
     now: fn() -> Instant,
 }
 
@@ -105,6 +106,7 @@ impl LogBinder {
         LogBinder {
             pending: Mutex::default(),
             wake: Notify::new(),
+            survivor: OnceLock::new(),
             now,
         }
     }
@@ -125,6 +127,7 @@ impl LogBinder {
         mut survivor: watch::Receiver<bool>,
         owns_vip: impl Fn() -> Boxed<bool>,
     ) {
+        self.survivor.get_or_init(|| survivor.clone());
         loop {
             self.wake.notified().await;
             let mut fails_since = None;
@@ -258,6 +261,10 @@ impl LogBinder {
 }
 
 impl PendingBindings for LogBinder {
+    fn is_survivor(&self) -> bool {
+        self.survivor.get().is_some_and(|serves| *serves.borrow())
+    }
+
     fn is_under_way(&self, key: &StickKey) -> bool {
         let pending = self.lock();
         let found = pending.by_key.get(key);

@@ -20,6 +20,10 @@ use tokio::sync::mpsc;
 pub struct ProxyBinder(pub Arc<LogBinder>);
 
 impl PendingBindings for ProxyBinder {
+    fn is_survivor(&self) -> bool {
+        self.0.is_survivor()
+    }
+
     fn is_under_way(&self, key: &StickKey) -> bool {
         self.0.is_under_way(key)
     }

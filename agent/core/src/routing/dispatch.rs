@@ -608,7 +608,15 @@ impl Dispatch {
     fn refreshed(&self, i: usize, ctx: &DispatchContext<'_>) -> Option<(StickKey, StickEntry)> {
         let (key, proposal) = self.proposal(i, ctx.now)?;
         let old = ctx.view.stick.get(&key, ctx.now)?;
-        old.wants_refresh(ctx.now).then_some((
+        // A survivor's table may be outdated. Unless it records its own use, an entry that it
+        // receives later would move the client away from its open sessions.
+        let is_unrecorded = ctx.pending.is_survivor()
+            && ctx
+                .view
+                .stick
+                .local()
+                .is_none_or(|local| local.get(&key, ctx.now).is_none());
+        (is_unrecorded || old.wants_refresh(ctx.now)).then_some((
             key,
             StickEntry {
                 used_at: proposal.used_at,

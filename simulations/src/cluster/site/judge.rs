@@ -336,7 +336,20 @@ pub(super) fn on_session(site: &Site, activity: Activity, route: Route) -> bool 
     if site.setup.warmup(route.backend) == 0 {
         return true;
     }
-    check_warm_up(site, route, is_new);
+    // A device's first session in a backend follows the entry that it has in a shared stick table.
+    let follows_entry = before.is_none()
+        && site.with(|m| {
+            m.judge.last.values().any(|other| {
+                let shared = site.setup.config.backends[other.backend]
+                    .persistence
+                    .as_ref()
+                    .zip(persistence);
+                (other.device, other.node) == (route.device, route.node)
+                    && other.backend != route.backend
+                    && shared.is_some_and(|(a, b)| a.table == b.table)
+            })
+        });
+    check_warm_up(site, route, is_new && !follows_entry);
     site.with(|m| {
         let is_cold = m.machines[route.node].is_cold();
         match is_cold {

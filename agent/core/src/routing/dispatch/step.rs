@@ -203,4 +203,9 @@ pub trait PendingBindings {
     /// Whether the client has a proposed binding that is not yet committed. It will supersede the
     /// one in the view.
     fn is_under_way(&self, key: &StickKey) -> bool;
+
+    /// Whether bindings stay on this node, because it serves without quorum.
+    fn is_survivor(&self) -> bool {
+        false
+    }
 }
