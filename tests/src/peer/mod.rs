@@ -51,10 +51,16 @@ impl Peer {
     }
 
     /// Machines without processes. The caller starts the servers and the balancers.
-    pub fn machines_only(nodes: u8, adverts: Adverts, tuning: Tuning, turn: Turn) -> Peer {
+    pub fn machines_only(
+        nodes: u8,
+        clients: u8,
+        adverts: Adverts,
+        tuning: Tuning,
+        turn: Turn,
+    ) -> Peer {
         let name = format!("keepalived ({adverts}) + HAProxy");
         let (keepalived, haproxy, servers) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        let topology = Topology::new(nodes, 1, turn);
+        let topology = Topology::new(nodes, clients, turn);
         Peer {
             tuning,
             topology,
@@ -67,7 +73,7 @@ impl Peer {
     }
 
     pub fn tuned(nodes: u8, adverts: Adverts, tuning: Tuning, turn: Turn) -> Peer {
-        let mut peer = Peer::machines_only(nodes, adverts, tuning, turn);
+        let mut peer = Peer::machines_only(nodes, 1, adverts, tuning, turn);
         for node in 1..=nodes {
             peer.start_node(node);
         }

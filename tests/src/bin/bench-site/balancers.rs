@@ -10,10 +10,13 @@ use ha_tests::system::System;
 use ha_tests::turn::Turn;
 use ha_tests::wait;
 
-pub const NODES: [u8; 3] = [1, 2, 3];
 const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 
 pub trait Balancer: System {
+    fn nodes(&self) -> Vec<u8> {
+        Vec::from_iter(self.topology().nodes().iter().map(|node| node.number))
+    }
+
     /// Starts all nodes for the first time, and waits until their servers are up.
     fn install(&mut self, timeout: Duration);
 
@@ -26,6 +29,9 @@ pub trait Balancer: System {
     /// Ends the maintenance, without waiting for a warm-up.
     fn bring_back(&mut self, node: u8, timeout: Duration);
 
+    /// Ends the maintenance of the last running node, as its local administrator.
+    fn bring_back_alone(&self, node: u8, timeout: Duration);
+
     /// `None` if the system writes nothing.
     fn data_dir(&self, _node: u8) -> Option<PathBuf> {
         None
@@ -36,12 +42,23 @@ pub trait Balancer: System {
 }
 
 /// Creates the machines for ha-agent, or without a timing for keepalived and HAProxy.
-pub fn create(timing: Option<Timing>, warmup: Duration) -> Box<dyn Balancer> {
+pub fn create(
+    nodes: u8,
+    clients: u8,
+    timing: Option<Timing>,
+    warmup: Duration,
+) -> Box<dyn Balancer> {
     let Some(timing) = timing else {
-        let peer = Peer::machines_only(3, Adverts::Default, Tuning::Site, Turn::BesideOthers);
+        let peer = Peer::machines_only(
+            nodes,
+            clients,
+            Adverts::Default,
+            Tuning::Site,
+            Turn::BesideOthers,
+        );
         return Box::new(peer);
     };
-    let mut config = Config::simple(PORT, &NODES);
+    let mut config = Config::simple(PORT, &Vec::from_iter(1..=nodes));
     config.timing = timing;
     config.on_quorum_loss = Some("serve");
     config.frontends[0].listeners = format!("{PORT}, {HTTP_PORT}");
@@ -59,6 +76,9 @@ rise = 2
         warmup.as_secs()
     );
     Box::new(Cluster::machines_only(Plan {
+        nodes,
+        first_members: nodes,
+        clients,
         config,
         ..Plan::beside_others()
     }))
@@ -66,7 +86,10 @@ rise = 2
 
 impl Balancer for Cluster {
     fn install(&mut self, timeout: Duration) {
-        self.init_three();
+        self.init(1);
+        for node in self.plan.members().skip(1) {
+            self.join(node, 1);
+        }
         wait::until("any warm-up to end", timeout, || {
             let servers = self.status()?.servers;
             let are_up = servers.iter().all(|server| server.status == "UP");
@@ -93,6 +116,14 @@ impl Balancer for Cluster {
         result.expect("ha-cli ready");
     }
 
+    fn bring_back_alone(&self, node: u8, timeout: Duration) {
+        let words = ["return", self.machine(node).name.as_str()];
+        // The node refuses the command until it has taken over.
+        wait::until("ha-cli return", timeout, || {
+            self.cli_at(node, &words, timeout).ok()
+        });
+    }
+
     fn data_dir(&self, node: u8) -> Option<PathBuf> {
         Some(self.data(node))
     }
@@ -106,10 +137,10 @@ impl Balancer for Cluster {
 
 impl Balancer for Peer {
     fn install(&mut self, timeout: Duration) {
-        for node in NODES {
+        for node in self.nodes() {
             self.start_balancer(node);
         }
-        for node in NODES {
+        for node in self.nodes() {
             self.wait_for_checks(node);
         }
         self.wait_for_owner(timeout);
@@ -137,11 +168,14 @@ impl Balancer for Peer {
         command_all(self, &ready, timeout);
         self.restore(node);
     }
+
+    /// HAProxy forgot the maintenance when its machine rebooted.
+    fn bring_back_alone(&self, _node: u8, _timeout: Duration) {}
 }
 
 /// HAProxy's peers do not share server states, so each one needs the command.
 fn command_all(peer: &Peer, line: &str, timeout: Duration) {
-    for node in NODES {
+    for node in peer.nodes() {
         let reply = wait::until("HAProxy", timeout, || peer.runtime_command(node, line));
         assert!(reply.trim().is_empty(), "{line}: {reply}");
     }

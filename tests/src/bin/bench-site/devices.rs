@@ -1,4 +1,4 @@
-//! Nine devices: each server has one that polls, one that stays connected and one that is idle.
+//! Each server has one device that polls, one that stays connected and one that is idle.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -6,7 +6,7 @@ use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
 use ha_tests::client::{Session, connect_from};
-use ha_tests::netns::Machine;
+use ha_tests::netns::Topology;
 use ha_tests::peer::{HTTP_PORT, PORT};
 use ha_tests::{sys, wait};
 use serde::Serialize;
@@ -120,15 +120,23 @@ pub struct Devices {
 }
 
 impl Devices {
-    /// Returns when the service is steady.
-    pub fn start(client: &Machine, vip: IpAddr, timeout: Duration) -> Devices {
+    /// Returns when the service is steady. The devices are behind the gateway, or on the nodes'
+    /// segment if there is a second client machine.
+    pub fn start(topology: &Topology, vip: IpAddr, timeout: Duration) -> Devices {
+        let (client, network, mut hosts) = match topology.clients() {
+            [_, local] => {
+                local.sh("ip route add local 10.77.0.128/26 dev lo");
+                (local, 77, 129..=190)
+            }
+            _ => (topology.client(1), 78, 1..=100),
+        };
+        let servers = topology.nodes().iter().filter(|node| node.is_on()).count();
         let mut devices = Devices::default();
-        let mut hosts = 1..=100;
-        while devices.all().count() < 9 {
+        while devices.all().count() < 3 * servers {
             let host = hosts.next().expect("each server gets three devices");
             let route = Route {
                 namespace: client.namespace().into(),
-                source: IpAddr::from([10, 78, 0, host]),
+                source: IpAddr::from([10, network, 0, host]),
                 vip,
             };
             let first_server = wait::until("a server", timeout, || route.open(PORT)).server;

@@ -9,10 +9,11 @@ use ha_tests::peer::{CONTROLLER_PORT, HTTP_PORT, PORT};
 use ha_tests::process::Process;
 use ha_tests::servers;
 
-use crate::balancers::{Balancer, NODES};
+use crate::balancers::Balancer;
 use crate::devices::{Devices, Impact};
 use crate::faults::{self, Disk};
 
+const NODES: [u8; 3] = [1, 2, 3];
 const PORTS: [u16; 3] = [CONTROLLER_PORT, PORT, HTTP_PORT];
 const FREEZE: Duration = Duration::from_secs(4);
 const LONG_FREEZE: Duration = Duration::from_secs(8);
@@ -20,15 +21,23 @@ const LONG_FREEZE: Duration = Duration::from_secs(8);
 const SHORT_OUTAGE: Duration = Duration::from_secs(8);
 /// Longer than three check intervals and the patience of a device.
 const LONG_OUTAGE: Duration = Duration::from_secs(25);
+const SETTLE: Duration = Duration::from_secs(10);
+
+/// The events whose names start with this have two servers. The others have three.
+const PAIR: &str = "pair-";
 
 // These events need their own setup.
 const FULL_DISK: &str = "full-disk";
 const CLOCK_STEP: &str = "clock-step";
+const PAIR_POWER_LOSS: &str = "pair-power-loss";
+const PAIR_CRASH_LOOP: &str = "pair-crash-loop";
+const PAIR_FULL_DISK: &str = "pair-full-disk";
+const PAIR_GATEWAY: &str = "pair-gateway-reboot";
 
-/// Returns when everything is repaired.
+/// Returns after the last fault or repair.
 pub type Event = fn(&mut Site);
 
-pub const EVENTS: [(&str, Event); 17] = [
+pub const EVENTS: [(&str, Event); 24] = [
     ("backup", |site| {
         for node in NODES.into_iter().filter(|&node| node != site.owner) {
             site.freeze(node, FREEZE);
@@ -71,10 +80,7 @@ pub const EVENTS: [(&str, Event); 17] = [
     ("switch-reboot", |site| {
         unplug(&NODES.map(|node| site.machine(node)))
     }),
-    // The client machine is the nodes' router to the devices.
-    ("gateway-reboot", |site| {
-        unplug(&[site.balancer.topology().client(1)])
-    }),
+    ("gateway-reboot", reboot_gateway),
     ("owner-dead-port", |site| {
         unplug(&[site.machine(site.owner)])
     }),
@@ -84,17 +90,7 @@ pub const EVENTS: [(&str, Event); 17] = [
             site.reboot(site.standby(), SHORT_OUTAGE);
         }
     }),
-    (FULL_DISK, |site| {
-        if let Some(disk) = site.disks.get(&site.owner) {
-            disk.fill();
-        }
-        site.supervise_owner(Duration::from_secs(20));
-        if let Some(disk) = site.disks.get(&site.owner) {
-            disk.free();
-        }
-        // After a failed write, an agent exits once there is space again.
-        site.supervise_owner(Duration::from_secs(10));
-    }),
+    (FULL_DISK, fill_disk),
     (CLOCK_STEP, |site| {
         faults::set_clock_offset(site.machine(site.owner), "+55d");
         sleep(Duration::from_secs(12));
@@ -102,7 +98,68 @@ pub const EVENTS: [(&str, Event); 17] = [
         // libfaketime's cache expires only on a whole second.
         sleep(Duration::from_secs(2));
     }),
+    ("pair-owner-off", |site| site.lose(site.owner)),
+    ("pair-owner-freeze", |site| {
+        site.freeze(site.owner, Duration::from_secs(3))
+    }),
+    (PAIR_POWER_LOSS, |site| {
+        site.power_off(site.owner);
+        sleep(SHORT_OUTAGE);
+        site.boot(site.standby());
+        sleep(LONG_OUTAGE);
+        // This node last saw the other server down.
+        site.boot(site.owner);
+        sleep(Duration::from_secs(15));
+    }),
+    (PAIR_CRASH_LOOP, |site| {
+        for _ in 0..2 {
+            site.boot(site.standby());
+            sleep(Duration::from_secs(12));
+            site.power_off(site.standby());
+            sleep(SHORT_OUTAGE);
+        }
+    }),
+    ("pair-patch-day", |site| {
+        let patched = site.standby();
+        site.balancer.take_out(patched, site.timeout);
+        site.reboot(patched, SHORT_OUTAGE);
+        sleep(SETTLE);
+        site.power_off(site.owner);
+        // The administrator's reaction time counts as downtime.
+        sleep(Duration::from_secs(10));
+        site.balancer.bring_back_alone(patched, site.timeout);
+        // HAProxy marks the dead server down before the idle devices connect.
+        sleep(SETTLE);
+    }),
+    (PAIR_FULL_DISK, fill_disk),
+    (PAIR_GATEWAY, reboot_gateway),
 ];
+
+/// The numbers of nodes and of client machines that an event needs.
+pub fn machines(name: &str) -> (u8, u8) {
+    match name {
+        PAIR_GATEWAY => (2, 2),
+        _ if name.starts_with(PAIR) => (2, 1),
+        _ => (3, 1),
+    }
+}
+
+fn fill_disk(site: &mut Site) {
+    if let Some(disk) = site.disks.get(&site.owner) {
+        disk.fill();
+    }
+    site.supervise_owner(Duration::from_secs(20));
+    if let Some(disk) = site.disks.get(&site.owner) {
+        disk.free();
+    }
+    // After a failed write, an agent exits once there is space again.
+    site.supervise_owner(Duration::from_secs(10));
+}
+
+/// The first client machine is the nodes' router.
+fn reboot_gateway(site: &mut Site) {
+    unplug(&[site.balancer.topology().client(1)]);
+}
 
 fn unplug(machines: &[&Machine]) {
     for machine in machines {
@@ -122,10 +179,10 @@ pub fn measure(balancer: Box<dyn Balancer>, name: &str, event: Event, timeout: D
         owner: 1,
         timeout,
     };
-    for node in NODES {
+    for node in site.balancer.nodes() {
         // Any node can become the VIP owner.
         match (name, site.balancer.data_dir(node)) {
-            (FULL_DISK, Some(directory)) => {
+            (FULL_DISK | PAIR_FULL_DISK, Some(directory)) => {
                 site.disks.insert(node, Disk::mount(directory));
             }
             (CLOCK_STEP, _) => faults::fake_clock(site.machine(node)),
@@ -134,8 +191,14 @@ pub fn measure(balancer: Box<dyn Balancer>, name: &str, event: Event, timeout: D
         site.start_services(node, &PORTS);
     }
     site.balancer.install(timeout);
+    // These events begin with one server left, so that the first failure does not hide their cost.
+    match name {
+        PAIR_CRASH_LOOP | PAIR_FULL_DISK => site.begin_without(|site| site.owner),
+        PAIR_POWER_LOSS | PAIR_GATEWAY => site.begin_without(Site::standby),
+        _ => {}
+    }
     let vip = site.balancer.address().ip();
-    let devices = Devices::start(site.balancer.topology().client(1), vip, timeout);
+    let devices = Devices::start(site.balancer.topology(), vip, timeout);
     site.owner = site.balancer.wait_for_owner(timeout);
     event(&mut site);
     devices.finish(timeout)
@@ -154,7 +217,7 @@ pub struct Site {
 
 impl Site {
     fn standby(&self) -> u8 {
-        self.owner % 3 + 1
+        self.owner % self.balancer.nodes().len() as u8 + 1
     }
 
     fn machine(&self, node: u8) -> &Machine {
@@ -181,6 +244,19 @@ impl Site {
     fn power_off(&mut self, node: u8) {
         self.balancer.kill_machine(node);
         self.services.retain(|&(host, _), _| host != node);
+    }
+
+    /// Returns when both systems have had time to mark the server down.
+    fn lose(&mut self, node: u8) {
+        self.power_off(node);
+        sleep(LONG_OUTAGE);
+    }
+
+    fn begin_without(&mut self, choose: fn(&Site) -> u8) {
+        sleep(SETTLE);
+        self.owner = self.balancer.wait_for_owner(self.timeout);
+        let node = choose(self);
+        self.lose(node);
     }
 
     fn boot(&mut self, node: u8) {

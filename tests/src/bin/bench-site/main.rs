@@ -21,7 +21,9 @@ const USAGE: &str = "usage: bench-site [--only EVENT[,EVENT...]] [--jobs N] [--w
 
 Needs root (network namespaces), keepalived and HAProxy. Each event runs once on each system, on
 fresh machines, with --jobs runs at a time (default 3). --warmup (default 2m) applies to ha-agent;
-HAProxy has no such setting. clock-step needs libfaketime. The exit code is 1 if a run fails.";
+HAProxy has no such setting. clock-step needs libfaketime. The exit code is 1 if a run fails.
+
+The pair-* events have two servers, and the others three. --only also takes a prefix, as in 'pair-*'.";
 
 /// The reference system is last.
 const SYSTEMS: [(&str, Option<Timing>); 3] = [
@@ -38,9 +40,9 @@ fn main() -> ExitCode {
     let names = EVENTS.map(|(name, _)| name);
     let usage = format!("{USAGE}\n\nEvents: {}", names.join(", "));
     refuse_unknown(&["--only", "--jobs", "--warmup", "--output"], &usage);
-    let events: Vec<(&str, Event)> = parsed("--only", &names.join(","), |text| {
-        let find = |name: &str| EVENTS.into_iter().find(|event| event.0 == name);
-        text.split(',').map(find).collect()
+    let events: Vec<(&str, Event)> = parsed("--only", "*", |text| {
+        let groups: Option<Vec<_>> = text.split(',').map(matching).collect();
+        Some(groups?.concat())
     });
     let jobs = parsed("--jobs", "3", |text| {
         text.parse::<usize>().ok().filter(|&jobs| jobs > 0)
@@ -66,6 +68,16 @@ fn main() -> ExitCode {
         false => print_table(&rows, warmup),
     }
     ExitCode::from(u8::from(cells.iter().any(Result::is_err)))
+}
+
+/// The events with this name, or with this prefix before a `*`. `None` if there are none.
+fn matching(pattern: &str) -> Option<Vec<(&'static str, Event)>> {
+    let mut events = EVENTS.to_vec();
+    events.retain(|&(name, _)| match pattern.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix),
+        None => name == pattern,
+    });
+    (!events.is_empty()).then_some(events)
 }
 
 /// Exits with a message if the option's value is invalid.
@@ -95,8 +107,11 @@ fn run(events: &[(&'static str, Event)], jobs: usize, warmup: Duration) -> Vec<C
         let mut threads = Vec::new();
         for &((name, event), (system, timing)) in batch {
             let label = format!("{name}, {system}");
-            let measure =
-                move || events::measure(balancers::create(timing, warmup), name, event, timeout);
+            let measure = move || {
+                let (nodes, clients) = events::machines(name);
+                let balancer = balancers::create(nodes, clients, timing, warmup);
+                events::measure(balancer, name, event, timeout)
+            };
             let handle = thread::Builder::new().name(label.clone()).spawn(measure);
             threads.push((label, handle.expect("a thread starts")));
         }
@@ -159,9 +174,9 @@ fn print_table(rows: &[(&str, &[Cell])], warmup: Duration) {
         println!("{event:<19}{figures} | {}", losses(row).join(", "));
     }
     println!(
-        "downtime: total time without service of the worst device: the sum of its gaps between replies above {NORMAL_GAP:?}, each less the normal {INTERVAL:?} (within {TOLERANCE_MS} ms is a tie); mean: the same, averaged over the 6 active devices; cut: long sessions that were reset or timed out; moved: devices, of 9, that another server answered"
+        "downtime: total time without service of the worst device: the sum of its gaps between replies above {NORMAL_GAP:?}, each less the normal {INTERVAL:?} (within {TOLERANCE_MS} ms is a tie); mean: the same, averaged over the active devices; cut: long sessions that were reset or timed out; moved: devices, of 3 per server running at the start, that another server answered"
     );
-    println!("ha-agent: three nodes, on_quorum_loss = \"serve\", warmup = \"{warmup:?}\"");
+    println!("ha-agent: on_quorum_loss = \"serve\", warmup = \"{warmup:?}\"");
 }
 
 fn print_json(rows: &[(&str, &[Cell])]) {
