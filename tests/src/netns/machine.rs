@@ -255,9 +255,11 @@ impl Machine {
     fn setup(&self) -> String {
         let mac = self.mac().map(|byte| format!("{byte:02x}")).join(":");
         let ip6 = self.ip6();
+        // The link comes first. The kernel adds the subnet route of an earlier IPv6 address with an
+        // atomic allocation, and ignores a failure.
         let mut script = format!(
             "link set lo up\nlink set eth0 address {mac}\n\
-             addr add {ip6}/64 dev eth0 nodad\nlink set eth0 up\n"
+             link set eth0 up\naddr add {ip6}/64 dev eth0 nodad\n"
         );
         let (clients, router) = match self.family {
             Family::Four => {
