@@ -75,8 +75,17 @@ fn evaluate(status: &StatusReply) -> (Service, Vec<Finding>) {
         // Only the survivor knows the state of the servers.
         return (Service::Degraded, vec![quorum_loss()]);
     }
-    let no_service = outages(status);
+    let mut no_service = outages(status);
     if !no_service.is_empty() {
+        // On a survivor, starting the missing node may end the outage.
+        let warns = |c: &&Condition| c.kind == "quorum-lost" && c.severity != "crit";
+        no_service.extend(
+            status
+                .conditions
+                .iter()
+                .filter(warns)
+                .map(Finding::condition),
+        );
         return (Service::None, no_service);
     }
     let findings = degraded(status);

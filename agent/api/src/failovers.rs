@@ -7,13 +7,15 @@ use crate::error::RequestError;
 use crate::observations::{Observations, TrafficSnapshot};
 use futures_util::future::join;
 use ha_core::base::id::{NodeId, ServerId};
+use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
 use ha_core::base::units::millis;
 use ha_core::control::controller::ControllerSettings;
 use ha_core::control::failover_report::{
-    ClockReading, OwnerChange, ServerLoss, concerns_takeover, missed_since, moved,
+    ClockReading, OwnerChange, ServerLoss, Takeovers, concerns_takeover, missed_since, moved,
 };
-use ha_core::control::recorder::{OBSERVATION_RETENTION, PROBE_TIMEOUT};
+use ha_core::control::recorder::{OBSERVATION_RETENTION, Observation, PROBE_TIMEOUT};
+use ha_core::control::survivor::SegmentTiming;
 use ha_core::model::check::{CheckKind, CheckStatus, Probe};
 use ha_core::model::{PortRange, Protocol};
 use ha_core::state::Facts;
@@ -24,7 +26,7 @@ use ha_proto::control as pb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::TcpStream;
 
@@ -42,6 +44,7 @@ pub(crate) struct Failovers {
     cx: Arc<Context>,
     counters: Arc<CounterService>,
     observations: Arc<Observations>,
+    takeovers: Mutex<Takeovers>,
 }
 
 impl Failovers {
@@ -51,9 +54,38 @@ impl Failovers {
         observations: Arc<Observations>,
     ) -> Self {
         Failovers {
+            takeovers: Mutex::new(Takeovers::new(cx.member.id)),
             cx,
             counters,
             observations,
+        }
+    }
+
+    fn now(&self) -> ClockReading {
+        ClockReading {
+            boot: self.cx.env.clock.now(),
+            wall: self.cx.env.clock.wall(),
+        }
+    }
+
+    fn follow_takeovers(&self, seen: Observation) {
+        let facts = self.cx.consensus.facts();
+        let timing = SegmentTiming::of(self.cx.consensus.grant_length());
+        let sessions_of = |node| self.observations.sessions_of(node);
+        lock(&self.takeovers).on_seen(seen, self.now(), &facts, timing, sessions_of);
+    }
+
+    /// On a former survivor, sends one report to the leader if any is due.
+    async fn report_takeover(&self) {
+        if lock(&self.takeovers).is_empty() {
+            return;
+        }
+        let (cx, now) = (&self.cx, self.cx.env.clock.now());
+        let has_quorum = cx.driver.ask(move |c| c.has_lost_quorum(now)).await == Some(false);
+        let (facts, sessions) = (cx.consensus.facts(), self.counters.open_sessions());
+        let due = lock(&self.takeovers).step(now, &facts, has_quorum, sessions);
+        if let Some(takeover) = due {
+            cx.consensus.report_takeover(takeover);
         }
     }
 
@@ -62,10 +94,7 @@ impl Failovers {
         if self.cx.consensus.raft_status().leader != Some(self.cx.member.id) {
             return self.observations.clear_snapshots();
         }
-        let now = ClockReading {
-            boot: self.cx.env.clock.now(),
-            wall: self.cx.env.clock.wall(),
-        };
+        let now = self.now();
         let applied = self.cx.consensus.read();
         let facts = &applied.facts;
         let due = |s: &&Arc<FailoverReport>| {
@@ -211,13 +240,14 @@ impl Failovers {
         servers.map(|(id, c)| (*id, c.now)).collect()
     }
 
-    /// Lists the failover reports in this node's copy of the replicated state.
+    /// Lists the failover reports in this node's copy of the replicated state, and its own
+    /// takeovers as a survivor.
     pub(crate) async fn failovers(
         &self,
         r: pb::FailoversRequest,
     ) -> Result<pb::FailoversReply, RequestError> {
         let may_be_old = self.cx.quorum_loss().await.map(Into::into);
-        let reports = self.cx.consensus.facts().failovers.clone();
+        let reports = lock(&self.takeovers).added_to(&self.cx.consensus.facts().failovers);
         let wanted = |s: &&Arc<FailoverReport>| r.number == 0 || s.number == r.number;
         let found = reports.kept.iter().rev().filter(wanted);
         let failovers: Vec<_> = found.map(|report| failover(report)).collect();
@@ -294,6 +324,7 @@ pub(crate) async fn record_failovers(service: Arc<Failovers>) {
     let (cx, observations) = (&service.cx, &service.observations);
     let noting = async {
         while let Some(observation) = observed.recv().await {
+            service.follow_takeovers(observation);
             if observations.record(cx.env.clock.now(), observation) {
                 let prober = Box::pin(probe_vip(service.clone()));
                 cx.env.tasks.spawn("lookout", prober);
@@ -303,6 +334,7 @@ pub(crate) async fn record_failovers(service: Arc<Failovers>) {
     let reporting = async {
         loop {
             service.cx.env.clock.rest(REPORT_EVERY).await;
+            service.report_takeover().await;
             service.complete_report().await;
         }
     };

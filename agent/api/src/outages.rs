@@ -9,7 +9,7 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::controller::{Controller, RaftRole};
 use ha_core::control::outage::{
-    Change, Condition, ConditionKind, Observation, Tracker, log, node_conditions,
+    Change, Condition, ConditionKind, Observation, Tracker, Viewpoint, log, node_conditions,
 };
 use ha_core::model::Severity;
 use ha_core::state::Facts;
@@ -25,13 +25,15 @@ const EVERY: Duration = Duration::from_secs(1);
 /// How long one round waits for its notes to be committed. The next round repeats the rest.
 const RECORD_WITHIN: Duration = Duration::from_secs(3);
 /// Holds the start of an announced loss of quorum, so that its end is sent after a restart too.
-const MARKER_FILE: &str = "quorum-lost";
+const QUORUM_MARKER: &str = "quorum-lost";
+/// The same for the outages that this node announced itself.
+const OUTAGES_MARKER: &str = "open-outages";
 
 /// The conditions that this node has observed.
 pub(crate) struct Outages {
     cx: Arc<Context>,
     tracker: Mutex<Tracker>,
-    marker: PathBuf,
+    data_dir: PathBuf,
 }
 
 impl Outages {
@@ -39,7 +41,7 @@ impl Outages {
         let timeout = cx.consensus.grant_length();
         Outages {
             tracker: Mutex::new(Tracker::new(&cx.member.name, timeout, cx.env.clock.now())),
-            marker: data_dir.join(MARKER_FILE),
+            data_dir: data_dir.to_owned(),
             cx,
         }
     }
@@ -71,11 +73,6 @@ impl Outages {
         }
         let read = |c: &Controller| (c.vip_verdict(), c.members_awaited_to_stop());
         let (probe, awaited_to_stop) = cx.driver.ask(read).await.unwrap_or_default();
-        let unconfirmed = cx
-            .consensus
-            .history()
-            .confirmation()
-            .describe(&cx.member.name);
         let observation = Observation {
             me: cx.member.id,
             wall: cx.env.clock.wall(),
@@ -84,7 +81,7 @@ impl Outages {
             routes: &snapshot.routes,
             owns: snapshot.lease_until.is_some_and(|until| until > now),
             survivor: snapshot.contact.survivor,
-            unconfirmed: unconfirmed.as_deref(),
+            confirmation: cx.consensus.history().confirmation(),
             probe: &probe,
             awaited_to_stop: &awaited_to_stop,
             unreachable: &snapshot.unreachable,
@@ -134,41 +131,60 @@ impl Outages {
         let facts = cx.consensus.facts();
         // A removed node has no quorum for good, and that is no outage.
         let is_member = facts.members.contains_key(&cx.member.id);
-        let (conditions, leads) = if standing.leads || (is_member && standing.has_lost_quorum) {
+        let (conditions, viewpoint) = if standing.leads || (is_member && standing.has_lost_quorum) {
             let snapshot = cx.controller_status(now).await.ok()?;
-            let leads = snapshot.raft.role == RaftRole::Leader && !snapshot.quorum_lost;
+            let viewpoint = match snapshot.quorum_lost {
+                true if snapshot.contact.serves_since.is_some() => Viewpoint::Survivor,
+                // A new leader may not have applied its predecessor's notes yet.
+                false if snapshot.raft.role == RaftRole::Leader && standing.is_caught_up => {
+                    Viewpoint::Leader
+                }
+                _ => Viewpoint::Stale,
+            };
             (
                 [self.observe(now, &facts, &snapshot).await, channels].concat(),
-                leads,
+                viewpoint,
             )
+        } else if standing.is_caught_up && !cx.is_survivor() {
+            (Vec::new(), Viewpoint::Follower)
         } else {
-            (Vec::new(), false)
+            (Vec::new(), Viewpoint::Stale)
         };
-        // A new leader may not have applied its predecessor's notes yet.
-        let leads = leads && standing.is_caught_up;
         lock(&self.tracker).set_failover_timeout(cx.consensus.grant_length());
         let changes =
-            lock(&self.tracker).step((now, cx.env.clock.wall()), &facts, leads, conditions);
+            lock(&self.tracker).step((now, cx.env.clock.wall()), &facts, viewpoint, conditions);
         Some((changes, standing))
     }
 
-    async fn save_marker(&self) {
-        let (path, since) = (self.marker.clone(), lock(&self.tracker).quorum_lost_at());
-        let saved = tokio::task::spawn_blocking(move || match since {
-            Some(since) => std::fs::write(&path, since.0.to_string()),
-            None => ha_os::fs::remove_if_exists(&path),
-        });
-        // A hanging disk must not stop the observation.
-        if let Ok(Ok(Err(error))) = tokio::time::timeout(EVERY, saved).await {
-            tracing::warn!(%error, file = %self.marker.display(), "cannot update the record of the quorum alert");
+    async fn save_markers(&self) {
+        let since = lock(&self.tracker).quorum_lost_at();
+        let outages = lock(&self.tracker).raised();
+        for (name, text) in [
+            (
+                QUORUM_MARKER,
+                since.map_or_else(String::new, |at| at.0.to_string()),
+            ),
+            (OUTAGES_MARKER, outages),
+        ] {
+            let path = self.data_dir.join(name);
+            let saved = tokio::task::spawn_blocking(move || match text.is_empty() {
+                false => std::fs::write(&path, text),
+                true => ha_os::fs::remove_if_exists(&path),
+            });
+            // A hanging disk must not stop the observation.
+            if let Ok(Ok(Err(error))) = tokio::time::timeout(EVERY / 2, saved).await {
+                tracing::warn!(%error, file = %self.data_dir.join(name).display(), "cannot update the record of open alerts");
+            }
         }
     }
 
-    fn load_marker(&self) {
-        let text = std::fs::read_to_string(&self.marker).unwrap_or_default();
-        if let Ok(since) = text.trim().parse() {
+    fn load_markers(&self) {
+        let read = |name| std::fs::read_to_string(self.data_dir.join(name)).unwrap_or_default();
+        if let Ok(since) = read(QUORUM_MARKER).trim().parse() {
             lock(&self.tracker).resume_quorum_loss(Timestamp(since));
         }
+        let outages = read(OUTAGES_MARKER);
+        lock(&self.tracker).resume_raised(&outages);
     }
 }
 
@@ -202,7 +218,7 @@ pub(crate) async fn watch_conditions(
     channels: impl Fn() -> Vec<Condition>,
 ) {
     let cx = &outages.cx;
-    outages.load_marker();
+    outages.load_markers();
     // Unset until the Raft log has been replayed, so that old changes are not logged again.
     let mut logged: Option<Arc<Facts>> = None;
     let mut logged_overlay = Overlay::default();
@@ -211,6 +227,7 @@ pub(crate) async fn watch_conditions(
         let Some((changes, standing)) = outages.round(channels()).await else {
             return;
         };
+        let has_alerts = changes.iter().any(|c| !matches!(c, Change::Record(_)));
         let mut notes = Vec::new();
         for change in changes {
             let (severity, alert) = match change {
@@ -218,12 +235,14 @@ pub(crate) async fn watch_conditions(
                     notes.push(note);
                     continue;
                 }
-                Change::QuorumLost(alert) => (Severity::Critical, alert),
-                Change::QuorumRestored(alert) => (Severity::Notice, alert),
+                Change::Raise(alert) => (Severity::Critical, alert),
+                Change::Resolve(alert) => (Severity::Notice, alert),
             };
             write_log(severity, &alert.display());
             send_directly(alert);
-            outages.save_marker().await;
+        }
+        if has_alerts {
+            outages.save_markers().await;
         }
         tokio::time::timeout(RECORD_WITHIN, record(cx, notes))
             .await

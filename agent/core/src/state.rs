@@ -323,6 +323,13 @@ impl ClusterState {
             Command::Plan(order) => next.plan(order, at, by),
             Command::Unplan(target) => next.unplan(target, at, by),
             Command::PlanDue { number } => next.advance_plan(*number, at),
+            Command::ReportTakeover(takeover) => {
+                Arc::make_mut(&mut next.failovers).add_takeover(takeover);
+                Ok(Outcome::Done)
+            }
+            Command::SetTimeline { number, .. } if next.is_report_final(*number) => {
+                Ok(Outcome::Done)
+            }
             Command::SetTimeline { number, course } => {
                 Arc::make_mut(&mut next.failovers).set_timeline(*number, course);
                 Ok(Outcome::Done)

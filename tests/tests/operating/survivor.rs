@@ -59,6 +59,19 @@ fn alerts(receivers: &Receivers) -> String {
     Value::from(receivers.received()).to_string()
 }
 
+/// The newest takeover by a survivor that `node` lists.
+fn takeover_report(cluster: &Cluster, node: u8) -> Value {
+    wait::until("the report of the takeover", SOON, || {
+        let text = cluster.cli_at(node, &["failovers"], SOON).text();
+        let reply: Value = serde_json::from_str(&text).unwrap_or_default();
+        let mut reports = reply["failovers"].as_array().into_iter().flatten();
+        reports
+            .find(|r| r["reason"] == "took over without quorum")
+            .cloned()
+            .ok_or(text)
+    })
+}
+
 /// Server 1 must have been stopped after the loss of quorum.
 fn assert_reports(cluster: &Cluster, node: u8, survivor: u8) {
     let serving = format!("node-{survivor} is serving without quorum");
@@ -119,6 +132,10 @@ fn lose_quorum_and_regain_it(nodes: u8, lost: &[u8]) {
         .find(|n| running.contains(n))
         .expect("a survivor");
 
+    let takeover = takeover_report(&cluster, survivor);
+    assert_eq!(takeover["to"], format!("node-{survivor}"));
+    assert!(takeover["gap_ms"].as_u64() > Some(500), "{takeover}");
+
     cluster.kill_server(1);
     for node in &running {
         assert_reports(&cluster, *node, survivor);
@@ -151,6 +168,7 @@ fn lose_quorum_and_regain_it(nodes: u8, lost: &[u8]) {
     let events = wait_for_text(&episode, || cli(&cluster, 1, "events"));
     println!("{events}{}", cli(&cluster, 1, "failovers"));
     assert_eq!(events.matches(&episode).count(), 1, "{events}");
+    assert_eq!(takeover_report(&cluster, 1)["lines"], takeover["lines"]);
 
     // Only the Raft log outlasts a restart of all agents.
     for node in 1..=nodes {

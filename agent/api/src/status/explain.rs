@@ -40,7 +40,8 @@ pub(crate) async fn explain_vip(
             holder: survivor.unwrap_or_default(),
         });
     }
-    let unconfirmed = cx.consensus.history().confirmation().describe(me);
+    let confirmation = cx.consensus.history().confirmation();
+    let unconfirmed = confirmation.describe(me);
     let owner = match &survivor {
         Some(name) => format!("{name} is serving without quorum"),
         None => "no VIP owner".to_owned(),
@@ -59,7 +60,7 @@ pub(crate) async fn explain_vip(
             ));
             lines.push(format!("enforced by: {}", cx.env.addresses.fence()));
         }
-        _ if unconfirmed.is_some() => lines.push(owner),
+        _ if unconfirmed.is_some() && !confirmation.may_claim() => lines.push(owner),
         _ => lines.push(format!(
             "{owner}: {me} is the leader, but {}",
             why_not_held(&facts, &snapshot, cx.member.id)
@@ -133,6 +134,9 @@ fn why_not_held(facts: &Facts, snapshot: &ControllerStatus, me: NodeId) -> Strin
         }) => fault.to_string(),
         Some(r) if lacks_direct_table(facts, r) => {
             "its kernel does not have the current forwarding table yet".to_owned()
+        }
+        _ if facts.survivors_possible() => {
+            "it is waiting until no other node can be serving without quorum".to_owned()
         }
         _ => "a majority of the voters has not granted it the lease in time".to_owned(),
     }

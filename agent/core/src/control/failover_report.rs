@@ -1,7 +1,7 @@
 //! Builds the timelines of failover reports from the observations of all nodes.
 //!
 //! Applying a change of VIP owner or a loss of servers opens a report. A few seconds later the VIP
-//! owner adds its timeline.
+//! owner adds its timeline. A survivor writes its own report, which is stored when quorum returns.
 //!
 //! ```text
 //!   Owner, Health ---apply--> FailoverReport <---SetTimeline--- FailoverTimeline <-- observations
@@ -9,9 +9,11 @@
 
 mod owner;
 mod servers;
+mod survivor;
 
 pub use owner::{OwnerChange, concerns_takeover};
 pub use servers::{ServerLoss, missed_since, moved};
+pub use survivor::Takeovers;
 
 use crate::base::id::NodeId;
 use crate::base::time::{Instant, Timestamp};

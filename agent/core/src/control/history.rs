@@ -201,7 +201,7 @@ impl Confirmation {
                  Check the connection to the other members"
             }
             SegmentProbe::Free => {
-                "It serves the virtual IP but yields to any other claim. Start another member"
+                "It may claim the virtual IP, but yields to any other claim. Start another member"
             }
         };
         Some(format!(

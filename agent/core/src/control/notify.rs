@@ -11,7 +11,7 @@
 //! each channel. A node that loses leadership while sending finishes the attempt and reports the
 //! result to the new leader. If it becomes unreachable instead, the leader takes the claim over and
 //! sends the message again under the same identifier. A node without quorum cannot claim anything,
-//! so it sends its own alert from a local queue.
+//! so it sends its own alerts from a local queue.
 
 mod channel;
 mod deferred;
@@ -112,6 +112,10 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
+    fn key(&self) -> Option<&str> {
+        self.condition.as_ref().map(|(key, _)| key.as_str())
+    }
+
     fn of(rated: &Rated<'_>) -> Outgoing {
         let condition = rated.change;
         Outgoing {
@@ -237,8 +241,9 @@ impl Notifier {
         let wants = |n: &&NotifyChannel| rated.is_wanted_by(n) && !n.receives_audit_log();
         for notify in m.facts.config.notifies.iter().filter(wants) {
             let queues = self.0.entry(notify.name.clone()).or_default();
-            queues.outbox.push(Outgoing::of(&rated));
-            queues.deferred.forget_local();
+            let alert = Outgoing::of(&rated);
+            queues.deferred.forget_local(&alert);
+            queues.outbox.push(alert);
         }
     }
 

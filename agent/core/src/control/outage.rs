@@ -5,7 +5,7 @@
 //!                     `--Tracker--> began, ended --> event log --> notifications, agents' logs
 //! ```
 //!
-//! A node without quorum cannot write the event log, so it sends that one condition itself.
+//! A node without quorum cannot write the event log, so it sends its alerts itself.
 
 mod direct;
 pub mod log;
@@ -17,11 +17,12 @@ pub use crate::state::events::condition::ConditionKind;
 pub use direct::direct_problem;
 pub use nodes::node_conditions;
 pub use survivors::serving_without_quorum;
-pub use tracker::{Change, Tracker};
+pub use tracker::{Change, Tracker, Viewpoint};
 
 use crate::base::id::NodeId;
 use crate::base::time::Timestamp;
 use crate::control::controller::{FaultTolerance, NodeReport, ObstacleKind};
+use crate::control::history::Confirmation;
 use crate::control::hooks::is_written_on;
 use crate::control::vip_probe::VipVerdict;
 use crate::model::check::HealthReason;
@@ -53,6 +54,8 @@ pub struct Condition {
     pub severity: Severity,
     /// One line with the fault, its cause and the next step.
     pub text: String,
+    /// This node is cut off from the segment, so it would not hear a survivor that serves.
+    is_uncertain: bool,
 }
 
 impl Condition {
@@ -62,6 +65,7 @@ impl Condition {
             subject: subject.to_owned(),
             severity,
             text,
+            is_uncertain: false,
         }
     }
 
@@ -92,8 +96,7 @@ pub struct Observation<'a> {
     pub survivor: Option<NodeId>,
     /// The members that delay a change of `on_quorum_loss` to `"stop"`.
     pub awaited_to_stop: &'a [NodeId],
-    /// Why this node's data is not known to be current, if it is not.
-    pub unconfirmed: Option<&'a str>,
+    pub confirmation: Confirmation,
     pub probe: &'a VipVerdict,
     pub unreachable: &'a BTreeSet<NodeId>,
     pub reports: &'a BTreeMap<NodeId, NodeReport>,
@@ -103,7 +106,10 @@ pub struct Observation<'a> {
 impl Observation<'_> {
     /// The current conditions, most severe first.
     pub fn conditions(&self) -> Vec<Condition> {
-        let vip = self.survivor_beside_leader().or_else(|| self.vip_down());
+        let vip = self
+            .survivor_beside_leader()
+            .or_else(|| self.cut_off_leader())
+            .or_else(|| self.vip_down());
         let mut found = Vec::from_iter(vip.or_else(|| self.vip_unreachable()));
         found.extend(self.routes.backends.iter().filter_map(|b| self.backend(b)));
         found.extend(self.unreachable.iter().map(|node| self.node_down(*node)));
@@ -144,6 +150,14 @@ impl Observation<'_> {
             .is_some_and(|r| r.obstacle == ObstacleKind::Disk)
     }
 
+    /// Why this leader does not claim the VIPs, apart from its obstacles.
+    fn own_cause(&self) -> Option<String> {
+        let unconfirmed = self.confirmation.describe(&self.facts.node_name(self.me));
+        unconfirmed
+            .filter(|_| !self.confirmation.may_claim())
+            .or_else(|| self.segment_fault(self.me))
+    }
+
     fn vip_down(&self) -> Option<Condition> {
         if self.facts.config.virtual_ips.is_empty() {
             return None;
@@ -173,11 +187,7 @@ impl Observation<'_> {
                     .filter(|n| self.facts.is_server(**n));
                 let missing = missing.map(|n| format!("{} is unreachable: start it", name(*n)));
                 let causes: Vec<String> = obstacles.chain(missing).collect();
-                let own_cause = self
-                    .unconfirmed
-                    .map(str::to_owned)
-                    .or_else(|| self.segment_fault(self.me));
-                let cause = match own_cause {
+                let cause = match self.own_cause() {
                     Some(cause) => cause,
                     None if causes.is_empty()
                         && !any_eligible

@@ -9,6 +9,7 @@
 
 mod clocks;
 mod first_failures;
+mod last_owner;
 mod observation;
 mod vip_monitor;
 
@@ -21,8 +22,10 @@ pub use vip_monitor::{PROBE_TIMEOUT, VipMonitor};
 use crate::base::id::{Epoch, NodeId, ServerId};
 use crate::base::time::Instant;
 use crate::control::controller::{Action, CheckPurpose, Controller, DropReason, Event, RaftRole};
+use crate::control::survivor::{BeaconKind, SegmentRole, SegmentTiming};
 use crate::state::{Facts, HealthRecord};
 use first_failures::{FirstFailures, Observer};
+use last_owner::LastOwner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +40,10 @@ pub struct Recorder {
     leads: Option<u64>,
     holds: Option<Epoch>,
     is_survivor: bool,
+    last_owner: LastOwner,
+    last_step: Instant,
+    /// When this node released the VIP as a survivor, until that drop is confirmed.
+    yielded_at: Option<Instant>,
     /// On the leader, when each node last answered a `Lease`.
     answered: BTreeMap<NodeId, Instant>,
     /// The latest count of open sessions on this node.
@@ -62,6 +69,9 @@ impl Recorder {
             leads: None,
             holds: None,
             is_survivor: false,
+            last_owner: LastOwner::default(),
+            last_step: Instant::ZERO,
+            yielded_at: None,
             answered: BTreeMap::new(),
             sessions: 0,
             failing: FirstFailures::default(),
@@ -100,7 +110,18 @@ impl Recorder {
             Event::Sessions(counts) => {
                 self.sessions = counts.values().fold(0, |sum, n| sum.saturating_add(*n));
             }
-            Event::Dropped { .. } => self.note(now, ObservationKind::Gone),
+            Event::Beacon { beacon, .. } => {
+                if let BeaconKind::Role(SegmentRole::Owner | SegmentRole::Survivor) = beacon.kind
+                    && self.last_owner.on_owner(now, beacon.node)
+                {
+                    self.note(now, ObservationKind::AddressAnswers);
+                }
+            }
+            // A survivor confirms its drop only after it has sent its sticky sessions.
+            Event::Dropped { .. } => {
+                let at = self.yielded_at.take().unwrap_or(now);
+                self.note(at, ObservationKind::Gone);
+            }
             Event::Applied(facts) => self.on_applied(now, facts),
             _ => {}
         }
@@ -126,11 +147,7 @@ impl Recorder {
         if actions.contains(&Action::Campaign) {
             self.note(now, ObservationKind::Campaigned);
         }
-        // The time that a survivor served is no downtime of the next failover.
-        let is_survivor = controller.serving_without_quorum().is_some();
-        if std::mem::replace(&mut self.is_survivor, is_survivor) && !is_survivor {
-            self.note(now, ObservationKind::AddressSilent);
-        }
+        self.follow_survival(now, actions, controller);
         let holds = controller.holding().map(|h| h.epoch);
         if holds != self.holds {
             if self.holds.is_some() {
@@ -158,6 +175,33 @@ impl Recorder {
 
     fn note(&mut self, at: Instant, sight: ObservationKind) {
         self.noted.push(Observation { at, kind: sight });
+    }
+
+    fn follow_survival(&mut self, now: Instant, actions: &[Action], controller: &Controller) {
+        let pause = now.saturating_since(std::mem::replace(&mut self.last_step, now));
+        let timing = SegmentTiming::at_version(
+            controller.failover_timeout(),
+            controller.facts().active_version,
+        );
+        if pause > timing.survivor_wait || controller.segment_fault(now).is_some() {
+            self.last_owner.on_gap();
+        }
+        let is_survivor = controller.serving_without_quorum().is_some();
+        let was_survivor = std::mem::replace(&mut self.is_survivor, is_survivor);
+        if is_survivor && !was_survivor {
+            self.note(now, self.last_owner.takeover(now));
+        }
+        if is_survivor || controller.holding().is_some() {
+            self.last_owner.on_owner(now, controller.me());
+        } else if was_survivor {
+            self.last_owner.on_yield();
+            self.yielded_at = Some(now);
+            self.on_release(now, actions, None);
+        }
+        // The time that a survivor served is no downtime of the next failover.
+        if was_survivor && !is_survivor {
+            self.note(now, ObservationKind::AddressSilent);
+        }
     }
 
     fn on_granted(&mut self, now: Instant, to: NodeId) {

@@ -13,7 +13,7 @@ use crate::model::check::{AgentCheckState, HealthReason};
 use crate::model::{AdminState, ClusterConfig, Member, StickyPolicy, Timing};
 use crate::state::direct::DirectTable;
 use crate::state::events::typed::TypedEvent;
-use crate::state::failover_report::FailoverTimeline;
+use crate::state::failover_report::{FailoverTimeline, SurvivorTakeover};
 use crate::state::hooks::HookCommand;
 use crate::state::incidents::IncidentCommand;
 use crate::state::labels::NodeLabels;
@@ -269,6 +269,8 @@ pub enum Command {
         number: u64,
         course: FailoverTimeline,
     },
+    /// Adds the failover report that a survivor could not commit.
+    ReportTakeover(Arc<SurvivorTakeover>),
 }
 
 impl StampedCommand {
@@ -294,6 +296,7 @@ impl StampedCommand {
             | Command::Record(_)
             | Command::Incident(_)
             | Command::SetTimeline { .. }
+            | Command::ReportTakeover(_)
             | Command::Bind(_)
             | Command::MergeBindings(_)
             | Command::Restore { .. }

@@ -4,6 +4,7 @@ use super::Facts;
 use crate::base::id::{Epoch, NodeId};
 use crate::base::text::{printable, truncate_chars};
 use crate::base::time::Timestamp;
+use crate::base::version::RecordVersion;
 use crate::state::events::EventKind;
 use serde::Serialize;
 use std::collections::VecDeque;
@@ -24,6 +25,8 @@ const LINE_MAX: usize = 400;
 
 /// Servers that go down within this time share a report, because they usually share a cause.
 const MERGE_WINDOW: Duration = Duration::from_secs(1);
+
+const TAKEOVER_REASON: &str = "took over without quorum";
 
 /// Two VIP moves within this time raise an alarm.
 pub const FLAPPING_WINDOW: Duration = Duration::from_secs(60);
@@ -98,6 +101,23 @@ pub struct TimelineEntry {
     pub text: String,
 }
 
+/// A survivor's report of its takeover.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct SurvivorTakeover {
+    pub at: Timestamp,
+    pub from: String,
+    pub to: String,
+    pub course: FailoverTimeline,
+    /// Identifies the report of the next owner, which was opened without knowledge of the survivor.
+    pub next_report_at: Option<Timestamp>,
+    /// The survivor became that owner without releasing the VIP.
+    pub kept_vip: bool,
+}
+
+impl SurvivorTakeover {
+    pub const FIRST_VERSION: RecordVersion = RecordVersion(4);
+}
+
 /// The latest reports of each kind, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct FailoverReports {
@@ -157,6 +177,64 @@ impl FailoverReports {
         }
     }
 
+    pub fn has_takeover(&self, takeover: &SurvivorTakeover) -> bool {
+        let course = takeover.course.bounded();
+        self.moves().any(|r| r.course.as_deref() == Some(&course))
+    }
+
+    /// Puts a takeover in the place of the next owner's report. Unless the survivor kept the VIP,
+    /// that report follows it, as a move from the survivor.
+    pub fn add_takeover(&mut self, takeover: &SurvivorTakeover) {
+        if self.has_takeover(takeover) {
+            return;
+        }
+        let survivor = printable(&takeover.to).into_owned();
+        let subject = |epoch| FailoverSubject::Owner {
+            from: printable(&takeover.from).into_owned(),
+            to: survivor.clone(),
+            epoch,
+            reason: TAKEOVER_REASON.to_owned(),
+        };
+        let mut moves = self.kept.iter_mut().filter(|r| r.what.is_owner_change());
+        let Some(place) = moves.find(|r| Some(r.at) == takeover.next_report_at) else {
+            self.begin(takeover.at, subject(Epoch::default()));
+            return self.set_timeline(self.last, &takeover.course);
+        };
+        let place = Arc::make_mut(place);
+        let mut next = place.clone();
+        let FailoverSubject::Owner {
+            from,
+            epoch,
+            reason,
+            ..
+        } = &mut next.what
+        else {
+            return;
+        };
+        place.course = Some(Arc::new(takeover.course.bounded()));
+        if takeover.kept_vip {
+            place.what = subject(*epoch);
+            return;
+        }
+        (place.at, place.what) = (takeover.at, subject(Epoch::default()));
+        if let Some(course) = next
+            .course
+            .as_mut()
+            .filter(|_| reason.as_str() != TAKEOVER_REASON)
+        {
+            // The leader built this for another previous owner, and now builds it again.
+            let course = Arc::make_mut(course);
+            course.sessions = None;
+            course.unheard.retain(|name| *name != survivor);
+            course.unheard.push(survivor.clone());
+        }
+        *from = survivor;
+        self.begin(next.at, next.what);
+        if let Some(course) = next.course {
+            self.set_timeline(self.last, &course);
+        }
+    }
+
     /// Changes of VIP owner, newest first.
     pub fn moves(&self) -> impl Iterator<Item = &Arc<FailoverReport>> {
         self.kept.iter().rev().filter(|s| s.what.is_owner_change())
@@ -199,6 +277,13 @@ impl FailoverTimeline {
 }
 
 impl Facts {
+    /// A timeline that the leader proposed meanwhile must not replace a survivor's.
+    pub(super) fn is_report_final(&self, number: u64) -> bool {
+        let course = self.failovers.get(number).and_then(|r| r.course.as_ref());
+        self.active_version >= SurvivorTakeover::FIRST_VERSION
+            && course.is_some_and(|c| c.unheard.is_empty())
+    }
+
     /// Opens a failover report for a change of VIP owner. The first owner of a cluster gets none.
     pub(super) fn owner_lost(&mut self, to: NodeId, epoch: Epoch, reason: &str, at: Timestamp) {
         let Some(before) = &self.owner else {

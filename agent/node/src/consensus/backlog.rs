@@ -20,6 +20,7 @@ use ha_core::base::version::CURRENT;
 use ha_core::control::controller::RaftStatus;
 use ha_core::state::command::{Command, StampedCommand};
 use ha_core::state::events::EventKind;
+use ha_core::state::failover_report::SurvivorTakeover;
 use ha_core::state::stick::{LocalBindings, StickEntry, StickKey, StickTable};
 use std::collections::VecDeque;
 use std::io;
@@ -29,8 +30,8 @@ use tokio::sync::watch;
 
 /// The kind of the event that records a period of serving without quorum.
 const EVENT_KIND: &str = "survivor";
-/// Beyond this, the oldest unrecorded period is dropped.
-const EPISODES_MAX: usize = 16;
+/// Beyond this, the oldest unrecorded event or report is dropped.
+const EPISODES_MAX: usize = 32;
 /// Sticky sessions per message and per log entry.
 const BATCH_MAX: usize = 1000;
 /// The longest time by which the sticky sessions delay a handover.
@@ -53,8 +54,8 @@ pub(crate) struct Backlog {
 #[derive(Default)]
 struct Data {
     bindings: LocalBindings,
-    /// The texts of the events to record, oldest first.
-    episodes: VecDeque<String>,
+    /// The events and failover reports to record, oldest first.
+    episodes: VecDeque<Command>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,9 +91,11 @@ impl Backlog {
         }
     }
 
-    fn add_episode(&self, text: String) {
+    fn add_episode(&self, command: Command) {
         self.update(|data| {
-            data.episodes.push_back(text);
+            if !data.episodes.contains(&command) {
+                data.episodes.push_back(command);
+            }
             if data.episodes.len() > EPISODES_MAX {
                 data.episodes.pop_front();
             }
@@ -105,8 +108,7 @@ impl Backlog {
         if !batch.is_empty() {
             return Some(Command::MergeBindings(batch));
         }
-        let (kind, text) = (EVENT_KIND.to_owned(), data.episodes.front()?.clone());
-        Some(Command::Note { kind, text })
+        data.episodes.front().cloned()
     }
 
     async fn wait_for(&self, is_reached: impl Fn(Progress) -> bool) {
@@ -130,6 +132,12 @@ impl<R: Runtime> Consensus<R> {
             .update(|data| data.bindings.bind(batch, &applied.stick, max, now));
     }
 
+    /// Queues the report for the leader. A leader that fails may lose it.
+    pub fn report_takeover(&self, takeover: SurvivorTakeover) {
+        self.backlog
+            .add_episode(Command::ReportTakeover(takeover.into()));
+    }
+
     /// Handles [`Call::Merge`].
     pub(super) fn receive_backlog(&self, body: &[u8]) -> io::Result<()> {
         let stamped: StampedCommand = ha_record::decode(CURRENT, body)?;
@@ -142,7 +150,10 @@ impl<R: Runtime> Consensus<R> {
                 self.backlog
                     .update(|data| data.bindings.merge(&batch, max, now));
             }
-            Command::Note { kind, text } if kind == EVENT_KIND => self.backlog.add_episode(text),
+            Command::Note { kind, text } if kind == EVENT_KIND => {
+                self.backlog.add_episode(Command::Note { kind, text })
+            }
+            report @ Command::ReportTakeover(_) => self.backlog.add_episode(report),
             _ => {
                 let why = "the request has neither sticky sessions nor the event of a survivor";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, why));
@@ -183,12 +194,14 @@ impl<R: Runtime> Consensus<R> {
         while survivor.wait_for(|serves| *serves).await.is_ok() {
             let (from, began, facts) = (clock.wall(), clock.now(), self.facts());
             survivor.wait_for(|serves| !serves).await.ok();
-            self.backlog.add_episode(format!(
+            let text = format!(
                 "{} served without quorum for {} from {from}, with configuration version {}",
                 facts.node_name(self.me),
                 span(millis(clock.now().saturating_since(began))),
                 facts.config_version
-            ));
+            );
+            let kind = EVENT_KIND.to_owned();
+            self.backlog.add_episode(Command::Note { kind, text });
         }
     }
 

@@ -15,7 +15,7 @@ use ha_core::state::command::{
 };
 use ha_core::state::direct::DirectTable;
 use ha_core::state::events::typed::TypedEvent;
-use ha_core::state::failover_report::FailoverTimeline;
+use ha_core::state::failover_report::{FailoverTimeline, SurvivorTakeover};
 use ha_core::state::hooks::HookCommand;
 use ha_core::state::incidents::IncidentCommand;
 use ha_core::state::labels::NodeLabels;
@@ -109,6 +109,7 @@ enums! {
         [3] 101 => EndTimingPhase { step: u64, done: BTreeSet<NodeId> },
         [3] 120 => MergeBindings(bindings: Vec<(StickKey, StickEntry)>),
         [3] 95 => EndSurvivorPhase { config_version: u64, from: SurvivorPhase },
+        [4] 121 => ReportTakeover(takeover: Arc<SurvivorTakeover>),
     }
     HookCommand {
         0 => Begin { turn: u64, node: NodeId },

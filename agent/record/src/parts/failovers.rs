@@ -6,7 +6,8 @@ use crate::form::Codec;
 use ha_core::base::id::Epoch;
 use ha_core::base::time::Timestamp;
 use ha_core::state::failover_report::{
-    Downtime, FailoverReport, FailoverReports, FailoverSubject, FailoverTimeline, TimelineEntry,
+    Downtime, FailoverReport, FailoverReports, FailoverSubject, FailoverTimeline, SurvivorTakeover,
+    TimelineEntry,
 };
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,6 +23,14 @@ structs! {
         moved: Option<u32>,
         unheard: Vec<String>,
         lines: Vec<TimelineEntry>,
+    }
+    SurvivorTakeover {
+        at: Timestamp,
+        from: String,
+        to: String,
+        course: FailoverTimeline,
+        next_report_at: Option<Timestamp>,
+        kept_vip: bool,
     }
     Downtime { length: Duration, within: Duration, seen_by: String }
     TimelineEntry { at: Timestamp, node: String, text: String }

@@ -8,7 +8,8 @@ use crate::cluster::trace;
 use crate::cluster::world::{node_now, wall_of};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::controller::{Controller, RaftRole};
-use ha_core::control::outage::{Change, Condition, ConditionKind, Observation, Tracker};
+use ha_core::control::history::Confirmation;
+use ha_core::control::outage::{Change, Condition, ConditionKind, Observation, Tracker, Viewpoint};
 use ha_core::model::Severity;
 use ha_core::routing::view::Routes;
 use ha_core::state::events::typed::TypedEvent;
@@ -55,13 +56,17 @@ async fn observe(site: Site, node: usize, running: Running) {
         }
         found.retain(|c| c.severity == Severity::Critical || c.kind == ConditionKind::QuorumLost);
         let facts = tamper::facts_for_alerts(site.universe.planted, running.consensus.facts());
-        for change in tracker.step(time, &facts, leads, found) {
+        let viewpoint = match leads {
+            true => Viewpoint::Leader,
+            false => Viewpoint::Stale,
+        };
+        for change in tracker.step(time, &facts, viewpoint, found) {
             match change {
                 Change::Record(TypedEvent::Condition(note)) if !note.has_ended => {
                     judge::on_outage_alert(&site, &note.text)
                 }
-                Change::QuorumLost(_) => judge::on_quorum_alert(&site, node),
-                Change::Record(_) | Change::QuorumRestored(_) => {}
+                Change::Raise(_) => judge::on_quorum_alert(&site, node),
+                Change::Record(_) | Change::Resolve(_) => {}
             }
         }
     }
@@ -84,7 +89,7 @@ fn conditions(c: &Controller, (now, wall): (Instant, Timestamp)) -> (bool, Vec<C
         owns: c.holding().is_some_and(|holding| holding.until > now),
         survivor: c.serving_without_quorum().map(|_| c.me()).or(heard),
         awaited_to_stop: &[],
-        unconfirmed: None,
+        confirmation: Confirmation::Confirmed,
         probe: &c.vip_verdict(),
         unreachable: &c.unreachable(),
         reports: &c

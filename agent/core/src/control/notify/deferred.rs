@@ -3,7 +3,7 @@
 //! node that sent a message knows of it.
 
 use super::channel::{Backoff, ChannelState, Verdict};
-use super::{DeliveryAttempt, Failure, FailureKind, NotifyContext, Receipt, Route};
+use super::{DeliveryAttempt, Failure, FailureKind, NotifyContext, Outgoing, Receipt, Route};
 use crate::base::time::Instant;
 use crate::model::{Destination, NotifyChannel};
 
@@ -102,9 +102,12 @@ impl Deferred {
         Some(verdict)
     }
 
-    /// Forgets the alerts from the outbox, of which only the latest may be sent.
-    pub(super) fn forget_local(&mut self) {
-        self.0.retain(|e| e.attempt.route != Route::Local);
+    /// Forgets the alerts from the outbox that `newer` supersedes.
+    pub(super) fn forget_local(&mut self, newer: &Outgoing) {
+        self.0.retain(|e| {
+            e.attempt.route != Route::Local
+                || e.attempt.events.iter().all(|old| old.key() != newer.key())
+        });
     }
 
     pub(super) fn events(&self) -> usize {

@@ -2,23 +2,34 @@
 
 use super::channel::{Backoff, Hold, Verdict};
 use super::{DeliveryAttempt, Outgoing, Route};
-use crate::base::time::Instant;
+use crate::base::time::{Instant, Timestamp};
 use crate::model::NotifyChannel;
 use crate::state::notify::Lane;
+use std::collections::VecDeque;
 
-/// The queue of one channel. It keeps only the latest alert: a node that was isolated must not
-/// raise an alarm after it has reconnected, and the note of an end gives the whole period.
+/// An alert that is older than its predecessor by more than this shows that the clock was set back.
+const BURST_MS: u64 = 1000;
+
+/// The queue of one channel. It keeps only the latest alert of each condition: a node that was
+/// isolated must not raise an alarm after it has reconnected.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    next: Option<Outgoing>,
+    waiting: VecDeque<Outgoing>,
+    /// The time of the newest alert. It identifies the message, so no two may share it.
+    newest: Timestamp,
     sending: Option<Outgoing>,
     shortened: bool,
     pub(super) backoff: Option<Backoff>,
 }
 
 impl Outbox {
-    pub(super) fn push(&mut self, alert: Outgoing) {
-        (self.next, self.shortened, self.backoff) = (Some(alert), false, None);
+    pub(super) fn push(&mut self, mut alert: Outgoing) {
+        if (alert.event.at.0..alert.event.at.0 + BURST_MS).contains(&self.newest.0) {
+            alert.event.at = Timestamp(self.newest.0 + 1);
+        }
+        (self.newest, self.shortened, self.backoff) = (alert.event.at, false, None);
+        self.waiting.retain(|old| old.key() != alert.key());
+        self.waiting.push_back(alert);
     }
 
     pub(super) fn step(
@@ -35,7 +46,7 @@ impl Outbox {
         if waits || self.is_busy() {
             return None;
         }
-        let alert = self.next.take()?;
+        let alert = self.waiting.pop_front()?;
         self.sending = Some(alert.clone());
         let key = (notify.name.clone(), Lane::Urgent);
         Some(DeliveryAttempt {
@@ -45,12 +56,16 @@ impl Outbox {
     }
 
     pub(super) fn ended(&mut self, verdict: &Verdict) {
-        let sent = self.sending.take();
-        if self.next.is_some() {
+        let Some(sent) = self.sending.take() else {
+            return;
+        };
+        if self.waiting.iter().any(|newer| newer.key() == sent.key()) {
             self.backoff = None;
         } else if matches!(verdict, Verdict::Retry | Verdict::Shrink) {
-            self.next = sent;
+            self.waiting.push_front(sent);
             self.shortened |= matches!(verdict, Verdict::Shrink);
+        } else {
+            self.shortened = false;
         }
     }
 
@@ -59,6 +74,6 @@ impl Outbox {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.next.iter().chain(&self.sending).count()
+        self.waiting.iter().chain(&self.sending).count()
     }
 }

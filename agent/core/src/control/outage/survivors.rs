@@ -4,8 +4,11 @@ use super::{Condition, ConditionKind, Observation, warning_unless};
 use crate::base::id::NodeId;
 use crate::base::time::Timestamp;
 use crate::base::units::ago;
+use crate::control::history::{Confirmation, SegmentProbe};
+use crate::control::survivor::SegmentFault;
 use crate::model::{OnQuorumLoss, Severity};
 use crate::state::Facts;
+use std::cmp::Reverse;
 
 /// Says that `survivor` serves, and how old the configuration in `facts` is.
 pub fn serving_without_quorum(facts: &Facts, survivor: NodeId, wall: Timestamp) -> String {
@@ -25,30 +28,49 @@ impl Observation<'_> {
         if self.survivor.is_none() && !self.facts.survivors_possible() {
             return vec![Condition::quorum_lost(name, explanation)];
         }
-        let mut found = Vec::new();
+        let (severity, text) = match self.survivor {
+            Some(_) => (Severity::Warning, explanation.to_owned()),
+            None => (
+                Severity::Critical,
+                format!(
+                    "{explanation}. {name} does not serve the virtual IP and hears no survivor: clients are served only if another node owns it"
+                ),
+            ),
+        };
+        let mut found = vec![Condition::new(
+            ConditionKind::QuorumLost,
+            name,
+            severity,
+            text,
+        )];
         if self.survivor == Some(self.me) {
             found.extend(self.routes.backends.iter().filter_map(|b| self.backend(b)));
             found.extend(self.servers());
         }
-        // The loss of quorum is the only alert that this node can send, so it names any outage.
-        let outage = match self.survivor {
-            Some(_) => found
-                .iter()
-                .find(|c| c.severity == Severity::Critical)
-                .map(|c| format!("Outage of {}", c.text)),
-            None => Some(format!(
-                "{name} does not serve the virtual IP and hears no survivor: clients are served only if another node owns it"
-            )),
-        };
-        let (severity, text) = match outage {
-            Some(outage) => (Severity::Critical, format!("{explanation}. {outage}")),
-            None => (Severity::Warning, explanation.to_owned()),
-        };
-        found.insert(
-            0,
-            Condition::new(ConditionKind::QuorumLost, name, severity, text),
-        );
+        found.sort_by_key(|c| Reverse(c.severity));
         found
+    }
+
+    /// An only voter keeps its quorum when it loses the network, while a survivor may take over.
+    pub(super) fn cut_off_leader(&self) -> Option<Condition> {
+        let (facts, own) = (self.facts, self.reports.get(&self.me)?);
+        let is_cut_off = own.segment_fault == Some(SegmentFault::NoHost)
+            || self.confirmation == Confirmation::Unconfirmed(SegmentProbe::Silent);
+        let may_have_survivor = facts.survivors_possible()
+            && !facts.config.virtual_ips.is_empty()
+            && self.unreachable.iter().any(|node| facts.is_server(*node));
+        if self.owns || !is_cut_off || !may_have_survivor {
+            return None;
+        }
+        let text = format!(
+            "{} does not serve the virtual IPs, and cannot tell whether another node does: {}",
+            facts.node_name(self.me),
+            self.own_cause()?
+        );
+        Some(Condition {
+            is_uncertain: true,
+            ..Condition::new(ConditionKind::VipDown, "", Severity::Critical, text)
+        })
     }
 
     /// The VIP is not down while a survivor waits for the leader to take over.

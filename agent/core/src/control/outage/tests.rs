@@ -23,6 +23,8 @@ struct Site {
     state: ClusterState,
     owns: bool,
     has_quorum: bool,
+    follows: bool,
+    confirmation: Confirmation,
     survivor: Option<NodeId>,
     probe: VipVerdict,
     unreachable: BTreeSet<NodeId>,
@@ -59,6 +61,8 @@ impl Site {
             state: three_members(),
             owns: true,
             has_quorum: true,
+            follows: false,
+            confirmation: Confirmation::Confirmed,
             survivor: None,
             probe: VipVerdict::Reachable,
             unreachable: BTreeSet::new(),
@@ -119,7 +123,7 @@ impl Site {
             owns: self.owns,
             survivor: self.survivor,
             awaited_to_stop: &Vec::from_iter(self.unreachable.iter().copied()),
-            unconfirmed: None,
+            confirmation: self.confirmation,
             probe: &self.probe,
             unreachable: &self.unreachable,
             reports: &self.reports,
@@ -154,11 +158,14 @@ impl Site {
                 (at_ms(self.now * 1000), self.wall()),
                 self.state.facts.clone(),
             );
-            let conditions = self.conditions();
-            for change in self.tracker.step(time, &facts, self.has_quorum, conditions) {
-                let (Change::Record(what)
-                | Change::QuorumLost(what)
-                | Change::QuorumRestored(what)) = &change;
+            let (viewpoint, conditions) = match self.has_quorum {
+                true if self.follows => (Viewpoint::Follower, Vec::new()),
+                true => (Viewpoint::Leader, self.conditions()),
+                false if self.survivor == Some(node(1)) => (Viewpoint::Survivor, self.conditions()),
+                false => (Viewpoint::Stale, self.conditions()),
+            };
+            for change in self.tracker.step(time, &facts, viewpoint, conditions) {
+                let (Change::Record(what) | Change::Raise(what) | Change::Resolve(what)) = &change;
                 let TypedEvent::Condition(note) = what else {
                     panic!("{what:?}");
                 };

@@ -3,6 +3,8 @@
 //! The replicated state says which conditions have been announced, so a new leader ends what its
 //! predecessor began and announces nothing twice.
 
+mod survivors;
+
 use super::direct::any_problem;
 use super::{Condition, ConditionKind};
 use crate::base::id::ServerId;
@@ -12,7 +14,7 @@ use crate::state::Facts;
 use crate::state::events::condition::ConditionNote;
 use crate::state::events::rating::open_conditions;
 use crate::state::events::typed::{FIRST_VERSION, TypedEvent};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A condition is over once it has been absent for this long.
@@ -40,10 +42,23 @@ type Key = (ConditionKind, String);
 pub enum Change {
     /// Append this note to the event log. It is repeated until it is there.
     Record(TypedEvent),
-    /// This node has lost quorum, and must send this note itself.
-    QuorumLost(TypedEvent),
-    /// It has quorum again, and must send this note to the same channels.
-    QuorumRestored(TypedEvent),
+    /// This node must send this note itself, without the event log.
+    Raise(TypedEvent),
+    /// It must send this end of such an alert to the same channels.
+    Resolve(TypedEvent),
+}
+
+/// What a node can know of the service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Viewpoint {
+    /// It leads with a quorum, and observes all conditions.
+    Leader,
+    /// Its event log is current.
+    Follower,
+    /// It observes the servers and backends.
+    Survivor,
+    /// It knows only whether it has quorum.
+    Stale,
 }
 
 #[derive(Debug)]
@@ -64,8 +79,10 @@ pub struct Tracker {
     failover_timeout: Duration,
     started: Instant,
     seen: BTreeMap<Key, Seen>,
-    /// Since when this node has been a leader with quorum.
-    leads_since: Option<Instant>,
+    /// The present viewpoint, and when it began.
+    viewpoint: (Viewpoint, Instant),
+    /// The outages that this node announced itself, and has not yet ended.
+    raised: BTreeSet<Key>,
     /// When the loss of quorum that this node announced began.
     quorum_lost_at: Option<Timestamp>,
     /// The severity at which this run of the agent has announced that loss. A duplicate is better
@@ -86,7 +103,8 @@ impl Tracker {
             failover_timeout,
             started: now,
             seen: BTreeMap::new(),
-            leads_since: None,
+            viewpoint: (Viewpoint::Stale, now),
+            raised: BTreeSet::new(),
             quorum_lost_at: None,
             announced: None,
             open: Default::default(),
@@ -132,16 +150,18 @@ impl Tracker {
         self.quorum_lost_at
     }
 
-    /// Takes the current conditions, about once a second. `leads` means that they are those of a
-    /// leader with quorum.
+    /// Takes the current conditions, about once a second.
     pub fn step(
         &mut self,
         (now, wall): (Instant, Timestamp),
         facts: &Facts,
-        leads: bool,
+        viewpoint: Viewpoint,
         conditions: Vec<Condition>,
     ) -> Vec<Change> {
-        for condition in conditions {
+        for mut condition in conditions {
+            if condition.is_uncertain && self.may_have_unheard_survivor(facts) {
+                condition.severity = Severity::Warning;
+            }
             let key = (condition.kind, condition.subject.clone());
             let before = self.seen.get(&key);
             let no_worse = before.filter(|s| condition.severity <= s.condition.severity);
@@ -157,9 +177,13 @@ impl Tracker {
         }
         self.seen
             .retain(|_, s| now.saturating_since(s.last) < CLEAR_AFTER);
-        self.leads_since = leads.then(|| self.leads_since.unwrap_or(now));
+        if self.viewpoint.0 != viewpoint {
+            self.viewpoint = (viewpoint, now);
+        }
         let mut changes = Vec::from_iter(self.quorum_change(now, facts));
-        if let Some(since) = self.leads_since {
+        changes.extend(self.raise_outages(now));
+        changes.extend(self.resolve_outages(now, facts));
+        if let (Viewpoint::Leader, since) = self.viewpoint {
             if self.open.0 != facts.events.last_seq() {
                 self.open = (facts.events.last_seq(), open_conditions(facts));
             }
@@ -175,7 +199,7 @@ impl Tracker {
     fn has_lasted(&self, seen: &Seen, now: Instant) -> bool {
         use ConditionKind::*;
         let hold = match seen.condition.kind {
-            QuorumLost | VipDown => FAILOVER.max(self.failover_timeout * 3),
+            QuorumLost | VipDown => self.fails_over_in(),
             NodeDown | NodeIneligible | RedundancyLost | DirectFailed | ServerDown => RESTART,
             BackendDown | HookFailed | NodeStale | DiskFault | AdapterFault | BackupFailed => {
                 CONFIRMED
@@ -184,13 +208,19 @@ impl Tracker {
             ChannelFailed => RECEIVER_RESTART,
             // The probe has failed several times by then. A new owner inherits those failures, so
             // it first lets the standbys probe again.
-            VipUnreachable => match self.leads_since {
-                Some(since) if now.saturating_since(since) < CONFIRMED => return false,
+            VipUnreachable => match self.viewpoint {
+                (Viewpoint::Leader, since) if now.saturating_since(since) < CONFIRMED => {
+                    return false;
+                }
                 _ => Duration::ZERO,
             },
             MaintenanceLock | Connectivity | Consistency | Advisory => return false,
         };
         seen.last == now && now.saturating_since(seen.since) >= hold
+    }
+
+    fn fails_over_in(&self) -> Duration {
+        FAILOVER.max(self.failover_timeout * 3)
     }
 
     /// How long a new leader, or a new agent, needs to notice what is wrong.
@@ -229,12 +259,12 @@ impl Tracker {
                     severity: Severity::Critical,
                     ..seen.condition.clone()
                 };
-                Some(Change::QuorumLost(beginning(&alert)))
+                Some(Change::Raise(beginning(&alert)))
             }
             (None, Some(at)) if now.saturating_since(self.started) >= self.settles_in() => {
                 (self.quorum_lost_at, self.announced) = (None, None);
                 let text = format!("{}, which it lost at {at}", end_text(facts, &key));
-                Some(Change::QuorumRestored(end(&key, Severity::Critical, &text)))
+                Some(Change::Resolve(end(&key, Severity::Critical, &text)))
             }
             _ => None,
         }
@@ -252,6 +282,9 @@ impl Tracker {
                 && self.open.1.get(*key) < Some(&severity)
                 && match key.0 {
                     ConditionKind::QuorumLost => false,
+                    ConditionKind::VipDown if facts.survivors_possible() => {
+                        now >= seen.since + self.vip_down_delay(facts)
+                    }
                     // An older leader would never end these.
                     ConditionKind::ServerDown
                     | ConditionKind::NodeStale
@@ -281,11 +314,7 @@ impl Tracker {
                 && key.0 != ConditionKind::ServerDown
                 && seen.last == now
                 && now.saturating_since(seen.steady_since) >= EASED_AFTER;
-            has_eased.then(|| {
-                let Condition { severity, text, .. } = &seen.condition;
-                let text = format!("severity lowered to {}: {text}", severity.word());
-                end(key, *announced, &text)
-            })
+            has_eased.then(|| end(key, *announced, &eased_text(&seen.condition)))
         })
     }
 
@@ -355,6 +384,10 @@ fn end((kind, subject): &Key, severity: Severity, text: &str) -> TypedEvent {
         text,
     };
     note.to_event()
+}
+
+fn eased_text(Condition { severity, text, .. }: &Condition) -> String {
+    format!("severity lowered to {}: {text}", severity.word())
 }
 
 /// Looks up `backend/server`.

@@ -30,6 +30,13 @@ pub enum ObservationKind {
     Elected(u64),
     /// This node acquired the VIP with a quorum of grants.
     Held(Epoch),
+    /// This node acquired the VIP as a survivor.
+    Survived {
+        /// The last node that it knew to answer for the VIP, and how long ago.
+        after: Option<(NodeId, Duration)>,
+        /// It would have heard any other owner since then.
+        is_measured: bool,
+    },
     /// This node added the VIP to its interface and sent gratuitous ARP.
     Announced,
     /// That node's last reply to a `Lease` from this node.
@@ -72,6 +79,8 @@ impl ObservationKind {
             ObservationKind::Campaigned => ("campaigned", None, 0),
             ObservationKind::Elected(term) => ("elected", None, term),
             ObservationKind::Held(epoch) => ("held", None, epoch.0),
+            // A survivor writes its own report, so no peer decodes this.
+            ObservationKind::Survived { .. } => ("survived", None, 0),
             ObservationKind::Announced => ("announced", None, 0),
             ObservationKind::AnsweredLast(node) => ("answered-last", Some(node), 0),
             ObservationKind::Releasing { why, sessions, to } => {

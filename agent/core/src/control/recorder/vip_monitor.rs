@@ -43,7 +43,9 @@ impl VipMonitor {
         }
         match sight {
             // The owner cannot probe the VIP from outside.
-            ObservationKind::Held(_) => *self = VipMonitor::default(),
+            ObservationKind::Held(_) | ObservationKind::Survived { .. } => {
+                *self = VipMonitor::default()
+            }
             ObservationKind::LastHeard(_)
             | ObservationKind::Disconnected(_)
             | ObservationKind::Released(_)

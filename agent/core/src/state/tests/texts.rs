@@ -41,6 +41,7 @@ fn rule(command: &Command) -> Rule {
         | Command::AgentReported { .. }
         | Command::Owner { .. }
         | Command::SetTimeline { .. }
+        | Command::ReportTakeover(_)
         | Command::Incident(_)
         | Command::Record(_)
         | Command::Note { .. } => Rule::WrittenOut,

@@ -5,6 +5,7 @@ use super::hooks::node_labels;
 use super::state::state;
 use super::*;
 use ha_core::state::SurvivorPhase;
+use ha_core::state::failover_report::SurvivorTakeover;
 
 pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, StampedCommand)> {
     let order = |state| AdminChange {
@@ -316,6 +317,17 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
                 },
             ));
         }
+    }
+    if at >= SurvivorTakeover::FIRST_VERSION {
+        let takeover = SurvivorTakeover {
+            at: NOW,
+            from: text("node-1"),
+            to: text("node-2"),
+            course: course(),
+            next_report_at: Some(NOW),
+            kept_vip: true,
+        };
+        commands.push(("report-takeover", Command::ReportTakeover(takeover.into())));
     }
     let stamped = |n: usize, command| StampedCommand {
         at: NOW,

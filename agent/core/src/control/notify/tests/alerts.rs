@@ -267,6 +267,28 @@ fn a_node_without_quorum_sends_from_its_own_queue() {
 }
 
 #[test]
+fn a_survivors_alerts_do_not_displace_each_other() {
+    let mut world = World::new(vec![by_default()]);
+    world.leader = 1;
+    for kind in [ConditionKind::BackendDown, ConditionKind::QuorumLost] {
+        world.with(0, |t, m| {
+            t.send_directly(condition(kind, Severity::Critical, false), m)
+        });
+    }
+    let first = world.turn(0);
+    world.end(0, &first[0], Err("network is unreachable"));
+    world.now += 1;
+    assert_eq!(world.turn(0), first);
+    world.end(0, &first[0], Ok(()));
+    let second = world.turn(0);
+    assert_eq!(
+        [kinds(&first[0]), kinds(&second[0])],
+        [["backend-down"], ["quorum-lost"]]
+    );
+    assert_ne!(first[0].events[0].event.at, second[0].events[0].event.at);
+}
+
+#[test]
 fn the_claim_of_a_lost_node_is_taken_over_at_once() {
     let mut world = World::new(vec![by_default()]);
     world.note("claim");

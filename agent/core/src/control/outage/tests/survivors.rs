@@ -1,7 +1,8 @@
 //! Conditions and alerts with `on_quorum_loss = "serve"`.
 
 use super::*;
-use crate::control::survivor::SegmentFault;
+use crate::control::history::SegmentProbe;
+use crate::control::survivor::{SegmentFault, SegmentTiming};
 use crate::model::OnQuorumLoss;
 use crate::state::events::typed::FIRST_VERSION;
 use std::sync::Arc;
@@ -29,9 +30,13 @@ fn the_alert_follows_the_service_and_ends_once() {
     for server in 1..=3 {
         site.health(server, false, "refused");
     }
-    let text = site.text(ConditionKind::QuorumLost).unwrap();
-    assert!(text.contains("Outage of backend b"), "{text}");
-    assert_eq!(site.run(60), ["5 quorum-lost crit"]);
+    assert_eq!(
+        site.found()[..2],
+        [("backend-down", Critical), ("quorum-lost", Warning)]
+    );
+    assert_eq!(site.run(60), ["2 backend-down crit"]);
+    site.health(1, true, "ok");
+    assert_eq!(site.run(60), ["1 backend-up crit"]);
 
     (site.has_quorum, site.survivor) = (true, None);
     assert_eq!(site.run(2), ["1 quorum-restored crit"]);
@@ -83,4 +88,113 @@ fn leaving_serve_names_the_member_that_it_waits_for() {
     let text = site.text(ConditionKind::StopPending).unwrap();
     assert!(text.contains("waits for node-3, which"), "{text}");
     assert!(site.run(20).contains(&"8 stop-pending warning".to_owned()));
+}
+
+/// A former survivor whose alert of an outage is open, and the state from before that outage.
+fn after_an_outage_on_a_survivor() -> (Site, Arc<Facts>) {
+    let mut site = serving_site();
+    let healthy = site.state.facts.clone();
+    (site.has_quorum, site.survivor) = (false, Some(node(1)));
+    for server in 1..=3 {
+        site.health(server, false, "refused");
+    }
+    assert_eq!(site.run(60), ["2 backend-down crit", "5 quorum-lost crit"]);
+    site.survivor = None;
+    (site, healthy)
+}
+
+#[test]
+fn the_return_of_quorum_does_not_end_an_outage() {
+    for follows in [false, true] {
+        let (mut site, healthy) = after_an_outage_on_a_survivor();
+        (site.has_quorum, site.follows) = (true, follows);
+        // The log learns of the outage a little later.
+        let failed = std::mem::replace(&mut site.state.facts, healthy.clone());
+        assert_eq!(site.run(5), ["1 quorum-restored crit"]);
+        site.state.facts = failed;
+        assert_eq!(site.run(60), NONE);
+        site.state.facts = healthy;
+        assert!(site.run(5)[0].ends_with("backend-up crit"));
+        assert!(site.tracker.raised().is_empty());
+    }
+}
+
+#[test]
+fn a_restarted_survivor_ends_its_alert_once_it_knows_the_backend() {
+    let (mut site, healthy) = after_an_outage_on_a_survivor();
+    let open = site.tracker.raised();
+    site.restart_tracker();
+    site.tracker.resume_raised(&open);
+    site.state.facts = healthy;
+    assert_eq!(site.run(60), ["5 quorum-lost crit"]);
+    (site.has_quorum, site.follows) = (true, true);
+    assert_eq!(
+        site.run(60),
+        ["1 quorum-restored crit", "15 backend-up crit"]
+    );
+}
+
+fn vip_alerts(site: &mut Site, seconds: u64) -> Vec<String> {
+    let changes = site.run(seconds).into_iter();
+    changes
+        .filter_map(|c| Some(c.split_once(" vip-")?.1.to_owned()))
+        .collect()
+}
+
+#[test]
+fn a_cut_off_leader_pages_only_if_it_had_lost_the_other_server_before() {
+    for (alone_for, severity) in [(0, "warning"), (60, "crit")] {
+        let mut site = serving_site();
+        site.unreachable.insert(node(2));
+        site.run(alone_for);
+        site.owns = false;
+        let mut alerts = Vec::new();
+        for (fault, seconds) in [(None, 16), (Some(SegmentFault::NoHost), 60), (None, 2)] {
+            site.reports.get_mut(&node(1)).unwrap().segment_fault = fault;
+            alerts.extend(vip_alerts(&mut site, seconds));
+            assert_eq!(site.found()[0], ("vip-down", Critical));
+        }
+        site.survivor = Some(node(2));
+        alerts.extend(vip_alerts(&mut site, 9));
+        assert_eq!(
+            alerts,
+            [format!("down {severity}"), format!("up {severity}")]
+        );
+    }
+}
+
+#[test]
+fn an_outage_without_a_host_pages_in_the_end_and_stays_open() {
+    for (lost_after, alerts) in [
+        (0, &["down warning", "down crit"][..]),
+        (60, &["down crit"]),
+    ] {
+        let mut site = serving_site();
+        site.owns = false;
+        site.reports.get_mut(&node(1)).unwrap().segment_fault = Some(SegmentFault::NoHost);
+        let before = vip_alerts(&mut site, lost_after);
+        site.unreachable.insert(node(2));
+        assert_eq!([before, vip_alerts(&mut site, 200)].concat(), alerts);
+        site.owns = true;
+        assert_eq!(vip_alerts(&mut site, 5)[0], "up crit");
+    }
+}
+
+#[test]
+fn the_leaders_wait_raises_no_alert_unless_it_lasts() {
+    let (mut site, timeout) = (serving_site(), Duration::from_secs(2));
+    site.tracker.set_failover_timeout(timeout);
+    site.owns = false;
+    let wait = SegmentTiming::of(timeout).leader_wait.as_secs();
+    assert_eq!(vip_alerts(&mut site, wait + 5), NONE);
+    assert_eq!(vip_alerts(&mut site, 5), ["down crit"]);
+}
+
+#[test]
+fn an_unconfirmed_leader_that_may_claim_names_the_real_cause() {
+    let mut site = serving_site();
+    (site.owns, site.confirmation) = (false, Confirmation::Unconfirmed(SegmentProbe::Free));
+    site.reports.get_mut(&node(1)).unwrap().segment_fault = Some(SegmentFault::NoHost);
+    let text = site.text(ConditionKind::VipDown).unwrap();
+    assert!(text.ends_with(&SegmentFault::NoHost.to_string()), "{text}");
 }
