@@ -7,7 +7,7 @@ use super::versions::Versions;
 use crate::log_store::{Batch, FlushCallback, LogStore, Meta};
 use ha_record::RecordError;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
-use openraft::{OptionalSend, RaftLogReader};
+use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 use std::fmt::Debug;
 use std::io;
 use std::marker::PhantomData;
@@ -18,6 +18,10 @@ pub struct Log<R> {
     store: Arc<dyn LogStore>,
     versions: Versions,
     pub(super) sizes: EntrySizes,
+    /// The number of nodes in the last membership that this process has appended.
+    nodes: usize,
+    /// The index of an uncommitted entry that has changed that number.
+    resized_at: Option<u64>,
     runtime: PhantomData<fn() -> R>,
 }
 
@@ -27,6 +31,8 @@ impl<R> Clone for Log<R> {
             store: self.store.clone(),
             versions: self.versions.clone(),
             sizes: self.sizes.clone(),
+            nodes: self.nodes,
+            resized_at: self.resized_at,
             runtime: PhantomData,
         }
     }
@@ -38,6 +44,8 @@ impl<R: Runtime> Log<R> {
             store,
             versions,
             sizes: EntrySizes::default(),
+            nodes: 0,
+            resized_at: None,
             runtime: PhantomData,
         }
     }
@@ -187,13 +195,18 @@ impl<R: Runtime> RaftLogStorage<Types<R>> for Log<R> {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId<R>>) -> Result<(), io::Error> {
-        // Need not be durable: the value only saves work at startup.
+        // The marker normally reaches the disk with the next entry. A new member has no earlier one,
+        // so a power loss would leave it without the configuration that a survivor needs.
+        let index = committed.as_ref().map(|id| id.index);
+        let resized = self.resized_at.take_if(|at| Some(*at) <= index);
+        // The store reports a failed flush again at the next write.
+        let flush = resized.map(|_| Box::new(drop::<io::Result<()>>) as FlushCallback);
         self.write(
             Batch {
                 meta: vec![(Meta::Committed, self.encode(&committed)?)],
                 ..Batch::default()
             },
-            None,
+            flush,
         )
     }
 
@@ -228,10 +241,16 @@ impl<R: Runtime> RaftLogStorage<Types<R>> for Log<R> {
         I: IntoIterator<Item = Entry<R>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let put = entries
-            .into_iter()
-            .map(|e| Ok((e.log_id.index, self.encode(&e)?)))
-            .collect::<io::Result<Vec<_>>>()?;
+        let mut put = Vec::new();
+        for entry in entries {
+            if let EntryPayload::Membership(membership) = &entry.payload {
+                let nodes = membership.nodes().count();
+                if std::mem::replace(&mut self.nodes, nodes) != nodes {
+                    self.resized_at = Some(entry.log_id.index);
+                }
+            }
+            put.push((entry.log_id.index, self.encode(&entry)?));
+        }
         self.write(
             Batch {
                 put,
