@@ -215,6 +215,14 @@ impl TestCluster {
         }
     }
 
+    /// Stops an agent cleanly, as SIGTERM does.
+    pub async fn stop_cleanly(&mut self, number: u8) {
+        if self.agents[&number].node.hand_over().await {
+            tokio::time::sleep(POLL * 3).await;
+        }
+        self.kill(number).await;
+    }
+
     /// Ends an agent without a handover, as `kill -9` does.
     pub async fn kill(&mut self, number: u8) {
         let (agent, machine) = (self.agents.remove(&number), &self.machines[&number]);

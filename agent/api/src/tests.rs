@@ -1,6 +1,8 @@
 //! Tests of the API across nodes and over time, on a [`TestCluster`].
 
+mod absence;
 mod compaction;
+mod last_server;
 mod sign_in;
 mod survivor;
 mod timing;

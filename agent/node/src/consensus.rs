@@ -15,10 +15,12 @@ mod compaction;
 pub mod convert;
 pub mod history;
 mod inbound;
+mod local_changes;
 pub mod log;
 pub mod machine;
 pub mod network;
 pub mod peer_addresses;
+pub mod recovery;
 mod replica_wait;
 mod takeover;
 pub mod terms;
@@ -427,12 +429,12 @@ impl<R: Runtime> Consensus<R> {
         report.eligible
     }
 
-    /// Marks this node as ineligible for the virtual IP and keeps the rest of the report.
+    /// Marks this node as stopping and ineligible, and keeps the rest of the report.
     pub fn report_unable(&self, why_not: &str) {
         let mut report = write_lock(&self.report);
         let report = Arc::make_mut(&mut report);
         (report.eligible, report.why_not) = (false, why_not.to_owned());
-        report.obstacle = Default::default();
+        (report.obstacle, report.is_stopping) = (Default::default(), true);
     }
 
     fn term(&self) -> u64 {
@@ -781,7 +783,8 @@ fn status_of<R: Runtime>(m: &RaftMetrics<Types<R>>) -> RaftStatus {
             _ => RaftRole::Follower,
         },
         term: m.current_term,
-        leader: m.current_leader,
+        // The nil id is the imaginary leader of a recovery.
+        leader: m.current_leader.filter(|id| *id != NodeId::default()),
         voters: membership.get_joint_config().clone(),
         learners: membership.learner_ids().collect(),
         addresses: membership

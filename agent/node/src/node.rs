@@ -35,6 +35,7 @@ use tokio::sync::{Notify, watch};
 /// How long a stopping node waits for the leadership transfer.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 const HANDOVER_POLL: Duration = Duration::from_millis(5);
+const ANNOUNCE_POLL: Duration = Duration::from_millis(100);
 /// Why a stopping node is ineligible for the virtual IP.
 const STOPPING: &str = "its agent is stopping";
 
@@ -244,6 +245,9 @@ impl<R: Runtime> Node<R> {
     fn start_backlog(&self) {
         let task = self.consensus.clone().run_backlog(self.driver.survivor());
         self.env.tasks.spawn_background("backlog", Box::pin(task));
+        let (consensus, survivor) = (self.consensus.clone(), self.driver.survivor());
+        let task = Box::pin(consensus.run_local_changes(survivor));
+        self.env.tasks.spawn_background("local-changes", task);
     }
 
     fn reporter(&self, settings: &NodeSettings, pings: PingTracker) -> Reporter<R> {
@@ -292,9 +296,25 @@ impl<R: Runtime> Node<R> {
         }
     }
 
+    /// Reports the stop, and waits up to 3 s until the quorum does not need this node's vote.
+    async fn announce_stop(&self) {
+        self.stage.send_replace(Lifecycle::Leaving);
+        let since = self.env.clock.now();
+        loop {
+            let now = self.env.clock.now();
+            if self.driver.ask(move |c| c.delays_stop(now, since)).await != Some(true) {
+                return;
+            }
+            self.env.clock.sleep(ANNOUNCE_POLL).await;
+        }
+    }
+
+    /// Begins a clean stop.
+    ///
     /// If this node leads and has a successor, transfers leadership to it, waits up to 3 s and
     /// returns `true`. The node then reports itself as ineligible for the virtual IP.
     pub async fn hand_over(&self) -> bool {
+        self.announce_stop().await;
         self.stage.send_replace(Lifecycle::HandingOver);
         let to = self
             .driver

@@ -43,6 +43,8 @@ const SELF_CHECK_EVERY: u32 = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lifecycle {
     Running,
+    /// The node still works, and reports that it is about to stop.
+    Leaving,
     /// The node is handing over and no longer updates its report.
     HandingOver,
     Stopping,
@@ -115,6 +117,7 @@ impl<R: Runtime> Reporter<R> {
         let mut direct = self.forwarder.subscribe();
         // The forwarder may have reported before this task began.
         direct.mark_changed();
+        let mut stage = self.stage.clone();
         let mut has_warned = false;
         for round in 1u32.. {
             let mut pause = self.env.clock.rest(INTERVAL);
@@ -124,6 +127,10 @@ impl<R: Runtime> Reporter<R> {
                     () = &mut pause => break,
                     _ = servers.next() => false,
                     () = &mut changed => true,
+                    Ok(()) = stage.changed() => {
+                        self.publish(&found);
+                        continue;
+                    }
                     // A takeover may be waiting for this report.
                     Ok(()) = direct.changed() => {
                         self.publish(&found);
@@ -187,7 +194,8 @@ impl<R: Runtime> Reporter<R> {
     }
 
     fn publish(&self, found: &SelfCheckResult) {
-        if *self.stage.borrow() != Lifecycle::Running {
+        let stage = *self.stage.borrow();
+        if matches!(stage, Lifecycle::HandingOver | Lifecycle::Stopping) {
             // During a handover, `Node::hand_over` sets the report.
             return;
         }
@@ -249,6 +257,7 @@ impl<R: Runtime> Reporter<R> {
             why_not: why_not.map(|(_, text)| text).unwrap_or_default(),
             disk: disk.unwrap_or_default(),
             cannot_write,
+            is_stopping: stage == Lifecycle::Leaving,
             segment_fault: found.segment_fault,
             verdicts: found.verdicts.clone(),
             timers: Some(timers),

@@ -10,7 +10,6 @@ use crate::environment::{Call, CallTarget, Environment};
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
-use ha_core::control::controller::RaftRole;
 use ha_core::control::lease::Lease;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -52,8 +51,8 @@ impl PingTracker {
 
     fn ping_all<R: Runtime>(&self, consensus: &Consensus<R>, env: &Environment, every: Duration) {
         let (news, me, now) = (consensus.raft_status(), consensus.me(), env.clock.now());
-        // The leader already exchanges messages with every voter several times per second.
-        let sends_pings = news.role != RaftRole::Leader && news.votes(me);
+        // The leader pings too, because it needs the result if it stops just after a handover.
+        let sends_pings = news.votes(me);
         let others: BTreeSet<NodeId> = news
             .voters
             .iter()

@@ -88,6 +88,7 @@ structs! {
         [3] application: ApplicationPhase = ApplicationPhase::Normal,
         [4] warmth: BTreeMap<ServerId, Warmth> = BTreeMap::new(),
         [4] verdicts: BTreeMap<ServerId, SurvivorVerdict> = BTreeMap::new(),
+        [4] is_stopping: bool = false,
     }
     NodeDetails { node_labels: NodeLabels, hooks: BTreeMap<String, HookReport>, runs: ActionReport, cross_checks: CrossCheckReport }
     CrossCheckReport { meshes: BTreeMap<String, MeshReport>, copies: BTreeMap<String, DigestReport> }

@@ -126,9 +126,11 @@ async fn run(universe: Arc<Universe>, me: usize, founding: bool) -> std::io::Res
             .get_or_init(|| actions::turns(me, &universe, &world));
         actions::begin(turns, &node, me, &universe, &world);
     }
+    let node = Arc::new(node);
     let slots = Slots::of(&universe, view.clone());
     universe.with(|s| {
         s.nodes[me].running = Some(Running {
+            node: Arc::downgrade(&node),
             consensus: node.consensus.clone(),
             driver: node.driver.clone(),
             view,

@@ -13,7 +13,7 @@ use ha_node::consensus::Consensus;
 use ha_node::driver::DriverHandle;
 use ha_node::environment::Clock;
 use ha_node::members::Members;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 
 /// The state of a node's backend server.
@@ -28,6 +28,7 @@ pub enum Service {
 /// A running agent.
 #[derive(Clone)]
 pub struct Running {
+    pub node: Weak<ha_node::Node<NodeRuntime>>,
     pub consensus: Consensus<NodeRuntime>,
     pub driver: DriverHandle,
     /// The proxy's routing view.

@@ -8,6 +8,7 @@
 //!
 //! The nodes have the product's settings. All times are milliseconds of world time.
 
+mod absence;
 mod calendar;
 mod devices;
 mod judge;

@@ -45,7 +45,7 @@ pub struct RawClusterTable {
     /// Lifetime of node and user certificates, from 10s. Default: `"90d"`.
     pub certificate_lifetime: Option<Spanned<LongDuration>>,
     /// A voter that is unreachable for this long, at least 10s, loses its vote until it returns. 0
-    /// disables this. Default: 1m; 0 with a witness.
+    /// disables this. Default: 1m, or up to 30m for a planned absence; 0 with a witness.
     pub voter_timeout: Option<Spanned<ConfigDuration>>,
     /// With `"serve"`, one node without quorum keeps serving. That excludes
     /// `balance = "active-passive"`, `on_gain` and direct frontends. Default: `"stop"`.

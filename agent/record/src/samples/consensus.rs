@@ -109,6 +109,9 @@ pub(super) fn messages(samples: &mut Samples) -> Result<(), RecordError> {
     };
     // A command keeps the version at which it was proposed.
     let (_, stamped) = model::commands::commands(RecordVersion(1)).remove(0);
+    if samples.at >= RecordVersion(4) {
+        samples.record("local-change", "local-change", (stamped.clone(), 7u64))?;
+    }
     samples.message(
         "append",
         "entries",
@@ -267,6 +270,7 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
         disk: if is_typed { "its disk is full" } else { "" }.to_owned(),
         adapter: if is_typed { "wrong checksums" } else { "" }.to_owned(),
         cannot_write: is_typed,
+        is_stopping: samples.at >= RecordVersion(4),
         verdicts: match samples.at >= RecordVersion(4) {
             true => [
                 (ServerId(1), SurvivorVerdict::Up),

@@ -16,6 +16,8 @@ use std::time::Duration;
 pub(super) struct Report {
     pub runs: &'static str,
     pub downtime: &'static str,
+    /// Includes the time without a quorum, which depends on the choice of voters.
+    pub total_downtime: &'static str,
     pub cut: &'static str,
     pub moved: &'static str,
 }
@@ -25,6 +27,7 @@ macro_rules! report {
         Report {
             runs: concat!($name, ": runs"),
             downtime: concat!($name, ": avoidable downtime in ms"),
+            total_downtime: concat!($name, ": downtime with a usable server in ms"),
             cut: concat!($name, ": cut jobs"),
             moved: concat!($name, ": moved devices"),
         }
@@ -60,7 +63,14 @@ events! {
     CrashLoop "crash loop",
     FullDisk "full disk",
     ClockStep "clock step",
+    AbsenceWithStop "absence and a clean reboot",
+    AbsenceWithFreeze "absence and a freeze",
+    AbsenceWithCrash "absence and a crash",
+    AbsenceWithBreakdown "absence and a breakdown",
 }
+
+/// The events from this index on need three nodes.
+pub(super) const FIRST_ABSENCE: usize = SiteEvent::AbsenceWithStop as usize;
 
 pub(super) const PAIRS: Report = report!("two events");
 const DAY: i64 = 86_400_000;
@@ -158,8 +168,10 @@ async fn happen(site: &Site, event: SiteEvent) {
         SiteEvent::GatewayReboot => {
             trace::note("FAULT of the gateway");
             site.universe.with(|s| s.segment.has_no_hosts = true);
-            world_ms(60_000).await;
+            // The devices are on the segment, and a node loses one round before it asks them.
+            world_ms(300).await;
             site.universe.with(|s| s.segment.has_no_hosts = false);
+            world_ms(59_700).await;
         }
         SiteEvent::DeadPort => {
             site.suffer(node, Trouble::Unplugged, between(40_000, 70_000))
@@ -171,6 +183,10 @@ async fn happen(site: &Site, event: SiteEvent) {
                 world_ms(between(1000, 15_000)).await;
             }
         }
+        SiteEvent::AbsenceWithStop
+        | SiteEvent::AbsenceWithFreeze
+        | SiteEvent::AbsenceWithCrash
+        | SiteEvent::AbsenceWithBreakdown => super::absence::play(site, event).await,
         SiteEvent::FullDisk => site.suffer(node, Trouble::FullDisk, 60_000).await,
         SiteEvent::ClockStep => {
             let behind = if happens(700) { -55 * DAY } else { DAY / 24 };
@@ -195,7 +211,7 @@ where
 }
 
 /// The application opens its ports together with the agent, or some seconds later.
-async fn reboot(site: &Site, node: usize, off_for: u64, blocked_for: u64) {
+pub(super) async fn reboot(site: &Site, node: usize, off_for: u64, blocked_for: u64) {
     let starts_in = if happens(300) { 0 } else { below(10_000) };
     tokio::join!(
         site.suffer(node, Trouble::Off, off_for),
@@ -260,7 +276,7 @@ async fn order(site: &Site, node: usize, change: impl Fn() -> AdminChange) -> Op
     None
 }
 
-async fn until(site: &Site, holds: impl Fn(&Facts) -> bool) -> Option<()> {
+pub(super) async fn until(site: &Site, holds: impl Fn(&Facts) -> bool) -> Option<()> {
     for _ in 0..PATIENCE {
         world_ms(1000).await;
         let leader = site.universe.leader();

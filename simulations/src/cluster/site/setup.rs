@@ -1,6 +1,6 @@
 //! Draws a site from the seed: its profile, timing, quorum policy and events.
 
-use super::calendar::{EVENTS, SiteEvent};
+use super::calendar::{EVENTS, FIRST_ABSENCE, SiteEvent};
 use crate::cluster::Run;
 use ha_core::base::hash::mix;
 use ha_core::base::units::millis;
@@ -9,6 +9,9 @@ use std::fmt;
 
 /// The node counts that a sweep cycles through. No node is a witness.
 pub const SIZES: [(usize, bool); 5] = [(3, false), (2, false), (3, false), (2, false), (3, false)];
+
+/// One in this many runs with three nodes has an absence, which takes long to simulate.
+const ABSENCE_EVERY: u64 = 16;
 
 /// Repetition raises the weight. `paragon-management` is missing because its servers need labels.
 const PROFILES: [&str; 12] = [
@@ -50,11 +53,15 @@ fn choose<T: Copy>(seed: u64, question: u64, answers: &[T]) -> T {
 impl Setup {
     pub fn of(run: &Run) -> Setup {
         let seed = run.seed;
+        let (events, absences) = EVENTS.split_at(FIRST_ABSENCE);
         // The number of events shares no factor with that of the sizes.
-        let event = EVENTS[(seed % EVENTS.len() as u64) as usize];
-        let second_event = choose(seed, 2, &[None, Some(choose(seed, 3, &EVENTS))]);
+        let event = events[(seed % events.len() as u64) as usize];
+        let second_event = choose(seed, 2, &[None, Some(choose(seed, 3, events))]);
         let (profile, event, second_event) = match super::tamper::scenario(run.planted) {
             Some((profile, event)) => (profile, event, None),
+            None if run.nodes == 3 && mix(seed).is_multiple_of(ABSENCE_EVERY) => {
+                (choose(seed, 4, &PROFILES), choose(seed, 7, absences), None)
+            }
             None => (choose(seed, 4, &PROFILES), event, second_event),
         };
         let (timing, policy) = (timing_of(seed), choose(seed, 5, &["stop", "serve"]));

@@ -138,6 +138,10 @@ impl<'a> Context<'a> {
         self.report_of(node).is_some_and(NodeReport::is_warming)
     }
 
+    pub fn is_stopping(&self, node: NodeId) -> bool {
+        self.report_of(node).is_some_and(|r| r.is_stopping)
+    }
+
     pub fn is_draining_owner(&self) -> bool {
         self.ownership.holding().is_some()
             && self.application_admin(self.settings.me) == AdminState::Drain

@@ -126,6 +126,8 @@ pub struct NodeReport {
     pub warmth: BTreeMap<ServerId, Warmth>,
     /// The results of its own probes, while it is a survivor. Empty before record version 4.
     pub verdicts: BTreeMap<ServerId, SurvivorVerdict>,
+    /// Its agent has begun a clean stop. False before record version 4.
+    pub is_stopping: bool,
 }
 
 /// A server's health, which a survivor cannot commit.

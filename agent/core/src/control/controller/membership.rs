@@ -1,5 +1,6 @@
 //! Elections, the choice of voters, and the changes of timing and version that all members follow.
 
+pub mod absence;
 pub mod campaign;
 pub mod check_quorum;
 pub mod links;

@@ -2,7 +2,7 @@
 
 use super::context::context_of;
 use super::event::SurvivorVerdict;
-use super::membership::voters;
+use super::membership::{absence, voters};
 use super::owner::handover::Handover;
 use super::owner::{application, disks, successor, vip_watch};
 use super::{
@@ -122,7 +122,9 @@ impl Controller {
     /// no node has owned them yet, so that any answer is foreign. It also applies if this node has
     /// just started as the only voter, because no other node's grant then rules out a second owner.
     pub fn probes_for_conflict(&self) -> bool {
-        self.inputs.facts.owner.is_none() || self.ownership.holding().is_some_and(|h| h.alone)
+        // A recovery clears the owner. A survivor has probed, and a probe would pause its renewals.
+        (self.inputs.facts.owner.is_none() && !self.ownership.has_survived())
+            || self.ownership.holding().is_some_and(|h| h.alone)
     }
 
     /// Whether this node is the leader, has a quorum of lease grants at `now`, and has applied an
@@ -202,6 +204,12 @@ impl Controller {
     /// grants the lease.
     pub fn is_needed_without_log(&self, now: Instant, can_restart: bool) -> bool {
         disks::is_needed_without_log(&context_of!(self), now, can_restart)
+    }
+
+    /// Whether an agent that began to stop at `since` must keep running, so that the leader learns
+    /// of the stop and the quorum outlasts it.
+    pub fn delays_stop(&self, now: Instant, since: Instant) -> bool {
+        absence::delays_stop(&context_of!(self), now, since)
     }
 
     /// The successor of a stopping leader.

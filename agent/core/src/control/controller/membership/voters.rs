@@ -14,9 +14,11 @@
 //! how few nodes are critical. Voter sets therefore have an odd size, a cluster of two has one
 //! voter, and no change is made without a gain.
 //!
-//! See "The last of three" in `docs/dev/design.md`.
+//! A planned [`absence`] delays the change to one voter, and a clean stop can bring it forward.
+//!
+//! See "Automatic voter changes" in `docs/dev/design.md`.
 
-use super::possible_owners;
+use super::{absence, possible_owners};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::control::controller::Action;
@@ -34,6 +36,9 @@ use std::time::Duration;
 pub struct Voters {
     /// When each unreachable node became unreachable.
     silent_since: BTreeMap<NodeId, Instant>,
+    /// Voters that were stopping when they were last reachable. A restart erases the report before
+    /// the node is reachable again.
+    stopped: BTreeSet<NodeId>,
     /// Since when each learner has been reachable and caught up.
     steady_since: BTreeMap<NodeId, Instant>,
     /// Nodes that were unreachable or demoted. They must be stable for a while before promotion.
@@ -154,6 +159,12 @@ impl Voters {
         for n in silent {
             known.entry(*n).or_insert(now);
         }
+        for node in cx.other_voters().filter(|n| cx.is_reachable(now, *n)) {
+            match cx.is_stopping(node) {
+                true => self.stopped.insert(node),
+                false => self.stopped.remove(&node),
+            };
+        }
         let steady: BTreeSet<NodeId> = cx
             .raft
             .learners
@@ -172,19 +183,15 @@ impl Voters {
     /// Whether `node` has been unreachable from here for `timeout`, and no reachable voter hears
     /// it.
     fn is_gone(&self, cx: &Context<'_>, now: Instant, node: NodeId, timeout: Duration) -> bool {
-        let voters = cx.raft.voters.iter().flatten();
-        let mut others = voters.filter(|n| **n != node && **n != cx.settings.me);
         self.silent_since
             .get(&node)
             .is_some_and(|since| now.saturating_since(*since) >= timeout)
-            && others.all(|n| {
-                !cx.is_reachable(now, *n)
-                    || cx
-                        .term
-                        .reports
-                        .get(n)
-                        .is_some_and(|r| r.unheard.contains(&node))
-            })
+            && absence::is_absent(cx, now, node)
+    }
+
+    fn is_expected_back(&self, cx: &Context<'_>, node: NodeId) -> bool {
+        absence::is_enabled(cx)
+            && (self.stopped.contains(&node) || cx.facts.is_under_maintenance(node))
     }
 
     /// Learners that may be promoted: reachable, caught up and, if returning, stable for long
@@ -206,20 +213,8 @@ impl Voters {
     ) -> Option<(BTreeSet<NodeId>, String)> {
         let timeout = cx.facts.voter_timeout();
         let mut joiners: Vec<NodeId> = self.promotable(cx, now).collect();
-        let came = |joined: &[NodeId]| {
-            let names: Vec<String> = joined.iter().map(|n| cx.facts.node_name(*n)).collect();
-            format!("{} caught up", names.join(" and "))
-        };
         if timeout.is_zero() {
-            // Demotion is disabled, so every learner is promoted while there is room.
-            joiners.truncate(cx.settings.voters_max.saturating_sub(current.len()));
-            let to = current | &joiners.iter().copied().collect();
-            // Two voters are less available than one, so the second waits for a third member,
-            // unless the configuration asks for every node to vote.
-            let awaits_third = to.len() == 2
-                && cx.facts.members.len() > 2
-                && cx.facts.config.voter_timeout.is_none();
-            return (!joiners.is_empty() && !awaits_third).then(|| (to, came(&joiners)));
+            return promote_all(cx, current, joiners);
         }
         joiners.sort_by_key(|n| !cx.is_possible_owner(*n));
         let live: BTreeSet<NodeId> = current
@@ -228,6 +223,8 @@ impl Voters {
             .filter(|n| cx.is_reachable(now, *n) && cx.is_caught_up(*n))
             .collect();
         let current_score = ToleranceScore::of(current.len(), live.len())?;
+        let is_urgent = absence::must_shrink(cx, now, cx.own.is_stopping);
+        let mut timeout = if is_urgent { Duration::ZERO } else { timeout };
         // A voter that has just returned may still count as timed out.
         let gone: BTreeSet<NodeId> = current
             .difference(&live)
@@ -236,7 +233,7 @@ impl Voters {
             .collect();
         let undecided = current.len() - live.len() - gone.len();
         // While any voter is unreachable but not yet timed out, no voter is demoted.
-        let may_shrink = undecided == 0 && may_be_sole_voter(cx);
+        let may_shrink = undecided == 0 && (is_urgent || may_be_sole_voter(cx));
         let mut pool: Vec<NodeId> = if may_shrink {
             live.clone()
         } else {
@@ -260,8 +257,16 @@ impl Voters {
         if score <= current_score || may_change_to(cx, now, &best, LagPolicy::IsMissing).is_err() {
             return None;
         }
+        if best.len() == 1 && !is_urgent && gone.iter().any(|n| self.is_expected_back(cx, *n)) {
+            timeout = absence::PLANNED_ABSENCE_MAX;
+            if !gone.iter().all(|n| self.is_gone(cx, now, *n, timeout)) {
+                return None;
+            }
+        }
         let joined: Vec<NodeId> = best.difference(current).copied().collect();
-        let why = if let Some(dead) = gone.first() {
+        let why = if is_urgent {
+            "an agent is stopping, and the quorum would have been lost".to_owned()
+        } else if let Some(dead) = gone.first() {
             format!(
                 "{} has been unreachable for {}",
                 cx.facts.node_name(*dead),
@@ -270,7 +275,7 @@ impl Voters {
         } else if joined.is_empty() {
             "more voters would lower the fault tolerance".to_owned()
         } else {
-            came(&joined)
+            caught_up(cx, &joined)
         };
         Some((best, why))
     }
@@ -296,6 +301,26 @@ impl Voters {
             .is_some_and(|target| target.contains(&inputs.settings.me));
         actions.push(Action::SettleMembership { forward });
     }
+}
+
+/// Without demotion, every learner is promoted while there is room.
+fn promote_all(
+    cx: &Context<'_>,
+    current: &BTreeSet<NodeId>,
+    mut joiners: Vec<NodeId>,
+) -> Option<(BTreeSet<NodeId>, String)> {
+    joiners.truncate(cx.settings.voters_max.saturating_sub(current.len()));
+    let to = current | &joiners.iter().copied().collect();
+    // Two voters are less available than one, so the second waits for a third member, unless the
+    // configuration asks for every node to vote.
+    let awaits_third =
+        to.len() == 2 && cx.facts.members.len() > 2 && cx.facts.config.voter_timeout.is_none();
+    (!joiners.is_empty() && !awaits_third).then(|| (to, caught_up(cx, &joiners)))
+}
+
+fn caught_up(cx: &Context<'_>, joined: &[NodeId]) -> String {
+    let names: Vec<String> = joined.iter().map(|n| cx.facts.node_name(*n)).collect();
+    format!("{} caught up", names.join(" and "))
 }
 
 /// The fault tolerance if the `reverted` nodes count as failed. They still grant leases, but

@@ -160,7 +160,7 @@ fn electable_servers(cx: &Context<'_>) -> impl Iterator<Item = NodeId> {
         .into_iter()
         .filter(move |n| !silent.contains(n) && cx.raft.votes_throughout(*n))
         .chain(could_vote)
-        .filter(|n| cx.facts.is_server(*n))
+        .filter(|n| cx.facts.is_server(*n) && !cx.is_stopping(*n))
 }
 
 /// Whether this sole voter could move its vote to `node`, as of the latest lease.

@@ -1,4 +1,7 @@
 //! Tests of fault tolerance, demotion and promotion of voters, and moving a sole vote.
+
+mod absence;
+
 use super::*;
 use crate::model::{ClusterConfig, Member};
 use crate::testing::{apply, configure, member};
@@ -14,6 +17,7 @@ struct Led {
     news: RaftStatus,
     live: Vec<u8>,
     unheard: Vec<u8>,
+    stopping: Vec<u8>,
     asked: Vec<BTreeSet<NodeId>>,
     seen: Vec<Action>,
 }
@@ -51,6 +55,7 @@ impl Led {
             news,
             live: voters.iter().chain(learners).copied().collect(),
             unheard: Vec::new(),
+            stopping: Vec::new(),
             asked: Vec::new(),
             seen: Vec::new(),
         };
@@ -90,6 +95,7 @@ impl Led {
                 let report = NodeReport {
                     eligible: from != 6,
                     unheard: set(&self.unheard),
+                    is_stopping: self.stopping.contains(&from),
                     ..NodeReport::default()
                 };
                 let answered = Event::LeaseAnswered {
@@ -120,6 +126,7 @@ impl Led {
 
     fn comes_back(&mut self, node: u8) {
         self.live.push(node);
+        self.stopping.retain(|n| *n != node);
         self.unheard.retain(|n| *n != node);
     }
 

@@ -1,0 +1,52 @@
+//! One of three machines is shut down for minutes, and a second one fails meanwhile.
+//!
+//! Three voters do better if the owner stays down after the first machine has returned. One voter
+//! does better if the standby fails. The choices depend only on the seed, so that two voter
+//! policies meet the same faults.
+
+use super::Site;
+use super::calendar::{SiteEvent, reboot, until};
+use super::machines::Trouble;
+use crate::cluster::scheduler::{self, world_ms};
+use ha_core::base::hash::mix;
+use ha_core::base::version::CURRENT;
+
+/// How long an administrator takes to repair a machine that does not restart by itself.
+const REPAIRED_AFTER: u64 = 15 * 60_000;
+
+pub(super) async fn play(site: &Site, event: SiteEvent) {
+    let between = |question: u64, low: u64, high: u64| {
+        low + mix(mix(site.setup.seed) ^ question) % (high - low + 1)
+    };
+    until(site, |facts| facts.active_version == CURRENT.max).await;
+    let (absent, lasts) = (between(10, 1, 3) as usize, between(11, 90_000, 300_000));
+    tokio::join!(reboot_cleanly(site, absent, lasts), async {
+        world_ms(between(12, 1000, lasts)).await;
+        let mut others = Vec::from_iter(site.nodes().filter(|node| *node != absent));
+        others.sort_by_key(|node| site.universe.owner() != Some(*node));
+        let (node, boots_in) = (
+            others[between(13, 0, 1) as usize],
+            between(14, 8000, 50_000),
+        );
+        match event {
+            SiteEvent::AbsenceWithStop => reboot_cleanly(site, node, boots_in).await,
+            SiteEvent::AbsenceWithFreeze => {
+                site.suffer(node, Trouble::Frozen, between(14, 1000, 10_000))
+                    .await
+            }
+            SiteEvent::AbsenceWithCrash => reboot(site, node, boots_in, 0).await,
+            _ => reboot(site, node, REPAIRED_AFTER, 0).await,
+        }
+    });
+}
+
+async fn reboot_cleanly(site: &Site, node: usize, off_for: u64) {
+    if let Some(agent) = site.universe.running(node).and_then(|r| r.node.upgrade()) {
+        let stop = scheduler::spawn_on(node, async move { agent.hand_over().await });
+        if matches!(stop.await, Ok(true)) {
+            // The agent forwards new connections to its successor for this long.
+            world_ms(300).await;
+        }
+    }
+    reboot(site, node, off_for, 0).await;
+}
