@@ -146,10 +146,11 @@ impl<'a> Machine<'a> {
             .endures
             .iter()
             .any(|e| e.critical.contains(&self.name));
-        if !status.cut_off.is_empty()
-            || status.answered_by != status.leader
-            || self.limitation().is_some()
-        {
+        let is_from_leader = status.cut_off.is_empty() && status.answered_by == status.leader;
+        // A survivor can return a machine, but cannot empty one.
+        let is_known =
+            is_from_leader || (status.is_from_survivor() && self.return_requests().is_empty());
+        if !is_known || self.limitation().is_some() {
             MachinePhase::Unknown
         } else if self.return_requests().is_empty() {
             match self.awaited().is_empty() {
@@ -264,6 +265,11 @@ fn ready(target: String) -> SetStateRequest {
 }
 
 impl StatusReply {
+    /// Whether the responding node is serving without quorum.
+    pub fn is_from_survivor(&self) -> bool {
+        !self.survivor.is_empty() && self.survivor == self.answered_by
+    }
+
     /// The sequence number of the target's last state change, or `None` if the target does not exist.
     pub fn last_order(&self, target: &str) -> Option<u64> {
         let node = |name: &str| self.nodes.iter().find(|n| n.name == name);

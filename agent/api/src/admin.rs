@@ -7,7 +7,7 @@ pub(crate) mod sticky;
 
 use crate::actions::hooks::resume_hook;
 use crate::actions::{incident_command, manual_run_command};
-use crate::context::Context;
+use crate::context::{Context, Destination};
 use crate::error::RequestError;
 use crate::trust::message_reply;
 use crate::validate::{fits, optional, reason_fits, target};
@@ -37,6 +37,7 @@ const WEIGHT_MAX: u16 = 256;
 pub(crate) async fn set_state(
     cx: &Context,
     r: pb::SetStateRequest,
+    to: Destination,
 ) -> Result<pb::SetStateReply, RequestError> {
     let facts = cx.consensus.facts();
     reason_fits(&r.reason)?;
@@ -72,7 +73,7 @@ pub(crate) async fn set_state(
     }
     // A 0.1 client sends neither field, and has no `yes` to confirm with.
     let can_confirm = r.asked.is_some() || r.expect_order.is_some();
-    if can_confirm && !r.force && !r.yes {
+    if to == Destination::RaftLog && can_confirm && !r.force && !r.yes {
         let short = facts.shortages(&target, &order, began);
         if !short.is_empty() {
             let short: Vec<String> = short.iter().map(ToString::to_string).collect();
@@ -86,9 +87,13 @@ pub(crate) async fn set_state(
         expect,
     };
     let outcome = cx
-        .propose_at(began, &r.by, r.asked.as_ref(), command)
+        .submit(to, began, &r.by, r.asked.as_ref(), command)
         .await?;
-    Ok(state_reply(cx, &target, &outcome))
+    let mut reply = state_reply(cx, &target, &outcome);
+    if to == Destination::Memory {
+        (reply.in_memory, reply.began_ms, reply.order) = (true, began.0, facts.order_of(&target));
+    }
+    Ok(reply)
 }
 
 /// The drain of a machine must not end the maintenance of some of its servers.
@@ -159,6 +164,7 @@ fn state_reply(cx: &Context, target: &AdminTarget, outcome: &Outcome) -> pb::Set
         servers,
         began_ms: since,
         order: number,
+        in_memory: false,
     }
 }
 
@@ -245,6 +251,7 @@ fn plan_status(facts: &Facts, plan: &PlannedMaintenance) -> pb::PlannedMaintenan
 pub(crate) async fn adjust(
     cx: &Context,
     r: pb::AdjustRequest,
+    to: Destination,
 ) -> Result<pb::AdjustReply, RequestError> {
     match r.what {
         Some(What::HookGoesOn(_)) => adjust_other(cx, &r, resume_hook(&r)).await,
@@ -255,7 +262,7 @@ pub(crate) async fn adjust(
             let node = cx.find_member(&r.target)?;
             adjust_other(cx, &r, manual_run_command(&r, node.id)?).await
         }
-        _ => adjust_servers(cx, r).await,
+        _ => adjust_servers(cx, r, to).await,
     }
 }
 
@@ -280,6 +287,7 @@ async fn adjust_other(
 async fn adjust_servers(
     cx: &Context,
     r: pb::AdjustRequest,
+    to: Destination,
 ) -> Result<pb::AdjustReply, RequestError> {
     let facts = cx.consensus.facts();
     let servers = servers_of(&facts, &r.target)?;
@@ -289,6 +297,7 @@ async fn adjust_servers(
             .servers_of(&AdminTarget::Servers(servers.clone()))
             .unwrap_or_default(),
         incident: 0,
+        in_memory: to == Destination::Memory,
     };
     if let Some(before) = cx.earlier_result(began, r.asked.as_ref()) {
         return before.map(|_| reply());
@@ -328,7 +337,7 @@ async fn adjust_servers(
             ));
         }
     };
-    cx.propose_at(began, &r.by, r.asked.as_ref(), command)
+    cx.submit(to, began, &r.by, r.asked.as_ref(), command)
         .await?;
     Ok(reply())
 }

@@ -1,6 +1,6 @@
 //! Creates backups, on request and on the schedule in `agent.toml`.
 
-use crate::context::Context;
+use crate::context::{Context, Destination};
 use crate::error::RequestError;
 use crate::trust::secrets::open_secret;
 use crate::work_queue::WorkQueue;
@@ -29,11 +29,19 @@ const AGAIN: Duration = Duration::from_secs(10);
 pub(crate) async fn backup(
     cx: &Context,
     r: pb::BackupRequest,
+    to: Destination,
 ) -> Result<pb::BackupReply, RequestError> {
     // Audit first: a backup allows signing any certificate.
     let kind = "trust".to_owned();
     let text = "backup created; it contains the cluster's CA private key".to_owned();
-    cx.propose(&r.by, Command::Note { kind, text }).await?;
+    cx.submit(
+        to,
+        cx.env.clock.wall(),
+        &r.by,
+        None,
+        Command::Note { kind, text },
+    )
+    .await?;
     let (content, cluster) = backup_content(cx)?;
     Ok(pb::BackupReply { content, cluster })
 }

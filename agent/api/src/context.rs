@@ -15,6 +15,7 @@ use ha_check::CheckContext;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
 use ha_core::control::controller::RaftRole;
+use ha_core::control::local_changes::LocalRefusal;
 use ha_core::model::Member;
 use ha_core::state::Facts;
 use ha_core::state::command::{Command, Outcome, StampedCommand};
@@ -32,7 +33,15 @@ use std::time::Duration;
 /// How long a request waits for its change to be committed.
 const COMMIT_WITHIN: Duration = Duration::from_secs(10);
 /// Longest `by` value in the Raft log, in bytes.
-const BY_MAX: usize = 512;
+pub(crate) const BY_MAX: usize = 512;
+
+/// Where the change or the audit event of a request goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Destination {
+    RaftLog,
+    /// This node is a survivor, and the caller is its local administrator.
+    Memory,
+}
 
 /// What every handler and background task needs: this node, and its access to the cluster.
 pub struct Context {
@@ -114,6 +123,26 @@ impl Context {
             Ok(Err(ProposeError::NotLeader(_))) => Err(self.no_leader().await),
             Ok(Err(e)) => Err(propose_error(&e)),
             Ok(Ok(answer)) => answer.map_err(|r| rejection_error(&r)),
+        }
+    }
+
+    /// Like `propose_at`, for a command that a survivor may accept too.
+    pub(crate) async fn submit(
+        &self,
+        to: Destination,
+        at: Timestamp,
+        by: &str,
+        asked: Option<&pb::Asked>,
+        command: Command,
+    ) -> Result<Outcome, RequestError> {
+        if to == Destination::RaftLog {
+            return self.propose_at(at, by, asked, command).await;
+        }
+        fits("`by`", by, BY_MAX)?;
+        match self.consensus.change_locally(&command.stamp(at, by)) {
+            Ok(()) => Ok(Outcome::Done),
+            Err(LocalRefusal::Rejected(why)) => Err(rejection_error(&why)),
+            Err(LocalRefusal::NeedsQuorum) => Err(self.no_leader().await),
         }
     }
 

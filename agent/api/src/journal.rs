@@ -1,7 +1,7 @@
 //! Searches the connection history and erases clients from it. A query is recorded in the event log
 //! before it is answered.
 
-use crate::context::Context;
+use crate::context::{Context, Destination};
 use crate::error::RequestError;
 use crate::validate::network;
 use crate::work_queue::WorkQueue;
@@ -179,7 +179,11 @@ impl JournalService {
     }
 
     /// Records the query in the event log. If that fails, the query must be refused.
-    pub(crate) async fn audit_query(&self, r: &pb::JournalRequest) -> Result<(), RequestError> {
+    pub(crate) async fn audit_query(
+        &self,
+        r: &pb::JournalRequest,
+        to: Destination,
+    ) -> Result<(), RequestError> {
         let wanted = search_filter(r)?;
         let mut text = "connection history queried".to_owned();
         if let Some(clients) = wanted.clients {
@@ -195,7 +199,8 @@ impl JournalService {
             return Ok(());
         }
         let kind = "journal".to_owned();
-        let recorded = self.cx.propose(&r.by, Command::Note { kind, text }).await;
+        let (at, note) = (self.cx.env.clock.wall(), Command::Note { kind, text });
+        let recorded = self.cx.submit(to, at, &r.by, None, note).await;
         recorded
             .map(drop)
             .inspect_err(|_| self.recent_queries.forget(&query))

@@ -2,6 +2,7 @@
 
 pub mod meet;
 mod preview;
+mod recover;
 
 use crate::admin::leadership::{LeavesCluster, hand_over};
 use crate::context::Context;

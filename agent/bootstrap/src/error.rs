@@ -3,13 +3,14 @@
 use crate::CREATE_TIMEOUT;
 use crate::identity::IdentityError;
 use ha_core::base::id::NodeId;
+use ha_core::control::recovery_guards::RecoveryRefusal;
 use ha_os::service::COMMANDS;
 use ha_record::RecordError;
 use ha_store::OpenError;
 use ha_store::version_file::VersionError;
+use ha_transport::lineage::NotLost;
 use ha_trust::TrustError;
 use std::io;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -75,21 +76,12 @@ pub enum BootstrapError {
     /// Holds the reason that `identity.json` records.
     #[error("{0}")]
     Outdated(String),
-    #[error("a witness cannot own the virtual IP: run `ha-agent recover --alone` on a server")]
-    WitnessAlone,
-    #[error(
-        "this node is not a member according to its own Raft log: it was removed or had only just joined. Recover from another node"
-    )]
-    NotMember,
-    #[error("this node is already the only voter and needs no recovery: start its agent (`{}`)", COMMANDS.start)]
+    #[error(transparent)]
+    Recovery(#[from] RecoveryRefusal),
+    #[error("{}: start its agent (`{}`)", RecoveryRefusal::OnlyVoter, COMMANDS.start)]
     OnlyVoter,
-    #[error("{} is not lost: at {} {answer}. Nothing was changed. Either {instead}, or power that machine off and try again", .name, .listen)]
-    NotLost {
-        name: String,
-        listen: SocketAddr,
-        answer: String,
-        instead: &'static str,
-    },
+    #[error(transparent)]
+    NotLost(#[from] NotLost),
 }
 
 /// The finding of a [`SegmentCheck`](crate::SegmentCheck) that has failed.

@@ -8,7 +8,7 @@ use crate::identity::Identity;
 use crate::{member, new_id, staging, write_cluster, write_first_keyring};
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
-use ha_core::model::Role;
+use ha_core::control::recovery_guards::{self, RecoveryRefusal};
 use ha_core::model::TimingSettings;
 use ha_core::state::NewGeneration;
 use ha_node::recovery::{self, StoredState};
@@ -16,16 +16,12 @@ use ha_os::wall_now;
 use ha_proto::consensus::MeetRequest;
 use ha_store::SledStore;
 use ha_store::version_file;
-use ha_transport::lineage::{self, ContactResult, PeerAddress, places};
+use ha_transport::lineage::{self, PeerAddress, check_others_unreachable, places};
 use ha_trust::authority::Authority;
 use ha_trust::store::TrustStore;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How long to wait for other nodes. It is longer than at startup, since safety matters more here.
-const CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A stopped node. Its Raft log is open and locked, so no agent can start.
 pub struct StoppedNode {
@@ -83,9 +79,7 @@ impl StoppedNode {
 
     /// The names of the other members.
     pub fn others(&self) -> BTreeSet<String> {
-        let members = self.disk.state.facts.members.values();
-        let others = members.filter(|m| m.id != self.identity.node_id);
-        others.map(|m| m.name.clone()).collect()
+        recovery_guards::other_names(&self.disk.state.facts, self.identity.node_id)
     }
 
     /// Checks, from local data only, that the cluster can be recovered from this node.
@@ -97,16 +91,10 @@ impl StoppedNode {
         if let Some(why) = &self.identity.outdated {
             return Err(BootstrapError::Outdated(why.clone()));
         }
-        if config.role == Role::Witness {
-            return Err(BootstrapError::WitnessAlone);
+        match recovery_guards::check_node(facts, &self.disk.voters(), me, config.role) {
+            Err(RecoveryRefusal::OnlyVoter) => Err(BootstrapError::OnlyVoter),
+            checked => Ok(checked?),
         }
-        if !facts.members.contains_key(&me) {
-            return Err(BootstrapError::NotMember);
-        }
-        if self.disk.voters() == BTreeSet::from([me]) {
-            return Err(BootstrapError::OnlyVoter);
-        }
-        Ok(())
     }
 
     /// Contacts every node that could still be serving. Returns why each one is unreachable.
@@ -126,6 +114,7 @@ impl StoppedNode {
             "start this node's agent so that the cluster can recover by itself",
         )
         .await
+        .map_err(BootstrapError::from)
     }
 
     /// Creates the next generation of the cluster, with this node as its only member under a new
@@ -194,39 +183,6 @@ impl StoppedNode {
     }
 }
 
-/// Contacts every node that could still be serving. Returns why each one is unreachable.
-///
-/// # Errors
-/// A node answers. The message recommends `instead`.
-pub(crate) async fn check_others_unreachable(
-    trust: &Arc<TrustStore>,
-    places: &[PeerAddress],
-    question: &MeetRequest,
-    instead: &'static str,
-) -> Result<Vec<(PeerAddress, String)>, BootstrapError> {
-    let mut unreachable = Vec::new();
-    for (peer, result) in lineage::ask(trust, places, question, CONTACT_TIMEOUT).await {
-        let answer = match result {
-            ContactResult::Unreachable(why) => {
-                unreachable.push((peer, why));
-                continue;
-            }
-            ContactResult::Agent(_, met) => format!(
-                "an agent answers as {} (generation {})",
-                met.name, met.known.generation
-            ),
-            ContactResult::Refused(answer) => format!("an agent answers: {answer}"),
-        };
-        return Err(BootstrapError::NotLost {
-            name: peer.name,
-            listen: peer.listen,
-            answer,
-            instead,
-        });
-    }
-    Ok(unreachable)
-}
-
 pub struct RecoverOutcome {
     /// The node's new identity.
     pub identity: Identity,
@@ -266,7 +222,7 @@ mod tests {
         };
         refused(&node, &config, "already the only voter");
         let witness = AgentConfig {
-            role: Role::Witness,
+            role: ha_core::model::Role::Witness,
             ..config.clone()
         };
         refused(&node, &witness, "a witness cannot own the virtual IP");

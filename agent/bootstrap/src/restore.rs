@@ -2,7 +2,6 @@
 
 use crate::error::BootstrapError;
 use crate::identity::Identity;
-use crate::recover::check_others_unreachable;
 use crate::{member, new_id, staging, write_cluster, write_first_keyring};
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
@@ -12,7 +11,7 @@ use ha_core::state::command::Command;
 use ha_core::state::{Facts, NewGeneration};
 use ha_node::recovery::{bindings, fit_into_entry};
 use ha_record::backup::Backup;
-use ha_transport::lineage::{self, places};
+use ha_transport::lineage::{self, check_others_unreachable, places};
 use ha_trust::authority::{Authority, SealKey};
 use ha_trust::store::TrustStore;
 use std::sync::Arc;
@@ -105,7 +104,6 @@ async fn check_members_unreachable(
     let trust = Arc::new(TrustStore::open(&config.data_dir)?);
     let question = lineage::question(facts.cluster_id, &ClusterLineage::of(facts));
     let instead = "add this machine to the running cluster with `ha-agent join`";
-    check_others_unreachable(&trust, &places(facts, me), &question, instead)
-        .await
-        .map(drop)
+    check_others_unreachable(&trust, &places(facts, me), &question, instead).await?;
+    Ok(())
 }

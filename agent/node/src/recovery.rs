@@ -45,7 +45,7 @@ pub fn commands(
 /// Allowance for elections held without this node, or after the backup. It must not exceed the jump
 /// that a new node accepts at once
 /// ([`TERM_AHEAD_MAX`](crate::consensus::validate::TERM_AHEAD_MAX)).
-const TERM_MARGIN: u64 = 1000;
+pub(crate) const TERM_MARGIN: u64 = 1000;
 
 /// Makes the terms of a new single-node log continue after `term`, the old log's last known term.
 /// The term is the epoch, and external systems (a router, a cloud API) reject a lower epoch.

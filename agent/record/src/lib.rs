@@ -76,6 +76,8 @@ kinds! {
     24 => ha_core::control::lease::Lease,
     25 => lease::LeaseAnswer,
     26 => lease::Released,
+    // A survivor's local change, and the revision on which it was made.
+    27 => (StampedCommand, u64),
 }
 
 /// Why a record cannot be decoded or encoded.

@@ -11,6 +11,7 @@ use ha_bootstrap::{JoinOutcome, staging};
 use ha_config::AgentConfig;
 use ha_core::base::text::printable;
 use ha_core::base::units::count;
+use ha_core::control::recovery_guards;
 use ha_core::model::ClusterConfig;
 use ha_os::wall_now;
 use ha_setup::preflight::{PreflightContext, PreflightStage};
@@ -179,13 +180,10 @@ pub async fn recover(args: RecoverArgs, output: Output) -> Result<(), BoxError> 
     Ok(())
 }
 
-/// Makes the administrator name every other member as powered off, so that none is forgotten.
-fn confirm(others: &BTreeSet<String>, named: Vec<String>) -> Result<(), BoxError> {
-    let all: Vec<&str> = others.iter().map(String::as_str).collect();
-    let all = all.join(", ");
-    let named: BTreeSet<String> = if !named.is_empty() {
-        named.into_iter().collect()
-    } else if io::stdin().is_terminal() {
+/// Checks the names of the members that are powered off, and asks for them on a terminal.
+fn confirm(others: &BTreeSet<String>, mut named: Vec<String>) -> Result<(), BoxError> {
+    if named.is_empty() && io::stdin().is_terminal() {
+        let all = Vec::from_iter(others.iter().map(String::as_str)).join(", ");
         eprint!(
             "A node that is still running would cause a split brain. Power off {all}, then type their names to confirm: "
         );
@@ -193,34 +191,9 @@ fn confirm(others: &BTreeSet<String>, named: Vec<String>) -> Result<(), BoxError
         let mut line = String::new();
         io::stdin().lock().read_line(&mut line)?;
         let words = line.split(|c: char| c.is_whitespace() || c == ',');
-        words.filter(|w| !w.is_empty()).map(str::to_owned).collect()
-    } else {
-        let flags: Vec<_> = others
-            .iter()
-            .map(|n| format!("--switched-off {n}"))
-            .collect();
-        let flags = flags.join(" ");
-        return Err(
-            format!("power off {all}, then rerun with `{flags}`. Nothing was changed").into(),
-        );
-    };
-    let unknown: Vec<&str> = named.difference(others).map(String::as_str).collect();
-    if !unknown.is_empty() {
-        return Err(format!(
-            "{} is not one of the other members, which are {all}. Nothing was changed",
-            unknown.join(", ")
-        )
-        .into());
+        named = words.filter(|w| !w.is_empty()).map(str::to_owned).collect();
     }
-    let missing: Vec<&str> = others.difference(&named).map(String::as_str).collect();
-    if !missing.is_empty() {
-        return Err(format!(
-            "{} was not named: power off every other member and name each one. Nothing was changed",
-            missing.join(", ")
-        )
-        .into());
-    }
-    Ok(())
+    Ok(recovery_guards::check_named(others, &named)?)
 }
 
 /// Says what the node would lose, compared with the stopped member that has its name.

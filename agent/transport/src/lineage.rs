@@ -92,6 +92,61 @@ pub async fn ask(
     results
 }
 
+/// How long a recovery waits for other nodes. It is longer than at startup, since safety matters more.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A node answers that a recovery or restore would replace.
+#[derive(Debug)]
+pub struct NotLost {
+    peer: PeerAddress,
+    answer: String,
+    instead: &'static str,
+}
+
+impl std::fmt::Display for NotLost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "{} is not lost: at {} {}. Nothing was changed. Either {}, or power that machine off and try again",
+            self.peer.name, self.peer.listen, self.answer, self.instead
+        )
+    }
+}
+
+impl std::error::Error for NotLost {}
+
+/// Contacts every node that could still be serving. Returns why each one is unreachable.
+///
+/// # Errors
+/// A node answers. The message recommends `instead`.
+pub async fn check_others_unreachable(
+    trust: &Arc<TrustStore>,
+    places: &[PeerAddress],
+    question: &MeetRequest,
+    instead: &'static str,
+) -> Result<Vec<(PeerAddress, String)>, NotLost> {
+    let mut unreachable = Vec::new();
+    for (peer, result) in ask(trust, places, question, CONTACT_TIMEOUT).await {
+        let answer = match result {
+            ContactResult::Unreachable(why) => {
+                unreachable.push((peer, why));
+                continue;
+            }
+            ContactResult::Agent(_, met) => format!(
+                "an agent answers as {} (generation {})",
+                met.name, met.known.generation
+            ),
+            ContactResult::Refused(answer) => format!("an agent answers: {answer}"),
+        };
+        return Err(NotLost {
+            peer,
+            answer,
+            instead,
+        });
+    }
+    Ok(unreachable)
+}
+
 async fn ask_one(
     trust: &Arc<TrustStore>,
     at: SocketAddr,

@@ -58,7 +58,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Alerting and automation",
         &["notify", "run", "run-rolling", "actions", "hooks"],
     ),
-    ("Cluster", &["member", "token", "backup"]),
+    ("Cluster", &["member", "token", "backup", "recover"]),
     ("Security", &["user", "secret", "ca", "audit"]),
     ("Other", &["demo", "completions"]),
 ];

@@ -342,6 +342,22 @@ pub enum Command {
         #[arg(long, value_name = "FILE")]
         passphrase_file: Option<PathBuf>,
     },
+    /// Recover from permanent loss of quorum, without stopping this node
+    ///
+    /// Use this only if the other nodes are lost for good: restarting them loses nothing. Power
+    /// them off, and run it on the surviving node as a local administrator. That node becomes the
+    /// only member, and keeps the virtual IP and its connections. Changes that it had not received
+    /// are lost. If its agent cannot start, use `ha-agent recover --alone`.
+    #[command(after_help = examples![
+        "ha-cli recover --switched-off node-1",
+    ])]
+    Recover {
+        /// A member that is powered off; repeat for every other member
+        #[arg(long, value_name = "NAME")]
+        switched_off: Vec<String>,
+        #[command(flatten)]
+        yes: Yes,
+    },
     /// Move leadership and the virtual IPs to another node (planned failover)
     #[command(after_help = examples![
         "ha-cli move-leader node-2 --wait",

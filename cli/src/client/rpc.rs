@@ -17,6 +17,8 @@ use crate::exit::{Exit, Failure};
 const LARGE_REPLY_MAX: usize = 64 << 20;
 /// Timeout for a connection history query. An unreachable node takes 4 s.
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(15);
+/// A recovery waits for the lost nodes, writes all sticky sessions and holds an election.
+const RECOVER_TIMEOUT: Duration = Duration::from_secs(60);
 /// A busy leader hashes a password slowly, because it does so at low priority.
 const PASSWORD_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -356,6 +358,21 @@ impl Cluster {
         let call =
             async |c: Client, q| c.max_decoding_message_size(LARGE_REPLY_MAX).backup(q).await;
         self.call_any(Retry::Idempotent, body, call).await
+    }
+
+    /// A node that has recovered refuses a repetition.
+    pub async fn recover(
+        &mut self,
+        switched_off: Vec<String>,
+        dry_run: bool,
+    ) -> Result<RecoverReply, Failure> {
+        self.extend_timeout(RECOVER_TIMEOUT);
+        let body = RecoverRequest {
+            switched_off,
+            dry_run,
+            by: caller_identity(),
+        };
+        self.call_any(Retry::UnlessSlow, body, rpc!(recover)).await
     }
 
     /// Creates a join token. The reply is the only place where the token appears.

@@ -3,10 +3,11 @@
 
 use ha_core::base::units::{millis, span};
 
+use super::stale::{mark_in_memory, note_if_in_memory};
 use super::{Context, confirm};
 use crate::args::{Forced, OverrideArgs};
 use crate::exit::{Exit, Failure};
-use ha_proto::control::{AdjustRequest, Override, adjust_request::What};
+use ha_proto::control::{AdjustReply, AdjustRequest, Override, adjust_request::What};
 use serde_json::json;
 
 pub(super) async fn override_health(
@@ -75,10 +76,13 @@ async fn adjust(
     text: &str,
 ) -> Result<Exit, Failure> {
     let target = change.target.clone();
-    let servers = ctx.cluster.adjust(change).await?.servers;
+    let AdjustReply {
+        servers, in_memory, ..
+    } = ctx.cluster.adjust(change).await?;
+    note_if_in_memory(in_memory);
     if ctx.out.is_json() {
         let reply = json!({ "target": target, "servers": servers, "now": phrase });
-        ctx.out.json(&reply)?;
+        ctx.out.json(&mark_in_memory(reply, in_memory))?;
         return Ok(Exit::Done);
     }
     ctx.out.line(&format!("{}: {text}", servers.join(", ")))?;

@@ -42,6 +42,7 @@ mod member;
 mod notify;
 mod patch;
 mod profile;
+mod recover;
 mod rolling;
 mod run;
 mod scheduled;
@@ -227,6 +228,7 @@ async fn dispatch(command: Command, ctx: &mut Context) -> Result<Exit, Failure> 
             file,
             passphrase_file,
         } => trust::backup::run(ctx, &file, passphrase_file.as_deref()).await,
+        Command::Recover { switched_off, yes } => recover::run(ctx, switched_off, yes.yes).await,
         Command::Hooks(command) => hooks::run(ctx, command).await,
         Command::Connectivity => connectivity::run(ctx).await,
         Command::Consistency { command } => consistency::run(ctx, command).await,

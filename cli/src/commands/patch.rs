@@ -8,7 +8,8 @@ use ha_proto::control::{SetStateRequest, StatusReply};
 use ha_proto::{Machine, MachinePhase};
 use serde_json::json;
 
-use super::wait::wait;
+use super::stale::{mark_in_memory, note_if_in_memory};
+use super::wait::{from_leader, from_owner, wait_on};
 use super::{Context, state};
 use crate::args::{PatchArgs, ReturnArgs};
 use crate::exit::{Exit, Failure};
@@ -63,7 +64,12 @@ pub(super) async fn empty(ctx: &mut Context, args: PatchArgs) -> Result<Exit, Fa
         .ended_drains
         .iter()
         .any(|end| drains.contains(&end.began_ms) && end.end == "deadline");
-    report(ctx, &find(&after, &machine.name)?, MachinePhase::Empty)?;
+    report(
+        ctx,
+        &find(&after, &machine.name)?,
+        MachinePhase::Empty,
+        false,
+    )?;
     if !ctx.out.is_json() {
         ctx.out
             .line(&format!("next: ha-cli return {}", machine.name))?;
@@ -80,15 +86,23 @@ pub(super) async fn empty(ctx: &mut Context, args: PatchArgs) -> Result<Exit, Fa
 pub(super) async fn put_back(ctx: &mut Context, args: ReturnArgs) -> Result<Exit, Failure> {
     let status = ctx.cluster.status().await?;
     let machine = find(&status, &args.target)?;
-    let mut warmup_ms = 0;
+    let (mut warmup_ms, mut in_memory) = (0, false);
     for request in machine.return_requests() {
-        warmup_ms = warmup_ms.max(state::set(ctx, request).await?.warmup_ms);
+        let reply = state::set(ctx, request).await?;
+        warmup_ms = warmup_ms.max(reply.warmup_ms);
+        in_memory |= reply.in_memory;
     }
+    note_if_in_memory(in_memory);
     let limit = args
         .back_within
         .saturating_add(Duration::from_millis(warmup_ms));
     let after = follow(ctx, &machine.name, &[MachinePhase::Returning], limit).await?;
-    report(ctx, &find(&after, &machine.name)?, MachinePhase::InService)?;
+    report(
+        ctx,
+        &find(&after, &machine.name)?,
+        MachinePhase::InService,
+        in_memory,
+    )?;
     Ok(Exit::Done)
 }
 
@@ -122,12 +136,21 @@ async fn follow(
         }
         None => Some(status.clone()),
     };
-    let end = wait(ctx, &mut stop, limit, check).await;
+    let source = match pending {
+        [MachinePhase::Returning] => from_owner,
+        _ => from_leader,
+    };
+    let end = wait_on(ctx, &mut stop, limit, source, check).await;
     progress.clear();
     end.map_err(|why| why.failure(&line, "run `ha-cli status` to follow it"))
 }
 
-fn report(ctx: &Context, machine: &Machine<'_>, goal: MachinePhase) -> Result<(), Failure> {
+fn report(
+    ctx: &Context,
+    machine: &Machine<'_>,
+    goal: MachinePhase,
+    in_memory: bool,
+) -> Result<(), Failure> {
     if machine.phase() != goal {
         let remedy =
             "another command set the state of the node or of a server: see `ha-cli status`";
@@ -137,6 +160,6 @@ fn report(ctx: &Context, machine: &Machine<'_>, goal: MachinePhase) -> Result<()
         return ctx.out.line(&machine.describe());
     }
     let servers: Vec<String> = machine.servers.iter().map(|s| s.path()).collect();
-    ctx.out
-        .json(&json!({ "machine": machine.name, "result": goal, "servers": servers }))
+    let result = json!({ "machine": machine.name, "result": goal, "servers": servers });
+    ctx.out.json(&mark_in_memory(result, in_memory))
 }

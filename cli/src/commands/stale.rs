@@ -1,4 +1,4 @@
-//! Warns that a reply may be stale because the responding agent could not confirm quorum.
+//! Warns that a reply may be stale, or a change is not stored, because the agent has no quorum.
 
 use ha_core::base::units::ago;
 use ha_proto::control::{MayBeOld, StatusReply};
@@ -43,4 +43,21 @@ pub(super) fn warn_if_no_quorum(ctx: &Context, status: &StatusReply) -> Result<E
         since_ms: status.cut_off_since_ms,
     };
     warn_if_stale(ctx, (!status.cut_off.is_empty()).then_some(&old))
+}
+
+/// Warns on standard error if a survivor has accepted a change.
+pub(super) fn note_if_in_memory(in_memory: bool) {
+    if in_memory {
+        note(
+            "no quorum: this change is only in memory, so repeat it if the agent restarts. It is stored when quorum returns, unless the target's state has changed meanwhile",
+        );
+    }
+}
+
+/// Adds `in_memory` to the JSON result of a change that a survivor has accepted.
+pub(super) fn mark_in_memory(mut result: serde_json::Value, in_memory: bool) -> serde_json::Value {
+    if in_memory {
+        result["in_memory"] = true.into();
+    }
+    result
 }

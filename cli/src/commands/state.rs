@@ -11,7 +11,8 @@ use ha_proto::open_sessions;
 use serde_json::json;
 
 use super::drain::{Drain, DrainParams, End, Observation, still_serving, uncounted_cut};
-use super::wait::wait;
+use super::stale::{mark_in_memory, note_if_in_memory};
+use super::wait::{from_leader, from_owner, wait, wait_on};
 use super::{Context, confirm};
 use crate::args::{DrainArgs, StateArgs, Sticky, Then};
 use crate::clock;
@@ -310,6 +311,7 @@ async fn set_and_wait(
         ..SetStateRequest::default()
     };
     let reply = set(ctx, change).await?;
+    note_if_in_memory(reply.in_memory);
     let servers = &reply.servers;
     if let Some(mut limit) = limit {
         if state == "ready" {
@@ -342,7 +344,12 @@ async fn set_and_wait(
             progress.show(&line, &line);
             None
         };
-        let end = wait(ctx, &mut stop, limit, look).await;
+        let source = if state == "ready" {
+            from_owner
+        } else {
+            from_leader
+        };
+        let end = wait_on(ctx, &mut stop, limit, source, look).await;
         progress.clear();
         end.map_err(|why| {
             why.failure(
@@ -365,7 +372,7 @@ async fn accepted(
     if ctx.out.is_json() {
         let what = json!({ "target": target, "state": state, "servers": servers,
                            "result": "accepted", "sticky_clients": reply.sticky_clients });
-        ctx.out.json(&what)?;
+        ctx.out.json(&mark_in_memory(what, reply.in_memory))?;
         return Ok(Exit::Done);
     }
     let word = match state {

@@ -71,7 +71,10 @@ pub(super) async fn retry_transient<T>(
 /// # Errors
 /// [`Exit::Unreachable`] if the reply is not from the leader, or the error of the call.
 pub(super) async fn leader_status(cluster: &mut Cluster) -> Result<StatusReply, Failure> {
-    let status = cluster.status().await?;
+    from_leader(cluster.status().await?)
+}
+
+pub(super) fn from_leader(status: StatusReply) -> Result<StatusReply, Failure> {
     if status.leader.is_empty() || status.answered_by != status.leader {
         return Err(Failure::new(
             Exit::Unreachable,
@@ -87,13 +90,32 @@ pub(super) async fn wait<T>(
     ctx: &mut Context,
     stop: &mut StopSignal,
     limit: Duration,
+    check: impl FnMut(&StatusReply, u64) -> Option<T>,
+) -> Result<T, WaitError> {
+    wait_on(ctx, stop, limit, from_leader, check).await
+}
+
+/// A survivor checks the servers, so its status shows whether they have returned.
+pub(super) fn from_owner(status: StatusReply) -> Result<StatusReply, Failure> {
+    match status.is_from_survivor() {
+        true => Ok(status),
+        false => from_leader(status),
+    }
+}
+
+/// Like [`wait`], with any status that `source` accepts.
+pub(super) async fn wait_on<T>(
+    ctx: &mut Context,
+    stop: &mut StopSignal,
+    limit: Duration,
+    source: fn(StatusReply) -> Result<StatusReply, Failure>,
     mut check: impl FnMut(&StatusReply, u64) -> Option<T>,
 ) -> Result<T, WaitError> {
     let start = clock::now();
     let mut last_reply = start;
     let polling = async {
         loop {
-            match leader_status(&mut ctx.cluster).await {
+            match ctx.cluster.status().await.and_then(source) {
                 Ok(status) => {
                     last_reply = clock::now();
                     if let Some(found) = check(&status, clock::unix_ms()) {

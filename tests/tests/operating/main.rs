@@ -26,6 +26,7 @@ mod rolling;
 mod secrets;
 mod stale;
 mod survivor;
+mod survivor_commands;
 mod timing;
 mod tokens;
 mod triggers;

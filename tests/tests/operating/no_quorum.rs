@@ -9,7 +9,7 @@ use ha_tests::scenario::SOON;
 use ha_tests::system::System;
 use ha_tests::wait;
 
-const WORDS: &str = "or repair the network; if they are permanently lost, see `ha-agent recover";
+const WORDS: &str = "or repair the network; if they are permanently lost, see `ha-cli recover";
 
 #[test]
 fn an_isolated_node_reports_quorum_loss_in_every_reply() {
@@ -76,7 +76,7 @@ fn both_survivors_name_the_only_voter_although_one_has_an_old_membership() {
         println!("{text}");
         assert!(
             text.contains("node-1, the only voter. Start node-1 or")
-                && text.contains("ha-agent recover"),
+                && text.contains("ha-cli recover"),
             "{text}"
         );
         assert_eq!(text.contains("on node-3, which"), node == 2, "{text}");

@@ -241,7 +241,7 @@ fn a_default_channel_reports_quorum_loss_but_not_maintenance() {
     cluster.start_agent(third);
     let (severity, text) = alert(&receivers, "quorum-lost", Some(third));
     assert!(
-        severity == "crit" && text.contains("ha-agent recover"),
+        severity == "crit" && text.contains("ha-cli recover"),
         "{text}"
     );
     assert_eq!(check(&cluster, third).code, Some(2));

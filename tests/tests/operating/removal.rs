@@ -18,7 +18,7 @@ fn a_removed_node_stops_and_cannot_recover() {
     cluster.wait_for_exit(3, SOON);
     let log = cluster.agent_log(3);
     assert!(
-        log.contains(REMOVED) && !log.contains("ha-agent recover"),
+        log.contains(REMOVED) && !log.contains("ha-cli recover"),
         "{log}"
     );
     cluster.topology().cut_from_peers(3);

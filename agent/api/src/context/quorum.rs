@@ -23,6 +23,7 @@ use tokio::sync::Semaphore;
 
 /// After this many failover timeouts, an election no longer explains the loss of quorum.
 const LASTING: u32 = 10;
+const SURVIVOR_COMMANDS: &str = "a local administrator can still run `ha-cli return`, `ready`, `override up`, `backup`, `history` and `recover`";
 const CHECKS_PER_QUERY: usize = 256;
 /// Time for a quorum to confirm the leadership. A forwarding follower waits for one second.
 const CONFIRMED_WITHIN: Duration = Duration::from_millis(500);
@@ -117,7 +118,11 @@ impl Context {
             since: Timestamp(wall.0.saturating_sub(millis(lasts))),
             message: match (contact.survivor, contact.segment_fault) {
                 (Some(node), _) => {
-                    format!("{}; {loss}", serving_without_quorum(&facts, node, wall))
+                    format!(
+                        "{}; {loss}. On {}, {SURVIVOR_COMMANDS}",
+                        serving_without_quorum(&facts, node, wall),
+                        name(node)
+                    )
                 }
                 (None, Some(fault)) => format!(
                     "{loss}. {} cannot serve without quorum: {fault}",

@@ -5,6 +5,7 @@ use super::guard::{FORWARDED, NAMED, principal};
 use super::kind_of;
 use super::web_ui::{WebStream, WebUiHandle};
 use crate::api::Api;
+use crate::context::Destination;
 use crate::error::{ErrorKind, RequestError};
 use crate::journal::{Cursor, merge_pages, page_size};
 use crate::member_client::{MemberClient, MemberError, channel_pool};
@@ -17,6 +18,7 @@ use ha_core::base::id::NodeId;
 use ha_core::base::network::Network;
 use ha_core::base::text::validate_strings;
 use ha_core::base::time::Timestamp;
+use ha_core::state::trust::Access;
 use ha_proto::Message;
 use ha_proto::control as pb;
 use ha_proto::control::control_server::ControlServer;
@@ -64,6 +66,11 @@ impl Origin {
             who: principal(request)?,
             forwarded: request.metadata().contains_key(FORWARDED),
         })
+    }
+
+    /// The operating system vouches for this caller. A node without quorum may have outdated users.
+    fn is_local_admin(&self) -> bool {
+        matches!(self.who.caller, Caller::Local(_, Access::Admin)) && self.who.from.is_none()
     }
 
     /// Wraps a message for the leader, with the caller's role and name.
@@ -182,6 +189,18 @@ impl ControlService {
                 _ => self.leader(origin).await,
             }
         })
+    }
+
+    /// Like [`ControlService::leader`], but a survivor serves its local administrator itself.
+    pub(super) async fn leader_or_survivor<'a>(
+        &'a self,
+        origin: &'a Origin,
+    ) -> Result<(Option<MemberClient<'a>>, Destination), Status> {
+        let cx = &self.api.cx;
+        if origin.is_local_admin() && cx.is_survivor() && cx.quorum_loss().await.is_some() {
+            return Ok((None, Destination::Memory));
+        }
+        Ok((self.leader(origin).await?, Destination::RaftLog))
     }
 
     /// Fails without quorum or without a leader. Nothing has been changed in that case.
@@ -367,6 +386,19 @@ impl ControlService {
         leader.call("RemoveMember", origin.forward(r)).await
     }
 
+    pub(super) async fn recover_locally(
+        &self,
+        origin: &Origin,
+        r: pb::RecoverRequest,
+    ) -> RpcResult<pb::RecoverReply> {
+        if !origin.is_local_admin() {
+            return Err(Status::permission_denied(
+                "only a local administrator may recover the cluster: run `ha-cli recover` on the surviving node, without --context",
+            ));
+        }
+        Ok(Response::new(self.api.membership.recover(r).await?))
+    }
+
     /// Takes the user's name from the certificate, never from the request.
     pub(super) async fn renew_own(
         &self,
@@ -435,18 +467,19 @@ impl ControlService {
         }
     }
 
-    /// On the leader: audits the query, asks every member, and lists those that do not reply.
+    /// Audits the query, asks every member, and lists those that do not reply.
     pub(super) async fn merged_journal(
         &self,
         origin: &Origin,
         r: pb::JournalRequest,
     ) -> RpcResult<pb::JournalReply> {
-        if let Some(leader) = self.leader(origin).await? {
+        let (leader, to) = self.leader_or_survivor(origin).await?;
+        if let Some(leader) = leader {
             return forward(&leader, "Journal", origin, r).await;
         }
         let (cx, journal) = (&self.api.cx, &self.api.journal);
         let cursor = Cursor::read(&r.after)?;
-        journal.audit_query(&r).await?;
+        journal.audit_query(&r, to).await?;
         let facts = cx.consensus.facts();
         let parts = facts.members.values().map(|member| {
             let request = pb::JournalRequest {

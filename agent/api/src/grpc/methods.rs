@@ -9,6 +9,7 @@
 //! | | `unattributed` | a change that a node requests; the message has no `by` |
 //! | place | `leader` | runs on the leader; a follower forwards the request |
 //! | | `owner` | like `leader`, but a node that serves without quorum answers too |
+//! | | `survivor` | like `leader`, but a survivor serves its local administrator; the handler also gets a `Destination` |
 //! | | `local` | runs on the node that receives it |
 //! | | `custom` | the handler, a method of `ControlService`, decides |
 //! | handler | `topic.method` | `async fn(&self, Request)` on that field of `Api` |
@@ -53,6 +54,12 @@ macro_rules! dispatch {
         match $service.owner(&$origin).await? {
             Some(owner) => forward(&owner, stringify!($name), &$origin, $r).await,
             None => dispatch!(local $name $service $origin $r $($handler)+),
+        }
+    };
+    (survivor $name:ident $service:ident $origin:ident $r:ident $($function:ident)::+) => {
+        match $service.leader_or_survivor(&$origin).await? {
+            (Some(leader), _) => forward(&leader, stringify!($name), &$origin, $r).await,
+            (None, to) => Ok(Response::new($($function)::+(&$service.api.cx, $r, to).await?)),
         }
     };
     (leader $name:ident $service:ident $origin:ident $r:ident $($handler:tt)+) => {
@@ -130,8 +137,8 @@ methods! {
     Numbers numbers(NumbersRequest) -> NumbersReply: MEMBER unattributed custom receive_counters;
 
     // Maintenance
-    SetState set_state(SetStateRequest) -> SetStateReply: OPERATOR change leader admin::set_state;
-    Adjust adjust(AdjustRequest) -> AdjustReply: OPERATOR change leader admin::adjust;
+    SetState set_state(SetStateRequest) -> SetStateReply: OPERATOR change survivor admin::set_state;
+    Adjust adjust(AdjustRequest) -> AdjustReply: OPERATOR change survivor admin::adjust;
     Lock lock(LockRequest) -> TrustReply: OPERATOR change leader admin::lock;
     Plan plan(PlanRequest) -> PlanReply: OPERATOR change leader admin::plan;
     MoveLeader move_leader(MoveLeaderRequest) -> MoveLeaderReply: OPERATOR change leader admin::leadership::move_leader;
@@ -173,7 +180,8 @@ methods! {
     Join join(JoinRequest) -> JoinReply: ANYONE unattributed custom rate_limited_join;
     PromoteMember promote_member(PromoteMemberRequest) -> MemberReply: ADMIN change leader membership.promote_member;
     RemoveMember remove_member(RemoveMemberRequest) -> MemberReply: ADMIN change custom remove_via_successor;
-    Backup backup(BackupRequest) -> BackupReply: ADMIN audited leader backup::backup;
+    Backup backup(BackupRequest) -> BackupReply: ADMIN audited survivor backup::backup;
+    Recover recover(RecoverRequest) -> RecoverReply: ADMIN change custom recover_locally;
 
     // Access control
     CreateToken create_token(CreateTokenRequest) -> CreateTokenReply: ADMIN change leader trust::create_token;

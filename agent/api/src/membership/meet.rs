@@ -60,8 +60,10 @@ pub(crate) async fn handle_meet(
     let former_id = NodeId::from_slice(&r.recovered_from);
     let was_removed = former_id.is_some_and(|id| facts.trust.removed.contains_key(&id))
         && r.generation > cluster_lineage(cx).generation;
-    let removed =
-        facts.trust.removed.contains_key(&caller) || (was_removed && !is_cut_off(cx).await);
+    // `ha-cli recover` keeps the node's ID.
+    let has_kept_id = was_removed && former_id == Some(caller);
+    let removed = (facts.trust.removed.contains_key(&caller) && !has_kept_id)
+        || (was_removed && !is_cut_off(cx).await);
     let known = cluster_lineage(cx);
     let mut original = None;
     if !removed && NodeId::from_slice(&r.cluster) == Some(live.identity.cluster) {

@@ -116,6 +116,7 @@ const CELLS: &str = "
     Control/RemoveMember      ---al---A
     Control/PromoteMember     ---al---A
     Control/Backup            ---al---A
+    Control/Recover           ---al---A
     Control/AuditBundle       -voal-VOA
     Control/CreateToken       ---al---A
     Control/Tokens            ---al---A

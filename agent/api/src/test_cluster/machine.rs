@@ -1,9 +1,12 @@
 //! What a node of a test cluster runs on. A machine outlives its agent.
 
+mod disk;
+
 use crate::data_plane::DataPlane;
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
+use ha_core::control::history::SegmentProbe;
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
 use ha_core::model::check::{CheckResult, Probe};
 use ha_core::model::{Member, VirtualIp};
@@ -12,7 +15,6 @@ use ha_core::state::trust::Credentials;
 use ha_node::environment::{
     Addresses, Boxed, Clock, Environment, InterceptedPorts, Prober, ReleaseReason, SelfCheck, Tasks,
 };
-use ha_node::log_store::memory::MemoryStore;
 use ha_transport::channels::{PeerChannels, SharedPeers};
 use ha_trust::store::TrustStore;
 use std::cell::Cell;
@@ -68,7 +70,7 @@ pub struct Machine {
     pub timers: Mutex<Option<ha_core::model::StoredTimers>>,
     pub fence_minimum: Mutex<Duration>,
     dir: tempfile::TempDir,
-    log: Arc<MemoryStore>,
+    log: Arc<disk::Disk>,
     trust: OnceLock<Arc<TrustStore>>,
     tasks: Mutex<JoinSet<()>>,
     /// The servers whose health checks fail.
@@ -165,11 +167,17 @@ impl Addresses for Machine {
 
     fn announce(&self) {}
 
+    fn survey(&self, _: Vec<IpAddr>) -> Boxed<SegmentProbe> {
+        Box::pin(std::future::ready(match vip_owner() {
+            Some(owner) if owner != self.member.id => SegmentProbe::Claimed,
+            _ => SegmentProbe::Free,
+        }))
+    }
+
     fn query_segment(&self, _: SegmentQuery) -> Boxed<SegmentAnswer> {
         Box::pin(std::future::ready(SegmentAnswer {
             is_live: true,
             vip_answered: vip_owner().is_some_and(|owner| owner != self.member.id),
-            ..SegmentAnswer::default()
         }))
     }
 

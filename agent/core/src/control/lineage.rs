@@ -91,7 +91,7 @@ impl fmt::Display for StaleReason {
                 "{FENCED_PREFIX}its data is older than that of {peer}, probably because a snapshot was reverted. \
                  The data is kept. To repair the node, run `ha-cli token create` on {peer}; then stop the agent here, \
                  run `ha-agent rejoin {listen} --token TOKEN` and start the agent. \
-                 If {peer} has no quorum, first see `ha-agent recover --help` there"
+                 If {peer} has no quorum, first see `ha-cli recover --help` there"
             ),
             StaleReason::Cloned { original } => write!(
                 f,

@@ -58,10 +58,10 @@ pub fn advise(
     let own = survey.running.get(&me).and_then(Option::as_ref);
     let recover = match newest.filter(|log| own.is_some_and(|own| position(own) < position(log))) {
         Some(log) => format!(
-            "see `ha-agent recover --help` on {}, which has newer data",
+            "see `ha-cli recover --help` on {}, which has newer data",
             name(log.node)
         ),
-        None => "see `ha-agent recover --help`".to_owned(),
+        None => "see `ha-cli recover --help`".to_owned(),
     };
     let (blocking, missing) = (short_without(&is_fenced), short_without(&is_down));
     let (fenced, stopped): (BTreeSet<NodeId>, _) = missing.iter().copied().partition(is_fenced);
@@ -171,13 +171,13 @@ mod tests {
                 2,
                 "2:123@4",
                 "",
-                &["the voters n1, n3. Start n1, n3 or", "ha-agent recover"],
+                &["the voters n1, n3. Start n1, n3 or", "ha-cli recover"],
             ),
             (
                 2,
                 "2:12@4",
                 "",
-                &["the voter n1. Start n1 or", "ha-agent recover"],
+                &["the voter n1. Start n1 or", "ha-cli recover"],
             ),
             // The vote moved from node 1 to node 3 while node 2 was down.
             (
@@ -201,7 +201,7 @@ mod tests {
             (2, "1:1@9 2:1@9", "", &["n1, the only voter, is running"]),
             (1, "1:1@9", "", &["n1 is the only voter and is not ready"]),
             (2, "2:@0", "", &["has not received the Raft log"]),
-            (2, "2:1@9", "1", &["without n1, fenced", "ha-agent recover"]),
+            (2, "2:1@9", "1", &["without n1, fenced", "ha-cli recover"]),
             (2, "2:123@4", "1", &["Start n3 or", "unable to vote: n1$"]),
             // A fenced copy does not hide its running original.
             (2, "1:1@9 2:1@9", "1", &["n1, the only voter, is running"]),

@@ -29,7 +29,7 @@ pub struct Recovery {
     /// The generation that it began, which is 2 for the first recovery.
     pub generation: u64,
     pub at: Timestamp,
-    /// The new id of the recovering node, or the first node of a restored cluster.
+    /// The id of the recovered node, or the first node of a restored cluster.
     pub node: NodeId,
     pub by: String,
     /// Earlier members that have not rejoined under their names, by their old ids.
@@ -102,18 +102,31 @@ impl Facts {
         by: &str,
     ) -> CommandResult {
         self.check_first_member(facts, member)?;
-        let mut next = facts.clone();
-        let admin = next.node_admin.remove(&was);
-        next.begin_generation(member, at);
-        if let Some(recovery) = &mut next.recovery {
-            recovery.former.remove(&was);
-            recovery.was = (facts.active_version >= RecordVersion(3)).then_some(was);
-        }
-        next.node_admin.extend(admin.map(|a| (member.id, a)));
-        let (generation, node) = (next.generation(), member.name.clone());
-        next.event(at, EventKind::Recovered { generation, node }, by);
-        *self = next;
+        *self = facts.clone();
+        self.continue_alone(was, member, at, by);
         Ok(Outcome::Done)
+    }
+
+    /// Recovers the cluster on a running `member`, which keeps its id. This is no part of `apply`:
+    /// the result becomes a snapshot.
+    pub fn recover_in_place(&mut self, member: &Member, at: Timestamp, by: &str) {
+        // The node keeps its stored timers, so the steps of timing changes must not start again.
+        let timing_change = self.timing_change;
+        self.continue_alone(member.id, member, at, by);
+        self.timing_change = timing_change;
+        Arc::make_mut(&mut self.trust).removed.remove(&member.id);
+    }
+
+    fn continue_alone(&mut self, was: NodeId, member: &Member, at: Timestamp, by: &str) {
+        let admin = self.node_admin.remove(&was);
+        self.begin_generation(member, at);
+        if let Some(recovery) = &mut self.recovery {
+            recovery.former.remove(&was);
+            recovery.was = (self.active_version >= RecordVersion(3)).then_some(was);
+        }
+        self.node_admin.extend(admin.map(|a| (member.id, a)));
+        let (generation, node) = (self.generation(), member.name.clone());
+        self.event(at, EventKind::Recovered { generation, node }, by);
     }
 
     /// Restores identity, configuration, server states, CAs and users, with `member` as the only

@@ -69,7 +69,10 @@ impl<R: Runtime> Consensus<R> {
                 let answer = self.grant_to(self.env.clock.now(), from, lease);
                 Ok(self.versions.encode_for(from, &answer)?)
             }
-            Call::Merge => self.receive_backlog(body).map(|()| Vec::new()),
+            Call::Merge => match ha_record::decode(self.versions.record_versions(), body) {
+                Ok(change) => self.receive_local_change(change).await,
+                Err(_) => self.receive_backlog(body).map(|()| Vec::new()),
+            },
             Call::Release => {
                 let release: Lease = self.versions.decode_from(from, body)?;
                 let outcome = lock(&self.grant).on_release(from, release);

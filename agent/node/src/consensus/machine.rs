@@ -18,6 +18,7 @@ use futures_util::{Stream, TryStreamExt};
 use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
 use ha_core::base::version::RecordVersion;
+use ha_core::control::local_changes::LocalChanges;
 use ha_core::state::command::{Command, StampedCommand};
 use ha_core::state::stick::{StickIndex, StickTable};
 use ha_core::state::{ClusterState, Facts};
@@ -41,6 +42,7 @@ pub struct StateMachine<R: Runtime> {
     store: Arc<dyn LogStore>,
     versions: Versions,
     listener: StickListener,
+    pub(super) on_local_change: Arc<tokio::sync::Notify>,
     /// Whether the last applied entry came from the migration of a 0.1 log.
     after_import: bool,
 }
@@ -49,22 +51,26 @@ struct Inner<R: Runtime> {
     applied: Option<LogId<R>>,
     membership: Membership<R>,
     state: ClusterState,
+    /// Readers see these changes, but entries and snapshots do not.
+    local: LocalChanges,
     fin_timeouts: fin_timeouts::Cache,
 }
 
 impl<R: Runtime> Inner<R> {
     /// Also does the work for a new configuration that would otherwise fall to the lease thread.
     fn for_readers(&mut self) -> AppliedState {
-        let effective_facts = self.fin_timeouts.correct(&self.state.facts);
         self.state.facts.prepare_index();
+        let applied_index = self.applied.map_or(0, |l| l.index);
+        let facts = self.local.overlay(&self.state.facts, applied_index);
+        let effective_facts = self.fin_timeouts.correct(&facts);
         effective_facts.prepare_index();
         AppliedState {
-            facts: self.state.facts.clone(),
+            facts,
             effective_facts,
             stick: self.state.stick.table().clone(),
             clock: self.state.clock,
             applied_term: self.applied.map_or(0, |l| l.leader_id.term),
-            applied_index: self.applied.map_or(0, |l| l.index),
+            applied_index,
         }
     }
 }
@@ -72,7 +78,7 @@ impl<R: Runtime> Inner<R> {
 /// A consistent view of the replicated state. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct AppliedState {
-    /// Everything but the bindings.
+    /// Everything but the bindings, with a survivor's [`LocalChanges`].
     pub facts: Arc<Facts>,
     /// `facts` with the corrections of [`fin_timeouts`].
     pub effective_facts: Arc<Facts>,
@@ -102,6 +108,7 @@ impl<R: Runtime> Clone for StateMachine<R> {
             store: self.store.clone(),
             versions: self.versions.clone(),
             listener: self.listener.clone(),
+            on_local_change: self.on_local_change.clone(),
             after_import: self.after_import,
         }
     }
@@ -121,6 +128,7 @@ impl<R: Runtime> StateMachine<R> {
             applied: None,
             membership: Membership::<R>::default(),
             state: ClusterState::default(),
+            local: LocalChanges::default(),
             fin_timeouts: fin_timeouts::Cache::default(),
         };
         let mut snapshot_size = 0;
@@ -144,6 +152,7 @@ impl<R: Runtime> StateMachine<R> {
             store,
             versions,
             listener,
+            on_local_change: Arc::default(),
             after_import: false,
         })
     }
@@ -178,6 +187,20 @@ impl<R: Runtime> StateMachine<R> {
     /// The current facts, at the cost of one pointer copy.
     pub fn facts(&self) -> Arc<Facts> {
         self.published().facts.clone()
+    }
+
+    /// Gives access to the local changes and to the replicated facts beneath them.
+    pub(super) fn with_local<T>(&self, access: impl FnOnce(&mut LocalChanges, &Facts) -> T) -> T {
+        let inner = &mut *self.lock();
+        access(&mut inner.local, &inner.state.facts)
+    }
+
+    /// Shows the current local changes to the readers.
+    pub(super) fn publish_local(&self) {
+        let mut inner = self.lock();
+        self.publish(&mut inner);
+        // The lock keeps these bindings from replacing those of a later entry.
+        (self.listener)(inner.state.stick.table().clone());
     }
 
     /// The size of the newest snapshot in bytes, or 0.

@@ -13,7 +13,9 @@ use crate::args::TokenCommand;
 use crate::clock;
 use crate::commands::member::{SHELL, profile};
 use crate::commands::stale::warn_if_stale;
-use crate::commands::wait::{UNREACHABLE_TIMEOUT, WaitError, leader_status, retry_transient};
+use crate::commands::wait::{
+    UNREACHABLE_TIMEOUT, WaitError, from_owner, leader_status, retry_transient,
+};
 use crate::commands::{Context, confirm};
 use crate::exit::{Exit, Failure};
 use crate::output::{Progress, note};
@@ -68,8 +70,25 @@ pub(in crate::commands) async fn run(
 
 /// The role of a node that can be replaced. The cluster does not know it after a recovery.
 async fn role_of_lost(ctx: &mut Context, name: &str) -> Result<Option<String>, Failure> {
-    let ask = async || leader_status(&mut ctx.cluster).await;
+    let ask = async || from_owner(ctx.cluster.status().await?);
     let status = retry_transient(&ctx.out, LEADER_TIMEOUT, ask).await?;
+    if status.is_from_survivor() {
+        let others = status
+            .nodes
+            .iter()
+            .filter(|node| node.name != status.survivor);
+        let flags =
+            Vec::from_iter(others.map(|node| format!("--switched-off {}", node.name))).join(" ");
+        let remedy = format!(
+            "restore quorum first, or power off the other nodes and run `ha-cli recover {flags}` on {}",
+            status.survivor
+        );
+        let cause = format!(
+            "cannot replace {name}, because {} is serving without quorum",
+            status.survivor
+        );
+        return Err(Failure::new(Exit::NoMajority, cause).remedy(remedy));
+    }
     match status.nodes.iter().find(|node| node.name == name) {
         Some(node) if node.is_lost() => Ok(Some(node.role.clone())),
         Some(_) => Err(Failure::new(

@@ -187,6 +187,7 @@ impl Service {
         self.answer(q, |_| AdjustReply {
             servers,
             incident: 12,
+            in_memory: false,
         })
     }
 

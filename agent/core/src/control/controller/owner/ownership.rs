@@ -22,6 +22,7 @@ pub struct OwnerState {
 pub struct Ownership {
     holding: Option<OwnerState>,
     has_held: bool,
+    has_survived: bool,
     claim_permitted: bool,
     drops: u64,
 }
@@ -31,6 +32,7 @@ impl Ownership {
         Ownership {
             holding: None,
             has_held: false,
+            has_survived: false,
             claim_permitted: true,
             drops: 0,
         }
@@ -54,8 +56,13 @@ impl Ownership {
         self.drops
     }
 
+    /// Whether this node has served without quorum since it started.
+    pub const fn has_survived(&self) -> bool {
+        self.has_survived
+    }
+
     pub const fn note_held_as_survivor(&mut self) {
-        self.has_held = true;
+        (self.has_held, self.has_survived) = (true, true);
     }
 
     /// Drops the VIP even if this node does not own it, because a handover waits for the drop.
