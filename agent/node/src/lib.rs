@@ -32,6 +32,7 @@ mod publisher;
 pub mod recovery;
 mod report;
 mod restarts;
+mod stored_state;
 pub mod timers;
 mod vip_checks;
 pub mod voter_ping;

@@ -1,11 +1,10 @@
 //! Seeds a new Raft log from existing state, for single-node recovery and for restoring a backup.
 //! The source is only read.
 
-mod stored_state;
-
-pub use stored_state::StoredState;
+pub use crate::stored_state::StoredState;
 
 use crate::consensus::PROPOSAL_MAX;
+use crate::consensus::recovery::TERM_MARGIN;
 use crate::log_store::{Batch, LogStore, Meta};
 use ha_core::base::id::NodeId;
 use ha_core::base::version::CURRENT;
@@ -41,11 +40,6 @@ pub fn commands(
         left_out,
     ))
 }
-
-/// Allowance for elections held without this node, or after the backup. It must not exceed the jump
-/// that a new node accepts at once
-/// ([`TERM_AHEAD_MAX`](crate::consensus::validate::TERM_AHEAD_MAX)).
-pub(crate) const TERM_MARGIN: u64 = 1000;
 
 /// Makes the terms of a new single-node log continue after `term`, the old log's last known term.
 /// The term is the epoch, and external systems (a router, a cloud API) reject a lower epoch.

@@ -4,7 +4,7 @@ use ha_tests::client::Session;
 use ha_tests::cluster::{CUT_OFF, Cluster, Config, Plan};
 use ha_tests::scenario::SOON;
 use ha_tests::system::System;
-use ha_tests::{require_root, wait};
+use ha_tests::{assert_timing, require_root, wait};
 
 #[test]
 fn a_survivor_returns_its_server_and_replaces_the_lost_node_without_a_reset() {
@@ -51,13 +51,15 @@ fn a_survivor_returns_its_server_and_replaces_the_lost_node_without_a_reset() {
         expect(&cluster, line, code, wanted).unwrap();
     }
     expect(&cluster, &format!("{recover} --yes"), 0, "generation").unwrap();
-    session.ping().expect("the session outlasts the recovery");
+    let ping = session.ping();
+    assert_timing!(Stability, ping.is_ok(), "after the recovery: {ping:?}");
     expect(&cluster, "events", 0, "connection history queried").unwrap();
 
     cluster.start_agent(1);
     cluster.wait_for_exit(1, SOON);
     assert!(cluster.agent_log(1).contains("recovered as generation 2"));
     cluster.rejoin(1, 2);
-    session.ping().expect("the session outlasts the rejoin");
+    let ping = session.ping();
+    assert_timing!(Stability, ping.is_ok(), "after the rejoin: {ping:?}");
     assert_eq!(cluster.owners(), [2]);
 }

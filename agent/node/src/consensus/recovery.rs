@@ -12,7 +12,7 @@
 use super::Consensus;
 use super::convert::RecordConvert;
 use super::types::{Runtime, Snapshot, SnapshotMeta};
-use crate::recovery::{StoredState, TERM_MARGIN};
+use crate::stored_state::StoredState;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
 use ha_core::state::NewGeneration;
@@ -22,6 +22,11 @@ use ha_record::snapshot::Header;
 use ha_record::vote::{LogId, Vote};
 use std::io;
 use std::sync::Arc;
+
+/// Allowance for elections held without this node, or after the backup. It must not exceed the jump
+/// that a new node accepts at once
+/// ([`TERM_AHEAD_MAX`](crate::consensus::validate::TERM_AHEAD_MAX)).
+pub(crate) const TERM_MARGIN: u64 = 1000;
 
 /// Shows that no earlier leader can append to this node's log.
 pub struct ClosedLog {
