@@ -2,9 +2,9 @@
 
 use clap::Parser;
 use clap::builder::{PossibleValue, PossibleValuesParser};
+use ha_simulations::cluster::Run;
 use ha_simulations::cluster::plan::Theme;
 use ha_simulations::cluster::planted::{self, Planted};
-use ha_simulations::cluster::{LONG_FAILOVER_TIMEOUT, Run};
 use ha_simulations::sweep::{self, Sweep};
 use ha_simulations::{controllers, shrink};
 use std::process::ExitCode;
@@ -40,7 +40,7 @@ struct Args {
     #[arg(long, value_parser = themes())]
     theme: Option<String>,
     /// Failover timeout in milliseconds. The default is 300, as with `timing = "lan"`.
-    #[arg(long = "promise", value_parser = clap::value_parser!(u64).range(300..=LONG_FAILOVER_TIMEOUT), conflicts_with = "controllers")]
+    #[arg(long = "promise", value_parser = clap::value_parser!(u64).range(300..=2000), conflicts_with = "controllers")]
     failover_timeout: Option<u64>,
     /// Number of parallel runs.
     #[arg(long, default_value_t = 2)]

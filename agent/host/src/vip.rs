@@ -15,7 +15,7 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::ControllerSettings;
 use ha_core::control::history::{Beacon, SegmentProbe};
-use ha_core::control::survivor::{SegmentAnswer, SegmentQuery, VipBeacon};
+use ha_core::control::survivor::{BeaconKind, SegmentAnswer, SegmentQuery, VipBeacon};
 use ha_core::model::native::{Unsupported, unsupported};
 use ha_core::model::{ClusterConfig, LocalPorts, PortRange, Protocol, Role, VirtualIp};
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
@@ -419,12 +419,17 @@ impl Addresses for VipManager {
 
     fn send_beacon(&self, beacon: VipBeacon) {
         self.beacons.send(SegmentBeacon::Vip(beacon));
+        if let (BeaconKind::Role(role), Some(mut conflicts)) =
+            (beacon.kind, self.addresses.conflicts())
+        {
+            conflicts.may_have_unheard_rival = self.beacons.survives_without_relay(role);
+        }
     }
 
     fn query_segment(&self, query: SegmentQuery) -> Boxed<SegmentAnswer> {
-        let (addresses, member_macs) = (self.addresses(), self.beacons.member_macs());
+        let (addresses, beacons) = (self.addresses(), self.beacons.for_query(&query));
         let asking = tokio::task::spawn_blocking(move || {
-            let answer = addresses.query_segment(&query, &member_macs);
+            let answer = addresses.query_segment(&query, &beacons);
             answer
                 .inspect_err(|error| tracing::debug!(target: "ha_agent::vip", %error, "segment query failed"))
                 .unwrap_or_default()
@@ -436,6 +441,7 @@ impl Addresses for VipManager {
         self.expects_survivors.store(are_possible, Relaxed);
         if let Some(mut conflicts) = self.addresses.conflicts() {
             conflicts.expects_survivors = are_possible;
+            conflicts.may_have_unheard_rival = false;
         }
     }
 

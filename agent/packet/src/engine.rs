@@ -163,7 +163,7 @@ impl Engine {
         let Some((to, from, kind)) = ethernet(&bytes) else {
             return Err(Dropped::Malformed);
         };
-        if let Some(payload) = frames::read_beacon(&bytes).filter(|_| kind == ARP) {
+        if let Some(payload) = frames::read_beacon(&bytes) {
             if !self.setup.own_macs.contains(&from) {
                 let delay = self.backlog.delay(frame.age, now);
                 if delay >= BEACON_AGE_MAX {

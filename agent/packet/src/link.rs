@@ -12,8 +12,8 @@ use crate::platform::{self, Capture, Transmitter};
 use crate::sync::spawn;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
+use ha_segment::Nic;
 use ha_segment::frames::{self, Mac};
-use ha_segment::{Nic, echo};
 use ha_tcp::Hop;
 use std::io;
 use std::net::Ipv4Addr;
@@ -34,7 +34,16 @@ pub(crate) trait Sink: Send + 'static {
     fn link_failed(&self);
 }
 
-/// The start of an ARP frame or an echo reply that was read during a probe.
+/// The sink of an adapter that is open only for a probe.
+pub(crate) struct Ignore;
+
+impl Sink for Ignore {
+    fn frame(&self, _: Hop, _: Frame<'_>) {}
+    fn end_of_batch(&self) {}
+    fn link_failed(&self) {}
+}
+
+/// The start of an ARP frame that was read during a probe.
 pub(crate) struct Heard {
     pub(crate) adapter: u16,
     pub(crate) frame: Vec<u8>,
@@ -53,6 +62,8 @@ pub(crate) struct Link {
     queue: Mutex<Batch>,
     /// Locked during a send, so frames leave in order while other threads fill `queue`.
     sender: Mutex<Sender>,
+    /// See [`Link::control`].
+    control: Mutex<Option<Arc<Link>>>,
     listeners: Mutex<Vec<SyncSender<Heard>>>,
     failure: OnceLock<Arc<LinkFailure>>,
     is_closed: AtomicBool,
@@ -90,6 +101,7 @@ impl Link {
                 batch: Batch::default(),
                 failing_since: None,
             }),
+            control: Mutex::default(),
             listeners: Mutex::default(),
             failure: OnceLock::new(),
             is_closed: AtomicBool::new(false),
@@ -103,6 +115,23 @@ impl Link {
         if let Err(error) = spawn("ha-packet", move || link.read(capture, &sink)) {
             self.fail(LinkFailure::Thread(error));
         }
+    }
+
+    /// A second handle of the adapter, for beacons and segment queries. A bulk transfer can keep this
+    /// link's sender and reader busy for longer than a query waits.
+    pub(crate) fn control(&self, adapter: &Adapter) -> Result<Arc<Link>, DeviceError> {
+        // Beacons need this lock, so it is not held while the adapter opens.
+        let control = lock(&self.control).clone();
+        if let Some(link) = control.filter(|link| link.failure().is_none()) {
+            return Ok(link);
+        }
+        let (link, capture) = Link::open(self.own.adapter, adapter, &[])?;
+        link.start(capture, Ignore);
+        let replaced = lock(&self.control).replace(link.clone());
+        if let Some(replaced) = replaced {
+            replaced.close();
+        }
+        Ok(link)
     }
 
     fn read(&self, mut capture: Capture, sink: &impl Sink) {
@@ -132,11 +161,9 @@ impl Link {
     }
 
     fn notify_listeners(&self, Frame { bytes, age, .. }: Frame<'_>, backlog: &mut Backlog) {
-        const LENGTH_MAX: usize = 128;
+        const LENGTH_MAX: usize = 256;
         let frame = engine::without_priority_tag(&bytes[..bytes.len().min(LENGTH_MAX)]);
-        if matches!(engine::ethernet(&frame), Some((_, _, ARP)))
-            || echo::read_reply(&frame).is_some()
-        {
+        if matches!(engine::ethernet(&frame), Some((_, _, ARP))) {
             let now = ha_os::boot_now().since_boot();
             let at = now.saturating_sub(backlog.delay(age, now));
             lock(&self.listeners).retain(|listener| {
@@ -157,7 +184,7 @@ impl Link {
         }
     }
 
-    /// Reports ARP frames and echo replies to `listener` until its receiver is dropped.
+    /// Reports ARP frames to `listener` until its receiver is dropped.
     pub(crate) fn listen(&self, listener: SyncSender<Heard>) {
         /// Only an ARP frame removes ended listeners, and a dead segment has none.
         const LISTENERS_MAX: usize = 64;
@@ -241,7 +268,19 @@ impl Link {
         );
         let mut batch = Batch::default();
         batch.push(&[frame]);
+        let control = lock(&self.control).clone();
+        if control.is_some_and(|link| link.send_unfenced(frame).is_ok()) {
+            return Ok(());
+        }
         let result = lock(&self.sender).transmitter.send(&batch, &|| true);
         result.error.map_or(Ok(()), Err)
+    }
+}
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        if let Some(control) = lock(&self.control).take() {
+            control.close();
+        }
     }
 }

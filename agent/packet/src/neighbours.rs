@@ -17,6 +17,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const REQUESTS_MAX: u8 = 3;
 /// Limits the requests for a host whose source changes all the time, as that of a team does.
 const SOURCE_CHANGE_DELAY: Duration = Duration::from_secs(5);
+/// Leaves room for the system's neighbours in a search for a live host.
+const RECENT_MAX: usize = 8;
 const HOSTS_MAX: usize = 16_384;
 const WAITING_BYTES_MAX: usize = 4 << 20;
 
@@ -46,6 +48,8 @@ struct Host {
     mac: Option<Mac>,
     next_request: Duration,
     unanswered: u8,
+    /// When a packet last went to it while it answered ARP.
+    used: Duration,
     /// The last [`Fallback::Source`].
     source: Option<Mac>,
 }
@@ -74,6 +78,9 @@ impl Neighbours {
             return None;
         };
         let host = self.hosts.entry(address).or_default();
+        if host.unanswered == 0 {
+            host.used = now;
+        }
         // A new source can mean that a router has failed over and its announcement was lost.
         if source.is_some_and(|new| host.source.replace(new).is_some_and(|old| old != new)) {
             host.next_request = host.next_request.min(now + SOURCE_CHANGE_DELAY);
@@ -101,6 +108,16 @@ impl Neighbours {
             out(mac, packet);
         }
         asks.then_some(address)
+    }
+
+    /// The resolved hosts, beginning with the most recently used.
+    pub(crate) fn recent(&self) -> Vec<(std::net::IpAddr, Mac)> {
+        let mut hosts = Vec::from_iter(&self.hosts);
+        hosts.sort_unstable_by_key(|(_, host)| std::cmp::Reverse(host.used));
+        let resolved = hosts
+            .into_iter()
+            .filter_map(|(address, host)| Some(((*address).into(), host.mac?)));
+        resolved.take(RECENT_MAX).collect()
     }
 
     /// The MAC address of the client's next hop, however old the entry is.

@@ -65,8 +65,8 @@ pub(crate) fn frames_within(frames: &[&[u8]], bytes: usize) -> usize {
     fitting.count()
 }
 
-/// The capture filter for ARP and for IPv4 packets to `vips` at `mac`, untagged or in VLAN 0.
-/// It sees only the tags that the adapter has left in the frame.
+/// The capture filter for ARP, and for relayed beacons and IPv4 packets to `vips` at `mac`, untagged or
+/// in VLAN 0. It sees only the tags that the adapter has left in the frame.
 pub(crate) fn filter(mac: Mac, vips: &[Ipv4Addr]) -> String {
     let mac = ha_segment::format_mac(mac);
     let wanted = |tag: usize| {
@@ -74,9 +74,16 @@ pub(crate) fn filter(mac: Mac, vips: &[Ipv4Addr]) -> String {
         let is_vip = |vip: &Ipv4Addr| format!("ether[{destination}:4] = {:#x}", vip.to_bits());
         let vips: Vec<_> = vips.iter().map(is_vip).collect();
         let arp = format!("ether[{kind}:2] = 0x806");
+        let beacon = format!(
+            "ether[{}:4] = {:#x}",
+            42 + tag,
+            ha_segment::frames::BEACON_MARK
+        );
         match vips.join(" or ").as_str() {
             "" => arp,
-            vips => format!("{arp} or (ether[{kind}:2] = 0x800 and ({vips}) and ether dst {mac})"),
+            vips => format!(
+                "{arp} or (ether[{kind}:2] = 0x800 and (({vips}) or {beacon}) and ether dst {mac})"
+            ),
         }
     };
     let (untagged, tagged) = (wanted(0), wanted(4));

@@ -160,6 +160,7 @@ impl Plane {
         if is_requested {
             schedule.restart_burst(now);
         }
+        schedule.thin_out(now, &lock(&self.conflicts));
         if schedule.due() <= now {
             for (vip, service) in &feed.engine.setup.vips {
                 self.egress.with_link(service.adapter, |link| {

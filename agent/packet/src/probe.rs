@@ -1,11 +1,10 @@
 //! Runs the probes of `ha-segment` on the adapters. They block the calling thread.
 
 use crate::adapter::{self, Adapter};
-use crate::egress::Egress;
-use crate::engine::Frame;
 use crate::error::DeviceError;
-use crate::link::{Heard, Link, Sink};
+use crate::link::{Heard, Ignore, Link};
 use crate::platform;
+use ha_core::base::sync::lock;
 use ha_core::control::history::SegmentProbe;
 use ha_core::control::survivor::SegmentQuery;
 use ha_os::boot_now;
@@ -13,7 +12,6 @@ use ha_segment::frames::Mac;
 use ha_segment::probe::{self, CONFIG_PROBE, NEIGHBOURS_MAX, Source};
 use ha_segment::query::{Attachment, LiveHost, Querier, QueryError, Tables};
 use ha_segment::{AddressInUse, ArpAnswer, FrameIo, Nic, Vip, VipSettings};
-use ha_tcp::Hop;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
@@ -30,8 +28,6 @@ pub(crate) type Target = (Arc<Link>, IpAddr);
 struct Tap<'a> {
     links: BTreeMap<u32, &'a Arc<Link>>,
     adapters: &'a [Adapter],
-    /// Has the lease. Without it, no frame from a VIP is sent.
-    egress: Option<&'a Egress>,
     heard: Receiver<Heard>,
     opened: Duration,
 }
@@ -49,7 +45,7 @@ impl<'a> Tap<'a> {
         Tap {
             links,
             adapters,
-            egress: None,
+
             heard,
             opened: boot_now().since_boot(),
         }
@@ -69,14 +65,6 @@ impl FrameIo for Tap<'_> {
         self.links[&nic.index]
             .send_unfenced(frame)
             .map_err(io::Error::other)
-    }
-
-    fn send_from_vip(&self, nic: Nic, frame: &[u8]) -> io::Result<()> {
-        if let Some(Egress { fence, totals, .. }) = self.egress {
-            self.links[&nic.index].queue(&[frame], totals);
-            self.links[&nic.index].flush(fence, totals);
-        }
-        Ok(())
     }
 
     fn receive(&self, timeout: Duration) -> io::Result<Option<(u32, Vec<u8>)>> {
@@ -120,15 +108,6 @@ pub(crate) fn watch(
     let link = link.ok_or_else(|| io::Error::other("the address's interface is not open"))?;
     let adapters = platform::adapters().map_err(io::Error::other)?;
     probe::watch(&Tap::open([link], &adapters), (link.nic(), address), report)
-}
-
-/// The sink of an adapter that is open only for a probe.
-struct Ignore;
-
-impl Sink for Ignore {
-    fn frame(&self, _: Hop, _: Frame<'_>) {}
-    fn end_of_batch(&self) {}
-    fn link_failed(&self) {}
 }
 
 /// Adapters that are open only for a probe.
@@ -263,6 +242,8 @@ fn tables(settings: &VipSettings, link: &Link, adapters: &[Adapter]) -> Tables {
         .iter()
         .filter(|a| link.is_for(a))
         .flat_map(|a| &a.addresses);
+    // The system does not see the clients of the VIPs.
+    let clients = lock(&link.neighbours).recent();
     Tables {
         addresses: own
             .filter(|(address, _)| address.is_ipv4())
@@ -271,7 +252,7 @@ fn tables(settings: &VipSettings, link: &Link, adapters: &[Adapter]) -> Tables {
         gateways: gateways
             .filter(|g| g.is_ipv4() && !g.is_unspecified())
             .collect(),
-        neighbours: platform::neighbours(),
+        neighbours: [clients, platform::neighbours()].concat(),
     }
 }
 
@@ -280,7 +261,6 @@ pub(crate) fn attach<T>(
     settings: &VipSettings,
     vips: &[Vip],
     (links, adapters): (&[Arc<Link>], &[Adapter]),
-    egress: Option<&Egress>,
     ask: impl FnOnce(&Attachment<'_>) -> Result<T, QueryError>,
 ) -> Result<T, QueryError> {
     let has_all = |link: &&Arc<Link>| {
@@ -291,11 +271,11 @@ pub(crate) fn attach<T>(
         .iter()
         .find(has_all)
         .ok_or(QueryError::NotOnOneInterface)?;
+    // Without a second handle, a query still works unless the link is busy.
+    let adapter = adapters.iter().find(|adapter| link.is_for(adapter));
+    let control = adapter.and_then(|adapter| link.control(adapter).ok());
     ask(&Attachment {
-        io: &Tap {
-            egress,
-            ..Tap::open([link], adapters)
-        },
+        io: &Tap::open([control.as_ref().unwrap_or(link)], adapters),
         nic: link.nic(),
         vips,
         read_tables: &|| Ok(tables(settings, link, adapters)),
@@ -315,7 +295,7 @@ pub fn find_host(
     let (link, capture) = Link::open(0, adapter, placed).map_err(io::Error::other)?;
     link.start(capture, Ignore);
     let open = Temporary(vec![link]);
-    attach(settings, vips, (&open.0, &adapters), None, |at| {
+    attach(settings, vips, (&open.0, &adapters), |at| {
         Querier::find_host(at, query)
     })
 }

@@ -13,9 +13,9 @@ use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
 use ha_core::control::tickle::ClientConnection;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use ha_segment::conflict::ConflictTracker;
-use ha_segment::frames::{self, Mac};
+use ha_segment::frames;
 use ha_segment::gateway::GatewayStatus;
-use ha_segment::query::{Querier, QueryError, Slots};
+use ha_segment::query::{Querier, QueryBeacons, QueryError, Slots};
 use ha_segment::{
     AddressInUse, ArpAnswer, Intercept, ReleaseReason, Traffic, Vip, VipError, VipEvent,
     VipSettings, VirtualIps,
@@ -196,21 +196,18 @@ impl VirtualIps for PacketVips {
     fn query_segment(
         &self,
         query: &SegmentQuery,
-        member_macs: &[Mac],
+        beacons: &QueryBeacons,
     ) -> Result<SegmentAnswer, QueryError> {
         let mut querier = self.querier.take()?;
+        lock(&self.plane.conflicts).has_steady_gateway = querier.has_steady_gateway();
         let wanted = lock(&self.status).wanted.clone().unwrap_or_default();
         let adapters = lock(&self.status).adapters.clone();
         let Plane {
             settings, egress, ..
         } = &*self.plane;
-        probe::attach(
-            settings,
-            &wanted.0,
-            (&egress.links(), &adapters),
-            Some(egress),
-            |at| querier.query(at, query, member_macs),
-        )
+        probe::attach(settings, &wanted.0, (&egress.links(), &adapters), |at| {
+            querier.query(at, query, beacons)
+        })
     }
 
     fn conflicts(&self) -> Option<MutexGuard<'_, ConflictTracker>> {

@@ -18,6 +18,11 @@ pub struct ConflictTracker {
     /// Another member may claim a VIP. Only the agent can tell members from other machines, so the
     /// node then yields only through [`ConflictTracker::apply_policy`].
     pub expects_survivors: bool,
+    /// This node is a survivor whose gateway relays no beacons, so it would not hear an owner on an
+    /// isolated port.
+    pub may_have_unheard_rival: bool,
+    /// See [`crate::query::Querier::has_steady_gateway`].
+    pub has_steady_gateway: bool,
     reported: BTreeMap<IpAddr, Duration>,
     yielded: BTreeMap<IpAddr, YieldedAddress>,
 }

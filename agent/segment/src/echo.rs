@@ -1,4 +1,4 @@
-//! ICMP echo frames, with which the VIP owner tests the path from its gateway.
+//! ICMP echo frames, with which the selftest checks that replies reach an address.
 
 use crate::frames::AddressClaim;
 use etherparse::PacketBuilder;

@@ -11,6 +11,10 @@ const BROADCAST: Mac = [0xff; 6];
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 const ALL_NODES_MAC: Mac = [0x33, 0x33, 0, 0, 0, 1];
 const BEACON_MAGIC: &[u8] = b"ha-agent";
+/// The first four bytes of that, for capture filters.
+pub const BEACON_MARK: u32 = u32::from_be_bytes(*b"ha-a");
+/// The UDP port of relayed beacons. The agents capture them, so no socket listens there.
+pub const RELAY_PORT: u16 = 7400;
 const ICMPV6: u8 = 58;
 const ADVERTISEMENT: u8 = 136;
 const SOURCE_LINK_ADDRESS: u8 = 1;
@@ -91,9 +95,41 @@ pub fn beacon(mac: Mac, payload: &[u8]) -> Vec<u8> {
     [&probe, BEACON_MAGIC, &[payload.len() as u8], payload].concat()
 }
 
-/// The payload of a [`beacon`].
+/// A beacon in a UDP datagram, which the router at `to.mac` forwards to `to.address`. There is none
+/// if the addresses differ in their family.
+pub fn relayed_beacon(from: AddressClaim, to: AddressClaim, payload: &[u8]) -> Option<Vec<u8>> {
+    const HOP_LIMIT: u8 = 64;
+    let ethernet = etherparse::PacketBuilder::ethernet2(from.mac, to.mac);
+    let ip = match (from.address, to.address) {
+        (IpAddr::V4(from), IpAddr::V4(to)) => ethernet.ipv4(from.octets(), to.octets(), HOP_LIMIT),
+        (IpAddr::V6(from), IpAddr::V6(to)) => ethernet.ipv6(from.octets(), to.octets(), HOP_LIMIT),
+        _ => return None,
+    };
+    let (body, mut frame) = (
+        [BEACON_MAGIC, &[payload.len() as u8], payload].concat(),
+        [0; 256],
+    );
+    let length = ip
+        .udp(RELAY_PORT, RELAY_PORT)
+        .write_to_slice(&mut frame, &body)
+        .ok()?;
+    Some(frame[..length].to_vec())
+}
+
+/// The payload of a [`beacon`] or a [`relayed_beacon`].
 pub fn read_beacon(frame: &[u8]) -> Option<&[u8]> {
-    let (length, rest) = frame.get(42..)?.strip_prefix(BEACON_MAGIC)?.split_first()?;
+    const UDP: u8 = 17;
+    let has_port = |at: usize| frame.get(at..at + 2) == Some(&RELAY_PORT.to_be_bytes()[..]);
+    let start = match frame.get(12..24)? {
+        [0x08, 0x06, ..] => 42,
+        [0x08, 0x00, 0x45, .., UDP] if has_port(36) => 42,
+        [0x86, 0xdd, .., UDP, _, _, _] if has_port(56) => 62,
+        _ => return None,
+    };
+    let (length, rest) = frame
+        .get(start..)?
+        .strip_prefix(BEACON_MAGIC)?
+        .split_first()?;
     rest.get(..usize::from(*length))
 }
 

@@ -2,8 +2,7 @@
 
 use crate::conflict::ConflictTracker;
 use crate::direct_error::{DirectError, DirectUnsupported};
-use crate::frames::Mac;
-use crate::query::QueryError;
+use crate::query::{QueryBeacons, QueryError};
 use crate::types::{AddressInUse, ArpAnswer, Intercept, Vip};
 use ha_core::base::time::Instant;
 use ha_core::control::direct::{DirectFault, DirectProbe, DirectProbeResult};
@@ -36,12 +35,11 @@ pub trait VirtualIps: Send + Sync + 'static {
     /// Probes the segment for the virtual IPs, and `neighbours` for signs of life. Blocks for up
     /// to 1.5 s.
     fn probe_segment(&self, neighbours: &[IpAddr]) -> SegmentProbe;
-    /// Queries the segment of the VIPs. Blocks for about `query.within` at most. `member_macs` belong
-    /// to other members.
+    /// Queries the segment of the VIPs. Blocks for about `query.within` at most.
     fn query_segment(
         &self,
         _query: &SegmentQuery,
-        _member_macs: &[Mac],
+        _beacons: &QueryBeacons,
     ) -> Result<SegmentAnswer, QueryError> {
         Err(std::io::Error::from(std::io::ErrorKind::Unsupported).into())
     }

@@ -12,7 +12,7 @@ pub struct Nic {
     pub mac: Mac,
 }
 
-/// Sends frames, and receives at least ARP, neighbour advertisements and echo replies. It delivers
+/// Sends frames, and receives at least ARP and neighbour advertisements. It delivers
 /// no frame that arrived before its creation. Times count from boot.
 pub trait FrameIo {
     fn now(&self) -> Duration;
@@ -20,8 +20,6 @@ pub trait FrameIo {
     fn is_own(&self, mac: Mac) -> bool;
     /// Sends a frame whose sender is not a VIP.
     fn send(&self, nic: Nic, frame: &[u8]) -> io::Result<()>;
-    /// Sends a frame from a VIP if the lease is valid, and discards it otherwise.
-    fn send_from_vip(&self, nic: Nic, frame: &[u8]) -> io::Result<()>;
     /// Waits up to `timeout` for a frame, and returns it with its interface. May return early.
     fn receive(&self, timeout: Duration) -> io::Result<Option<(u32, Vec<u8>)>>;
 }

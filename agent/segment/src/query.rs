@@ -1,21 +1,24 @@
-//! Answers the queries of `on_quorum_loss = "serve"`: whether the segment is live, whether another
-//! machine answers for a VIP, and whether the gateway's replies reach this node.
+//! Answers the queries of `on_quorum_loss = "serve"`: whether the segment is live, and whether
+//! another machine answers for a VIP. A query also sends the round's beacon through the gateway.
 //!
 //! A switch with ARP inspection shuts a port that sends more than 15 ARP frames a second. A node has
 //! up to four rounds a second, each with a beacon, a request to one host and a frame about the VIP.
 //! That leaves three frames a second to search for another host.
 
-mod return_path;
+mod beacon_test;
 mod segment;
 #[cfg(test)]
 mod tests;
 
+pub use beacon_test::{BeaconPaths, RELAY_REPLY, RELAY_REQUEST};
 pub use segment::Tables;
 
 use crate::frames::{self, AddressClaim, Mac};
 use crate::io::{FrameIo, Nic, next};
 use crate::types::Vip;
-use ha_core::control::survivor::{QueryTopic, SegmentAnswer, SegmentQuery};
+use ha_core::control::survivor::{
+    BeaconKind, QueryTopic, SegmentAnswer, SegmentQuery, SegmentRole,
+};
 use segment::Segment;
 use std::io;
 use std::net::IpAddr;
@@ -23,6 +26,8 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 const SEARCHES_PER_SECOND: usize = 3;
+/// These take more than 2 s with the shortest round.
+const STEADY_ANSWERS: u32 = 10;
 /// How long the system's tables are kept while a host answers, and while none does.
 const TABLES_LIVE: Duration = Duration::from_secs(10);
 const TABLES_SILENT: Duration = Duration::from_secs(1);
@@ -49,6 +54,17 @@ pub struct Attachment<'a> {
 pub struct LiveHost {
     pub address: IpAddr,
     pub is_gateway: bool,
+    /// Only a query about the VIP tests them.
+    pub beacons: Option<BeaconPaths>,
+}
+
+/// What a query needs from the holder of the cluster's key.
+#[derive(Clone, Debug, Default)]
+pub struct QueryBeacons {
+    /// The sources of the other members' beacons.
+    pub member_macs: Vec<Mac>,
+    /// The sealed form of [`SegmentQuery::relayed`].
+    pub relayed: Option<Vec<u8>>,
 }
 
 /// The state for two queries at a time. A new leader must not wait for its last query as a standby.
@@ -70,6 +86,8 @@ pub struct Querier {
     /// For which interface the tables were read, and when.
     read: Option<(Nic, Duration)>,
     search: Search,
+    /// How often a gateway has answered since another host did.
+    gateway_answers: u32,
 }
 
 #[derive(Debug, Default)]
@@ -81,18 +99,20 @@ struct Search {
     asked: usize,
     /// When each additional request may be sent again.
     budget: [Duration; SEARCHES_PER_SECOND],
-    /// Counts the probes for a VIP and the tests of the return path.
+    /// Counts the probes for a VIP.
     vip_turn: usize,
-    sequence: u16,
+    gateway: Option<Mac>,
+    /// The last host that sent a frame unasked, such as a client that is looking for the VIP.
+    overheard: Option<IpAddr>,
 }
 
 impl Querier {
-    /// Blocks for about `query.within` at most. `member_macs` belong to other members.
+    /// Blocks for about `query.within` at most.
     pub fn query(
         &mut self,
         at: &Attachment<'_>,
         query: &SegmentQuery,
-        member_macs: &[Mac],
+        beacons: &QueryBeacons,
     ) -> Result<SegmentAnswer, QueryError> {
         let Attachment { io, nic, vips, .. } = *at;
         if vips.is_empty() {
@@ -109,15 +129,50 @@ impl Querier {
         {
             self.tables = (at.read_tables)()?;
             self.read = Some((nic, io.now()));
+            // Only a gateway relays, so the search returns to it. The present host is asked next.
+            if self.search.silent == 0 && !self.tables.gateways.is_empty() && !self.asks_gateway() {
+                self.search.overheard = self.search.host.take().map(|host| host.address);
+            }
         }
         let segment = Segment {
             nic,
             vips,
             tables: &self.tables,
             query,
-            member_macs,
+            member_macs: &beacons.member_macs,
         };
-        Ok(self.search.run(io, &segment)?)
+        if let Some((gateway, payload)) = self.search.gateway.zip(beacons.relayed.as_ref()) {
+            // The copy for the VIP comes back, and shows a survivor that the gateway relays.
+            let is_survivor = query
+                .relayed
+                .is_some_and(|b| b.kind == BeaconKind::Role(SegmentRole::Survivor));
+            let hosts = query
+                .members
+                .iter()
+                .copied()
+                .chain(is_survivor.then_some(vips[0].address));
+            for frame in segment.relayed(gateway, hosts, payload) {
+                // The lease depends on the query, and not on this datagram.
+                io.send(nic, &frame).ok();
+            }
+        }
+        let answer = self.search.run(io, &segment)?;
+        self.gateway_answers = match self.asks_gateway() {
+            true => self.gateway_answers.saturating_add(answer.is_live.into()),
+            false => 0,
+        };
+        Ok(answer)
+    }
+
+    fn asks_gateway(&self) -> bool {
+        self.search
+            .host
+            .is_some_and(|host| self.tables.gateways.contains(&host.address))
+    }
+
+    /// Whether a gateway has been answering for long enough to have heard a periodic announcement.
+    pub const fn has_steady_gateway(&self) -> bool {
+        self.gateway_answers >= STEADY_ANSWERS
     }
 
     /// Repeats the query a few times until a host answers, for preflight.
@@ -128,11 +183,23 @@ impl Querier {
         const QUERIES: usize = 5;
         let mut querier = Querier::default();
         for _ in 0..QUERIES {
-            if querier.query(at, query, &[])?.is_live {
+            if querier.query(at, query, &QueryBeacons::default())?.is_live {
                 break;
             }
         }
-        Ok(querier.search.host.map(|host| LiveHost {
+        let Some(host) = querier.search.host else {
+            return Ok(None);
+        };
+        let segment = Segment {
+            nic: at.nic,
+            vips: at.vips,
+            tables: &querier.tables,
+            query,
+            member_macs: &[],
+        };
+        let test = || beacon_test::run(at.io, &segment, querier.search.gateway);
+        Ok(Some(LiveHost {
+            beacons: (query.topic == QueryTopic::Vip).then(test).transpose()?,
             address: host.address,
             is_gateway: querier.tables.gateways.contains(&host.address),
         }))
@@ -146,19 +213,12 @@ impl Search {
         let is_about_vip = matches!(topic, QueryTopic::Vip);
         if is_about_vip {
             self.vip_turn = (self.vip_turn + 1) % segment.vips.len();
-            io.send(
-                nic,
-                &frames::probe(segment.vips[self.vip_turn].address, nic.mac),
-            )?;
+            let vip = segment.vips[self.vip_turn].address;
+            // The request is like that for a host, so no filter can pass only one of the two.
+            let request = segment.request(vip, None);
+            io.send(nic, &request.unwrap_or_else(|| frames::probe(vip, nic.mac)))?;
         }
-        let path = segment
-            .return_path()
-            .filter(|_| matches!(topic, QueryTopic::ReturnPath));
-        let gateway = path.map(|(gateway, _)| gateway);
-        let first = self.ask_first(io, segment)?;
-        if let Some(gateway) = gateway.filter(|gateway| Some(*gateway) != first) {
-            ask(io, segment, gateway, None)?;
-        }
+        self.ask_first(io, segment)?;
         self.silent += 1;
         let mut answer = SegmentAnswer::default();
         loop {
@@ -169,7 +229,10 @@ impl Search {
                     return Ok(answer);
                 }
                 if !answer.is_live && self.may_search(io.now()) {
-                    self.ask_next(io, segment)?;
+                    match self.overheard.take() {
+                        Some(host) => ask(io, segment, host, None)?,
+                        None => self.ask_next(io, segment)?,
+                    }
                 }
                 search_at = if answer.is_live {
                     end
@@ -182,29 +245,32 @@ impl Search {
             let Some(claim) = claim.filter(|c| index == nic.index && !io.is_own(c.mac)) else {
                 continue;
             };
-            answer.vip_answered |= is_about_vip && segment.is_vip(claim.address);
-            if frames::is_reply_to(&frame, nic.mac)
-                && segment.counts(claim.address, Some(claim.mac))
+            let is_reply = frames::is_reply_to(&frame, nic.mac);
+            // A router with local proxy ARP replies for every address, even a free one.
+            let is_by_proxy = is_reply && Some(claim.mac) == self.gateway;
+            answer.vip_answered |= is_about_vip && segment.is_vip(claim.address) && !is_by_proxy;
+            if segment.tables.gateways.contains(&claim.address)
+                && !segment.is_member(claim.address, Some(claim.mac))
+                && !segment.is_vip(claim.address)
             {
-                if !answer.is_live || Some(claim.address) == gateway {
+                self.gateway = Some(claim.mac);
+            }
+            if !answer.is_live && segment.counts(claim.address, Some(claim.mac)) {
+                if is_reply {
                     (self.host, self.silent, self.asked) = (Some(claim), 0, 0);
-                }
-                answer.is_live = true;
-                if let Some((_, vip)) = path.filter(|(gateway, _)| *gateway == claim.address) {
-                    self.sequence = self.sequence.wrapping_add(2);
-                    answer.is_contested =
-                        return_path::is_contested(io, nic, (vip, claim), self.sequence, end)?;
-                    return Ok(answer);
+                    answer.is_live = true;
+                } else if segment.is_on_link(claim.address) {
+                    self.overheard = Some(claim.address);
                 }
             }
-            if answer.is_live && path.is_none() && answer.vip_answered == is_about_vip {
+            if answer.is_live && answer.vip_answered == is_about_vip {
                 return Ok(answer);
             }
         }
     }
 
     /// A silent host keeps every second turn, because the fault may be in this node's own port.
-    fn ask_first(&mut self, io: &dyn FrameIo, segment: &Segment<'_>) -> io::Result<Option<IpAddr>> {
+    fn ask_first(&mut self, io: &dyn FrameIo, segment: &Segment<'_>) -> io::Result<()> {
         let known = self
             .host
             .filter(|host| segment.counts(host.address, Some(host.mac)));
@@ -216,18 +282,16 @@ impl Search {
             segment,
             host.address,
             (self.silent == 0).then_some(host.mac),
-        )?;
-        Ok(Some(host.address))
+        )
     }
 
-    fn ask_next(&mut self, io: &dyn FrameIo, segment: &Segment<'_>) -> io::Result<Option<IpAddr>> {
+    fn ask_next(&mut self, io: &dyn FrameIo, segment: &Segment<'_>) -> io::Result<()> {
         let candidates = segment.candidates();
         let Some(turn) = self.asked.checked_rem(candidates.len()) else {
-            return Ok(None);
+            return Ok(());
         };
         self.asked = turn + 1;
-        ask(io, segment, candidates[turn], None)?;
-        Ok(Some(candidates[turn]))
+        ask(io, segment, candidates[turn], None)
     }
 
     fn may_search(&mut self, now: Duration) -> bool {

@@ -147,6 +147,12 @@ impl VipEventHandler {
                     on_segment: Some(at),
                 });
             }
+            Some(SegmentBeacon::Relayed(beacon)) => {
+                self.driver.send(Event::Beacon {
+                    beacon,
+                    on_segment: None,
+                });
+            }
             Some(SegmentBeacon::Test { .. }) | None => {}
         }
     }

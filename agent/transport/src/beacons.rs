@@ -9,6 +9,7 @@ use ha_trust::seal::SealKey;
 /// only appends bytes that older releases ignore.
 const HISTORY: &[u8] = b"beacon 1";
 const VIP: &[u8] = b"vip beacon 1";
+const RELAYED: &[u8] = b"relayed vip beacon 1";
 const TEST: &[u8] = b"test beacon 1";
 
 /// A broadcast from a member.
@@ -16,6 +17,8 @@ const TEST: &[u8] = b"test beacon 1";
 pub enum SegmentBeacon {
     History(Beacon),
     Vip(VipBeacon),
+    /// Sent through the gateway, so it says nothing about its frame's source or the direct path.
+    Relayed(VipBeacon),
     /// Shows that beacons arrive, before the cluster depends on them.
     Test {
         node: NodeId,
@@ -35,6 +38,7 @@ impl SegmentBeacon {
                 )
             }
             SegmentBeacon::Vip(beacon) => (VIP, beacon.to_bytes()),
+            SegmentBeacon::Relayed(beacon) => (RELAYED, beacon.to_bytes()),
             SegmentBeacon::Test { node, wants_reply } => (
                 TEST,
                 [&[wants_reply.into()][..], node.0.as_bytes()].concat(),
@@ -47,6 +51,9 @@ impl SegmentBeacon {
     pub fn open(key: &SealKey, sealed: &[u8]) -> Option<SegmentBeacon> {
         if let Ok(plain) = key.decrypt(VIP, sealed) {
             return VipBeacon::from_bytes(&plain).map(SegmentBeacon::Vip);
+        }
+        if let Ok(plain) = key.decrypt(RELAYED, sealed) {
+            return VipBeacon::from_bytes(&plain).map(SegmentBeacon::Relayed);
         }
         if let Ok(plain) = key.decrypt(TEST, sealed) {
             let (wants_reply, node) = plain.split_first()?;

@@ -80,7 +80,6 @@ impl Universe {
 
     /// Sends gratuitous ARP to the clients.
     pub fn announce(self: &Arc<Self>, me: usize) {
-        self.with(|s| s.segment.update_gateway(me));
         for client in 0..CLIENTS {
             let universe = self.clone();
             scheduler::spawn_on(WORLD, async move {

@@ -200,8 +200,8 @@ pub enum Planted {
     YieldsToAnyMember,
     /// An owner ignores another owner's beacons.
     RivalIgnored,
-    /// A survivor does not notice that the gateway's replies go elsewhere.
-    ContestIgnored,
+    /// No beacon goes through the gateway.
+    RelayLost,
     /// The change to `"stop"` does not wait for an absent member.
     StopsAtOnce,
     /// A survivor ignores the news of its removal.

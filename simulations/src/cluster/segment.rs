@@ -50,8 +50,6 @@ pub struct Segment {
     pub neighbour: Vec<Option<usize>>,
     /// The machines whose ports are not simply connected.
     pub ports: BTreeMap<usize, Port>,
-    /// The node in the gateway's ARP cache.
-    pub gateway: Option<usize>,
     /// Only members answer probes.
     pub has_no_hosts: bool,
     /// A machine outside the cluster answers for the VIP.
@@ -72,10 +70,8 @@ impl Segment {
             && matches!(port, Port::Connected | Port::OtherSegment)
     }
 
-    /// Sends the gateway an ARP frame from the VIP. Returns whether that changed its cache.
-    pub fn update_gateway(&mut self, me: usize) -> bool {
-        matches!(self.port(me), Port::Connected | Port::GatewayOnly)
-            && self.gateway.replace(me) != Some(me)
+    pub fn reaches_gateway(&self, node: usize) -> bool {
+        !self.has_no_hosts && matches!(self.port(node), Port::Connected | Port::GatewayOnly)
     }
 
     pub fn sees_another_owner(&self, me: usize) -> bool {

@@ -27,7 +27,7 @@ use std::sync::Arc;
 /// What a sweep must cover.
 pub const MUST_HAPPEN: [&str; 5] = [
     "splits with two owners",
-    "isolated claims",
+    "isolated ports",
     "claims",
     "claims without quorum",
     "recoveries",
@@ -84,6 +84,8 @@ pub struct Setup {
     pub shares_network: bool,
     /// Whether the leader demotes silent voters.
     pub changes_voters: bool,
+    /// The node whose controller keeps the waits of record version 3.
+    misses_activation: Option<usize>,
 }
 
 impl Setup {
@@ -93,6 +95,8 @@ impl Setup {
         let drawn = mix(run.seed ^ 0x7375_7276);
         Setup {
             scenario,
+            misses_activation: Some(mix(drawn) as usize % 8)
+                .filter(|_| run.failover_timeout > super::FAILOVER_TIMEOUT),
             shares_network: !drawn.is_multiple_of(3),
             changes_voters: match scenario {
                 Scenario::Revert | Scenario::Leaving | Scenario::Removal => true,

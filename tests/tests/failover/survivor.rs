@@ -208,46 +208,29 @@ fn one_owner_remains_when_a_split_segment_heals() {
 }
 
 #[test]
-fn a_node_that_cannot_hear_the_owner_backs_off() {
+fn nodes_on_isolated_ports_hear_each_other_through_the_gateway() {
     require_root!();
-    for plan in variants([
-        plan(2, "packet"),
-        plan(2, "kernel"),
-        ipv6(2),
-        plan(3, "kernel"),
-    ]) {
-        let cluster = Cluster::start(plan);
+    let further = [ipv6(2), plan(3, "kernel")]
+        .into_iter()
+        .filter(|_| is_full());
+    for plan in [plan(2, "packet"), plan(2, "kernel")]
+        .into_iter()
+        .chain(further)
+    {
+        let mut cluster = Cluster::start(plan);
         let (topology, vip) = (cluster.topology(), cluster.plan.vip());
-        let client = client(&cluster, 1);
+        topology
+            .client(1)
+            .sh("sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1");
+        let (observer, asking) = (cluster.observe(), topology.keep_asking(vip));
         topology.isolate_nodes(true);
-        let end = Instant::now() + Duration::from_secs(if is_full() { 90 } else { 30 });
-        let mut owners = Vec::new();
-        while Instant::now() < end {
-            let start = Instant::now();
-            let count = topology.who_answers(vip, Duration::from_millis(100)).len();
-            std::thread::sleep(Duration::from_millis(50));
-            owners.push((count.min(2), start.elapsed()));
-            let last_conflict = owners.iter().rposition(|sample| sample.0 == 2);
-            if !is_full() && last_conflict.is_some_and(|at| owners.len() > at + 25) {
-                break;
-            }
-        }
-        let periods = owners.chunk_by(|a, b| a.0 == b.0);
-        let periods: Vec<(_, Duration)> = periods
-            .map(|p| (p[0].0, p.iter().map(|sample| sample.1).sum()))
-            .collect();
-        println!(
-            "isolated ports, {} nodes, {}, {vip}: owners {periods:.1?}; {:.1?}",
-            cluster.plan.nodes,
-            cluster.plan.vip,
-            client.history().gap()
-        );
-        let mut after_claim = periods.iter().skip_while(|(count, _)| *count < 2);
-        let has_yielded = after_claim.any(|(count, length)| *count == 1 && length.as_secs() >= 1);
-        assert_timing!(Downtime, has_yielded, "{periods:?}");
-        topology.isolate_nodes(false);
-        cluster.wait_for_all_serving();
-        client.wait_for_service(STEADY, BOUND);
+        // This is twice the time after which an unaware node claims the VIP.
+        std::thread::sleep(Duration::from_secs(7));
+        drop(asking);
+        observer.finish().assert_no_overlap(vip);
+        let owner = cluster.wait_for_owner(BOUND);
+        cluster.kill_process(owner);
+        cluster.wait_for_other_owner(owner, BOUND);
     }
 }
 
@@ -309,6 +292,12 @@ fn the_setting_is_refused_where_the_network_cannot_support_it() {
             "cannot probe",
         );
         cluster.plan.vip = mode;
+        cluster.topology().drop_frames("arp daddr ip 0.0.0.0");
+        assert_refused(
+            cluster.join_with(3, 1, &["--token", &token]),
+            "no beacons pass",
+        );
+        cluster.topology().heal();
         cluster.topology().client(1).unplug();
         assert_refused(cluster.join_with(3, 1, &["--token", &token]), NO_HOST);
 

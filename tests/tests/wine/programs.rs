@@ -114,7 +114,7 @@ fn setup_suits_a_virtual_machine_without_a_firewall_service() {
     assert!(!usual.contains("disable RSC"), "{usual}");
     for part in [
         r#"timing = \"wan\""#,
-        "about 20 s",
+        "about 6 s",
         "Firewall",
         "--disable-rsc",
     ] {

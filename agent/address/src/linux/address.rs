@@ -139,8 +139,11 @@ impl AddressThread {
             self.shared
                 .report_failure(format!("cannot list the kernel's addresses: {error}"));
         }
-        if let Some(schedule) = self.schedule.as_mut().filter(|_| announce_now) {
-            schedule.restart_burst(boot_now());
+        if let Some(schedule) = &mut self.schedule {
+            if announce_now {
+                schedule.restart_burst(boot_now());
+            }
+            schedule.thin_out(boot_now(), &self.shared.conflicts());
         }
         let due = self.schedule.is_some_and(|t| t.due() <= boot_now());
         if due && self.is_settled(&plan) {

@@ -101,6 +101,7 @@ impl Kernel {
             notifications: notification_socket()
                 .map_err(VipError::kernel("subscribe to rtnetlink notifications"))?,
             arp: packet(PacketFilter::Arp)?,
+            relayed: packet(PacketFilter::RelayedBeacons)?,
             advertisements: packet(PacketFilter::Advertisements).ok(),
             stop: stopped,
         };

@@ -18,7 +18,7 @@ use super::netlink::addresses::{self, RTM_DELADDR};
 use super::netlink::links::{self, Link, RTM_DELLINK};
 use super::netlink::message::messages;
 use super::packet::frames::{
-    AddressClaim, Mac, is_private_answer, read_advertisement, read_arp, read_beacon, source,
+    AddressClaim, Mac, is_private_answer, read_beacon, read_claim, source,
 };
 use super::packet::{EQUAL, PacketSocket, op, wait_readable};
 use super::shared::Shared;
@@ -37,10 +37,19 @@ pub(crate) struct MonitorSockets {
     pub(crate) route: Netlink,
     pub(crate) notifications: Socket,
     pub(crate) arp: PacketSocket,
+    pub(crate) relayed: PacketSocket,
     /// Absent where the kernel has no IPv6.
     pub(crate) advertisements: Option<PacketSocket>,
     /// Its other end is closed when it is time to stop.
     pub(crate) stop: UnixStream,
+}
+
+impl MonitorSockets {
+    fn for_frames(&self) -> impl Iterator<Item = &PacketSocket> {
+        [&self.arp, &self.relayed]
+            .into_iter()
+            .chain(&self.advertisements)
+    }
 }
 
 /// Opens a non-blocking socket for link changes and address deletions. Additions are filtered out,
@@ -85,27 +94,22 @@ pub(crate) fn run(shared: &Arc<Shared>, sockets: MonitorSockets) {
     let mut monitor = MonitorThread {
         shared: shared.clone(),
         links: Vec::new(),
-        beacons: BeaconLimit::default(),
         buffer: vec![0; 64 * 1024],
         sockets,
     };
+    let mut limit = BeaconLimit::default();
     monitor.check_links();
     while !shared.is_stopping() {
         let sockets = &monitor.sockets;
-        let mut fds = vec![
-            sockets.stop.as_fd(),
-            sockets.notifications.as_fd(),
-            sockets.arp.fd(),
-        ];
-        fds.extend(sockets.advertisements.as_ref().map(PacketSocket::fd));
+        let mut fds = vec![sockets.stop.as_fd(), sockets.notifications.as_fd()];
+        fds.extend(sockets.for_frames().map(PacketSocket::fd));
         wait_readable(&fds, POLL_INTERVAL);
         monitor.read_notifications();
-        monitor.read_frames();
+        monitor.read_frames(&mut limit);
     }
 }
 
 struct MonitorThread {
-    beacons: BeaconLimit,
     shared: Arc<Shared>,
     links: Vec<Link>,
     buffer: Vec<u8>,
@@ -190,36 +194,36 @@ impl MonitorThread {
         self.links = links;
     }
 
-    fn read_frames(&mut self) {
+    fn read_frames(&self, limit: &mut BeaconLimit) {
         let mut buffer = [0; 256];
-        for _ in 0..BURST {
-            let Ok((index, frame)) = self.sockets.arp.receive(&mut buffer) else {
-                break;
-            };
-            self.handle_claim(index, frame, read_arp(frame));
-            if let Some((source, payload)) = source(frame).zip(read_beacon(frame)) {
-                self.forward_beacon(index, source, payload);
+        for socket in self.sockets.for_frames() {
+            for _ in 0..BURST {
+                let Ok((index, frame)) = socket.receive(&mut buffer) else {
+                    break;
+                };
+                self.handle_claim(index, frame, read_claim(frame));
+                if let Some((source, payload)) = source(frame).zip(read_beacon(frame)) {
+                    self.forward_beacon(index, source, payload, socket.age_of_last(), limit);
+                }
             }
-        }
-        for _ in 0..BURST {
-            let Some(socket) = &self.sockets.advertisements else {
-                break;
-            };
-            let Ok((index, frame)) = socket.receive(&mut buffer) else {
-                break;
-            };
-            self.handle_claim(index, frame, read_advertisement(frame));
         }
     }
 
-    fn forward_beacon(&mut self, index: u32, source: Mac, payload: &[u8]) {
+    fn forward_beacon(
+        &self,
+        index: u32,
+        source: Mac,
+        payload: &[u8],
+        age: Duration,
+        limit: &mut BeaconLimit,
+    ) {
         let placed = &self.shared.plan().placed;
         let is_on_segment = placed.is_empty() || placed.iter().any(|vip| vip.index == index);
         if !is_on_segment || self.links.iter().any(|link| link.mac == Some(source)) {
             return;
         }
-        let (now, age) = (boot_now(), self.sockets.arp.age_of_last());
-        if age < BEACON_AGE_MAX && self.beacons.admit(source, now) {
+        let now = boot_now();
+        if age < BEACON_AGE_MAX && limit.admit(source, now) {
             let (payload, at) = (payload.to_vec(), now.saturating_sub(age));
             self.shared.emit(VipEvent::Beacon {
                 payload,
@@ -229,7 +233,7 @@ impl MonitorThread {
         }
     }
 
-    fn handle_claim(&mut self, index: u32, frame: &[u8], claim: Option<AddressClaim>) {
+    fn handle_claim(&self, index: u32, frame: &[u8], claim: Option<AddressClaim>) {
         let Some(AddressClaim { address, mac }) = claim else {
             return;
         };

@@ -20,8 +20,11 @@ pub(crate) enum PacketFilter {
     Nothing,
     /// ARP requests and replies, for IPv4.
     Arp,
+    /// Neighbour advertisements, and beacons in IPv6 datagrams.
     Advertisements,
-    /// ARP, neighbour advertisements and echo replies, including those that the fence drops.
+    /// Beacons in IPv4 datagrams, including those that the firewall drops.
+    RelayedBeacons,
+    /// ARP and neighbour advertisements, including those that the fence drops.
     Answers,
     /// All frames, including those that the fence drops.
     Everything,
@@ -35,6 +38,7 @@ impl PacketFilter {
         match self {
             PacketFilter::Nothing => 0,
             PacketFilter::Arp => libc::ETH_P_ARP as u16,
+            PacketFilter::RelayedBeacons => libc::ETH_P_IP as u16,
             PacketFilter::Advertisements => libc::ETH_P_IPV6 as u16,
             PacketFilter::Answers | PacketFilter::Everything | PacketFilter::Syns(_) => {
                 libc::ETH_P_ALL as u16
@@ -72,6 +76,7 @@ impl PacketSocket {
         }
         match wanted {
             PacketFilter::Advertisements => only_advertisements(&socket)?,
+            PacketFilter::RelayedBeacons => only_relayed_beacons(&socket)?,
             PacketFilter::Answers => {
                 only_answers(&socket)?;
                 ignore_outgoing(&socket).ok();
@@ -235,35 +240,50 @@ fn load_ancillary(what: libc::c_int) -> SockFilter {
     )
 }
 
-/// Accepts ARP, ICMP type 0, and ICMPv6 types 129 and 136. A frame of a VLAN is accepted only on
+/// Accepts ARP and ICMPv6 type 136. A frame of a VLAN is accepted only on
 /// the VLAN's interface, where it has no tag.
 fn only_answers(socket: &Socket) -> io::Result<()> {
     socket.attach_filter(&[
         load_ancillary(libc::SKF_AD_VLAN_TAG_PRESENT),
         op(EQUAL, 2, 0, 0),
         load_ancillary(libc::SKF_AD_VLAN_TAG),
-        op(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, 14, 0, 0xfff),
+        op(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, 8, 0, 0xfff),
         op(libc::BPF_LD | libc::BPF_H | libc::BPF_ABS, 0, 0, 12),
-        op(EQUAL, 11, 0, libc::ETH_P_ARP as u32),
-        op(EQUAL, 0, 4, libc::ETH_P_IP as u32),
-        op(LOAD_BYTE, 0, 0, 14 + 9),
-        op(EQUAL, 0, 9, 1),
-        op(LOAD_BYTE, 0, 0, 14 + 20),
-        op(EQUAL, 6, 7, 0),
-        op(EQUAL, 0, 6, libc::ETH_P_IPV6 as u32),
+        op(EQUAL, 5, 0, libc::ETH_P_ARP as u32),
+        op(EQUAL, 0, 5, libc::ETH_P_IPV6 as u32),
         op(LOAD_BYTE, 0, 0, 14 + 6),
-        op(EQUAL, 0, 4, 58),
+        op(EQUAL, 0, 3, 58),
         op(LOAD_BYTE, 0, 0, 14 + 40),
-        op(EQUAL, 1, 0, 129),
         op(EQUAL, 0, 1, 136),
         op(libc::BPF_RET | libc::BPF_K, 0, 0, 256),
         op(libc::BPF_RET | libc::BPF_K, 0, 0, 0),
     ])
 }
 
-/// Accepts only ICMPv6 type 136, so that the reader does not receive all IPv6 traffic.
+fn only_relayed_beacons(socket: &Socket) -> io::Result<()> {
+    socket.attach_filter(&[
+        op(
+            libc::BPF_LD | libc::BPF_W | libc::BPF_ABS,
+            0,
+            0,
+            14 + 20 + 8,
+        ),
+        op(EQUAL, 0, 1, frames::BEACON_MARK),
+        op(libc::BPF_RET | libc::BPF_K, 0, 0, 256),
+        op(libc::BPF_RET | libc::BPF_K, 0, 0, 0),
+    ])
+}
+
+/// Accepts only beacons and ICMPv6 type 136, so that the reader does not receive all IPv6 traffic.
 fn only_advertisements(socket: &Socket) -> io::Result<()> {
     socket.attach_filter(&[
+        op(
+            libc::BPF_LD | libc::BPF_W | libc::BPF_ABS,
+            0,
+            0,
+            14 + 40 + 8,
+        ),
+        op(EQUAL, 4, 0, frames::BEACON_MARK),
         op(LOAD_BYTE, 0, 0, 14 + 6),
         op(EQUAL, 0, 3, 58),
         op(LOAD_BYTE, 0, 0, 14 + 40),

@@ -10,7 +10,7 @@ use ha_core::control::history::SegmentProbe;
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
 use ha_segment::frames::{self, Mac};
 use ha_segment::probe::{self, NEIGHBOURS_MAX, Source, Target};
-use ha_segment::query::{Attachment, LiveHost, Querier, QueryError, Slots, Tables};
+use ha_segment::query::{Attachment, LiveHost, Querier, QueryBeacons, QueryError, Slots, Tables};
 use ha_segment::{FrameIo, Nic};
 
 use super::address::plan::{PlacedVip, VipPlan};
@@ -27,18 +27,12 @@ const BUFFERED_MAX: usize = 1 << 16;
 struct Wire<'a> {
     socket: Arc<PacketSocket>,
     links: &'a [Link],
-    /// Has the lease. Without it, no frame from a VIP is sent.
-    shared: Option<&'a Shared>,
 }
 
 impl Wire<'_> {
     fn open(filter: PacketFilter, links: &[Link]) -> io::Result<Wire<'_>> {
         let socket = Arc::new(PacketSocket::open(filter, None)?);
-        Ok(Wire {
-            socket,
-            links,
-            shared: None,
-        })
+        Ok(Wire { socket, links })
     }
 }
 
@@ -53,14 +47,6 @@ impl FrameIo for Wire<'_> {
 
     fn send(&self, nic: Nic, frame: &[u8]) -> io::Result<()> {
         self.socket.send(nic.index, frame)
-    }
-
-    fn send_from_vip(&self, nic: Nic, frame: &[u8]) -> io::Result<()> {
-        let until = |s: &Shared| s.address.read(|o| o.held).min(s.lease.read(|o| o.until));
-        match self.shared.and_then(until) {
-            Some(until) if boot_now() < until => self.send(nic, frame),
-            _ => Ok(()),
-        }
     }
 
     fn receive(&self, timeout: Duration) -> io::Result<Option<(u32, Vec<u8>)>> {
@@ -251,7 +237,7 @@ impl Prober {
         &self,
         vips: &[Vip],
         query: &SegmentQuery,
-        member_macs: &[Mac],
+        beacons: &QueryBeacons,
     ) -> Result<SegmentAnswer, QueryError> {
         let (querier, socket) = &mut *self.queries.take()?;
         let links = &self.shared.links.read(Arc::clone);
@@ -266,9 +252,9 @@ impl Prober {
         let io = &Wire {
             socket: socket.clone(),
             links,
-            shared: Some(&self.shared),
         };
         let read_tables = &|| tables(&self.shared.settings, nic);
+        self.shared.conflicts().has_steady_gateway = querier.has_steady_gateway();
         querier.query(
             &Attachment {
                 io,
@@ -277,7 +263,7 @@ impl Prober {
                 read_tables,
             },
             query,
-            member_macs,
+            beacons,
         )
     }
 }

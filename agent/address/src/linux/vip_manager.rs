@@ -23,10 +23,9 @@ use ha_core::control::tickle::ClientConnection;
 use ha_core::control::vip_probe::ClientPath;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use ha_segment::conflict::ConflictTracker;
-use ha_segment::frames::Mac;
 use ha_segment::gateway::GatewayStatus;
 use ha_segment::probe::{CONFIG_PROBE, VIP_PROBE};
-use ha_segment::query::QueryError;
+use ha_segment::query::{QueryBeacons, QueryError};
 use std::net::IpAddr;
 use std::sync::mpsc;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -408,10 +407,10 @@ impl VirtualIps for VipManager {
     fn query_segment(
         &self,
         query: &SegmentQuery,
-        member_macs: &[Mac],
+        beacons: &QueryBeacons,
     ) -> Result<SegmentAnswer, QueryError> {
         let vips = lock(&self.state).vips.clone();
-        self.prober.query(&vips, query, member_macs)
+        self.prober.query(&vips, query, beacons)
     }
 
     fn conflicts(&self) -> Option<MutexGuard<'_, ConflictTracker>> {

@@ -13,6 +13,7 @@ pub use beacon::{BeaconKind, SegmentRole, VipBeacon};
 pub use faults::SegmentFault;
 
 use crate::base::time::Instant;
+use crate::base::version::RecordVersion;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -23,8 +24,6 @@ pub enum QueryTopic {
     Hosts,
     /// Whether another machine answers for a VIP.
     Vip,
-    /// Whether the gateway sends the VIP's packets to this node, which answers for the VIP.
-    ReturnPath,
 }
 
 /// A query of the VIPs' segment.
@@ -38,6 +37,8 @@ pub struct SegmentQuery {
     pub members_count: bool,
     pub topic: QueryTopic,
     pub within: Duration,
+    /// A beacon to send to the members through the gateway, in case their ports are isolated.
+    pub relayed: Option<VipBeacon>,
 }
 
 /// The result of a [`SegmentQuery`]. The default stands for silence or an error.
@@ -47,8 +48,6 @@ pub struct SegmentAnswer {
     pub is_live: bool,
     /// Another machine answered for a VIP, or announced one.
     pub vip_answered: bool,
-    /// The gateway's replies to the VIP arrived only after this node had claimed the VIP again.
-    pub is_contested: bool,
 }
 
 /// Identifies the round to which an answer belongs.
@@ -57,6 +56,8 @@ pub struct Round {
     pub sent: Instant,
     /// The role in the round's beacon, if it had one.
     pub announced: Option<SegmentRole>,
+    /// Whether the beacon also goes through the gateway.
+    pub is_relayed: bool,
     pub members_count: bool,
     /// `None` if the round needs no query.
     pub topic: Option<QueryTopic>,
@@ -74,26 +75,54 @@ pub struct SegmentTiming {
     pub lease: Duration,
     /// How long a leader probes if it knows of no recent owner. It outlasts a survivor's lease.
     pub leader_wait: Duration,
-    /// How long a candidate probes. It outlasts a takeover without a probe and the lease after it.
+    /// How long a candidate probes. It outlasts `beacon_validity`.
     pub survivor_wait: Duration,
+    /// How long a leader may answer after the last beacon that made the candidates wait again.
+    pub beacon_validity: Duration,
 }
 
 impl SegmentTiming {
+    /// The first record version in which no member has the longer lease of release 0.4.0.
+    const SHORT_WAITS_FROM: RecordVersion = RecordVersion(4);
+
+    /// The timing with the longest waits, which also outlast the lease of release 0.4.0.
     pub fn of(failover_timeout: Duration) -> Self {
-        let round = failover_timeout.clamp(Duration::from_millis(250), Duration::from_millis(500));
-        let unit = failover_timeout.max(round);
+        let short = Self::with_short_waits(failover_timeout);
+        let unit = failover_timeout.max(short.round);
         SegmentTiming {
-            round,
             silence: unit * 2,
-            lease: unit * 4,
             leader_wait: unit * 5,
             survivor_wait: unit * 8,
+            ..short
+        }
+    }
+
+    /// Only the waits depend on the version, so a node that misses its activation stops in time.
+    pub fn at_version(failover_timeout: Duration, active: RecordVersion) -> Self {
+        match active >= Self::SHORT_WAITS_FROM {
+            true => Self::with_short_waits(failover_timeout),
+            false => Self::of(failover_timeout),
+        }
+    }
+
+    fn with_short_waits(failover_timeout: Duration) -> Self {
+        let round = failover_timeout.clamp(Duration::from_millis(250), Duration::from_millis(500));
+        // Four units cover an election and the age of the last beacon. Each wait has one to spare.
+        let unit = (failover_timeout.max(round) + round * 2) / 3;
+        let survivor_wait = (unit * 5).max(round * 8);
+        SegmentTiming {
+            round,
+            silence: round * 2,
+            lease: unit * 4,
+            leader_wait: unit * 5,
+            survivor_wait,
+            beacon_validity: survivor_wait - unit,
         }
     }
 
     /// The longest time between two good rounds of one wait. It tolerates a lost round.
     fn gap_max(self) -> Duration {
-        self.silence + self.round / 2
+        (self.lease + self.round) / 2
     }
 }
 

@@ -3,14 +3,17 @@
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
+use ha_core::control::survivor::{SegmentQuery, SegmentRole};
 use ha_os::boot_now;
 use ha_os::process::{Priority, set_thread_priority};
 use ha_segment::VirtualIps;
 use ha_segment::frames::Mac;
+use ha_segment::query::{QueryBeacons, RELAY_REPLY, RELAY_REQUEST};
 use ha_transport::beacons::SegmentBeacon;
 use ha_trust::store::TrustStore;
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -23,14 +26,18 @@ const SENDERS_MAX: usize = 256;
 /// The number of test beacons in an exchange, and their interval.
 const TESTS: u32 = 4;
 const TEST_INTERVAL: Duration = Duration::from_millis(250);
+/// Anybody can request this reply, so it must not use up the ARP rate that a switch allows.
+const RELAY_REPLY_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Beacons {
     trust: Arc<TrustStore>,
     /// To the thread that sends them in order, because an adapter can block.
-    queue: SyncSender<(Instant, SegmentBeacon)>,
+    queue: SyncSender<(Instant, Vec<u8>)>,
     /// The latest beacon from each MAC address.
     heard: Mutex<BTreeMap<Mac, (Instant, NodeId)>>,
     next_reply: Mutex<Instant>,
+    next_relay_reply: Mutex<Instant>,
+    gateway_relays: AtomicBool,
 }
 
 impl Beacons {
@@ -39,13 +46,12 @@ impl Beacons {
         trust: Arc<TrustStore>,
         addresses: &Arc<dyn VirtualIps>,
     ) -> io::Result<Beacons> {
-        let (queue, waiting) = sync_channel::<(Instant, SegmentBeacon)>(QUEUE_MAX);
-        let (keys, addresses) = (trust.clone(), Arc::downgrade(addresses));
+        let (queue, waiting) = sync_channel::<(Instant, Vec<u8>)>(QUEUE_MAX);
+        let addresses = Arc::downgrade(addresses);
         let send = move || {
             set_thread_priority(Priority::High).ok();
-            for (queued, beacon) in waiting {
-                if let Some(payload) = beacon.seal(&keys.live().keyring.seal)
-                    && let Some(addresses) = addresses.upgrade()
+            for (queued, payload) in waiting {
+                if let Some(addresses) = addresses.upgrade()
                     && boot_now() < queued + SEND_WITHIN
                 {
                     addresses.broadcast(&payload);
@@ -60,12 +66,24 @@ impl Beacons {
             queue,
             heard: Mutex::default(),
             next_reply: Mutex::new(Instant(0)),
+            next_relay_reply: Mutex::new(Instant(0)),
+            gateway_relays: AtomicBool::new(false),
         })
     }
 
     /// Never blocks.
     pub(super) fn send(&self, beacon: SegmentBeacon) {
-        if self.queue.try_send((boot_now(), beacon)).is_err() {
+        if let Some(payload) = self.seal(beacon) {
+            self.enqueue(payload);
+        }
+    }
+
+    fn seal(&self, beacon: SegmentBeacon) -> Option<Vec<u8>> {
+        beacon.seal(&self.trust.live().keyring.seal)
+    }
+
+    fn enqueue(&self, payload: Vec<u8>) {
+        if self.queue.try_send((boot_now(), payload)).is_err() {
             tracing::debug!(target: "ha_agent::vip::beacons", "beacon dropped, because the network adapter is busy");
         }
     }
@@ -78,10 +96,18 @@ impl Beacons {
         source: Mac,
         at: Instant,
     ) -> Option<SegmentBeacon> {
+        if payload == RELAY_REQUEST && *lock(&self.next_relay_reply) <= at {
+            *lock(&self.next_relay_reply) = at + RELAY_REPLY_INTERVAL;
+            self.enqueue(RELAY_REPLY.to_vec());
+        }
         let beacon = SegmentBeacon::open(&self.trust.live().keyring.seal, payload)?;
         let node = match beacon {
             // Its sender may know nothing of survivors.
             SegmentBeacon::History(_) => return Some(beacon),
+            SegmentBeacon::Relayed(_) => {
+                self.gateway_relays.store(true, Relaxed);
+                return Some(beacon);
+            }
             SegmentBeacon::Vip(beacon) => beacon.node,
             SegmentBeacon::Test { node, wants_reply } => {
                 if wants_reply && *lock(&self.next_reply) <= boot_now() {
@@ -111,9 +137,19 @@ impl Beacons {
         self.send(SegmentBeacon::Test { node, wants_reply });
     }
 
-    /// The MAC addresses from which other members have sent beacons.
-    pub(super) fn member_macs(&self) -> Vec<Mac> {
-        lock(&self.heard).keys().copied().collect()
+    pub(super) fn for_query(&self, query: &SegmentQuery) -> QueryBeacons {
+        QueryBeacons {
+            relayed: query
+                .relayed
+                .and_then(|beacon| self.seal(SegmentBeacon::Relayed(beacon))),
+            member_macs: lock(&self.heard).keys().copied().collect(),
+        }
+    }
+
+    /// Whether this node is a survivor, and has received no beacon through the gateway as such.
+    pub(super) fn survives_without_relay(&self, role: SegmentRole) -> bool {
+        let is_survivor = role == SegmentRole::Survivor;
+        !self.gateway_relays.fetch_and(is_survivor, Relaxed) && is_survivor
     }
 
     /// When another member last sent a beacon from this MAC address.

@@ -1,11 +1,12 @@
 //! The socket filter that keeps the host's other traffic in the kernel.
 
+use ha_segment::frames::BEACON_MARK;
 use libc::{BPF_ABS, BPF_H, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_K, BPF_LD, BPF_RET, BPF_W};
 use socket2::SockFilter;
 use std::net::Ipv4Addr;
 
-/// Accepts ARP, and IPv4 packets to `vips`. Drops frames for other hosts and for other VLANs, whose
-/// tag the kernel has already taken out of the frame.
+/// Accepts ARP, relayed beacons and IPv4 packets to `vips`. Drops frames for other hosts and for other
+/// VLANs, whose tag the kernel has already taken out of the frame.
 pub(super) fn program(vips: &[Ipv4Addr]) -> Vec<SockFilter> {
     let op = |code: u32, yes, no, k| SockFilter::new(code as u16, yes, no, k);
     let load = |size, at| op(BPF_LD | size | BPF_ABS, 0, 0, at);
@@ -32,6 +33,11 @@ pub(super) fn program(vips: &[Ipv4Addr]) -> Vec<SockFilter> {
     for vip in vips {
         program.extend([equals(vip.to_bits(), 0, 1), accept()]);
     }
-    program.push(reject());
+    program.extend([
+        load(BPF_W, 42),
+        equals(BEACON_MARK, 0, 1),
+        accept(),
+        reject(),
+    ]);
     program
 }

@@ -11,6 +11,8 @@ use std::net::IpAddr;
 
 /// The servers that a search addresses.
 const SERVERS_MAX: usize = 8;
+/// The neighbours that it asks before them. A lease lasts for only a few requests.
+const RECENT_NEIGHBOURS: usize = 3;
 
 /// The system's tables for one interface.
 #[derive(Clone, Debug, Default)]
@@ -19,6 +21,7 @@ pub struct Tables {
     pub addresses: Vec<(IpAddr, u8)>,
     /// Those of agent.toml, then those of the routes, beginning with the default route.
     pub gateways: Vec<IpAddr>,
+    /// The most recently active come first.
     pub neighbours: Vec<(IpAddr, Mac)>,
 }
 
@@ -38,16 +41,24 @@ impl Segment<'_> {
 
     /// Whether an answer from this host shows that the segment is live.
     pub(super) fn counts(&self, address: IpAddr, mac: Option<Mac>) -> bool {
+        let is_own = self.tables.addresses.iter().any(|(own, _)| *own == address);
+        !is_own
+            && !self.is_vip(address)
+            && (self.query.members_count || !self.is_member(address, mac))
+    }
+
+    pub(super) fn is_member(&self, address: IpAddr, mac: Option<Mac>) -> bool {
         let (members, neighbours) = (&self.query.members, &self.tables.neighbours);
+        // With local proxy ARP, the table has the gateway's MAC address for every member.
+        let is_gateway = self.tables.gateways.contains(&address);
         let is_members = |mac: Mac| {
             self.member_macs.contains(&mac)
-                || neighbours
-                    .iter()
-                    .any(|(a, m)| *m == mac && members.contains(a))
+                || !is_gateway
+                    && neighbours
+                        .iter()
+                        .any(|(a, m)| *m == mac && members.contains(a))
         };
-        let is_own = self.tables.addresses.iter().any(|(own, _)| *own == address);
-        let is_member = || members.contains(&address) || mac.is_some_and(is_members);
-        !is_own && !self.is_vip(address) && (self.query.members_count || !is_member())
+        members.contains(&address) || mac.is_some_and(is_members)
     }
 
     /// This node's address in the host's subnet.
@@ -63,7 +74,7 @@ impl Segment<'_> {
         )
     }
 
-    fn is_on_link(&self, host: IpAddr) -> bool {
+    pub(super) fn is_on_link(&self, host: IpAddr) -> bool {
         let has = |vip: &Vip| {
             vip.prefix
                 .is_some_and(|p| Network::of(vip.address, p).contains(host))
@@ -81,10 +92,13 @@ impl Segment<'_> {
             .filter(|host| self.counts(**host, None));
         let neighbours = self.tables.neighbours.iter();
         let neighbours = neighbours
-            .filter(|(host, mac)| self.is_on_link(*host) && self.counts(*host, Some(*mac)));
+            .filter(|(host, mac)| self.is_on_link(*host) && self.counts(*host, Some(*mac)))
+            .map(|(host, _)| host)
+            .take(NEIGHBOURS_MAX);
         let mut seen = BTreeSet::new();
         gateways
             .chain(self.query.members.iter().filter(is_useful))
+            .chain(neighbours.clone().take(RECENT_NEIGHBOURS))
             .chain(
                 self.query
                     .servers
@@ -92,7 +106,7 @@ impl Segment<'_> {
                     .filter(is_useful)
                     .take(SERVERS_MAX),
             )
-            .chain(neighbours.map(|(host, _)| host).take(NEIGHBOURS_MAX))
+            .chain(neighbours.skip(RECENT_NEIGHBOURS))
             .copied()
             .filter(|host| seen.insert(*host))
             .collect()
@@ -114,28 +128,25 @@ impl Segment<'_> {
         Some(frame)
     }
 
-    /// The first gateway that can reply to a VIP, and that VIP at this node's MAC address.
-    pub(super) fn return_path(&self) -> Option<(IpAddr, AddressClaim)> {
-        let mut gateways = self
-            .tables
-            .gateways
-            .iter()
-            .filter(|host| self.counts(**host, None));
-        gateways.find_map(|gateway| {
-            let family = self
-                .vips
-                .iter()
-                .filter(|vip| vip.address.is_ipv4() == gateway.is_ipv4());
-            let is_far =
-                |vip: &&Vip| !Network::of(vip.address, vip.prefix.unwrap_or(0)).contains(*gateway);
-            let address = family.min_by_key(is_far)?.address;
-            Some((
-                *gateway,
-                AddressClaim {
-                    address,
-                    mac: self.nic.mac,
-                },
-            ))
-        })
+    /// Builds the datagrams that carry `payload` through the gateway to those `hosts` that are in
+    /// this node's subnets.
+    pub(super) fn relayed(
+        &self,
+        gateway: Mac,
+        hosts: impl IntoIterator<Item = IpAddr>,
+        payload: &[u8],
+    ) -> Vec<Vec<u8>> {
+        let at = |address, mac| AddressClaim { address, mac };
+        let frame = |host| {
+            frames::relayed_beacon(
+                at(self.source_for(host)?, self.nic.mac),
+                at(host, gateway),
+                payload,
+            )
+        };
+        BTreeSet::from_iter(hosts)
+            .into_iter()
+            .filter_map(frame)
+            .collect()
     }
 }

@@ -23,10 +23,8 @@ fn mac(host: u8) -> Mac {
 struct Lan {
     hosts: Vec<u8>,
     members_count: bool,
-    member_macs: Vec<Mac>,
-    /// The gateway sends the VIP's traffic to another machine.
-    is_diverted: Cell<bool>,
-    lost_echoes: Cell<u32>,
+    beacons: QueryBeacons,
+    has_proxy_arp: bool,
     now: Cell<Duration>,
     inbox: RefCell<VecDeque<Vec<u8>>>,
     sent: RefCell<Vec<Vec<u8>>>,
@@ -45,30 +43,18 @@ impl FrameIo for Lan {
     fn send(&self, _: Nic, frame: &[u8]) -> io::Result<()> {
         let request = frames::read_arp_request(frame).unwrap();
         let host = request.about.octets()[3];
-        assert_eq!(
-            request.from,
-            if host == VIP { [0; 4].into() } else { ip(ME) }
-        );
+        assert_eq!(request.from, ip(ME));
+        if self.has_proxy_arp {
+            self.inbox
+                .borrow_mut()
+                .push_back(frames::arp_reply(request, mac(GATEWAY)));
+        }
         if self.hosts.contains(&host) {
             self.inbox
                 .borrow_mut()
                 .push_back(frames::arp_reply(request, mac(host)));
         }
         self.sent.borrow_mut().push(frame.to_vec());
-        Ok(())
-    }
-
-    fn send_from_vip(&self, _: Nic, frame: &[u8]) -> io::Result<()> {
-        if frames::read_arp(frame).is_some() {
-            self.is_diverted.set(false);
-        } else if self.lost_echoes.get() > 0 {
-            self.lost_echoes.update(|count| count - 1);
-        } else if !self.is_diverted.get() {
-            let mut reply = frame.to_vec();
-            reply[..12].rotate_left(6);
-            reply[34] = 0;
-            self.inbox.borrow_mut().push_back(reply);
-        }
         Ok(())
     }
 
@@ -119,12 +105,10 @@ impl Lan {
             members_count: self.members_count,
             topic,
             within: ROUND * 2 / 3,
+            relayed: None,
         };
         let start = self.now();
-        let answer = self
-            .querier
-            .borrow_mut()
-            .query(&at, &query, &self.member_macs);
+        let answer = self.querier.borrow_mut().query(&at, &query, &self.beacons);
         assert!(self.now() <= start + query.within);
         self.now.set(start + ROUND);
         answer.unwrap()
@@ -141,7 +125,10 @@ fn only_a_reply_from_a_host_that_counts_shows_a_live_segment() {
         ..Lan::with(&[MEMBER])
     }));
     assert!(!is_live(Lan {
-        member_macs: vec![mac(GATEWAY)],
+        beacons: QueryBeacons {
+            member_macs: vec![mac(GATEWAY)],
+            relayed: None
+        },
         ..Lan::with(&[GATEWAY])
     }));
     // A port that only receives still gets broadcasts.
@@ -186,19 +173,45 @@ fn an_owner_is_reported() {
 }
 
 #[test]
-fn the_vip_is_contested_only_if_an_announcement_brings_the_replies_back() {
-    for (is_diverted, lost, is_contested) in [
-        (false, 0, false),
-        (false, 1, false),
-        (false, 2, false),
-        (false, 5, false),
-        (true, 9, false),
-        (true, 0, true),
-    ] {
-        let lan = Lan::with(&[GATEWAY]);
-        lan.is_diverted.set(is_diverted);
-        lan.lost_echoes.set(lost);
-        let answer = lan.round(QueryTopic::ReturnPath);
-        assert_eq!((answer.is_live, answer.is_contested), (true, is_contested));
+fn a_gateway_with_proxy_arp_is_no_owner() {
+    for (hosts, is_owned) in [(&[][..], false), (&[VIP], true)] {
+        let lan = Lan {
+            has_proxy_arp: true,
+            ..Lan::with(hosts)
+        };
+        assert!(lan.round(QueryTopic::Hosts).is_live);
+        assert_eq!(lan.round(QueryTopic::Vip).vip_answered, is_owned);
+    }
+}
+
+#[test]
+fn an_unknown_client_that_asks_for_the_vip_is_asked_in_turn() {
+    const CLIENT: u8 = 200;
+    let lan = Lan::with(&[CLIENT]);
+    lan.inbox
+        .borrow_mut()
+        .extend(frames::gateway_request(ip(CLIENT), mac(CLIENT), ip(VIP)));
+    assert!(lan.round(QueryTopic::Hosts).is_live);
+}
+
+#[test]
+fn a_relayed_beacon_is_read_in_both_families() {
+    for address in [ip(MEMBER), "fd00::2".parse().unwrap()] {
+        let host = AddressClaim {
+            address,
+            mac: mac(GATEWAY),
+        };
+        let frame = frames::relayed_beacon(host, host, &[7; 128]).unwrap();
+        assert_eq!(frames::read_beacon(&frame), Some(&[7; 128][..]));
+    }
+}
+
+#[test]
+fn the_search_returns_to_a_gateway_that_boots_late_without_a_silent_round() {
+    let mut lan = Lan::with(&[PRINTER]);
+    for has_gateway in [false, true] {
+        assert!((0..60).all(|_| lan.round(QueryTopic::Hosts).is_live));
+        assert_eq!(lan.querier.borrow().has_steady_gateway(), has_gateway);
+        lan.hosts.push(GATEWAY);
     }
 }

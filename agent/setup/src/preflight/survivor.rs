@@ -6,7 +6,8 @@ use ha_config::{AgentConfig, VipMode};
 use ha_core::control::survivor::{QueryTopic, SegmentQuery};
 use ha_host::platform;
 use ha_host::vip;
-use ha_segment::query::QueryError;
+use ha_segment::frames::RELAY_PORT;
+use ha_segment::query::{BeaconPaths, QueryError};
 use ha_transport::segment_hosts::SegmentHosts;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ pub(super) fn check(context: &PreflightContext) -> Option<Finding> {
     probe(
         context.config,
         &SegmentHosts::of(cluster, None)?,
+        QueryTopic::Hosts,
         context.denied(),
     )
 }
@@ -39,14 +41,16 @@ pub fn introduced(
         return Vec::new();
     }
     let check = |hosts: Option<SegmentHosts>| {
-        Vec::from_iter(hosts.and_then(|hosts| probe(config, &hosts, Verdict::Failed)))
+        Vec::from_iter(
+            hosts.and_then(|hosts| probe(config, &hosts, QueryTopic::Hosts, Verdict::Failed)),
+        )
     };
     super::change::only_new(check(new), || check(old))
 }
 
 /// Prints a warning, or returns the reason why this machine must not join.
 pub fn before_join(config: &AgentConfig, hosts: &SegmentHosts) -> Result<(), UnfitSegment> {
-    match probe(config, hosts, Verdict::Failed) {
+    match probe(config, hosts, QueryTopic::Vip, Verdict::Failed) {
         Some(Finding {
             verdict: Verdict::Failed,
             found,
@@ -61,8 +65,13 @@ pub fn before_join(config: &AgentConfig, hosts: &SegmentHosts) -> Result<(), Unf
     Ok(())
 }
 
-/// Blocks for up to a second. `None`: this node owns no VIP.
-fn probe(config: &AgentConfig, hosts: &SegmentHosts, denied: Verdict) -> Option<Finding> {
+/// Blocks for up to a second, or four with the beacon test. `None`: this node owns no VIP.
+fn probe(
+    config: &AgentConfig,
+    hosts: &SegmentHosts,
+    topic: QueryTopic,
+    denied: Verdict,
+) -> Option<Finding> {
     let (settings, vips) = (
         vip::settings(config),
         vip::vips(&config.interfaces, &hosts.virtual_ips),
@@ -72,7 +81,8 @@ fn probe(config: &AgentConfig, hosts: &SegmentHosts, denied: Verdict) -> Option<
         members: hosts.members.clone(),
         servers: hosts.servers.clone(),
         members_count: false,
-        topic: QueryTopic::Hosts,
+        topic,
+        relayed: None,
         within: WITHIN,
     };
     let found = match config.vip_mode() {
@@ -90,6 +100,31 @@ fn probe(config: &AgentConfig, hosts: &SegmentHosts, denied: Verdict) -> Option<
     };
     let set_gateway = "set `gateway` in agent.toml to a router or another host on that segment that is always on; the node then owns the VIP only while that host answers";
     let outcome = match found {
+        Ok(Some(host)) if host.beacons == Some(BeaconPaths::Blocked) => CheckOutcome::failed(
+            format!(
+                "{first} answers, but no beacons pass between its owner and this machine, which {SETTING} needs"
+            ),
+            "exempt the nodes' switch ports from port isolation and ARP inspection",
+        ),
+        Ok(Some(host)) if host.is_gateway && host.beacons == Some(BeaconPaths::Unknown) => {
+            CheckOutcome::warning(
+                format!(
+                    "the beacons were not tested, because {first} does not answer this machine"
+                ),
+                "check that the nodes share one VLAN, and run `ha-cli status --check` after the join",
+            )
+        }
+        Ok(Some(host)) if host.is_gateway && host.beacons == Some(BeaconPaths::DirectOnly) => {
+            CheckOutcome::warning(
+                format!(
+                    "no member confirms a beacon through the gateway {}, so two nodes would own {first} if a switch isolated their ports",
+                    host.address
+                ),
+                format!(
+                    "never isolate the nodes' ports, or let the gateway forward UDP port {RELAY_PORT} within the subnet"
+                ),
+            )
+        }
         Ok(Some(host)) if host.is_gateway => CheckOutcome::ok(format!(
             "the gateway {} answers on the segment of {first}",
             host.address

@@ -6,7 +6,7 @@ use ha_config::{Problems, parse_cluster, with_timing};
 use ha_core::base::time::format_duration;
 use ha_core::model::{Timing, TimingSettings};
 
-const WAN_COST: &str = "the timing is wan, which tolerates pauses of a virtual machine of almost 1 s. A failover takes about 2 s, and with on_quorum_loss = \"serve\" the last server takes over after about 20 s. With `--timing lan`, these take 0.3 s and 3 s";
+const WAN_COST: &str = "the timing is wan, which tolerates pauses of a virtual machine of almost 1 s. A failover takes about 2 s, and with on_quorum_loss = \"serve\" the last server takes over after about 6 s. With `--timing lan`, these take 0.3 s and 3 s";
 
 pub(super) fn choose(
     membership: Membership,

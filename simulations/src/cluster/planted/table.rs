@@ -104,8 +104,8 @@ pub const ALL: &[Bug] = &[
         &["one holder"],
     ),
     bug(
-        "contest-ignored",
-        Planted::ContestIgnored,
+        "relay-lost",
+        Planted::RelayLost,
         Theme::Survivors,
         &["one holder"],
     ),

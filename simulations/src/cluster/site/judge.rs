@@ -12,15 +12,13 @@ use ha_core::model::OnDown;
 use std::collections::{BTreeMap, BTreeSet};
 
 // docs/dev/testing.md explains each exception. A sweep counts the runs in which it occurred.
-const NEEDS_SURVIVOR: &str = "NOT JUDGED: runs with a violation after a survivor was needed";
 const COLD_SERVER: &str = "exception: runs with a device that stays on a warming server";
 const SPLIT_KEPT: &str = "exception: runs with a session that outlasts its device's move";
 const CLOCK_AFTER_BOOT: &str = "exception: runs with a clock step soon after a boot";
 const OWNER_CUT_OFF: &str = "exception: runs in which a cut-off only voter moves devices";
 const UNSTORED_MOVE: &str =
     "exception: runs in which a full disk loses a sticky session or a warm-up";
-pub const EXCEPTIONS: [&str; 6] = [
-    NEEDS_SURVIVOR,
+pub const EXCEPTIONS: [&str; 5] = [
     COLD_SERVER,
     SPLIT_KEPT,
     CLOCK_AFTER_BOOT,
@@ -48,7 +46,6 @@ pub(super) struct Judge {
     faulted_at: u64,
     failed_at: Option<u64>,
     quorum_lost_at: Option<u64>,
-    survivor_at: Option<u64>,
     /// When a full disk last kept the VIP owner or the quorum from writing.
     disk_full_at: Option<u64>,
     /// When the clock of a machine that had just booted and owned the VIP was last wrong.
@@ -108,19 +105,6 @@ impl Site {
     }
 
     pub(super) fn violate(&self, what: String) {
-        let had_survivor = self.is_recent(self.with(|m| m.judge.survivor_at));
-        let lacks_quorum = self.is_recent(self.with(|m| m.judge.quorum_lost_at));
-        if self.setup.has_survivors() && (had_survivor || lacks_quorum) {
-            if !self.with(|m| m.judge.exceptions.contains(NEEDS_SURVIVOR)) {
-                eprintln!(
-                    "NOT JUDGED, with a survivor: seed {}, {} nodes: {what} ({})",
-                    self.setup.seed,
-                    self.universe.size(),
-                    self.setup
-                );
-            }
-            return self.except(NEEDS_SURVIVOR, &what);
-        }
         self.universe
             .with(|s| s.check(Err(format!("{what} ({})", self.setup))));
     }
@@ -172,22 +156,9 @@ pub(super) async fn watch(site: Site) {
             && site
                 .nodes()
                 .any(|node| site.machine(node, Machine::can_serve));
-        let lacks_gateway = site.universe.with(|s| s.segment.has_no_hosts);
         let owner = site.universe.owner();
-        let has_survivor = owner
-            .and_then(|node| site.universe.running(node))
-            .is_some_and(|owner| owner.is_survivor());
         let is_down = site.with(|m| {
             let note = |at: &mut Option<u64>, holds: bool| *at = holds.then(now).or(*at);
-            // Without the gateway, the last server cannot prove its segment, even as the only voter.
-            let connected = site
-                .nodes()
-                .filter(|node| m.machines[*node].is_connected())
-                .count();
-            note(
-                &mut m.judge.survivor_at,
-                has_survivor || (lacks_gateway && connected == 1),
-            );
             note(
                 &mut m.judge.disk_full_at,
                 site.nodes().any(|node| {
@@ -222,6 +193,11 @@ pub(super) async fn watch(site: Site) {
         site.count(
             site.report().downtime,
             TICK * u64::from(is_down && could_serve),
+        );
+        let is_usable = |node| site.machine(node, Machine::can_serve);
+        site.count(
+            site.report().total_downtime,
+            TICK * u64::from(is_down && site.nodes().any(is_usable)),
         );
         check_availability(&site);
         check_splits(&site);

@@ -107,7 +107,7 @@ pub(super) async fn maintenance(site: &mut Site<'_>) -> Checked {
 pub(super) async fn foreign_host(site: &mut Site<'_>) -> Checked {
     site.must_serve = false;
     site.set_all(Some(Fault::Blocked));
-    site.pass(between(400, 1500)).await?;
+    site.pass(between(400, 750)).await?;
     site.universe.with(|s| s.segment.has_foreign_owner = true);
     site.throughout(
         5000,
@@ -142,29 +142,16 @@ pub(super) async fn split(site: &mut Site<'_>) -> Checked {
     })
 }
 
-/// A node that reaches only the gateway claims wrongly, and then backs off.
+/// Nodes that reach only the gateway hear each other through it, and still replace a dead owner.
 pub(super) async fn port_isolation(site: &mut Site<'_>) -> Checked {
-    site.allow_overlap();
-    site.set(
-        any_of(&site.servers()),
-        Some(Fault::Switch(Port::GatewayOnly)),
-    );
-    let mut has_overlapped = false;
-    for _ in 0..90 {
-        site.pass(100).await?;
-        has_overlapped |= site.owners().len() > 1;
-    }
-    if has_overlapped {
-        site.universe.with(|s| s.counts.add("isolated claims"));
-    }
-    site.throughout(
-        4000 + below(300),
-        "one holder: an isolated node does not back off",
-        |site| site.owners().len() < 2,
-    )
-    .await?;
-    site.repair_all();
-    site.end_overlap().await
+    let isolated = Some(Fault::Switch(Port::GatewayOnly));
+    site.set_all(any_of(&[None, isolated]));
+    site.set(any_of(&site.servers()), isolated);
+    site.universe.with(|s| s.counts.add("isolated ports"));
+    site.pass(6000).await?;
+    let owner = site.owner().await?;
+    site.set(owner, Some(Fault::PowerLoss));
+    site.pass(6000).await
 }
 
 /// The newest log wins, then the lowest node ID.

@@ -1,11 +1,13 @@
-//! The planted bugs of survivors, which alter a controller's events.
+//! The planted bugs of survivors and a missed activation, which alter a controller's events.
 
 use super::Scenario;
 use crate::cluster::planted::Planted;
 use crate::cluster::universe::Universe;
+use ha_core::base::version::RecordVersion;
 use ha_core::control::controller::Event;
 use ha_core::control::survivor::BeaconKind::{Removed, Role};
 use ha_core::control::survivor::SegmentRole::{Candidate, Owner, Ready, Standby, Survivor};
+use std::sync::Arc;
 
 /// The scenario that exposes a bug.
 pub(super) fn scenario(planted: Planted) -> Option<Scenario> {
@@ -18,7 +20,7 @@ pub(super) fn scenario(planted: Planted) -> Option<Scenario> {
         Planted::ForeignAnswerIgnored => Scenario::ForeignHost,
         Planted::YieldsToAnyMember => Scenario::Revert,
         Planted::RivalIgnored => Scenario::Split,
-        Planted::ContestIgnored => Scenario::PortIsolation,
+        Planted::RelayLost => Scenario::PortIsolation,
         Planted::StopsAtOnce => Scenario::Leaving,
         Planted::RemovalIgnored => Scenario::Removal,
         Planted::GenerationIgnored => Scenario::Recovery,
@@ -29,10 +31,16 @@ pub(super) fn scenario(planted: Planted) -> Option<Scenario> {
 pub fn on_event(universe: &Universe, me: usize, event: &mut Event) {
     let holds = || universe.with(|s| s.segment.owners().contains(&me));
     match event {
+        Event::Applied(facts)
+            if universe
+                .survivors
+                .is_some_and(|setup| setup.misses_activation == Some(me)) =>
+        {
+            Arc::make_mut(facts).active_version = RecordVersion(3);
+        }
         Event::SegmentAnswered { answer, .. } => match universe.planted {
             Planted::RenewsOnSilence => answer.is_live |= holds(),
             Planted::ForeignAnswerIgnored => answer.vip_answered = false,
-            Planted::ContestIgnored => answer.is_contested = false,
             _ => {}
         },
         Event::Beacon { beacon, on_segment } => match (universe.planted, beacon.kind) {

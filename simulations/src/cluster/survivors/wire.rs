@@ -1,5 +1,6 @@
 //! Carries the probes and the beacons of `on_quorum_loss = "serve"`.
 
+use crate::cluster::planted::Planted;
 use crate::cluster::scheduler::{self, WORLD, between, world_ms};
 use crate::cluster::segment::Port;
 use crate::cluster::state::State;
@@ -13,18 +14,21 @@ use std::time::Duration;
 
 /// Probes once, at the start of the query, so that the answer is as old as it can be.
 pub async fn query(universe: Arc<Universe>, me: usize, query: SegmentQuery) -> SegmentAnswer {
+    if let Some(beacon) = query
+        .relayed
+        .filter(|_| universe.planted != Planted::RelayLost)
+    {
+        relay(&universe, me, beacon);
+    }
     world_ms(between(1, 4)).await;
     let answer = universe.with(|s| {
         let has_host = s.segment.port(me) != Port::Dead && !s.segment.has_no_hosts;
         let has_member =
             (1..=universe.size()).any(|n| s.nodes[n].powered && s.segment.connects(me, n));
         let has_owner = s.segment.sees_another_owner(me) || s.segment.has_foreign_owner;
-        let asks_gateway =
-            query.topic == QueryTopic::ReturnPath && has_host && s.segment.owners().contains(&me);
         SegmentAnswer {
             is_live: (has_host || (has_member && query.members_count)) && arrives(s),
             vip_answered: query.topic == QueryTopic::Vip && has_owner && arrives(s),
-            is_contested: asks_gateway && s.segment.update_gateway(me),
         }
     });
     if !answer.is_live || query.topic != QueryTopic::Hosts {
@@ -42,6 +46,27 @@ pub fn broadcast(universe: &Arc<Universe>, from: usize, beacon: VipBeacon) {
         if universe.with(|s| s.segment.connects(from, to) && arrives(s)) {
             let delay = Duration::from_micros(between(200, 3000));
             deliver(universe.clone(), to, beacon, delay, true);
+        }
+    }
+}
+
+/// Only a copy for an isolated port is delivered, so that the others hide no loss of a broadcast.
+fn relay(universe: &Arc<Universe>, from: usize, beacon: VipBeacon) {
+    for to in (1..=universe.size()).filter(|to| *to != from) {
+        let is_relayed = universe.with(|s| {
+            !s.segment.connects(from, to)
+                && s.segment.reaches_gateway(from)
+                && s.segment.reaches_gateway(to)
+                && arrives(s)
+        });
+        if is_relayed {
+            deliver(
+                universe.clone(),
+                to,
+                beacon,
+                Duration::from_micros(between(400, 6000)),
+                false,
+            );
         }
     }
 }

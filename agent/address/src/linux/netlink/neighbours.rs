@@ -12,6 +12,8 @@ const NEWNEIGH: u16 = 28;
 const GETNEIGH: u16 = 30;
 const ADDRESS: u16 = 1;
 const HARDWARE: u16 = 2;
+/// `NDA_CACHEINFO`, which begins with the time since the neighbour was last confirmed.
+const AGES: u16 = 3;
 const HEAD: usize = 12;
 /// `NTF_USE`: the kernel resolves the entry, and revalidates it when it is stale.
 const IN_USE: u8 = 1;
@@ -34,9 +36,9 @@ pub(crate) fn resolve(netlink: &mut Netlink, index: u32, address: IpAddr) -> io:
     })
 }
 
-/// Lists the resolved neighbours of one interface, or of all.
+/// Lists the resolved neighbours of one interface, or of all. The most recently confirmed come first.
 pub(crate) fn list(netlink: &mut Netlink, index: Option<u32>) -> io::Result<Vec<(IpAddr, Mac)>> {
-    netlink.dump(
+    let mut all = netlink.dump(
         GETNEIGH,
         &[0; HEAD],
         |_| {},
@@ -47,15 +49,18 @@ pub(crate) fn list(netlink: &mut Netlink, index: Option<u32>) -> io::Result<Vec<
             {
                 return None;
             }
-            let (mut address, mut mac) = (None, None);
+            let (mut address, mut mac, mut age) = (None, None, None);
             for (kind, value) in attributes(&m.payload[HEAD..]) {
                 match kind {
                     ADDRESS => address = ip(value),
                     HARDWARE => mac = Mac::try_from(value).ok(),
+                    AGES => age = value.first_chunk().copied().map(u32::from_ne_bytes),
                     _ => {}
                 }
             }
-            address.zip(mac)
+            Some((age, (address?, mac?)))
         },
-    )
+    )?;
+    all.sort_unstable();
+    Ok(all.into_iter().map(|(_, neighbour)| neighbour).collect())
 }

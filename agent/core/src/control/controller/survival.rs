@@ -159,8 +159,15 @@ impl Survival {
         let settings = inputs
             .facts
             .timing_settings(inputs.settings.failover_timeout);
-        let timing = takes_part.then(|| SegmentTiming::of(settings.failover_timeout));
-        if timing != self.arbiter.as_ref().map(|a| a.timing) {
+        let timing = takes_part.then(|| {
+            SegmentTiming::at_version(settings.failover_timeout, inputs.facts.active_version)
+        });
+        if let Some((arbiter, timing)) = self.arbiter.as_mut().zip(timing)
+            && arbiter.timing.lease == timing.lease
+        {
+            // Shorter waits must not interrupt a survivor.
+            arbiter.timing = timing;
+        } else {
             self.arbiter =
                 timing.map(|timing| Arbiter::new(now, timing, ownership.holding().is_some()));
         }
@@ -232,12 +239,8 @@ impl Survival {
     ) -> bool {
         let was_serving = self.is_serving();
         self.update_segment_role(inputs, ownership, now, stays_leader);
-        let rank = inputs
-            .other_members()
-            .filter(|n| *n > inputs.settings.me)
-            .count();
         let arbiter = self.arbiter.as_mut();
-        match arbiter.and_then(|arbiter| arbiter.permit_survivor(now, rank as u32)) {
+        match arbiter.and_then(|arbiter| arbiter.permit_survivor(now)) {
             None => self.stop_serving(ownership, DropReason::LeaseRanOut, actions),
             Some(_) if !self.may_survive(inputs, ownership) => {
                 self.stop_serving(ownership, DropReason::NotEligible, actions)
@@ -332,9 +335,12 @@ impl Survival {
         if round.announced == Some(SegmentRole::Ready) && !self.is_unconfirmed {
             self.offer.on_ready_beacon(now);
         }
-        actions.extend(round.announced.map(|role| Action::SendBeacon {
-            beacon: self.beacon(inputs, BeaconKind::Role(role), now),
-            to_peers: !matches!(role, SegmentRole::Owner | SegmentRole::Standby),
+        let beacon = round
+            .announced
+            .map(|role| self.beacon(inputs, BeaconKind::Role(role), now));
+        actions.extend(beacon.map(|beacon| Action::SendBeacon {
+            beacon,
+            to_peers: !matches!(self.role(), SegmentRole::Owner | SegmentRole::Standby),
         }));
         if let Some(topic) = round.topic {
             let others = inputs
@@ -351,6 +357,7 @@ impl Survival {
                 members_count: round.members_count,
                 topic,
                 within,
+                relayed: beacon.filter(|_| round.is_relayed),
             };
             actions.push(Action::QuerySegment { round, query });
         }

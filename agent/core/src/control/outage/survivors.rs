@@ -14,7 +14,7 @@ use std::cmp::Reverse;
 pub fn serving_without_quorum(facts: &Facts, survivor: NodeId, wall: Timestamp) -> String {
     let applied = facts.history.back().map_or(0, |version| version.at.0);
     format!(
-        "{} is serving without quorum and refuses changes (last known configuration: version {}, applied {})",
+        "{} is serving without quorum and refuses most changes (last known configuration: version {}, applied {})",
         facts.node_name(survivor),
         facts.config_version,
         ago(applied, wall.0)

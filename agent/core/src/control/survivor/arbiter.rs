@@ -21,16 +21,6 @@ use std::time::Duration;
 
 /// How often a node in a healthy cluster checks that it could become a survivor.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
-/// A survivor yields after a series of this many contested rounds. Lost packets can cause one.
-const CONTESTED_ROUNDS: u32 = 4;
-/// It bears this many more for each worse member, so that two survivors do not both yield.
-const CONTESTED_ROUNDS_PER_RANK: u32 = 3;
-/// A survivor that has served this long bears this many more, and so outlasts every newcomer.
-const ESTABLISHED_AFTER: Duration = Duration::from_secs(30);
-const CONTESTED_ROUNDS_ESTABLISHED: u32 = 60;
-/// How long it then stays a standby. The time doubles with each repetition.
-const BACKOFF_MIN: Duration = Duration::from_secs(60);
-const BACKOFF_MAX: Duration = Duration::from_secs(960);
 
 /// What a beacon requires of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,12 +50,19 @@ pub(crate) struct Arbiter {
     host_at: Option<Instant>,
     /// The same for lease grants.
     granted_at: Option<Instant>,
+    /// When this node sent its last beacon as an owner.
+    owner_beacon_at: Option<Instant>,
+    /// When this node sent its last beacon that an answer followed.
+    answered_beacon_at: Instant,
+    /// No candidate on the segment has been waiting since before this time.
+    announced_at: Instant,
     /// The first and the last of the announced rounds in which the VIPs were free.
     quiet: Option<(Instant, Instant)>,
     /// Earlier rounds do not count towards a wait.
     wait_from: Instant,
     /// The log position that the present wait announces.
     log: u64,
+    log_since: Instant,
     /// No other node can be a survivor before this time, so a leader need not probe.
     exclusive_until: Instant,
     /// The end of this node's segment lease as a survivor.
@@ -75,10 +72,7 @@ pub(crate) struct Arbiter {
     /// When a node, this one included, was last known to answer for the VIPs.
     owner_at: Option<Instant>,
     survivor: Option<(NodeId, Instant)>,
-    contested_rounds: u32,
-    contested_at: Option<Instant>,
-    /// The start and the length of the last backoff.
-    backoff: Option<(Instant, Duration)>,
+    candidate_at: Option<Instant>,
     faults: FaultTracker,
 }
 
@@ -97,17 +91,19 @@ impl Arbiter {
             live_at: owns.then_some(now),
             host_at: None,
             granted_at: None,
+            owner_beacon_at: None,
+            answered_beacon_at: Instant::ZERO,
+            announced_at: if owns { now } else { Instant::ZERO },
             quiet: None,
             wait_from: now,
             log: 0,
+            log_since: now,
             exclusive_until: if owns { now + timing.lease } else { now },
             survives_until: now,
             refused_at: None,
             owner_at: None,
             survivor: None,
-            contested_rounds: 0,
-            contested_at: None,
-            backoff: None,
+            candidate_at: None,
             faults: FaultTracker::default(),
         }
     }
@@ -118,7 +114,7 @@ impl Arbiter {
 
     /// Notices a pause of this process. Call it before each event.
     pub(crate) fn on_step(&mut self, now: Instant) {
-        if now > self.last_step + self.timing.silence {
+        if now > self.last_step + self.timing.round * 2 {
             self.buffered_until = now + self.timing.round;
         }
         self.last_step = now;
@@ -128,13 +124,33 @@ impl Arbiter {
     pub(crate) fn waiting_role(&self, now: Instant, leads: bool, may_survive: bool) -> SegmentRole {
         let hears_owner = is_within(now, self.owner_at, self.timing.silence);
         // A lease that flaps must not restart the leader's wait.
-        if leads && is_within(now, self.refused_at, self.timing.silence) {
+        let is_refused = leads && is_within(now, self.refused_at, self.timing.lease / 2);
+        if is_refused && !self.defers_to_candidate(now) {
             Ready
-        } else if may_survive && !hears_owner && !self.backs_off(now) {
+        } else if may_survive && !hears_owner && !self.defers_to_candidate(now) {
             Candidate
         } else {
             Standby
         }
+    }
+
+    /// Whether a candidate's wait began during a pause of this node, and ends sooner than a new one.
+    /// A beacon from this node would restart it, and so prolong the outage.
+    fn defers_to_candidate(&self, now: Instant) -> bool {
+        let timing = self.timing;
+        let is_due_sooner = self.owner_at.is_some_and(|at| {
+            let (start, wait) = (at + timing.silence, timing.survivor_wait);
+            // A new log entry restarts that wait too.
+            (self.log_since..self.buffered_until).contains(&start)
+                && start + wait < now + timing.leader_wait
+                && now < start + wait + timing.round * 3
+        });
+        let may_have_candidate =
+            now < self.buffered_until || is_within(now, self.candidate_at, timing.gap_max());
+        !matches!(self.role, Ready | Candidate)
+            && now >= self.exclusive_until
+            && is_due_sooner
+            && may_have_candidate
     }
 
     /// A new role starts a round at once.
@@ -144,12 +160,14 @@ impl Arbiter {
             self.faults.on_owner_heard(now, true, self.timing);
         }
         // A rival that outranked the shorter log has not been waiting for this node.
-        if std::mem::replace(&mut self.log, log) != log && role == Candidate {
-            self.restart_wait(now);
+        if std::mem::replace(&mut self.log, log) != log {
+            self.log_since = now;
+            if role == Candidate {
+                self.restart_wait(now);
+            }
         }
         if role != self.role {
             (self.role, self.role_since, self.next_round) = (role, now, now);
-            self.contested_rounds = 0;
             self.restart_wait(now);
         }
     }
@@ -182,17 +200,25 @@ impl Arbiter {
             Ready => is_fresh(self.live_at),
             Survivor | Owner => true,
         };
-        let has_grants = is_within(now, self.granted_at, self.timing.silence / 2);
+        let has_grants = is_within(now, self.granted_at, self.timing.lease / 4)
+            && is_within(now, Some(self.announced_at), self.timing.round * 3 / 2);
+        if self.role == Owner {
+            self.owner_beacon_at = Some(now);
+        }
+        let is_relayed = match self.role {
+            Standby => false,
+            Owner => misses_members,
+            Candidate | Ready | Survivor => announces,
+        };
         let topic = match self.role {
             Candidate | Ready if announces => Some(QueryTopic::Vip),
-            Survivor => Some(QueryTopic::ReturnPath),
-            Owner if misses_members => Some(QueryTopic::ReturnPath),
-            Owner if has_grants && !is_idle_round => None,
+            Owner if has_grants && !is_idle_round && !is_relayed => None,
             _ => Some(QueryTopic::Hosts),
         };
         Some(Round {
             sent: now,
             announced: announces.then_some(self.role),
+            is_relayed,
             members_count: matches!(self.role, Ready | Owner) && !is_idle_round,
             topic,
         })
@@ -200,6 +226,9 @@ impl Arbiter {
 
     /// A member on the segment has granted the lease that was sent at `sent`.
     pub(crate) fn on_grant(&mut self, sent: Instant) {
+        if let Some(at) = self.owner_beacon_at.filter(|at| *at <= sent) {
+            self.count_beacon(at);
+        }
         self.granted_at = self.granted_at.max(Some(sent));
         self.live_at = self.live_at.max(Some(sent));
     }
@@ -217,21 +246,16 @@ impl Arbiter {
         if !round.members_count {
             self.host_at = self.host_at.max(Some(sent));
         }
+        if matches!(round.announced, Some(Ready | Owner | Survivor)) {
+            self.count_beacon(sent);
+        }
         if sent < self.role_since {
             return;
         }
         match round.announced {
             None => self.next_round = now,
             Some(Survivor) if now < self.survives_until => {
-                self.survives_until = self.survives_until.max(sent + self.timing.lease);
-                // Two owners whose rounds coincide take the gateway's entry in turns, so only the
-                // third uncontested round ends a series.
-                if answer.is_contested {
-                    self.contested_rounds += 1;
-                    self.contested_at = Some(sent);
-                } else if !is_within(sent, self.contested_at, self.timing.round * 5 / 2) {
-                    self.contested_rounds = 0;
-                }
+                self.survives_until = self.survives_until.max(self.lease_from(sent));
             }
             Some(Candidate | Ready) if sent >= self.wait_from && !answer.vip_answered => {
                 let before = self
@@ -259,10 +283,13 @@ impl Arbiter {
             BeaconKind::Removed(_) => return Reaction::Nothing,
         };
         if matches!(role, Owner | Survivor) {
-            (self.owner_at, self.backoff) = (Some(now), None);
+            self.owner_at = Some(now);
             self.survivor = (role == Survivor).then_some((other.node, now));
             self.faults
                 .on_owner_heard(now, on_segment.is_some(), self.timing);
+        }
+        if role == Candidate {
+            self.candidate_at = Some(now);
         }
         match (self.role, role) {
             // This is safe, because only a release or a silent VIP lets the leader claim.
@@ -315,20 +342,22 @@ impl Arbiter {
 
     /// Until when a leader with a quorum of grants may answer. A refusal makes the node `Ready`.
     pub(crate) fn permit_leader(&mut self, now: Instant) -> Option<Instant> {
-        let is_exclusive = now < self.exclusive_until.max(self.survives_until)
-            || (self.role == Ready && self.has_waited(now, self.timing.leader_wait));
-        let until = self.live_at.map(|at| at + self.timing.lease);
+        let has_waited = self.role == Ready && self.has_waited(now, self.timing.leader_wait);
+        if has_waited {
+            self.announced_at = self.announced_at.max(self.answered_beacon_at);
+        }
+        let is_exclusive = has_waited || now < self.exclusive_until.max(self.survives_until);
+        let until = self.live_at.map(|at| self.lease_from(at));
         let until = until.filter(|until| is_exclusive && now < *until);
         self.refused_at = until.is_none().then_some(now);
         self.exclusive_until = self.exclusive_until.max(until?);
-        self.backoff = None;
         until
     }
 
     /// The only server of a cluster needs no host. It still announces itself first, because a former
     /// member may be a survivor.
     pub(crate) fn permit_only_server(&mut self, now: Instant) -> Option<Instant> {
-        self.live_at = Some(now);
+        (self.live_at, self.announced_at) = (Some(now), now);
         if self.role == Ready && now >= self.role_since + self.timing.silence {
             self.exclude_survivors_from(now);
         }
@@ -341,25 +370,17 @@ impl Arbiter {
             || (now >= self.exclusive_until && now < since + self.timing.silence)
     }
 
-    /// Until when this node may answer without a quorum. `rank` counts the members with higher IDs.
-    pub(crate) fn permit_survivor(&mut self, now: Instant, rank: u32) -> Option<Instant> {
+    /// Until when this node may answer without a quorum.
+    pub(crate) fn permit_survivor(&mut self, now: Instant) -> Option<Instant> {
         if self.role == Candidate && self.has_waited(now, self.timing.survivor_wait) {
-            self.survives_until = self.quiet?.1 + self.timing.lease;
-        }
-        let mut limit = CONTESTED_ROUNDS + rank * CONTESTED_ROUNDS_PER_RANK;
-        if now > self.role_since + ESTABLISHED_AFTER {
-            limit += CONTESTED_ROUNDS_ESTABLISHED;
-        }
-        if self.contested_rounds >= limit {
-            let length = self.backoff.map_or(BACKOFF_MIN, |(_, last)| last * 2);
-            self.backoff = Some((now, length.min(BACKOFF_MAX)));
-            return None;
+            self.announced_at = self.quiet?.1;
+            self.survives_until = self.announced_at + self.timing.lease;
         }
         (now < self.survives_until).then_some(self.survives_until)
     }
 
     pub(crate) const fn end_survival(&mut self) {
-        (self.survives_until, self.contested_rounds) = (Instant::ZERO, 0);
+        self.survives_until = Instant::ZERO;
     }
 
     /// Whether this leader cannot serve because nothing answers it on the segment.
@@ -380,12 +401,27 @@ impl Arbiter {
     }
 
     pub(crate) fn fault(&self, now: Instant) -> Option<SegmentFault> {
-        let contested = self.backs_off(now).then_some(SegmentFault::Contested);
-        contested.or_else(|| self.faults.fault(now, self.timing))
+        self.faults.fault(now, self.timing)
+    }
+
+    /// The end of the lease that an answered message gives. The second limit covers a port that dies
+    /// between a takeover without a probe and the first beacon.
+    fn lease_from(&self, sent: Instant) -> Instant {
+        (sent + self.timing.lease).min(self.announced_at + self.timing.beacon_validity)
+    }
+
+    /// A beacon may be lost although an answer follows it, so one alone does not bridge a long gap.
+    fn count_beacon(&mut self, sent: Instant) {
+        if sent > self.answered_beacon_at {
+            let gap_max = self.timing.beacon_validity - self.timing.lease + self.timing.round * 3;
+            self.answered_beacon_at = sent;
+            self.announced_at = sent.clamp(self.announced_at, self.announced_at + gap_max);
+        }
     }
 
     /// Every candidate that is on the segment has restarted its wait at `at` or later.
     fn exclude_survivors_from(&mut self, at: Instant) {
+        self.announced_at = self.announced_at.max(at);
         self.exclusive_until = self.exclusive_until.max(at + self.timing.lease);
     }
 
@@ -396,10 +432,5 @@ impl Arbiter {
     fn has_waited(&self, now: Instant, wait: Duration) -> bool {
         self.quiet
             .is_some_and(|(first, last)| last >= first + wait && now < last + self.timing.round * 2)
-    }
-
-    fn backs_off(&self, now: Instant) -> bool {
-        self.backoff
-            .is_some_and(|(since, length)| now < since + length)
     }
 }

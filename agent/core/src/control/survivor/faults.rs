@@ -14,6 +14,7 @@ pub enum SegmentFault {
     NoHost,
     NoBeacon,
     ForeignAnswer,
+    /// Only release 0.4.0 reports this.
     Contested,
 }
 

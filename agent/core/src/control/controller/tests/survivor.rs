@@ -62,7 +62,6 @@ fn run(node: &mut Node, ms: u64, mut survivor: Option<Arc<NodeReport>>) -> Vec<A
                     let answer = SegmentAnswer {
                         is_live: true,
                         vip_answered: survivor.is_some(),
-                        is_contested: false,
                     };
                     actions.extend(node.feed(Event::SegmentAnswered { round, answer }));
                 }

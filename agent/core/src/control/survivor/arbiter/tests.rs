@@ -1,6 +1,7 @@
 //! Cases that the simulation's scenarios are too short for, or do not model.
 
 use super::*;
+use crate::base::version::RecordVersion;
 use crate::testing::{at_ms, node};
 
 const ROUND: u64 = 300;
@@ -8,29 +9,24 @@ const ROUND: u64 = 300;
 struct Driven {
     arbiter: Arbiter,
     now: u64,
-    rank: u32,
 }
 
 impl Driven {
-    fn survivor(rank: u32) -> Self {
+    fn survivor() -> Self {
         let arbiter = Arbiter::new(
             at_ms(0),
             SegmentTiming::of(Duration::from_millis(ROUND)),
             false,
         );
-        let mut driven = Driven {
-            arbiter,
-            now: 0,
-            rank,
-        };
+        let mut driven = Driven { arbiter, now: 0 };
         driven.arbiter.set_role(at_ms(0), Candidate, 1);
-        assert!((0..12).any(|_| driven.round(false)));
+        assert!((0..12).any(|_| driven.round()));
         driven.arbiter.set_role(at_ms(driven.now), Survivor, 1);
         driven
     }
 
     /// Returns whether the node may serve after one more round.
-    fn round(&mut self, is_contested: bool) -> bool {
+    fn round(&mut self) -> bool {
         self.now += ROUND;
         let now = at_ms(self.now);
         let round = self.arbiter.begin_round(now, true).unwrap();
@@ -40,10 +36,9 @@ impl Driven {
             SegmentAnswer {
                 is_live: true,
                 vip_answered: false,
-                is_contested,
             },
         );
-        self.arbiter.permit_survivor(now, self.rank).is_some()
+        self.arbiter.permit_survivor(now).is_some()
     }
 }
 
@@ -60,24 +55,75 @@ fn beacon(from: u8, role: SegmentRole) -> VipBeacon {
 }
 
 #[test]
-fn an_established_survivor_outlasts_a_better_and_less_contested_rival() {
-    let (mut established, mut joiner) = (Driven::survivor(0), Driven::survivor(2));
-    assert!((0..200).all(|_| established.round(false)));
-    let rounds = (0..100).position(|n| !joiner.round(n % 2 == 0)).unwrap();
-    assert!((0..=rounds).all(|_| established.round(true)));
-    assert!((0..100).any(|_| !established.round(true)));
-}
-
-#[test]
 fn a_survivor_elected_after_yielding_skips_the_probe() {
     for (rival, skips) in [(Ready, true), (Survivor, false)] {
         let Driven {
             mut arbiter, now, ..
-        } = Driven::survivor(0);
+        } = Driven::survivor();
         let reaction = arbiter.on_beacon(at_ms(now), &beacon(2, Survivor), &beacon(1, rival), None);
         assert_eq!(reaction, Reaction::Yield);
         arbiter.end_survival();
         arbiter.set_role(at_ms(now), Standby, 1);
         assert_eq!(arbiter.permit_leader(at_ms(now + ROUND)).is_some(), skips);
+    }
+}
+
+fn timing(failover_timeout: u64, version: u32) -> SegmentTiming {
+    SegmentTiming::at_version(
+        Duration::from_millis(failover_timeout),
+        RecordVersion(version),
+    )
+}
+
+#[test]
+fn each_wait_outlasts_the_lease_of_every_member() {
+    for timeout in (50..60_000).step_by(50) {
+        let (before, after) = (timing(timeout, 3), timing(timeout, 4));
+        let lease_of_0_4 = Duration::from_millis(timeout.max(250)) * 4;
+        assert!(before.leader_wait > lease_of_0_4 && before.survivor_wait >= lease_of_0_4 * 2);
+        for owner in [before, after] {
+            assert!(owner.lease <= lease_of_0_4);
+            assert!(after.leader_wait >= owner.lease * 5 / 4);
+            assert!(after.survivor_wait >= owner.beacon_validity + owner.lease / 4);
+            assert!(owner.lease > Duration::from_millis(timeout) + owner.round * 2);
+        }
+    }
+}
+
+/// A node with the `wan` timing that has heard the owner at 10 s.
+fn standby() -> Arbiter {
+    let (mut arbiter, at) = (
+        Arbiter::new(at_ms(0), timing(2000, 4), false),
+        at_ms(10_000),
+    );
+    arbiter.on_beacon(at, &beacon(2, Standby), &beacon(1, Owner), Some(at));
+    arbiter
+}
+
+#[test]
+fn a_takeover_without_a_probe_ends_in_time_even_if_its_first_beacon_is_lost() {
+    let (mut arbiter, now) = (standby(), at_ms(13_500));
+    arbiter.on_grant(now);
+    assert_eq!(arbiter.permit_leader(now), Some(at_ms(14_000)));
+    arbiter.set_role(now, Owner, 1);
+    arbiter.begin_round(now, false);
+    arbiter.on_grant(at_ms(13_600));
+    assert_eq!(arbiter.permit_leader(at_ms(13_700)), Some(at_ms(15_500)));
+}
+
+#[test]
+fn a_leader_that_wakes_late_lets_a_candidate_finish_its_wait() {
+    for (ms, rival, log, role) in [
+        (15_000, Candidate, 0, Standby),
+        (15_000, Candidate, 1, Ready),
+        (15_000, Standby, 0, Ready),
+        (18_000, Candidate, 0, Ready),
+    ] {
+        let (mut arbiter, now) = (standby(), at_ms(ms));
+        arbiter.on_step(at_ms(ms - 600));
+        arbiter.set_role(now, Standby, log);
+        arbiter.on_beacon(now, &beacon(2, Standby), &beacon(3, rival), Some(now));
+        assert_eq!(arbiter.permit_leader(now), None);
+        assert_eq!(arbiter.waiting_role(now, true, true), role);
     }
 }
