@@ -221,10 +221,8 @@ impl<R: Runtime> Consensus<R> {
             };
             tokio::select! {
                 biased;
-                runs = async { status.wait_for(|s| office(s) != known).await.is_ok() } => {
-                    if !runs {
-                        return;
-                    }
+                // Raft ends after a failed write, but its last leader still takes the backlog.
+                true = async { status.wait_for(|s| office(s) != known).await.is_ok() } => {
                     self.backlog.update(|data| data.bindings.resend());
                 }
                 _ = async { survivor.wait_for(|now| *now != serves).await.is_ok() } => {}
