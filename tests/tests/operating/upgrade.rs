@@ -3,6 +3,7 @@
 //! `HA_UPGRADE_FROM` names a release or commit to use instead of the latest release.
 
 mod activation;
+mod survivor;
 
 use ha_tests::client::many;
 use ha_tests::cluster::{Cluster, Plan, agent_program, release_dir};

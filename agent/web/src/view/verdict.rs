@@ -72,7 +72,9 @@ fn headline(status: &StatusReply, service: Service) -> String {
             "Serving without quorum: {owner} owns the virtual IP, but the state of its services is unknown"
         ),
         Service::Degraded if !status.survivor.is_empty() => {
-            format!("Serving without quorum: {owner} serves the clients, but changes are refused")
+            format!(
+                "Serving without quorum: {owner} serves the clients, but most changes are refused"
+            )
         }
         Service::Degraded if has_condition(status, "vip-unreachable") => {
             "Some clients may be unable to reach the virtual IP".to_owned()
@@ -163,7 +165,7 @@ mod tests {
         says("warning", "at its connection limit", |s| {
             s.frontends[0].status = "FULL".into()
         });
-        says("warning", "but changes are refused", |s| {
+        says("warning", "but most changes are refused", |s| {
             survive(s, "node-2")
         });
         says("warning", "its services is unknown", |s| {

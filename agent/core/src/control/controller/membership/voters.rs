@@ -189,8 +189,10 @@ impl Voters {
             && absence::is_absent(cx, now, node)
     }
 
+    /// With survivors, any node serves anyway, and the wait would only add a dependency on the standby.
     fn is_expected_back(&self, cx: &Context<'_>, node: NodeId) -> bool {
         absence::is_enabled(cx)
+            && !cx.facts.survivors_possible()
             && (self.stopped.contains(&node) || cx.facts.is_under_maintenance(node))
     }
 
