@@ -31,7 +31,8 @@ fn a_seed_gives_the_same_trace() {
 #[test]
 fn every_planted_bug_is_found() {
     for bug in planted::ALL.iter().filter(|b| b.theme == Theme::Direct) {
-        let is_found = (0..40).any(|seed| {
+        // About one seed in 60 shows `deleted-before-leaving`. The search ends at the first.
+        let is_found = (0..300).any(|seed| {
             let violation = run(bug.run(seed, LENGTH)).violation;
             violation.is_some_and(|v| bug.is_found_by(&v))
         });
