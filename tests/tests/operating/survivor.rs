@@ -121,6 +121,16 @@ fn lose_quorum_and_regain_it(nodes: u8, lost: &[u8]) {
     assert!(!status.contains("no redundancy"), "{status}");
     let replicated = devices(&cluster, 20);
     assert_eq!(many::count(&replicated).len(), 2);
+    // A standby learns of a commit after the client has been served. Each node lists the events that
+    // it has applied itself, so a later event shows that it has the sticky sessions.
+    let token_events = |node| cli(&cluster, node, "events").matches("token").count();
+    let before = token_events(1);
+    cluster.token(1, &[]).expect("a token");
+    wait::until("every node to apply the log", SOON, || {
+        let counts = Vec::from_iter((1..=nodes).map(token_events));
+        let has_applied = counts.iter().all(|count| *count > before);
+        has_applied.then_some(()).ok_or(format!("{counts:?}"))
+    });
     for node in lost {
         cluster.kill_process(*node);
     }
