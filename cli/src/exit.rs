@@ -56,7 +56,7 @@ Exit codes:
   2  usage error: invalid arguments, unreadable file, or no local agent and no --context
   3  timeout: a drain closed sessions at its deadline, or --wait expired
   4  refused by the cluster, for example draining the last usable server
-  5  cancelled: Ctrl-C, a declined confirmation, or a cancelled drain
+  5  cancelled: Ctrl-C, a declined confirmation, or a cancelled drain or rebalancing
   6  no agent reachable
   7  not found: target, client or version
   8  invalid configuration (apply, diff), or one that cannot be fully converted (import)

@@ -16,6 +16,7 @@ mod machine;
 mod node_state;
 mod plugin;
 mod server_state;
+mod spread;
 mod stale;
 #[cfg(test)]
 mod state_tests;
@@ -33,6 +34,7 @@ pub use plugin::{plugin_line, said};
 /// Encodes and decodes messages.
 pub use prost::Message;
 pub use server_state::{ServerDetail, ServerMode, ServerState};
+pub use spread::{RebalanceState, ShareState};
 pub use stale::STALE;
 pub use verdict::{Service, Verdict};
 

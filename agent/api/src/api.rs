@@ -130,6 +130,7 @@ impl Api {
             );
         }
         self.spawn("drills", drill::clean_up_abandoned_drills(cx()));
+        self.spawn("rebalance", crate::rebalance::run_rebalancer(cx()));
         self.spawn("dns", dns::resolve_server_names(cx()));
         let monitor = certificates::monitor_certificates(self.certificates.clone());
         self.spawn("certificates", monitor);

@@ -24,6 +24,7 @@ use ha_core::state::request::Request;
 use ha_node::consensus::ProposeError;
 use ha_node::driver::DriverHandle;
 use ha_node::environment::Environment;
+use ha_node::rebalancer::Rebalancer;
 use ha_proto::control as pb;
 use ha_transport::listener::ClientCredential;
 use ha_trust::store::{TrustSnapshot, TrustStore};
@@ -49,6 +50,7 @@ pub struct Context {
     pub member: Member,
     pub consensus: Consensus,
     pub driver: DriverHandle,
+    pub rebalancer: Arc<Rebalancer>,
     pub data_plane: Arc<dyn DataPlane>,
     /// The clock, the task spawner, probes and addresses.
     pub env: Environment,

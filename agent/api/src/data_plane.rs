@@ -15,6 +15,8 @@ pub trait DataPlane: Send + Sync {
     fn reset_peaks(&self);
     /// By frontend: the client with the most open sessions, and their number.
     fn heaviest(&self) -> BTreeMap<String, (IpAddr, u64)>;
+    /// The client of each open session.
+    fn open_clients(&self) -> Vec<IpAddr>;
     /// Up to `limit` matching sessions, and the number of all matches.
     fn sessions(&self, filter: SessionFilter, limit: usize) -> (Vec<SessionInfo>, usize);
     /// The number of sessions that `end_sessions` would close.

@@ -31,6 +31,7 @@ mod notify;
 mod observations;
 mod outages;
 pub mod permissions;
+mod rebalance;
 pub mod sign_in;
 mod stats;
 pub mod status;

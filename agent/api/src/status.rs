@@ -4,6 +4,7 @@ mod application;
 pub(crate) mod certificates;
 pub(crate) mod explain;
 mod passive;
+pub(crate) mod spreads;
 pub mod warnings;
 
 use crate::actions::hooks::hook_statuses;
@@ -54,6 +55,7 @@ pub(crate) struct StatusService {
     certificates: Arc<CertificateMonitor>,
     outages: Arc<Outages>,
     web_access: Arc<WebAccess>,
+    census: spreads::CensusCache,
 }
 
 impl StatusService {
@@ -72,6 +74,7 @@ impl StatusService {
             certificates,
             outages,
             web_access,
+            census: spreads::CensusCache::new(),
         }
     }
 
@@ -86,6 +89,9 @@ impl StatusService {
         let (facts, counters) = (&applied.facts, self.counters.totals(None).await);
         let mut conditions = self.outages.observe(now, facts, &snapshot).await;
         passive::warn_of_stopped(facts, &snapshot, &mut conditions);
+        let mut census = self.census.get(&self.cx, facts, &snapshot.overlay).await;
+        spreads::add_progress(&self.cx, facts, &mut census.spreads);
+        conditions.extend(census.spreads.iter().filter_map(spreads::notice));
         let heaviest = self.cx.data_plane.heaviest();
         let direct = DirectCounts::new(facts, &snapshot.direct, None);
         let direct_total = direct.total();
@@ -179,8 +185,12 @@ impl StatusService {
                 .map(|m| node_status(facts, &snapshot, m))
                 .collect(),
             servers: placement::all(facts)
-                .map(|p| server_status(facts, &snapshot, (&counters, &direct), &p))
+                .map(|p| pb::ServerStatus {
+                    sticky_clients: census.clients.get(&p.id).map(|n| *n as u64),
+                    ..server_status(facts, &snapshot, (&counters, &direct), &p)
+                })
                 .collect(),
+            spreads: census.spreads,
             virtual_ips: facts.config.virtual_ips.iter().map(virtual_ip).collect(),
             frontends: facts.config.frontends.iter().map(frontend).collect(),
             hooks: hook_statuses(facts, &snapshot),
@@ -479,6 +489,8 @@ pub(crate) fn server_status(
         throttle: throttle.map_or(0, u32::from),
         dns_name: s.dns_name.clone().unwrap_or_default(),
         direct,
+        // Filled in by `status`.
+        sticky_clients: None,
         role: match b.balance {
             ha_core::model::Balance::ActivePassive if facts.active_server(b) == Some(id) => {
                 "active"

@@ -35,7 +35,8 @@ use ha_node::node::{NodeParts, NodeSettings};
 use ha_proto::control as pb;
 use ha_transport::listener::ClientCredential;
 use ha_web::Client;
-use machine::{Machine, PausedClock};
+use machine::Machine;
+pub(crate) use machine::PausedClock;
 use network::Network;
 use openraft_rt_tokio::TokioRuntime;
 use std::collections::BTreeMap;
@@ -164,6 +165,7 @@ impl TestCluster {
             member: machine.member.clone(),
             consensus: node.consensus.clone(),
             driver: node.driver.clone(),
+            rebalancer: node.rebalancer.clone(),
             data_plane: machine.clone(),
             env,
             trust: machine.trust(),

@@ -3,6 +3,7 @@
 mod absence;
 mod compaction;
 mod last_server;
+mod rebalance;
 mod sign_in;
 mod survivor;
 mod timing;

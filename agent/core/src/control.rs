@@ -17,6 +17,7 @@ pub mod mesh;
 pub mod notify;
 pub mod outage;
 pub mod quorum_advice;
+pub mod rebalance;
 pub mod recorder;
 pub mod recovery_guards;
 pub mod sign_in_throttle;

@@ -13,5 +13,6 @@ pub mod listeners;
 pub mod proxy_stats;
 pub mod session_log;
 pub mod spill_over;
+pub mod spread;
 pub mod view;
 pub mod waiters;

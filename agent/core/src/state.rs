@@ -28,6 +28,7 @@ pub mod overlay;
 pub mod placement;
 mod planned;
 mod queries;
+pub mod rebalancing;
 mod records;
 mod recovery;
 pub mod request;
@@ -67,6 +68,7 @@ use hooks::HookTurn;
 use incidents::Incidents;
 use labels::NodeLabels;
 use notify::{DeliveryCursor, LaneKey};
+use rebalancing::Rebalancing;
 use request::ResponseCache;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -164,6 +166,9 @@ pub struct Facts {
     pub expired_changes: Arc<Vec<Arc<EventRecord>>>,
     #[serde(skip)]
     pub survivors: SurvivorPhase,
+    /// The latest rebalancing of each stick table.
+    #[serde(skip)]
+    pub rebalancings: Arc<BTreeMap<String, Rebalancing>>,
     #[serde(skip)]
     pub server_index: ServerIndex,
 }
@@ -320,6 +325,10 @@ impl ClusterState {
                 config_version,
                 from,
             } => Ok(next.end_survivor_phase(*config_version, *from)),
+            Command::Rebalance(orders) => Ok(next.start_rebalancing(orders, at, by)),
+            Command::EndRebalance { table, began, end } => {
+                Ok(next.end_rebalancing((table, *began), *end, at, by))
+            }
             Command::Plan(order) => next.plan(order, at, by),
             Command::Unplan(target) => next.unplan(target, at, by),
             Command::PlanDue { number } => next.advance_plan(*number, at),

@@ -133,6 +133,10 @@ impl Tasks for TokioTasks {
     fn spawn_background(&self, name: &'static str, task: Boxed<()>) {
         spawn(&self.aside, name, task);
     }
+
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        self.aside.spawn_blocking(work);
+    }
 }
 
 fn spawn(threads: &Handle, name: &'static str, task: Boxed<()>) {

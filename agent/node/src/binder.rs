@@ -6,6 +6,8 @@
 //!                        ^ a second session of the same client reuses the first one's decision
 //! ```
 
+mod moves;
+
 use crate::consensus::Consensus;
 use crate::consensus::types::Runtime;
 use crate::environment::{Boxed, Clock};
@@ -16,6 +18,7 @@ use ha_core::routing::dispatch::{PendingBindings, RecentBinding};
 use ha_core::state::command::Command;
 use ha_core::state::stick::{StickEntry, StickKey};
 use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
@@ -37,6 +40,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Writes the bindings of new sessions to the Raft log.
 pub struct LogBinder {
     pending: Mutex<Pending>,
+    arrivals: moves::Arrivals,
     wake: Notify,
     survivor: OnceLock<watch::Receiver<bool>>,
     now: fn() -> Instant,
@@ -105,6 +109,7 @@ impl LogBinder {
     pub fn new(now: fn() -> Instant) -> Self {
         LogBinder {
             pending: Mutex::default(),
+            arrivals: moves::Arrivals::default(),
             wake: Notify::new(),
             survivor: OnceLock::new(),
             now,
@@ -261,6 +266,10 @@ impl LogBinder {
 }
 
 impl PendingBindings for LogBinder {
+    fn note_arrival(&self, client: IpAddr) {
+        self.arrivals.note(client);
+    }
+
     fn is_survivor(&self) -> bool {
         self.survivor.get().is_some_and(|serves| *serves.borrow())
     }
@@ -277,7 +286,6 @@ mod tests {
     use super::*;
     use ha_core::base::id::ServerId;
     use ha_core::base::time::Timestamp;
-    use std::net::IpAddr;
 
     fn key(n: u8) -> StickKey {
         StickKey {
@@ -443,6 +451,39 @@ mod tests {
             assert_eq!(late.committed.try_recv(), Ok(()));
             assert_eq!(binder.next_batch(), []);
         }
+    }
+
+    #[test]
+    fn a_move_either_spares_a_new_session_or_takes_it_along() {
+        let binder = LogBinder::new(|| Instant(0));
+        binder.take_arrivals();
+        binder.note_arrival(key(1).client);
+        let _pending = binder.bind(key(3), entry(1), RecentBinding::Reuse);
+        let commit = binder.move_clients(|arrived| {
+            let keys = [key(1), key(2), key(3)].into_iter();
+            keys.filter(|key| !arrived.contains(&key.client))
+                .map(|key| (key, entry(2)))
+                .collect()
+        });
+        assert!(binder.is_under_way(&key(2)));
+        assert_eq!(
+            binder.bind(key(2), entry(1), RecentBinding::Reuse).entry,
+            entry(2)
+        );
+        let batch = binder.next_batch();
+        assert_eq!(batch, [(key(3), entry(1)), (key(2), entry(2))]);
+        binder.complete_batch(&batch, true);
+        assert_eq!(commit.unwrap().try_recv(), Ok(()));
+    }
+
+    #[test]
+    fn nobody_moves_after_more_arrivals_than_are_remembered() {
+        let binder = LogBinder::new(|| Instant(0));
+        binder.take_arrivals();
+        (0..100_000u32).for_each(|n| binder.note_arrival(n.to_be_bytes().into()));
+        assert!(binder.move_clients(|_| vec![(key(1), entry(2))]).is_none());
+        assert_eq!(binder.take_arrivals(), None);
+        assert_eq!(binder.take_arrivals(), Some([].into()));
     }
 
     #[test]

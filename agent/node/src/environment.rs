@@ -130,6 +130,10 @@ pub trait Tasks: Send + Sync + 'static {
     fn spawn_background(&self, name: &'static str, task: Boxed<()>) {
         self.spawn(name, task);
     }
+    /// Runs a long computation where it delays no task.
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        work();
+    }
 }
 
 /// The transport to the other nodes.

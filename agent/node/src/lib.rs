@@ -29,6 +29,7 @@ pub mod log_store;
 pub mod members;
 pub mod node;
 mod publisher;
+pub mod rebalancer;
 pub mod recovery;
 mod report;
 mod restarts;

@@ -17,6 +17,7 @@ use crate::environment::{Boxed, Environment, Forwarding, SelfCheck};
 use crate::forwarder::{Forwarder, ForwarderLink};
 use crate::history_watch;
 use crate::publisher::Publisher;
+use crate::rebalancer::Rebalancer;
 use crate::report::{Lifecycle, Reporter};
 use crate::timers::{TimerKeeper, TimerStore};
 use crate::voter_ping::PingTracker;
@@ -43,6 +44,8 @@ const STOPPING: &str = "its agent is stopping";
 pub struct Node<R: Runtime> {
     pub consensus: Consensus<R>,
     pub driver: DriverHandle,
+    /// The owner of the data plane runs it.
+    pub rebalancer: Arc<Rebalancer>,
     env: Environment,
     self_check: Arc<dyn SelfCheck>,
     forwarder: Arc<ForwarderLink>,
@@ -165,6 +168,7 @@ impl<R: Runtime> Node<R> {
         consensus.backlog.publish_to(view.clone());
         let previous_address = consensus.history().previous_address();
         let node = Node {
+            rebalancer: Rebalancer::new(binder.clone(), driver.clone(), view.subscribe()),
             consensus,
             driver,
             env,

@@ -218,6 +218,15 @@ impl Proxy {
         self.shared.stats().heaviest()
     }
 
+    /// The client of each open session.
+    pub fn open_clients(&self) -> Vec<IpAddr> {
+        let mut clients = Vec::new();
+        for table in self.shared.tables() {
+            table.for_each(|entry| clients.push(entry.client().ip()));
+        }
+        clients
+    }
+
     /// Up to `limit` matching sessions, and the total number of matches.
     pub fn sessions(&self, filter: SessionFilter, limit: usize) -> (Vec<SessionInfo>, usize) {
         let mut found = Vec::new();

@@ -20,6 +20,10 @@ use tokio::sync::mpsc;
 pub struct ProxyBinder(pub Arc<LogBinder>);
 
 impl PendingBindings for ProxyBinder {
+    fn note_arrival(&self, client: IpAddr) {
+        self.0.note_arrival(client);
+    }
+
     fn is_survivor(&self) -> bool {
         self.0.is_survivor()
     }
@@ -97,6 +101,9 @@ impl DataPlane for ProxyDataPlane {
             ("tcp_invalid", tcp.invalid),
             ("tcp_internal_error", tcp.panics),
         ]
+    }
+    fn open_clients(&self) -> Vec<IpAddr> {
+        self.0.open_clients()
     }
     fn reset_peaks(&self) {
         self.0.reset_peaks();

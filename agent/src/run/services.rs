@@ -116,6 +116,7 @@ impl Services {
             member: settings::member(&self.config, identity.node_id),
             consensus: node.consensus.clone(),
             driver: node.driver.clone(),
+            rebalancer: node.rebalancer.clone(),
             data_plane: Arc::new(ProxyDataPlane(self.proxy.clone(), self.vips.packet_mode())),
             env: self.env.clone(),
             trust: self.trust.clone(),

@@ -7,5 +7,6 @@ pub mod clients;
 pub mod configuration;
 pub mod edit;
 pub mod join;
+pub mod rebalance;
 pub mod tools;
 pub mod users;

@@ -104,6 +104,8 @@ pub const TABLE: &[(&str, &str, Handler, Option<Access>)] = &[
     ("GET", "/patch/*", page!(change::progress), VIEWER),
     ("GET", "/change", page!(change::confirm), OPERATOR),
     ("POST", "/change", page!(change::execute), OPERATOR),
+    ("GET", "/rebalance", page!(rebalance::show), VIEWER),
+    ("POST", "/rebalance", page!(rebalance::submit), OPERATOR),
     ("GET", "/users", page!(users::list), ADMIN),
     ("GET", "/users/*", page!(users::show), ADMIN),
     ("POST", "/users/*", page!(users::submit), ADMIN),

@@ -18,6 +18,7 @@ pub mod join;
 mod mesh;
 mod nodes;
 pub mod patch;
+pub mod rebalance;
 mod scene;
 mod servers;
 mod services;

@@ -24,6 +24,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         &[
             "patch",
             "return",
+            "rebalance",
             "drain",
             "maintenance",
             "ready",

@@ -26,8 +26,8 @@ pub use history::{HistoryArgs, HistoryCommand, WhereisArgs};
 pub use import::{ExportArgs, ImportArgs};
 pub use run::{RunArgs, RunRollingArgs, ServiceCommand, ServiceControl};
 pub use states::{
-    DrainArgs, Forced, MaintenanceArgs, OverrideArgs, PatchArgs, ReturnArgs, RollingArgs,
-    StateArgs, StepArgs, Sticky, Then,
+    DrainArgs, Forced, MaintenanceArgs, OverrideArgs, PatchArgs, RebalanceArgs, ReturnArgs,
+    RollingArgs, StateArgs, StepArgs, Sticky, Then,
 };
 pub use subcommands::{
     ActionsCommand, AuditCommand, CaCommand, ConfigCommand, ConsistencyCommand, ExplainCommand,
@@ -106,6 +106,17 @@ pub enum Command {
     Patch(PatchArgs),
     /// Return a patched machine to service and wait until its servers are UP
     Return(ReturnArgs),
+    /// Spread sticky devices evenly over the servers again, for example after patching
+    ///
+    /// Shows a plan, and moves as few devices as possible. A device moves only while it is idle, and
+    /// no connection is reset. The cluster continues until the spread is even, for at most one day,
+    /// and stops if a server fails or is taken out.
+    #[command(after_help = examples!(
+        "ha-cli rebalance",
+        "ha-cli rebalance terminal-servers --idle 1m --yes --wait",
+        "ha-cli rebalance --cancel",
+    ))]
+    Rebalance(RebalanceArgs),
     /// Stop sending new clients to a node or server and let its sessions finish
     #[command(after_help = examples![
         "ha-cli drain node-2 --deadline 30m --then maintenance --wait --reason patching",

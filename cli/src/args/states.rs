@@ -111,6 +111,27 @@ pub struct ReturnArgs {
 }
 
 #[derive(Debug, Args)]
+pub struct RebalanceArgs {
+    /// Backend or group; the backends that share its stick table move with it [default: all]
+    pub backend: Option<String>,
+    /// Move a device only after it has had no open connection for this long [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    pub idle: Option<Duration>,
+    /// Show progress until the spread is even, for at most LIMIT (30m if omitted)
+    #[arg(long, value_name = "LIMIT", num_args = 0..=1, require_equals = true,
+          default_missing_value = "30m", value_parser = parse_duration)]
+    pub wait: Option<Duration>,
+    /// Only show the plan or the progress
+    #[arg(long, conflicts_with = "wait")]
+    pub dry_run: bool,
+    /// End the rebalancing; devices that have moved stay on their new servers
+    #[arg(long, conflicts_with_all = ["idle", "wait", "dry_run"])]
+    pub cancel: bool,
+    #[command(flatten)]
+    pub yes: Yes,
+}
+
+#[derive(Debug, Args)]
 pub struct OverrideArgs {
     /// State to force, or `end` to clear the override
     #[arg(value_enum)]

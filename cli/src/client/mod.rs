@@ -62,6 +62,7 @@ changes!(
     AdjustRequest,
     UnbindRequest,
     PinRequest,
+    RebalanceRequest,
     LockRequest,
     ApplyRequest,
     RollbackRequest,

@@ -129,6 +129,10 @@ impl Cluster {
         Ok(self.change(body, rpc!(unbind)).await?.servers)
     }
 
+    pub async fn rebalance(&mut self, body: RebalanceRequest) -> Result<Vec<Spread>, Failure> {
+        Ok(self.change(body, rpc!(rebalance)).await?.spreads)
+    }
+
     /// Pins clients to `BACKEND/SERVER`, or unpins them from `BACKEND`. Returns the normalised
     /// network.
     pub async fn pin(

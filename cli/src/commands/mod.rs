@@ -42,6 +42,7 @@ mod member;
 mod notify;
 mod patch;
 mod profile;
+mod rebalance;
 mod recover;
 mod rolling;
 mod run;
@@ -190,6 +191,7 @@ async fn dispatch(command: Command, ctx: &mut Context) -> Result<Exit, Failure> 
         Command::Status { .. } => status::once(ctx).await,
         Command::Patch(args) => patch::empty(ctx, args).await,
         Command::Return(args) => patch::put_back(ctx, args).await,
+        Command::Rebalance(args) => rebalance::run(ctx, args).await,
         Command::Drain(args) => state::drain(ctx, args).await,
         Command::Drill(args) => drill::run(ctx, args).await,
         Command::RollingRestart(args) => {

@@ -103,6 +103,7 @@ pub(super) async fn put_back(ctx: &mut Context, args: ReturnArgs) -> Result<Exit
         MachinePhase::InService,
         in_memory,
     )?;
+    super::rebalance::offer(ctx, &after)?;
     Ok(Exit::Done)
 }
 

@@ -261,8 +261,8 @@ fn last_pause(node: &NodeStatus, now_ms: u64) -> String {
 /// The server table, with the column names of HAProxy's stats page.
 fn servers(status: &StatusReply, now_ms: u64) -> Table {
     let mut table = Table::new(&[
-        "SERVER", "STATUS", "ADMIN", ">CUR", ">TOTAL", ">QUEUE", ">WGHT", ">IN", ">OUT", ">ERR",
-        "LASTCHG", "CHECK", "ADDRESS", "NODE", "NOTE",
+        "SERVER", "STATUS", "ADMIN", ">CUR", ">TOTAL", ">STICKY", ">QUEUE", ">WGHT", ">IN", ">OUT",
+        ">ERR", "LASTCHG", "CHECK", "ADDRESS", "NODE", "NOTE",
     ]);
     let any = |count: u64| {
         if count == 0 {
@@ -278,6 +278,9 @@ fn servers(status: &StatusReply, now_ms: u64) -> Table {
             admin(&s.admin),
             open_sessions(s.sessions, s.uncounted().is_some()).into(),
             s.sessions_total.into(),
+            s.sticky_clients
+                .map_or_else(String::new, |n| n.to_string())
+                .into(),
             any(s.queued).into(),
             u64::from(s.weight).into(),
             bytes(s.bytes_in).into(),

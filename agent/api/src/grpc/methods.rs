@@ -161,6 +161,7 @@ methods! {
     Unbind unbind(UnbindRequest) -> UnbindReply: OPERATOR change leader admin::sticky::unbind;
     Pin pin(PinRequest) -> PinReply: OPERATOR change leader admin::sticky::pin;
     Unpin unpin(PinRequest) -> PinReply: OPERATOR change leader admin::sticky::unpin;
+    Rebalance rebalance(RebalanceRequest) -> RebalanceReply: OPERATOR change leader crate::rebalance::rebalance;
     Journal journal(JournalRequest) -> JournalReply: HISTORY audited custom merged_journal;
     JournalOfNode journal_of_node(JournalRequest) -> JournalReply: MEMBER read local journal.journal_of_node;
     EraseJournal erase_journal(EraseJournalRequest) -> EraseJournalReply: ADMIN change leader journal.erase_journal;

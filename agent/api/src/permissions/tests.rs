@@ -101,6 +101,7 @@ const CELLS: &str = "
     Control/Adjust            --oal--OA
     Control/Unbind            --oal--OA
     Control/Pin               --oal--OA
+    Control/Rebalance         --oal--OA
     Control/Unpin             --oal--OA
     Control/Lock              --oal--OA
     Control/Plan              --oal--OA

@@ -222,6 +222,10 @@ impl DataPlane for Machine {
         Vec::new()
     }
 
+    fn open_clients(&self) -> Vec<IpAddr> {
+        Vec::new()
+    }
+
     fn reset_peaks(&self) {}
 
     fn heaviest(&self) -> BTreeMap<String, (IpAddr, u64)> {

@@ -7,6 +7,7 @@ pub(super) mod hash;
 mod member;
 mod ramp;
 
+pub(super) use member::home_member;
 pub use member::{GroupClient, member};
 pub use ramp::slots;
 

@@ -133,7 +133,11 @@ impl Dispatch {
     pub fn step(&mut self, result: StepResult, ctx: &mut DispatchContext<'_>) -> Step {
         use StepResult as H;
         let step = match (std::mem::replace(&mut self.phase, Phase::Over), result) {
-            (Phase::New, H::Arrived) | (Phase::Pausing, H::Paused) => self.choose(ctx),
+            (Phase::New, H::Arrived) => {
+                ctx.pending.note_arrival(self.client);
+                self.choose(ctx)
+            }
+            (Phase::Pausing, H::Paused) => self.choose(ctx),
             (Phase::Settling(i, round), H::Settled) => {
                 self.asked = None;
                 self.bind(i, round, ctx.now)

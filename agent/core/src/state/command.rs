@@ -18,13 +18,14 @@ use crate::state::hooks::HookCommand;
 use crate::state::incidents::IncidentCommand;
 use crate::state::labels::NodeLabels;
 use crate::state::notify::NotifyStep;
+use crate::state::rebalancing::{RebalanceEnd, RebalanceOrder};
 use crate::state::request::Request;
 use crate::state::stick::{StickEntry, StickKey};
 use crate::state::timing::Retiming;
 use crate::state::trust::{JoinTicket, TrustCommand};
 use crate::state::{MaintenancePlan, Weight};
 use serde::Serialize;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -271,6 +272,14 @@ pub enum Command {
     },
     /// Adds the failover report that a survivor could not commit.
     ReportTakeover(Arc<SurvivorTakeover>),
+    /// Starts or replaces the rebalancing of these stick tables.
+    Rebalance(BTreeMap<String, RebalanceOrder>),
+    EndRebalance {
+        table: String,
+        /// Identifies the rebalancing, because another may have begun meanwhile.
+        began: Timestamp,
+        end: RebalanceEnd,
+    },
 }
 
 impl StampedCommand {

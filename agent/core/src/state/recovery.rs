@@ -180,6 +180,7 @@ impl Facts {
             former.insert(*id, gone);
         }
         (self.owner, self.maintenance) = (None, None);
+        self.rebalancings = Arc::default();
         // The latest sign-outs may have been lost.
         Arc::make_mut(&mut self.trust).clear_sessions();
         // All members of the new generation are created with the same timers.

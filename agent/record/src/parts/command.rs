@@ -20,12 +20,13 @@ use ha_core::state::hooks::HookCommand;
 use ha_core::state::incidents::IncidentCommand;
 use ha_core::state::labels::NodeLabels;
 use ha_core::state::notify::NotifyStep;
+use ha_core::state::rebalancing::{RebalanceEnd, RebalanceOrder};
 use ha_core::state::request::{Request, RequestId};
 use ha_core::state::stick::{StickEntry, StickKey};
 use ha_core::state::timing::Retiming;
 use ha_core::state::trust::{JoinTicket, TrustCommand};
 use ha_core::state::{Facts, MaintenancePlan, SurvivorPhase, Weight};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -110,6 +111,8 @@ enums! {
         [3] 120 => MergeBindings(bindings: Vec<(StickKey, StickEntry)>),
         [3] 95 => EndSurvivorPhase { config_version: u64, from: SurvivorPhase },
         [4] 121 => ReportTakeover(takeover: Arc<SurvivorTakeover>),
+        [4] 122 => Rebalance(orders: BTreeMap<String, RebalanceOrder>),
+        [4] 123 => EndRebalance { table: String, began: Timestamp, end: RebalanceEnd },
     }
     HookCommand {
         0 => Begin { turn: u64, node: NodeId },

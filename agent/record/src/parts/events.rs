@@ -126,6 +126,7 @@ enums! {
         18 => SegmentFault,
         19 => StopPending,
         20 => AdapterFault,
+        [4] 21 => Uneven,
     }
     EventTarget { 0 => Node(name: String), 1 => Servers(names: Vec<String>) }
     TrustChange {

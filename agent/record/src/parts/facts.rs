@@ -17,6 +17,7 @@ use ha_core::state::hooks::HookTurn;
 use ha_core::state::incidents::Incidents;
 use ha_core::state::labels::NodeLabels;
 use ha_core::state::notify::{DeliveryCursor, LaneKey};
+use ha_core::state::rebalancing::Rebalancing;
 use ha_core::state::request::ResponseCache;
 use ha_core::state::stick::StickIndex;
 use ha_core::state::timing::{Retiming, TimingChange};
@@ -76,6 +77,7 @@ structs! {
         [3] expired_changes: Arc<Vec<Arc<EventRecord>>>,
         [3] survivors: SurvivorPhase,
         [3] timing_change: Option<TimingChange>,
+        [4] rebalancings: Arc<BTreeMap<String, Rebalancing>>,
         server_index: ServerIndex,
     }
     NodeLabels { labels: BTreeSet<String>, facts: BTreeMap<String, String> }

@@ -5,7 +5,9 @@ use crate::bytes::{Decoder, Encoder};
 use crate::form::{Codec, read_text, write_text};
 use ha_core::base::id::ServerId;
 use ha_core::base::time::Timestamp;
+use ha_core::state::rebalancing::{RebalanceEnd, RebalanceOrder, Rebalancing};
 use ha_core::state::stick::{StickEntry, StickIndex, StickKey};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +20,18 @@ structs! {
         bound_at: Timestamp,
         used_at: Timestamp,
         expire: Duration,
+    }
+    RebalanceOrder { idle: Duration, servers: BTreeSet<ServerId> }
+    Rebalancing { order: RebalanceOrder, since: Timestamp, by: String, end: Option<RebalanceEnd> }
+}
+
+enums! {
+    RebalanceEnd {
+        0 => Complete,
+        1 => Cancelled,
+        2 => Expired,
+        3 => ServerLost(server: ServerId),
+        4 => Reconfigured,
     }
 }
 

@@ -7,6 +7,7 @@ mod failovers;
 pub(super) mod hooks;
 pub(super) mod incidents;
 mod notify;
+mod rebalancing;
 mod sign_in;
 pub(super) mod state;
 pub(super) mod timing;

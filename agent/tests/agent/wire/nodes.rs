@@ -230,6 +230,7 @@ async fn start(
         member: member(node, listen),
         consensus: started.consensus.clone(),
         driver: started.driver.clone(),
+        rebalancer: started.rebalancer.clone(),
         data_plane: Arc::new(ProxyDataPlane(proxy, None)),
         env: others.clone(),
         trust: trust.clone(),

@@ -164,6 +164,17 @@ fn samples(status: &pb::StatusReply, mut one: impl FnMut(&str, &str, &[(&str, &s
             }
         }
     }
+    for server in &s.servers {
+        if let Some(clients) = server.sticky_clients {
+            let labels = [("proxy", &*server.backend), ("server", &*server.server)];
+            one(
+                "server_sticky_clients",
+                "Clients whose sticky session leads to the server.",
+                &labels,
+                clients as f64,
+            );
+        }
+    }
     let seconds = |ms: u64| ms as f64 / 1000.0;
     let figures = [
         (
@@ -271,6 +282,7 @@ mod tests {
         let mut status = crate::testing::direct_cluster();
         status.conditions.push(Default::default());
         status.endures = Some(Default::default());
+        status.servers[0].sticky_clients = Some(3);
         let mut process = pb::ProcessStats::default();
         process.packet_events.push(Default::default());
         let filter = Filter::default();

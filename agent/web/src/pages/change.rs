@@ -80,11 +80,11 @@ pub async fn progress(request: &PageRequest<'_>) -> Result<HttpResponse, Status>
     };
     Ok(response::page(
         StatusCode::OK,
-        view::patch::progress(frame, &machine),
+        view::patch::progress(frame, &machine, &status),
     ))
 }
 
-async fn status(request: &PageRequest<'_>) -> Result<StatusReply, Status> {
+pub(super) async fn status(request: &PageRequest<'_>) -> Result<StatusReply, Status> {
     Ok(request
         .caller
         .client()

@@ -5,11 +5,18 @@ use crate::form::encoded;
 use ha_core::base::text::printable;
 use ha_core::base::units::count;
 use ha_proto::AdminMode;
+use ha_proto::control::StatusReply;
 use ha_proto::{Machine, MachinePhase};
 use maud::{Markup, html};
 
-pub fn progress(frame: Frame<'_>, machine: &Machine<'_>) -> Markup {
+pub fn progress(frame: Frame<'_>, machine: &Machine<'_>, status: &StatusReply) -> Markup {
     let phase = machine.phase();
+    let is_back = matches!(phase, MachinePhase::Returning | MachinePhase::InService)
+        && status.cut_off.is_empty();
+    let uneven = status
+        .spreads
+        .iter()
+        .find(|s| is_back && s.deserves_offer());
     let draining = machine
         .servers
         .iter()
@@ -43,9 +50,11 @@ pub fn progress(frame: Frame<'_>, machine: &Machine<'_>) -> Markup {
                     }
                 } }
             }
+            @if let Some(spread) = uneven { p { "Devices do not move back by themselves, so " (spread.imbalance()) ". Rebalance them after you have patched the last machine." } }
             p.buttons {
                 @if phase != MachinePhase::Unknown && frame.visitor.is_some_and(|user| may_change(user, frame.token)) {
                     @if !machine.return_requests().is_empty() { (button("return", &format!("Return {} to service", machine.name))) }
+                    @if uneven.is_some() { a.button href="/rebalance" { "Rebalance" } }
                     @if deadline.is_none() && !machine.patch_requests(0).is_empty() { (button("patch", "Patch")) }
                 }
                 a.button href="/" { "Close" }

@@ -4,6 +4,7 @@ use super::scene::{Scene, is_machine_out, server_buttons, server_url};
 use super::states::{Tone, of_server};
 use super::{age, grouped, prose};
 use crate::form::encoded;
+use ha_core::base::units::count;
 use ha_core::state::trust::Access;
 use ha_proto::AdminMode;
 use ha_proto::control::ServerStatus;
@@ -22,6 +23,7 @@ pub fn row(scene: &Scene<'_>, server: &ServerStatus, name: &str) -> Markup {
                     @if server.backup { " · backup" }
                     @if !server.role.is_empty() { " · " (server.role) }
                     @if !snapshot.is_stale() { " · " (sessions(server.sessions, server.uncounted().is_some())) }
+                    @if let Some(devices) = server.sticky_clients { " · " (count(devices, "device").replace(' ', "\u{a0}")) }
                 }
             }
             div.condition {

@@ -124,9 +124,14 @@ fn backend(scene: &Scene<'_>, name: &str) -> Markup {
     html! {
         div.backend {
             h4 { (name) @if !status.is_stale() { span.quiet { " · " (share_up(servers.iter().copied())) } } }
-            @if scene.allows(Access::Admin) { p {
-                a href={ "/edit/check?backend=" (encoded(name)) } { "Health check" }
-                a href={ "/edit/server?backend=" (encoded(name)) } { "Add server" }
+            @if scene.allows(Access::Operator) { p {
+                @if status.spreads.iter().any(|s| (s.can_improve() || s.is_running()) && s.backends.iter().any(|b| b == name)) {
+                    a href=(super::rebalance::url(name)) { "Rebalance" }
+                }
+                @if scene.allows(Access::Admin) {
+                    a href={ "/edit/check?backend=" (encoded(name)) } { "Health check" }
+                    a href={ "/edit/server?backend=" (encoded(name)) } { "Add server" }
+                }
             } }
         }
         ul.servers {

@@ -42,7 +42,9 @@ fn findings(status: &StatusReply, verdict: &Verdict) -> Vec<Markup> {
             .iter()
             .filter(move |c| (c.severity == "notice") == is_notice);
         wanted.map(|c| html! {
-            li data-kind=(c.kind) data-severity=(severity(c)) { b { (severity(c)) ": " } (prose(&c.text)) }
+            li data-kind=(c.kind) data-severity=(severity(c)) {
+                b { (severity(c)) ": " } (super::rebalance::notice(status, c).unwrap_or_else(|| prose(&c.text)))
+            }
         })
     };
     let level = Health::of(verdict.service).word();

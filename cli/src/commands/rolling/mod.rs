@@ -93,6 +93,10 @@ pub(super) async fn in_order(
             span(d.back_ms)
         ))?;
     }
+    // The work is done, so a missing hint is no failure.
+    if let Ok(status) = ctx.cluster.status().await {
+        super::rebalance::offer(ctx, &status)?;
+    }
     Ok(Exit::Done)
 }
 

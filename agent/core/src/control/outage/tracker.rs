@@ -214,7 +214,7 @@ impl Tracker {
                 }
                 _ => Duration::ZERO,
             },
-            MaintenanceLock | Connectivity | Consistency | Advisory => return false,
+            MaintenanceLock | Connectivity | Consistency | Uneven | Advisory => return false,
         };
         seen.last == now && now.saturating_since(seen.since) >= hold
     }
@@ -444,6 +444,8 @@ fn end_text(facts: &Facts, (kind, subject): &Key) -> String {
         DiskFault => format!("the disk of {subject} no longer has a problem"),
         BackupFailed => format!("the backups of {subject} no longer fail"),
         ChannelFailed => format!("notification channel {subject} no longer fails"),
-        MaintenanceLock | Connectivity | Consistency | Advisory => format!("{subject}: ended"),
+        MaintenanceLock | Connectivity | Consistency | Uneven | Advisory => {
+            format!("{subject}: ended")
+        }
     }
 }

@@ -114,7 +114,7 @@ pub fn member(
 }
 
 /// The client's home member if it is in `from`, otherwise the first.
-fn home_member(group: &GroupView, client: IpAddr, from: &[usize]) -> Option<usize> {
+pub(crate) fn home_member(group: &GroupView, client: IpAddr, from: &[usize]) -> Option<usize> {
     let is_home = |i: &&usize| match group.homes.get(client) {
         Some(home) => home == *i,
         None => group.balance == GroupBalance::Geo && group.members[**i].is_default_home,

@@ -204,6 +204,10 @@ pub trait PendingBindings {
     /// one in the view.
     fn is_under_way(&self, key: &StickKey) -> bool;
 
+    /// Reports a new session before it looks for its binding. A rebalancing then either leaves the
+    /// client alone, or has already made its move pending.
+    fn note_arrival(&self, _client: IpAddr) {}
+
     /// Whether bindings stay on this node, because it serves without quorum.
     fn is_survivor(&self) -> bool {
         false

@@ -54,6 +54,8 @@ pub enum ConditionKind {
     Connectivity,
     /// The copies of a consistency check differ.
     Consistency,
+    /// Notice: the sticky clients of a backend are spread unevenly, or are being rebalanced.
+    Uneven,
     /// Anything else that needs attention, such as an expiring certificate. It sends no alert,
     /// because it has events of its own or describes the past.
     Advisory,
@@ -113,6 +115,7 @@ impl ConditionKind {
             Self::AdapterFault => ("adapter-fault", "adapter-recovered"),
             Self::Connectivity => ("mesh", "mesh"),
             Self::Consistency => ("same", "same"),
+            Self::Uneven => ("uneven", "even"),
             Self::Advisory => ("advisory", "advisory"),
         }
     }

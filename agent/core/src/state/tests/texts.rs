@@ -65,6 +65,8 @@ fn rule(command: &Command) -> Rule {
         | Command::EndSurvivorPhase { .. }
         // The name must be configured, or the command is rejected.
         | Command::Notify(_)
+        | Command::Rebalance(_)
+        | Command::EndRebalance { .. }
         | Command::Activate(_)
         | Command::Erase { .. }
         | Command::Erased { .. } => Rule::NoText,

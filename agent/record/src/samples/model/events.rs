@@ -154,6 +154,7 @@ pub(super) fn typed(at: RecordVersion) -> Vec<TypedEvent> {
         reason: "a reason",
     };
     let mut all = Vec::from_iter(condition_kinds().map(condition));
+    all.extend((at.0 >= 4).then(|| condition(ConditionKind::Uneven)));
     all.extend(
         [
             HandoverCause::Requested,

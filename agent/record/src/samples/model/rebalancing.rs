@@ -1,0 +1,48 @@
+//! Samples of rebalancings, which exist from version 4.
+
+use super::*;
+use ha_core::state::rebalancing::{RebalanceEnd, RebalanceOrder, Rebalancing};
+
+const ENDS: [(&str, RebalanceEnd); 5] = [
+    ("rebalance-complete", RebalanceEnd::Complete),
+    ("rebalance-cancelled", RebalanceEnd::Cancelled),
+    ("rebalance-expired", RebalanceEnd::Expired),
+    (
+        "rebalance-server-lost",
+        RebalanceEnd::ServerLost(ServerId(1)),
+    ),
+    ("rebalance-reconfigured", RebalanceEnd::Reconfigured),
+];
+
+fn order() -> RebalanceOrder {
+    RebalanceOrder {
+        idle: Duration::from_secs(300),
+        servers: [ServerId(1), ServerId(2)].into(),
+    }
+}
+
+pub(super) fn records(at: RecordVersion) -> BTreeMap<String, Rebalancing> {
+    let record = Rebalancing {
+        order: order(),
+        since: NOW,
+        by: "alice".to_owned(),
+        end: Some(RebalanceEnd::Expired),
+    };
+    BTreeMap::from_iter((at >= Rebalancing::FIRST_VERSION).then(|| ("devices".to_owned(), record)))
+}
+
+pub(super) fn commands(at: RecordVersion) -> Vec<(&'static str, Command)> {
+    let start = Command::Rebalance(ENDS.map(|(table, _)| (table.to_owned(), order())).into());
+    let ends = ENDS.map(|(name, end)| {
+        (
+            name,
+            Command::EndRebalance {
+                table: name.to_owned(),
+                began: NOW,
+                end,
+            },
+        )
+    });
+    let all = [("rebalance", start)].into_iter().chain(ends);
+    all.filter(|_| at >= Rebalancing::FIRST_VERSION).collect()
+}
