@@ -135,6 +135,7 @@ async fn run(universe: Arc<Universe>, me: usize, founding: bool) -> std::io::Res
             driver: node.driver.clone(),
             view,
             binder,
+            env: world.outside(),
             vip_control: vip_control.clone(),
             open: open.clone(),
             slots,

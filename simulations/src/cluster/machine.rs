@@ -34,6 +34,7 @@ pub struct Running {
     /// The proxy's routing view.
     pub view: watch::Receiver<Arc<View>>,
     pub binder: Arc<LogBinder>,
+    pub env: ha_node::environment::Environment,
     /// Acquires and releases the VIP.
     pub vip_control: Arc<VipControl>,
     pub open: Arc<Open>,

@@ -26,6 +26,8 @@ pub enum Planted {
     ExpiresByWallClock,
     /// A node that boots in maintenance alerts its lack of quorum at once.
     PagesInMaintenance,
+    /// A rebalancing takes a device for idle while its connection is open.
+    MovesConnected,
     /// The status is OK while warming servers take the clients.
     StatusOmitsWarnings,
     /// A restarted voter does not wait out its earlier lease grant.

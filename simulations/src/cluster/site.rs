@@ -15,6 +15,7 @@ mod judge;
 mod machines;
 mod monitor;
 mod proxy;
+mod rebalancing;
 mod setup;
 mod tamper;
 
@@ -41,6 +42,9 @@ pub struct Model {
     machines: [machines::Machine; 4],
     sessions: proxy::Sessions,
     judge: judge::Judge,
+    rebalancing: rebalancing::Observed,
+    /// The devices and their judge, which end before the rebalancing.
+    routine: Vec<tokio::task::AbortHandle>,
 }
 
 /// What every task of the theme needs.
@@ -53,6 +57,11 @@ struct Site {
 impl Site {
     fn with<T>(&self, look: impl FnOnce(&mut Model) -> T) -> T {
         self.universe.with(|s| look(&mut s.site))
+    }
+
+    fn spawn_routine(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let task = scheduler::spawn_on(WORLD, task);
+        self.with(|m| m.routine.push(task.abort_handle()));
     }
 
     fn nodes(&self) -> std::ops::RangeInclusive<usize> {
@@ -71,7 +80,7 @@ pub async fn run(universe: &Arc<Universe>, setup: Arc<Setup>) {
     }
     world_ms(SETTLES_IN).await;
     devices::start(&site);
-    scheduler::spawn_on(WORLD, judge::watch(site.clone()));
+    site.spawn_routine(judge::watch(site.clone()));
     world_ms(scheduler::between(3000, 8000)).await;
     calendar::play(&site).await;
     // An outage that begins with the last repair must have time to exceed its bound.
@@ -79,6 +88,7 @@ pub async fn run(universe: &Arc<Universe>, setup: Arc<Setup>) {
     while site.with(|m| m.machines.iter().any(machines::Machine::is_cold)) {
         world_ms(1000).await;
     }
+    rebalancing::run(&site).await;
     site.count(site.report().runs, 1);
 }
 

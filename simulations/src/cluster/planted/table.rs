@@ -20,6 +20,12 @@ pub const ALL: &[Bug] = &[
         &["warm-up"],
     ),
     bug(
+        "moves-connected",
+        Planted::MovesConnected,
+        Theme::Site,
+        &["rebalancing"],
+    ),
+    bug(
         "no-last-resort",
         Planted::NoLastResort,
         Theme::Site,

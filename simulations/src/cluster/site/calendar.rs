@@ -86,6 +86,7 @@ pub fn must_happen() -> Vec<&'static str> {
         PAIRS.runs,
         "sessions",
         "machines patched",
+        "devices rebalanced",
         "claims without quorum",
     ]
 }

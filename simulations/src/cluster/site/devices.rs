@@ -2,7 +2,7 @@
 
 use super::proxy::{self, Session};
 use super::{Site, TICK, judge, now};
-use crate::cluster::scheduler::{self, WORLD, below, between, world_ms};
+use crate::cluster::scheduler::{below, between, world_ms};
 
 /// Round robin gives each of three servers one device of each kind.
 const DEVICES: usize = 9;
@@ -24,10 +24,10 @@ pub(super) type Activity = (usize, Habit);
 
 pub(super) fn start(site: &Site) {
     let visited = site.clone();
-    scheduler::spawn_on(WORLD, async move {
+    site.spawn_routine(async move {
         for device in DEVICES.. {
             world_ms(between(5000, 15_000)).await;
-            scheduler::spawn_on(WORLD, live(visited.clone(), (device, Habit::Visits)));
+            visited.spawn_routine(live(visited.clone(), (device, Habit::Visits)));
         }
     });
     for device in 0..DEVICES {
@@ -37,7 +37,7 @@ pub(super) fn start(site: &Site) {
             _ => &[Habit::Prints],
         };
         for habit in habits {
-            scheduler::spawn_on(WORLD, live(site.clone(), (device, *habit)));
+            site.spawn_routine(live(site.clone(), (device, *habit)));
         }
     }
 }

@@ -80,6 +80,12 @@ impl Judge {
         self.waiting.remove(&activity);
     }
 
+    /// Forgets the waiting devices, and returns all that have had a session.
+    pub fn dismiss_devices(&mut self) -> BTreeSet<usize> {
+        self.waiting.clear();
+        self.last.keys().map(|(device, _)| *device).collect()
+    }
+
     pub fn on_failure(&mut self) {
         self.failed_at = Some(now());
     }
@@ -133,12 +139,12 @@ impl Site {
         self.with(|m| look(&m.machines[node]))
     }
 
-    fn is_recent(&self, at: Option<u64>) -> bool {
+    pub(super) fn is_recent(&self, at: Option<u64>) -> bool {
         at.is_some_and(|at| now() <= at + self.setup.bound())
     }
 
     /// Whether a server has been usable ever since `since`, even by slow checks and a whole warm-up.
-    fn is_usable_since(&self, node: usize, since: u64) -> bool {
+    pub(super) fn is_usable_since(&self, node: usize, since: u64) -> bool {
         let is_over =
             |at: Option<u64>, lasts| at.is_none_or(|at| at + lasts + self.setup.bound() < since);
         self.machine(node, |m| {

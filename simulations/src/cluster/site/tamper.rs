@@ -19,7 +19,9 @@ pub(super) const fn scenario(planted: Planted) -> Option<(&'static str, SiteEven
             ("windows-print", SiteEvent::ServiceRestart)
         }
         Planted::ExpiresByWallClock => ("windows-print", SiteEvent::ClockStep),
-        Planted::PagesInMaintenance => ("windows-print", SiteEvent::PatchDay),
+        Planted::PagesInMaintenance | Planted::MovesConnected => {
+            ("windows-print", SiteEvent::PatchDay)
+        }
         _ => return None,
     })
 }

@@ -3,6 +3,7 @@
 mod editing;
 mod joining;
 mod patching;
+mod rebalancing;
 mod services;
 mod tools;
 mod users;

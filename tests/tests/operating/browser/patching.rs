@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{HOSTILE, WebUi};
 
 /// The browser loads the machine, and an unplanned failover would reset the open job.
-fn start() -> Cluster {
+pub(super) fn start() -> Cluster {
     let mut plan = Plan::beside_others();
     plan.config.timing = Timing::Wan;
     Cluster::start(plan)
