@@ -222,7 +222,7 @@ impl TableWatch {
                 };
                 round.stick.get(&key, round.wall).map(|entry| (key, *entry))
             }));
-            busy.sort_by_cached_key(|client| Reverse(self.clients[client].longest_idle));
+            busy.sort_by_cached_key(|client| (Reverse(self.clients[client].longest_idle), *client));
             for client in busy.into_iter().take(excess.saturating_sub(free.len())) {
                 let (server, longest_idle) = (
                     spread.destinations[*from].server,
