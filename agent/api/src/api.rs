@@ -147,6 +147,7 @@ impl Api {
         BackgroundTasks {
             counter_sync,
             notify: self.notify.clone(),
+            sign_ins: self.sign_ins.clone(),
         }
     }
 
@@ -159,13 +160,16 @@ impl Api {
 pub struct BackgroundTasks {
     counter_sync: Arc<CounterSync>,
     notify: Arc<Notifications>,
+    sign_ins: Arc<SignIns>,
 }
 
 impl BackgroundTasks {
-    /// Saves the counters and waits for notifications in flight, for at most two seconds.
+    /// Saves the counters, reports sign-ins and waits for notifications in flight, for at most two
+    /// seconds.
     pub async fn flush(&self) {
         tokio::join!(
             self.counter_sync.flush(),
+            self.sign_ins.finish(),
             notify::finish_deliveries(&self.notify)
         );
     }

@@ -1,15 +1,14 @@
 //! Verifies and changes sign-in passwords. A node verifies against its own copy of the state, so
 //! signing in needs no quorum.
 
-mod failures;
 mod sessions;
+mod summary;
 
 use crate::context::Context;
 use crate::error::{ErrorKind, RequestError, trust_error};
 use crate::trust::{message_reply, parse_access, propose_revoking};
 use crate::validate::check_name;
 use crate::work_queue::WorkQueue;
-use failures::Failures;
 use ha_core::base::sync::lock;
 use ha_core::control::sign_in_throttle::SignInThrottle;
 use ha_core::state::trust::sign_in::{FIRST_VERSION, UserUpdate};
@@ -21,6 +20,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use summary::Summary;
 use zeroize::Zeroizing;
 
 /// The interval at which unrecorded sessions and failures are sent to the leader.
@@ -31,7 +31,10 @@ pub struct SignIns {
     pub(crate) sessions: Arc<Sessions>,
     hashing: WorkQueue,
     throttle: Mutex<SignInThrottle>,
-    failures: Arc<Mutex<Failures>>,
+    failures: Arc<Mutex<Summary>>,
+    links: Mutex<Summary>,
+    /// Held while summaries are sent, so that the shutdown does not repeat one.
+    reporting: tokio::sync::Mutex<()>,
 }
 
 impl SignIns {
@@ -40,7 +43,9 @@ impl SignIns {
             sessions: Arc::new(Sessions::new(cx.clone(), data_dir)),
             hashing: WorkQueue::default(),
             throttle: Mutex::default(),
-            failures: Arc::default(),
+            failures: Arc::new(Mutex::new(Summary::of_failures())),
+            links: Mutex::new(Summary::of_links()),
+            reporting: tokio::sync::Mutex::new(()),
             cx,
         }
     }
@@ -53,9 +58,16 @@ impl SignIns {
         name: &str,
         password: &str,
     ) -> Result<Digest, RequestError> {
-        let permit = self.hashing.reserve(true)?;
         let now = self.cx.env.clock.now();
-        let attempt = lock(&self.throttle).begin(now, from, ha_trust::digest(name.as_bytes()));
+        let (permit, attempt) = {
+            let mut throttle = lock(&self.throttle);
+            let permit = match throttle.has_failures(now, from) {
+                true => self.hashing.reserve(true)?,
+                false => self.hashing.reserve_preferred()?,
+            };
+            let name = ha_trust::digest(name.as_bytes());
+            (permit, throttle.begin(now, from, name))
+        };
         let attempt = attempt.map_err(|wait| {
             RequestError::resource_exhausted(format!(
                 "too many sign-in attempts from your address: try again in {} min",
@@ -87,6 +99,11 @@ impl SignIns {
     pub(crate) fn note_failure(&self, from: IpAddr, name: &str) {
         let is_known = self.cx.consensus.facts().trust.users.contains_key(name);
         lock(&self.failures).note(from, is_known.then(|| name.to_owned()));
+    }
+
+    /// Notes a sign-in with a link for the audit log.
+    pub(crate) fn note_link(&self, from: IpAddr, user: String) {
+        lock(&self.links).note(from, Some(user));
     }
 
     pub(crate) fn check_version(&self) -> Result<(), RequestError> {
@@ -162,7 +179,7 @@ impl SignIns {
         r: pb::ChangePasswordRequest,
         key: Digest,
     ) -> Result<pb::TrustReply, RequestError> {
-        password::check(&r.password)?;
+        password::check(&r.name, &r.password)?;
         let request = pb::SetUserRequest {
             name: r.name,
             password: r.password,
@@ -177,7 +194,7 @@ impl SignIns {
         name: String,
         password: Zeroizing<String>,
     ) -> Result<Vec<u8>, RequestError> {
-        password::check(&password)?;
+        password::check(&name, &password)?;
         let (permit, live) = (self.hashing.reserve(false)?, self.cx.trust.live());
         let job = move || password::hash(&live.keyring.seal, &name, &password);
         self.hashing.run(permit, job).await?.0.map_err(trust_error)
@@ -191,26 +208,56 @@ impl SignIns {
         Ok(pb::RecordSignInsReply {})
     }
 
-    /// Has the leader record the pending sessions and the failed sign-ins.
+    /// Has the leader record the pending sessions and the summaries.
     pub(crate) async fn run(self: Arc<Self>) {
-        let clock = &self.cx.env.clock;
         loop {
-            clock.rest(RETRY_EVERY).await;
+            self.cx.env.clock.rest(RETRY_EVERY).await;
             self.sessions.flush().await;
-            let report = lock(&self.failures).report(clock.now(), &self.cx.member.name);
-            let Some(failures) = report else { continue };
-            let request = pb::RecordSignInsRequest {
-                failures: failures.clone(),
-                ..Default::default()
-            };
-            match self.sessions.send_to_leader(request).await {
-                Ok(()) => {}
-                Err(error) if error.kind == ErrorKind::Unimplemented => {
-                    tracing::warn!("{failures}")
-                }
-                Err(_) => continue,
-            }
-            lock(&self.failures).confirm(clock.now());
+            self.report().await;
         }
+    }
+
+    /// At shutdown, reports what is still waiting. Without a leader, it goes to the agent's log.
+    pub(crate) async fn finish(&self) {
+        for summary in self.summaries() {
+            lock(summary).stop_waiting();
+        }
+        tokio::time::timeout(sessions::WITHIN, self.report())
+            .await
+            .ok();
+        for summary in self.summaries() {
+            while let Some(text) = self.due(summary) {
+                tracing::warn!("{text}");
+                lock(summary).confirm(self.cx.env.clock.now());
+            }
+        }
+    }
+
+    async fn report(&self) {
+        let _reporting = self.reporting.lock().await;
+        for summary in self.summaries() {
+            while let Some(text) = self.due(summary) {
+                let request = pb::RecordSignInsRequest {
+                    failures: text.clone(),
+                    ..Default::default()
+                };
+                match self.sessions.send_to_leader(request).await {
+                    Ok(()) => {}
+                    Err(error) if error.kind == ErrorKind::Unimplemented => {
+                        tracing::warn!("{text}")
+                    }
+                    Err(_) => return,
+                }
+                lock(summary).confirm(self.cx.env.clock.now());
+            }
+        }
+    }
+
+    fn summaries(&self) -> [&Mutex<Summary>; 2] {
+        [&self.links, self.failures.as_ref()]
+    }
+
+    fn due(&self, summary: &Mutex<Summary>) -> Option<String> {
+        lock(summary).report(self.cx.env.clock.now(), &self.cx.member.name)
     }
 }

@@ -300,6 +300,10 @@ impl TestCluster {
             .clone()
     }
 
+    pub fn sign_ins(&self, number: u8) -> &crate::sign_in::SignIns {
+        &self.agents[&number].api.sign_ins
+    }
+
     pub fn consensus(&self, number: u8) -> &Consensus {
         &self.agents[&number].node.consensus
     }

@@ -16,6 +16,7 @@ pub(crate) struct WorkQueue {
     one: Arc<Semaphore>,
     reads: Arc<Semaphore>,
     changes: Arc<Semaphore>,
+    spare: Arc<Semaphore>,
 }
 
 impl Default for WorkQueue {
@@ -24,6 +25,7 @@ impl Default for WorkQueue {
             one: Arc::new(Semaphore::new(1)),
             reads: Arc::new(Semaphore::new(WAITING_MAX)),
             changes: Arc::new(Semaphore::new(WAITING_MAX)),
+            spare: Arc::new(Semaphore::new(WAITING_MAX)),
         }
     }
 }
@@ -36,7 +38,15 @@ pub(crate) struct QueuePermit {
 impl WorkQueue {
     /// Reserves a slot for a read or for a change. Fails if the queue is full.
     pub(crate) fn reserve(&self, reads: bool) -> Result<QueuePermit, RequestError> {
-        let places = if reads { &self.reads } else { &self.changes };
+        Self::take(if reads { &self.reads } else { &self.changes })
+    }
+
+    /// Reserves a slot for a read that the other reads must not keep out.
+    pub(crate) fn reserve_preferred(&self) -> Result<QueuePermit, RequestError> {
+        Self::take(&self.reads).or_else(|_| Self::take(&self.spare))
+    }
+
+    fn take(places: &Arc<Semaphore>) -> Result<QueuePermit, RequestError> {
         let permit = places.clone().try_acquire_owned().map_err(|_| {
             RequestError::resource_exhausted(format!(
                 "the agent is busy with {WAITING_MAX} other requests: try again in a moment"

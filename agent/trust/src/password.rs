@@ -9,10 +9,26 @@
 use crate::seal::SealKey;
 use crate::{TrustError, digest, random};
 use argon2::{Algorithm, Argon2, Params, Version};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use zeroize::Zeroizing;
 
 /// The limits of a password's length, in characters.
 pub const LENGTH_MIN: usize = 12;
 pub const LENGTH_MAX: usize = 128;
+
+/// The different characters that a new password needs besides its predictable parts.
+const VARIETY_MIN: usize = 5;
+const COMMON_WORDS: &str = "admin administrator changeme iloveyou letmein p@ssw0rd p@ssword passw0rd password passwort welcome";
+/// The digits, the alphabet, and paths across a keyboard.
+const SEQUENCES: [&str; 6] = [
+    "01234567890",
+    "abcdefghijklmnopqrstuvwxyz",
+    "qwertyuiopasdfghjklzxcvbnm",
+    "qwertzuiop",
+    "1q2w3e4r5t6y7u8i9o0p",
+    "1qaz2wsx3edc4rfv",
+];
 
 /// Stands for the cost below. Another cost needs another format.
 const FORMAT: u8 = 1;
@@ -29,6 +45,10 @@ pub enum PasswordError {
     TooLong,
     #[error("the password contains a control character: remove tabs and line breaks")]
     ControlCharacter,
+    #[error(
+        "the password is too easy to guess: use several unrelated words instead of the user name, a common password, a sequence or repeated characters"
+    )]
+    Trivial,
 }
 
 /// Returns a password of 100 random bits, without characters that look alike.
@@ -41,14 +61,36 @@ pub fn generate() -> Result<String, TrustError> {
 /// Checks a new password.
 ///
 /// # Errors
-/// It is too short or too long, or cannot be typed into a form.
-pub fn check(password: &str) -> Result<(), PasswordError> {
+/// It is too short or too long, trivial, or cannot be typed into a form.
+pub fn check(user: &str, password: &str) -> Result<(), PasswordError> {
     match password.chars().count() {
         ..LENGTH_MIN => Err(PasswordError::TooShort),
         length if length > LENGTH_MAX => Err(PasswordError::TooLong),
         _ if password.contains(char::is_control) => Err(PasswordError::ControlCharacter),
+        _ if variety(user, password) < VARIETY_MIN => Err(PasswordError::Trivial),
         _ => Ok(()),
     }
+}
+
+/// Counts the different characters that are outside the user's name and the common words, and do
+/// not continue a sequence.
+fn variety(user: &str, password: &str) -> usize {
+    let user = user.to_lowercase();
+    let mut words = Vec::from_iter(COMMON_WORDS.split(' ').chain([user.as_str()]));
+    words.sort_by_key(|word| Reverse(word.len()));
+    let mut rest = Zeroizing::new(password.to_lowercase());
+    for word in words {
+        rest = Zeroizing::new(rest.replace(word, ""));
+    }
+    let continues = |at: usize| {
+        let &[.., a, b, c] = &rest.as_bytes()[..=at] else {
+            return false;
+        };
+        let mut runs = SEQUENCES.iter().flat_map(|all| all.as_bytes().windows(3));
+        runs.any(|run| *run == [a, b, c] || *run == [c, b, a])
+    };
+    let others = rest.char_indices().filter(|(at, _)| !continues(*at));
+    BTreeSet::from_iter(others.map(|(_, letter)| letter)).len()
 }
 
 /// Returns the stored form of a user's password.
@@ -84,16 +126,44 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_trivial_password_is_refused_but_a_stored_one_still_works() {
+        let user = "Print-Admin-Oslo";
+        for trivial in [
+            user,
+            "print-admin-oslo1!",
+            "Password1234",
+            "administrator",
+            "            ",
+            "123456789012",
+            "qwertyuiopas",
+            "zyxwvutsrqpo",
+            "hahahahahaha",
+        ] {
+            assert_eq!(
+                check(user, trivial),
+                Err(PasswordError::Trivial),
+                "{trivial}"
+            );
+        }
+        for good in ["my password jams daily", "принтер снова занят"] {
+            assert_eq!(check(user, good), Ok(()), "{good}");
+        }
+        let seal = SealKey::generate().unwrap();
+        let stored = hash(&seal, user, user).unwrap();
+        assert!(verify(&seal, user, user, Some(&stored)));
+    }
+
+    #[test]
     fn a_hash_matches_only_its_user_and_password() {
         let (seal, password) = (SealKey::generate().unwrap(), generate().unwrap());
-        assert_eq!(check(&password), Ok(()));
+        assert_eq!(check("alice", &password), Ok(()));
         let stored = hash(&seal, "alice", &password).unwrap();
         assert!(verify(&seal, "alice", &password, Some(&stored)));
         assert!(!verify(&seal, "alice", "", Some(&stored)));
         assert!(!verify(&seal, "bob", &password, Some(&stored)));
         assert!(!verify(&seal, "alice", "", None));
         for wrong in ["é".repeat(11), "a".repeat(129), format!("{password}\n")] {
-            assert!(check(&wrong).is_err(), "{wrong}");
+            assert!(check("alice", &wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -20,6 +20,8 @@ pub struct WebUser {
     /// Whether this is an account of the node's operating system, and not a user of the cluster.
     pub is_local: bool,
     pub has_sign_in_password: bool,
+    /// Checks that the credential has not been revoked or replaced, and has not expired.
+    pub is_valid: Arc<dyn Fn() -> bool + Send + Sync>,
     pub connect: ClientFactory,
 }
 
@@ -48,12 +50,14 @@ pub trait Host: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<(), tonic::Status>>;
     /// Returns the user of an open session, if `from` may still sign in.
     fn session(&self, session: [u8; 32], from: IpAddr) -> Option<WebUser>;
-    /// Ends a session, if it is open.
-    fn sign_out(&self, session: [u8; 32], from: IpAddr) -> BoxFuture<'_, ()>;
+    /// Ends a session, if it is open. Returns `false` if other nodes may still accept it.
+    fn sign_out(&self, session: [u8; 32], from: IpAddr) -> BoxFuture<'_, bool>;
+    /// Reports a sign-in with a link.
+    fn note_link(&self, from: IpAddr, user: &WebUser);
     /// Reports a wrong read-only password, or with an empty name a wrong link.
     fn note_failure(&self, from: IpAddr, name: &str);
     /// Checks a new sign-in password.
-    fn check_password(&self, password: &str) -> Result<(), tonic::Status>;
+    fn check_password(&self, user: &str, password: &str) -> Result<(), tonic::Status>;
     /// Returns the user if the name and the read-only password are valid.
     fn by_password(&self, name: &str, password: &str) -> Option<WebUser>;
     /// Returns the anonymous read-only user for addresses listed in `plain`.

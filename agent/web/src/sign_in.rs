@@ -89,13 +89,15 @@ impl SignIn {
         if state.failures.is_over(now, from) {
             return Err(SignInError::RateLimited);
         }
-        let found = state.links.remove(&link).filter(|(until, _)| now < *until);
+        let found = state.links.remove(&link);
+        let found = found.filter(|(until, visitor)| now < *until && (visitor.is_valid)());
         let Some((_, visitor)) = found else {
             state.failures.note(now, from);
             self.host.note_failure(from, "");
             return Err(SignInError::Invalid);
         };
         let secret = hex::encode(&self.host.random().ok_or(SignInError::Invalid)?);
+        self.host.note_link(from, &visitor);
         let entry = (now + SESSION_TTL, visitor);
         let digest = self.session_digest(from, &secret);
         insert_bounded(&mut state.sessions, SESSIONS_MAX, digest, entry);
@@ -124,14 +126,14 @@ impl SignIn {
         let mut state = self.state();
         state.sessions.retain(|_, (until, _)| now < *until);
         let (_, visitor) = state.sessions.get(&digest)?;
-        Some(visitor.clone())
+        (visitor.is_valid)().then(|| visitor.clone())
     }
 
-    /// Ends a session, if it exists.
-    pub async fn leave(&self, from: IpAddr, secret: &str) {
+    /// Ends a session, if it exists. Returns `false` if other nodes may still accept it.
+    pub async fn leave(&self, from: IpAddr, secret: &str) -> bool {
         let digest = self.session_digest(from, secret);
         self.state().sessions.remove(&digest);
-        self.host.sign_out(digest, from).await;
+        self.host.sign_out(digest, from).await
     }
 
     /// Verifies a read-only password. The attempt is counted first, so that concurrent attempts
@@ -210,6 +212,17 @@ mod tests {
         );
         agent.pass(SESSION_TTL);
         assert!(sign_in.session(here(1), &session).is_none());
+    }
+
+    #[test]
+    fn a_link_and_its_session_end_with_their_credential() {
+        let agent = MockAgent::new();
+        let sign_in = SignIn::new(agent.clone());
+        let link = || sign_in.link(agent.visitor("alice", Access::Admin)).unwrap();
+        let (session, unused) = (sign_in.enter(here(1), &link()).unwrap(), link());
+        agent.revoked.lock().unwrap().push("alice".to_owned());
+        assert!(sign_in.session(here(1), &session).is_none());
+        assert_eq!(sign_in.enter(here(1), &unused), Err(SignInError::Invalid));
     }
 
     #[test]

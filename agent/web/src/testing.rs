@@ -217,11 +217,13 @@ impl MockAgent {
             };
             Client::new(BoxCloneSyncService::new(tower::service_fn(answer)))
         };
+        let (revoked, user) = (self.revoked.clone(), name.to_owned());
         WebUser {
             name: name.to_owned(),
             access,
             is_local: false,
             has_sign_in_password: false,
+            is_valid: Arc::new(move || !revoked.lock().unwrap().contains(&user)),
             connect: Arc::new(asks),
         }
     }
@@ -383,11 +385,12 @@ impl Host for MockAgent {
     fn session(&self, _: [u8; 32], _: IpAddr) -> Option<WebUser> {
         None
     }
-    fn sign_out(&self, _: [u8; 32], _: IpAddr) -> BoxFuture<'_, ()> {
-        Box::pin(async {})
+    fn sign_out(&self, _: [u8; 32], _: IpAddr) -> BoxFuture<'_, bool> {
+        Box::pin(async { true })
     }
+    fn note_link(&self, _: IpAddr, _: &WebUser) {}
     fn note_failure(&self, _: IpAddr, _: &str) {}
-    fn check_password(&self, _: &str) -> Result<(), tonic::Status> {
+    fn check_password(&self, _: &str, _: &str) -> Result<(), tonic::Status> {
         Ok(())
     }
 

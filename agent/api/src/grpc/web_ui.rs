@@ -119,22 +119,31 @@ impl WebUi {
                 ));
             }
         };
-        Ok(web_user(&self.clients, name, access, &principal.shows))
+        Ok(web_user(
+            &self.cx,
+            &self.clients,
+            name,
+            access,
+            &principal.shows,
+        ))
     }
 }
 
 fn web_user(
+    cx: &Arc<Context>,
     clients: &InProcessApi,
     name: &str,
     access: Access,
     shows: &ClientCredential,
 ) -> WebUser {
     let (clients, shows) = (clients.clone(), shows.clone());
+    let (cx, credential) = (cx.clone(), shows.clone());
     WebUser {
         name: name.to_owned(),
         access,
         is_local: matches!(shows, ClientCredential::Local(..)),
         has_sign_in_password: false,
+        is_valid: Arc::new(move || cx.authenticate(&credential).is_ok()),
         connect: Arc::new(move |from| clients.client(shows.clone(), from)),
     }
 }
@@ -231,28 +240,45 @@ impl ha_web::Host for WebHost {
                 .get(&found.name)?
                 .password
                 .is_some(),
-            ..web_user(&self.clients, &found.name, access, &credential)
+            ..web_user(&self.cx, &self.clients, &found.name, access, &credential)
         })
     }
-    fn sign_out(&self, session: [u8; 32], from: IpAddr) -> BoxFuture<'_, ()> {
+    fn sign_out(&self, session: [u8; 32], from: IpAddr) -> BoxFuture<'_, bool> {
         Box::pin(self.sign_ins.sessions.end(Digest(session), from))
+    }
+    fn note_link(&self, from: IpAddr, user: &WebUser) {
+        let kind = if user.is_local { "local account " } else { "" };
+        self.sign_ins
+            .note_link(from, format!("{kind}{}", user.name));
     }
     fn note_failure(&self, from: IpAddr, name: &str) {
         self.sign_ins.note_failure(from, name);
     }
-    fn check_password(&self, password: &str) -> Result<(), Status> {
-        ha_trust::password::check(password)
+    fn check_password(&self, user: &str, password: &str) -> Result<(), Status> {
+        ha_trust::password::check(user, password)
             .map_err(|error| Status::invalid_argument(error.to_string()))
     }
 
     fn by_password(&self, name: &str, password: &str) -> Option<WebUser> {
         let shows = ClientCredential::Password(name.to_owned(), ha_trust::password_key(password));
         self.cx.authenticate(&shows).ok()?;
-        Some(web_user(&self.clients, name, Access::Viewer, &shows))
+        Some(web_user(
+            &self.cx,
+            &self.clients,
+            name,
+            Access::Viewer,
+            &shows,
+        ))
     }
     fn anonymous_user(&self) -> WebUser {
         let credential = ClientCredential::Address;
-        web_user(&self.clients, "reader", Access::Viewer, &credential)
+        web_user(
+            &self.cx,
+            &self.clients,
+            "reader",
+            Access::Viewer,
+            &credential,
+        )
     }
     fn check_passphrase(&self, passphrase: &str) -> Result<(), Status> {
         ha_trust::passphrase::check_length(passphrase)

@@ -27,7 +27,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// How long a browser waits for another member, or for the disk.
-const WITHIN: Duration = Duration::from_secs(2);
+pub(super) const WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Clone, PartialEq)]
 struct Pending {
@@ -108,14 +108,17 @@ impl Sessions {
         .await;
     }
 
-    pub(crate) async fn end(&self, id: Digest, from: IpAddr) {
-        if let Some((mut record, _)) = self.find(id) {
-            record.session.ended = Some(self.cx.env.clock.wall());
-            self.publish(record, from).await;
-        }
+    /// Returns `false` if the sign-out is still pending.
+    pub(crate) async fn end(&self, id: Digest, from: IpAddr) -> bool {
+        let Some((mut record, _)) = self.find(id) else {
+            return true;
+        };
+        record.session.ended = Some(self.cx.env.clock.wall());
+        self.publish(record, from).await
     }
 
-    async fn publish(&self, record: UserSession, from: IpAddr) {
+    /// Returns whether the leader has decided.
+    async fn publish(&self, record: UserSession, from: IpAddr) -> bool {
         let one = Pending {
             by: user_from(&record.name, from),
             record,
@@ -123,7 +126,7 @@ impl Sessions {
         };
         self.insert(one.clone());
         if self.commit(&one).await {
-            return;
+            return true;
         }
         let request = pb::RecordSignInsRequest {
             sessions: vec![encode(&one)],
@@ -136,6 +139,7 @@ impl Sessions {
             self.save(),
             join_all(others.map(|node| self.send(*node, request.clone())))
         );
+        false
     }
 
     /// At a user's limit, the oldest unrecorded session is evicted, but never a stored one.

@@ -475,3 +475,59 @@ async fn a_password_is_refused_until_the_upgrade_is_complete() {
         "{refusal}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_an_unconfirmed_sign_out_warns() {
+    let cluster = start().await;
+    for is_cut_off in [false, true] {
+        let browser = alice(&cluster, 3).await;
+        let page = text(browser.send(&cluster, 3, "/account", "").await).await;
+        let token = &page.split_once("name=\"token\" value=\"").unwrap().1[..64];
+        if is_cut_off {
+            cluster.isolate(3);
+            cluster.wait_for_status(3, has_no_quorum).await;
+        }
+        let form = format!("token={token}");
+        let left = browser.send(&cluster, 3, "/leave", &form).await;
+        let next = left.headers()["location"].to_str().unwrap();
+        let page = text(browser.send(&cluster, 3, next, "").await).await;
+        assert_eq!(page.contains("has not confirmed"), is_cut_off, "{page}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn guesses_do_not_keep_out_an_address_without_failures() {
+    let cluster = start().await;
+    let sign_ins = cluster.sign_ins(1);
+    let verify = |host: u8, password: &'static str| {
+        sign_ins.verify([10, 0, 5, host].into(), "alice", password)
+    };
+    let mut guesses = Vec::from_iter((0..8).map(|_| Box::pin(verify(9, "wrong"))));
+    for guess in &mut guesses {
+        assert!(futures_util::poll!(guess).is_pending());
+    }
+    assert!(verify(9, "wrong").await.unwrap_err().text.contains("busy"));
+    let mut admin = Box::pin(verify(1, PASSWORD));
+    assert!(futures_util::poll!(&mut admin).is_pending());
+    drop(guesses);
+    admin.await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn links_and_the_failures_before_a_stop_are_audited() {
+    let mut cluster = TestCluster::start(3, SITE).await;
+    let (sign_ins, from) = (cluster.sign_ins(2), std::net::IpAddr::from([10, 0, 5, 1]));
+    sign_ins.note_link(from, "bob".to_owned());
+    sign_ins.note_failure(from, "");
+    sleep(SETTLE).await;
+    sign_ins.note_failure(from, "");
+    sign_ins.note_failure(from, "");
+    sign_ins.finish().await;
+    cluster.kill(2).await;
+    for event in [
+        "signed in by link on node-2: 1 as bob from 10.0.5.1",
+        "failed sign-ins on node-2: 2 as an unknown user",
+    ] {
+        cluster.wait_for_event(1, event).await;
+    }
+}

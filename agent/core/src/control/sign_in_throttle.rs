@@ -83,6 +83,14 @@ impl SignInThrottle {
         Ok(attempt)
     }
 
+    /// Whether the address has a recent failure, or an attempt in progress.
+    pub fn has_failures(&self, now: Instant, from: IpAddr) -> bool {
+        let from = limit_key(from);
+        self.attempts
+            .iter()
+            .any(|a| a.has_failed && a.from == from && now.saturating_since(a.at) < NAME_WINDOW)
+    }
+
     pub fn succeed(&mut self, attempt: Attempt) {
         self.addresses.undo(attempt.from);
         if let Some(found) = self.attempts.iter_mut().rfind(|a| **a == attempt) {

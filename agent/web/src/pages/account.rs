@@ -13,7 +13,7 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
 }
 
 pub async fn change(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
-    if let Some(error) = check_new_password(request) {
+    if let Some(error) = check_new_password(request, &request.caller.visitor.name) {
         return Ok(page(request, StatusCode::BAD_REQUEST, &[error]));
     }
     let change = ChangePasswordRequest {
@@ -37,9 +37,9 @@ pub async fn change(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
 }
 
 /// Checks the fields `password` and `repeat`.
-pub fn check_new_password(request: &PageRequest<'_>) -> Option<FieldError> {
+pub fn check_new_password(request: &PageRequest<'_>, user: &str) -> Option<FieldError> {
     let password = request.form.exact("password");
-    if let Err(why) = request.host.check_password(password) {
+    if let Err(why) = request.host.check_password(user, password) {
         return Some(FieldError::new("password", why.message()));
     }
     (password != request.form.exact("repeat"))

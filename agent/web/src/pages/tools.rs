@@ -22,7 +22,7 @@ use http::{HeaderValue, StatusCode};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use tokio::sync::Semaphore;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// The tunnel of `ha-cli ui` sends each piece of a body as one message.
 const PIECE_MAX: usize = 256 << 10;
@@ -114,7 +114,17 @@ pub async fn bundle(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
             node,
             by: String::new(),
         };
-        if let Err(error) = within(REQUEST_TIMEOUT, agent.0.audit_bundle(audit)).await {
+        let mut code = Code::Ok;
+        let call = async {
+            let result = agent.0.audit_bundle(audit).await;
+            result.inspect_err(|error| code = error.code())
+        };
+        let audited = within(REQUEST_TIMEOUT, call).await;
+        if let Err(error) = audited {
+            // The leader can know of a removal before this node does.
+            if matches!(code, Code::Unauthenticated | Code::PermissionDenied) {
+                return pieces(format!("No support bundle was created: {error}\n").into_bytes());
+            }
             bundle.note(&format!(
                 "This download is in the agent's log, but not in the audit log: {}",
                 error.message

@@ -108,7 +108,7 @@ fn validate(request: &PageRequest<'_>, job: Job) -> Vec<FieldError> {
     };
     let mut errors = Vec::from_iter(refusal.map(|(field, why)| FieldError::new(field, why)));
     if matches!(job, Job::Add | Job::Password) {
-        errors.extend(check_new_password(request));
+        errors.extend(check_new_password(request, request.form.get("name")));
     }
     errors
 }

@@ -14,6 +14,7 @@ use maud::html;
 use tonic::Code;
 
 const HTTPS_REQUIRED: &str = "Sign in over HTTPS, or from the node itself.";
+const SIGN_OUT_PENDING: &str = "You are signed out on this node, but the cluster has not confirmed it. Until this node reaches the leader, other nodes may accept a copy of your session's cookie. To end the session now, change your password on a node that has quorum.";
 
 impl Site {
     /// Shows or processes the sign-in form.
@@ -32,8 +33,9 @@ impl Site {
             Ingress::Tunnel { .. } => return response::see_other(next),
         };
         if head.method != Method::POST {
-            let note = match values.get("changed") {
-                "" => "",
+            let note = match (values.get("changed"), values.get("pending")) {
+                ("", "") => "",
+                ("", _) => SIGN_OUT_PENDING,
                 _ => "The change was saved. Sign in again.",
             };
             return empty_form(StatusCode::OK, next, note);
@@ -104,11 +106,19 @@ impl Site {
     }
 
     pub(super) async fn sign_out(&self, head: &Parts, way: &Ingress) -> HttpResponse {
-        if let (Some(session), Ingress::Port { from, .. }) = (cookie(head), way) {
-            self.sign_in.leave(*from, &session).await;
-        }
+        let is_confirmed = match (cookie(head), way) {
+            (Some(session), Ingress::Port { from, .. }) => {
+                self.sign_in.leave(*from, &session).await
+            }
+            _ => true,
+        };
+        let next = if is_confirmed {
+            "/"
+        } else {
+            "/sign-in?pending=1"
+        };
         let tls = matches!(way, Ingress::Port { tls: true, .. });
-        with_cookie(response::see_other("/"), head, tls, None)
+        with_cookie(response::see_other(next), head, tls, None)
     }
 }
 

@@ -68,7 +68,7 @@ fn read(name: &str, file: Option<&Path>) -> Result<String, Failure> {
         None if io::stdin().is_terminal() => {
             let typed =
                 prompt_hidden(&format!("new password for {name}: ")).map_err(Failure::usage)?;
-            password::check(&typed).map_err(Failure::usage)?;
+            password::check(name, &typed).map_err(Failure::usage)?;
             if prompt_hidden("repeat the password: ").map_err(Failure::usage)? != typed {
                 return Err(Failure::usage("the passwords do not match"));
             }
@@ -82,6 +82,6 @@ fn read(name: &str, file: Option<&Path>) -> Result<String, Failure> {
         }
     };
     let line = text.lines().next().ok_or_else(|| Failure::usage("the password is missing: run the command in a terminal, or use --generate or --password-file"))?;
-    password::check(line).map_err(Failure::usage)?;
+    password::check(name, line).map_err(Failure::usage)?;
     Ok(line.to_owned())
 }

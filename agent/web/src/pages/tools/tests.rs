@@ -16,7 +16,15 @@ async fn post(
     access: Access,
     form: &str,
 ) -> (String, Vec<String>) {
-    let agent = MockAgent::new();
+    post_to(MockAgent::new(), handler, access, form).await
+}
+
+async fn post_to(
+    agent: Arc<MockAgent>,
+    handler: impl AsyncFn(&PageRequest<'_>) -> Result<HttpResponse, Status>,
+    access: Access,
+    form: &str,
+) -> (String, Vec<String>) {
     agent.status.lock().unwrap().answered_by = cluster().leader;
     let caller = Caller {
         visitor: agent.visitor("alice", access),
@@ -95,4 +103,13 @@ async fn a_drill_without_its_lock_or_with_a_broken_state_does_nothing() {
         error.contains("state is invalid") && calls.is_empty(),
         "{error}"
     );
+}
+
+#[tokio::test]
+async fn a_user_whom_the_leader_refuses_gets_no_bundle() {
+    let agent = MockAgent::new();
+    agent.revoked.lock().unwrap().push("alice".to_owned());
+    let (text, calls) = post_to(agent, bundle, Access::Operator, "").await;
+    assert_eq!(text, "No support bundle was created: access revoked\n");
+    assert_eq!(calls, ["AuditBundle"]);
 }
