@@ -134,10 +134,6 @@ fn translate(status: &str) -> (State, String) {
 
 /// A server's state, and the reasons for it.
 pub fn of_server(snapshot: &Snapshot, server: &ServerStatus) -> (State, String) {
-    if server.state().is_stale {
-        let last = translate(&server.status).0.1.to_lowercase();
-        return (UNKNOWN, format!("last known state: {last}"));
-    }
     let mut nodes = snapshot.status.nodes.iter();
     let is_node_lost = nodes.any(|n| n.name == server.node && n.state() == NodeState::Unreachable);
     let (state, remark) =
@@ -148,6 +144,12 @@ pub fn of_server(snapshot: &Snapshot, server: &ServerStatus) -> (State, String) 
             ),
             false => translate(&server.status),
         };
+    if server.state().is_stale {
+        return (
+            UNKNOWN,
+            format!("last known state: {}", state.1.to_lowercase()),
+        );
+    }
     let mut reasons = vec![remark];
     if server.state().fails_its_checks() {
         if is_node_lost {
@@ -202,6 +204,9 @@ mod tests {
         let mut server = snapshot.status.servers[1].clone();
         (server.status, server.role) = ("DOWN".into(), "passive".into());
         assert_eq!(of_server(&snapshot, &server).0.1, "Passive");
+        let mut stale = server.clone();
+        stale.status += ha_proto::STALE;
+        assert_eq!(of_server(&snapshot, &stale).1, "last known state: passive");
         snapshot.status.nodes[1].state = "unreachable".into();
         let (state, reason) = of_server(&snapshot, &server);
         assert_eq!(

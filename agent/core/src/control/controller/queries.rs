@@ -59,8 +59,14 @@ impl Controller {
     }
 
     /// The status and last check result of a server, in HAProxy's format, and whether that check
-    /// failed without an answer.
+    /// failed without an answer. A node that runs no checks answers from the replicated health,
+    /// because its own results date from when it last led.
     pub fn check_status(&self, server: ServerId) -> Option<(String, String, bool)> {
+        if !context_of!(self).runs_checks() {
+            // The effective state already tells every other case.
+            let warming = self.inputs.facts.health.get(&server).filter(|h| h.warms)?;
+            return Some(("DOWN (warmup)".to_owned(), warming.why.to_string(), false));
+        }
         let (status, last) = self.health.checks().words(server)?;
         Some((status, last, self.health.checks().is_silent(server)))
     }
@@ -70,9 +76,16 @@ impl Controller {
         self.health.checks().changed_at(server)
     }
 
-    /// This node's check counters and last result for a server.
+    /// This node's check counters for a server, and its last result while it runs the checks.
     pub fn check_snapshot(&self, server: ServerId) -> CheckSnapshot {
-        self.health.checks().snapshot(server)
+        let snapshot = self.health.checks().snapshot(server);
+        match context_of!(self).runs_checks() {
+            true => snapshot,
+            false => CheckSnapshot {
+                counts: snapshot.counts,
+                ..CheckSnapshot::default()
+            },
+        }
     }
 
     /// The check counters alone. They are shared, because callers read them every second.
