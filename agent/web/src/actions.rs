@@ -4,6 +4,7 @@ use crate::Client;
 use crate::form::{Form, encoded};
 use crate::view::Confirmation;
 use crate::view::fields::{Fields, hidden};
+use crate::view::redundancy::Fallback;
 use ha_core::base::units::{count, millis, parse_duration};
 use ha_proto::ApplicationState;
 use ha_proto::Machine;
@@ -12,6 +13,7 @@ use ha_proto::control::{
     AdjustRequest, Asked, MoveLeaderRequest, Override, ServerStatus, SetStateRequest, StatusReply,
 };
 use maud::{Markup, html};
+use std::collections::BTreeSet;
 use tonic::Status;
 
 /// An action on a server or a node.
@@ -112,6 +114,14 @@ impl Action {
         let mut effects = self
             .effects_on_application(target, s)
             .unwrap_or_else(|| self.effects(target, s, &targets));
+        let mut outages = Vec::new();
+        if matches!(
+            self,
+            Action::Patch | Action::Drain | Action::Maintenance | Action::Down
+        ) && s.application_on(target).is_none()
+        {
+            targets.describe_loss(s, &mut effects, &mut outages);
+        }
         match (self, &machine) {
             (Action::Return, Some(machine)) => {
                 let parts = machine.return_requests().into_iter();
@@ -126,7 +136,7 @@ impl Action {
             title,
             button,
             effects,
-
+            outages,
             id,
             ..Confirmation::default()
         })
@@ -180,22 +190,17 @@ impl Action {
                     "{sessions} on {}. Open sessions can finish, and sticky clients move at their next connection.",
                     listed(&targets.servers)
                 ),
-                targets.others(),
                 "The machine then enters maintenance, and stays there until you return it."
                     .to_owned(),
             ],
-            Action::Drain => vec![
-                format!(
-                    "{sessions}. Open sessions continue until they end or the deadline passes."
-                ),
-                targets.others(),
-            ],
+            Action::Drain => vec![format!(
+                "{sessions}. Open sessions continue until they end or the deadline passes."
+            )],
             Action::Maintenance => vec![
                 format!(
                     "{sessions}. Open sessions are closed immediately, unless the backend has on_down = \"keep\"."
                 ),
                 "Health checks stop.".to_owned(),
-                targets.others(),
             ],
             Action::Ready | Action::Return => vec![
                 "Any drain or maintenance ends. New clients are accepted once health checks pass."
@@ -204,12 +209,9 @@ impl Action {
             Action::Up => {
                 vec!["Clients are sent there even if the server cannot serve them.".to_owned()]
             }
-            Action::Down => vec![
-                format!(
-                    "{sessions}. Open sessions are closed immediately, unless the backend has on_down = \"keep\"."
-                ),
-                targets.others(),
-            ],
+            Action::Down => vec![format!(
+                "{sessions}. Open sessions are closed immediately, unless the backend has on_down = \"keep\"."
+            )],
             Action::Checks => vec!["Health checks decide the state again.".to_owned()],
             Action::Weight => {
                 vec!["Weight 0 acts like a drain: only clients with a sticky session are sent there.".to_owned()]
@@ -412,29 +414,16 @@ impl Action {
     }
 }
 
-/// The servers that a target covers, and their alternatives.
+/// The servers that a target covers, and all others.
 struct Targets<'a> {
     servers: Vec<&'a ServerStatus>,
-    /// The other usable servers of the same backends.
-    others: Vec<&'a ServerStatus>,
-    /// Whether one of the same backends has a passive server.
-    has_passive: bool,
+    rest: Vec<&'a ServerStatus>,
 }
 
 impl<'a> Targets<'a> {
     fn of(s: &'a StatusReply, matches: impl Fn(&ServerStatus) -> bool) -> Targets<'a> {
         let (servers, rest): (Vec<_>, Vec<_>) = s.servers.iter().partition(|s| matches(s));
-        let is_alternative =
-            |o: &&ServerStatus| servers.iter().any(|s| s.backend == o.backend) && o.is_up();
-        let has_passive = rest
-            .iter()
-            .any(|o| o.is_passive() && servers.iter().any(|s| s.backend == o.backend));
-        let others = rest.into_iter().filter(is_alternative).collect();
-        Targets {
-            servers,
-            others,
-            has_passive,
-        }
+        Targets { servers, rest }
     }
 
     /// Says how many sessions are open.
@@ -452,22 +441,30 @@ impl<'a> Targets<'a> {
         }
     }
 
-    fn others(&self) -> String {
+    /// Says for each backend where its clients go without these servers.
+    fn describe_loss(
+        &self,
+        status: &StatusReply,
+        effects: &mut Vec<String>,
+        outages: &mut Vec<String>,
+    ) {
         if self.servers.is_empty() {
-            return "This node has no servers.".to_owned();
+            effects.push("This node has no servers.".to_owned());
         }
-        let mut unserved: Vec<&str> = self.servers.iter().map(|s| s.backend.as_str()).collect();
-        unserved.retain(|backend| self.others.iter().all(|o| o.backend != *backend));
-        unserved.dedup();
-        let backends = unserved.join(", ");
-        match (unserved.is_empty(), self.has_passive) {
-            (true, _) => format!("New clients go to {}.", listed(&self.others)),
-            (false, true) => format!(
-                "No other server of {backends} is active. First stop the application here, so that a passive server takes over."
-            ),
-            (false, false) => format!(
-                "No other server of {backends} is usable, so its clients would not be served."
-            ),
+        let backends: BTreeSet<&str> = self.servers.iter().map(|s| s.backend.as_str()).collect();
+        for backend in backends {
+            match Fallback::of(status, backend, &self.rest) {
+                Fallback::Servers(others) => effects.push(format!("{backend}: New clients go to {}.", listed(&others))),
+                Fallback::Passive => effects.push(format!(
+                    "{backend}: No other server is active, so first stop only this backend's application here, and a passive server takes over."
+                )),
+                Fallback::Warming => outages.push(format!(
+                    "{backend}: No other server has finished its warm-up, so its clients might not be served."
+                )),
+                Fallback::Nothing => outages.push(format!(
+                    "{backend}: No other server is usable, so its clients would not be served."
+                )),
+            }
         }
     }
 }
@@ -497,6 +494,58 @@ mod tests {
         assert!(moved.starts_with("1 proxied session open"), "{moved}");
         let drained = lines(Action::Drain, "node-2");
         assert!(drained.contains("ts/primary-2 are unknown"), "{drained}");
+    }
+
+    #[test]
+    fn each_backend_gets_its_own_advice() {
+        use ha_proto::control::{FrontendStatus, GroupMemberStatus, GroupStatus};
+        let mut status = cluster();
+        status.servers[1].status = "DOWN".into();
+        status.servers.extend_from_within(..);
+        for server in &mut status.servers[2..] {
+            server.backend = "papercut".into();
+            server.id += 2;
+        }
+        status.servers[3].role = "passive".into();
+        let patch = |s: &StatusReply| {
+            Action::Patch
+                .confirmation("node-1", s, String::new())
+                .unwrap()
+        };
+        let mixed = patch(&status);
+        assert_eq!(
+            mixed.outages,
+            ["ts: No other server is usable, so its clients would not be served."]
+        );
+        let advice = Vec::from_iter(
+            mixed
+                .effects
+                .iter()
+                .filter(|line| line.contains("first stop")),
+        );
+        assert!(
+            advice.len() == 1 && advice[0].starts_with("papercut: "),
+            "{advice:?}"
+        );
+
+        status.nodes[1].state = "unreachable".into();
+        assert_eq!(patch(&status).outages.len(), 2, "a lost spare");
+
+        status.servers[3].status = "UP".into();
+        let member = |backend: &str| GroupMemberStatus {
+            backend: backend.into(),
+            ..GroupMemberStatus::default()
+        };
+        status.groups = vec![GroupStatus {
+            name: "all".into(),
+            members: vec![member("ts"), member("papercut")],
+            ..GroupStatus::default()
+        }];
+        status.frontends = vec![FrontendStatus {
+            backend: "all".into(),
+            ..FrontendStatus::default()
+        }];
+        assert!(patch(&status).outages.is_empty(), "the group takes over");
     }
 
     #[test]

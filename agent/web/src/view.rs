@@ -19,6 +19,7 @@ mod mesh;
 mod nodes;
 pub mod patch;
 pub mod rebalance;
+pub mod redundancy;
 mod scene;
 mod servers;
 mod services;

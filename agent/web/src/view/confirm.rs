@@ -13,6 +13,8 @@ pub struct Confirmation {
     pub button: &'static str,
     /// The effects, one per line.
     pub effects: Vec<String>,
+    /// The backends that would lose their service, one per line.
+    pub outages: Vec<String>,
     /// Additional form fields.
     pub fields: Markup,
     /// The idempotency key: a form that is submitted twice takes effect once.
@@ -30,6 +32,7 @@ pub fn confirm(frame: Frame<'_>, q: &Confirmation) -> Markup {
             form.ask method="post" action="/change" {
                 h1 { (q.title) }
                 @if !q.refused.is_empty() { p.note.bad role="alert" { (super::prose(&q.refused)) } }
+                @for line in &q.outages { p.note.bad { (line) } }
                 ul { @for line in &q.effects { li { (line) } } }
                 input type="hidden" name="token" value=(frame.token);
                 input type="hidden" name="do" value=(q.word);

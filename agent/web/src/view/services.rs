@@ -1,6 +1,7 @@
 //! The first page: whether clients are served, and a card for each service.
 
 use super::graph::Graphs;
+use super::redundancy::serving_nodes;
 use super::scene::{Scene, node_link};
 use super::servers::{row, share_up};
 use super::states::{backends, of_service, of_virtual_ips};
@@ -10,13 +11,15 @@ use crate::form::encoded;
 use crate::snapshot::Snapshot;
 use ha_core::base::units::count;
 use ha_core::state::trust::Access;
-use ha_proto::control::{FrontendStatus, StatusReply, VirtualIpStatus};
+use ha_proto::control::{Endurance, FrontendStatus, StatusReply, VirtualIpStatus};
 use ha_proto::open_sessions;
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 
 /// The number of a backend's servers on a card. A longer list begins with those that are not up.
 const SERVERS_MAX: usize = 20;
+/// The number of backends without a spare that the fault tolerance names.
+const WEAK_BACKENDS_MAX: usize = 3;
 
 pub fn services(scene: &Scene<'_>, graphs: &Graphs) -> Markup {
     let status = &scene.snapshot.status;
@@ -142,6 +145,33 @@ fn backend(scene: &Scene<'_>, name: &str) -> Markup {
     }
 }
 
+/// How many nodes can fail before the virtual IP or a service's last server is lost.
+fn fault_tolerance(status: &StatusReply, vip: &Endurance) -> Markup {
+    let services = serving_nodes(status);
+    let spares = services
+        .values()
+        .map(|nodes| nodes.len().saturating_sub(1) as u64);
+    let failures = spares.fold(u64::from(vip.deaths), u64::min);
+    let weak: Vec<_> = services
+        .iter()
+        .filter(|(_, nodes)| nodes.len() < 2)
+        .collect();
+    html! {
+        @if failures > 0 {
+            strong { (count(failures, "node")) } span.line { "can fail without an outage" }
+        } @else {
+            strong.warning { "None" }
+            @if !vip.critical.is_empty() { span.line { "losing " (vip.critical.join(" or ")) " causes an outage" } }
+        }
+        @for (name, nodes) in weak.iter().take(WEAK_BACKENDS_MAX) { span.line {
+            @if let Some(node) = nodes.first() { "only " (node) " has a usable server of " (name) }
+            @else { (name) " has no usable server" }
+        } }
+        @if weak.len() > WEAK_BACKENDS_MAX { span.line { "and " (weak.len() - WEAK_BACKENDS_MAX) " more" } }
+        @if vip.one_disk { span.line { "changes are stored on one disk only" } }
+    }
+}
+
 pub(super) fn facts(snapshot: &Snapshot) -> Markup {
     let s = &snapshot.status;
     let unknown = html! { strong.quiet { "Unknown" } };
@@ -157,15 +187,7 @@ pub(super) fn facts(snapshot: &Snapshot) -> Markup {
                 }
             } }
             div { dt { "Fault tolerance" } dd { @match &s.endures {
-                Some(e) if e.deaths > 0 => {
-                    strong { (count(e.deaths.into(), "node")) } span.line { "can fail without losing the virtual IP" }
-                    @if e.one_disk { span.line { "changes are stored on one disk only" } }
-                }
-                Some(e) => {
-                    strong.warning { "None" }
-                    @if !e.critical.is_empty() { span.line { "losing " (e.critical.join(" or ")) " causes an outage" } }
-                    @if e.one_disk { span.line { "changes are stored on one disk only" } }
-                }
+                Some(e) => (fault_tolerance(s, e)),
                 None => (unknown)
             } } }
             @if !s.failover_only { div { dt { "Sessions" } dd { @if snapshot.is_stale() { (unknown) } @else {
@@ -182,6 +204,39 @@ pub(super) fn facts(snapshot: &Snapshot) -> Markup {
                     @if failing > 0 { span.line.bad { (failing) " failing" } }
                 }
             } } }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fault_tolerance_counts_servers() {
+        const ALONE: &str = "only node-1 has a usable server of ts";
+        let vip = Endurance {
+            deaths: 2,
+            ..Endurance::default()
+        };
+        for (state, role, admin, node, expected) in [
+            ("UP", "", "ready", "node-2", "1 node"),
+            ("UP", "", "ready", "", "2 nodes"),
+            ("DOWN (warmup)", "", "ready", "node-2", ALONE),
+            ("DOWN", "passive", "ready", "node-2", "1 node"),
+            ("DOWN", "passive", "drain", "node-2", ALONE),
+        ] {
+            let mut status = crate::testing::cluster();
+            status.frontends = vec![FrontendStatus {
+                backend: "ts".into(),
+                ..FrontendStatus::default()
+            }];
+            let other = &mut status.servers[1];
+            (other.status, other.role) = (state.into(), role.into());
+            (other.admin, other.node) = (admin.into(), node.into());
+            let tile = fault_tolerance(&status, &vip).into_string();
+            assert!(tile.contains(expected), "{state} {admin}: {tile}");
+            assert_eq!(tile.contains("None"), expected == ALONE, "{tile}");
         }
     }
 }
