@@ -22,7 +22,8 @@ use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{
@@ -30,7 +31,7 @@ use tokio::io::{
 };
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Sleep, sleep, timeout};
 
@@ -141,11 +142,11 @@ pub async fn serve(
         if let Some(permit) = door.connections.take(from) {
             let (door, site) = (door.clone(), site.clone());
             let connection = async move {
-                let _held = permit;
                 let served = tokio::select! {
                     biased;
                     () = door.excluded(from) => Err(io::ErrorKind::PermissionDenied.into()),
-                    served = serve_stream(stream, from, &door, site) => served,
+                    () = permit.evicted.notified() => Err(io::ErrorKind::ConnectionAborted.into()),
+                    served = serve_stream(stream, from, &door, site, permit.clone()) => served,
                 };
                 if let Err(error) = served {
                     tracing::debug!(%from, %error, "web connection closed");
@@ -161,6 +162,7 @@ async fn serve_stream(
     from: IpAddr,
     door: &ListenerOptions,
     site: Arc<Site>,
+    permit: Arc<Permit>,
 ) -> io::Result<()> {
     let anonymous = is_in(&door.plain, from);
     let (wire, open, tls): (Box<dyn ByteStream>, bool, bool) = match &door.secure {
@@ -183,7 +185,10 @@ async fn serve_stream(
         anonymous,
         tls,
     };
-    let service = service_fn(move |request| handle(site.clone(), way.clone(), request));
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(permit.clone());
+        handle(site.clone(), way.clone(), request)
+    });
     let wire = TokioIo::new(WriteTimeout {
         wire,
         deadline: None,
@@ -230,38 +235,61 @@ async fn handle(
     Ok(refused)
 }
 
-/// Counts connections per source address and enforces the limits.
+/// Enforces the limits on the open connections, which it lists oldest first.
 #[derive(Clone, Default)]
-pub struct ConnectionCounts(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
+pub struct ConnectionCounts(Arc<Mutex<Vec<Weak<Permit>>>>);
 
 impl ConnectionCounts {
-    /// Returns a permit for one more connection, unless a limit is reached.
-    fn take(&self, from: IpAddr) -> Option<Permit> {
+    /// Returns a permit for one more connection, unless its address is at the limit or all
+    /// connections are authenticated and at the limit.
+    fn take(&self, from: IpAddr) -> Option<Arc<Permit>> {
         let share = limit_key(from);
-        let mut taken = self.lock();
-        let all: usize = taken.values().sum();
-        let from_source = taken.get(&share).copied().unwrap_or(0);
-        if from_source >= CONNECTIONS_MAX.0 || all >= CONNECTIONS_MAX.1 {
+        let mut taken = lock(&self.0);
+        let mut open: Vec<_> = taken.iter().filter_map(Weak::upgrade).collect();
+        if open.iter().filter(|p| p.share == share).count() >= CONNECTIONS_MAX.0 {
             return None;
         }
-        taken.insert(share, from_source + 1);
-        Some(Permit(self.clone(), share))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, usize>> {
-        lock(&self.0)
+        if open.len() >= CONNECTIONS_MAX.1 {
+            let index = to_evict(&open)?;
+            open.remove(index).evicted.notify_one();
+        }
+        let permit = Arc::new(Permit {
+            share,
+            is_authenticated: AtomicBool::new(false),
+            evicted: Notify::new(),
+        });
+        open.push(permit.clone());
+        *taken = open.iter().map(Arc::downgrade).collect();
+        Some(permit)
     }
 }
 
-struct Permit(ConnectionCounts, IpAddr);
-
-impl Drop for Permit {
-    fn drop(&mut self) {
-        let mut taken = self.0.lock();
-        match taken.get_mut(&self.1) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => drop(taken.remove(&self.1)),
+/// Finds the oldest unauthenticated connection of the address that has most of them. A flood thus
+/// closes its own connections, and not that of a user who is still in the TLS handshake.
+fn to_evict(open: &[Arc<Permit>]) -> Option<usize> {
+    let mut shares: BTreeMap<IpAddr, (usize, usize)> = BTreeMap::new();
+    for (index, permit) in open.iter().enumerate() {
+        if !permit.is_authenticated.load(Ordering::Relaxed) {
+            shares.entry(permit.share).or_insert((0, index)).0 += 1;
         }
+    }
+    let largest = shares
+        .into_values()
+        .max_by_key(|&(count, oldest)| (count, std::cmp::Reverse(oldest)));
+    largest.map(|(_, oldest)| oldest)
+}
+
+/// A connection's place within the limits. Each of its requests carries it as an extension.
+struct Permit {
+    share: IpAddr,
+    is_authenticated: AtomicBool,
+    evicted: Notify,
+}
+
+/// Protects the request's connection from eviction.
+pub fn mark_authenticated(head: &http::request::Parts) {
+    if let Some(permit) = head.extensions.get::<Arc<Permit>>() {
+        permit.is_authenticated.store(true, Ordering::Relaxed);
     }
 }
 

@@ -16,6 +16,7 @@ use crate::host::{Host, WebUser};
 use crate::request::Caller;
 use crate::response::{self, HttpResponse};
 use crate::routes::{Handler, Route, RouteError, find};
+use crate::server::mark_authenticated;
 use crate::sign_in::{SignIn, SignInError};
 use crate::view::{self, Frame};
 use bytes::Bytes;
@@ -235,6 +236,7 @@ impl Site {
             if let Some(session) = cookie(head)
                 && let Some(visitor) = self.sign_in.session(from, &session)
             {
+                mark_authenticated(head);
                 let token = self.sign_in.token(&session);
                 return Ok(Caller {
                     token,
@@ -244,6 +246,7 @@ impl Site {
             if let Some((name, password)) = basic(head) {
                 let entered = self.sign_in.password(from, &name, &password);
                 return entered
+                    .inspect(|_| mark_authenticated(head))
                     .map(reads)
                     .map_err(|error| Box::new(sign_in_failed(head, open, error)));
             }

@@ -161,7 +161,7 @@ pub fn table() -> Vec<EntryPoint> {
                 ha_web::HEADERS_MAX >> 10,
                 BODY_MAX >> 10
             ),
-            "the new connection is closed; a client with too many wrong attempts is blocked until the interval ends",
+            "at the total, the address with most unauthenticated connections loses its oldest; otherwise the new connection is closed; a client with too many wrong attempts is blocked until the interval ends",
             (
                 "agent/web/src/server/tests.rs",
                 "one_connection_too_many_is_closed_and_idle_ones_do_not_stay",

@@ -178,3 +178,38 @@ async fn the_allowed_networks_apply_before_tls_and_to_open_connections() {
     }
     assert_eq!(exchange(at, &get("/none", "")).await, "");
 }
+
+#[tokio::test]
+async fn silent_connections_give_way_to_users() {
+    use futures_util::FutureExt as _;
+    let counts = ConnectionCounts::default();
+    let take = |host: usize| counts.take(IpAddr::from([10, 0, 0, host as u8]));
+    let is_evicted = |permit: &Permit| permit.evicted.notified().now_or_never().is_some();
+    let flood: Vec<_> = (0..CONNECTIONS_MAX.1)
+        .map(|n| take(n % 16).unwrap())
+        .collect();
+
+    // The oldest connection presents a session.
+    let agent = MockAgent::new();
+    let site = Site::new(agent.clone());
+    let way = Ingress::Port {
+        from: flood[0].share,
+        open: false,
+        anonymous: false,
+        tls: true,
+    };
+    let link = site.link(agent.visitor("alice", Access::Admin)).unwrap();
+    let request = Request::get(link).body(Bytes::new()).unwrap();
+    let entered = site.handle(request, way.clone()).await;
+    let request = Request::get("/")
+        .header("cookie", entered.headers()["set-cookie"].clone())
+        .extension(flood[0].clone());
+    let page = site.handle(request.body(Bytes::new()).unwrap(), way).await;
+    assert_eq!(page.status(), StatusCode::OK);
+
+    let in_handshake = take(200).unwrap();
+    assert!(is_evicted(&flood[1]));
+    let _more: Vec<_> = (0..2 * CONNECTIONS_MAX.1).map(|n| take(n % 16)).collect();
+    assert!(!is_evicted(&flood[0]) && !is_evicted(&in_handshake));
+    assert_eq!(lock(&counts.0).len(), CONNECTIONS_MAX.1);
+}
