@@ -1,11 +1,19 @@
 // Shows local times and applies live updates. Without this script, a page reloads every few seconds.
 (() => {
   'use strict';
-  // The agent sends something every few seconds. A connection to a dead node only falls silent.
-  const SILENCE_MS = 12000;
+  // The agent sends a heartbeat twice a second. A connection to a dead node only falls silent.
+  // Silence is counted in ticks, so that a busy browser does not blame the agent.
+  const TICK_MS = 250;
+  const STALE_MS = 2500;
+  // Later attempts get more time, for slow networks.
+  const isRetryDue = ms => [1500, 3000, 5000, 7000].includes(ms) || (ms > 7000 && ms % 5000 === 0);
+  // The longest wait for data from an agent that still sends heartbeats.
+  const DATA_MS = 8000;
+  // The pause between updates when the agent has no stream to spare.
+  const LIMITED_MS = 5000;
   // A reconnection that takes less time than this is not reported.
   const GRACE_MS = 1500;
-  const LOST = 'Reconnecting… If this lasts, open the web UI at the address of a running node.';
+  const LOST = 'Reconnecting… A failover takes a few seconds. If this lasts, open the web UI on a running node.';
   const { body } = document;
   const byId = id => document.getElementById(id);
   const setText = (element, text) => { if (element.textContent !== text) element.textContent = text; };
@@ -95,31 +103,47 @@
 
   let heardAt = new Date();
   let doubt = 0;
+  let restoreVerdict = null;
+  let limitNote = '';
+  // The nodes' names and URLs. Pages without a stream use those of an earlier page.
+  let nodes = [];
+  try { nodes = JSON.parse(sessionStorage.nodes); } catch { /* None are stored. */ }
   const online = () => {
     clearTimeout(doubt);
     [doubt, heardAt] = [0, new Date()];
     body.classList.remove('offline');
-    setText(byId('connection'), '');
+    setText(byId('connection'), limitNote);
+    apply(() => { restoreVerdict?.(); restoreVerdict = null; });
   };
-  // The first message after any trouble has the whole page, which restores the verdict.
   const offline = why => {
     body.classList.add('offline');
-    setText(byId('connection'), `Not updated since ${local(heardAt).slice(11)}. ${why.replaceAll('`', '')}`);
-    const verdict = byId('verdict');
-    if (!verdict) return;
-    verdict.className = 'verdict unknown';
-    verdict.dataset.health = 'critical';
-    setText(verdict.querySelector('h1'), 'Connection lost: the state of the services is unknown');
+    const notice = byId('connection').cloneNode();
+    notice.append(`Not updated since ${local(heardAt).slice(11)}. ${why.replaceAll('`', '')}`);
+    for (const [textContent, href] of nodes) notice.append(' ', Object.assign(document.createElement('a'), { textContent, href }));
+    morph(byId('connection'), notice);
+    apply(() => {
+      const verdict = byId('verdict');
+      if (!verdict || restoreVerdict) return;
+      const known = verdict.cloneNode(true);
+      restoreVerdict = () => morph(verdict, known);
+      verdict.className = 'verdict unknown';
+      verdict.dataset.health = 'critical';
+      setText(verdict.querySelector('h1'), 'Connection lost: the state of the services is unknown');
+    });
   };
   const suspect = why => { doubt ||= setTimeout(offline, GRACE_MS, why); };
   const get = url => fetch(url, { headers: { accept: 'text/html' }, signal: AbortSignal.timeout(8000) });
 
   let source = null;
   let retry = 0;
-  const close = () => { source?.close(); clearTimeout(retry); };
-  const reconnectIn = ms => {
-    clearTimeout(retry);
-    retry = setTimeout(() => { offline(LOST); watch(); }, ms);
+  let silentMs = 0;
+  const close = () => { source?.close(); source = null; clearTimeout(retry); };
+  const tick = () => {
+    if (!source) return;
+    silentMs += TICK_MS;
+    if (silentMs === STALE_MS) offline(LOST);
+    if (new Date() - heardAt > DATA_MS) suspect(LOST);
+    if (isRetryDue(silentMs)) watch();
   };
   const addEvent = html => {
     const list = document.querySelector('ol.events');
@@ -132,10 +156,16 @@
     close();
     // Browsers limit the connections per host, so hidden tabs disconnect.
     if (!body.dataset.live || document.hidden) return;
-    if (new Date() - heardAt > SILENCE_MS) suspect(LOST);
     source = new EventSource(body.dataset.live);
-    reconnectIn(SILENCE_MS);
-    const on = (name, handle) => source.addEventListener(name, e => { reconnectIn(SILENCE_MS); handle(e); });
+    const on = (name, handle) => source.addEventListener(name, e => { silentMs = 0; handle?.(e); });
+    on('heartbeat');
+    on('hello', e => {
+      const hello = JSON.parse(e.data);
+      nodes = hello.nodes;
+      limitNote = hello.limited ? `Too many live pages are open, so this one is updated every ${LIMITED_MS / 1000} seconds.` : '';
+      try { sessionStorage.nodes = JSON.stringify(nodes); } catch { /* Storage is disabled. */ }
+    });
+    on('later', () => { close(); retry = setTimeout(watch, LIMITED_MS); });
     on('alive', online);
     on('trouble', e => suspect(e.data));
     on('out', () => { close(); location.reload(); });
@@ -153,7 +183,6 @@
       suspect(LOST);
       if (source.readyState !== EventSource.CLOSED) return;
       // After an HTTP error, an EventSource neither reconnects nor tells whether the sign-in ended.
-      reconnectIn(3000);
       const answer = await get(location.href).catch(() => null);
       if (answer?.redirected || [401, 403].includes(answer?.status)) location.reload();
     };
@@ -181,6 +210,7 @@
   setText(byId('time-zone'), zone ? `local time (${zone})` : 'local time');
   updateAges();
   setInterval(updateAges, 1000);
+  setInterval(tick, TICK_MS);
   if (body.dataset.poll) setTimeout(poll, 1000);
   document.addEventListener('visibilitychange', watch);
   watch();

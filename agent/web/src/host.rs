@@ -71,6 +71,8 @@ pub trait Host: Send + Sync + 'static {
         content: Vec<u8>,
     ) -> BoxFuture<'_, Result<Vec<u8>, tonic::Status>>;
     fn node(&self) -> &str;
+    /// Returns each node's name and the URL of its web UI, if the cluster has enabled it.
+    fn node_urls(&self) -> Vec<(String, String)>;
     /// Returns random bytes, or `None` if the system's generator fails.
     fn random(&self) -> Option<[u8; 32]>;
     /// Returns the SHA-256 digest of `bytes`.

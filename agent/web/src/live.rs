@@ -1,12 +1,15 @@
 //! Live updates as server-sent events: changed page fragments and new cluster events.
 //!
-//! A browser that reconnects resumes from its `Last-Event-ID`.
+//! A browser that reconnects resumes from its `Last-Event-ID`. Over the limit of streams, it gets
+//! one update and is told to return later.
 
+use crate::host::WebUser;
 use crate::response::{HttpResponse, build};
 use crate::screen::{Rendered, Screen, Source};
 use crate::view::{event_row, main_element};
 use bytes::Bytes;
 use futures_util::stream;
+use ha_core::base::sync::lock;
 use ha_proto::control::EventsRequest;
 use http::StatusCode;
 use http_body_util::{BodyExt as _, StreamBody};
@@ -14,8 +17,9 @@ use hyper::body::Frame;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::hash::{DefaultHasher, Hasher as _};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{MissedTickBehavior, interval};
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Code, Status};
 
@@ -23,17 +27,50 @@ use tonic::{Code, Status};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a poll is this multiple of its duration, to limit the load in large clusters.
 const PAUSE_FACTOR: u32 = 20;
-/// The longest pause between messages. After three times as long, the script reports a lost
-/// connection.
+/// The pause grows by at most this much, because a poll is also slow if it waits for a failover.
+const PAUSE_STEP: Duration = Duration::from_millis(100);
+/// The longest pause between updates. The script's `DATA_MS` is twice as long.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 /// The number of past events sent to a browser that has none.
 const BACKLOG: u32 = 50;
+/// The longest silence, also during a poll. It must be well below the script's `STALE_MS`.
+const HEARTBEAT: Duration = Duration::from_millis(500);
+/// The maximum number of streams: per user, and in total.
+const STREAMS_MAX: (usize, usize) = (16, 64);
+
+/// The user of each open stream.
+#[derive(Default)]
+pub struct Subscriptions(Mutex<Vec<Weak<String>>>);
+
+impl Subscriptions {
+    pub fn subscribe(&self, user: &WebUser, source: Source) -> Subscription {
+        let mut open = lock(&self.0);
+        open.retain(|permit| permit.strong_count() > 0);
+        let names = open.iter().filter_map(Weak::upgrade);
+        let own = names.filter(|name| **name == user.name).count();
+        let has_room = own < STREAMS_MAX.0 && open.len() < STREAMS_MAX.1;
+        let permit = has_room.then(|| Arc::new(user.name.clone()));
+        open.extend(permit.as_ref().map(Arc::downgrade));
+        Subscription { source, permit }
+    }
+}
 
 /// One browser's subscription.
 pub struct Subscription {
-    pub source: Source,
-    /// Released when the browser disconnects.
-    pub _permit: OwnedSemaphorePermit,
+    source: Source,
+    /// Released when the browser disconnects. `None` over the limit.
+    permit: Option<Arc<String>>,
+}
+
+impl Subscription {
+    /// The first message of the stream, and the last one if it is over the limit.
+    fn envelope(&self) -> (String, Option<String>) {
+        let (nodes, limited) = (self.source.host.node_urls(), self.permit.is_none());
+        let hello = serde_json::json!({ "nodes": nodes, "limited": limited });
+        // Browsers reconnect after 500 ms.
+        let first = format!("retry: 500\n\n{}", sse("hello", 0, &hello.to_string()));
+        (first, limited.then(|| sse("later", 0, "")))
+    }
 }
 
 struct ScreenStream {
@@ -46,20 +83,23 @@ struct ScreenStream {
 
 /// Streams a screen, and then each of its fragments when it changes.
 pub fn screen(subscription: Subscription, screen: Screen) -> HttpResponse {
+    let envelope = subscription.envelope();
     let state = ScreenStream {
         subscription,
         screen,
         has: Vec::new(),
         after: Duration::ZERO,
     };
-    event_stream(stream::unfold(Some(state), |state| async {
+    let updates = stream::unfold(Some(state), |state| async {
         let mut state = state?;
         tokio::time::sleep(state.after).await;
         Some(match state.poll().await {
+            Ok(message) if state.subscription.permit.is_none() => (message, None),
             Ok(message) => (message, Some(state)),
             Err(error) => (sse("out", 0, error.message()), None),
         })
-    }))
+    });
+    event_stream(envelope, updates)
 }
 
 impl ScreenStream {
@@ -69,7 +109,8 @@ impl ScreenStream {
         let began = source.host.now();
         let rendered = self.screen.render(source).await;
         let took = source.host.now().saturating_since(began);
-        self.after = (took * PAUSE_FACTOR).clamp(POLL_INTERVAL, PAUSE_MAX);
+        let pause = (took * PAUSE_FACTOR).min(self.after + PAUSE_STEP);
+        self.after = pause.clamp(POLL_INTERVAL, PAUSE_MAX);
         match rendered {
             Ok(rendered) => Ok(self.changes(rendered)),
             Err(error) if is_access_denied(&error) || error.code() == Code::NotFound => Err(error),
@@ -130,10 +171,11 @@ pub async fn events(
     grep: String,
     has: Option<u64>,
 ) -> Result<HttpResponse, Status> {
+    let envelope = subscription.envelope();
     let request = EventsRequest {
         since_ms: 0,
         grep,
-        follow: true,
+        follow: subscription.permit.is_some(),
         limit: if has.is_some() { 0 } else { BACKLOG },
     };
     let mut client = subscription.source.client.clone();
@@ -149,10 +191,24 @@ pub async fn events(
         Err(error) if is_access_denied(&error) => Some(sse("out", 0, error.message())),
         Err(error) => Some(sse("trouble", 0, error.message())),
     });
-    let updates = updates.timeout_repeating(tokio::time::interval(PAUSE_MAX));
+    let updates = tokio_stream::once(alive()).chain(updates);
     Ok(event_stream(
-        updates.map(|update| update.unwrap_or_else(|_| alive())),
+        envelope,
+        fill_pauses(updates, PAUSE_MAX, "alive"),
     ))
+}
+
+/// Adds the empty `event` whenever `updates` has been silent for `pause`.
+fn fill_pauses(
+    updates: impl Stream<Item = String>,
+    pause: Duration,
+    event: &'static str,
+) -> impl Stream<Item = String> {
+    let mut timer = interval(pause);
+    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    timer.reset();
+    let updates = updates.timeout_repeating(timer);
+    updates.map(move |update| update.unwrap_or_else(|_| sse(event, 0, "")))
 }
 
 /// Formats one server-sent event. Line breaks in `data` become spaces.
@@ -166,11 +222,13 @@ fn sse(event: &str, id: u64, data: &str) -> String {
     format!("event: {event}\n{id}data: {data}\n\n")
 }
 
-fn event_stream(updates: impl Stream<Item = String> + Send + 'static) -> HttpResponse {
-    // Browsers reconnect after 500 ms.
-    let first = tokio_stream::once("retry: 500\n\n".to_owned());
-    let frames = first
-        .chain(updates)
+fn event_stream(
+    (first, last): (String, Option<String>),
+    updates: impl Stream<Item = String> + Send + 'static,
+) -> HttpResponse {
+    let frames = tokio_stream::once(first)
+        .chain(fill_pauses(updates, HEARTBEAT, "heartbeat"))
+        .chain(tokio_stream::iter(last))
         .map(|text| Ok::<_, Infallible>(Frame::data(Bytes::from(text))));
     let body = StreamBody::new(frames).boxed_unsync();
     build(StatusCode::OK, "text/event-stream", body)

@@ -291,6 +291,19 @@ impl ha_web::Host for WebHost {
     ) -> BoxFuture<'_, Result<Vec<u8>, Status>> {
         Box::pin(async { Ok(crate::backup::encrypt(passphrase, content).await?) })
     }
+    fn node_urls(&self) -> Vec<(String, String)> {
+        let facts = self.cx.consensus.facts();
+        let Some(web) = facts.trust.enabled_web_ui() else {
+            return Vec::new();
+        };
+        let mut urls: Vec<_> = facts
+            .members
+            .values()
+            .map(|m| (m.name.clone(), crate::web_access::url(web, m.address)))
+            .collect();
+        urls.sort();
+        urls
+    }
     fn node(&self) -> &str {
         &self.cx.member.name
     }

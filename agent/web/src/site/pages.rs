@@ -5,7 +5,7 @@ use super::headers::{accepts_html, text};
 use crate::form::Form;
 use crate::history::{History, SAMPLE_INTERVAL};
 use crate::host::Host;
-use crate::live::{self, Subscription};
+use crate::live::{self, Subscriptions};
 use crate::request::{Caller, PageRequest};
 use crate::response::{self, HttpResponse, status_of};
 use crate::routes::{Handler, Route};
@@ -24,7 +24,6 @@ use ha_proto::{ListForm, listed};
 use http::StatusCode;
 use http::request::Parts;
 use std::sync::{Arc, Mutex};
-use tokio::sync::Semaphore;
 use tonic::Status;
 
 /// The number of sessions per page.
@@ -33,14 +32,12 @@ const SESSIONS: u32 = 100;
 const EVENTS: u32 = 300;
 /// The default and maximum number of events in a JSON response.
 const EVENTS_API: u32 = 2000;
-/// The maximum number of live update streams. Further browsers retry.
-const SUBSCRIPTIONS_MAX: usize = 64;
 
 /// The handlers for authenticated requests, and the state that they share.
 pub struct Pages {
     host: Arc<dyn Host>,
     history: Arc<Mutex<History>>,
-    subscriptions: Arc<Semaphore>,
+    subscriptions: Subscriptions,
 }
 
 impl Pages {
@@ -48,7 +45,7 @@ impl Pages {
         Pages {
             host,
             history: Arc::default(),
-            subscriptions: Arc::new(Semaphore::new(SUBSCRIPTIONS_MAX)),
+            subscriptions: Subscriptions::default(),
         }
     }
 
@@ -127,11 +124,8 @@ impl Pages {
         route: &Route,
         form: &Form,
     ) -> Result<HttpResponse, Status> {
-        let Some(subscription) = self.subscription(caller) else {
-            return Err(Status::resource_exhausted(
-                "too many browsers are receiving live updates: reload the page to refresh it",
-            ));
-        };
+        let source = self.source(caller);
+        let subscription = self.subscriptions.subscribe(&caller.visitor, source);
         if matches!(route.handler, Handler::ScreenLive) {
             return Ok(live::screen(subscription, Screen::from_live_query(form)));
         }
@@ -141,15 +135,6 @@ impl Pages {
             .and_then(|id| id.to_str().ok());
         let last = last.unwrap_or_else(|| form.get("after"));
         live::events(subscription, form.get("grep").to_owned(), last.parse().ok()).await
-    }
-
-    /// Returns a live update subscription, or `None` if the limit is reached.
-    fn subscription(&self, caller: &Caller) -> Option<Subscription> {
-        let permit = self.subscriptions.clone().try_acquire_owned().ok()?;
-        Some(Subscription {
-            source: self.source(caller),
-            _permit: permit,
-        })
     }
 
     async fn events(&self, caller: &Caller, form: &Form) -> Result<HttpResponse, Status> {

@@ -31,7 +31,7 @@ pub fn services(scene: &Scene<'_>, graphs: &Graphs) -> Markup {
         }
     };
     html! {
-        (scene.part("verdict", verdict(status)))
+        (scene.part("verdict", verdict(status, scene.snapshot.now_ms)))
         section #services {
             (scene.part("services-head", heading))
             div.two {

@@ -9,21 +9,43 @@ use maud::{Markup, html};
 
 /// The number of findings that are visible without a click.
 const SHOWN_MAX: usize = 3;
+/// For this long after its last contact, a node cannot tell a failover from a loss of quorum.
+const ELECTION_MS: u64 = 4000;
+/// For this long, a warning also names the new VIP owner.
+const NEW_OWNER_MS: u64 = 600_000;
 
-pub fn verdict(status: &StatusReply) -> Markup {
+pub fn verdict(status: &StatusReply, now_ms: u64) -> Markup {
     let verdict = Verdict::without_conditions(status);
     let health = Health::of(verdict.service);
+    let is_within = |at_ms: u64, ms: u64| at_ms > 0 && now_ms.saturating_sub(at_ms) < ms;
+    let may_fail_over =
+        verdict.service == Service::CutOff && is_within(status.cut_off_since_ms, ELECTION_MS);
+    let has_new_owner = verdict.service == Service::Degraded
+        && !status.holder.is_empty()
+        && !status.virtual_ips.is_empty()
+        && is_within(status.holder_since_ms, NEW_OWNER_MS);
+    let (title, shown_max) = match may_fail_over {
+        true => (
+            "Services may be interrupted: waiting for a failover".to_owned(),
+            0,
+        ),
+        false => (headline(status, verdict.service), SHOWN_MAX),
+    };
     let tone = match health {
+        _ if may_fail_over => Tone::Warning,
         Health::Ok => Tone::Good,
         Health::Warning => Tone::Warning,
         Health::Critical => Tone::Bad,
     };
     let all = findings(status, &verdict);
-    let (shown, more) = all.split_at(all.len().min(SHOWN_MAX));
+    let (shown, more) = all.split_at(all.len().min(shown_max));
     html! {
         section #verdict class={ "verdict " (tone.class()) } data-health=(health.word()) {
             p.cluster { "Cluster " strong { (status.cluster) } }
-            h1 aria-live="polite" { (headline(status, verdict.service)) }
+            h1 aria-live="polite" { (title) }
+            @if has_new_owner {
+                p #new-owner { (status.holder) " acquired the virtual IP " (super::age(status.holder_since_ms, now_ms)) " ago." }
+            }
             @if !shown.is_empty() { ul { @for item in shown { (item) } } }
             @if !more.is_empty() { details #more-findings {
                 summary { (more.len()) " more" }
@@ -144,7 +166,7 @@ mod tests {
         let mut status = cluster();
         status.frontends = vec![frontend("auth"), frontend("best")];
         change(&mut status);
-        let html = verdict(&status.observed()).into_string();
+        let html = verdict(&status.observed(), u64::MAX).into_string();
         assert!(
             html.contains(&format!("data-health=\"{health}\"")),
             "{html}"
@@ -197,11 +219,22 @@ mod tests {
     }
 
     #[test]
+    fn an_election_is_not_yet_a_loss_of_quorum() {
+        let mut status = cluster();
+        lose_quorum(&mut status);
+        status.cut_off_since_ms = 1000;
+        for (now_ms, words) in [(2600, "waiting for a failover"), (5000, "probably down")] {
+            let html = verdict(&status, now_ms).into_string();
+            assert!(html.contains(words), "{html}");
+        }
+    }
+
+    #[test]
     fn the_loss_of_quorum_is_explained_once_and_without_backticks() {
         let mut status = cluster();
         lose_quorum(&mut status);
         status.conditions[0].text += ". node-2 does not serve the virtual IP";
-        let html = verdict(&status.observed()).into_string();
+        let html = verdict(&status.observed(), u64::MAX).into_string();
         assert_eq!(
             html.matches("<code>ha-agent recover --help</code>").count(),
             1,

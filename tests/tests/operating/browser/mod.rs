@@ -2,6 +2,7 @@
 
 mod editing;
 mod joining;
+mod outage;
 mod patching;
 mod rebalancing;
 mod services;

@@ -180,9 +180,11 @@ async fn live_updates_send_the_page_and_then_what_changes() {
     let agent = with_service();
     let site = Site::new(agent.clone());
     let mut body = fetch(&site, "/live", &[], port(true)).await.into_body();
-    let mut next = async || {
-        let frame = body.frame().await.unwrap().unwrap();
-        String::from_utf8(frame.into_data().unwrap().to_vec()).unwrap()
+    let mut next = async || loop {
+        let message = next_message(&mut body).await;
+        if !message.starts_with("event: heartbeat") {
+            break message;
+        }
     };
     assert!(next().await.starts_with("retry:"));
     assert!(next().await.contains("{\"main\":"));
@@ -202,4 +204,43 @@ async fn live_updates_send_the_page_and_then_what_changes() {
     );
     agent.revoked.lock().unwrap().push("reader".to_owned());
     assert!(next().await.starts_with("event: out"));
+}
+
+async fn next_message(body: &mut crate::Body) -> String {
+    let frame = body.frame().await.unwrap().unwrap();
+    String::from_utf8(frame.into_data().unwrap().to_vec()).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_names_the_nodes_and_is_never_silent_for_long() {
+    let site = Site::new(with_service());
+    let mut body = fetch(&site, "/live", &[], port(true)).await.into_body();
+    let hello = next_message(&mut body).await;
+    assert!(hello.contains("https://10.0.0.1:8404"), "{hello}");
+    for _ in 0..6 {
+        let began = tokio::time::Instant::now();
+        next_message(&mut body).await;
+        assert!(began.elapsed().as_millis() < 600);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_user_cannot_take_all_streams_and_still_gets_updates() {
+    let agent = with_service();
+    let site = Site::new(agent.clone());
+    let mut held = Vec::new();
+    for _ in 0..64 {
+        held.push(fetch(&site, "/live", &[], port(true)).await);
+    }
+    let once = text_of(held.pop().unwrap()).await;
+    assert!(
+        once.contains("{\"main\":") && once.contains("event: later"),
+        "{once}"
+    );
+    // Another user gets a stream at once, and the first user after closing some.
+    for via in [tunnel(&agent, Access::Admin), port(true)] {
+        let mut body = fetch(&site, "/live", &[], via).await.into_body();
+        assert!(next_message(&mut body).await.contains("\"limited\":false"));
+        held.clear();
+    }
 }
