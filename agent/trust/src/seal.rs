@@ -1,7 +1,7 @@
 //! The cluster key, which encrypts the CA keys and secrets in the Raft log.
 
 use crate::{TrustError, random};
-use ring::aead;
+use ring::{aead, hmac};
 use zeroize::{Zeroize as _, Zeroizing};
 
 /// The cluster key. Every node has it on disk; it is never in the Raft log.
@@ -54,6 +54,18 @@ impl SealKey {
             .len();
         content.truncate(opened);
         Ok(content)
+    }
+
+    /// A keyed hash of `content`. `what` names its purpose, and contains no NUL.
+    pub fn hash(&self, what: &str, content: &[u8]) -> [u8; 32] {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0);
+        let mut context = hmac::Context::with_key(&key);
+        context.update(what.as_bytes());
+        context.update(&[0]);
+        context.update(content);
+        let mut hash = [0; 32];
+        hash.copy_from_slice(context.sign().as_ref());
+        hash
     }
 
     fn key(&self) -> Result<aead::LessSafeKey, TrustError> {

@@ -329,12 +329,9 @@ impl Action {
         client: &mut Client,
         status: &StatusReply,
         form: &Form,
+        asked: Option<Asked>,
     ) -> Result<String, Status> {
         let (target, reason) = (form.get("target").to_owned(), form.get("reason").to_owned());
-        let asked = Some(Asked {
-            id: form.get("id").to_owned(),
-            age_ms: 0,
-        });
         let after = match form.get("deadline") {
             "" => 0,
             text => {

@@ -3,6 +3,7 @@
 use crate::Client;
 use futures_util::future::BoxFuture;
 use ha_core::base::time::{Instant, Timestamp};
+use ha_core::state::request::RequestId;
 use ha_core::state::trust::Access;
 use std::fmt;
 use std::net::IpAddr;
@@ -77,6 +78,9 @@ pub trait Host: Send + Sync + 'static {
     fn random(&self) -> Option<[u8; 32]>;
     /// Returns the SHA-256 digest of `bytes`.
     fn digest(&self, bytes: &[u8]) -> [u8; 32];
+    /// Returns the request id for submitting `values` with the form that has the id `form`. It is
+    /// the same on every node, and reveals nothing about the values without the cluster key.
+    fn submission_id(&self, form: &str, values: &str) -> RequestId;
     /// Returns the time since boot, for expiry.
     fn now(&self) -> Instant;
     /// Returns the wall-clock time, for display.

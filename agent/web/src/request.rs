@@ -5,7 +5,7 @@ use crate::form::Form;
 use crate::host::{Host, WebUser};
 use crate::view::Frame;
 use ha_core::base::hex;
-use ha_proto::control::{ConfigHistoryReply, ConfigHistoryRequest};
+use ha_proto::control::{Asked, ConfigHistoryReply, ConfigHistoryRequest};
 use std::net::IpAddr;
 use std::sync::Arc;
 use tonic::Status;
@@ -21,8 +21,20 @@ pub struct PageRequest<'a> {
 }
 
 impl PageRequest<'_> {
-    /// Returns the form's idempotency key, or a new one for a form that has none yet. With the key,
-    /// a form that is submitted twice takes effect once.
+    /// Returns the idempotency key, with which a form that is submitted twice takes effect once.
+    /// It covers the values, because a browser's Back button restores a form with its id.
+    pub fn asked(&self) -> Result<Asked, Status> {
+        // Another attempt can come from another session, or from a page that reorders the fields.
+        let mut fields = Vec::from_iter(self.form.iter().filter(|(name, _)| *name != "token"));
+        fields.sort_by_key(|(name, _)| *name);
+        let values = serde_json::json!([self.parts, fields]).to_string();
+        Ok(Asked {
+            id: self.host.submission_id(&self.id()?, &values).to_string(),
+            age_ms: 0,
+        })
+    }
+
+    /// Returns the form's id, or a new one for a form that has none yet.
     pub fn id(&self) -> Result<String, Status> {
         if !self.form.get("id").is_empty() {
             return Ok(self.form.get("id").to_owned());

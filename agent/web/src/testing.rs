@@ -5,6 +5,7 @@ use crate::host::{Host, WebUser};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use ha_core::base::time::{Instant, Timestamp};
+use ha_core::state::request::RequestId;
 use ha_core::state::trust::Access;
 use ha_proto::control::*;
 use http_body_util::{BodyExt as _, Full};
@@ -432,6 +433,9 @@ impl Host for MockAgent {
             part.copy_from_slice(&hasher.finish().to_be_bytes());
         }
         digest
+    }
+    fn submission_id(&self, _: &str, _: &str) -> RequestId {
+        RequestId([0; 16])
     }
     fn now(&self) -> Instant {
         Instant::ZERO + *self.elapsed.lock().unwrap()

@@ -8,6 +8,7 @@ use crate::sign_in::SignIns;
 use crate::web_access::may_sign_in;
 use futures_util::future::BoxFuture;
 use ha_core::base::time::{Instant, Timestamp};
+use ha_core::state::request::RequestId;
 use ha_core::state::trust::{Access, Digest};
 use ha_proto::control as pb;
 use ha_transport::listener::{ClientCredential, SessionCredential};
@@ -312,6 +313,16 @@ impl ha_web::Host for WebHost {
     }
     fn digest(&self, bytes: &[u8]) -> [u8; 32] {
         ha_trust::digest(bytes).0
+    }
+    fn submission_id(&self, form: &str, values: &str) -> RequestId {
+        let live = self.cx.trust.live();
+        let form = live.keyring.seal.hash("form, id", form.as_bytes());
+        let values = live.keyring.seal.hash("form, values", values.as_bytes());
+        self.cx
+            .consensus
+            .facts()
+            .answers
+            .submission_id(&form, &values)
     }
     fn now(&self) -> Instant {
         self.cx.env.clock.now()

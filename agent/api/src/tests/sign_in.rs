@@ -400,7 +400,9 @@ async fn a_demotion_revokes_join_tokens_and_outlasts_an_open_form() {
     let token = client.create_token(token).await.unwrap().into_inner().id;
     set_alice(&cluster, false, "viewer", "").await;
     let stale = "name=alice&old_role=admin&role=admin&history=1";
-    assert_eq!(bob.submit(&cluster, 1, "/users/role", stale).await, 303);
+    assert_eq!(bob.submit(&cluster, 1, "/users/role", stale).await, 409);
+    let fresh = "name=alice&old_role=viewer&role=viewer&history=1";
+    assert_eq!(bob.submit(&cluster, 1, "/users/role", fresh).await, 303);
     let trust = cluster.consensus(1).facts().trust.clone();
     assert!(trust.tokens[&token].revoked);
     assert_eq!(
@@ -530,4 +532,54 @@ async fn links_and_the_failures_before_a_stop_are_audited() {
     ] {
         cluster.wait_for_event(1, event).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_corrected_form_takes_effect_and_a_repeated_one_does_not() {
+    let mut cluster = start().await;
+    let browser = alice(&cluster, 1).await;
+    let add =
+        |name: &str| format!("id=1&name={name}&role=viewer&password={PASSWORD}&repeat={PASSWORD}");
+    for name in ["ann", "bob"] {
+        assert_eq!(
+            browser.submit(&cluster, 1, "/users/add", &add(name)).await,
+            303
+        );
+    }
+    let change = |role: &str| format!("id=2&name=bob&old_role=viewer&role={role}");
+    let bob = |cluster: &TestCluster, node: u8| {
+        let facts = cluster.consensus(node).facts();
+        (
+            facts.trust.users["bob"].access,
+            facts.trust.users["bob"].key,
+        )
+    };
+    for (role, status, access) in [
+        ("admin", 303, Access::Admin),
+        ("operator", 303, Access::Operator),
+        ("admin", 303, Access::Admin),
+        // The initial value looks untouched.
+        ("viewer", 409, Access::Admin),
+    ] {
+        let answer = browser
+            .submit(&cluster, 1, "/users/role", &change(role))
+            .await;
+        assert_eq!((answer, bob(&cluster, 1).0), (status, access), "{role}");
+    }
+    let before = bob(&cluster, 1);
+    cluster.kill(1).await;
+    sleep(SETTLE * 2).await;
+    for (path, form) in [("/users/add", add("bob")), ("/users/role", change("admin"))] {
+        assert_eq!(
+            browser.submit(&cluster, 2, path, &form).await,
+            303,
+            "{path}"
+        );
+    }
+    sleep(SETTLE).await;
+    assert_eq!(
+        bob(&cluster, 2),
+        before,
+        "each change would replace the key"
+    );
 }

@@ -115,6 +115,24 @@ impl ResponseCache {
         Request { id, asked }
     }
 
+    /// The id for a submission of a form, from the hashes of the form's own id and of its values.
+    ///
+    /// Only the form's latest submission can be repeated. The last byte counts its corrections, so
+    /// that a return to earlier values is a new request too.
+    pub fn submission_id(&self, form: &[u8; 32], values: &[u8; 32]) -> RequestId {
+        const VALUES_AT: usize = 7;
+        const COUNT_AT: usize = 15;
+        let mut id = [0; 16];
+        id[..VALUES_AT].copy_from_slice(&form[..VALUES_AT]);
+        id[VALUES_AT..COUNT_AT].copy_from_slice(&values[VALUES_AT..COUNT_AT]);
+        let mut known = self.kept.iter().map(|a| a.id.0);
+        if let Some(latest) = known.rfind(|k| k[..VALUES_AT] == form[..VALUES_AT]) {
+            let is_correction = latest[..COUNT_AT] != id[..COUNT_AT];
+            id[COUNT_AT] = latest[COUNT_AT].wrapping_add(u8::from(is_correction));
+        }
+        RequestId(id)
+    }
+
     /// The response to an earlier attempt, or a rejection if that may have been evicted. `None` for
     /// a new request. `at` is the timestamp of this attempt.
     pub fn lookup(&self, request: Request, at: Timestamp) -> Option<CommandResult> {

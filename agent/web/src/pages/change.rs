@@ -35,8 +35,9 @@ pub async fn confirm(request: &PageRequest<'_>) -> Result<HttpResponse, Status> 
 pub async fn execute(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let (status, values) = (status(request).await?, request.form);
     let (action, mut confirmation) = confirmation(request, &status)?;
+    let asked = Some(request.asked()?);
     let error = match action
-        .execute(&mut request.caller.client(), &status, values)
+        .execute(&mut request.caller.client(), &status, values, asked)
         .await
     {
         Ok(next) => return Ok(response::see_other(&next)),

@@ -8,7 +8,7 @@ use crate::response::{self, HttpResponse, status_of};
 use crate::view;
 use crate::view::edit::{EditPage, Review, diff};
 use ha_edit::{changed_lines, diff_lines};
-use ha_proto::control::{ApplyRequest, Asked, ConfigVersion, RollbackRequest};
+use ha_proto::control::{ApplyRequest, ConfigVersion, RollbackRequest};
 use http::StatusCode;
 use tonic::{Code, Status};
 
@@ -125,10 +125,7 @@ pub async fn roll_back(request: &PageRequest<'_>) -> Result<HttpResponse, Status
     let Ok(expect_version @ 1..) = request.form.get("version").parse() else {
         return review(request, None).await;
     };
-    let asked = Some(Asked {
-        id: request.id()?,
-        age_ms: 0,
-    });
+    let asked = Some(request.asked()?);
     let change = RollbackRequest {
         version,
         expect_version,

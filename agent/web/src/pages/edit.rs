@@ -13,8 +13,7 @@ use crate::view::edit::{EditPage, Review};
 use crate::view::fields::FieldError;
 use ha_edit::{EditError, EditForm, Edited, FILE, Input, Job, Members, Place, Values};
 use ha_proto::control::{
-    ApplyReply, ApplyRequest, Asked, ConfigVersion, RemoveSecretRequest, SetSecretRequest,
-    StatusRequest,
+    ApplyReply, ApplyRequest, ConfigVersion, RemoveSecretRequest, SetSecretRequest, StatusRequest,
 };
 use http::StatusCode;
 use std::sync::Arc;
@@ -151,22 +150,25 @@ impl<'a> Edit<'a> {
         }
     }
 
+    /// Whether this repeats an Apply that has succeeded.
+    async fn is_applied(&self, base: &Base) -> Result<bool, Status> {
+        if !self.is_confirmed() {
+            return Ok(false);
+        }
+        // The agent recalls the result of a repeated request before it reads the text. It refuses
+        // the empty text of any other.
+        let (mut client, recall) = (self.request.caller.client(), self.apply_request(base, "")?);
+        match client.apply(recall).await {
+            Ok(reply) => Ok(reply.get_ref().problems.is_empty()),
+            Err(error) if error.code() == Code::FailedPrecondition => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Answers a form whose version is no longer active.
     async fn outdated(&mut self, base: &Base) -> Result<HttpResponse, Status> {
-        if self.is_confirmed() {
-            // The agent recalls the result of a repeated request before it reads the text. It
-            // refuses the empty text of any other.
-            match self
-                .request
-                .caller
-                .client()
-                .apply(self.apply_request(base, ""))
-                .await
-            {
-                Ok(reply) if reply.get_ref().problems.is_empty() => return Ok(self.done()),
-                Err(error) if error.code() != Code::FailedPrecondition => return Err(error),
-                _ => {}
-            }
+        if self.is_applied(base).await? {
+            return Ok(self.done());
         }
         let ConfigVersion {
             version,
@@ -210,6 +212,10 @@ impl<'a> Edit<'a> {
         }
         let [a, b, c, d, ..] = self.request.host.digest(self.state.get("id").as_bytes());
         let (job, from, values) = (self.job.clone(), base.clone(), self.values(&base.form));
+        // A concurrent Apply of the same review forgets the secret when it succeeds.
+        if values.is_err() && self.is_applied(&base).await? {
+            return Ok(self.done());
+        }
         let edit = move || {
             job.edit(
                 &from.active.text,
@@ -258,23 +264,20 @@ impl<'a> Edit<'a> {
         Ok(response::page(StatusCode::OK, self.page().review(&review)))
     }
 
-    fn apply_request(&self, base: &Base, text: &str) -> ApplyRequest {
-        ApplyRequest {
+    fn apply_request(&self, base: &Base, text: &str) -> Result<ApplyRequest, Status> {
+        Ok(ApplyRequest {
             text: text.to_owned(),
             file: FILE.to_owned(),
             expect_version: base.active.version,
-            asked: Some(Asked {
-                id: self.state.get("id").to_owned(),
-                age_ms: 0,
-            }),
+            asked: Some(self.request.asked()?),
             ..ApplyRequest::default()
-        }
+        })
     }
 
     async fn send(&self, base: &Base, edited: &Edited) -> Result<ApplyReply, Status> {
         let (mut client, change) = (
             self.request.caller.client(),
-            self.apply_request(base, &edited.text),
+            self.apply_request(base, &edited.text)?,
         );
         if !self.is_confirmed() {
             return Ok(client.diff(change).await?.into_inner());

@@ -10,9 +10,7 @@ use crate::view::join::{self as view, JoinForm};
 use ha_config::agent_file::is_name;
 use ha_core::base::text::printable;
 use ha_profile::{JoinCommand, Profile};
-use ha_proto::control::{
-    Asked, CreateTokenRequest, StatusReply, StatusRequest, TokenInfo, TokensRequest,
-};
+use ha_proto::control::{CreateTokenRequest, StatusReply, StatusRequest, TokenInfo, TokensRequest};
 use ha_proto::{JoinProgress, JoinStage};
 use http::StatusCode;
 use tonic::Status;
@@ -44,10 +42,7 @@ pub async fn create(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let ask = CreateTokenRequest {
         ttl_ms: TOKEN_TTL_MS,
         role: role.to_owned(),
-        asked: Some(Asked {
-            id: request.id()?,
-            age_ms: 0,
-        }),
+        asked: Some(request.asked()?),
         ..CreateTokenRequest::default()
     };
     let made = match request.caller.client().create_token(ask).await {

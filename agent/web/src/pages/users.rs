@@ -7,7 +7,7 @@ use crate::response::{self, HttpResponse, status_of};
 use crate::view::fields::{FieldError, Fields};
 use crate::view::users::{self as view, Job};
 use ha_core::state::trust::Access;
-use ha_proto::control::{Asked, RemoveUserRequest, SetUserRequest, UsersRequest};
+use ha_proto::control::{RemoveUserRequest, SetUserRequest, UsersRequest};
 use http::StatusCode;
 use tonic::{Code, Status};
 
@@ -29,21 +29,9 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
         return Ok(response::see_other("/account"));
     }
     if job != Job::Add {
-        let users = request
-            .caller
-            .client()
-            .users(UsersRequest {})
-            .await?
-            .into_inner()
-            .users;
-        let user = users
-            .into_iter()
-            .find(|user| user.name == request.form.get("name"));
-        let user = user.ok_or_else(|| Status::not_found("This user does not exist."))?;
-        values.set("name", user.name);
-        let history = if user.journal { "1" } else { "" };
-        for (field, value) in [("role", user.role.as_str()), ("history", history)] {
-            values.set(field, value);
+        values.set("name", request.form.get("name"));
+        for (field, value) in permissions(request).await? {
+            values.set(field, &value);
             values.set(&format!("old_{field}"), value);
         }
     }
@@ -58,11 +46,45 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     )
 }
 
+/// The user's current values for the fields of the role form.
+async fn permissions(request: &PageRequest<'_>) -> Result<[(&'static str, String); 2], Status> {
+    let reply = request.caller.client().users(UsersRequest {}).await?;
+    let mut users = reply.into_inner().users.into_iter();
+    let user = users.find(|user| user.name == request.form.get("name"));
+    let user = user.ok_or_else(|| Status::not_found("This user does not exist."))?;
+    let history = if user.journal { "1" } else { "" };
+    Ok([("role", user.role), ("history", history.to_owned())])
+}
+
+/// An untouched field is not saved, so a form in which one is out of date would report a success
+/// that differs from what it shows. Refuses such a form, and bases it on the current values.
+async fn rebase(request: &PageRequest<'_>, form: &mut Form) -> Result<(), Status> {
+    let mut changes = Vec::new();
+    for (field, now) in permissions(request).await? {
+        let old = format!("old_{field}");
+        if form.get(field) == form.get(&old) && form.get(field) != now {
+            changes.push(match (field, now.as_str()) {
+                ("role", role) => format!("now has the role {role}"),
+                (_, "") => "can no longer read the connection history".to_owned(),
+                _ => "can now read the connection history".to_owned(),
+            });
+            form.set(&old, now);
+        }
+    }
+    if changes.is_empty() {
+        return Ok(());
+    }
+    Err(Status::failed_precondition(format!(
+        "Nothing was saved, because this form was out of date: the user {}. Check the values below, and send the form again to replace that.",
+        changes.join(" and ")
+    )))
+}
+
 pub async fn submit(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
-    let (job, values) = (job(&request.parts.concat())?, request.form);
+    let (job, mut values) = (job(&request.parts.concat())?, request.form.clone());
     let (mut status, mut errors) = (StatusCode::BAD_REQUEST, validate(request, job));
     if errors.is_empty() {
-        let Err(error) = execute(request, job).await else {
+        let Err(error) = execute(request, job, &mut values).await else {
             return Ok(match is_own(request) {
                 true => response::see_other("/sign-in?changed=1"),
                 false => response::see_other(&format!("/users?done={}", job.word())),
@@ -81,7 +103,7 @@ pub async fn submit(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
         job,
         status,
         Fields {
-            values,
+            values: &values,
             errors: &errors,
         },
     )
@@ -113,15 +135,12 @@ fn validate(request: &PageRequest<'_>, job: Job) -> Vec<FieldError> {
     errors
 }
 
-async fn execute(request: &PageRequest<'_>, job: Job) -> Result<(), Status> {
-    let (form, mut client) = (request.form, request.caller.client());
-    let (name, asked) = (
-        form.get("name").to_owned(),
-        Some(Asked {
-            id: request.id()?,
-            age_ms: 0,
-        }),
-    );
+async fn execute(request: &PageRequest<'_>, job: Job, form: &mut Form) -> Result<(), Status> {
+    if job == Job::Role {
+        rebase(request, form).await?;
+    }
+    let (form, mut client) = (&*form, request.caller.client());
+    let (name, asked) = (form.get("name").to_owned(), Some(request.asked()?));
     if job == Job::Remove {
         let remove = RemoveUserRequest {
             name,
@@ -164,12 +183,8 @@ fn page(
     status: StatusCode,
     fields: Fields<'_>,
 ) -> Result<HttpResponse, Status> {
-    // A corrected form needs a new key, because the cluster remembers a refusal too.
-    let id = PageRequest {
-        form: &Form::default(),
-        ..*request
-    }
-    .id()?;
+    // Another attempt needs a new id, because the cluster remembers a refusal too.
+    let id = request.new_id()?;
     let frame = request.caller.frame(job.label(), "/users");
     Ok(response::page(status, view::form(frame, job, fields, &id)))
 }

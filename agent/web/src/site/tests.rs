@@ -352,3 +352,17 @@ async fn a_thousand_servers_are_drawn_quickly() {
     // The limit allows for a debug build on a busy machine. A tenth of it is typical.
     assert!(best < std::time::Duration::from_secs(1), "{best:?}");
 }
+
+/// The mock answers every `Apply` as one that has already succeeded.
+#[tokio::test]
+async fn a_repeated_apply_does_not_need_the_forgotten_secret() {
+    let agent = MockAgent::new();
+    let site = Site::new(agent.clone());
+    let token = site.sign_in.token("secret");
+    for (step, status) in [("apply", 303), ("review", 400)] {
+        let form = format!("token={token}&id=1&version=1&name=chat&held=gone&step={step}");
+        let post = request("POST", "/edit/webhook", &[ORIGIN], &form);
+        let answer = site.handle(post, tunnel(&agent, Access::Admin)).await;
+        assert_eq!(answer.status(), status, "{step}");
+    }
+}

@@ -17,7 +17,7 @@ pub struct Confirmation {
     pub outages: Vec<String>,
     /// Additional form fields.
     pub fields: Markup,
-    /// The idempotency key: a form that is submitted twice takes effect once.
+    /// The form's id, which is part of its idempotency key.
     pub id: String,
     /// The reason why the previous attempt was refused.
     pub refused: String,
