@@ -331,6 +331,7 @@ fn validate(
             cluster_warnings(file, text, &names),
             names.case_warnings(),
             notes::required_action_warnings(&facts.config, &parsed.config),
+            notes::loopback_warnings(facts.written(), &parsed.config),
         ]
         .concat(),
         changes: [

@@ -7,7 +7,7 @@ use ha_core::base::id::{NodeId, ServerId};
 use ha_core::control::controller::NodeReport;
 use ha_core::control::hooks;
 use ha_core::model::check::CheckKind;
-use ha_core::model::{Backend, ClusterConfig, OnAllDown, SendProxy, Source, exposed_ports};
+use ha_core::model::{Backend, ClusterConfig, OnAllDown, SendProxy, Server, Source, exposed_ports};
 use ha_core::routing::proxy_stats::ProxyCounters;
 use ha_core::state::Facts;
 use std::collections::{BTreeMap, BTreeSet};
@@ -103,6 +103,43 @@ fn required_actions(config: &ClusterConfig) -> BTreeSet<(&str, &str)> {
             }
         }
     }
+    found
+}
+
+/// Warns about each server on a loopback address that is new, or whose ports change.
+pub(crate) fn loopback_warnings(old: &ClusterConfig, new: &ClusterConfig) -> Vec<String> {
+    // Only local clients reach such virtual IPs.
+    if new.virtual_ips.iter().all(|v| v.address.is_loopback()) {
+        return Vec::new();
+    }
+    let mut found = Vec::new();
+    for backend in &new.backends {
+        let name = &backend.name;
+        let is_local = |s: &&Server| s.address.is_some_and(|a| a.to_canonical().is_loopback());
+        let mut local = Vec::from_iter(backend.servers.iter().filter(is_local));
+        if local.is_empty() || new.frontends_of(name).next().is_none() {
+            continue;
+        }
+        let [before, after] =
+            [old, new].map(|c| Vec::from_iter(c.frontends_of(name).map(|f| &f.listeners)));
+        if before == after
+            && let Some(known) = old.backends.iter().find(|b| b.name == *name)
+        {
+            local.retain(|s| {
+                !known
+                    .servers
+                    .iter()
+                    .any(|k| (k.address, k.port) == (s.address, s.port))
+            });
+        }
+        found.extend(local.iter().map(|s| {
+            format!(
+                "server {name}/{} has a loopback address, so clients of the virtual IP reach the VIP owner's local-only ports and appear as local clients: check that the program there does not trust them",
+                s.name
+            )
+        }));
+    }
+    found.truncate(NOTES_MAX);
     found
 }
 
@@ -252,6 +289,29 @@ mod tests {
         }
         for new in [&kept, &tcp, &required] {
             assert_eq!(required_action_warnings(&required, new), [""; 0]);
+        }
+    }
+
+    #[test]
+    fn publishing_a_loopback_port_causes_one_warning() {
+        let config = |address: &str, port: u16| {
+            let text = format!(
+                r#"
+virtual_ip = [{{ name = "v", address = "10.0.0.100/24" }}]
+frontend = [{{ name = "f", virtual_ip = "v", listeners = [{port}], backend = "b" }}]
+backend = [{{ name = "b", server = [{{ name = "s", address = "{address}" }}] }}]
+"#
+            );
+            parse_cluster("c", &text).unwrap().config
+        };
+        let (remote, local) = (config("10.0.1.1", 80), config("127.0.0.1", 80));
+        for (old, new, count) in [
+            (&remote, &local, 1),
+            (&local, &config("127.0.0.1", 81), 1),
+            (&local, &local, 0),
+            (&local, &remote, 0),
+        ] {
+            assert_eq!(loopback_warnings(old, new).len(), count);
         }
     }
 

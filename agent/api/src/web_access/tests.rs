@@ -4,8 +4,9 @@ use super::settings::{due_certificate, enabled, port_problem};
 use super::{WebListeners, coverage_warning, describe};
 use crate::test_cluster::TestCluster;
 use crate::test_state::{add_member, configure};
-use ha_core::base::time::Timestamp;
+use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::RecordVersion;
+use ha_core::control::dns::Lookups;
 use ha_core::control::web_ui::expiry_warning;
 use ha_core::model::{ClusterConfig, Role};
 use ha_core::state::command::{Command, Rejection};
@@ -300,4 +301,22 @@ async fn the_status_reports_firewalls_and_a_node_that_missed_the_disabling() {
         matches!(&lines[..], [_, one] if one.contains("node-3 did not answer; it may still")),
         "{lines:?}"
     );
+}
+
+#[test]
+fn a_dns_name_cannot_lead_to_the_web_port() {
+    const NAME: &str = "one.example.org";
+    let mut facts = facts();
+    for (host, port, is_usable) in [(9, 8404, false), (9, 8405, true), (8, 8404, true)] {
+        let text = SITE.replace("\"10.0.1.1\"", &format!("\"{NAME}\", port = {port}"));
+        facts.config = Arc::new(config(&text));
+        let mut lookups = Lookups::default();
+        assert_eq!(lookups.due(Instant::ZERO, &facts), [NAME]);
+        let found = Ok::<_, &str>(vec![std::net::Ipv4Addr::new(10, 0, 0, host).into()]);
+        let answer = lookups
+            .answered(Instant::ZERO, NAME, found, &facts)
+            .unwrap();
+        assert_eq!(answer.address.is_some(), is_usable, "{host} {port}");
+        assert_eq!(answer.why.contains("web UI"), !is_usable);
+    }
 }

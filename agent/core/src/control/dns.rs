@@ -8,7 +8,8 @@
 //! name that stops resolving keeps its last address.
 
 use crate::base::time::Instant;
-use crate::model::{ClusterConfig, VirtualIp};
+use crate::control::web_ui::port_reached_by_name;
+use crate::model::VirtualIp;
 use crate::state::Facts;
 use crate::state::command::DnsAnswer;
 use std::collections::BTreeMap;
@@ -104,19 +105,20 @@ impl Lookups {
 /// Chooses the current address if the name still has it, otherwise the first usable one.
 fn choose(found: &[IpAddr], facts: &Facts, name: &str) -> Result<IpAddr, String> {
     let all: Vec<IpAddr> = found.iter().map(IpAddr::to_canonical).collect();
-    let usable = |a: &&IpAddr| why_unusable(**a, &facts.config).is_none();
+    let usable = |a: &&IpAddr| why_unusable(**a, facts, name).is_none();
     let current = facts.dns.get(name).and_then(|known| known.address);
     let kept = all.iter().filter(usable).find(|a| Some(**a) == current);
     if let Some(address) = kept.or_else(|| all.iter().find(usable)) {
         return Ok(*address);
     }
     let first = all.first().ok_or("no address record")?;
-    let why = why_unusable(*first, &facts.config).unwrap_or_default();
+    let why = why_unusable(*first, facts, name).unwrap_or_default();
     Err(format!("it resolves to {first}, {why}"))
 }
 
-/// Why `address` cannot be a server's address, if it cannot.
-fn why_unusable(address: IpAddr, config: &ClusterConfig) -> Option<String> {
+/// Why `address` cannot be the address of the servers with this DNS name, if it cannot.
+fn why_unusable(address: IpAddr, facts: &Facts, name: &str) -> Option<String> {
+    let config = &facts.config;
     let local = |v: &VirtualIp| v.address.is_loopback();
     if let Some(own) = config.virtual_ips.iter().find(|v| v.address == address) {
         return Some(format!("which is the address of virtual_ip {}", own.name));
@@ -130,7 +132,10 @@ fn why_unusable(address: IpAddr, config: &ClusterConfig) -> Option<String> {
     } else if address.is_unspecified() || address.is_multicast() || link_local {
         Some("which is not a usable unicast address".to_owned())
     } else {
-        None
+        let port = port_reached_by_name(facts, name, address)?;
+        Some(format!(
+            "where the web UI uses port {port}: give the server another port, or run `ha-cli ui enable --port PORT`"
+        ))
     }
 }
 

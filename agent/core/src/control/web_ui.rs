@@ -2,7 +2,7 @@
 
 use crate::base::network::Network;
 use crate::base::time::Timestamp;
-use crate::model::{ClusterConfig, Frontend, LocalPorts, PortRange, Protocol, Server};
+use crate::model::{Backend, ClusterConfig, Frontend, LocalPorts, PortRange, Protocol, Server};
 use crate::state::Facts;
 use crate::state::web_ui::{WebAuthority, WebUiState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -107,23 +107,38 @@ pub fn port_conflicts(
     for backend in &config.backends {
         let may_have_port = |s: &&Server| s.port.map_or(!listening.is_empty(), |p| p == port);
         for server in backend.servers.iter().filter(may_have_port) {
-            let forwards = |frontend: &Frontend| match server.port {
-                Some(_) => frontend
-                    .listeners
-                    .iter()
-                    .any(|l| l.protocol == Protocol::Tcp),
-                None => has_port(&frontend.listeners),
-            };
             if let Some(address) = address_of(facts, server)
                 && own.contains(&address)
                 && !found.contains_key(&address)
-                && config.frontends_of(&backend.name).any(forwards)
+                && forwards_to(config, backend, server, port)
             {
                 found.insert(address, format!("server {}/{}", backend.name, server.name));
             }
         }
     }
     found
+}
+
+/// The web UI's port, if a frontend would forward to it once the DNS name `name` has `address`.
+pub(crate) fn port_reached_by_name(facts: &Facts, name: &str, address: IpAddr) -> Option<u16> {
+    let (config, port) = (&facts.config, facts.trust.enabled_web_ui()?.port);
+    let reaches = |backend: &Backend| {
+        let mut servers = backend.servers.iter();
+        servers
+            .any(|s| s.dns_name.as_deref() == Some(name) && forwards_to(config, backend, s, port))
+    };
+    (addresses(facts, config).contains(&address) && config.backends.iter().any(reaches))
+        .then_some(port)
+}
+
+/// Whether a frontend forwards clients to TCP port `port` of `server`.
+fn forwards_to(config: &ClusterConfig, backend: &Backend, server: &Server, port: u16) -> bool {
+    let leads_there = |listener: &PortRange| match server.port {
+        Some(own) => own == port && listener.protocol == Protocol::Tcp,
+        None => listener.contains(Protocol::Tcp, port),
+    };
+    let forwards = |frontend: &Frontend| frontend.listeners.iter().any(leads_there);
+    config.frontends_of(&backend.name).any(forwards)
 }
 
 fn address_of(facts: &Facts, server: &Server) -> Option<IpAddr> {
