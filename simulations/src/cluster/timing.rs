@@ -74,9 +74,10 @@ pub async fn run(universe: &Arc<Universe>) {
 async fn change(universe: &Arc<Universe>) -> Checked {
     let scenario = below(6);
     if scenario == 0 {
-        // An election or a handover of the previous restarts may still be under way.
+        // An election or a handover of the previous restarts may still be under way, and a restarted
+        // voter gives no grant until its longest earlier one has ended.
         owner(universe).await?;
-        world_ms(1000).await;
+        world_ms(LONG[0].1 + 1000).await;
         let (leader, _) = owner(universe).await?;
         let slow = match below(3) {
             0 => vec![any_node(universe)],
