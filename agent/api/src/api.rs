@@ -169,7 +169,8 @@ impl BackgroundTasks {
     pub async fn flush(&self) {
         tokio::join!(
             self.counter_sync.flush(),
-            self.sign_ins.finish(),
+            // Unboxed, this future nests too deeply for the compiler.
+            Box::pin(self.sign_ins.finish()),
             notify::finish_deliveries(&self.notify)
         );
     }

@@ -105,12 +105,14 @@
   let doubt = 0;
   let restoreVerdict = null;
   let limitNote = '';
+  // The first message has the whole page. On a slow link, the heartbeats wait behind it.
+  let isLoading = false;
   // The nodes' names and URLs. Pages without a stream use those of an earlier page.
   let nodes = [];
   try { nodes = JSON.parse(sessionStorage.nodes); } catch { /* None are stored. */ }
   const online = () => {
     clearTimeout(doubt);
-    [doubt, heardAt] = [0, new Date()];
+    [doubt, heardAt, isLoading] = [0, new Date(), false];
     body.classList.remove('offline');
     setText(byId('connection'), limitNote);
     apply(() => { restoreVerdict?.(); restoreVerdict = null; });
@@ -137,13 +139,13 @@
   let source = null;
   let retry = 0;
   let silentMs = 0;
-  const close = () => { source?.close(); source = null; clearTimeout(retry); };
+  const close = () => { source?.close(); source = null; isLoading = false; clearTimeout(retry); };
   const tick = () => {
     if (!source) return;
     silentMs += TICK_MS;
     if (silentMs === STALE_MS) offline(LOST);
     if (new Date() - heardAt > DATA_MS) suspect(LOST);
-    if (isRetryDue(silentMs)) watch();
+    if (isRetryDue(silentMs) && (!isLoading || silentMs > DATA_MS)) watch();
   };
   const addEvent = html => {
     const list = document.querySelector('ol.events');
@@ -162,6 +164,7 @@
     on('hello', e => {
       const hello = JSON.parse(e.data);
       nodes = hello.nodes;
+      isLoading = true;
       limitNote = hello.limited ? `Too many live pages are open, so this one is updated every ${LIMITED_MS / 1000} seconds.` : '';
       try { sessionStorage.nodes = JSON.stringify(nodes); } catch { /* Storage is disabled. */ }
     });

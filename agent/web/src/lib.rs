@@ -19,6 +19,7 @@
 #![forbid(unsafe_code)]
 
 mod actions;
+mod connections;
 mod form;
 pub mod haproxy;
 mod health;
@@ -39,12 +40,13 @@ mod snapshot;
 mod testing;
 mod view;
 
+pub use connections::{CONNECTIONS_MAX, ConnectionCounts};
 pub use ha_tools::bundle::this_agent;
 pub use host::{ClientFactory, Host, WebUser};
 pub use response::{Body, HttpResponse};
 pub use server::{
-    BODY_MAX, ByteStream, CONNECTIONS_MAX, ConnectionCounts, HEADERS_MAX, Listener,
-    ListenerOptions, READ_TIMEOUT, TlsHandshake, WRITE_TIMEOUT, serve,
+    BODY_MAX, ByteStream, HEADERS_MAX, Listener, ListenerOptions, READ_TIMEOUT, TlsHandshake,
+    WRITE_TIMEOUT, serve,
 };
 pub use sign_in::{LINK_TTL, SESSION_TTL, SIGN_IN_FAILURE_WINDOW, SIGN_IN_FAILURES_MAX};
 pub use site::{Ingress, Site};

@@ -10,13 +10,13 @@ mod entry;
 mod headers;
 mod pages;
 
+use crate::connections::mark_authenticated;
 use crate::form::Form;
 use crate::haproxy;
 use crate::host::{Host, WebUser};
 use crate::request::Caller;
 use crate::response::{self, HttpResponse};
 use crate::routes::{Handler, Route, RouteError, find};
-use crate::server::mark_authenticated;
 use crate::sign_in::{SignIn, SignInError};
 use crate::view::{self, Frame};
 use bytes::Bytes;

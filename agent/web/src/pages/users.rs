@@ -75,7 +75,7 @@ async fn rebase(request: &PageRequest<'_>, form: &mut Form) -> Result<(), Status
         return Ok(());
     }
     Err(Status::failed_precondition(format!(
-        "Nothing was saved, because this form was out of date: the user {}. Check the values below, and send the form again to replace that.",
+        "Nothing was saved, because this form was out of date: the user {}. Check the values below, and send the form again to save them.",
         changes.join(" and ")
     )))
 }

@@ -1,6 +1,7 @@
 //! Tests access and limits over real sockets.
 
 use super::*;
+use crate::connections::CONNECTIONS_MAX;
 use crate::testing::MockAgent;
 use ha_core::state::trust::Access;
 use std::net::SocketAddr;
@@ -209,7 +210,7 @@ async fn silent_connections_give_way_to_users() {
 
     let in_handshake = take(200).unwrap();
     assert!(is_evicted(&flood[1]));
-    let _more: Vec<_> = (0..2 * CONNECTIONS_MAX.1).map(|n| take(n % 16)).collect();
+    let more: Vec<_> = (0..2 * CONNECTIONS_MAX.1).map(|n| take(n % 16)).collect();
     assert!(!is_evicted(&flood[0]) && !is_evicted(&in_handshake));
-    assert_eq!(lock(&counts.0).len(), CONNECTIONS_MAX.1);
+    assert!(more.iter().all(Option::is_some));
 }

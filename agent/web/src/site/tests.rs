@@ -37,6 +37,8 @@ const CELLS: &str = "
     GET /change?do=drain&target=node-1                   ?--++
     POST /change                                         ?--!!
     GET /patch/node-1                                    ?++++
+    GET /rebalance                                       ?++++
+    POST /rebalance                                      ?--!!
     GET /users                                           ?---+
     GET /users/add                                       ?---+
     POST /users/add                                      ?---!

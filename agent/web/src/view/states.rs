@@ -138,6 +138,8 @@ pub fn of_server(snapshot: &Snapshot, server: &ServerStatus) -> (State, String) 
     let is_node_lost = nodes.any(|n| n.name == server.node && n.state() == NodeState::Unreachable);
     let (state, remark) =
         match server.is_passive() && server.admin() == AdminMode::Ready && !is_node_lost {
+            // Only a current check tells a passive application from a stopped one.
+            true if server.state().is_stale => (State(Tone::Planned, "Not active"), String::new()),
             true => (
                 State(Tone::Planned, "Passive"),
                 "another server is active".to_owned(),
@@ -206,7 +208,10 @@ mod tests {
         assert_eq!(of_server(&snapshot, &server).0.1, "Passive");
         let mut stale = server.clone();
         stale.status += ha_proto::STALE;
-        assert_eq!(of_server(&snapshot, &stale).1, "last known state: passive");
+        assert_eq!(
+            of_server(&snapshot, &stale).1,
+            "last known state: not active"
+        );
         snapshot.status.nodes[1].state = "unreachable".into();
         let (state, reason) = of_server(&snapshot, &server);
         assert_eq!(
