@@ -257,7 +257,10 @@ async fn patch(site: &Site, node: usize) -> Option<()> {
 /// Repeats a command until the cluster accepts it.
 async fn order(site: &Site, node: usize, change: impl Fn() -> AdminChange) -> Option<()> {
     for _ in 0..PATIENCE {
-        if let Some((at, leader)) = site.universe.leader() {
+        // An only voter still leads behind a dead port, where the administrator cannot reach it.
+        if let Some((at, leader)) = site.universe.leader()
+            && site.with(|m| m.machines[at].is_connected())
+        {
             let command = Command::SetAdmin {
                 target: AdminTarget::Node(site.universe.id_of(node)),
                 order: change(),

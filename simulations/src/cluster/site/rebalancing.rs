@@ -31,6 +31,15 @@ fn never_pauses(device: usize) -> bool {
 }
 
 pub(super) async fn run(site: &Site) -> Option<()> {
+    // A survivor whose disk was full votes again only after a user has restarted its agent.
+    if site
+        .nodes()
+        .filter_map(|node| site.universe.running(node))
+        .any(|r| r.consensus.has_storage_failed() && *r.driver.survivor().borrow())
+    {
+        site.count("runs that end with a survivor and are not rebalanced", 1);
+        return None;
+    }
     site.with(|m| std::mem::take(&mut m.routine))
         .iter()
         .for_each(|task| task.abort());
