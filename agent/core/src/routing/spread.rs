@@ -1,7 +1,7 @@
 //! Counts the sticky clients of each server, and compares them with the servers' shares.
 //!
 //! A client belongs where the balancing would send it if it were new. The clients with the same
-//! choice of servers form a [`Pool`], and each pool is divided by the weights.
+//! choice of servers form a pool, and each pool is divided by the weights.
 
 mod layout;
 
