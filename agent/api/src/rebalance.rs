@@ -80,7 +80,7 @@ pub(crate) async fn rebalance(
             .zip(&plans)
             .filter(|(_, plan)| plan.refusal.is_empty())
         {
-            // A repeated command starts anew only if it gives another idle time.
+            // A repeated command restarts the rebalancing only if it changes the idle time.
             if running(&plan.table).map_or(plan.moves > 0, |now| {
                 r.idle_ms.is_some() && now.order.idle != idle
             }) {

@@ -1,7 +1,7 @@
 //! Live updates as server-sent events: changed page fragments and new cluster events.
 //!
 //! A browser that reconnects resumes from its `Last-Event-ID`. Over the limit of streams, it gets
-//! one update and is told to return later.
+//! one update and reconnects after a pause.
 
 use crate::host::WebUser;
 use crate::response::{HttpResponse, build};

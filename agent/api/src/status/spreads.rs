@@ -19,7 +19,7 @@ use tokio::sync::{Semaphore, watch};
 
 /// Up to this many sticky sessions and servers are counted for each request.
 const FEW: usize = 1000;
-/// How long a count is reused, per sticky session. Counting then takes under 1 % of a processor.
+/// How long a count is reused, per sticky session, so that a larger table is scanned less often.
 const REUSE_PER_SESSION: Duration = Duration::from_micros(100);
 /// After this wait, a request gets the previous count.
 const COUNT_WAIT: Duration = Duration::from_millis(200);

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// A user who is signed in at a printer causes a connection more often than this.
+/// Assumes that a printer connects more often than this while a user is signed in.
 pub const DEFAULT_IDLE: Duration = Duration::from_secs(300);
 pub const IDLE_MIN: Duration = Duration::from_secs(1);
 /// The moves of one round fit into one Raft log entry.
