@@ -7,6 +7,7 @@
 //! - `open` returns a `Capture` and a `Transmitter` for all ARP frames and the packets to the VIPs.
 
 use std::io;
+use std::ops::Range;
 use std::time::Duration;
 
 /// The longest wait for a frame, after which a reader checks whether it should stop.
@@ -45,8 +46,25 @@ impl Batch {
     }
 
     pub(crate) fn frames(&self) -> impl Iterator<Item = &[u8]> {
-        let starts = [0].into_iter().chain(self.ends.iter().copied());
-        starts.zip(&self.ends).map(|(a, b)| &self.bytes[a..*b])
+        (0..self.count()).map(|index| &self.bytes[self.place(index)])
+    }
+
+    pub(crate) fn last_three(&self) -> Option<[&[u8]; 3]> {
+        let first = self.count().checked_sub(3)?;
+        Some([0, 1, 2].map(|at| &self.bytes[self.place(first + at)]))
+    }
+
+    /// # Panics
+    /// There are fewer than two frames.
+    pub(crate) fn remove_last_but_one(&mut self) {
+        let index = self.count() - 2;
+        self.bytes.drain(self.place(index));
+        self.ends.pop();
+        self.ends[index] = self.bytes.len();
+    }
+
+    fn place(&self, index: usize) -> Range<usize> {
+        index.checked_sub(1).map_or(0, |before| self.ends[before])..self.ends[index]
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -73,11 +91,11 @@ pub(crate) struct Sent {
 }
 
 impl Sent {
-    pub(crate) fn record(&mut self, result: io::Result<usize>) {
+    pub(crate) fn record(&mut self, frames: usize, result: io::Result<()>) {
         match result {
-            Ok(count) => self.sent += count,
+            Ok(()) => self.sent += frames,
             Err(error) => {
-                self.failed += 1;
+                self.failed += frames;
                 self.error = Some(error);
             }
         }

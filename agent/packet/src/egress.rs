@@ -20,6 +20,8 @@ pub(crate) struct Egress {
     pub(crate) fragmenter: Mutex<Fragmenter>,
     /// Wakes the `ha-packet-timer` thread.
     pub(crate) timer: Alarm,
+    /// Wakes the `ha-packet-send` thread.
+    pub(crate) sender: Alarm,
     links: RwLock<Links>,
 }
 
@@ -30,6 +32,7 @@ impl Egress {
             totals: Totals::default(),
             fragmenter: Mutex::new(Fragmenter::new(rand::random())),
             timer: Alarm::default(),
+            sender: Alarm::default(),
             links: RwLock::default(),
         }
     }
@@ -87,6 +90,13 @@ impl Egress {
         }
     }
 
+    /// Like [`Wire::flush`], but also sends plain ACKs on this thread.
+    pub(crate) fn flush_now(&self) {
+        for link in self.links().iter() {
+            link.flush(&self.fence, &self.totals);
+        }
+    }
+
     /// Queues a UDP or ICMP message.
     pub(crate) fn queue_message(&self, hop: Hop, message: &Message) {
         let now = ha_os::boot_now().since_boot();
@@ -106,7 +116,12 @@ impl Wire for Egress {
 
     fn flush(&self) {
         for link in self.links().iter() {
-            link.flush(&self.fence, &self.totals);
+            // The caller goes on with an upload while its ACKs are sent.
+            if link.may_wait() {
+                self.sender.ring();
+            } else {
+                link.flush(&self.fence, &self.totals);
+            }
         }
     }
 

@@ -23,13 +23,15 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 pub(crate) const ETHERNET: usize = 14;
+/// Where the TCP or UDP header begins in a frame without IP options.
+pub(crate) const SEGMENT: usize = ETHERNET + ipv4::HEADER;
 pub(crate) const IPV4: [u8; 2] = [0x08, 0x00];
 pub(crate) const ARP: [u8; 2] = [0x08, 0x06];
 const VLAN: [u8; 2] = [0x81, 0x00];
-const TCP_HEADER: usize = 20;
+pub(crate) const TCP_HEADER: usize = 20;
 const FIN: u8 = 0x01;
 const SYN: u8 = 0x02;
-const ACK: u8 = 0x10;
+pub(crate) const ACK: u8 = 0x10;
 const ICMP_HEADER: usize = 8;
 /// The limits per second. A flood gets few replies.
 const ERRORS_PER_SECOND: u32 = 100;

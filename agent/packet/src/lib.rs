@@ -12,11 +12,13 @@
 //! | thread | task |
 //! |---|---|
 //! | `ha-packet`, one for each adapter | receives frames and sends the immediate answers |
+//! | `ha-packet-send` | sends plain ACKs, while the readers and the proxy go on |
 //! | `ha-packet-timer` | runs TCP timers, sends announcements and finishes releases |
 //! | `ha-adapters` | applies the configuration, opens adapters and probes for conflicts |
 //!
 //! The lease thread only writes the fence and wakes these threads.
 
+mod acks;
 mod adapter;
 mod arp_budget;
 mod backlog;

@@ -1,5 +1,6 @@
 //! An open adapter: its reader thread and its queue of outgoing frames.
 
+use crate::acks;
 use crate::adapter::Adapter;
 use crate::arp_budget::ArpBudget;
 use crate::backlog::Backlog;
@@ -238,6 +239,7 @@ impl Link {
         let mut queue = lock(&self.queue);
         if queue.size() < QUEUE_MAX {
             queue.push(parts);
+            acks::thin_out(&mut queue);
         } else {
             totals.send_errors.add(1);
         }
@@ -245,6 +247,11 @@ impl Link {
 
     pub(crate) fn queue_packet(&self, to: Mac, packet: &[u8], totals: &Totals) {
         self.queue(&[&to, &self.own.mac, &IPV4, packet], totals);
+    }
+
+    /// Whether the queued frames may be left to the sender thread.
+    pub(crate) fn may_wait(&self) -> bool {
+        acks::may_wait(&lock(&self.queue))
     }
 
     /// Sends the queued frames while the lease is valid, and discards the rest.

@@ -4,6 +4,7 @@ mod adapters;
 mod filter;
 mod host;
 mod inventory;
+mod large_send;
 mod routes;
 mod socket;
 

@@ -83,12 +83,20 @@ impl Ownership {
         self.traffic.close();
     }
 
-    /// Stops sending at once, and ends the timer thread.
+    /// Stops sending at once, and ends the timer thread and the sender thread.
     pub(crate) fn stop(&self) {
         self.is_stopping.store(true, SeqCst);
         self.traffic.close();
         self.plane.egress.fence.shut();
         self.plane.egress.timer.ring();
+        self.plane.egress.sender.ring();
+    }
+
+    pub(crate) fn run_sender_thread(&self) {
+        while !self.is_stopping.load(SeqCst) {
+            self.plane.egress.flush_now();
+            std::thread::park();
+        }
     }
 
     pub(crate) fn run_timer_thread(&self) {

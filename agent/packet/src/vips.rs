@@ -71,8 +71,10 @@ impl PacketVips {
         });
         let (ownership, status) = (vips.ownership.clone(), vips.status.clone());
         let (timer, adapters) = (&vips.plane.egress.timer, &vips.plane.monitor);
+        let (sender, sending) = (&vips.plane.egress.sender, ownership.clone());
         timer
             .spawn("ha-packet-timer", move || ownership.run_timer_thread())
+            .and_then(|()| sender.spawn("ha-packet-send", move || sending.run_sender_thread()))
             .and_then(|()| adapters.spawn("ha-adapters", move || monitor::run(plane, &status)))
             .map_err(failed)?;
         Ok(vips)

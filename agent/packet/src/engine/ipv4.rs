@@ -83,10 +83,13 @@ impl Header {
             UDP => message.get(6..8),
             _ => None,
         };
-        let is_sum = |length| {
-            field.is_some_and(|f| self.checksum_with_length(length, &[]) == [!f[0], !f[1]])
-        };
+        let is_sum = |length| field.is_some_and(|f| f == self.unfinished_checksum(length));
         !self.is_fragment() && (is_sum(message.len()) || self.protocol == TCP && is_sum(0))
+    }
+
+    /// The sum of the pseudo-header of a message with this length.
+    pub(crate) fn unfinished_checksum(&self, length: usize) -> [u8; 2] {
+        self.checksum_with_length(length, &[]).map(|byte| !byte)
     }
 
     fn checksum_with_length(&self, length: usize, message: &[u8]) -> [u8; 2] {

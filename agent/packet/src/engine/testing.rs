@@ -45,6 +45,30 @@ pub(super) fn engine() -> Engine {
     }
 }
 
+/// A frame from [`VIP`] with `length` bytes of data, as the transmit queue holds it.
+#[cfg(test)]
+pub(crate) fn tcp_frame(sequence: u32, length: usize, flags: u8) -> Vec<u8> {
+    let header = Header {
+        from: VIP,
+        to: CLIENT,
+        protocol: TCP,
+        id: 0,
+        offset: 0,
+        more: false,
+    };
+    let mut tcp = [1; super::TCP_HEADER];
+    tcp[4..8].copy_from_slice(&sequence.to_be_bytes());
+    (tcp[12], tcp[13]) = (5 << 4, flags);
+    let mut queue = crate::device::Batch::default();
+    queue.push(&[
+        &ROUTER,
+        &OWN.mac,
+        &IPV4,
+        &header.packet(&[&tcp, &vec![7; length]]),
+    ]);
+    queue.frames().flatten().copied().collect()
+}
+
 /// Passes a sequence of frames to one engine. Each has a byte of flags and a 16-bit length.
 ///
 /// # Panics

@@ -4,6 +4,7 @@
 
 use super::filter;
 use super::host::Host;
+use super::large_send::{Message, OFFLOAD};
 use crate::adapter::Adapter;
 use crate::device::{self, Batch, CAPTURE_BUFFER, READ_TIMEOUT, Sent};
 use crate::engine::{ETHERNET, Frame};
@@ -65,6 +66,7 @@ fn packet_socket(index: c_int, vips: &[Ipv4Addr]) -> io::Result<Socket> {
     socket.attach_filter(&filter::program(vips))?;
     socket.set_read_timeout(Some(READ_TIMEOUT))?;
     set_option(&socket, libc::SOL_PACKET, libc::PACKET_AUXDATA, 1)?;
+    set_option(&socket, libc::SOL_PACKET, libc::PACKET_VNET_HDR, 1)?;
     set_option(&socket, libc::SOL_SOCKET, libc::SO_TIMESTAMP, 1)?;
     // Only `CAP_NET_ADMIN` may exceed the system's limits.
     for (forced, limited, size) in [
@@ -134,9 +136,13 @@ impl Capture {
         let count = match check(result) {
             Ok(count) => count,
             Err(error) => {
-                use io::ErrorKind::{Interrupted, NetworkDown, WouldBlock};
-                // The socket works again when its interface comes up.
-                let is_passing = matches!(error.kind(), WouldBlock | Interrupted | NetworkDown);
+                use io::ErrorKind::{Interrupted, InvalidInput, NetworkDown, WouldBlock};
+                // The socket works again when its interface comes up. `InvalidInput` discards one
+                // frame whose offload a `virtio_net_hdr` cannot describe, such as that of SCTP.
+                let is_passing = matches!(
+                    error.kind(),
+                    WouldBlock | Interrupted | NetworkDown | InvalidInput
+                );
                 return is_passing.then_some(()).ok_or(LinkFailure::Receive(error));
             }
         };
@@ -146,6 +152,7 @@ impl Capture {
             // SAFETY: the kernel has written this many bytes.
             let bytes: &[u8] =
                 unsafe { std::slice::from_raw_parts(slot.as_ptr().cast(), slot.len()) };
+            let bytes = bytes.get(OFFLOAD..).unwrap_or_default();
             // A switch in hairpin mode returns this machine's frames, which were already captured.
             let is_outgoing = sources[at].sll_pkttype == libc::PACKET_OUTGOING;
             let is_reflected = !is_outgoing && bytes.get(6..12) == Some(&self.mac);
@@ -217,7 +224,7 @@ impl Transmitter {
                     _ => self.host.deliver(&frame[ETHERNET..]),
                 };
                 if is_local {
-                    result.record(delivered.map(|()| 1));
+                    result.record(1, delivered);
                     continue;
                 }
             }
@@ -233,21 +240,42 @@ impl Transmitter {
     }
 
     fn send_to_wire(&self, frames: &[&[u8]], is_allowed: &dyn Fn() -> bool, result: &mut Sent) {
-        // SAFETY: all zeros are valid for these C structures.
-        let (mut headers, mut vectors): ([mmsghdr; BATCH], [iovec; BATCH]) = unsafe { zeroed() };
-        for ((frame, vector), header) in frames.iter().zip(&mut vectors).zip(&mut headers) {
-            (vector.iov_base, vector.iov_len) = (frame.as_ptr().cast_mut().cast(), frame.len());
-            (header.msg_hdr.msg_iov, header.msg_hdr.msg_iovlen) = (vector, 1);
+        let (mut messages, mut rest) = (Vec::new(), frames);
+        while !rest.is_empty() {
+            let message = Message::starting(rest);
+            let (own, later) = rest.split_at(message.frames);
+            messages.push((message, own));
+            rest = later;
         }
+        let vector = |part: &[u8]| iovec {
+            iov_base: part.as_ptr().cast_mut().cast(),
+            iov_len: part.len(),
+        };
+        let mut vectors = Vec::with_capacity(messages.len() + frames.len());
+        for (message, frames) in &messages {
+            vectors.push(vector(message.head()));
+            vectors.extend(frames.iter().map(|frame| vector(message.body(frame))));
+        }
+        let mut unused = &mut vectors[..];
+        let mut headers = Vec::from_iter(messages.iter().map(|(message, _)| {
+            let (own, later) = std::mem::take(&mut unused).split_at_mut(1 + message.frames);
+            unused = later;
+            // SAFETY: all zeros are a valid `mmsghdr`.
+            let mut header: mmsghdr = unsafe { zeroed() };
+            (header.msg_hdr.msg_iov, header.msg_hdr.msg_iovlen) =
+                (own.as_mut_ptr(), own.len() as _);
+            header
+        }));
         let (socket, flags) = (self.socket.as_raw_fd(), libc::MSG_DONTWAIT as _);
-        let mut rest = &mut headers[..frames.len()];
-        while !rest.is_empty() && is_allowed() {
-            let count = rest.len() as u32;
-            // SAFETY: each header points to one frame, which the kernel only reads.
-            let sent = check(unsafe { libc::sendmmsg(socket, rest.as_mut_ptr(), count, flags) });
-            // An error concerns the first frame, which is lost.
-            rest = &mut rest[*sent.as_ref().unwrap_or(&1)..];
-            result.record(sent);
+        let mut next = 0;
+        while next < headers.len() && is_allowed() {
+            let (first, count) = (headers[next..].as_mut_ptr(), (headers.len() - next) as u32);
+            // SAFETY: each header points to the parts of one message, which the kernel only reads.
+            let sent = check(unsafe { libc::sendmmsg(socket, first, count, flags) });
+            // An error concerns the first message, whose frames are lost.
+            let done = &messages[next..][..*sent.as_ref().unwrap_or(&1)];
+            result.record(done.iter().map(|(m, _)| m.frames).sum(), sent.map(drop));
+            next += done.len();
         }
     }
 }

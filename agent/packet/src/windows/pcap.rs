@@ -245,7 +245,7 @@ impl Transmitter {
                 // SAFETY: the handle is open, and the pointer and the length describe `frame`.
                 let sent =
                     unsafe { (library.sendpacket)(*pcap, frame.as_ptr(), frame.len() as c_int) };
-                result.record(self.handle.check(sent).map(|_| 1));
+                result.record(1, self.handle.check(sent).map(drop));
                 continue;
             }
             let length = self.queue.len() as u32;
