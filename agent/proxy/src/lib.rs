@@ -183,6 +183,11 @@ impl Proxy {
         self.shared.counters()
     }
 
+    /// The open and the queued sessions of each server. It costs far less than [`Proxy::counters`].
+    pub fn sessions_by_server(&self) -> BTreeMap<ServerId, u32> {
+        self.shared.stats().sessions_by_server()
+    }
+
     /// Sets the ID with which the proxy answers a drill's probes. Only the first call counts.
     pub fn set_node(&self, node: ha_core::base::id::NodeId) {
         self.shared.probes().set_node(node);

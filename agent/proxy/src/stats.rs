@@ -238,6 +238,14 @@ impl Stats {
         frontends.iter().filter_map(heaviest).collect()
     }
 
+    /// The open and the queued sessions of each server.
+    pub(super) fn sessions_by_server(&self) -> BTreeMap<ServerId, u32> {
+        let sessions = |pool: &Pool| pool.used() + pool.waiting();
+        let known = self.known();
+        let servers = known.servers.iter();
+        servers.map(|(id, s)| (*id, sessions(&s.pool))).collect()
+    }
+
     /// The counters at `now`. The caller fills in the fields that are kept elsewhere.
     pub(super) fn counters(&self, capacity: &Capacity, now: Instant) -> ProxyCounters {
         let known = self.known();

@@ -110,12 +110,7 @@ impl SelfCheck for HostCheck {
     }
 
     fn sessions(&self) -> BTreeMap<ServerId, u32> {
-        let counters = self.proxy.counters();
-        counters
-            .servers
-            .iter()
-            .map(|(id, c)| (*id, c.now + c.queued))
-            .collect()
+        self.proxy.sessions_by_server()
     }
 
     fn credentials(&self) -> Credentials {
