@@ -211,9 +211,10 @@ fn needs_node_check(old: &ClusterConfig, new: &ClusterConfig) -> bool {
                 f.is_direct().then(|| f.backend.clone()),
             )
         });
+        let by_backend = config.frontends_by_backend();
         let in_kernel = config.backends.iter().filter(|backend| {
             backend.source == Source::ClientIp
-                || config.frontends_of(&backend.name).any(|f| f.is_direct())
+                || by_backend.of(&backend.name).any(|f| f.is_direct())
         });
         let nodes = in_kernel.map(|b| {
             (

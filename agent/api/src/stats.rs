@@ -15,6 +15,7 @@ use ha_core::control::outage::direct_problem;
 use ha_core::model::check::{CheckResult, CheckStatus};
 use ha_core::model::{Backend, Frontend, Mode, PortRange, Protocol};
 use ha_core::routing::counters::{Counters, PeakCounter, SumCounter, TimingPhase};
+use ha_core::routing::named_routes::NamedRoutes;
 use ha_core::routing::proxy_stats::ProxyCounters;
 use ha_core::routing::view::BackendView;
 use ha_core::state::Facts;
@@ -32,6 +33,7 @@ struct StatsSources<'a> {
     up_s: u64,
     facts: &'a Facts,
     snapshot: &'a ControllerStatus,
+    routes: NamedRoutes<'a>,
     checks: &'a BTreeMap<ServerId, CheckSnapshot>,
     /// Backend outages, and the time at which they were read.
     outages: (Instant, &'a BTreeMap<String, BackendAvailability>),
@@ -90,6 +92,7 @@ impl StatsService {
             up_s: now.saturating_since(self.started).as_secs(),
             facts,
             snapshot: &snapshot,
+            routes: NamedRoutes::of(&snapshot.routes),
             checks: &checks,
             outages: (now, &outages),
             counters: &counters,
@@ -164,7 +167,7 @@ impl StatsSources<'_> {
         let holds =
             self.snapshot.lease_until.is_some() || self.snapshot.contact.serves_since.is_some();
         let counts = (self.counters, &self.direct);
-        let shown = frontend_status(f, (self.facts, &self.snapshot.routes), counts, holds);
+        let shown = frontend_status(f, (self.facts, &self.routes), counts, holds);
         let mode = mode_of(f);
         let row = pb::Stats {
             name: shown.name,
@@ -191,8 +194,7 @@ impl StatsSources<'_> {
         let servers: Vec<pb::Stats> = servers.map(|place| self.server(&place, mode)).collect();
         let counted = self.counters.backends.get(&b.name);
         let counted = counted.copied().unwrap_or_default();
-        let mut views = self.snapshot.routes.backends.iter();
-        let view = views.find(|v| v.name == b.name);
+        let view = self.routes.backend(&b.name);
         let is_only_direct = self.direct.is_only_direct(&b.name);
         let has_problem = |id| is_only_direct && direct_problem(self.facts, id).is_some();
         let usable = view.map_or_else(Vec::new, |v| usable(v, has_problem));
@@ -332,9 +334,7 @@ impl StatsSources<'_> {
 
     /// A backend takes its mode from the frontends that use it.
     fn mode_of_backend(&self, b: &Backend) -> &'static str {
-        let config = &self.facts.config;
-        let leads = |f: &&Frontend| config.backends_behind(f).contains(&b.name.as_str());
-        let modes = config.frontends.iter().filter(leads).map(mode_of);
+        let modes = self.facts.frontends_of(&b.name).into_iter().map(mode_of);
         // With mixed modes, `http` takes precedence over `tcp`, and `tcp` over `udp`.
         modes.min().unwrap_or("tcp")
     }

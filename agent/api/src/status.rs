@@ -34,6 +34,7 @@ use ha_core::base::version::{RecordVersion, VersionRange};
 use ha_core::control::controller::{Controller, FaultTolerance, RaftRole};
 use ha_core::control::outage::{Condition, ConditionKind, direct_problem};
 use ha_core::model::{AdminState, ClusterConfig, Frontend, Group, GroupMember, Member, VirtualIp};
+use ha_core::routing::named_routes::NamedRoutes;
 use ha_core::routing::proxy_stats::{ProxyCounters, RefusalCount};
 use ha_core::routing::view::{ClientKind, Routes, ServerView};
 use ha_core::state::command::{AdminTarget, DrainEnd};
@@ -154,17 +155,13 @@ impl StatusService {
             local_ports: application::local_ports(v),
             holder: name(owner.map(|h| h.node)),
         };
+        let routes = NamedRoutes::of(&snapshot.routes);
         let frontend = |f: &Frontend| {
             let heaviest = heaviest.get(&f.name);
             pb::FrontendStatus {
                 heaviest: heaviest.map_or_else(String::new, |(client, _)| client.to_string()),
                 heaviest_sessions: heaviest.map_or(0, |(_, sessions)| *sessions),
-                ..frontend_status(
-                    f,
-                    (facts, &snapshot.routes),
-                    (&counters, &direct),
-                    owner.is_some(),
-                )
+                ..frontend_status(f, (facts, &routes), (&counters, &direct), owner.is_some())
             }
         };
         let mut status = pb::StatusReply {
@@ -391,17 +388,13 @@ fn by_name(facts: &Facts) -> Vec<&Member> {
 
 pub(crate) fn frontend_status(
     f: &Frontend,
-    (facts, routes): (&Facts, &Routes),
+    (facts, routes): (&Facts, &NamedRoutes<'_>),
     (counters, direct): (&ProxyCounters, &DirectCounts<'_>),
     held: bool,
 ) -> pb::FrontendStatus {
     let count = counters.frontends.get(&f.name).copied().unwrap_or_default();
     let full = f.maxconn > 0 && count.now >= f.maxconn;
-    let view = routes.frontends.iter().find(|v| v.spec.name == f.name);
-    let mut servers = view
-        .into_iter()
-        .flat_map(|v| routes.behind(v))
-        .flat_map(|b| &b.servers);
+    let mut servers = routes.behind(&f.name).flat_map(|b| &b.servers);
     let is_forwarded_to = |s: &ServerView| !f.is_direct() || direct_problem(facts, s.id).is_none();
     let can_serve = servers.any(|s| s.accepts(ClientKind::Bound) && is_forwarded_to(s));
     let direct = direct.frontend(f).unwrap_or_default();

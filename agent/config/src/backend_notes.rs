@@ -4,10 +4,10 @@ use ha_core::model::{Backend, Balance, ClusterConfig, Server};
 
 /// Returns one sentence for each omission.
 pub fn backend_notes(config: &ClusterConfig) -> Vec<String> {
-    let mut notes = Vec::new();
+    let (mut notes, frontends) = (Vec::new(), config.frontends_by_backend());
     for backend in &config.backends {
         let name = &backend.name;
-        let ranges = config.frontends_of(name).flat_map(|f| &f.listeners);
+        let ranges = frontends.of(name).flat_map(|f| &f.listeners);
         let ports: usize = ranges.map(|r| (r.first..=r.last).len()).sum();
         if ports < 2 || !are_several(backend.servers.iter()) {
             continue;
@@ -18,7 +18,7 @@ pub fn backend_notes(config: &ClusterConfig) -> Vec<String> {
                 "backend {name} has no health check, so a failed server still gets clients: add `check = {{ tcp = PORT }}`"
             ));
         }
-        if spreads_a_client(backend) && config.frontends_of(name).any(|f| !f.is_direct()) {
+        if spreads_a_client(backend) && frontends.of(name).any(|f| !f.is_direct()) {
             notes.push(format!(
                 "backend {name} serves several ports without sticky sessions, so a client can reach another server on each port: add `persistence = {{}}`"
             ));

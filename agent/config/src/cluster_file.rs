@@ -251,21 +251,19 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
 pub(crate) struct KnownNames<'a> {
     virtual_ips: BTreeSet<&'a str>,
     backends: BTreeSet<&'a str>,
-    groups: BTreeSet<&'a str>,
+    /// The backends and the groups.
+    targets: BTreeSet<&'a str>,
 }
 
 impl<'a> KnownNames<'a> {
     fn of(raw: &'a RawCluster) -> Self {
         let virtual_ips = raw.virtual_ip.iter().map(|v| v.name.get_ref().as_str());
         let backends = raw.backend.iter().map(|b| b.name.get_ref().as_str());
+        let groups = raw.group.iter().map(|g| g.name.get_ref().as_str());
         KnownNames {
             virtual_ips: virtual_ips.collect(),
-            backends: backends.collect(),
-            groups: raw
-                .group
-                .iter()
-                .map(|g| g.name.get_ref().as_str())
-                .collect(),
+            backends: backends.clone().collect(),
+            targets: backends.chain(groups).collect(),
         }
     }
 

@@ -10,6 +10,7 @@ pub mod endpoints;
 pub mod gate;
 pub mod journal;
 pub mod listeners;
+pub mod named_routes;
 pub mod proxy_stats;
 pub mod session_log;
 pub mod spill_over;

@@ -29,6 +29,12 @@ fn name(table: &Table) -> String {
     table.text("name").unwrap_or_default().to_owned()
 }
 
+/// The first of several items with one name wins.
+fn by_name<T>(items: Vec<T>, table: fn(&T) -> &Table) -> BTreeMap<String, T> {
+    let named = items.into_iter().rev();
+    named.map(|item| (name(table(&item)), item)).collect()
+}
+
 impl Annotations {
     /// The annotations without which import cannot tell what a section or a server stands for.
     pub(super) fn of_names(draft: &ClusterDraft) -> Annotations {
@@ -77,41 +83,30 @@ impl Annotations {
     /// Adds the settings that importing `haproxy` would lose.
     pub(super) fn add_lost_keys(&mut self, draft: &ClusterDraft, haproxy: &str) {
         let imported = import(haproxy, &mut Ledger::default());
+        let mut frontends = by_name(imported.frontends, |frontend| frontend);
         for frontend in &draft.frontends {
-            self.add(
-                Place::Frontend(name(frontend)),
-                frontend,
-                &imported.frontends,
-            );
+            let converted = frontends.remove(&name(frontend)).unwrap_or_default();
+            self.add(Place::Frontend(name(frontend)), frontend, converted);
         }
+        let mut backends = by_name(imported.backends, |backend| &backend.keys);
         for backend in &draft.backends {
             let of = name(&backend.keys);
-            let converted = imported
-                .backends
-                .iter()
-                .find(|b| b.keys.text("name") == Some(&of));
-            let converted = converted.cloned().unwrap_or_default();
+            let converted = backends.remove(&of).unwrap_or_default();
             let place = Place::Backend(of.clone());
-            self.add(place.clone(), &backend.keys, &[converted.keys]);
+            self.add(place.clone(), &backend.keys, converted.keys);
             let pins = backend.pins.clone().into_toml();
             if canonical("pin", &pins) != canonical("pin", &converted.pins.into_toml()) {
                 self.0.entry(place).or_default().set("pin", pins);
             }
+            let mut servers = by_name(converted.servers, |server| server);
             for server in &backend.servers {
-                self.add(
-                    Place::Server(of.clone(), name(server)),
-                    server,
-                    &converted.servers,
-                );
+                let converted = servers.remove(&name(server)).unwrap_or_default();
+                self.add(Place::Server(of.clone(), name(server)), server, converted);
             }
         }
     }
 
-    fn add(&mut self, place: Place, original: &Table, imported: &[Table]) {
-        let converted = imported
-            .iter()
-            .find(|t| t.text("name") == original.text("name"));
-        let mut converted = converted.cloned().unwrap_or_default();
+    fn add(&mut self, place: Place, original: &Table, mut converted: Table) {
         let annotation = self.0.entry(place).or_default();
         annotation.merge(&differences(original, &converted));
         converted.merge(annotation);
@@ -139,8 +134,8 @@ pub(crate) fn apply_unset(draft: &mut ClusterDraft) {
     }
 }
 
-/// Whether importing `haproxy` restores every frontend, backend and server.
-pub(super) fn is_complete(draft: &ClusterDraft, haproxy: &str) -> bool {
+/// Whether an import has restored every frontend, backend and server.
+pub(super) fn is_complete(draft: &ClusterDraft, restored: &ClusterDraft) -> bool {
     let names = |draft: &ClusterDraft| {
         let backends = draft
             .backends
@@ -148,23 +143,24 @@ pub(super) fn is_complete(draft: &ClusterDraft, haproxy: &str) -> bool {
             .flat_map(|b| b.servers.iter().chain([&b.keys]));
         Vec::from_iter(backends.chain(&draft.frontends).map(name))
     };
-    names(&import(haproxy, &mut Ledger::default())) == names(draft)
+    names(restored) == names(draft)
 }
 
-/// Marks the lines that import would refuse, although the annotations have their meaning.
-pub(super) fn mark_refused_lines(mut haproxy: String) -> String {
+/// Marks the lines that import would refuse, although the annotations have their meaning. Returns
+/// the marked text, and what import makes of it.
+pub(super) fn mark_refused_lines(mut haproxy: String) -> (String, ClusterDraft) {
     let mut marked = BTreeSet::new();
     // One refusal can hide another.
     loop {
         let mut ledger = Ledger::default();
-        import(&haproxy, &mut ledger);
+        let restored = import(&haproxy, &mut ledger);
         let findings = ledger.into_report().findings.into_iter();
         let refused = findings
             .filter(|f| f.level == FindingLevel::Refused)
             .flat_map(|f| f.lines);
         let refused: BTreeSet<u32> = refused.filter(|number| marked.insert(*number)).collect();
         if refused.is_empty() {
-            return haproxy;
+            return (haproxy, restored);
         }
         let mark = |(number, line): (u32, &str)| match refused.contains(&number) {
             true => Mark::Annotated.append_to(line) + "\n",

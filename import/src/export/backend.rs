@@ -7,7 +7,6 @@ use super::frontend::{keepalive, timeout};
 use super::health::Health;
 use super::servers::Instance;
 use super::writer::{Lines, capped};
-use crate::value::TableExt as _;
 use ha_core::base::time::format_duration;
 use ha_core::model::{Backend, Balance, Frontend, HashKey, Mode, OnDown, OnUp, SendProxy, Source};
 use std::fmt::Write as _;
@@ -44,7 +43,7 @@ impl ExportContext<'_> {
 
     /// HAProxy requires HTTP mode in a backend that any frontend in HTTP mode uses.
     fn mode(&self, backend: &str, lines: &mut Lines, differences: &mut Differences) {
-        let frontends = self.config.frontends_of(backend);
+        let frontends = self.frontends.of(backend);
         let (tcp, http): (Vec<&Frontend>, Vec<&Frontend>) =
             frontends.partition(|f| f.mode == Mode::Tcp);
         if http.is_empty() {
@@ -102,15 +101,7 @@ impl ExportContext<'_> {
             name,
             ..
         } = instance;
-        let written = self
-            .draft
-            .backends
-            .iter()
-            .filter(|b| b.keys.text("name") == Some(&backend.name));
-        if let Some(keys) = written
-            .flat_map(|b| &b.servers)
-            .find(|s| s.text("name") == Some(&server.name))
-        {
+        if let Some(keys) = self.written.get(&(&backend.name, &server.name)) {
             differences.add_server_settings(&backend.name, name, keys);
         }
         let mut differs =

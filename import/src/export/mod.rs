@@ -25,9 +25,10 @@ use crate::draft::ClusterDraft;
 use crate::value::{Table, TableExt as _};
 use annotations::Annotations;
 use difference::Differences;
-use ha_core::model::ClusterConfig;
+use ha_core::model::{ClusterConfig, FrontendsByBackend};
 use health::Tracking;
 use servers::Servers;
+use std::collections::BTreeMap;
 use stick::StickTables;
 use writer::Lines;
 
@@ -55,6 +56,9 @@ struct ExportContext<'a> {
     draft: &'a ClusterDraft,
     /// The configuration as the agent understands it.
     config: &'a ClusterConfig,
+    frontends: &'a FrontendsByBackend<'a>,
+    /// The table of each server in `draft`, by the names of its backend and itself.
+    written: BTreeMap<(&'a str, &'a str), &'a Table>,
     servers: &'a Servers<'a>,
     sticky: StickTables<'a>,
     tracking: Tracking,
@@ -70,10 +74,17 @@ pub fn export(cluster: &str, active: &[ActiveServer]) -> Result<ExportResult, Ex
     let config = ha_config::parse_cluster("cluster.toml", cluster)
         .map_err(ExportError::Invalid)?
         .config;
-    let servers = Servers::new(&config, active);
+    let frontends = config.frontends_by_backend();
+    let servers = Servers::new(&config, &frontends, active);
+    let written = draft.backends.iter().flat_map(|backend| {
+        let servers = backend.servers.iter();
+        servers.filter_map(|s| Some(((backend.keys.text("name")?, s.text("name")?), s)))
+    });
     let mut context = ExportContext {
         draft: &draft,
         config: &config,
+        frontends: &frontends,
+        written: written.collect(),
         servers: &servers,
         sticky: StickTables::new(&config, &servers),
         tracking: Tracking::default(),
@@ -84,8 +95,8 @@ pub fn export(cluster: &str, active: &[ActiveServer]) -> Result<ExportResult, Ex
     context.annotations.add_lost_keys(&draft, &plain.text());
     let mut differences = Differences::of_settings(&draft);
     let unmarked = context.sections(&mut differences).text();
-    let mut sections = annotations::mark_refused_lines(unmarked.clone());
-    if !annotations::is_complete(&draft, &sections) {
+    let (mut sections, restored) = annotations::mark_refused_lines(unmarked.clone());
+    if !annotations::is_complete(&draft, &restored) {
         // Without the marks, import refuses what it would lose.
         sections = unmarked;
         let effect = "`ha-cli import` cannot restore this file, so also keep the output of `ha-cli config show`";

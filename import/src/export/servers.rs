@@ -1,7 +1,9 @@
 //! Expands labels into servers, and gives each server its address.
 
 use super::writer::bracketed;
-use ha_core::model::{Backend, Check, ClusterConfig, PortRange, Protocol, Server};
+use ha_core::model::{
+    Backend, Check, ClusterConfig, FrontendsByBackend, PortRange, Protocol, Server,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -70,12 +72,24 @@ impl<'a> Instance<'a> {
 pub(super) struct Servers<'a>(BTreeMap<&'a str, Vec<Instance<'a>>>);
 
 impl<'a> Servers<'a> {
-    pub(super) fn new(config: &'a ClusterConfig, active: &'a [ActiveServer]) -> Servers<'a> {
-        let each = config.backends.iter();
-        Servers(
-            each.map(|b| (b.name.as_str(), instances(config, b, active)))
-                .collect(),
-        )
+    pub(super) fn new(
+        config: &'a ClusterConfig,
+        frontends: &FrontendsByBackend<'_>,
+        active: &'a [ActiveServer],
+    ) -> Servers<'a> {
+        let mut by_backend: BTreeMap<&str, BTreeMap<&str, &ActiveServer>> = BTreeMap::new();
+        for server in active {
+            let of_backend = by_backend.entry(&server.backend).or_default();
+            of_backend.insert(&server.name, server);
+        }
+        let each = config.backends.iter().map(|backend| {
+            let active = by_backend.remove(backend.name.as_str()).unwrap_or_default();
+            (
+                backend.name.as_str(),
+                instances(frontends, backend, &active),
+            )
+        });
+        Servers(each.collect())
     }
 
     pub(super) fn of(&self, backend: &str) -> &[Instance<'a>] {
@@ -90,15 +104,11 @@ impl<'a> Servers<'a> {
 }
 
 fn instances<'a>(
-    config: &ClusterConfig,
+    frontends: &FrontendsByBackend<'_>,
     backend: &'a Backend,
-    active: &'a [ActiveServer],
+    active: &BTreeMap<&'a str, &'a ActiveServer>,
 ) -> Vec<Instance<'a>> {
-    let active = active.iter().filter(|s| s.backend == backend.name);
-    let active: BTreeMap<&str, &ActiveServer> = active.map(|s| (s.name.as_str(), s)).collect();
-    let listeners = config
-        .frontends_of(&backend.name)
-        .flat_map(|f| &f.listeners);
+    let listeners = frontends.of(&backend.name).flat_map(|f| &f.listeners);
     let (tcp, udp): (Vec<PortRange>, Vec<PortRange>) =
         listeners.partition(|l| l.protocol == Protocol::Tcp);
     let is_udp_only = tcp.is_empty() && !udp.is_empty();

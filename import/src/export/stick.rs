@@ -65,12 +65,10 @@ pub(super) struct StickTables<'a> {
 }
 
 /// The section with the table. An active/passive backend already has a table, and only one fits.
-pub(super) fn section(config: &ClusterConfig, persistence: &Persistence) -> String {
+pub(super) fn section(servers: &Servers<'_>, persistence: &Persistence) -> String {
     let name = &persistence.table;
-    let is_taken = config
-        .backends
-        .iter()
-        .any(|b| b.balance == Balance::ActivePassive && b.name == *name);
+    let first = servers.of(name).first();
+    let is_taken = first.is_some_and(|s| s.backend.balance == Balance::ActivePassive);
     format!("{name}{}", if is_taken { ":table" } else { "" })
 }
 
@@ -104,7 +102,7 @@ impl<'a> StickTables<'a> {
         for backend in &config.backends {
             if let Some(persistence) = &backend.persistence {
                 users
-                    .entry(section(config, persistence))
+                    .entry(section(servers, persistence))
                     .or_default()
                     .push(backend);
             }
@@ -122,7 +120,7 @@ impl<'a> StickTables<'a> {
     pub(super) fn id(&self, server: &Instance<'_>) -> Option<usize> {
         let table = self
             .tables
-            .get(&section(self.config, server.backend.persistence.as_ref()?))?;
+            .get(&section(self.servers, server.backend.persistence.as_ref()?))?;
         table
             .ids
             .get(&(server.backend.name.as_str(), server.name.as_str()))
@@ -163,7 +161,7 @@ impl<'a> StickTables<'a> {
         let Some(persistence) = &backend.persistence else {
             return;
         };
-        let name = section(self.config, persistence);
+        let name = section(self.servers, persistence);
         let key = client_key(self.config, persistence.mask_v4, persistence.mask_v6);
         match name == backend.name {
             true => lines.line(format!("stick on {key}")),

@@ -119,10 +119,7 @@ pub enum RawPorts {
 pub(crate) fn parse(checker: &mut Checker<'_>, f: &RawFrontend, known: &KnownNames) -> Frontend {
     let default = Frontend::default();
     let virtual_ips = parse_virtual_ips(checker, f, known);
-    if !known.groups.contains(f.backend.get_ref().as_str()) {
-        let all = known.backends.union(&known.groups).copied().collect();
-        checker.require_known("frontend.backend", &f.backend, &all, "backend");
-    }
+    checker.require_known("frontend.backend", &f.backend, &known.targets, "backend");
     let mut listeners: Vec<PortRange> = Vec::new();
     let mut ports = PortMap::default();
     if f.listeners.get_ref().is_empty() {

@@ -19,11 +19,12 @@ pub fn warnings(
     node_of: impl Fn(&Server) -> Option<(String, u16)>,
 ) -> Vec<String> {
     let mut found = Vec::new();
+    let backends = BTreeMap::from_iter(config.backends.iter().map(|b| (b.name.as_str(), b)));
     for frontend in &config.frontends {
-        let behind = config.backends_behind(frontend);
-        let backends = config.backends.iter();
-        let backends = backends.filter(|b| behind.contains(&b.name.as_str()));
-        let servers = backends.flat_map(|b| &b.servers);
+        let behind = config.backends_behind(frontend).into_iter();
+        let servers = behind
+            .filter_map(|name| backends.get(name))
+            .flat_map(|b| &b.servers);
         let nodes: BTreeSet<(String, u16)> = servers
             .filter(|s| s.port.is_none())
             .filter_map(&node_of)

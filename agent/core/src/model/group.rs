@@ -3,6 +3,7 @@
 use super::{ClusterConfig, Frontend};
 use crate::base::network::Network;
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A named set of backends that a frontend uses like a single backend.
@@ -89,5 +90,26 @@ impl ClusterConfig {
             Some(group) => group.members.iter().map(|m| m.backend.as_str()).collect(),
             None => vec![&frontend.backend],
         }
+    }
+
+    /// [`ClusterConfig::frontends_of`] for callers that visit every backend.
+    pub fn frontends_by_backend(&self) -> FrontendsByBackend<'_> {
+        let mut found: BTreeMap<&str, Vec<&Frontend>> = BTreeMap::new();
+        for frontend in &self.frontends {
+            for backend in self.backends_behind(frontend) {
+                found.entry(backend).or_default().push(frontend);
+            }
+        }
+        FrontendsByBackend(found)
+    }
+}
+
+/// The frontends that use each backend, directly or through a group.
+pub struct FrontendsByBackend<'a>(BTreeMap<&'a str, Vec<&'a Frontend>>);
+
+impl<'a> FrontendsByBackend<'a> {
+    /// In configuration order.
+    pub fn of(&self, backend: &str) -> impl Iterator<Item = &'a Frontend> {
+        self.0.get(backend).into_iter().flatten().copied()
     }
 }
