@@ -118,7 +118,7 @@ pub fn writable(pid: u32) -> u64 {
 }
 
 /// Reads the process's CPU clock, because the 10 ms ticks of `/proc` are too coarse for short rounds.
-pub(super) fn process_time(pid: u32) -> Duration {
+pub fn process_time(pid: u32) -> Duration {
     let mut clock = 0;
     let mut time = libc::timespec {
         tv_sec: 0,

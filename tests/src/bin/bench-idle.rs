@@ -10,11 +10,11 @@ use ha_tests::guard;
 use ha_tests::turn::Turn;
 use serde::Serialize;
 
-const USAGE: &str = "usage: bench-idle [--rounds N] [--seconds N] [--settle N] [--timing lan|fast] [--output table|json]
+const USAGE: &str = "usage: bench-idle [--rounds N] [--seconds N] [--settle N] [--timing lan|wan|fast] [--output table|json]
 
 Needs root (network namespaces). Runs three nodes, each with a server, and no client. After --settle seconds (10), it
 measures --rounds consecutive rounds (5) of --seconds each (10). CPU time is in percent of one core.
-With `lan` timing, exits with 1 if the leader and its watchdog use more than 1.5 %, a follower and its watchdog more
+Except with `fast`, exits with 1 if the leader and its watchdog use more than 1.5 %, a follower and its watchdog more
 than 0.8 %, or an agent more than 30 MiB.";
 
 /// Percent of a core, and MiB.
@@ -68,13 +68,18 @@ fn main() -> ExitCode {
         eprintln!("--rounds and --seconds take a number from 1, and --settle from 0\n{USAGE}");
         return ExitCode::from(2);
     };
+    let timings = [Timing::Lan, Timing::Wan, Timing::Fast];
+    let word = option("--timing").unwrap_or_else(|| "lan".to_owned());
+    let Some(timing) = timings.into_iter().find(|timing| timing.word() == word) else {
+        eprintln!("--timing {word}: use lan, wan or fast");
+        return ExitCode::from(2);
+    };
     if !guard::ready(&["ip", "nft"]) {
         return ExitCode::from(3);
     }
-    let fast = option("--timing").as_deref() == Some("fast");
     agent_program();
     let rows = measure(
-        if fast { Timing::Fast } else { Timing::Lan },
+        timing,
         Duration::from_secs(settle),
         rounds,
         Duration::from_secs(seconds),
@@ -87,7 +92,7 @@ fn main() -> ExitCode {
     } else {
         print_table(&rows);
     }
-    if fast || rows.iter().all(Row::is_modest) {
+    if timing == Timing::Fast || rows.iter().all(Row::is_modest) {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE

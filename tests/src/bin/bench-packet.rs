@@ -10,16 +10,19 @@ use ha_tests::bench::{echo, median, option, refuse_unknown, rotated, usage};
 use ha_tests::cluster::{Cluster, Config, Plan, Timing};
 use ha_tests::netns::Machine;
 use ha_tests::system::System as _;
+use ha_tests::wine::Adapter;
 use ha_tests::{guard, sys, wait};
 use serde::Serialize;
 
 const USAGE: &str =
-    "usage: bench-packet [--rounds N] [--seconds S] [--haproxy PATH] [--output table|json]
+    "usage: bench-packet [--rounds N] [--seconds S] [--cases all|plain] [--platform linux|wine] [--haproxy PATH] [--output table|json]
 
 Needs root (network namespaces) and haproxy, as it is installed or named with --haproxy. One stream
 crosses a bridge with all offloads off. The rounds alternate between the two proxies, and the ratio
 is the median of the rounds' ratios. Loss applies to both directions. Only the agent has the idle
-connections, so their cost is the change of the ratio.";
+connections, so their cost is the change of the ratio. --cases plain leaves out the loss and the
+idle connections. --platform wine runs the Windows agent of HA_WINDOWS_BIN_DIR with the stand-in for
+Npcap, whose processor time counts as the agent's.";
 const HAPROXY_PORT: u16 = 9001;
 const IDLE: usize = 5000;
 const BOUND: Duration = Duration::from_secs(30);
@@ -35,6 +38,23 @@ struct Row {
     /// The rates of each round.
     ours_samples: Vec<f64>,
     theirs_samples: Vec<f64>,
+    /// The processor time of each proxy's process in each round, in nanoseconds for each byte.
+    ours_cpu_ns: Vec<f64>,
+    theirs_cpu_ns: Vec<f64>,
+}
+
+/// An address to send to, and the process that serves it.
+#[derive(Clone, Copy)]
+struct Proxy {
+    address: SocketAddr,
+    pid: u32,
+}
+
+/// The result of one transfer.
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    mbit_s: f64,
+    cpu_ns: f64,
 }
 
 #[derive(Serialize)]
@@ -42,7 +62,7 @@ struct Report {
     haproxy: String,
     rows: Vec<Row>,
     /// The growth of the agent's resident memory, divided by the idle connections.
-    kib_per_idle_connection: f64,
+    kib_per_idle_connection: Option<f64>,
     /// The same for each batch of idle connections. There are as many batches as rounds.
     kib_samples: Vec<f64>,
 }
@@ -50,13 +70,23 @@ struct Report {
 struct Bench<'a> {
     client: &'a Machine,
     /// The VIP, and HAProxy.
-    proxies: [SocketAddr; 2],
+    proxies: [Proxy; 2],
     rounds: usize,
     time: Duration,
 }
 
 fn main() -> ExitCode {
-    refuse_unknown(&["--rounds", "--seconds", "--haproxy", "--output"], USAGE);
+    let known = [
+        "--rounds",
+        "--seconds",
+        "--cases",
+        "--platform",
+        "--haproxy",
+        "--output",
+    ];
+    refuse_unknown(&known, USAGE);
+    let is_plain = is_chosen("--cases", "all", "plain");
+    let is_wine = is_chosen("--platform", "linux", "wine");
     if !guard::ready(&["ip", "nft"]) {
         return ExitCode::from(3);
     }
@@ -64,7 +94,7 @@ fn main() -> ExitCode {
         eprintln!("haproxy was not found\n{USAGE}");
         return ExitCode::from(2);
     };
-    let report = measure(&peer);
+    let report = measure(&peer, is_plain, is_wine);
     match option("--output").as_deref() {
         Some("json") => println!("{:#}", serde_json::json!(report)),
         _ => print_table(&report),
@@ -72,7 +102,17 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn measure(peer: &Peer) -> Report {
+/// Whether an option has its `other` value. Exits with a message if it has neither.
+fn is_chosen(name: &str, default: &str, other: &str) -> bool {
+    let value = option(name).unwrap_or_else(|| default.to_owned());
+    if value != default && value != other {
+        eprintln!("{name} {value}: use {default} or {other}");
+        std::process::exit(2);
+    }
+    value == other
+}
+
+fn measure(peer: &Peer, is_plain: bool, is_wine: bool) -> Report {
     sys::open_files_max(4 * IDLE as u64).expect("enough open files");
     let mut config = Config::simple(SERVER_PORT, &[1]);
     config.timing = Timing::Wan;
@@ -90,7 +130,14 @@ fn measure(peer: &Peer) -> Report {
     let server = SocketAddr::new(cluster.machine(1).ip(), SERVER_PORT);
     let serving = sys::in_netns(cluster.machine(1).namespace(), || echo::serve(server, 1));
     serving.flatten().expect("the server listens");
-    cluster.init(1);
+    let agent = if is_wine {
+        cluster.init_with_npcap(1, Adapter::default());
+        let windows = cluster.windows(1).expect("a Windows machine");
+        windows.pids("ha-agent.exe")[0]
+    } else {
+        cluster.init(1);
+        cluster.agent(1).pid()
+    };
     cluster.wait_for_all_serving();
 
     let (topology, node) = (cluster.topology(), cluster.machine(1));
@@ -99,22 +146,34 @@ fn measure(peer: &Peer) -> Report {
     let file = node.dir().join("haproxy.cfg");
     std::fs::write(&file, settings).expect("haproxy.cfg");
     let words = ["-db", "-f", &file.to_string_lossy()];
-    let _haproxy = node.spawn("haproxy", &peer.program, &words);
+    let haproxy = node.spawn("haproxy", &peer.program, &words);
 
     let number =
         |name, default: f64| option(name).map_or(default, |text| text.parse().expect("a number"));
     let bench = Bench {
         client: topology.client(1),
-        proxies: [cluster.address(), SocketAddr::new(node.ip(), HAPROXY_PORT)],
+        proxies: [
+            (cluster.address(), agent),
+            (SocketAddr::new(node.ip(), HAPROXY_PORT), haproxy.pid()),
+        ]
+        .map(|(address, pid)| Proxy { address, pid }),
         rounds: number("--rounds", 5.0) as usize,
         time: Duration::from_secs_f64(number("--seconds", 2.0)),
     };
-    let mut rows = Vec::from(bench.rows("no loss"));
+    let mut report = Report {
+        haproxy: peer.version(),
+        rows: bench.rows("no loss").into(),
+        kib_per_idle_connection: None,
+        kib_samples: Vec::new(),
+    };
+    if is_plain {
+        return report;
+    }
     topology.lose_frames(1);
-    rows.extend(bench.rows("1 % loss"));
+    report.rows.extend(bench.rows("1 % loss"));
     topology.heal();
 
-    let resident = || usage::resident(cluster.agent(1).pid()) as f64 / 1024.0;
+    let resident = || usage::resident(agent) as f64 / 1024.0;
     let before = resident();
     let mut idle = Vec::new();
     let batch = |number| {
@@ -122,15 +181,10 @@ fn measure(peer: &Peer) -> Report {
         idle.extend(bench.open_idle(cluster.address(), count));
         (resident() - before) / count as f64
     };
-    let kib_samples = (1..=bench.rounds).map(batch).collect();
-    let kib_per_idle_connection = (resident() - before) / IDLE as f64;
-    rows.extend(bench.rows(&format!("{IDLE} idle")));
-    Report {
-        haproxy: peer.version(),
-        rows,
-        kib_per_idle_connection,
-        kib_samples,
-    }
+    report.kib_samples = (1..=bench.rounds).map(batch).collect();
+    report.kib_per_idle_connection = Some((resident() - before) / IDLE as f64);
+    report.rows.extend(bench.rows(&format!("{IDLE} idle")));
+    report
 }
 
 impl Bench<'_> {
@@ -159,29 +213,35 @@ impl Bench<'_> {
     fn rows(&self, case: &str) -> [Row; 2] {
         [("upload", true), ("download", false)].map(|(direction, is_upload)| {
             let round = |number| {
-                let rates = rotated(number, self.proxies, |proxy| self.mbit_s(proxy, is_upload));
+                let both = rotated(number, self.proxies, |proxy| {
+                    self.transfer(proxy, is_upload)
+                });
+                let rates = both.map(|sample| sample.mbit_s);
                 eprintln!("  {case}, {direction}, round {number}: {rates:.0?} Mbit/s");
-                rates
+                both
             };
-            let rounds: Vec<[f64; 2]> = (1..=self.rounds).map(round).collect();
-            let middle = |of: fn(&[f64; 2]) -> f64| median(&Vec::from_iter(rounds.iter().map(of)));
+            let rounds: Vec<[Sample; 2]> = (1..=self.rounds).map(round).collect();
+            let each = |of: fn(&[Sample; 2]) -> f64| Vec::from_iter(rounds.iter().map(of));
             Row {
                 case: case.to_owned(),
                 direction,
-                ours_mbit_s: middle(|rates| rates[0]),
-                theirs_mbit_s: middle(|rates| rates[1]),
-                ratio: middle(|rates| rates[0] / rates[1]),
-                ours_samples: rounds.iter().map(|rates| rates[0]).collect(),
-                theirs_samples: rounds.iter().map(|rates| rates[1]).collect(),
+                ours_mbit_s: median(&each(|[ours, _]| ours.mbit_s)),
+                theirs_mbit_s: median(&each(|[_, theirs]| theirs.mbit_s)),
+                ratio: median(&each(|[ours, theirs]| ours.mbit_s / theirs.mbit_s)),
+                ours_samples: each(|[ours, _]| ours.mbit_s),
+                theirs_samples: each(|[_, theirs]| theirs.mbit_s),
+                ours_cpu_ns: each(|[ours, _]| ours.cpu_ns),
+                theirs_cpu_ns: each(|[_, theirs]| theirs.cpu_ns),
             }
         })
     }
 
     /// An upload counts until the server has read everything and closed.
-    fn mbit_s(&self, proxy: SocketAddr, is_upload: bool) -> f64 {
-        let mut stream = self.connect(proxy);
+    fn transfer(&self, proxy: Proxy, is_upload: bool) -> Sample {
+        let mut stream = self.connect(proxy.address);
         let mut buffer = vec![if is_upload { b'D' } else { b'S' }; 128 << 10];
         stream.write_all(&buffer[..1]).expect("the mode");
+        let used = usage::process_time(proxy.pid);
         let (began, mut bytes) = (Instant::now(), 0);
         while began.elapsed() < self.time {
             let moved = match is_upload {
@@ -194,21 +254,32 @@ impl Bench<'_> {
             stream.shutdown(std::net::Shutdown::Write).expect("an EOF");
             assert_eq!(stream.read(&mut buffer).expect("the server's EOF"), 0);
         }
-        bytes as f64 * 8e-6 / began.elapsed().as_secs_f64()
+        Sample {
+            mbit_s: bytes as f64 * 8e-6 / began.elapsed().as_secs_f64(),
+            cpu_ns: (usage::process_time(proxy.pid) - used).as_nanos() as f64 / bytes as f64,
+        }
     }
 }
 
 fn print_table(report: &Report) {
-    println!("against {}; Mbit/s", report.haproxy);
-    println!("case       direction     ours   theirs  ratio");
+    println!(
+        "against {}; Mbit/s, and ns of CPU for each byte",
+        report.haproxy
+    );
+    println!("case       direction     ours   theirs  ratio  our CPU  their CPU");
     for row in &report.rows {
         println!(
-            "{:<10} {:<9} {:>8.0} {:>8.0} {:>6.2}",
-            row.case, row.direction, row.ours_mbit_s, row.theirs_mbit_s, row.ratio
+            "{:<10} {:<9} {:>8.0} {:>8.0} {:>6.2} {:>8.2} {:>10.2}",
+            row.case,
+            row.direction,
+            row.ours_mbit_s,
+            row.theirs_mbit_s,
+            row.ratio,
+            median(&row.ours_cpu_ns),
+            median(&row.theirs_cpu_ns)
         );
     }
-    println!(
-        "{:.1} KiB of resident memory per idle connection",
-        report.kib_per_idle_connection
-    );
+    if let Some(kib) = report.kib_per_idle_connection {
+        println!("{kib:.1} KiB of resident memory per idle connection");
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::{AGENT_PORT, Cluster, Plan};
 use crate::wait;
-use crate::wine::{BOUND, Windows};
+use crate::wine::{Adapter, BOUND, Windows};
 
 impl Cluster {
     /// Like [`Cluster::start`], with Windows nodes in native mode.
@@ -27,6 +27,19 @@ impl Cluster {
         }
         cluster.wait_for_all_serving();
         cluster
+    }
+
+    /// Like [`Cluster::init`], on a Windows machine that has the stand-in for Npcap.
+    pub fn init_with_npcap(&mut self, node: u8, adapter: Adapter) {
+        self.boot_windows(&[node]);
+        let windows = &self.windows[&node];
+        windows.set_adapter(adapter);
+        windows.install_npcap();
+        windows.write(r"C:\cluster.toml", self.plan.config.to_toml());
+        let listen = format!("{}:{AGENT_PORT}", self.machine(node).ip());
+        windows.set_up(&format!(
+            r"setup --cluster C:\cluster.toml --name node-{node} --listen {listen} --yes"
+        ));
     }
 
     /// Starts wine on these machines. All further operations on their agents use the Windows

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::net::UdpSocket;
 
-use ha_tests::cluster::{AGENT_PORT, Cluster};
+use ha_tests::cluster::Cluster;
 use ha_tests::delivery::differential::{self, PORT, Traffic};
 use ha_tests::delivery::{connect, listen_like_a_printer};
 use ha_tests::sys;
@@ -19,17 +19,7 @@ fn owner(adapter: Adapter, uses_queues: bool) -> Cluster {
         .plan
         .agent_env
         .extend(uses_queues.then_some(variable));
-    cluster.boot_windows(&[1]);
-    let windows = cluster.windows(1).unwrap();
-    windows.set_adapter(adapter);
-    windows.install_npcap();
-    windows.write(r"C:\cluster.toml", cluster.plan.config.to_toml());
-    let line = format!(
-        r"{} setup --cluster C:\cluster.toml --name node-1 --listen {}:{AGENT_PORT} --yes",
-        windows.unpack(),
-        cluster.machine(1).ip()
-    );
-    windows.must(&Vec::from_iter(line.split(' ')));
+    cluster.init_with_npcap(1, adapter);
     cluster.wait_for_owner(BOUND);
     cluster
 }
