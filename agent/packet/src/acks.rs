@@ -1,4 +1,4 @@
-//! Keeps the ACKs of an upload few, and tells when another thread may send them. Does no I/O.
+//! Coalesces queued ACKs, and decides when the sender thread may send them. Does no I/O.
 //!
 //! Npcap blocks until the adapter has sent each frame. An ACK that is still queued when a later
 //! one arrives is therefore replaced, and the ACK rate follows what the adapter can send.
@@ -12,7 +12,7 @@ use ha_tcp::wire::TcpPacket;
 /// also sends them, so that a slow adapter slows it down and the queue stays short.
 const DELEGATED_MAX: usize = 16;
 
-/// Whether the queue holds nothing but a few plain ACKs.
+/// Whether the queue holds 1 to [`DELEGATED_MAX`] frames, all plain ACKs.
 pub(crate) fn may_wait(queue: &Batch) -> bool {
     (1..=DELEGATED_MAX).contains(&queue.count()) && queue.frames().all(is_plain)
 }
@@ -38,8 +38,8 @@ fn is_plain(frame: &[u8]) -> bool {
         && frame[SEGMENT + 13] == ACK
 }
 
-/// A duplicate ACK covers nothing, because the client counts those. A probe has another sequence
-/// number.
+/// Whether `later` acknowledges more of the same connection. Duplicate ACKs stay, because they
+/// trigger a fast retransmission. A window probe has another sequence number.
 fn covers(later: &[u8], earlier: &[u8]) -> bool {
     let addresses_ports_and_sequence = ETHERNET + 12..SEGMENT + 8;
     let acknowledged = |frame: &[u8]| TcpPacket::new_unchecked(&frame[SEGMENT..]).ack_number();

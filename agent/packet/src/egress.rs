@@ -116,7 +116,7 @@ impl Wire for Egress {
 
     fn flush(&self) {
         for link in self.links().iter() {
-            // The caller goes on with an upload while its ACKs are sent.
+            // Plain ACKs are left to the sender thread, so that the caller does not block.
             if link.may_wait() {
                 self.sender.ring();
             } else {

@@ -12,7 +12,7 @@
 //! | thread | task |
 //! |---|---|
 //! | `ha-packet`, one for each adapter | receives frames and sends the immediate answers |
-//! | `ha-packet-send` | sends plain ACKs, while the readers and the proxy go on |
+//! | `ha-packet-send` | flushes the queues when other threads defer plain ACKs |
 //! | `ha-packet-timer` | runs TCP timers, sends announcements and finishes releases |
 //! | `ha-adapters` | applies the configuration, opens adapters and probes for conflicts |
 //!

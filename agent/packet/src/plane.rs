@@ -131,7 +131,7 @@ impl Plane {
         self.expire_neighbours(Duration::MAX);
         self.stack.reset_all();
         self.egress.flush_now();
-        // A worker may be sending some of the resets, and shutting the fence would discard them.
+        // Another thread may be sending some of the resets, and shutting the fence would discard them.
         for link in self.egress.links().iter() {
             link.wait_for_sender();
         }

@@ -44,7 +44,7 @@ pub trait Wire: Send + Sync {
     /// Sends, queues or drops one whole IPv4 packet with valid checksums.
     fn send(&self, hop: Hop, packet: &[u8]);
     /// Sends what [`Wire::send`] has queued. [`Stack::receive`] leaves this to [`Stack::poll`].
-    /// Plain ACKs may leave after the call has returned.
+    /// ACKs without data may leave after the call has returned.
     fn flush(&self);
     /// Asks for a call of [`Stack::poll`] earlier than its last result did.
     fn wake(&self);

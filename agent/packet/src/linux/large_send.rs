@@ -7,8 +7,8 @@ use crate::engine::ipv4::{HEADER, Header, TCP, number};
 use crate::engine::{ACK, ETHERNET, IPV4, SEGMENT, TCP_HEADER};
 use ha_tcp::wire::Ipv4Packet;
 
-/// The size of a `virtio_net_hdr`, which precedes each frame on the socket in both directions.
-pub(super) const OFFLOAD: usize = 10;
+/// The size of a `virtio_net_hdr`.
+const OFFLOAD: usize = 10;
 /// The headers of a frame without IP or TCP options.
 const HEADERS: usize = SEGMENT + TCP_HEADER;
 const TCP_CHECKSUM: usize = 16;
@@ -16,24 +16,19 @@ const PSH: u8 = 0x08;
 /// `VIRTIO_NET_HDR_F_NEEDS_CSUM` and `VIRTIO_NET_HDR_GSO_TCPV4`.
 const DIVIDE_TCP: [u8; 2] = [1, 1];
 
-/// One message for the socket: [`Message::head`], and then [`Message::body`] of each of its frames.
-pub(super) struct Message {
-    pub(super) frames: usize,
+/// Two or more frames that leave as one packet.
+pub(super) struct LargeSend<'a> {
+    pub(super) frames: &'a [&'a [u8]],
     head: [u8; OFFLOAD + HEADERS],
 }
 
-impl Message {
-    const SINGLE: Message = Message {
-        frames: 1,
-        head: [0; OFFLOAD + HEADERS],
-    };
-
-    /// The message that takes as many of `frames` as it can, and at least the first.
-    pub(super) fn starting(frames: &[&[u8]]) -> Message {
-        Message::joined(frames).unwrap_or(Message::SINGLE)
+impl<'a> LargeSend<'a> {
+    /// The first run of frames that can be joined, and the index of its first frame.
+    pub(super) fn find(frames: &'a [&'a [u8]]) -> Option<(usize, Self)> {
+        (0..frames.len()).find_map(|start| Some((start, Self::starting(&frames[start..])?)))
     }
 
-    fn joined(frames: &[&[u8]]) -> Option<Message> {
+    fn starting(frames: &'a [&'a [u8]]) -> Option<Self> {
         let first = frames[0];
         let size = payload(first)?.len();
         let (mut count, mut total) = (1, size);
@@ -51,6 +46,7 @@ impl Message {
 
         let mut head = [0; OFFLOAD + HEADERS];
         let (offload, frame) = head.split_at_mut(OFFLOAD);
+        // These are `hdr_len`, `gso_size`, `csum_start` and `csum_offset`.
         let fields = [HEADERS, size, SEGMENT, TCP_CHECKSUM].map(|n| (n as u16).to_ne_bytes());
         offload[..2].copy_from_slice(&DIVIDE_TCP);
         offload[2..].copy_from_slice(fields.as_flattened());
@@ -61,21 +57,14 @@ impl Message {
         let mut ip = Ipv4Packet::new_unchecked(&mut frame[ETHERNET..]);
         ip.set_total_len((HEADER + TCP_HEADER + total) as u16);
         ip.fill_checksum();
-        Some(Message {
-            frames: count,
-            head,
-        })
+        let frames = &frames[..count];
+        Some(LargeSend { frames, head })
     }
 
-    pub(super) fn head(&self) -> &[u8] {
-        match self.frames {
-            1 => &self.head[..OFFLOAD],
-            _ => &self.head,
-        }
-    }
-
-    pub(super) fn body<'a>(&self, frame: &'a [u8]) -> &'a [u8] {
-        payload(frame).filter(|_| self.frames > 1).unwrap_or(frame)
+    /// The `virtio_net_hdr` with the packet's headers, and then the data of each frame.
+    pub(super) fn parts(&self) -> impl Iterator<Item = &[u8]> {
+        let data = self.frames.iter().filter_map(|frame| payload(frame));
+        std::iter::once(&self.head[..]).chain(data)
     }
 }
 
@@ -114,7 +103,8 @@ mod tests {
     use crate::engine::testing::tcp_frame as frame;
 
     fn joined(frames: &[Vec<u8>]) -> usize {
-        Message::starting(&Vec::from_iter(frames.iter().map(Vec::as_slice))).frames
+        let frames = Vec::from_iter(frames.iter().map(Vec::as_slice));
+        LargeSend::starting(&frames).map_or(1, |large| large.frames.len())
     }
 
     #[test]
@@ -150,9 +140,12 @@ mod tests {
 
     #[test]
     fn padding_is_not_sent_as_data() {
-        let frames = [frame(0, 100, ACK), frame(100, 1, ACK)];
-        let message = Message::starting(&[&frames[0], &frames[1]]);
-        assert_eq!((frames[1].len(), message.body(&frames[1])), (60, &[7][..]));
-        assert_eq!(number(message.head(), OFFLOAD + ETHERNET + 2), 141);
+        let frames = [frame(0, 0, ACK), frame(0, 100, ACK), frame(100, 1, ACK)];
+        let frames = frames.each_ref().map(Vec::as_slice);
+        let (start, large) = LargeSend::find(&frames).unwrap();
+        let lengths = Vec::from_iter(large.parts().map(<[u8]>::len));
+        assert_eq!((start, frames[2].len()), (1, 60));
+        assert_eq!(lengths, [OFFLOAD + HEADERS, 100, 1]);
+        assert_eq!(number(&large.head, OFFLOAD + ETHERNET + 2), 141);
     }
 }

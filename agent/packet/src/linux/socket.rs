@@ -1,10 +1,12 @@
 //! The packet socket of one adapter. One system call moves up to [`BATCH`] frames.
 //!
-//! The same socket receives and sends, so the kernel does not copy sent frames back to it.
+//! The same socket receives and sends, so the kernel does not copy sent frames back to it. Only
+//! large sends have a socket of their own: the option that they need would make the kernel discard
+//! received frames that some drivers have merged (LRO).
 
 use super::filter;
 use super::host::Host;
-use super::large_send::{Message, OFFLOAD};
+use super::large_send::LargeSend;
 use crate::adapter::Adapter;
 use crate::device::{self, Batch, CAPTURE_BUFFER, READ_TIMEOUT, Sent};
 use crate::engine::{ETHERNET, Frame};
@@ -12,7 +14,7 @@ use crate::error::{DeviceError, LinkFailure};
 use ha_segment::frames::{self, Mac};
 use libc::{c_int, iovec, mmsghdr, sockaddr_ll};
 use socket2::{Domain, Socket, Type};
-use std::io;
+use std::io::{self, IoSlice};
 use std::mem::{MaybeUninit, zeroed};
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsRawFd as _;
@@ -39,10 +41,14 @@ pub(crate) fn open(
             slots: Box::new_uninit_slice(BATCH * SLOT),
         };
         let host = Host::open(&adapter.name)?;
+        // A link without VIPs carries no TCP, and closing a packet socket takes milliseconds.
+        let large = (!vips.is_empty()).then(|| LargeSocket::open(index));
+        let large = large.transpose()?;
         Ok((
             capture,
             Transmitter {
                 socket,
+                large,
                 mac,
                 host,
                 vips: vips.to_vec(),
@@ -66,28 +72,39 @@ fn packet_socket(index: c_int, vips: &[Ipv4Addr]) -> io::Result<Socket> {
     socket.attach_filter(&filter::program(vips))?;
     socket.set_read_timeout(Some(READ_TIMEOUT))?;
     set_option(&socket, libc::SOL_PACKET, libc::PACKET_AUXDATA, 1)?;
-    set_option(&socket, libc::SOL_PACKET, libc::PACKET_VNET_HDR, 1)?;
     set_option(&socket, libc::SOL_SOCKET, libc::SO_TIMESTAMP, 1)?;
-    // Only `CAP_NET_ADMIN` may exceed the system's limits.
-    for (forced, limited, size) in [
-        (libc::SO_RCVBUFFORCE, libc::SO_RCVBUF, CAPTURE_BUFFER),
-        (libc::SO_SNDBUFFORCE, libc::SO_SNDBUF, SEND_BUFFER),
-    ] {
-        set_option(&socket, libc::SOL_SOCKET, forced, size as c_int)
-            .or_else(|_| set_option(&socket, libc::SOL_SOCKET, limited, size as c_int))?;
-    }
+    set_buffer(
+        &socket,
+        [libc::SO_RCVBUFFORCE, libc::SO_RCVBUF],
+        CAPTURE_BUFFER,
+    )?;
+    set_buffer(
+        &socket,
+        [libc::SO_SNDBUFFORCE, libc::SO_SNDBUF],
+        SEND_BUFFER,
+    )?;
     // Only `ETH_P_ALL` also receives what clients on this machine send.
-    let address = sockaddr_ll {
-        sll_family: libc::AF_PACKET as u16,
-        sll_protocol: (libc::ETH_P_ALL as u16).to_be(),
-        sll_ifindex: index,
-        // SAFETY: all zeros are a valid `sockaddr_ll`.
-        ..unsafe { zeroed() }
-    };
+    let address = link_address(index, libc::ETH_P_ALL);
     let (pointer, length) = ((&raw const address).cast(), size_of::<sockaddr_ll>() as u32);
     // SAFETY: the pointer and the length describe `address`.
     check(unsafe { libc::bind(socket.as_raw_fd(), pointer, length) })?;
     Ok(socket)
+}
+
+fn link_address(index: c_int, protocol: c_int) -> sockaddr_ll {
+    sockaddr_ll {
+        sll_family: libc::AF_PACKET as u16,
+        sll_protocol: (protocol as u16).to_be(),
+        sll_ifindex: index,
+        // SAFETY: all zeros are a valid `sockaddr_ll`.
+        ..unsafe { zeroed() }
+    }
+}
+
+/// Only `CAP_NET_ADMIN` may exceed the system's limit with the `forced` option.
+fn set_buffer(socket: &Socket, [forced, limited]: [c_int; 2], size: usize) -> io::Result<()> {
+    set_option(socket, libc::SOL_SOCKET, forced, size as c_int)
+        .or_else(|_| set_option(socket, libc::SOL_SOCKET, limited, size as c_int))
 }
 
 fn set_option(socket: &Socket, level: c_int, name: c_int, value: c_int) -> io::Result<()> {
@@ -136,13 +153,9 @@ impl Capture {
         let count = match check(result) {
             Ok(count) => count,
             Err(error) => {
-                use io::ErrorKind::{Interrupted, InvalidInput, NetworkDown, WouldBlock};
-                // The socket works again when its interface comes up. `InvalidInput` discards one
-                // frame whose offload a `virtio_net_hdr` cannot describe, such as that of SCTP.
-                let is_passing = matches!(
-                    error.kind(),
-                    WouldBlock | Interrupted | NetworkDown | InvalidInput
-                );
+                use io::ErrorKind::{Interrupted, NetworkDown, WouldBlock};
+                // The socket works again when its interface comes up.
+                let is_passing = matches!(error.kind(), WouldBlock | Interrupted | NetworkDown);
                 return is_passing.then_some(()).ok_or(LinkFailure::Receive(error));
             }
         };
@@ -152,7 +165,6 @@ impl Capture {
             // SAFETY: the kernel has written this many bytes.
             let bytes: &[u8] =
                 unsafe { std::slice::from_raw_parts(slot.as_ptr().cast(), slot.len()) };
-            let bytes = bytes.get(OFFLOAD..).unwrap_or_default();
             // A switch in hairpin mode returns this machine's frames, which were already captured.
             let is_outgoing = sources[at].sll_pkttype == libc::PACKET_OUTGOING;
             let is_reflected = !is_outgoing && bytes.get(6..12) == Some(&self.mac);
@@ -198,8 +210,45 @@ unsafe fn frame<'a>(bytes: &'a [u8], header: &libc::msghdr, now_ms: u64) -> Fram
     frame
 }
 
+/// A socket that takes a `virtio_net_hdr` before each frame, and receives nothing.
+struct LargeSocket {
+    socket: Socket,
+    /// Kernels before 5.1 take the protocol from here, and cannot divide a packet without it.
+    to: sockaddr_ll,
+}
+
+impl LargeSocket {
+    fn open(index: c_int) -> io::Result<LargeSocket> {
+        let socket = Socket::new(Domain::PACKET, Type::RAW, None)?;
+        set_option(&socket, libc::SOL_PACKET, libc::PACKET_VNET_HDR, 1)?;
+        set_buffer(
+            &socket,
+            [libc::SO_SNDBUFFORCE, libc::SO_SNDBUF],
+            SEND_BUFFER,
+        )?;
+        let to = link_address(index, libc::ETH_P_IP);
+        Ok(LargeSocket { socket, to })
+    }
+
+    fn send(&self, large: &LargeSend<'_>, is_allowed: &dyn Fn() -> bool, result: &mut Sent) {
+        let mut parts = Vec::from_iter(large.parts().map(IoSlice::new));
+        // SAFETY: all zeros are a valid `msghdr`.
+        let mut header: libc::msghdr = unsafe { zeroed() };
+        (header.msg_iov, header.msg_iovlen) = (parts.as_mut_ptr().cast(), parts.len() as _);
+        header.msg_name = (&raw const self.to).cast_mut().cast();
+        header.msg_namelen = size_of::<sockaddr_ll>() as u32;
+        if is_allowed() {
+            let socket = self.socket.as_raw_fd();
+            // SAFETY: an `IoSlice` has the layout of an `iovec`, and the kernel only reads.
+            let sent = unsafe { libc::sendmsg(socket, &raw const header, libc::MSG_DONTWAIT) };
+            result.record(large.frames.len(), check(sent as c_int).map(drop));
+        }
+    }
+}
+
 pub(crate) struct Transmitter {
     socket: Arc<Socket>,
+    large: Option<LargeSocket>,
     mac: Mac,
     host: Host,
     vips: Vec<Ipv4Addr>,
@@ -239,43 +288,36 @@ impl Transmitter {
         result
     }
 
+    /// Keeps the order of the frames.
     fn send_to_wire(&self, frames: &[&[u8]], is_allowed: &dyn Fn() -> bool, result: &mut Sent) {
-        let (mut messages, mut rest) = (Vec::new(), frames);
-        while !rest.is_empty() {
-            let message = Message::starting(rest);
-            let (own, later) = rest.split_at(message.frames);
-            messages.push((message, own));
-            rest = later;
+        let mut rest = frames;
+        while let Some(socket) = &self.large
+            && let Some((start, large)) = LargeSend::find(rest)
+        {
+            self.send_singly(&rest[..start], is_allowed, result);
+            socket.send(&large, is_allowed, result);
+            rest = &rest[start + large.frames.len()..];
         }
-        let vector = |part: &[u8]| iovec {
-            iov_base: part.as_ptr().cast_mut().cast(),
-            iov_len: part.len(),
-        };
-        let mut vectors = Vec::with_capacity(messages.len() + frames.len());
-        for (message, frames) in &messages {
-            vectors.push(vector(message.head()));
-            vectors.extend(frames.iter().map(|frame| vector(message.body(frame))));
+        self.send_singly(rest, is_allowed, result);
+    }
+
+    fn send_singly(&self, frames: &[&[u8]], is_allowed: &dyn Fn() -> bool, result: &mut Sent) {
+        // SAFETY: all zeros are valid for these C structures.
+        let (mut headers, mut vectors): ([mmsghdr; BATCH], [iovec; BATCH]) = unsafe { zeroed() };
+        for ((frame, vector), header) in frames.iter().zip(&mut vectors).zip(&mut headers) {
+            (vector.iov_base, vector.iov_len) = (frame.as_ptr().cast_mut().cast(), frame.len());
+            (header.msg_hdr.msg_iov, header.msg_hdr.msg_iovlen) = (vector, 1);
         }
-        let mut unused = &mut vectors[..];
-        let mut headers = Vec::from_iter(messages.iter().map(|(message, _)| {
-            let (own, later) = std::mem::take(&mut unused).split_at_mut(1 + message.frames);
-            unused = later;
-            // SAFETY: all zeros are a valid `mmsghdr`.
-            let mut header: mmsghdr = unsafe { zeroed() };
-            (header.msg_hdr.msg_iov, header.msg_hdr.msg_iovlen) =
-                (own.as_mut_ptr(), own.len() as _);
-            header
-        }));
         let (socket, flags) = (self.socket.as_raw_fd(), libc::MSG_DONTWAIT as _);
-        let mut next = 0;
-        while next < headers.len() && is_allowed() {
-            let (first, count) = (headers[next..].as_mut_ptr(), (headers.len() - next) as u32);
-            // SAFETY: each header points to the parts of one message, which the kernel only reads.
-            let sent = check(unsafe { libc::sendmmsg(socket, first, count, flags) });
-            // An error concerns the first message, whose frames are lost.
-            let done = &messages[next..][..*sent.as_ref().unwrap_or(&1)];
-            result.record(done.iter().map(|(m, _)| m.frames).sum(), sent.map(drop));
-            next += done.len();
+        let mut rest = &mut headers[..frames.len()];
+        while !rest.is_empty() && is_allowed() {
+            let count = rest.len() as u32;
+            // SAFETY: each header points to one frame, which the kernel only reads.
+            let sent = check(unsafe { libc::sendmmsg(socket, rest.as_mut_ptr(), count, flags) });
+            // An error concerns the first frame, which is lost.
+            let done = *sent.as_ref().unwrap_or(&1);
+            rest = &mut rest[done..];
+            result.record(done, sent.map(drop));
         }
     }
 }

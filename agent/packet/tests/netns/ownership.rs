@@ -233,7 +233,12 @@ fn the_packet_threads_raise_their_own_priority() {
         "cut -d' ' -f2,19 /proc/{}/task/*/stat; true",
         std::process::id()
     );
-    for thread in ["ha-packet", "ha-packet-timer", "ha-adapters"] {
+    for thread in [
+        "ha-packet",
+        "ha-packet-send",
+        "ha-packet-timer",
+        "ha-adapters",
+    ] {
         wait_for(thread, || {
             lab.sh("a", &nice).contains(&format!("({thread}) -10"))
         });
