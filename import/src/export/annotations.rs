@@ -146,8 +146,8 @@ pub(super) fn is_complete(draft: &ClusterDraft, restored: &ClusterDraft) -> bool
     names(restored) == names(draft)
 }
 
-/// Marks the lines that import would refuse, although the annotations have their meaning. Returns
-/// the marked text, and what import makes of it.
+/// Marks the lines that import would refuse, but whose settings the annotations preserve. Returns
+/// the marked text and its imported draft.
 pub(super) fn mark_refused_lines(mut haproxy: String) -> (String, ClusterDraft) {
     let mut marked = BTreeSet::new();
     // One refusal can hide another.

@@ -3,7 +3,6 @@
 use super::ExportContext;
 use super::annotations::Place;
 use super::difference::Differences;
-use super::stick;
 use super::writer::Lines;
 use crate::value::{Table, TableExt as _, Value, as_duration, parse_duration};
 use ha_core::base::time::format_duration;
@@ -70,7 +69,7 @@ impl ExportContext<'_> {
             let period =
                 rate(limit).map_or_else(|| "10s".to_owned(), |(_, period)| format_duration(period));
             lines.head(&format!("backend {}", limit_table(name)));
-            let kind = stick::table_type(self.config);
+            let kind = self.sticky.table_type();
             lines.line(format!(
                 "stick-table type {kind} size {LIMIT_TABLE_SIZE} expire {period} store conn_cur,conn_rate({period})"
             ));
@@ -132,11 +131,9 @@ impl ExportContext<'_> {
         access_rules(frontend, lines);
         if let Some(limit) = frontend.table("limit") {
             let mask = |key| u8::try_from(limit.get(key)?.as_integer()?).ok();
-            let key = stick::client_key(
-                self.config,
-                mask("mask").unwrap_or(32),
-                mask("mask6").unwrap_or(64),
-            );
+            let key = self
+                .sticky
+                .client_key(mask("mask").unwrap_or(32), mask("mask6").unwrap_or(64));
             limits(name, client_stage(frontend), &key, limit, lines);
             if rate(limit).is_some() {
                 differences.add(

@@ -57,7 +57,7 @@ struct ExportContext<'a> {
     /// The configuration as the agent understands it.
     config: &'a ClusterConfig,
     frontends: &'a FrontendsByBackend<'a>,
-    /// The table of each server in `draft`, by the names of its backend and itself.
+    /// Each server's table in `draft`, by backend name and server name.
     written: BTreeMap<(&'a str, &'a str), &'a Table>,
     servers: &'a Servers<'a>,
     sticky: StickTables<'a>,

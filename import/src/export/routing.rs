@@ -114,7 +114,9 @@ impl ExportContext<'_> {
         }
         for (name, persistence) in members.filter_map(|b| Some((&b.name, b.persistence.as_ref()?)))
         {
-            let key = stick::client_key(self.config, persistence.mask_v4, persistence.mask_v6);
+            let key = self
+                .sticky
+                .client_key(persistence.mask_v4, persistence.mask_v6);
             let table = stick::section(self.servers, persistence);
             for (position, server) in (1..).zip(self.servers.of(name)) {
                 let id = self.sticky.id(server).unwrap_or(position);

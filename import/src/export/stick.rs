@@ -60,6 +60,7 @@ impl<'a> StickTable<'a> {
 pub(super) struct StickTables<'a> {
     config: &'a ClusterConfig,
     servers: &'a Servers<'a>,
+    has_ipv6_clients: bool,
     /// By the name of their section.
     tables: BTreeMap<String, StickTable<'a>>,
 }
@@ -67,6 +68,7 @@ pub(super) struct StickTables<'a> {
 /// The section with the table. An active/passive backend already has a table, and only one fits.
 pub(super) fn section(servers: &Servers<'_>, persistence: &Persistence) -> String {
     let name = &persistence.table;
+    // Every backend has at least one server.
     let first = servers.of(name).first();
     let is_taken = first.is_some_and(|s| s.backend.balance == Balance::ActivePassive);
     format!("{name}{}", if is_taken { ":table" } else { "" })
@@ -76,24 +78,6 @@ pub(super) fn section(servers: &Servers<'_>, persistence: &Persistence) -> Strin
 fn has_ipv6_clients(config: &ClusterConfig) -> bool {
     config.virtual_ips.iter().any(|ip| ip.address.is_ipv6())
         || config.frontends.iter().any(|f| !f.accept_proxy.is_empty())
-}
-
-/// HAProxy's type `ip` cannot store IPv6 addresses.
-pub(super) fn table_type(config: &ClusterConfig) -> &'static str {
-    if has_ipv6_clients(config) {
-        "ipv6"
-    } else {
-        "ip"
-    }
-}
-
-/// The sample that identifies a client. With one argument, `ipmask` fails for IPv6.
-pub(super) fn client_key(config: &ClusterConfig, v4: u8, v6: u8) -> String {
-    match (v4, v6, has_ipv6_clients(config)) {
-        (32, 128, _) | (32, _, false) => "src".to_owned(),
-        (_, _, false) => format!("src,ipmask({v4})"),
-        (_, _, true) => format!("src,ipmask({v4},{v6})"),
-    }
 }
 
 impl<'a> StickTables<'a> {
@@ -113,7 +97,22 @@ impl<'a> StickTables<'a> {
         StickTables {
             config,
             servers,
+            has_ipv6_clients: has_ipv6_clients(config),
             tables: tables.collect(),
+        }
+    }
+
+    /// HAProxy's type `ip` cannot store IPv6 addresses.
+    pub(super) const fn table_type(&self) -> &'static str {
+        if self.has_ipv6_clients { "ipv6" } else { "ip" }
+    }
+
+    /// The sample that identifies a client. With one argument, `ipmask` fails for IPv6.
+    pub(super) fn client_key(&self, v4: u8, v6: u8) -> String {
+        match (v4, v6, self.has_ipv6_clients) {
+            (32, 128, _) | (32, _, false) => "src".to_owned(),
+            (_, _, false) => format!("src,ipmask({v4})"),
+            (_, _, true) => format!("src,ipmask({v4},{v6})"),
         }
     }
 
@@ -128,7 +127,7 @@ impl<'a> StickTables<'a> {
     }
 
     fn declare(&self, table: &StickTable<'_>, lines: &mut Lines) {
-        let (kind, size) = (table_type(self.config), self.config.bindings_max);
+        let (kind, size) = (self.table_type(), self.config.bindings_max);
         let mut line = format!("stick-table type {kind} size {size}");
         if table.expire <= TIMER_MAX {
             line += &format!(" expire {}", format_duration(table.expire));
@@ -162,7 +161,7 @@ impl<'a> StickTables<'a> {
             return;
         };
         let name = section(self.servers, persistence);
-        let key = client_key(self.config, persistence.mask_v4, persistence.mask_v6);
+        let key = self.client_key(persistence.mask_v4, persistence.mask_v6);
         match name == backend.name {
             true => lines.line(format!("stick on {key}")),
             false => lines.line(format!("stick on {key} table {name}")),

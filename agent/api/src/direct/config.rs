@@ -6,17 +6,19 @@ use ha_core::control::controller::NodeReport;
 use ha_core::model::{Backend, ClusterConfig, Frontend, Member, Server};
 use ha_core::state::Facts;
 use ha_core::state::direct::DirectHost;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 type Reports = BTreeMap<NodeId, NodeReport>;
 
+fn direct_frontends(config: &ClusterConfig) -> impl Iterator<Item = &Frontend> {
+    config.frontends.iter().filter(|f| f.is_direct())
+}
+
 fn direct_backends(config: &ClusterConfig) -> impl Iterator<Item = &Backend> {
-    let is_direct = |b: &&Backend| {
-        let mut frontends = config.frontends.iter();
-        frontends.any(|f| f.is_direct() && f.backend == b.name)
-    };
-    config.backends.iter().filter(is_direct)
+    let names = BTreeSet::from_iter(direct_frontends(config).map(|f| &f.backend));
+    let backends = config.backends.iter();
+    backends.filter(move |b| names.contains(&b.name))
 }
 
 /// Why a member cannot take part in direct mode, if it has reported a reason.
@@ -113,10 +115,8 @@ pub(crate) fn notes(facts: &Facts, new: &ClusterConfig, reports: &Reports) -> Ve
             ))
         }));
     }
-    let was_direct = |f: &&Frontend| {
-        let mut before = facts.config.frontends.iter();
-        !f.is_direct() && before.any(|old| old.name == f.name && old.is_direct())
-    };
+    let before = BTreeSet::from_iter(direct_frontends(&facts.config).map(|f| &f.name));
+    let was_direct = |f: &&Frontend| !f.is_direct() && before.contains(&f.name);
     found.extend(new.frontends.iter().filter(was_direct).map(|f| {
         format!(
             "frontend {} returns to the proxy: its open direct connections are reset",

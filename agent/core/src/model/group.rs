@@ -108,7 +108,7 @@ impl ClusterConfig {
 pub struct FrontendsByBackend<'a>(BTreeMap<&'a str, Vec<&'a Frontend>>);
 
 impl<'a> FrontendsByBackend<'a> {
-    /// In configuration order.
+    /// The frontends that use `backend`, in configuration order.
     pub fn of(&self, backend: &str) -> impl Iterator<Item = &'a Frontend> {
         self.0.get(backend).into_iter().flatten().copied()
     }

@@ -358,12 +358,12 @@ impl Routes {
 
     /// The backends behind at least one direct frontend, in configuration order.
     pub fn direct_backends(&self) -> impl Iterator<Item = &Arc<BackendView>> {
-        let is_direct = |place: usize| {
-            let mut frontends = self.frontends.iter();
-            frontends.any(|f| f.spec.is_direct() && f.to == Target::Backend(place))
-        };
-        let backends = self.backends.iter().enumerate();
-        backends.filter_map(move |(place, backend)| is_direct(place).then_some(backend))
+        let places = self.frontends.iter().filter_map(|f| match f.to {
+            Target::Backend(place) if f.spec.is_direct() => Some(place),
+            _ => None,
+        });
+        let places = BTreeSet::from_iter(places).into_iter();
+        places.filter_map(|place| self.backends.get(place))
     }
 
     /// The client's sticky server among the frontend's backends, whether usable or not.

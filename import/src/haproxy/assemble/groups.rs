@@ -7,7 +7,7 @@ use crate::haproxy::routing::{OMITTED, Target};
 use crate::names::{NameAllocator, clean};
 use crate::position::OutputTable;
 use crate::value::{Table, TableExt as _, Value};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Sets each frontend's `backend`, and creates a group where it has several backends.
 pub(super) fn resolve_targets(
@@ -112,18 +112,17 @@ fn drop_unused_server_close(draft: &mut ClusterDraft) {
         .frontends
         .iter()
         .filter(|f| f.text("mode") == Some("http"));
-    let targets: Vec<&str> = http.filter_map(|f| f.text("backend")).collect();
+    let mut targets: BTreeSet<&str> = http.filter_map(|f| f.text("backend")).collect();
     let groups = draft
         .groups
         .iter()
-        .filter(|g| g.text("name").is_some_and(|n| targets.contains(&n)));
+        .filter(|g| g.text("name").is_some_and(|n| targets.contains(n)));
     let members = groups.flat_map(|g| tables(g.get("member").cloned()));
     let members: Vec<Table> = members.collect();
+    targets.extend(members.iter().filter_map(|m| m.text("backend")));
     for backend in &mut draft.backends {
         let name = backend.keys.text("name").unwrap_or_default();
-        let has_http_frontend =
-            targets.contains(&name) || members.iter().any(|m| m.text("backend") == Some(name));
-        if !has_http_frontend {
+        if !targets.contains(name) {
             backend.keys.remove("server_close");
         }
     }
