@@ -11,7 +11,8 @@ use serde::Serialize;
 const USAGE: &str = "usage: bench-config [--rounds N] [--output table|json]
 
 Needs root (network namespaces). Starts two clusters of three nodes, with 100 and 1000 services of
-three servers each, and times whole commands in turn on both. Exits with 1 if ten times as many
+three servers each, and times whole commands in turn on both. The services are sticky TCP services without
+groups or health checks, and the times include a program's start. Exits with 1 if ten times as many
 services take more than 12 times as long.";
 const SERVICES: [u16; 2] = [100, 1000];
 const GROWTH_MAX: f64 = 12.0;

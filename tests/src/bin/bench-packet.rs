@@ -21,8 +21,8 @@ Needs root (network namespaces) and haproxy, as it is installed or named with --
 crosses a bridge with all offloads off. The rounds alternate between the two proxies, and the ratio
 is the median of the rounds' ratios. Loss applies to both directions. Only the agent has the idle
 connections, so their cost is the change of the ratio. --cases plain leaves out the loss and the
-idle connections. --platform wine runs the Windows agent of HA_WINDOWS_BIN_DIR with the stand-in for
-Npcap, whose processor time counts as the agent's.";
+idle connections. --platform wine runs the Windows agent of HA_WINDOWS_BIN_DIR, or else an unoptimised
+one. Its processor time includes the stand-in for Npcap, but not wineserver.";
 const HAPROXY_PORT: u16 = 9001;
 const IDLE: usize = 5000;
 const BOUND: Duration = Duration::from_secs(30);
@@ -102,7 +102,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Whether an option has its `other` value. Exits with a message if it has neither.
+/// Whether option `name` is set to `other`. Exits unless its value is `default` or `other`.
 fn is_chosen(name: &str, default: &str, other: &str) -> bool {
     let value = option(name).unwrap_or_else(|| default.to_owned());
     if value != default && value != other {
@@ -133,7 +133,7 @@ fn measure(peer: &Peer, is_plain: bool, is_wine: bool) -> Report {
     let agent = if is_wine {
         cluster.init_with_npcap(1, Adapter::default());
         let windows = cluster.windows(1).expect("a Windows machine");
-        windows.pids("ha-agent.exe")[0]
+        windows.agents()[0]
     } else {
         cluster.init(1);
         cluster.agent(1).pid()

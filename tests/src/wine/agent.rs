@@ -30,7 +30,8 @@ impl Windows {
         done.unwrap_or_else(|why| panic!("{line}: {why}"));
     }
 
-    fn agents(&self) -> Vec<u32> {
+    /// The Linux process IDs of the agent, without its watchdog.
+    pub fn agents(&self) -> Vec<u32> {
         let mut pids = self.pids(PROGRAM);
         pids.retain(|pid| is_watchdog(*pid) == Some(false));
         pids
