@@ -7,25 +7,37 @@ use crate::device::Batch;
 use crate::engine::ipv4::{HEADER, TCP, number};
 use crate::engine::{ACK, ETHERNET, IPV4, SEGMENT, TCP_HEADER};
 use ha_tcp::wire::TcpPacket;
+use std::ops::Range;
 
 /// The most ACKs that may wait for the sender thread. Beyond this, the thread that queues them
 /// also sends them, so that a slow adapter slows it down and the queue stays short.
 const DELEGATED_MAX: usize = 16;
+/// How many of the latest frames are searched for a connection's ACKs. The ACKs of concurrent
+/// uploads alternate, and each connection keeps two.
+const SEARCH_MAX: usize = 64;
+/// The addresses and ports in a frame.
+const CONNECTION: Range<usize> = ETHERNET + 12..SEGMENT + 4;
 
 /// Whether the queue holds 1 to [`DELEGATED_MAX`] frames, all plain ACKs.
 pub(crate) fn may_wait(queue: &Batch) -> bool {
     (1..=DELEGATED_MAX).contains(&queue.count()) && queue.frames().all(is_plain)
 }
 
-/// Removes the last frame but one, if the last three are ACKs of which each covers the one before.
-/// Two stay, so that the loss of one does not stop the client until its retransmission timeout.
+/// Removes the middle one of a connection's last three frames, if each is an ACK that covers the
+/// one before. Two stay, so that the loss of one does not stop the client until its retransmission
+/// timeout. Only the connection of the latest frame is affected.
 pub(crate) fn thin_out(queue: &mut Batch) {
-    if let Some([first, second, third]) = queue.last_three()
-        && covers(third, second)
-        && covers(second, first)
-    {
-        queue.remove_last_but_one();
+    if let Some(index) = superseded(queue) {
+        queue.remove(index);
     }
+}
+
+fn superseded(queue: &Batch) -> Option<usize> {
+    let mut recent = queue.frames().enumerate().rev().take(SEARCH_MAX);
+    let (_, third) = recent.next().filter(|(_, frame)| is_plain(frame))?;
+    let mut own = recent.filter(|(_, frame)| frame.get(CONNECTION) == third.get(CONNECTION));
+    let ((index, second), (_, first)) = (own.next()?, own.next()?);
+    (covers(third, second) && covers(second, first)).then_some(index)
 }
 
 /// Whether a frame is a TCP segment with no data, no options and no flag but ACK. A SACK is not
@@ -73,6 +85,16 @@ mod tests {
     fn the_first_and_the_latest_ack_remain() {
         let acks = [u32::MAX - 10, u32::MAX, 10, 20, 30].map(ack);
         assert!(queued(&acks).frames().eq([&acks[0], &acks[4]]));
+    }
+
+    #[test]
+    fn each_of_two_uploads_keeps_its_first_and_latest_ack() {
+        let mut acks = [10, 10, 20, 20, 30, 30, 40, 40].map(ack);
+        for other in acks.iter_mut().step_by(2) {
+            other[SEGMENT + 3] ^= 1;
+        }
+        let kept = [0, 1, 6, 7].map(|index| &acks[index]);
+        assert!(queued(&acks).frames().eq(kept));
     }
 
     #[test]

@@ -45,22 +45,18 @@ impl Batch {
         self.ends.push(end);
     }
 
-    pub(crate) fn frames(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn frames(&self) -> impl DoubleEndedIterator<Item = &[u8]> + ExactSizeIterator {
         (0..self.count()).map(|index| &self.bytes[self.place(index)])
     }
 
-    pub(crate) fn last_three(&self) -> Option<[&[u8]; 3]> {
-        let first = self.count().checked_sub(3)?;
-        Some([0, 1, 2].map(|at| &self.bytes[self.place(first + at)]))
-    }
-
     /// # Panics
-    /// There are fewer than two frames.
-    pub(crate) fn remove_last_but_one(&mut self) {
-        let index = self.count() - 2;
-        self.bytes.drain(self.place(index));
-        self.ends.pop();
-        self.ends[index] = self.bytes.len();
+    /// There is no frame at `index`.
+    pub(crate) fn remove(&mut self, index: usize) {
+        let length = self.bytes.drain(self.place(index)).len();
+        self.ends.remove(index);
+        for end in &mut self.ends[index..] {
+            *end -= length;
+        }
     }
 
     fn place(&self, index: usize) -> Range<usize> {

@@ -43,7 +43,12 @@ pub(crate) fn open(
         let host = Host::open(&adapter.name)?;
         // A link without VIPs carries no TCP, and closing a packet socket takes milliseconds.
         let large = (!vips.is_empty()).then(|| LargeSocket::open(index));
-        let large = large.transpose()?;
+        // Large sends only save time, so the link works without them.
+        let large = large.transpose().unwrap_or_else(|error| {
+            let interface = &adapter.name;
+            tracing::warn!(interface, %error, "cannot use large sends: downloads are slower");
+            None
+        });
         Ok((
             capture,
             Transmitter {
@@ -230,19 +235,21 @@ impl LargeSocket {
         Ok(LargeSocket { socket, to })
     }
 
-    fn send(&self, large: &LargeSend<'_>, is_allowed: &dyn Fn() -> bool, result: &mut Sent) {
+    /// Returns whether the packet was sent, which it is not unless `is_allowed`.
+    fn send(&self, large: &LargeSend<'_>, is_allowed: &dyn Fn() -> bool) -> io::Result<bool> {
         let mut parts = Vec::from_iter(large.parts().map(IoSlice::new));
         // SAFETY: all zeros are a valid `msghdr`.
         let mut header: libc::msghdr = unsafe { zeroed() };
         (header.msg_iov, header.msg_iovlen) = (parts.as_mut_ptr().cast(), parts.len() as _);
         header.msg_name = (&raw const self.to).cast_mut().cast();
         header.msg_namelen = size_of::<sockaddr_ll>() as u32;
-        if is_allowed() {
-            let socket = self.socket.as_raw_fd();
-            // SAFETY: an `IoSlice` has the layout of an `iovec`, and the kernel only reads.
-            let sent = unsafe { libc::sendmsg(socket, &raw const header, libc::MSG_DONTWAIT) };
-            result.record(large.frames.len(), check(sent as c_int).map(drop));
+        if !is_allowed() {
+            return Ok(false);
         }
+        let socket = self.socket.as_raw_fd();
+        // SAFETY: an `IoSlice` has the layout of an `iovec`, and the kernel only reads.
+        let sent = unsafe { libc::sendmsg(socket, &raw const header, libc::MSG_DONTWAIT) };
+        check(sent as c_int).map(|_| true)
     }
 }
 
@@ -295,7 +302,15 @@ impl Transmitter {
             && let Some((start, large)) = LargeSend::find(rest)
         {
             self.send_singly(&rest[..start], is_allowed, result);
-            socket.send(&large, is_allowed, result);
+            match socket.send(&large, is_allowed) {
+                Ok(false) => return,
+                Ok(true) => result.record(large.frames.len(), Ok(())),
+                Err(full) if full.kind() == io::ErrorKind::WouldBlock => {
+                    result.record(large.frames.len(), Err(full));
+                }
+                // A driver may refuse the packet, or the kernel may lack the memory for it.
+                Err(_) => self.send_singly(large.frames, is_allowed, result),
+            }
             rest = &rest[start + large.frames.len()..];
         }
         self.send_singly(rest, is_allowed, result);
