@@ -14,7 +14,7 @@ use futures_util::future::{OptionFuture, join, join_all};
 use ha_config::{PROBLEMS_MAX, Problem, parse_cluster};
 use ha_core::base::id::NodeId;
 use ha_core::base::text::printable;
-use ha_core::model::{AdminState, ClusterConfig, Member, Role, Source};
+use ha_core::model::{AdminState, ClusterConfig, FrontendIndex, Member, Role, Source};
 use ha_node::environment::Boxed;
 use ha_proto::control as pb;
 use std::collections::BTreeSet;
@@ -211,10 +211,10 @@ fn needs_node_check(old: &ClusterConfig, new: &ClusterConfig) -> bool {
                 f.is_direct().then(|| f.backend.clone()),
             )
         });
-        let by_backend = config.frontends_by_backend();
+        let index = FrontendIndex::new(config);
         let in_kernel = config.backends.iter().filter(|backend| {
-            backend.source == Source::ClientIp
-                || by_backend.of(&backend.name).any(|f| f.is_direct())
+            let frontends = index.of(config, &backend.name);
+            backend.source == Source::ClientIp || frontends.iter().any(|f| f.is_direct())
         });
         let nodes = in_kernel.map(|b| {
             (

@@ -36,7 +36,7 @@ use ha_core::control::outage::{Condition, ConditionKind, direct_problem};
 use ha_core::model::{AdminState, ClusterConfig, Frontend, Group, GroupMember, Member, VirtualIp};
 use ha_core::routing::named_routes::NamedRoutes;
 use ha_core::routing::proxy_stats::{ProxyCounters, RefusalCount};
-use ha_core::routing::view::{ClientKind, Routes, ServerView};
+use ha_core::routing::view::{ClientKind, ServerView};
 use ha_core::state::command::{AdminTarget, DrainEnd};
 use ha_core::state::events::{EventKind, EventTarget};
 use ha_core::state::overlay::Overlay;
@@ -220,7 +220,7 @@ impl StatusService {
             sames: consistency_statuses(facts, &snapshot),
             whens: trigger_statuses(facts, &snapshot),
             incidents: incident_statuses(facts),
-            groups: group_statuses(&facts.config, &snapshot.routes, &snapshot.overlay),
+            groups: group_statuses(&facts.config, &routes, &snapshot.overlay),
             sessions: counters.sessions + u64::from(direct_total.known),
             direct_sessions: direct_total.known.into(),
             sessions_unknown: direct_total.is_partial,
@@ -549,11 +549,11 @@ fn reason(standing: &EffectiveState, adjusted: &ServerOverrides) -> String {
 
 fn group_statuses(
     config: &ClusterConfig,
-    routes: &Routes,
+    routes: &NamedRoutes<'_>,
     overlay: &Overlay,
 ) -> Vec<pb::GroupStatus> {
     let of_member = |group: &Group, m: &GroupMember| {
-        let backend = routes.backends.iter().find(|b| b.name == m.backend);
+        let backend = routes.backend(&m.backend);
         let takes_new_clients = backend.is_some_and(|b| !b.places(|_| false).is_empty());
         let held_back = overlay.held_back.get(&group.name);
         let held_back = held_back.is_some_and(|held| held.contains(&m.backend));

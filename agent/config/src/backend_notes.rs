@@ -1,13 +1,14 @@
 //! Finds backends that serve several ports without a health check or sticky sessions.
 
-use ha_core::model::{Backend, Balance, ClusterConfig, Server};
+use ha_core::model::{Backend, Balance, ClusterConfig, FrontendIndex, Server};
 
 /// Returns one sentence for each omission.
 pub fn backend_notes(config: &ClusterConfig) -> Vec<String> {
-    let (mut notes, frontends) = (Vec::new(), config.frontends_by_backend());
+    let (mut notes, index) = (Vec::new(), FrontendIndex::new(config));
     for backend in &config.backends {
         let name = &backend.name;
-        let ranges = frontends.of(name).flat_map(|f| &f.listeners);
+        let frontends = index.of(config, name);
+        let ranges = frontends.iter().flat_map(|f| &f.listeners);
         let ports: usize = ranges.map(|r| (r.first..=r.last).len()).sum();
         if ports < 2 || !are_several(backend.servers.iter()) {
             continue;
@@ -18,7 +19,7 @@ pub fn backend_notes(config: &ClusterConfig) -> Vec<String> {
                 "backend {name} has no health check, so a failed server still gets clients: add `check = {{ tcp = PORT }}`"
             ));
         }
-        if spreads_a_client(backend) && frontends.of(name).any(|f| !f.is_direct()) {
+        if spreads_a_client(backend) && frontends.iter().any(|f| !f.is_direct()) {
             notes.push(format!(
                 "backend {name} serves several ports without sticky sessions, so a client can reach another server on each port: add `persistence = {{}}`"
             ));

@@ -38,7 +38,7 @@ pub use floating::{Floating, LocalPorts, OnAllDown};
 pub use frontend::{
     ClientLimit, ForwardFor, ForwardMode, Frontend, HttpMode, Mode, REQUEST_TIMEOUT, UDP_TIMEOUT,
 };
-pub use group::{FrontendsByBackend, Group, GroupBalance, GroupMember};
+pub use group::{FrontendIndex, Group, GroupBalance, GroupMember};
 pub use history::{Journal, SessionLog};
 pub use hook::Hook;
 pub use mesh::{ConsistencyCheck, DigestSource, Mesh};

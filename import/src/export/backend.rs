@@ -43,7 +43,7 @@ impl ExportContext<'_> {
 
     /// HAProxy requires HTTP mode in a backend that any frontend in HTTP mode uses.
     fn mode(&self, backend: &str, lines: &mut Lines, differences: &mut Differences) {
-        let frontends = self.frontends.of(backend);
+        let frontends = self.frontends.of(self.config, backend).into_iter();
         let (tcp, http): (Vec<&Frontend>, Vec<&Frontend>) =
             frontends.partition(|f| f.mode == Mode::Tcp);
         if http.is_empty() {

@@ -25,7 +25,7 @@ use crate::draft::ClusterDraft;
 use crate::value::{Table, TableExt as _};
 use annotations::Annotations;
 use difference::Differences;
-use ha_core::model::{ClusterConfig, FrontendsByBackend};
+use ha_core::model::{ClusterConfig, FrontendIndex};
 use health::Tracking;
 use servers::Servers;
 use std::collections::BTreeMap;
@@ -56,7 +56,7 @@ struct ExportContext<'a> {
     draft: &'a ClusterDraft,
     /// The configuration as the agent understands it.
     config: &'a ClusterConfig,
-    frontends: &'a FrontendsByBackend<'a>,
+    frontends: &'a FrontendIndex,
     /// Each server's table in `draft`, by backend name and server name.
     written: BTreeMap<(&'a str, &'a str), &'a Table>,
     servers: &'a Servers<'a>,
@@ -74,7 +74,7 @@ pub fn export(cluster: &str, active: &[ActiveServer]) -> Result<ExportResult, Ex
     let config = ha_config::parse_cluster("cluster.toml", cluster)
         .map_err(ExportError::Invalid)?
         .config;
-    let frontends = config.frontends_by_backend();
+    let frontends = FrontendIndex::new(&config);
     let servers = Servers::new(&config, &frontends, active);
     let written = draft.backends.iter().flat_map(|backend| {
         let servers = backend.servers.iter();

@@ -2,7 +2,7 @@
 
 use super::writer::bracketed;
 use ha_core::model::{
-    Backend, Check, ClusterConfig, FrontendsByBackend, PortRange, Protocol, Server,
+    Backend, Check, ClusterConfig, Frontend, FrontendIndex, PortRange, Protocol, Server,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -74,7 +74,7 @@ pub(super) struct Servers<'a>(BTreeMap<&'a str, Vec<Instance<'a>>>);
 impl<'a> Servers<'a> {
     pub(super) fn new(
         config: &'a ClusterConfig,
-        frontends: &FrontendsByBackend<'_>,
+        frontends: &FrontendIndex,
         active: &'a [ActiveServer],
     ) -> Servers<'a> {
         let mut by_backend: BTreeMap<&str, BTreeMap<&str, &ActiveServer>> = BTreeMap::new();
@@ -86,7 +86,7 @@ impl<'a> Servers<'a> {
             let active = by_backend.remove(backend.name.as_str()).unwrap_or_default();
             (
                 backend.name.as_str(),
-                instances(frontends, backend, &active),
+                instances(&frontends.of(config, &backend.name), backend, &active),
             )
         });
         Servers(each.collect())
@@ -104,11 +104,11 @@ impl<'a> Servers<'a> {
 }
 
 fn instances<'a>(
-    frontends: &FrontendsByBackend<'_>,
+    frontends: &[&Frontend],
     backend: &'a Backend,
     active: &BTreeMap<&'a str, &'a ActiveServer>,
 ) -> Vec<Instance<'a>> {
-    let listeners = frontends.of(&backend.name).flat_map(|f| &f.listeners);
+    let listeners = frontends.iter().flat_map(|f| &f.listeners);
     let (tcp, udp): (Vec<PortRange>, Vec<PortRange>) =
         listeners.partition(|l| l.protocol == Protocol::Tcp);
     let is_udp_only = tcp.is_empty() && !udp.is_empty();

@@ -91,8 +91,8 @@ impl<'a> DirectCounts<'a> {
                 .entry(&f.backend)
                 .or_insert_with(|| DirectBackend {
                     is_also_proxied: facts
-                        .config
                         .frontends_of(&f.backend)
+                        .iter()
                         .any(|f| !f.is_direct()),
                     ..DirectBackend::default()
                 });

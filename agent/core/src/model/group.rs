@@ -3,7 +3,7 @@
 use super::{ClusterConfig, Frontend};
 use crate::base::network::Network;
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A named set of backends that a frontend uses like a single backend.
@@ -91,25 +91,28 @@ impl ClusterConfig {
             None => vec![&frontend.backend],
         }
     }
-
-    /// [`ClusterConfig::frontends_of`] for callers that visit every backend.
-    pub fn frontends_by_backend(&self) -> FrontendsByBackend<'_> {
-        let mut found: BTreeMap<&str, Vec<&Frontend>> = BTreeMap::new();
-        for frontend in &self.frontends {
-            for backend in self.backends_behind(frontend) {
-                found.entry(backend).or_default().push(frontend);
-            }
-        }
-        FrontendsByBackend(found)
-    }
 }
 
-/// The frontends that use each backend, directly or through a group.
-pub struct FrontendsByBackend<'a>(BTreeMap<&'a str, Vec<&'a Frontend>>);
+/// Answers [`ClusterConfig::frontends_of`] without a search, for callers that visit every backend.
+#[derive(Debug)]
+pub struct FrontendIndex(BTreeMap<String, BTreeSet<usize>>);
 
-impl<'a> FrontendsByBackend<'a> {
-    /// The frontends that use `backend`, in configuration order.
-    pub fn of(&self, backend: &str) -> impl Iterator<Item = &'a Frontend> {
-        self.0.get(backend).into_iter().flatten().copied()
+impl FrontendIndex {
+    pub fn new(config: &ClusterConfig) -> FrontendIndex {
+        let groups = BTreeMap::from_iter(config.groups.iter().map(|g| (&g.name, &g.members)));
+        let mut positions: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
+        for (at, frontend) in config.frontends.iter().enumerate() {
+            let members = groups.get(&frontend.backend).copied().into_iter().flatten();
+            for name in members.map(|m| &m.backend).chain([&frontend.backend]) {
+                positions.entry(name.clone()).or_default().insert(at);
+            }
+        }
+        FrontendIndex(positions)
+    }
+
+    /// The frontends that use `backend`, in order. The index must have been built from `config`.
+    pub fn of<'a>(&self, config: &'a ClusterConfig, backend: &str) -> Vec<&'a Frontend> {
+        let positions = self.0.get(backend).into_iter().flatten();
+        positions.map(|at| &config.frontends[*at]).collect()
     }
 }

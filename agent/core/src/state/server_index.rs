@@ -4,8 +4,8 @@
 use super::Facts;
 use crate::base::id::ServerId;
 use crate::base::sync::lock;
-use crate::model::{ClusterConfig, Frontend};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::model::{ClusterConfig, Frontend, FrontendIndex};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// A cache that is no part of the state: it is neither stored nor compared.
@@ -18,10 +18,7 @@ struct Index {
     config: Arc<ClusterConfig>,
     ids: Arc<BTreeMap<(String, String), ServerId>>,
     positions: BTreeMap<ServerId, (usize, usize)>,
-    /// The frontends that name each backend or group.
-    frontends: BTreeMap<String, Vec<usize>>,
-    /// The groups that contain each backend.
-    groups: BTreeMap<String, Vec<usize>>,
+    frontends: FrontendIndex,
 }
 
 impl ServerIndex {
@@ -52,14 +49,7 @@ impl Facts {
 
     /// [`ClusterConfig::frontends_of`] for callers that visit every backend.
     pub fn frontends_of(&self, backend: &str) -> Vec<&Frontend> {
-        let (index, config) = (self.index(), &self.config);
-        let groups = index.groups.get(backend).into_iter().flatten();
-        let names = groups
-            .map(|g| config.groups[*g].name.as_str())
-            .chain([backend]);
-        let found = names.filter_map(|name| index.frontends.get(name));
-        let found: BTreeSet<usize> = found.flatten().copied().collect();
-        found.into_iter().map(|f| &config.frontends[f]).collect()
+        self.index().frontends.of(&self.config, backend)
     }
 
     /// Builds the index now, so that the first reader does not have to.
@@ -85,25 +75,11 @@ impl Facts {
                 );
             }
         }
-        let mut frontends: BTreeMap<String, Vec<usize>> = BTreeMap::new();
-        for (f, frontend) in self.config.frontends.iter().enumerate() {
-            frontends
-                .entry(frontend.backend.clone())
-                .or_default()
-                .push(f);
-        }
-        let mut groups: BTreeMap<String, Vec<usize>> = BTreeMap::new();
-        for (g, group) in self.config.groups.iter().enumerate() {
-            for member in &group.members {
-                groups.entry(member.backend.clone()).or_default().push(g);
-            }
-        }
         let index = Arc::new(Index {
             config: self.config.clone(),
             ids: self.server_ids.clone(),
             positions,
-            frontends,
-            groups,
+            frontends: FrontendIndex::new(&self.config),
         });
         let cache = self.server_index.0.lock();
         *cache.unwrap_or_else(PoisonError::into_inner) = Some(index.clone());
