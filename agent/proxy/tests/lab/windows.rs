@@ -1,9 +1,10 @@
 //! The clocks of the lab, and how it sees the proxy's listeners, on Windows.
 
 use ha_core::base::time::{Instant, Timestamp};
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::LazyLock;
 use std::time::{Duration, UNIX_EPOCH};
+use windows_sys::Win32::NetworkManagement::IpHelper::MIB_TCP_STATE_LISTEN;
 
 pub fn boot() -> Instant {
     static START: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
@@ -14,9 +15,13 @@ pub fn wall() -> Timestamp {
     Timestamp(UNIX_EPOCH.elapsed().unwrap().as_millis() as u64)
 }
 
-/// Whether the address has a listener. Does not connect.
+/// Whether the address has a listener. Does not connect. A failed `bind` would not show it: the
+/// proxy's socket is bound before it listens, and refuses clients in between.
 pub fn is_listening(at: SocketAddr) -> bool {
-    TcpListener::bind(at).is_err()
+    let mut sockets = ha_os::machine::tcp_states(at.is_ipv6())
+        .unwrap()
+        .into_iter();
+    sockets.any(|(state, [local, _])| state == MIB_TCP_STATE_LISTEN && local == at)
 }
 
 /// Whether a UDP socket is bound to the address.

@@ -1,7 +1,9 @@
 //! The failover-only Dispatcher site on three Windows servers under wine, without Npcap.
 
 use super::site::{PARAGON, PHOENIX, SPOC, Site};
-use super::windows::{NODES, edit_config, join_others, set_up, setup_commands, windows};
+use super::windows::{
+    NODES, edit_config, hooks_are_done, join_others, set_up, setup_commands, windows,
+};
 use crate::acceptance::{Look, Looks, within};
 use crate::client::many;
 use crate::cluster::{Cluster, Plan};
@@ -64,6 +66,7 @@ fn install(site: &Site) {
     let create = create.replace("--on-quorum-loss serve", "");
     set_up(site, 1, &format!("{create} --set guid=guid-1 --vip native"));
     join_others(site);
+    within(BOUND, || hooks_are_done(&site.cluster)).expect("the hooks end");
 }
 
 fn owner(site: &Site) -> (u8, String) {

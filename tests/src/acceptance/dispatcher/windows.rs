@@ -3,6 +3,8 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use serde_json::Value;
+
 use super::site::{DEVICES, SPOC, Site};
 use super::{failures, maintenance, owner_dies, ports};
 use crate::acceptance::simulated::visit;
@@ -78,6 +80,22 @@ pub(super) fn join_others(site: &Site) {
     site.cluster.wait_for_all_serving();
 }
 
+/// After a join, the hooks restart each Spooler Controller in turn. They would start one that a
+/// test has stopped.
+pub(super) fn hooks_are_done(cluster: &Cluster) -> Result<(), String> {
+    let hooks = cluster.cli_json(&["hooks", "status"])?;
+    let is_current = |node: &Value| node["heard"] == true && node["differs"] == "";
+    let is_done = |hook: &Value| {
+        let nodes = hook["nodes"].as_array().expect("a list of nodes");
+        hook["under_way"] == false && nodes.len() == NODES.len() && nodes.iter().all(is_current)
+    };
+    let all = hooks.as_array().expect("a list of hooks");
+    match all.iter().all(is_done) {
+        true => Ok(()),
+        false => Err(hooks.to_string()),
+    }
+}
+
 fn install(site: &Site) {
     let [create, _] = setup_commands();
     std::thread::scope(|scope| {
@@ -91,6 +109,7 @@ fn install(site: &Site) {
     set_up(site, 1, &format!("{create} --set guid=guid-1 --timing lan"));
     change_timing(windows(site, 1));
     join_others(site);
+    within(BOUND, || hooks_are_done(&site.cluster)).expect("the hooks end");
     within(BOUND, || all_up(&site.cluster, &[])).expect("all servers are up");
 }
 
