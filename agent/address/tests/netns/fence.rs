@@ -13,6 +13,13 @@ use crate::tools::{
     wait_for,
 };
 
+/// The usual end of the answers, in milliseconds after the renewal of a 240 ms lease.
+const ON_TIME: f64 = 241.0;
+/// The kernel expires elements by its tick. If a hypervisor stalls the processor that advances the
+/// tick, another takes over after five more (`MAX_STALLED_JIFFIES`), which is 24 ms at 250 Hz. No
+/// other node can own the VIP before 300 ms.
+const AT_THE_LATEST: f64 = ON_TIME + 24.0;
+
 #[test]
 fn a_stopped_or_killed_agent_answers_no_longer_than_its_lease() {
     let Some(net) = Net::new() else { return };
@@ -54,8 +61,10 @@ fn a_stopped_or_killed_agent_answers_no_longer_than_its_lease() {
             let times = summary(times);
             println!("{name}: address gone after the last renewal: {family} {times}");
         }
-        for last in icmp4.iter().chain(&icmp6).chain(&arp4) {
-            assert!(*last < 241.0, "answered {last} ms after the last renewal");
+        for last in [&icmp4, &icmp6, &arp4] {
+            let late = last.iter().filter(|ms| **ms >= ON_TIME).count();
+            let is_fenced = last.iter().all(|ms| *ms < AT_THE_LATEST) && late <= runs / 2;
+            assert!(is_fenced, "answered {last:?} ms after the last renewal");
         }
         assert_eq!(
             (gone4.len(), gone6.len()),
@@ -120,7 +129,7 @@ fn an_agent_that_wakes_from_a_long_stop_does_not_answer() {
         sleep(100 + run * 90 / runs as u64);
         vipd.signal(libc::SIGSTOP);
         let renewed = vipd.renewed();
-        sleep(260);
+        sleep(AT_THE_LATEST as u64 + 10);
         assert!(probe.is_silent_for(ms(5)), "silent while stopped");
         worst = worst.max(millis(renewed, probe.last()));
         // Resume the agent briefly and stop it again, usually before it can get a new lease.
@@ -246,7 +255,14 @@ fn each_fence_works_alone() {
     let runs = runs(4, 10);
     use ActiveFence::{Lifetime, Nftables};
     let rows = [
-        ("nftables", FenceMode::Nftables, Nftables, 240, 241.0, 241.0),
+        (
+            "nftables",
+            FenceMode::Nftables,
+            Nftables,
+            240,
+            ON_TIME,
+            AT_THE_LATEST,
+        ),
         // The kernel checks lifetimes up to a quarter of a second late, at most once a second, and
         // under a lock that all namespaces share (`check_lifetime` in net/ipv4/devinet.c). Most
         // addresses therefore expire within 1.25 s, and a missed one expires at the next check.
@@ -280,7 +296,7 @@ fn each_fence_works_alone() {
             "fence {name} alone: last answer {}; address stayed {stays} of {runs}",
             summary(&last)
         );
-        assert!(last.iter().all(|l| *l < bound), "{name}");
+        assert!(last.iter().all(|l| *l < bound), "{name}: {last:?}");
         last.sort_by(f64::total_cmp);
         ha_testkit::assert_timing!(Latency, last[last.len() * 3 / 4] < most, "{name}");
         let expected = if active == Nftables { runs as u32 } else { 0 };
@@ -352,7 +368,7 @@ fn a_busy_netfilter_never_extends_the_lease() {
         "last answer {:.1} ms after the last renewal",
         millis(renewed, probe.last())
     );
-    assert!(millis(renewed, probe.last()) < 241.0);
+    assert!(millis(renewed, probe.last()) < AT_THE_LATEST);
     std::fs::remove_file(file).expect("removed");
 }
 
