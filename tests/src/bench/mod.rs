@@ -18,6 +18,8 @@ pub mod usage;
 
 use std::time::Duration;
 
+use crate::cluster::Timing;
+
 use serde::Serialize;
 
 /// The median, 99th percentile and maximum, in milliseconds.
@@ -79,6 +81,17 @@ pub fn is_enabled(name: &str) -> bool {
         std::process::exit(2);
     }
     value == "yes"
+}
+
+/// The value of `--timing`, which defaults to `lan`. Exits with a message if it names no timing.
+pub fn timing() -> Timing {
+    let word = option("--timing").unwrap_or_else(|| "lan".into());
+    let mut timings = [Timing::Lan, Timing::Wan, Timing::Fast].into_iter();
+    let found = timings.find(|timing| timing.word() == word);
+    found.unwrap_or_else(|| {
+        eprintln!("--timing {word}: use lan, wan or fast");
+        std::process::exit(2)
+    })
 }
 
 pub fn option(name: &str) -> Option<String> {

@@ -5,21 +5,21 @@ use std::process::ExitCode;
 
 use ha_tests::bench::application::{self, Applications, Waits};
 use ha_tests::bench::faults::{Fault, Results, Series, series};
-use ha_tests::bench::{forwards_directly, is_enabled, option, refuse_unknown, survival};
+use ha_tests::bench::{forwards_directly, is_enabled, option, refuse_unknown, survival, timing};
 use ha_tests::cluster::{Cluster, Config, Plan, Timing, agent_program};
 use ha_tests::peer::{self, Adverts, Peer, Tuning};
 use ha_tests::system::System;
 use ha_tests::turn::Turn;
 use ha_tests::{guard, survivor, sys};
 
-const USAGE: &str = "usage: bench-failover [--runs N] [--timing lan|fast] [--vip kernel|packet] [--only ours|theirs] \
+const USAGE: &str = "usage: bench-failover [--runs N] [--timing lan|wan|fast] [--vip kernel|packet] [--only ours|theirs] \
 [--fault machine-lost|process-killed|process-stopped|graceful-move|application-stopped|application-stopped-port-silent|owner] [--output table|json]
                       [--exclusive yes|no] [--quorum yes|no]
        bench-failover --forward direct [--connections N] [--peer-runs N] [other options except --vip, --exclusive and --quorum]
 
 Needs root (network namespaces). The gap is the longest time between the starts of
 two consecutive successful connections of a client that makes one every 5 ms.
-theirs: keepalived (advert_int 1 with --timing lan, 0.1 with fast) + HAProxy.
+theirs: keepalived (advert_int 1, or 0.1 with --timing fast) + HAProxy.
 With --vip packet, ours is packet mode and theirs is ha-agent in kernel mode.
 --fault owner selects the first four faults. --exclusive no lets other benchmarks run meanwhile.
 With --quorum no, these faults hit one of two agents with on_quorum_loss = \"serve\".
@@ -58,9 +58,8 @@ fn main() -> ExitCode {
         return ExitCode::from(3);
     }
     let runs = option("--runs").map_or(10, |text| text.parse().expect("--runs takes a number"));
-    let fast = option("--timing").as_deref() == Some("fast");
     let is_packet = option("--vip").as_deref() == Some("packet");
-    let timing = if fast { Timing::Fast } else { Timing::Lan };
+    let timing = timing();
     let only = option("--only");
     let wanted = option("--fault");
     let faults: Vec<_> = Fault::ALL
@@ -82,7 +81,7 @@ fn main() -> ExitCode {
         // Fail now, and not after half an hour of the reference system's runs.
         agent_program();
     }
-    let adverts = if fast {
+    let adverts = if timing == Timing::Fast {
         Adverts::Fast
     } else {
         Adverts::Default

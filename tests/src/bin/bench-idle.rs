@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use ha_tests::bench::usage::{Memory, Usage};
-use ha_tests::bench::{option, refuse_unknown};
+use ha_tests::bench::{option, refuse_unknown, timing};
 use ha_tests::cluster::{Cluster, Plan, Timing, agent_program};
 use ha_tests::guard;
 use ha_tests::turn::Turn;
@@ -68,12 +68,7 @@ fn main() -> ExitCode {
         eprintln!("--rounds and --seconds take a number from 1, and --settle from 0\n{USAGE}");
         return ExitCode::from(2);
     };
-    let timings = [Timing::Lan, Timing::Wan, Timing::Fast];
-    let word = option("--timing").unwrap_or_else(|| "lan".to_owned());
-    let Some(timing) = timings.into_iter().find(|timing| timing.word() == word) else {
-        eprintln!("--timing {word}: use lan, wan or fast");
-        return ExitCode::from(2);
-    };
+    let timing = timing();
     if !guard::ready(&["ip", "nft"]) {
         return ExitCode::from(3);
     }
