@@ -3,6 +3,7 @@
 //! | line | meaning |
 //! |---|---|
 //! | `#! ...` | a header line, which is left out of the output |
+//! | `... ## NOTE` | the source of a value, which is left out too: users see the output in the web UI |
 //! | `#if WORD` ... `#end` | kept only if WORD applies |
 //! | `#each node` ... `#end` | one backend server for each node, or one for a label |
 //!
@@ -15,6 +16,7 @@ pub(crate) const HEADER_PREFIX: &str = "#!";
 pub(crate) const EACH: &str = "#each node";
 pub(crate) const END: &str = "#end";
 const IF: &str = "#if ";
+const SOURCE_NOTE: &str = "## ";
 
 /// How the blocks under [`EACH`] select their nodes.
 pub(crate) enum Servers<'a> {
@@ -27,7 +29,8 @@ pub(crate) struct Template(Vec<&'static str>);
 
 impl Template {
     pub(crate) fn new(text: &'static str, conditions: &[&str]) -> Template {
-        let (mut kept, mut lines) = (Vec::new(), text.lines());
+        let mut kept = Vec::new();
+        let mut lines = text.lines().filter_map(without_source_note);
         while let Some(line) = lines.next() {
             let Some(word) = line.strip_prefix(IF) else {
                 kept.push(line);
@@ -84,5 +87,14 @@ impl Template {
             };
         }
         written
+    }
+}
+
+/// Returns `None` for a line that has nothing but a source note.
+fn without_source_note(line: &str) -> Option<&str> {
+    match line.split_once(SOURCE_NOTE) {
+        Some(("", _)) => None,
+        Some((before, _)) => Some(before.trim_end()),
+        None => Some(line),
     }
 }

@@ -42,6 +42,9 @@ fn no_placeholder_is_left() {
             );
         }
         assert!(!text.contains(HEADER_PREFIX) && !text.contains(EACH) && !text.contains(END));
+        let mut comments = text.lines().filter_map(|line| line.split_once("# "));
+        let is_source = |comment: &str| comment.starts_with('[') && !comment.starts_with("[[");
+        assert!(!comments.any(|(_, comment)| is_source(comment)), "{text}");
     }
 }
 

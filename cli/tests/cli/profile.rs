@@ -33,7 +33,7 @@ fn a_profile_is_listed_shown_and_written() {
 fn the_failover_only_form_needs_no_nodes() {
     let line = "profile new paragon --failover-only --set virtual_ip=10.0.0.100/24";
     let asked = Vec::from_iter(line.split(' '));
-    run("", &asked).assert_success(&["local_ports", "[vendor]"]);
+    run("", &asked).assert_success(&["local_ports", "Terminal Server"]);
     let with_nodes = run("", &[&asked[..], &["--set", "nodes=a"]].concat());
     with_nodes.assert_failure(2, &["nodes: the failover-only form"]);
 }
