@@ -29,6 +29,11 @@ const REJOIN_EXAMPLES: &str = "Examples:
   systemctl stop ha-agent                      # on this node
   ha-agent rejoin 10.0.0.1:7400 --token TOKEN
   systemctl start ha-agent";
+const EXPORT_EXAMPLES: &str = "Examples:
+  systemctl stop ha-agent
+  ha-agent export /root/cluster.backup";
+const RUN_EXAMPLES: &str = "Examples:
+  ha-agent run --config /etc/ha-agent/agent.toml";
 const SELFTEST_EXAMPLES: &str = "Examples:
   ha-agent selftest --address 10.0.0.99 --peer 10.0.0.2
   ha-agent selftest --connect 10.0.0.99                  # then, on 10.0.0.2
@@ -162,6 +167,7 @@ pub enum AgentCommand {
     #[command(after_help = examples(RESTORE_EXAMPLES))]
     Restore(RestoreArgs),
     /// Write a backup from this node's disk. Needs a stopped agent, but no quorum.
+    #[command(after_help = examples(EXPORT_EXAMPLES))]
     Export(ExportArgs),
     /// Recover from permanent loss of quorum, with this node as the only member.
     ///
@@ -201,6 +207,7 @@ pub enum AgentCommand {
     #[command(after_help = SELFTEST_EXAMPLES)]
     Selftest(ha_selftest::Options),
     /// Run the agent until it receives SIGTERM, SIGINT or SIGHUP, or Ctrl+C on Windows.
+    #[command(after_help = examples(RUN_EXAMPLES))]
     Run {
         /// Run as the Windows service. Only the Service Control Manager passes this.
         #[arg(long, hide = true)]
@@ -219,6 +226,7 @@ pub enum AgentCommand {
         cluster: Option<PathBuf>,
     },
     /// Install the programs and the service without a package.
+    #[command(after_help = "Examples:\n  ha-agent install")]
     Install {
         /// Only apply the settings of the existing Windows service, as the MSI does.
         #[arg(long, hide = !WINDOWS, conflicts_with = "root")]
@@ -232,6 +240,7 @@ pub enum AgentCommand {
     },
     /// Remove the files that `install` created, and the permissions and firewall rules that `setup`
     /// added. Configuration and data are kept.
+    #[command(after_help = "Examples:\n  ha-agent uninstall")]
     Uninstall {
         /// Keep the programs and the service, which a package removes itself.
         #[arg(long, hide = !WINDOWS, conflicts_with = "root")]
@@ -275,7 +284,7 @@ pub enum AgentCommand {
         milliseconds: u64,
     },
     /// Remove virtual IPs and nftables rules that a crashed agent left. Needs no configuration.
-    #[command(hide = WINDOWS)]
+    #[command(hide = WINDOWS, after_help = "Examples:\n  ha-agent cleanup")]
     Cleanup {
         /// Ignored; accepted for scripts written for 0.1.
         #[arg(long)]

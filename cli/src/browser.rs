@@ -5,11 +5,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use tokio::net::TcpListener;
 
+use crate::exit::{Exit, Failure};
 use crate::output::note;
 
 /// Cookies are shared by all ports of an address, so each tunnel gets its own loopback address
 /// where possible. An explicit port uses 127.0.0.1, where `ssh -L` expects it.
-pub(crate) async fn listen(port: u16) -> io::Result<TcpListener> {
+pub(crate) async fn listen(port: u16) -> Result<TcpListener, Failure> {
     if port == 0 {
         let [a, b, c] = ha_trust::random::<3>().map_err(io::Error::other)?;
         let own = Ipv4Addr::new(127, a, b, c.clamp(1, 254));
@@ -17,7 +18,14 @@ pub(crate) async fn listen(port: u16) -> io::Result<TcpListener> {
             return Ok(listener);
         }
     }
-    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await
+    let bound = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
+    bound.map_err(|error| {
+        Failure::new(
+            Exit::Usage,
+            format!("cannot listen on port {port}: {error}"),
+        )
+        .remedy("choose another port with --port, or omit it")
+    })
 }
 
 /// Opens the link in the default browser. Command lines are visible to all local users, so the

@@ -30,6 +30,7 @@ mod commands;
 mod context;
 mod demo;
 mod exit;
+mod fold;
 mod local_time;
 mod output;
 mod output_file;
@@ -64,7 +65,7 @@ pub async fn run(version: &'static str) -> ExitCode {
     };
     let out = Output::new(cli.output);
     let is_check = matches!(cli.command, Command::Status { check: true, .. });
-    match run_command(cli, out).await {
+    match run_command(cli, out, version).await {
         Ok(exit) => exit.into(),
         Err(failure) if is_check && !failure.quiet => check_failed(&out, failure),
         Err(failure) => {
@@ -74,7 +75,7 @@ pub async fn run(version: &'static str) -> ExitCode {
     }
 }
 
-async fn run_command(mut cli: Cli, out: Output) -> Result<Exit, Failure> {
+async fn run_command(mut cli: Cli, out: Output, version: &'static str) -> Result<Exit, Failure> {
     let content = match cli.command {
         Command::User(
             UserCommand::Add { ref source, .. } | UserCommand::Passwd { ref source, .. },
@@ -98,7 +99,7 @@ async fn run_command(mut cli: Cli, out: Output) -> Result<Exit, Failure> {
         .transpose()?;
     let file = file.map(|file| &*Box::leak(Box::new(file)));
     let out = file.map_or(out, |file| Output::to_file(out.format, file));
-    let result = commands::run(cli, out).await;
+    let result = commands::run(cli, out, version).await;
     match file {
         Some(file) => file.finish(result),
         None => result,

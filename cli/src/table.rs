@@ -78,21 +78,44 @@ impl Table {
         self.rows.is_empty()
     }
 
+    /// The width of a column, or `None` if it is empty in every row.
+    fn width(&self, column: usize) -> Option<usize> {
+        let cells = self.rows.iter().map(|row| &row[column].text);
+        let widest = cells
+            .filter(|text| !text.is_empty())
+            .map(|text| text.width());
+        Some(widest.max()?.max(self.columns[column].0.width()))
+    }
+
+    /// Empties the `lesser` columns in turn until the table fits `width`, and returns their names.
+    /// The first column names the row, and stays. The last may have a long text, which the caller
+    /// folds, so only its beginning must fit.
+    pub fn omit_to_fit<'a>(&mut self, width: usize, lesser: &[&'a str]) -> Vec<&'a str> {
+        const LAST_COLUMN_MAX: usize = 20;
+        let mut omitted = Vec::new();
+        for &name in lesser {
+            let mut widths = (0..self.columns.len()).map(|column| self.width(column));
+            let last = widths.next_back().flatten().unwrap_or(0);
+            let others: usize = widths.flatten().map(|width| width + 2).sum();
+            if others + last.min(LAST_COLUMN_MAX) <= width {
+                break;
+            }
+            let column = self.columns.iter().position(|(own, _)| own == name);
+            if let Some(column) = column.filter(|&c| c > 0 && self.width(c).is_some()) {
+                for row in &mut self.rows {
+                    row[column] = Cell::default();
+                }
+                omitted.push(name);
+            }
+        }
+        omitted
+    }
+
     /// Renders the table, omitting columns that are empty in every row.
     pub fn render(&self, painter: Painter) -> String {
-        let shown: Vec<usize> = (0..self.columns.len())
-            .filter(|&c| self.rows.iter().any(|row| !row[c].text.is_empty()))
-            .collect();
-        let width = |c: usize| {
-            let widest = self
-                .rows
-                .iter()
-                .map(|row| row[c].text.width())
-                .max()
-                .unwrap_or(0);
-            widest.max(self.columns[c].0.width())
-        };
-        let widths: Vec<usize> = shown.iter().map(|&c| width(c)).collect();
+        let (shown, widths): (Vec<usize>, Vec<usize>) = (0..self.columns.len())
+            .filter_map(|column| Some((column, self.width(column)?)))
+            .unzip();
         let header: Vec<Cell> = self
             .columns
             .iter()

@@ -45,11 +45,27 @@ const COOKIE_NAME: &str = "ha-ui";
 
 type Body = UnsyncBoxBody<Bytes, Status>;
 
+/// Controls that the tunnel adds to each page, and whose requests it answers itself.
+pub trait Panel: Send + Sync {
+    /// The HTML that follows each page.
+    fn html(&self) -> &'static str;
+    /// Returns `None` for a request that is meant for the agents.
+    fn answer(&self, head: &Parts) -> Option<Reply>;
+}
+
+/// A response that does not come from an agent.
+pub struct Reply {
+    pub status: StatusCode,
+    pub content_type: &'static str,
+    pub body: String,
+}
+
 /// Authenticates requests to the tunnel.
 pub struct Gate {
     /// The accepted `Host` headers.
     hosts: [String; 2],
     secrets: Mutex<Secrets>,
+    panel: Option<Box<dyn Panel>>,
 }
 
 struct Secrets {
@@ -84,8 +100,28 @@ impl Gate {
                 link: Some(ha_trust::digest(link.as_bytes())),
                 session: Some(session),
             }),
+            panel: None,
         };
         Ok((gate, format!("http://{at}/open/{link}")))
+    }
+
+    /// Adds the demo's panel. The link then works repeatedly, because only a new demo prints one.
+    pub fn with_panel(self, panel: impl Panel + 'static) -> Gate {
+        let panel: Option<Box<dyn Panel>> = Some(Box::new(panel));
+        Gate { panel, ..self }
+    }
+
+    /// The response if no agent answers. It keeps the panel, which can start them again.
+    fn no_agent(&self, message: &str) -> Response<Body> {
+        const PAGE: &str = "<!DOCTYPE html><title>ha-agent</title><meta http-equiv=\"refresh\" content=\"3\"><p>No agent answers. Power on a server.</p>";
+        match &self.panel {
+            None => text_response(StatusCode::BAD_GATEWAY, message),
+            Some(panel) => own_response(Reply {
+                status: StatusCode::BAD_GATEWAY,
+                content_type: "text/html; charset=utf-8",
+                body: format!("{PAGE}{}", panel.html()),
+            }),
+        }
     }
 
     fn secrets(&self) -> MutexGuard<'_, Secrets> {
@@ -106,7 +142,7 @@ impl Gate {
         if let Some(link) = head.uri.path().strip_prefix("/open/") {
             let shown = Some(ha_trust::digest(link.as_bytes()));
             if head.method == Method::GET && secrets.link.is_some() && secrets.link == shown {
-                secrets.link = None;
+                secrets.link.take_if(|_| self.panel.is_none());
                 return Admission::SignIn(session);
             }
             return Admission::Refused(
@@ -174,6 +210,9 @@ async fn answer(
         Admission::SignIn(session) => return Ok(sign_in_response(&session)),
         Admission::Forward(session) => session,
     };
+    if let Some(reply) = gate.panel.as_ref().and_then(|panel| panel.answer(&head)) {
+        return Ok(own_response(reply));
+    }
     let Ok(body) = Limited::new(body, BODY_MAX).collect().await else {
         return Ok(text_response(
             StatusCode::PAYLOAD_TOO_LARGE,
@@ -205,18 +244,23 @@ async fn answer(
     *lock(&cluster) = asks;
     let mut pieces = match answered {
         Ok(pieces) => pieces,
-        Err(failure) => return Ok(text_response(StatusCode::BAD_GATEWAY, &failure.to_string())),
+        Err(failure) => return Ok(gate.no_agent(&failure.to_string())),
     };
     let Some(Ok(first)) = pieces.next().await else {
-        return Ok(text_response(
-            StatusCode::BAD_GATEWAY,
-            "The connection to the agent was lost. Try again.",
-        ));
+        return Ok(gate.no_agent("The connection to the agent was lost. Try again."));
     };
     if head.uri.path() == "/leave" && first.status == u32::from(StatusCode::SEE_OTHER.as_u16()) {
         gate.secrets().session = None;
     }
     let rest = pieces.map(|piece| piece.map(|p: PagePiece| Frame::data(Bytes::from(p.body))));
+    let is_html =
+        |h: &PageHeader| h.name == CONTENT_TYPE.as_str() && h.value.starts_with("text/html");
+    let panel = gate
+        .panel
+        .as_ref()
+        .filter(|_| first.headers.iter().any(is_html));
+    let panel = panel.map(|panel| Ok(Frame::data(Bytes::from_static(panel.html().as_bytes()))));
+    let rest = rest.chain(tokio_stream::iter(panel));
     let status = u16::try_from(first.status)
         .ok()
         .and_then(|s| StatusCode::from_u16(s).ok());
@@ -244,14 +288,19 @@ fn sign_in_response(session: &str) -> Response<Body> {
 }
 
 fn text_response(status: StatusCode, message: &str) -> Response<Body> {
-    let body = Full::new(Bytes::from(format!("{message}\n")));
+    own_response(Reply {
+        status,
+        content_type: "text/plain; charset=utf-8",
+        body: format!("{message}\n"),
+    })
+}
+
+fn own_response(reply: Reply) -> Response<Body> {
+    let body = Full::new(Bytes::from(reply.body));
     let mut answer = Response::new(body.map_err(|never| match never {}).boxed_unsync());
-    *answer.status_mut() = status;
+    *answer.status_mut() = reply.status;
     let headers = answer.headers_mut();
-    headers.insert(
-        CONTENT_TYPE,
-        HeaderValue::from_static("text/plain; charset=utf-8"),
-    );
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(reply.content_type));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     answer
 }

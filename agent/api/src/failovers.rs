@@ -20,7 +20,9 @@ use ha_core::model::check::{CheckKind, CheckStatus, Probe};
 use ha_core::model::{PortRange, Protocol};
 use ha_core::state::Facts;
 use ha_core::state::command::Command;
-use ha_core::state::failover_report::{FailoverReport, FailoverSubject, FailoverTimeline};
+use ha_core::state::failover_report::{
+    Downtime, FailoverReport, FailoverSubject, FailoverTimeline,
+};
 use ha_core::state::stick::StickTable;
 use ha_proto::control as pb;
 use std::collections::{BTreeMap, BTreeSet};
@@ -185,6 +187,18 @@ impl Failovers {
             return None;
         }
         let mut timeline = change.timeline(now);
+        // Nobody can probe a loopback VIP, as in the demo, because it never leaves the machine. It
+        // serves again as soon as the new owner has acquired it.
+        let vip = facts.config.virtual_ips.first();
+        let is_loopback = vip.is_some_and(|vip| vip.address.is_loopback());
+        let length = now.wall_at(held).saturating_since(timeline.began);
+        if let Some(to) = to.filter(|_| is_loopback && !length.is_zero()) {
+            timeline.gap.get_or_insert(Downtime {
+                length,
+                within: settings.lease_answered_every,
+                seen_by: facts.node_name(to),
+            });
+        }
         // A leader that has restarted has lost the observations behind the earlier measurement.
         if let Some(before) = before.filter(|b| b.gap.is_some() && timeline.gap.is_none()) {
             timeline = FailoverTimeline::clone(before);

@@ -6,11 +6,10 @@ use super::Cli;
 
 /// Every visible command, in display order. clap has no headings for subcommands.
 const GROUPS: &[(&str, &[&str])] = &[
+    ("Everyday", &["status", "ui", "patch", "return", "whereis"]),
     (
-        "Status and troubleshooting",
+        "Troubleshooting",
         &[
-            "status",
-            "ui",
             "events",
             "failovers",
             "outages",
@@ -23,8 +22,6 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Maintenance",
         &[
-            "patch",
-            "return",
             "rebalance",
             "drain",
             "maintenance",
@@ -42,7 +39,6 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Client",
         &[
             "sessions",
-            "whereis",
             "history",
             "clear-sticky",
             "pin",
@@ -63,7 +59,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("Cluster", &["member", "token", "backup", "recover"]),
     ("Security", &["user", "secret", "ca", "audit"]),
-    ("Other", &["demo", "completions"]),
+    ("Other", &["demo", "completions", "version"]),
 ];
 
 /// Builds the "Examples" section of a command's help from command lines.
@@ -74,9 +70,29 @@ macro_rules! examples {
 }
 pub(super) use examples;
 
+/// Gives each subcommand that has no examples of its own those of its parent that run it.
+fn pass_on_examples(mut parent: clap::Command) -> clap::Command {
+    let help = parent.get_after_help().map(ToString::to_string);
+    let (help, name) = (help.unwrap_or_default(), parent.get_name().to_owned());
+    for child in parent.get_subcommands_mut() {
+        let path = ["ha-cli", &name, child.get_name()];
+        let runs_child = |line: &&str| line.split_whitespace().take(path.len()).eq(path);
+        let lines: Vec<&str> = help.lines().filter(runs_child).collect();
+        if child.get_after_help().is_none() && !lines.is_empty() {
+            *child = std::mem::take(child).after_help(format!("Examples:\n{}", lines.join("\n")));
+        }
+    }
+    parent
+}
+
+/// The commands with their examples, as the man pages show them.
+pub fn with_examples() -> clap::Command {
+    Cli::command().mut_subcommands(pass_on_examples)
+}
+
 /// The command-line parser, with the top-level help grouped by task.
 pub fn command() -> clap::Command {
-    let cli = Cli::command();
+    let cli = with_examples();
     let (header, literal) = (
         cli.get_styles().get_header(),
         cli.get_styles().get_literal(),
@@ -97,7 +113,8 @@ pub fn command() -> clap::Command {
             template.push('\n');
         }
     }
-    template += "\nRun `ha-cli help COMMAND` for a command's options and examples.\n";
+    template +=
+        "\nRun `ha-cli help COMMAND` for details. Commands that change something have examples.\n";
     template += &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}");
     cli.help_template(template)
 }
@@ -163,6 +180,40 @@ mod tests {
         assert_eq!(parse(&format!("{add} --journal")), new);
         let help = Cli::try_parse_from(words("ha-cli user add -h")).unwrap_err();
         assert!(help.to_string().contains("[alias: --journal]"), "{help}");
+    }
+
+    #[test]
+    fn the_words_of_the_web_ui_are_commands() {
+        let parse = |line: &str| format!("{:?}", Cli::try_parse_from(words(line)).unwrap());
+        for (word, command) in [
+            ("node list", "member list"),
+            ("alert list", "notify list"),
+            ("template list", "profile list"),
+            ("move-vip", "move-leader"),
+            ("availability", "outages"),
+            ("services list", "service list"),
+        ] {
+            let [word, command] = [word, command].map(|line| parse(&format!("ha-cli {line}")));
+            assert_eq!(word, command);
+        }
+    }
+
+    #[test]
+    fn every_command_that_changes_something_has_an_example() {
+        const READERS: &str = "list show status history preview diff verify failovers drills \
+            connectivity endpoints export version manual";
+        let (mut commands, mut missing) = (vec![(String::new(), with_examples())], Vec::new());
+        while let Some((parents, command)) = commands.pop() {
+            let (name, help) = (command.get_name(), command.get_after_help());
+            let path = format!("{parents} {name}");
+            let has_example = help.is_some_and(|help| help.to_string().contains(&path));
+            let reads = READERS.split_whitespace().any(|reader| reader == name);
+            if !has_example && !reads && !command.has_subcommands() {
+                missing.push(path.clone());
+            }
+            commands.extend(command.get_subcommands().map(|c| (path.clone(), c.clone())));
+        }
+        assert_eq!(missing, Vec::<String>::new());
     }
 
     #[test]

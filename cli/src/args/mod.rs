@@ -21,8 +21,8 @@ mod subcommands;
 mod ui;
 
 pub use drill::DrillArgs;
-pub use help::command;
 use help::examples;
+pub use help::{command, with_examples};
 pub use history::{HistoryArgs, HistoryCommand, WhereisArgs};
 pub use import::{ExportArgs, ImportArgs};
 pub use outages::OutagesArgs;
@@ -78,7 +78,7 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Show the leader, VIP owner, quorum, nodes, servers and frontends
+    /// Show current problems, the VIP owner, nodes, servers and services
     #[command(after_help = examples![
         "ha-cli status --watch",
         "ha-cli status --context alice.json --address 10.0.0.2:7400",
@@ -96,6 +96,9 @@ pub enum Command {
         /// A drain or maintenance, scheduled or not, does not raise an alert.
         #[arg(long, verbatim_doc_comment)]
         check: bool,
+        /// Show all columns and keep each line whole, even beyond 120 characters
+        #[arg(long, conflicts_with = "check")]
+        wide: bool,
     },
     /// Empty a machine and wait until it can be patched or restarted
     ///
@@ -108,6 +111,9 @@ pub enum Command {
     ])]
     Patch(PatchArgs),
     /// Return a patched machine to service and wait until its servers are UP
+    #[command(after_help = examples![
+        "ha-cli return node-2",
+    ])]
     Return(ReturnArgs),
     /// Spread sticky devices evenly over the servers again, for example after patching
     ///
@@ -157,6 +163,9 @@ pub enum Command {
     },
     /// Clear a client's sticky sessions; its open connections are not affected
     #[command(visible_alias = "unbind")]
+    #[command(after_help = examples![
+        "ha-cli clear-sticky 10.0.7.21",
+    ])]
     ClearSticky {
         /// Client IP address
         client: String,
@@ -165,6 +174,10 @@ pub enum Command {
     },
     /// Manage server lists in application configuration files
     #[command(subcommand)]
+    #[command(after_help = examples![
+        "ha-cli hooks preview spoc-knows-management",
+        "ha-cli hooks run spoc-knows-management",
+    ])]
     Hooks(HooksCommand),
     /// Show the results of connectivity checks between nodes
     #[command(visible_alias = "mesh")]
@@ -202,6 +215,9 @@ pub enum Command {
         server: String,
     },
     /// Remove a pin set with `pin`; use `apply` for pins in cluster.toml
+    #[command(after_help = examples![
+        "ha-cli unpin 10.0.7.0/24 spoc",
+    ])]
     Unpin {
         /// Client IP address or network, exactly as pinned
         clients: String,
@@ -223,13 +239,21 @@ pub enum Command {
     ])]
     Run(RunArgs),
     /// Drain each node in turn, run an action on it and return it to service
-    RunRolling(RunRollingArgs),
-    /// Edit load-balanced services, or start and stop the system services of a node
-    #[command(subcommand)]
     #[command(after_help = examples![
+        "ha-cli run-rolling restart-spoc",
+    ])]
+    RunRolling(RunRollingArgs),
+    /// List and edit load-balanced services, or start and stop the system services of a node
+    #[command(subcommand, alias = "services")]
+    #[command(after_help = examples![
+        "ha-cli service list",
         "ha-cli service add lpd --ports 515,9100",
         "ha-cli service add phoenix --profile phoenix --servers node-1,node-2",
+        "ha-cli service set lpd --balance leastconn --sticky 1h",
+        "ha-cli service remove lpd",
         "ha-cli service status",
+        "ha-cli service stop node-2/spoc",
+        "ha-cli service start node-2/spoc",
         "ha-cli service restart node-2/spoc",
     ])]
     Service(ServiceCommand),
@@ -237,6 +261,7 @@ pub enum Command {
     #[command(subcommand)]
     #[command(after_help = examples![
         "ha-cli port add lpd 9101-9102",
+        "ha-cli port remove lpd 9102",
     ])]
     Port(edit::PortCommand),
     /// Add, change and remove the servers of a backend
@@ -244,12 +269,14 @@ pub enum Command {
     #[command(after_help = examples![
         "ha-cli server add lpd/spare --host 10.0.0.14 --backup",
         "ha-cli server set lpd/node-1 --weight 2",
+        "ha-cli server remove lpd/spare",
     ])]
     Server(edit::ServerCommand),
     /// Set and remove health checks
     #[command(subcommand)]
     #[command(after_help = examples![
         "ha-cli check set lpd --kind tcp --ports 515,9100 --interval 5s",
+        "ha-cli check remove lpd/spare",
     ])]
     Check(edit::CheckCommand),
     /// Show the changes in a cluster.toml and apply them
@@ -293,20 +320,31 @@ pub enum Command {
     /// Print the active configuration in HAProxy format
     Export(ExportArgs),
     /// Generate a cluster.toml for a supported application
-    #[command(subcommand)]
+    #[command(subcommand, visible_alias = "template")]
     Profile(ProfileCommand),
     /// Show or edit the active configuration, and list earlier versions
     #[command(subcommand)]
+    #[command(after_help = examples![
+        "ha-cli config edit",
+        "ha-cli config show --output-file cluster.toml",
+    ])]
     Config(ConfigCommand),
     /// List, add, remove and promote nodes
-    #[command(subcommand)]
+    #[command(subcommand, visible_alias = "node", alias = "nodes")]
     #[command(after_help = examples![
+        "ha-cli member list",
         "ha-cli member add node-3 --listen 10.0.0.3:7400",
+        "ha-cli member promote node-3",
         "ha-cli member remove node-3",
     ])]
     Member(MemberCommand),
     /// Manage single-use join tokens for new nodes
     #[command(subcommand)]
+    #[command(after_help = examples![
+        "ha-cli token create --wait",
+        "ha-cli token create --replace node-2",
+        "ha-cli token revoke 3f9a1c07",
+    ])]
     Token(TokenCommand),
     /// Manage users and their roles
     #[command(subcommand)]
@@ -315,30 +353,42 @@ pub enum Command {
         "ha-cli status --context alice.json",
         "ha-cli user add bob --role admin --history --web",
         "ha-cli user passwd bob --generate",
+        "ha-cli user set bob --role operator",
+        "ha-cli user remove bob",
     ])]
     User(UserCommand),
     /// Show and rotate the cluster's certificate authority (CA)
     #[command(subcommand)]
+    #[command(after_help = examples![
+        "ha-cli ca rotate",
+        "ha-cli ca retire",
+    ])]
     Ca(CaCommand),
     /// Manage the write-only passwords and keys that cluster.toml refers to
     #[command(subcommand)]
     #[command(after_help = examples![
         "ha-cli secret set smtp",
+        "ha-cli secret remove smtp",
     ])]
     Secret(SecretCommand),
-    /// Set up, list and test notification channels (email, webhook, syslog)
-    #[command(subcommand)]
+    /// Set up, list and test alert channels (email, webhook, syslog)
+    #[command(subcommand, visible_alias = "alert", alias = "alerts")]
     #[command(after_help = examples![
         "ha-cli notify add on-call --to ops@example.org --from ha@example.org --mailer mail:25",
         "ha-cli notify add chat --url --format teams",
         "ha-cli notify list",
         "ha-cli notify test on-call",
+        "ha-cli notify set on-call --severity crit",
+        "ha-cli notify remove chat",
     ])]
     Notify(NotifyCommand),
     /// Show and verify the audit log
     #[command(subcommand)]
     Audit(AuditCommand),
     /// Collect diagnostics into one text file, without secrets
+    #[command(after_help = examples![
+        "ha-cli support-bundle support.txt",
+    ])]
     SupportBundle {
         /// Output file; must not exist [default: ha-support-TIME.txt in the current directory]
         file: Option<PathBuf>,
@@ -376,6 +426,7 @@ pub enum Command {
     #[command(after_help = examples![
         "ha-cli move-leader node-2 --wait",
     ])]
+    #[command(visible_alias = "move-vip")]
     MoveLeader {
         /// Target node [default: the best candidate]
         node: Option<String>,
@@ -418,7 +469,7 @@ pub enum Command {
         #[arg(long, default_value = "plain", value_parser = ["plain", "ini", "json", "jws"])]
         format: String,
     },
-    /// Show which server a client is sticky or pinned to, or uses in direct mode
+    /// Show which server a printer or other client uses
     #[command(after_help = examples![
         "ha-cli whereis 10.0.7.21 --history --since 1d",
         "ha-cli whereis printer-12 --at 10:15",
@@ -428,6 +479,7 @@ pub enum Command {
     #[command(visible_alias = "journal")]
     #[command(after_help = examples![
         "ha-cli history --client 10.0.7.0/24 --since 2h",
+        "ha-cli history erase 10.0.7.21",
     ])]
     History(HistoryArgs),
     /// Show the cluster's event log
@@ -461,6 +513,7 @@ pub enum Command {
         "ha-cli outages",
         "ha-cli outages --month 2026-11 --csv --output-file november.csv",
     ])]
+    #[command(visible_alias = "availability")]
     Outages(OutagesArgs),
     /// Explain a failover, or why a node owns the VIP
     #[command(subcommand)]
@@ -470,9 +523,22 @@ pub enum Command {
     ])]
     Explain(ExplainCommand),
     /// Open the web UI through a local tunnel, or serve it on the nodes
+    #[command(after_help = examples![
+        "ha-cli ui --open",
+        "ha-cli ui disable",
+    ])]
     Ui(UiArgs),
-    /// Demonstrate a failover with three agents on this machine
+    /// Try a simulated print site with three agents on this machine
+    ///
+    /// On a terminal, the demo opens the site in the web UI. With --once, or if its output is
+    /// redirected, it kills the VIP owner and reports the failover as text. It needs no privileges.
+    #[command(after_help = examples![
+        "ha-cli demo",
+        "ha-cli demo --once",
+    ])]
     Demo(DemoArgs),
+    /// Print the version of this program; `status` shows those of the nodes
+    Version,
     /// Write the man pages, one per command
     #[command(hide = true)]
     Manual {
@@ -515,10 +581,16 @@ pub struct UiArgs {
 
 #[derive(Debug, Args)]
 pub struct DemoArgs {
-    /// Exit after the first failover
-    #[arg(long)]
+    /// Show one failover as text, and exit
+    #[arg(long, conflicts_with_all = ["site", "port"])]
     pub once: bool,
-    /// How long to run normally before killing the leader
+    /// Open the print site in the web UI, even without a terminal
+    #[arg(long)]
+    pub site: bool,
+    /// Serve the site on this port of 127.0.0.1, for example for `ssh -L`; implies --site
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    pub port: Option<u16>,
+    /// As text: how long to run normally before killing the leader
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "4s")]
     pub steady: Duration,
     /// Path of ha-agent [default: next to ha-cli, else built from source]

@@ -26,6 +26,8 @@ pub struct RunRollingArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum ServiceCommand {
+    /// List the load-balanced services, with their ports and state
+    List,
     #[command(flatten)]
     Edit(super::edit::ServiceEdit),
     #[command(flatten)]

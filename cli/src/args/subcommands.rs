@@ -27,7 +27,7 @@ pub enum ConfigCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum MemberCommand {
-    /// Lists the nodes
+    /// List the nodes
     List,
     /// Print the steps and commands for joining a new node
     Add {
@@ -233,11 +233,17 @@ pub enum ActionsCommand {
         name: String,
     },
     /// Rerun an action that failed or whose outcome is unknown
+    #[command(after_help = examples![
+        "ha-cli actions retry 4",
+    ])]
     Retry {
         /// Incident number, from `actions list`
         incident: u64,
     },
     /// Close an incident without running further actions, including its undo action
+    #[command(after_help = examples![
+        "ha-cli actions forget 4",
+    ])]
     Forget {
         /// Incident number, from `actions list`
         incident: u64,

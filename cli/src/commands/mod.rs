@@ -66,20 +66,23 @@ mod wait;
 pub struct Context {
     pub cluster: Cluster,
     pub out: Output,
+    /// The version of this program, with its commit.
+    pub version: &'static str,
 }
 
-pub async fn run(cli: Cli, out: Output) -> Result<Exit, Failure> {
+pub async fn run(cli: Cli, out: Output, version: &'static str) -> Result<Exit, Failure> {
     let is_plugin = matches!(cli.command, Command::Status { check: true, .. });
-    match connect_and_run(cli, out).await {
+    match connect_and_run(cli, out, version).await {
         Err(failure) if is_plugin && !failure.quiet => report_unknown(&out, failure),
         done => done,
     }
 }
 
-async fn connect_and_run(cli: Cli, out: Output) -> Result<Exit, Failure> {
+async fn connect_and_run(cli: Cli, out: Output, version: &'static str) -> Result<Exit, Failure> {
     let offline = matches!(
         cli.command,
         Command::Demo(_)
+            | Command::Version
             | Command::Profile(_)
             | Command::Completions { .. }
             | Command::Manual { .. }
@@ -90,7 +93,11 @@ async fn connect_and_run(cli: Cli, out: Output) -> Result<Exit, Failure> {
     } else {
         choose_cluster(cli.address, cli.context, cli.timeout)?
     };
-    let mut ctx = Context { cluster, out };
+    let mut ctx = Context {
+        cluster,
+        out,
+        version,
+    };
     let done = dispatch(cli.command, &mut ctx).await;
     if let Some((path, file)) = used
         && done.is_ok()
@@ -193,9 +200,11 @@ fn choose_cluster(
 async fn dispatch(command: Command, ctx: &mut Context) -> Result<Exit, Failure> {
     let out = ctx.out;
     match command {
-        Command::Status { watch: true, .. } => status::watch(ctx).await,
+        Command::Status {
+            watch: true, wide, ..
+        } => status::watch(ctx, wide).await,
         Command::Status { check: true, .. } => status::check(ctx).await,
-        Command::Status { .. } => status::once(ctx).await,
+        Command::Status { wide, .. } => status::once(ctx, wide).await,
         Command::Patch(args) => patch::empty(ctx, args).await,
         Command::Return(args) => patch::put_back(ctx, args).await,
         Command::Rebalance(args) => rebalance::run(ctx, args).await,
@@ -208,6 +217,7 @@ async fn dispatch(command: Command, ctx: &mut Context) -> Result<Exit, Failure> 
         }
         Command::Run(args) => run::run(ctx, args).await,
         Command::RunRolling(args) => run::rolling(ctx, args).await,
+        Command::Service(ServiceCommand::List) => status::services(ctx).await,
         Command::Service(ServiceCommand::Control(command)) => service::run(ctx, command).await,
         Command::Service(ServiceCommand::Edit(command)) => edit::service(ctx, command).await,
         Command::Port(command) => edit::port(ctx, command).await,
@@ -279,6 +289,7 @@ async fn dispatch(command: Command, ctx: &mut Context) -> Result<Exit, Failure> 
         Command::Outages(args) => outages::run(ctx, args).await,
         Command::Ui(args) => ui::run(ctx, args).await,
         Command::Demo(args) => demo::run(args, out).await,
+        Command::Version => version(ctx),
         Command::Completions { shell } => completions(shell, &out),
         Command::Manual { directory } => manual(&directory),
     }
@@ -301,9 +312,19 @@ fn choose_from(names: &[String]) -> String {
     }
 }
 
+fn version(ctx: &Context) -> Result<Exit, Failure> {
+    if ctx.out.is_json() {
+        ctx.out
+            .json(&serde_json::json!({ "version": ctx.version }))?;
+    } else {
+        ctx.out.line(&format!("ha-cli {}", ctx.version))?;
+    }
+    Ok(Exit::Done)
+}
+
 fn manual(directory: &Path) -> Result<Exit, Failure> {
     std::fs::create_dir_all(directory)?;
-    clap_mangen::generate_to(Cli::command(), directory)?;
+    clap_mangen::generate_to(crate::args::with_examples(), directory)?;
     Ok(Exit::Done)
 }
 

@@ -1,4 +1,4 @@
-//! `status`, `status --watch` and `explain vip`.
+//! `status`, `status --watch`, `service list` and `explain vip`.
 
 use std::time::Duration;
 
@@ -8,27 +8,41 @@ use ha_proto::{HANDOVER_POLL, HANDOVER_WAIT, Service, Verdict, plugin_line, said
 use serde_json::json;
 
 use super::Context;
-use super::stale::warn_if_stale;
-use super::status_view::render;
+use super::stale::{warn_if_no_quorum, warn_if_stale};
+use super::status_view::{frontends, render};
 use crate::clock;
 use crate::exit::{Exit, Failure};
 use crate::output::{Output, note};
 use crate::paint::{Tint, sanitise};
 use ha_os::process::StopSignal;
 
-pub(super) async fn once(ctx: &mut Context) -> Result<Exit, Failure> {
+pub(super) async fn once(ctx: &mut Context, wide: bool) -> Result<Exit, Failure> {
     let status = status_after_election(ctx).await?;
     if ctx.out.is_json() {
         ctx.out.json(&status.with_health())?;
     } else {
         ctx.out
-            .text(&render(&status, clock::unix_ms(), ctx.out.painter))?;
+            .text(&render(&status, clock::unix_ms(), ctx.out.painter, wide))?;
     }
     Ok(if status.cut_off.is_empty() || status.receives_leases {
         Exit::Done
     } else {
         Exit::NoMajority
     })
+}
+
+/// `service list`: prints the frontends of the status.
+pub(super) async fn services(ctx: &mut Context) -> Result<Exit, Failure> {
+    let status = status_after_election(ctx).await?;
+    let exit = warn_if_no_quorum(ctx, &status)?;
+    let status = status.observed();
+    if ctx.out.is_json() {
+        ctx.out.json(&status.frontends)?;
+    } else {
+        let none = "no load-balanced services: `ha-cli status` shows the ports of each virtual IP, and `ha-cli service add` adds a service";
+        ctx.out.table(&frontends(&status), none)?;
+    }
+    Ok(exit)
 }
 
 /// `status --check`: prints one line in the format of a monitoring plugin.
@@ -82,7 +96,7 @@ async fn status_after_election(ctx: &mut Context) -> Result<StatusReply, Failure
 }
 
 /// Prints the status every second, and keeps polling while no agent is reachable.
-pub(super) async fn watch(ctx: &mut Context) -> Result<Exit, Failure> {
+pub(super) async fn watch(ctx: &mut Context, wide: bool) -> Result<Exit, Failure> {
     let mut stop = StopSignal::listen()?;
     let mut every = tokio::time::interval(Duration::from_secs(1));
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -90,7 +104,7 @@ pub(super) async fn watch(ctx: &mut Context) -> Result<Exit, Failure> {
         let round = async {
             every.tick().await;
             let status = ctx.cluster.status().await;
-            refresh(&ctx.out, status)
+            refresh(&ctx.out, status, wide)
         };
         tokio::select! {
             biased;
@@ -101,11 +115,11 @@ pub(super) async fn watch(ctx: &mut Context) -> Result<Exit, Failure> {
 }
 
 /// Prints one round of `--watch`. Clears the screen first on a terminal.
-fn refresh(out: &Output, status: Result<StatusReply, Failure>) -> Result<(), Failure> {
+fn refresh(out: &Output, status: Result<StatusReply, Failure>, wide: bool) -> Result<(), Failure> {
     match status {
         Ok(status) if out.is_json() => out.json_line(&status.with_health()),
         Ok(status) => {
-            let text = sanitise(&render(&status, clock::unix_ms(), out.painter));
+            let text = sanitise(&render(&status, clock::unix_ms(), out.painter, wide));
             let home = if out.takes_escapes() {
                 "\x1b[H\x1b[2J"
             } else {

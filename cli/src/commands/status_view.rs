@@ -7,18 +7,27 @@ use ha_proto::open_sessions;
 use ha_proto::{AdminMode, NodeState};
 
 use super::scheduled;
+use crate::fold::fold;
 use crate::local_time;
 use crate::paint::{Painter, Tint, node_tint, server_tint};
 use crate::table::{Cell, Table};
 
-/// Renders the status as text. Ages are relative to `now_ms`, in Unix milliseconds.
-pub(super) fn render(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
-    let mut text = no_quorum_banner(status, now_ms, painter);
-    text.push_str(&problems(status, painter));
-    text.push_str(&heading(status, now_ms, painter));
+/// The default width of a PowerShell window.
+const WIDTH: usize = 120;
+/// The columns that a table omits to fit, in this order.
+const LESSER_COLUMNS: [&str; 7] = ["OUT", "IN", "WGHT", "ADDRESS", "TOTAL", "NODE", "LASTCHG"];
+
+/// Renders the status as text. Ages are relative to `now_ms`, in Unix milliseconds. Unless `wide`,
+/// the text fits [`WIDTH`].
+pub(super) fn render(status: &StatusReply, now_ms: u64, painter: Painter, wide: bool) -> String {
+    let width = if wide { usize::MAX } else { WIDTH };
+    let mut text = fold(&no_quorum_banner(status, now_ms, painter), width);
+    text.push_str(&problems(status, painter, width));
+    text.push_str(&fold(&heading(status, now_ms, painter), width));
+    let mut omitted = Vec::new();
     let status = &status.clone().observed();
     let nodes = nodes(status, Detail::Brief, now_ms);
-    for table in [
+    for mut table in [
         nodes,
         applications(status, now_ms),
         servers(status, now_ms),
@@ -28,15 +37,21 @@ pub(super) fn render(status: &StatusReply, now_ms: u64, painter: Painter) -> Str
     ] {
         if !table.is_empty() {
             text.push('\n');
-            text.push_str(&table.render(painter));
+            omitted.extend(table.omit_to_fit(width, &LESSER_COLUMNS));
+            text.push_str(&fold(&table.render(painter), width));
         }
+    }
+    if !omitted.is_empty() {
+        let hint = format!("`ha-cli status --wide` also shows {}.", omitted.join(", "));
+        text.push_str(&format!("\n{}\n", painter.paint(&hint, Tint::Quiet)));
     }
     text
 }
 
 /// A paragraph for each problem, with its symptoms in grey.
-fn problems(status: &StatusReply, painter: Painter) -> String {
+fn problems(status: &StatusReply, painter: Painter, width: usize) -> String {
     let mut text = String::new();
+    let painted = |line: String, tint: Tint| fold(&(painter.paint(&line, tint) + "\n"), width);
     let repeats_banner =
         |line: &str| !status.cut_off.is_empty() && line.starts_with(&status.cut_off);
     for problem in status.current_problems() {
@@ -49,8 +64,7 @@ fn problems(status: &StatusReply, painter: Painter) -> String {
             "notice" => ("notice", Tint::Quiet),
             _ => ("warning", Tint::Warn),
         };
-        text.push_str(&painter.paint(&format!("{label}: {}", problem.what), tint));
-        text.push('\n');
+        text.push_str(&painted(format!("{label}: {}", problem.what), tint));
         for (label, line) in [
             ("cause", &problem.cause),
             ("effect", &problem.effect),
@@ -58,12 +72,20 @@ fn problems(status: &StatusReply, painter: Painter) -> String {
             ("command", &problem.command),
         ] {
             if !line.is_empty() && !repeats_banner(line) {
-                text.push_str(&format!("  {label:<9}{line}\n"));
+                // A folded command could not be pasted.
+                let width = if label == "command" {
+                    usize::MAX
+                } else {
+                    width
+                };
+                text.push_str(&fold(&format!("  {label:<9}{line}\n"), width));
             }
         }
         for symptom in problem.details().filter(|c| !repeats_banner(&c.text)) {
-            text.push_str(&painter.paint(&format!("  detail   {}", symptom.text), Tint::Quiet));
-            text.push('\n');
+            text.push_str(&painted(
+                format!("  detail   {}", symptom.text),
+                Tint::Quiet,
+            ));
         }
     }
     if !text.is_empty() {
@@ -380,7 +402,7 @@ fn groups(status: &StatusReply) -> Table {
     table
 }
 
-fn frontends(status: &StatusReply) -> Table {
+pub(super) fn frontends(status: &StatusReply) -> Table {
     let mut columns = vec![
         "FRONTEND",
         "STATUS",
@@ -452,7 +474,7 @@ mod tests {
             warnings: vec!["no server".into(), "slow disk".into()],
             ..StatusReply::default()
         };
-        let text = render(&status, 0, Painter::plain());
+        let text = render(&status, 0, Painter::plain(), false);
         assert!(
             text.starts_with("CRITICAL: no server\nwarning: slow disk\n\ncluster"),
             "{text}"
@@ -476,11 +498,41 @@ mod tests {
             }],
             ..StatusReply::default()
         };
-        let text = render(&status, 0, Painter::coloured());
+        let text = render(&status, 0, Painter::coloured(), false);
         assert!(text.contains("UP (stale)"), "{text:?}");
         assert!(
             !text.contains("\x1b[32m") && !text.contains('*'),
             "{text:?}"
+        );
+    }
+
+    #[test]
+    fn the_status_fits_120_columns_unless_it_is_wide() {
+        let reason = "expected status 200, but the server answered 503; ".repeat(4);
+        let status = StatusReply {
+            warnings: vec![reason.clone()],
+            servers: vec![ServerStatus {
+                backend: "terminal-servers".into(),
+                server: "primary-print-server-2".into(),
+                status: "DOWN (warmup)".into(),
+                admin: "ready".into(),
+                check: "L7STS".into(),
+                address: "10.100.200.102:50809".into(),
+                node: "print-server-2".into(),
+                reason: reason.clone(),
+                ..ServerStatus::default()
+            }],
+            ..StatusReply::default()
+        };
+        let text = render(&status, 0, Painter::plain(), false);
+        assert!(text.lines().all(|line| line.len() <= 120), "{text}");
+        assert_eq!(text.matches("503;").count(), 8, "{text}");
+        assert!(text.contains("also shows OUT, IN"), "{text}");
+        let wide = render(&status, 0, Painter::plain(), true);
+        assert_eq!(wide.matches(reason.trim()).count(), 2, "{wide}");
+        assert!(
+            wide.contains("  OUT  ") && !wide.contains("--wide"),
+            "{wide}"
         );
     }
 
@@ -494,7 +546,7 @@ mod tests {
             frontends: vec![frontend("OPEN"), frontend("NO SERVER")],
             ..StatusReply::default()
         };
-        let text = render(&status, 0, Painter::coloured());
+        let text = render(&status, 0, Painter::coloured(), false);
         assert!(
             text.contains("\x1b[31mNO SERVER") && text.contains("\x1b[32mOPEN"),
             "{text:?}"
@@ -517,7 +569,7 @@ mod tests {
             ..StatusReply::default()
         };
         assert_eq!(
-            problems(&status, Painter::plain()),
+            problems(&status, Painter::plain(), WIDTH),
             "warning: It fails.\n  cause    disk full\n  to do    Free it.\n  detail   slow\n\n"
         );
     }

@@ -30,13 +30,7 @@ pub(super) async fn run(ctx: &mut Context, args: UiArgs) -> Result<Exit, Failure
     // Report connection and permission errors here rather than in the browser.
     let now = ctx.cluster.status().await?;
     let mut stop = StopSignal::listen()?;
-    let listener = listen(args.port).await.map_err(|e| {
-        Failure::new(
-            Exit::Usage,
-            format!("cannot listen on port {}: {e}", args.port),
-        )
-        .remedy("choose another port with --port, or omit it")
-    })?;
+    let listener = listen(args.port).await?;
     let at = listener.local_addr()?;
     let (gate, link) = Gate::new(at)?;
     if ctx.out.is_json() {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ha_proto::control::StatusReply;
+use ha_proto::control::{Failover, StatusReply};
 
 use super::process::Process;
 use super::topology::NODES;
@@ -146,6 +146,19 @@ impl Agents {
             }
             None => self.cluster.status().await.ok(),
         }
+    }
+
+    /// The latest report on a change from one VIP owner to another.
+    pub(super) async fn last_failover(&mut self) -> Option<Failover> {
+        let mut reports = self.cluster.failovers(0).await.ok()?.failovers.into_iter();
+        reports.find(|report| !report.from.is_empty() && !report.to.is_empty())
+    }
+
+    /// The index of an agent that has exited by itself.
+    pub(super) fn ended(&mut self) -> Option<usize> {
+        let has_ended = |process: &mut Process| matches!(process.ended(), Ok(Some(_)));
+        let mut agents = self.agents.iter_mut();
+        agents.position(|agent| agent.running.as_mut().is_some_and(has_ended))
     }
 
     /// Fails if an agent has exited unexpectedly.

@@ -1,4 +1,5 @@
-//! `ha-cli demo`: a failover on this machine, without privileges or configuration.
+//! `ha-cli demo`: a cluster on this machine, without privileges or configuration. A person gets the
+//! print site of [`site`]. A script gets this [`scenario`]:
 //!
 //! ```text
 //!   client --> 127.0.0.100 (the VIP owner) --> alpha | beta | gamma
@@ -22,8 +23,8 @@ mod process;
 mod scenario;
 mod screen;
 pub mod servers;
+mod site;
 pub mod topology;
-mod tour;
 pub mod traffic;
 
 use screen::Screen;
@@ -32,8 +33,6 @@ use screen::Screen;
 #[derive(Debug, Default)]
 struct Tally {
     gaps_ms: Vec<u64>,
-    /// The user has been invited to change the cluster, so the client may move.
-    is_touring: bool,
 }
 
 /// Runs until Ctrl-C, or with `--once` until the first failover completes.
@@ -43,11 +42,20 @@ struct Tally {
 pub async fn run(args: DemoArgs, out: Output) -> Result<Exit, Failure> {
     let mut stop = StopSignal::listen()?;
     let mut screen = Screen::new(out);
+    if args.site || args.port.is_some() || (screen.is_watched() && !args.once) {
+        tokio::select! {
+            biased;
+            () = stop.received() => note(""),
+            outcome = site::run(&args, &mut screen) => outcome?,
+        }
+        screen.phase("end", "cleanup complete", json!({}))?;
+        return Ok(Exit::Done);
+    }
     let mut tally = Tally::default();
     let outcome = tokio::select! {
         biased;
         () = stop.received() => None,
-        outcome = scenario::run(&args, tour::is_possible(out), &mut screen, &mut tally) => Some(outcome),
+        outcome = scenario::run(&args, &mut screen, &mut tally) => Some(outcome),
     };
     // All processes and files have been cleaned up at this point.
     match outcome {
@@ -69,12 +77,9 @@ pub async fn run(args: DemoArgs, out: Output) -> Result<Exit, Failure> {
     } else {
         format!("{failovers} failovers")
     };
-    let stayed = if tally.is_touring {
-        ""
-    } else {
-        ", the client stayed on its server"
-    };
-    let text = format!("{times}, longest downtime {worst} ms{stayed}; cleanup complete");
+    let text = format!(
+        "{times}, longest downtime {worst} ms, the client stayed on its server; cleanup complete"
+    );
     screen.phase(
         "end",
         &text,

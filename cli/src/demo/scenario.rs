@@ -1,7 +1,5 @@
 //! The demo scenario: start, run steadily, kill the leader, fail over, restart it and repeat.
-//! On a terminal, the user decides when to repeat.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use ha_core::base::units::millis;
@@ -15,7 +13,6 @@ use super::locate;
 use super::screen::{Live, Screen, stats_json};
 use super::servers::SampleServers;
 use super::topology::{NODES, SERVERS, Topology};
-use super::tour::Tour;
 use super::traffic::{ClientStats, Traffic};
 use crate::args::DemoArgs;
 use crate::clock;
@@ -30,7 +27,6 @@ const MIN_RESPONSES: u64 = 50;
 /// Runs the scenario once, or until the future is dropped.
 pub(super) async fn run(
     args: &DemoArgs,
-    is_interactive: bool,
     screen: &mut Screen,
     tally: &mut Tally,
 ) -> Result<(), Failure> {
@@ -73,9 +69,6 @@ pub(super) async fn run(
             return Ok(());
         }
         stage.bring_back(killed).await?;
-        if is_interactive {
-            return stage.tour(topology.client, tally).await;
-        }
     }
 }
 
@@ -123,44 +116,6 @@ impl Stage<'_> {
         );
         let fields = json!({ "leader": status.leader, "holder": status.holder, "epoch": status.epoch, "client": stats_json(&stats) });
         self.screen.phase("ready", &text, fields)
-    }
-
-    /// Leaves the cluster to the user, who kills and restarts the leader with the Enter key.
-    async fn tour(&mut self, client: IpAddr, tally: &mut Tally) -> Result<(), Failure> {
-        let server = self.traffic.stats().server;
-        let mut tour = Tour::start(self.screen, self.agents.sockets(), client, &server).await?;
-        tally.is_touring = true;
-        loop {
-            let stopped = NODES
-                .iter()
-                .position(|name| self.agents.pid(name).is_none());
-            let action = stopped.map_or("kill the leader".to_owned(), |index| {
-                format!("restart {}", NODES[index])
-            });
-            // Before the redraw, which must also erase the line that the terminal has echoed.
-            let is_pressed = tour.was_enter_pressed();
-            if is_pressed {
-                self.screen.count_echoed_line();
-            }
-            let status = self
-                .show(
-                    None,
-                    &format!("press Enter to {action}, or Ctrl-C to end the demo"),
-                )
-                .await?;
-            let leader = status.map(|status| status.leader).unwrap_or_default();
-            if is_pressed && (stopped.is_some() || !leader.is_empty()) {
-                let done = match stopped {
-                    Some(index) => self.bring_back(index).await,
-                    None => self.kill_and_watch(&leader, tally).await.map(drop),
-                };
-                // The user may have taken all servers or the other nodes out of service.
-                if let Err(failure) = done {
-                    self.screen.phase("failed", &failure.message, json!({}))?;
-                }
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
     }
 
     /// Queries one agent, or any, and updates the display with `now` as its last line.
@@ -250,9 +205,7 @@ impl Stage<'_> {
         let fields = json!({ "killed": leader, "leader": status.leader, "holder": status.holder, "epoch": status.epoch,
                              "gap_ms": gap_ms, "server_before": before, "server_after": stats.server, "kept_server": kept });
         self.screen.phase("takeover", &text, fields)?;
-        if !tally.is_touring {
-            self.same_server(&stats)?;
-        }
+        self.same_server(&stats)?;
         tally.gaps_ms.push(gap_ms);
         Ok(index)
     }

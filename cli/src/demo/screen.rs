@@ -1,5 +1,6 @@
 //! The demo's display: a line per phase and, on a terminal, a live block below them.
 
+use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
 use ha_proto::NodeState;
@@ -100,9 +101,17 @@ impl Screen {
         self.out.text(&format!("{wipe}{}\n", lines.join("\n")))
     }
 
-    /// Notes that the user has pressed Enter below the live block.
-    pub(super) fn count_echoed_line(&mut self) {
-        self.drawn += usize::from(self.drawn > 0);
+    /// Whether a person is watching.
+    pub(super) fn is_watched(&self) -> bool {
+        self.out.is_terminal() && !self.out.is_json() && io::stdin().is_terminal()
+    }
+
+    /// Prints a line of advice below a phase, unless the output is JSON.
+    pub(super) fn hint(&mut self, text: &str) -> Result<(), Failure> {
+        if self.out.is_json() {
+            return Ok(());
+        }
+        self.phase("", text, Value::Null)
     }
 
     /// Returns the escape sequence that erases the live block.

@@ -48,17 +48,7 @@ impl Topology {
 
     /// Writes the files and returns the paths of each `agent.toml` and of `cluster.toml`.
     pub fn write(&self, dir: &Path) -> io::Result<(Vec<PathBuf>, PathBuf)> {
-        let mut agents = Vec::new();
-        for (name, listen) in NODES.iter().zip(&self.agents) {
-            let data = dir.join(name);
-            std::fs::create_dir_all(&data)?;
-            let path = dir.join(format!("{name}.toml"));
-            std::fs::write(&path, agent_toml(name, &data, *listen))?;
-            agents.push(path);
-        }
-        let cluster = dir.join("cluster.toml");
-        std::fs::write(&cluster, self.cluster_toml()?)?;
-        Ok((agents, cluster))
+        write_files(dir, &self.agents, &self.cluster_toml()?)
     }
 
     fn cluster_toml(&self) -> io::Result<String> {
@@ -96,6 +86,26 @@ check = {{ inter = "1s", fall = 3, rise = 2 }}
         }
         Ok(text)
     }
+}
+
+/// Writes the files of agents that listen at `listen`, and returns the paths of each `agent.toml`
+/// and of `cluster.toml`.
+pub fn write_files(
+    dir: &Path,
+    listen: &[SocketAddr],
+    cluster_toml: &str,
+) -> io::Result<(Vec<PathBuf>, PathBuf)> {
+    let mut agents = Vec::new();
+    for (name, listen) in NODES.iter().zip(listen) {
+        let data = dir.join(name);
+        std::fs::create_dir_all(&data)?;
+        let path = dir.join(format!("{name}.toml"));
+        std::fs::write(&path, agent_toml(name, &data, *listen))?;
+        agents.push(path);
+    }
+    let cluster = dir.join("cluster.toml");
+    std::fs::write(&cluster, cluster_toml)?;
+    Ok((agents, cluster))
 }
 
 /// Listens on 127.0.0.HOST, or on 127.0.0.1 if the system has no other loopback address.

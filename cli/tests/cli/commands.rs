@@ -321,7 +321,7 @@ fn help_lists_the_exit_codes_and_completions_come_for_each_shell() {
             ran.out
         );
     }
-    ran.assert_out(&["Maintenance commands:\n  patch ", "Options:\n"]);
+    ran.assert_out(&["Everyday commands:\n  status ", "Options:\n"]);
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let ran = run("127.0.0.1:1", &["completions", shell]);
         ran.assert_success(&["move-leader"]);

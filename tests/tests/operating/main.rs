@@ -6,7 +6,6 @@ mod browser;
 mod ca_rotation;
 mod configuration;
 mod connectivity;
-mod demo;
 mod draining;
 mod examples;
 mod getting_started;

@@ -1,5 +1,6 @@
 //! The administrator's jobs in Chromium, signed in at the virtual IP over HTTPS.
 
+mod demo;
 mod editing;
 mod joining;
 mod outage;

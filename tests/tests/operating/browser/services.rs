@@ -146,10 +146,6 @@ fn the_pages_follow_the_cluster_into_an_outage() {
     ui.base = at_vip;
     ui.sign_in("admin");
     ui.wait_for("#verdict", "All services are available");
-    ui.look_as(1280, 960, "light");
-    ui.run("document.documentElement.style.overflow = 'hidden'");
-    // This is docs/web-ui.png.
-    ui.keep_picture("web-ui");
     inspect_all(&ui, "healthy");
     drop(jobs);
     an_update_does_not_swallow_a_click(&ui, &cluster);

@@ -1,0 +1,239 @@
+//! The demo in the web UI: a print site whose servers the user can switch off and on.
+//!
+//! ```text
+//!   12 printers --> VIP --> node-1 | node-2 | node-3    each: an agent, sign-in server and spooler
+//!   browser --> tunnel --> the agents' web UI, with the panel --switches--> Site
+//! ```
+
+mod layout;
+mod panel;
+mod simulated;
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use ha_proto::control::StatusReply;
+use serde_json::{Value, json};
+use tokio::sync::{mpsc, watch};
+
+use super::agents::Agents;
+use super::locate;
+use super::screen::Screen;
+use super::topology::{NODES, write_files};
+use crate::args::DemoArgs;
+use crate::client::Cluster;
+use crate::exit::{Exit, Failure};
+use crate::tunnel::{self, Gate};
+use crate::{browser, clock};
+use layout::{Layout, PRINTERS};
+use panel::{Panel, Switch};
+use simulated::{Application, Printers};
+
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const REFRESH: Duration = Duration::from_millis(250);
+const SWITCHES_MAX: usize = 8;
+
+/// Runs the site until the future is dropped.
+pub(super) async fn run(args: &DemoArgs, screen: &mut Screen) -> Result<(), Failure> {
+    let program = locate::agent(args.agent.as_deref(), screen).await?;
+    let listener = browser::listen(args.port.unwrap_or(0)).await?;
+    // The site is dropped before its directory.
+    let dir = tempfile::Builder::new().prefix("ha-demo-").tempdir()?;
+    let layout = Layout::choose()?;
+    let text = format!(
+        "three real agents on this machine, with simulated applications and {PRINTERS} simulated printers"
+    );
+    screen.phase(
+        "start",
+        &text,
+        json!({ "virtual_ip": layout.virtual_ip(), "dir": dir.path() }),
+    )?;
+    let (configs, cluster) = write_files(dir.path(), &layout.agents(), &layout.cluster_toml())?;
+    let agents = Agents::new(program, dir.path(), &layout.agents(), configs);
+    let mut site = Site::new(layout, agents);
+    site.form(&cluster, screen).await?;
+    let printers = Printers::start(layout);
+
+    let (publish, state) = watch::channel(site.state(&printers));
+    let (switches, mut switched) = mpsc::channel(SWITCHES_MAX);
+    let (gate, link) = Gate::new(listener.local_addr()?)?;
+    let gate = gate.with_panel(Panel { state, switches });
+    let sockets = site.agents.sockets();
+    announce(screen, &link, &sockets, args.port.is_some())?;
+    let _redirect_file = screen.is_watched().then(|| browser::open(&link));
+    let web_ui = tunnel::serve(listener, gate, Cluster::new(sockets, None, REQUEST_TIMEOUT));
+
+    let operate = async {
+        loop {
+            if let Ok(Some((index, switch))) = tokio::time::timeout(REFRESH, switched.recv()).await
+            {
+                site.switch(index, switch).await?;
+                let (node, word) = (NODES[index], switch.word());
+                screen.phase(
+                    "switch",
+                    &format!("{node}: {word}"),
+                    json!({ "node": node, "switch": word }),
+                )?;
+            } else {
+                site.refresh(screen).await?;
+            }
+            publish.send_replace(site.state(&printers));
+        }
+    };
+    tokio::select! {
+        () = web_ui => Ok(()),
+        failed = operate => failed,
+    }
+}
+
+/// Prints the link, and how to reach the site in other ways.
+fn announce(
+    screen: &mut Screen,
+    link: &str,
+    sockets: &[String],
+    has_port: bool,
+) -> Result<(), Failure> {
+    screen.phase("open", link, json!({ "url": link, "addresses": sockets }))?;
+    if !has_port {
+        screen.hint(
+            "if your browser is on another machine, add `--port 8404` to the demo's command,",
+        )?;
+        screen.hint("and run `ssh -L 8404:127.0.0.1:8404 THIS-MACHINE` there")?;
+    }
+    let addresses = sockets.join(",");
+    let select = match ha_os::WINDOWS {
+        true => format!("$env:HA_ADDRESS = '{}'", addresses.replace('\'', "''")),
+        false => format!("export HA_ADDRESS='{}'", addresses.replace('\'', r"'\''")),
+    };
+    screen.hint("to try the command line, run these in another window:")?;
+    screen.hint(&format!("  {select}"))?;
+    screen.hint(&format!("  {} status", std::env::current_exe()?.display()))?;
+    screen.hint("press Ctrl-C to end the demo")
+}
+
+/// The applications of one server.
+struct Server {
+    sign_in: Application,
+    spooler: Application,
+}
+
+struct Site {
+    agents: Agents,
+    servers: Vec<Server>,
+    /// The cluster's report on the last change of VIP owner, or null.
+    failover: Value,
+}
+
+impl Site {
+    fn new(layout: Layout, agents: Agents) -> Site {
+        let server = |(index, node): (usize, &'static str)| {
+            let on =
+                |port: u16| Application::stopped(node, SocketAddr::new(layout.server(index), port));
+            Server {
+                sign_in: on(layout.sign_in_port),
+                spooler: on(layout.print_port),
+            }
+        };
+        Site {
+            agents,
+            servers: NODES.into_iter().enumerate().map(server).collect(),
+            failover: Value::Null,
+        }
+    }
+
+    /// Creates the cluster, and waits until every node votes and every server is up. Printers that
+    /// started earlier would all stick to the first server.
+    async fn form(&mut self, cluster: &Path, screen: &mut Screen) -> Result<(), Failure> {
+        for (index, node) in NODES.into_iter().enumerate() {
+            match index {
+                0 => self.agents.init(cluster).await?,
+                _ => self.agents.join(index).await?,
+            }
+            self.switch(index, Switch::PowerOn).await?;
+            self.until(&format!("{node} to start"), |status| {
+                let mut nodes = status.nodes.iter();
+                !status.holder.is_empty()
+                    && nodes.any(|n| n.name == node && n.state().is_reachable())
+            })
+            .await?;
+            screen.phase(
+                "node",
+                &format!("{node} is running"),
+                json!({ "node": node }),
+            )?;
+        }
+        self.until("all servers to be up", |status| {
+            status.nodes.iter().all(|node| node.state().votes())
+                && status.servers.iter().all(|server| server.status == "UP")
+        })
+        .await
+    }
+
+    async fn until(
+        &mut self,
+        what: &str,
+        done: impl Fn(&StatusReply) -> bool,
+    ) -> Result<(), Failure> {
+        let start = clock::now();
+        while !self
+            .agents
+            .status(None)
+            .await
+            .is_some_and(|status| done(&status))
+        {
+            self.agents.check()?;
+            if start.elapsed() > START_TIMEOUT {
+                let message = format!("timed out after {START_TIMEOUT:?} waiting for {what}");
+                return Err(Failure::new(Exit::Unexpected, message).remedy(self.agents.log_tail()));
+            }
+            tokio::time::sleep(REFRESH).await;
+        }
+        Ok(())
+    }
+
+    /// A switch that is already in that position does nothing.
+    async fn switch(&mut self, index: usize, switch: Switch) -> Result<(), Failure> {
+        let (server, is_on) = (
+            &mut self.servers[index],
+            self.agents.pid(NODES[index]).is_some(),
+        );
+        match switch {
+            Switch::PowerOff => {
+                self.agents.kill(NODES[index]);
+                server.sign_in.stop().await;
+                server.spooler.stop().await;
+            }
+            Switch::PowerOn if !is_on => {
+                server.sign_in.start().await?;
+                server.spooler.start().await?;
+                self.agents.run(index)?;
+            }
+            Switch::StopSpooler => server.spooler.stop().await,
+            Switch::StartSpooler if is_on => server.spooler.start().await?,
+            Switch::PowerOn | Switch::StartSpooler => {}
+        }
+        Ok(())
+    }
+
+    async fn refresh(&mut self, screen: &mut Screen) -> Result<(), Failure> {
+        // An agent exits if the user removes its node. The rest of the site goes on.
+        while let Some(index) = self.agents.ended() {
+            self.switch(index, Switch::PowerOff).await?;
+            let text = format!("the agent of {} has exited", NODES[index]);
+            screen.phase("exit", &text, json!({ "node": NODES[index] }))?;
+        }
+        if let Some(last) = self.agents.last_failover().await {
+            self.failover = json!({ "from": last.from, "to": last.to, "gap_ms": last.gap_ms });
+        }
+        Ok(())
+    }
+
+    /// What the panel shows.
+    fn state(&self, printers: &Printers) -> Value {
+        let server = |(server, node): (&Server, &str)| json!({ "name": node, "is_on": self.agents.pid(node).is_some(), "has_spooler": server.spooler.is_running() });
+        let servers: Vec<Value> = self.servers.iter().zip(NODES).map(server).collect();
+        json!({ "servers": servers, "printers": printers.now(), "failover": self.failover })
+    }
+}

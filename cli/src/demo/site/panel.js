@@ -1,0 +1,70 @@
+// Shows the demo's controls below the page, and keeps them up to date.
+(() => {
+  'use strict';
+  const POLL_MS = 500;
+  const make = (tag, properties, ...children) => {
+    const element = Object.assign(document.createElement(tag), properties);
+    element.append(...children);
+    return element;
+  };
+  const link = (href, text) => make('a', { href }, text);
+  // An element is replaced only when it changes, so that no click is lost.
+  const show = (parent, ...children) => {
+    const fresh = make('div', {}, ...children);
+    if (fresh.innerHTML !== parent.innerHTML) parent.replaceChildren(...fresh.childNodes);
+  };
+
+  const [servers, jobs, failover] = [make('div', { className: 'servers' }), make('span'), make('span')];
+  const panel = make('aside', { id: 'demo', ariaLabel: 'Demo controls' },
+    make('p', {}, make('b', {}, 'Demo: the printers and their applications are simulated. The three agents are real. '),
+      'Cut the power of the VIP owner, or stop a spooler. Then try Patch, Return and Rebalance on ', link('/', 'Services'), '.'),
+    servers, make('p', {}, jobs, ' ', failover));
+  document.body.append(panel);
+
+  panel.addEventListener('click', ({ target }) => {
+    if (target.dataset.path) fetch(`/demo/${target.dataset.path}`, { method: 'POST' }).catch(() => {});
+  });
+  const button = (server, word, text, properties) => {
+    const element = make('button', { type: 'button', ...properties }, text);
+    element.dataset.path = `${server.name}/${word}`;
+    return element;
+  };
+  const restores = { className: 'restores' };
+  const showServer = (server, printers) => {
+    const id = `demo-${server.name}`;
+    const box = document.getElementById(id) ?? servers.appendChild(
+      make('div', { id, className: 'machine' }, make('div', { className: 'switches' }), make('div', { className: 'printers' })));
+    show(box.firstChild, make('b', {}, server.name, server.is_on ? '' : ' (off)'),
+      server.is_on ? button(server, 'power-off', 'Cut power') : button(server, 'power-on', 'Power on', restores),
+      server.is_on && !server.has_spooler
+        ? button(server, 'start-spooler', 'Start spooler', restores)
+        : button(server, 'stop-spooler', 'Stop spooler', { disabled: !server.is_on }));
+    const own = printers.filter(printer => printer.server === server.name).map(({ address, is_waiting }) =>
+      make('a', { href: `/clients?client=${address}`, title: `Find printer ${address}`, className: is_waiting ? 'waiting' : '' },
+        address.slice(address.lastIndexOf('.'))));
+    show(box.lastChild, own.length ? 'Printers:' : 'No printers', ...own.flatMap(printer => [' ', printer]));
+  };
+  const showState = state => {
+    for (const server of state.servers) showServer(server, state.printers);
+    const sum = key => state.printers.reduce((total, printer) => total + printer[key], 0);
+    show(jobs, `Jobs printed: ${sum('printed')}, of which ${sum('repeated')} needed another attempt.`,
+      sum('is_waiting') ? make('span', { className: 'waiting' }, ` Printers that are trying again: ${sum('is_waiting')}.`) : '');
+    const last = state.failover;
+    if (!last) return;
+    const downtime = last.gap_ms === null ? '' : `, with a measured downtime of ${last.gap_ms} ms`;
+    show(failover, link('/nodes#moves', 'Last failover'), `: from ${last.from} to ${last.to}${downtime}.`);
+  };
+  const poll = async () => {
+    try {
+      showState(await (await fetch('/demo/state')).json());
+    } catch {
+      show(jobs, 'The demo has ended.');
+    }
+    setTimeout(poll, POLL_MS);
+  };
+  poll();
+
+  // The default would never move a printer here, because each one prints every few seconds.
+  const idle = document.querySelector('form[action="/rebalance"] [name=idle]');
+  if (idle?.value === '5m') idle.value = '2s';
+})();

@@ -1,0 +1,59 @@
+//! Folds long lines of text that may have colour codes.
+
+use unicode_width::UnicodeWidthChar as _;
+
+/// Aligns a continuation with the text after the labels of `status`.
+const INDENT: &str = "           ";
+
+/// Breaks each line that exceeds `width` at a space, and indents its continuation. A longer word
+/// stays whole.
+pub fn fold(text: &str, width: usize) -> String {
+    let lines = text.split('\n').map(|line| fold_line(line, width));
+    lines.collect::<Vec<String>>().join("\n")
+}
+
+fn fold_line(line: &str, width: usize) -> String {
+    let mut words = line.split(' ');
+    let mut folded = words.next().unwrap_or_default().to_owned();
+    let mut column = visible_width(&folded);
+    for word in words {
+        let length = visible_width(word);
+        if length > 0 && column + 1 + length > width && column > INDENT.len() {
+            folded.truncate(folded.trim_end().len());
+            folded.extend(["\n", INDENT]);
+            column = INDENT.len();
+        } else {
+            folded.push(' ');
+            column += 1;
+        }
+        folded.push_str(word);
+        column += length;
+    }
+    folded
+}
+
+/// The columns that a word takes. A colour code runs from the escape character to the next `m`.
+fn visible_width(word: &str) -> usize {
+    let (mut width, mut in_code) = (0, false);
+    for letter in word.chars() {
+        in_code |= letter == '\x1b';
+        if !in_code {
+            width += letter.width().unwrap_or(0);
+        }
+        in_code &= letter != 'm';
+    }
+    width
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_long_lines_are_folded_and_colours_take_no_room() {
+        let short = "  a   \x1b[31mcoloured\x1b[0m  table\n\nnext\n";
+        assert_eq!(fold(short, 21), short);
+        let folded = format!("  a   \x1b[31mcoloured\x1b[0m\n{INDENT}table\n\nnext\n");
+        assert_eq!(fold(short, 20), folded);
+    }
+}
