@@ -6,6 +6,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use crate::netns::Machine;
 use crate::process::{Finished, Process, must, run};
 use crate::turn::{Taken, Turn};
 use crate::wait;
@@ -199,6 +200,15 @@ impl Switch {
             format!("link set cable name port-{number} master lan up"),
         );
         ip(inside, "route replace default via 10.79.0.254".to_owned());
+    }
+
+    /// Gives a test machine the further interface `site` on this switch, without an address.
+    pub fn connect_machine(&self, machine: &Machine) {
+        let switch = self.0.pid();
+        machine.sh(&format!(
+            "ip link add site up type veth peer name port-pc netns {switch} &&
+            nsenter --target {switch} --net ip link set port-pc master lan up"
+        ));
     }
 }
 

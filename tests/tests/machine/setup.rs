@@ -3,6 +3,7 @@
 
 mod guides;
 mod replacement;
+mod walkthrough;
 
 use std::path::Path;
 use std::time::Duration;
