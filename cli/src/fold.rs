@@ -6,14 +6,18 @@ use unicode_width::UnicodeWidthChar as _;
 const INDENT: &str = "           ";
 
 /// Breaks each line that exceeds `width` at a space, and indents its continuation. A longer word
-/// stays whole.
+/// stays whole, and so does a command in backticks.
 pub fn fold(text: &str, width: usize) -> String {
     let lines = text.split('\n').map(|line| fold_line(line, width));
     lines.collect::<Vec<String>>().join("\n")
 }
 
 fn fold_line(line: &str, width: usize) -> String {
-    let mut words = line.split(' ');
+    let (has_pairs, mut in_command) = (line.matches('`').count().is_multiple_of(2), false);
+    let mut words = line.split(|letter: char| {
+        in_command ^= has_pairs && letter == '`';
+        letter == ' ' && !in_command
+    });
     let mut folded = words.next().unwrap_or_default().to_owned();
     let mut column = visible_width(&folded);
     for word in words {
@@ -55,5 +59,11 @@ mod tests {
         assert_eq!(fold(short, 21), short);
         let folded = format!("  a   \x1b[31mcoloured\x1b[0m\n{INDENT}table\n\nnext\n");
         assert_eq!(fold(short, 20), folded);
+    }
+
+    #[test]
+    fn a_command_stays_on_one_line() {
+        let folded = format!("to find out, run\n{INDENT}`ha-cli events`");
+        assert_eq!(fold("to find out, run `ha-cli events`", 26), folded);
     }
 }

@@ -113,7 +113,7 @@ impl Gate {
 
     /// The response if no agent answers. It keeps the panel, which can start them again.
     fn no_agent(&self, message: &str) -> Response<Body> {
-        const PAGE: &str = "<!DOCTYPE html><title>ha-agent</title><meta http-equiv=\"refresh\" content=\"3\"><p>No agent answers. Power on a server.</p>";
+        const PAGE: &str = "<!DOCTYPE html><title>ha-agent</title><meta http-equiv=\"refresh\" content=\"3\"><p>No agent answers. If all servers are off, power one on.</p>";
         match &self.panel {
             None => text_response(StatusCode::BAD_GATEWAY, message),
             Some(panel) => own_response(Reply {

@@ -42,6 +42,7 @@ pub(super) fn render(status: &StatusReply, now_ms: u64, painter: Painter, wide: 
         }
     }
     if !omitted.is_empty() {
+        let omitted = Vec::from_iter(LESSER_COLUMNS.into_iter().filter(|c| omitted.contains(c)));
         let hint = format!("`ha-cli status --wide` also shows {}.", omitted.join(", "));
         text.push_str(&format!("\n{}\n", painter.paint(&hint, Tint::Quiet)));
     }

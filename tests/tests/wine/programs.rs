@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use ha_tests::netns::Topology;
+use ha_tests::netns::{Machine, Topology};
 use ha_tests::turn::Turn;
-use ha_tests::wine::{Adapter, Windows, program};
+use ha_tests::wait;
+use ha_tests::wine::{Adapter, BOUND, Windows, program};
 use serde_json::Value;
 
 use crate::is_ready;
@@ -49,6 +50,39 @@ fn the_demo_shows_a_failover() {
     let takeover = phases.next().unwrap_or_else(|| panic!("{printed}"));
     assert_eq!(takeover["kept_server"], true, "{takeover}");
     assert_eq!(windows.pids("ha-agent.exe"), [0; 0], "no agent is left");
+    the_demos_printers_print(topology.node(1), &windows);
+}
+
+fn the_demos_printers_print(machine: &Machine, windows: &Windows) {
+    let start = windows.launcher(r"C:\Download\ha-cli.exe");
+    let mut words = Vec::from_iter(start.iter().map(String::as_str));
+    words.extend(["demo", "--port=8404", "--output=json"]);
+    let demo = machine.spawn("demo", words[0], &words[1..]);
+    let link = wait::until("the demo's link", BOUND, || {
+        let printed = demo.tail();
+        let link = printed.split('"').find(|text| text.starts_with("http://"));
+        link.map(str::to_owned).ok_or(printed)
+    });
+    wait::until("a job from each printer", BOUND, || {
+        let state = "http://127.0.0.1:8404/demo/state";
+        let curl = [
+            "curl",
+            "-sS",
+            "--noproxy",
+            "*",
+            "-b",
+            "/dev/null",
+            "-o",
+            "/dev/null",
+            &link,
+            state,
+        ];
+        let text = machine.run(&curl, BOUND).ok()?;
+        let has_all = text.matches("\"printed\"").count() == 12;
+        (has_all && !text.contains("\"printed\":0"))
+            .then_some(())
+            .ok_or(text)
+    });
 }
 
 #[test]

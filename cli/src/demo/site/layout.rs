@@ -6,6 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use crate::demo::topology::NODES;
 
 pub(super) const PRINTERS: u8 = 12;
+/// The label gives a node its servers when it joins. Servers that were listed by name would be
+/// reported as failed until then.
+pub(super) const AGENT_LINES: &str = "labels = [\"print\"]\n";
 const VIRTUAL_IP_HOST: u8 = 100;
 /// The printers have the addresses .201 to .212.
 const FIRST_PRINTER_HOST: u8 = 201;
@@ -20,9 +23,9 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Chooses a network that no other demo uses, with the usual ports where they are free.
+    /// Chooses a network, with the usual ports where they are free.
     pub(super) fn choose() -> io::Result<Layout> {
-        // No other running process has the same ID.
+        // The process ID makes it unlikely that another demo has the same network.
         let id = std::process::id();
         let network = [127, 1 + (id >> 8) as u8 % 250, id as u8];
         let [a, b, c] = network;
@@ -100,11 +103,12 @@ name = "{name}"
 display_name = "{application}"
 persistence = {{ by = "client-ip", expire = "30m", table = "printers" }}
 check = {{ tcp = {port}, inter = "1s", fall = 3, rise = 2 }}
+
+[[backend.server]]
+name = "server"
+label = "print"
 "#
             );
-            for node in NODES {
-                text += &format!("\n[[backend.server]]\nname = \"{node}\"\nnode = \"{node}\"\n");
-            }
         }
         text
     }

@@ -26,7 +26,7 @@ use crate::client::Cluster;
 use crate::exit::{Exit, Failure};
 use crate::tunnel::{self, Gate};
 use crate::{browser, clock};
-use layout::{Layout, PRINTERS};
+use layout::{AGENT_LINES, Layout, PRINTERS};
 use panel::{Panel, Switch};
 use simulated::{Application, Printers};
 
@@ -50,7 +50,12 @@ pub(super) async fn run(args: &DemoArgs, screen: &mut Screen) -> Result<(), Fail
         &text,
         json!({ "virtual_ip": layout.virtual_ip(), "dir": dir.path() }),
     )?;
-    let (configs, cluster) = write_files(dir.path(), &layout.agents(), &layout.cluster_toml())?;
+    let (configs, cluster) = write_files(
+        dir.path(),
+        &layout.agents(),
+        AGENT_LINES,
+        &layout.cluster_toml(),
+    )?;
     let agents = Agents::new(program, dir.path(), &layout.agents(), configs);
     let mut site = Site::new(layout, agents);
     site.form(&cluster, screen).await?;
@@ -102,14 +107,19 @@ fn announce(
         )?;
         screen.hint("and run `ssh -L 8404:127.0.0.1:8404 THIS-MACHINE` there")?;
     }
-    let addresses = sockets.join(",");
-    let select = match ha_os::WINDOWS {
-        true => format!("$env:HA_ADDRESS = '{}'", addresses.replace('\'', "''")),
-        false => format!("export HA_ADDRESS='{}'", addresses.replace('\'', r"'\''")),
+    let quote = if ha_os::WINDOWS { "''" } else { r"'\''" };
+    let addresses = sockets.join(",").replace('\'', quote);
+    let program = std::env::current_exe()?
+        .display()
+        .to_string()
+        .replace('\'', quote);
+    let (select, call) = match ha_os::WINDOWS {
+        true => ("$env:HA_ADDRESS = ", "& "),
+        false => ("export HA_ADDRESS=", ""),
     };
     screen.hint("to try the command line, run these in another window:")?;
-    screen.hint(&format!("  {select}"))?;
-    screen.hint(&format!("  {} status", std::env::current_exe()?.display()))?;
+    screen.hint(&format!("  {select}'{addresses}'"))?;
+    screen.hint(&format!("  {call}'{program}' status"))?;
     screen.hint("press Ctrl-C to end the demo")
 }
 
@@ -166,6 +176,7 @@ impl Site {
         }
         self.until("all servers to be up", |status| {
             status.nodes.iter().all(|node| node.state().votes())
+                && status.servers.len() == 2 * NODES.len()
                 && status.servers.iter().all(|server| server.status == "UP")
         })
         .await

@@ -15,9 +15,11 @@
   };
 
   const [servers, jobs, failover] = [make('div', { className: 'servers' }), make('span'), make('span')];
-  const panel = make('aside', { id: 'demo', ariaLabel: 'Demo controls' },
-    make('p', {}, make('b', {}, 'Demo: the printers and their applications are simulated. The three agents are real. '),
-      'Cut the power of the VIP owner, or stop a spooler. Then try Patch, Return and Rebalance on ', link('/', 'Services'), '.'),
+  // The panel begins closed on the other pages, where it would cover buttons and results.
+  const panel = make('details', { id: 'demo', open: location.pathname === '/' || !document.querySelector('main') },
+    make('summary', {}, make('b', {}, 'Demo controls.'), ' The printers and their applications are simulated. The three agents are real.'),
+    make('p', {}, 'Cut the power of the VIP owner, or stop a spooler. Then try Patch, Return and Rebalance ',
+      link('/#services', 'in the list of servers'), '. This site stops printing if two servers are off.'),
     servers, make('p', {}, jobs, ' ', failover));
   document.body.append(panel);
 
@@ -52,7 +54,8 @@
     const last = state.failover;
     if (!last) return;
     const downtime = last.gap_ms === null ? '' : `, with a measured downtime of ${last.gap_ms} ms`;
-    show(failover, link('/nodes#moves', 'Last failover'), `: from ${last.from} to ${last.to}${downtime}.`);
+    const what = last.from === last.to ? `${last.to} resumed the service` : `from ${last.from} to ${last.to}`;
+    show(failover, link('/nodes#moves', 'Last failover'), `: ${what}${downtime}.`);
   };
   const poll = async () => {
     try {
@@ -64,6 +67,9 @@
   };
   poll();
 
+  if (location.pathname.startsWith('/tools')) {
+    document.querySelector('main')?.prepend(make('p', { className: 'note' }, 'The demo cannot run a drill, which needs separate machines.'));
+  }
   // The default would never move a printer here, because each one prints every few seconds.
   const idle = document.querySelector('form[action="/rebalance"] [name=idle]');
   if (idle?.value === '5m') idle.value = '2s';

@@ -95,3 +95,30 @@ impl tunnel::Panel for Panel {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tunnel::Panel as _;
+
+    #[test]
+    fn only_the_demos_own_pages_can_switch_a_server() {
+        let (switches, mut switched) = mpsc::channel(4);
+        let state = watch::channel(Value::Null).1;
+        let panel = Panel { state, switches };
+        let post = |origin: Option<&str>| {
+            let mut request =
+                http::Request::post("/demo/node-2/power-off").header(HOST, "127.0.0.1:8404");
+            if let Some(origin) = origin {
+                request = request.header(ORIGIN, origin);
+            }
+            let (head, ()) = request.body(()).unwrap().into_parts();
+            panel.answer(&head).unwrap().status
+        };
+        assert_eq!(post(None), StatusCode::FORBIDDEN);
+        assert_eq!(post(Some("http://127.0.0.1:8080")), StatusCode::FORBIDDEN);
+        assert!(switched.is_empty());
+        assert_eq!(post(Some("http://127.0.0.1:8404")), StatusCode::ACCEPTED);
+        assert_eq!(switched.try_recv(), Ok((1, Switch::PowerOff)));
+    }
+}

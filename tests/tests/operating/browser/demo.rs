@@ -34,20 +34,24 @@ fn the_owner_loses_power(browser: &Browser) {
     browser.run("document.documentElement.style.overflow = 'hidden'");
     browser.keep_picture("demo");
     browser.follow("#demo a[href^='/nodes']");
-    browser.wait_for("#moves summary", " ms");
-    browser.follow("#demo a[href='/']");
+    // No other node may take over before the lease of 1.6 s has ended.
+    let summary = browser.text("#moves summary").expect("a report");
+    let downtime = summary.split(' ').find_map(|word| word.parse::<u32>().ok());
+    assert!(downtime.is_some_and(|ms| ms > 1000), "{summary}");
+    browser.follow("nav a[href='/']");
     press(browser, "node-1", "power-on");
     browser.wait_for("#top-status", "Healthy");
 }
 
 fn the_printers_are_rebalanced(browser: &Browser) {
     browser.follow("a[href^='/rebalance']");
-    browser.wait_for("#demo", "Jobs printed");
+    browser.wait_for("#demo", "simulated");
     browser.follow("main button.go");
+    browser.follow("nav a[href='/']");
     browser.wait_for("#demo-node-1", "Printers:");
     browser.follow("#demo-node-1 .printers a");
     browser.wait_for("main", "node-1");
-    browser.follow("#demo a[href='/']");
+    browser.follow("nav a[href='/']");
 }
 
 fn a_spooler_stops(browser: &Browser) {
@@ -107,7 +111,7 @@ fn a_user_cuts_the_power_stops_a_spooler_patches_and_rebalances() {
         "{}; ./ha-cli status",
         from("export HA_ADDRESS")
     )));
-    assert!(status.contains("printing/node-3"), "{status}");
+    assert!(status.contains("printing/server-node-3"), "{status}");
 
     let browser = Browser::start(pc, true);
     browser.look_as(1280, 960, "light");
@@ -130,6 +134,7 @@ fn a_user_cuts_the_power_stops_a_spooler_patches_and_rebalances() {
         &format!("{site}/demo/node-1/power-off"),
     ];
     assert!(pc.run(&stranger, SOON).text().contains("Not signed in"));
+    browser.click("#demo summary");
     for node in ["node-1", "node-2", "node-3"] {
         press(&browser, node, "power-off");
         browser.wait_for(&format!("#demo-{node}"), "(off)");
