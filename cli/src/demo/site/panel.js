@@ -15,11 +15,16 @@
   };
 
   const [servers, jobs, failover] = [make('div', { className: 'servers' }), make('span'), make('span')];
+  const isPatching = location.pathname.startsWith('/patch/');
+  const advice = isPatching
+    ? ['When the node is empty, reboot it with Cut power and then Power on. Then press Return, which waits for the node.']
+    : ['Cut the power of the VIP owner, or stop a spooler. Then try Patch, Return and Rebalance ',
+      link('/#services', 'in the list of servers'), '. This site stops printing if two servers are off.'];
   // The panel begins closed on the other pages, where it would cover buttons and results.
-  const panel = make('details', { id: 'demo', open: location.pathname === '/' || !document.querySelector('main') },
+  const open = location.pathname === '/' || isPatching || !document.querySelector('main');
+  const panel = make('details', { id: 'demo', open },
     make('summary', {}, make('b', {}, 'Demo controls.'), ' The printers and their applications are simulated. The three agents are real.'),
-    make('p', {}, 'Cut the power of the VIP owner, or stop a spooler. Then try Patch, Return and Rebalance ',
-      link('/#services', 'in the list of servers'), '. This site stops printing if two servers are off.'),
+    make('p', {}, ...advice),
     servers, make('p', {}, jobs, ' ', failover));
   document.body.append(panel);
 
@@ -44,7 +49,8 @@
     const own = printers.filter(printer => printer.server === server.name).map(({ address, is_waiting }) =>
       make('a', { href: `/clients?client=${address}`, title: `Find printer ${address}`, className: is_waiting ? 'waiting' : '' },
         address.slice(address.lastIndexOf('.'))));
-    show(box.lastChild, own.length ? 'Printers:' : 'No printers', ...own.flatMap(printer => [' ', printer]));
+    const label = server.is_on ? 'Printers:' : 'Last used by:';
+    show(box.lastChild, own.length ? label : 'No printers', ...own.flatMap(printer => [' ', printer]));
   };
   const showState = state => {
     for (const server of state.servers) showServer(server, state.printers);

@@ -69,6 +69,8 @@ fn a_server_is_patched(browser: &Browser) {
     browser.follow("main button.go");
     browser.wait_for("#progress", "is empty and can be patched");
     wait_for_printers(browser, "node-3", 0);
+    press(browser, "node-3", "power-off");
+    press(browser, "node-3", "power-on");
     browser.follow("a[href*='do=return']");
     browser.follow("main button.go");
     browser.wait_for("#progress", "is in service");
@@ -134,7 +136,6 @@ fn a_user_cuts_the_power_stops_a_spooler_patches_and_rebalances() {
         &format!("{site}/demo/node-1/power-off"),
     ];
     assert!(pc.run(&stranger, SOON).text().contains("Not signed in"));
-    browser.click("#demo summary");
     for node in ["node-1", "node-2", "node-3"] {
         press(&browser, node, "power-off");
         browser.wait_for(&format!("#demo-{node}"), "(off)");
