@@ -96,7 +96,7 @@ pub enum Command {
         /// A drain or maintenance, scheduled or not, does not raise an alert.
         #[arg(long, verbatim_doc_comment)]
         check: bool,
-        /// Show all columns and keep each line whole, even beyond 120 characters
+        /// Show all columns and whole lines, as in a pipe; otherwise the text fits 120 columns
         #[arg(long, conflicts_with = "check")]
         wide: bool,
     },

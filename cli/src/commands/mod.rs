@@ -199,12 +199,14 @@ fn choose_cluster(
 
 async fn dispatch(command: Command, ctx: &mut Context) -> Result<Exit, Failure> {
     let out = ctx.out;
+    // A script that searches the status needs all columns, and each row on one line.
+    let is_wide = |flag: bool| flag || !out.is_terminal();
     match command {
         Command::Status {
             watch: true, wide, ..
-        } => status::watch(ctx, wide).await,
+        } => status::watch(ctx, is_wide(wide)).await,
         Command::Status { check: true, .. } => status::check(ctx).await,
-        Command::Status { wide, .. } => status::once(ctx, wide).await,
+        Command::Status { wide, .. } => status::once(ctx, is_wide(wide)).await,
         Command::Patch(args) => patch::empty(ctx, args).await,
         Command::Return(args) => patch::put_back(ctx, args).await,
         Command::Rebalance(args) => rebalance::run(ctx, args).await,

@@ -51,6 +51,9 @@ fn every_guide_ends_with_the_status_ok() {
         });
         if guide == "PaperCut" {
             nodes[0].must("ha-cli status | grep 'server-node-2.*passive'");
+            let on_terminal = nodes[0].must("NO_COLOR=1 script -qec 'ha-cli status' /dev/null");
+            let fits = on_terminal.lines().all(|line| line.chars().count() <= 120);
+            assert!(fits && on_terminal.contains("passive"), "{on_terminal}");
             nodes[1].must("systemctl stop 'application-*'");
             wait::until("a warning of the stopped passive server", BOUND, || {
                 nodes[0]
