@@ -35,12 +35,11 @@ pub(super) async fn once(ctx: &mut Context, wide: bool) -> Result<Exit, Failure>
 pub(super) async fn services(ctx: &mut Context) -> Result<Exit, Failure> {
     let status = status_after_election(ctx).await?;
     let exit = warn_if_no_quorum(ctx, &status)?;
-    let status = status.observed();
     if ctx.out.is_json() {
         ctx.out.json(&status.frontends)?;
     } else {
         let none = "no load-balanced services: `ha-cli status` shows the ports of each virtual IP, and `ha-cli service add` adds a service";
-        ctx.out.table(&frontends(&status), none)?;
+        ctx.out.table(&frontends(&status.observed()), none)?;
     }
     Ok(exit)
 }

@@ -81,6 +81,9 @@ fn status_starts_with_the_no_quorum_banner() {
     let (code, value) = mock.json(&["status"]);
     assert_eq!(code, 9);
     assert_eq!(value["cut_off_since_ms"], 1_709_210_096_000_u64);
+    let services = mock.json(&["service", "list"]);
+    assert_eq!(services, (9, value["frontends"].clone()));
+    mock.run(&["service", "list"]).assert_out(&["(stale)"]);
     let ran = mock.run(&["status", "--check"]);
     let line = "CRITICAL: no quorum for 42 s: node-1 cannot reach the voters\n";
     ran.assert_exactly(2, line);
