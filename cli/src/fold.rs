@@ -8,11 +8,12 @@ const INDENT: &str = "           ";
 /// Breaks each line that exceeds `width` at a space, and indents its continuation. A longer word
 /// stays whole, and so does a command in backticks.
 pub fn fold(text: &str, width: usize) -> String {
-    let lines = text.split('\n').map(|line| fold_line(line, width));
+    let lines = text.split('\n').map(|line| fold_line(line, width, INDENT));
     lines.collect::<Vec<String>>().join("\n")
 }
 
-fn fold_line(line: &str, width: usize) -> String {
+/// Like [`fold`], for one line and with another indentation.
+pub fn fold_line(line: &str, width: usize, indent: &str) -> String {
     let (has_pairs, mut in_command) = (line.matches('`').count().is_multiple_of(2), false);
     let mut words = line.split(|letter: char| {
         in_command ^= has_pairs && letter == '`';
@@ -22,10 +23,10 @@ fn fold_line(line: &str, width: usize) -> String {
     let mut column = visible_width(&folded);
     for word in words {
         let length = visible_width(word);
-        if length > 0 && column + 1 + length > width && column > INDENT.len() {
+        if length > 0 && column + 1 + length > width && column > indent.len() {
             folded.truncate(folded.trim_end().len());
-            folded.extend(["\n", INDENT]);
-            column = INDENT.len();
+            folded.extend(["\n", indent]);
+            column = indent.len();
         } else {
             folded.push(' ');
             column += 1;

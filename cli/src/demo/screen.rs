@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::traffic::ClientStats;
 use crate::clock;
 use crate::exit::Failure;
+use crate::fold::fold_line;
 use crate::output::Output;
 use crate::paint::Tint;
 use ha_os::process::terminal_columns;
@@ -172,8 +173,8 @@ impl Screen {
             "          longest pause between responses {} ms",
             live.stats.gap(now).as_millis()
         ));
-        for part in folded(live.now, columns.saturating_sub(3)) {
-            lines.push(format!("  {}", paint(&part, Tint::Quiet)));
+        for part in fold_line(live.now, columns.saturating_sub(3), "").lines() {
+            lines.push(format!("  {}", paint(part, Tint::Quiet)));
         }
         lines
             .into_iter()
@@ -184,24 +185,6 @@ impl Screen {
 
 /// The fallback terminal width.
 const COLUMNS: usize = 80;
-
-/// Wraps text at word boundaries.
-fn folded(text: &str, columns: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    for word in text.split(' ') {
-        let line = lines.last_mut().expect("lines is never empty");
-        let (have, more) = (line.chars().count(), word.chars().count());
-        if have > 0 && have + 1 + more > columns {
-            lines.push(word.to_owned());
-        } else {
-            if have > 0 {
-                line.push(' ');
-            }
-            line.push_str(word);
-        }
-    }
-    lines
-}
 
 /// Truncates a line, not counting colour codes.
 fn clipped(line: &str, columns: usize) -> String {
