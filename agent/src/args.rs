@@ -130,7 +130,7 @@ pub enum AgentCommand {
         #[arg(long, conflicts_with = "cluster")]
         profile: Option<String>,
         /// Set a profile setting. Can be repeated.
-        #[arg(long, value_name = "KEY=VALUE", requires = "profile", value_parser = ha_profile::assignment)]
+        #[arg(long, value_name = "KEY=VALUE", requires = "profile", value_parser = ha_config_profiles::assignment)]
         set: Vec<(String, String)>,
         /// Do not balance: the VIP owner serves all clients, and the other servers stand by.
         #[arg(long, conflicts_with = "cluster")]
@@ -205,7 +205,7 @@ pub enum AgentCommand {
     /// processors busy for 1 s, and transfers up to 16 MiB each way on this machine and 64 MiB with
     /// the peer. In native mode, it adds and removes the address several times.
     #[command(after_help = SELFTEST_EXAMPLES)]
-    Selftest(ha_selftest::Options),
+    Selftest(ha_vip_selftest::Options),
     /// Run the agent until it receives SIGTERM, SIGINT or SIGHUP, or Ctrl+C on Windows.
     #[command(after_help = examples(RUN_EXAMPLES))]
     Run {
@@ -273,7 +273,7 @@ pub enum AgentCommand {
         mark: u8,
     },
     /// Remove the virtual IPs of native mode when the lease ends or the agent dies. Started by `run`.
-    #[command(hide = true, name = ha_native::watchdog::COMMAND)]
+    #[command(hide = true, name = ha_vip_native::watchdog::COMMAND)]
     AddressWatchdog,
     /// Suspend the parent process and resume it. Started by `run` during `ha-cli drill`.
     #[command(hide = true)]

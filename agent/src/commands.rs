@@ -85,9 +85,15 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
         }
         AgentCommand::Manual { directory } => generate::manual(&directory)?,
         AgentCommand::TryWrite => preflight::answer_try_write()?,
-        AgentCommand::Warden { mark } => ha_host::platform::run_warden(mark, std::io::stdin())?,
+        AgentCommand::Warden { mark } => {
+            ha_node_host::platform::run_warden(mark, std::io::stdin())?
+        }
         AgentCommand::AddressWatchdog => {
-            ha_native::watchdog::run(&*ha_native::system()?, std::io::stdin(), std::io::stdout())?;
+            ha_vip_native::watchdog::run(
+                &*ha_vip_native::system()?,
+                std::io::stdin(),
+                std::io::stdout(),
+            )?;
         }
         AgentCommand::SuspendParent { pid, milliseconds } => {
             let length = std::time::Duration::from_millis(milliseconds);
@@ -99,18 +105,23 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
 }
 
 /// Cancels `stop` when this process is asked to stop, so that it can hand over first.
+/// Returns a token that a second signal cancels.
 #[allow(
     clippy::disallowed_methods,
     reason = "this task exists before the node does"
 )]
-pub fn stop_on_signal(stop: &CancellationToken) -> std::io::Result<()> {
+pub fn stop_on_signal(stop: &CancellationToken) -> std::io::Result<CancellationToken> {
     let mut signals = ha_os::process::StopSignal::listen_respecting_nohup()?;
     let stop = stop.clone();
+    let stop_now = CancellationToken::new();
+    let second = stop_now.clone();
     tokio::spawn(async move {
         signals.received().await;
         stop.cancel();
+        signals.received().await;
+        second.cancel();
     });
-    Ok(())
+    Ok(stop_now)
 }
 
 /// A failure that the command has already printed.

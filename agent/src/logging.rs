@@ -4,8 +4,10 @@
 //! Without the queue, a stalled reader would block every thread that logs, including the lease
 //! thread. If the queue is full, lines are dropped and their number is logged later.
 
+mod former_names;
+
+use ha_connection_history::{RotatingFile, Rotation};
 use ha_core::base::text::printable;
-use ha_journal::{RotatingFile, Rotation};
 use ha_os::service::stderr_is_journal;
 use ha_web::this_agent::RecordedLog;
 use std::io::{self, Write};
@@ -111,8 +113,14 @@ fn service_subscriber(
 }
 
 fn filter() -> EnvFilter {
-    let filter =
-        EnvFilter::try_from_env("HA_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
+    filter_from(std::env::var("HA_LOG").ok().as_deref())
+}
+
+/// The default filter applies if `setting` is absent or invalid.
+fn filter_from(setting: Option<&str>) -> EnvFilter {
+    let directives = setting.map(former_names::translate);
+    let parsed = directives.and_then(|directives| EnvFilter::builder().parse(directives).ok());
+    let filter = parsed.unwrap_or_else(|| EnvFilter::new(DEFAULT_FILTER));
     // At level `trace`, the HTTP client would log webhook URLs, which contain secrets.
     let silenced = "ureq=off".parse().into_iter();
     silenced.fold(filter, EnvFilter::add_directive)

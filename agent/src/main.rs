@@ -11,7 +11,7 @@ use ha_agent::run::fenced::Fenced;
 use ha_agent::run::membership_check::InterventionRequired;
 use ha_agent::{BoxError, logging, service_manager};
 use ha_core::base::text::printable_lines;
-use ha_transport::threads;
+use ha_node_transport::threads;
 use std::process::ExitCode;
 use tokio_util::sync::CancellationToken;
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   start: leftover addresses removed > Raft log opened > proxy > node > API servers
-//!   stop:  leadership handed over > addresses released > driver, servers > consensus
+//!   stop:  leadership handed over > jobs finished > addresses released > driver, servers > consensus
 //! ```
 
 mod actions;
@@ -36,21 +36,21 @@ mod web;
 
 use crate::BoxError;
 use disk_watch::DiskWatch;
-use ha_bootstrap::identity::Identity;
-use ha_bootstrap::staging;
 use ha_config::AgentConfig;
-use ha_host::environment::Node;
-use ha_host::local_address;
-use ha_host::vip::{VipEvents, VipManager};
 use ha_node::environment::Addresses;
 use ha_node::log_store::LogStore;
 use ha_node::node::{NodeParts, StartError};
 use ha_node::recovery::StoredState;
+use ha_node_host::environment::Node;
+use ha_node_host::local_address;
+use ha_node_host::vip::{VipEvents, VipManager};
+use ha_node_store::SledStore;
+use ha_node_store::version_file;
+use ha_node_transport::threads::{Handles, Threads};
 use ha_os::boot_now;
 use ha_proxy::WatchedGate;
-use ha_store::SledStore;
-use ha_store::version_file;
-use ha_transport::threads::{Handles, Threads};
+use ha_setup_bootstrap::identity::Identity;
+use ha_setup_bootstrap::staging;
 use ha_trust::store::TrustStore;
 use host_check::HostCheck;
 use journal::Writers;
@@ -60,14 +60,19 @@ use stalls::SharedStalls;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// Runs the agent until `stop` is cancelled or an essential part fails.
-pub async fn run(config: AgentConfig, stop: CancellationToken) -> Result<(), BoxError> {
+/// Runs the agent until `stop` is cancelled or an essential part fails. `stop_now` ends the wait
+/// for running jobs that follows `stop`.
+pub async fn run(
+    config: AgentConfig,
+    stop: CancellationToken,
+    stop_now: CancellationToken,
+) -> Result<(), BoxError> {
     if let Some(kept) = staging::finish(&config.data_dir)? {
         tracing::info!(kept = %kept.display(), "interrupted `recover` or `rejoin` completed; previous data kept");
     }
     let identity = Identity::load(&config.data_dir)?;
-    if identity.outdated.is_some() || ha_host::forwarding::unsupported(&config).is_some() {
-        ha_host::forwarding::remove_rules(&ha_host::vip::settings(&config));
+    if identity.outdated.is_some() || ha_node_host::forwarding::unsupported(&config).is_some() {
+        ha_node_host::forwarding::remove_rules(&ha_node_host::vip::settings(&config));
     }
     if let Some(why) = &identity.outdated {
         return Err(membership_check::refusal(&config, why.clone()));
@@ -85,7 +90,7 @@ pub async fn run(config: AgentConfig, stop: CancellationToken) -> Result<(), Box
     };
     let own = Threads::start()
         .map_err(|e| format!("cannot start the lease threads: {e}; check {limit}"))?;
-    let result = run_on(own.handles(), config, identity, stop).await;
+    let result = run_on(own.handles(), config, identity, stop, stop_now).await;
     own.end().await;
     result
 }
@@ -95,6 +100,7 @@ async fn run_on(
     config: AgentConfig,
     identity: Identity,
     stop: CancellationToken,
+    stop_now: CancellationToken,
 ) -> Result<(), BoxError> {
     let failover_timeout = identity.failover_timeout();
     let trust = Arc::new(TrustStore::open(&config.data_dir)?);
@@ -104,7 +110,7 @@ async fn run_on(
     let start_vips = move || VipManager::start(&vip_config, opens, keys, failover_timeout, control);
     let started = threads.lease.spawn_blocking(start_vips).await??;
     let vips = started.0.clone();
-    let result = run_node(threads, config, identity, trust, started, stop).await;
+    let result = run_node(threads, config, identity, trust, started, stop, stop_now).await;
     if result.is_err() {
         vips.release_for_exit(STOP_WITHIN).await;
     }
@@ -118,6 +124,7 @@ async fn run_node(
     trust: Arc<TrustStore>,
     (vips, vip_events): (VipManager, VipEvents),
     stop: CancellationToken,
+    stop_now: CancellationToken,
 ) -> Result<(), BoxError> {
     let (me, settings) = (identity.node_id, settings::node(&config, &identity));
     let failover_timeout = settings.controller.failover_timeout;
@@ -162,7 +169,7 @@ async fn run_node(
         writers,
         vip_actions,
     };
-    running.until_stopped(&stop).await
+    running.until_stopped(&stop, &stop_now).await
 }
 
 /// Opens the Raft log, and refuses it if this node no longer belongs to the cluster.

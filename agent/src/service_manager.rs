@@ -12,12 +12,17 @@ use ha_core::control::controller::{Controller, RaftRole};
 use ha_node::driver::DriverHandle;
 use ha_node::environment::Clock;
 use ha_os::service::{self, ServiceState};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The longest time between two reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum number of reports per watchdog timeout.
 const REPORTS_PER_TIMEOUT: u32 = 3;
+const FINISHING_JOBS: &str = "stopping: waiting for running jobs to finish";
+
+/// Keeps the periodic report from replacing [`FINISHING_JOBS`].
+static IS_FINISHING_JOBS: AtomicBool = AtomicBool::new(false);
 
 /// # Errors
 /// Always: under systemd the agent runs as an ordinary program.
@@ -37,6 +42,12 @@ pub fn ready() {
 
 pub fn stopping() {
     service::notify(ServiceState::Stopping("handing over and stopping"));
+}
+
+/// Shows that the stop waits for jobs, and asks for the time to do so.
+pub fn finishing_jobs() {
+    IS_FINISHING_JOBS.store(true, Ordering::Relaxed);
+    service::notify(ServiceState::FinishingJobs(FINISHING_JOBS));
 }
 
 /// Resets the watchdog until the driver ends. Returns at once if there is no service manager.
@@ -63,6 +74,9 @@ pub async fn alive(status: String) {
 
 /// One line for `systemctl status`.
 fn summary(c: &Controller) -> String {
+    if IS_FINISHING_JOBS.load(Ordering::Relaxed) {
+        return FINISHING_JOBS.to_owned();
+    }
     let raft = c.raft();
     match (c.holding(), raft.role, raft.leader) {
         (Some(held), ..) => format!("owns the virtual IP in epoch {}", held.epoch),

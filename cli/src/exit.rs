@@ -114,9 +114,9 @@ impl Failure {
     }
 }
 
-impl From<Failure> for ha_tools::CallError {
+impl From<Failure> for ha_admin_client::CallError {
     fn from(failure: Failure) -> Self {
-        ha_tools::CallError {
+        ha_admin_client::CallError {
             is_transient: failure.is_transient(),
             message: failure.message,
         }

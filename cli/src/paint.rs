@@ -148,10 +148,10 @@ mod tests {
 
     #[test]
     fn the_colour_is_right_for_every_state() {
-        ha_testkit::states::check("nodes", "colour", |row| {
+        ha_test_support::states::check("nodes", "colour", |row| {
             format!("{:?}", node_tint(NodeState::parse(&row["state"])))
         });
-        ha_testkit::states::check("servers", "colour", |row| {
+        ha_test_support::states::check("servers", "colour", |row| {
             format!("{:?}", server_tint(&row["state"]))
         });
     }

@@ -38,7 +38,7 @@ impl FrontendStatus {
 }
 
 impl StatusReply {
-    /// The sessions that a move of the virtual IPs resets.
+    /// The sessions that pass through a proxy.
     pub fn proxied_sessions(&self) -> u64 {
         self.sessions.saturating_sub(self.direct_sessions)
     }

@@ -1,11 +1,9 @@
 //! Generated gRPC messages and services: `consensus` between nodes, `control` for administration.
+//!
+//! Every public item of this crate stays in all later releases. New wording and policy therefore
+//! belong in an internal crate, such as `ha-admin-client`.
 
 #![forbid(unsafe_code)]
-#![allow(
-    missing_docs,
-    clippy::all,
-    reason = "generated: the .proto files explain the names"
-)]
 
 mod application;
 mod direct;
@@ -15,6 +13,7 @@ mod joining;
 mod last_use;
 mod machine;
 mod node_state;
+mod planned_move;
 mod plugin;
 mod problem;
 mod server_state;
@@ -53,6 +52,11 @@ pub const CONFIRM: &str = "confirm";
 pub const FORCE: &str = "force";
 
 /// The node-to-node protocol. Bodies are opaque; only `ha-agent` knows their encoding.
+#[allow(
+    missing_docs,
+    clippy::all,
+    reason = "generated: the .proto files explain the names"
+)]
 pub mod consensus {
     tonic::include_proto!("ha.consensus.v1");
 }
@@ -62,15 +66,13 @@ pub mod consensus {
 /// Each message has a JSON form whose keys are its field names. `*_ms` fields are milliseconds,
 /// times count from the Unix epoch, and 0 or an empty string means never or none. Credentials are
 /// left out of the JSON form.
+#[allow(
+    missing_docs,
+    clippy::all,
+    reason = "generated: the .proto files explain the names"
+)]
 pub mod control {
     tonic::include_proto!("ha.control.v1");
-
-    impl ServerStatus {
-        /// Returns `BACKEND/SERVER`, the server's name as a target.
-        pub fn path(&self) -> String {
-            format!("{}/{}", self.backend, self.server)
-        }
-    }
 }
 
 #[cfg(test)]

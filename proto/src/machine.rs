@@ -136,6 +136,11 @@ impl<'a> Machine<'a> {
         self.servers.iter().map(|s| s.sessions).sum()
     }
 
+    /// The sessions, to any server, that the node is finishing as a former VIP owner.
+    fn carried_sessions(&self) -> u64 {
+        self.node.map_or(0, |node| node.carried_sessions)
+    }
+
     pub fn phase(&self) -> MachinePhase {
         let status = self.status;
         let states = || {
@@ -161,6 +166,8 @@ impl<'a> Machine<'a> {
             MachinePhase::PartlyInService
         } else if states().any(|state| state != AdminMode::Maintenance)
             || self.sessions() > 0
+            || self.carried_sessions() > 0
+            || status.carried_sessions_pending
             || self.application().is_some_and(|a| a.serves)
         {
             MachinePhase::Draining
@@ -198,11 +205,14 @@ impl<'a> Machine<'a> {
                 if let Some(application) = self.application().filter(|a| a.serves) {
                     return format!("{name} still serves the clients: {}", application.detail);
                 }
-                let is_partial = self.servers.iter().any(|s| s.uncounted().is_some());
-                format!(
-                    "{name} is draining; open sessions: {}",
-                    open_sessions(self.sessions(), is_partial)
-                )
+                let is_partial = self.status.carried_sessions_pending
+                    || self.servers.iter().any(|s| s.uncounted().is_some());
+                let open = open_sessions(self.sessions(), is_partial);
+                let carried = match self.carried_sessions() {
+                    0 => String::new(),
+                    sessions => format!("; sessions that still pass through it: {sessions}"),
+                };
+                format!("{name} is draining; open sessions: {open}{carried}")
             }
             MachinePhase::OwnsVip => format!("{name} is empty, but still owns the virtual IP"),
             MachinePhase::NeededForQuorum => {
@@ -368,6 +378,26 @@ mod tests {
             status.servers[1].own_drain_ends = was_patched;
             let machine = Machine::find(&status, "node-1").expect("a node");
             assert_eq!(machine.return_requests().len(), requests);
+        }
+    }
+
+    #[test]
+    fn a_former_owner_drains_while_sessions_pass_through_it() {
+        let mut status = cluster();
+        status.nodes[1].admin = "maint".into();
+        for (carried, is_pending, expected) in [
+            (0, true, "draining; open sessions: ?"),
+            (
+                3,
+                false,
+                "draining; open sessions: 0; sessions that still pass through it: 3",
+            ),
+            (0, false, "empty and can be patched"),
+        ] {
+            status.nodes[1].carried_sessions = carried;
+            status.carried_sessions_pending = is_pending;
+            let machine = Machine::find(&status, "node-2").expect("a node");
+            assert_eq!(machine.describe(), format!("node-2 is {expected}"));
         }
     }
 

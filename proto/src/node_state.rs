@@ -1,6 +1,6 @@
 //! Parses the state of a node, and the administrative state of a node or server.
 //!
-//! `tests/kit/states/nodes.txt` lists every state with its meaning for each display and each wait.
+//! `tests/support/states/nodes.txt` lists every state with its meaning for each display and each wait.
 
 use crate::control::NodeStatus;
 

@@ -1,6 +1,6 @@
 //! Parses the status of a server, which the API carries as HAProxy's text.
 //!
-//! No other code reads that text. `tests/kit/states/servers.txt` lists every state with its meaning
+//! No other code reads that text. `tests/support/states/servers.txt` lists every state with its meaning
 //! for each display and each wait.
 
 use crate::control::{ServerStatus, Stats};
@@ -160,6 +160,11 @@ impl fmt::Display for ServerState<'_> {
 }
 
 impl ServerStatus {
+    /// Returns `BACKEND/SERVER`, the server's name as a target.
+    pub fn path(&self) -> String {
+        format!("{}/{}", self.backend, self.server)
+    }
+
     pub fn state(&self) -> ServerState<'_> {
         ServerState::parse(&self.status)
     }

@@ -1,9 +1,9 @@
-//! Checks this crate's columns of the tables in `tests/kit/states`.
+//! Checks this crate's columns of the tables in `tests/support/states`.
 
 use crate::control::{StatusReply, TokenInfo};
 use crate::{self as ha_proto, *};
-use ha_testkit::states::{Row, check};
-use ha_testkit::{cluster_of, server_of};
+use ha_test_support::states::{Row, check};
+use ha_test_support::{cluster_of, server_of};
 
 #[test]
 fn a_return_ends_rightly_for_every_state() {
@@ -59,7 +59,7 @@ fn the_text_survives_parsing_for_every_state() {
         NodeState::parse(&row["state"]).word()
     });
     assert_eq!(
-        ha_testkit::states::rows("nodes").len(),
+        ha_test_support::states::rows("nodes").len(),
         NodeState::ALL.len()
     );
 }

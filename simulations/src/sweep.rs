@@ -152,9 +152,12 @@ impl Sweep {
         if !total.failed.is_empty() {
             return ExitCode::from(1);
         }
-        let is_common = |what: &&str| total.counts.get(what) > 5 + total.runs / 20;
-        if let Some(exception) = crate::cluster::site::EXCEPTIONS.into_iter().find(is_common) {
-            println!("more than one run in twenty is excused: {exception}");
+        let mut excuses = crate::cluster::site::EXCUSES.iter();
+        if let Some(excuse) = excuses.find(|e| total.counts.get(e.name) > e.limit(total.runs)) {
+            println!(
+                "more than {} % of the runs are excused: {}",
+                excuse.percent, excuse.name
+            );
             return ExitCode::from(1);
         }
         let missing = total.missing(self.theme);

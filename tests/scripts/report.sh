@@ -9,19 +9,22 @@ trap 'rm -rf "$report"' EXIT
 touch "$report"/{counts,failed,output,skipped,skips,times,timing.1,timing.2}
 export HA_TEST_SKIPS=$report/skips HA_TEST_RETRIES=$report/timing.1
 
+# The command without the long list of tests to leave out.
+abridged() { sed -E 's/( --)?( --skip [a-z0-9_]+)+$//' <<<"$*"; }
+
 # Runs a test runner. Set `is_retry` for a test that has been counted before.
 run() {
     local began=$SECONDS
     : >"$HA_TEST_SKIPS"
     CARGO_TERM_COLOR=never "$@" </dev/null 2>&1 | tee "$report/output" | correct "$@" ||
         note_failure "$@"
-    echo "-- $((SECONDS - began)) s: $*"
+    echo "-- $((SECONDS - began)) s: $(abridged "$@")"
 }
 
 # Records a failed runner and its first panics. CI repeats HA_TEST_FAILURES at the end of its log.
 note_failure() {
     {
-        echo "$*"
+        abridged "$@"
         grep -aE -m20 '^ +(FAIL|TIMEOUT|SIG[A-Z]+) \[' "$report/output" | sort -u || true
         grep -aE -m10 -A2 --no-group-separator "^ *thread '.* panicked at |^error" "$report/output" || true
     } | cut -c1-400 | tee -a "$report/failed" >>"${HA_TEST_FAILURES:-/dev/null}"

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use super::Figures;
 use crate::client::Session;
 use crate::cluster::{Cluster, Plan, Timing};
+use crate::figures::Figures;
 use crate::netns::Machine;
 use crate::system::System;
 use crate::wait;

@@ -1,16 +1,17 @@
 //! Drives Chromium through WebDriver on a test machine.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use ureq::Agent;
+use ureq::http::Request;
 
 use crate::netns::Machine;
 use crate::process::{self, Process};
-use crate::wait;
+use crate::{sys, wait};
 
 const DRIVER: &str = "http://127.0.0.1:9515";
 /// The timeout for startup and for loading a page on a busy machine.
@@ -99,15 +100,21 @@ impl Browser {
     }
 
     fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Value, String> {
-        let url = format!("{DRIVER}{path}");
-        let body = body.map_or_else(String::new, Value::to_string);
-        let mut curl = Command::new("ip");
-        curl.args(["netns", "exec", &self.namespace, "curl", "-sS"]);
-        curl.args(["--max-time", "55", "-X", method, &url]);
-        if method == "POST" {
-            curl.args(["-H", "Content-Type: application/json", "-d", "@-"]);
-        }
-        let output = process::run(curl, body.as_bytes(), BOUND).ok()?;
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("{DRIVER}{path}"))
+            .header("Content-Type", "application/json")
+            .body(body.map_or_else(String::new, Value::to_string))
+            .expect("a valid request");
+        let config = Agent::config_builder()
+            .proxy(None)
+            .timeout_global(Some(BOUND))
+            // The body of an error response names the cause.
+            .http_status_as_error(false);
+        let client = config.build().new_agent();
+        let send = || client.run(request)?.body_mut().read_to_string();
+        let sent = sys::in_netns(&self.namespace, send).map_err(|e| e.to_string())?;
+        let output = sent.map_err(|e| e.to_string())?;
         let answer: Value = serde_json::from_str(&output).map_err(|e| format!("{e}: {output}"))?;
         match &answer["value"]["error"] {
             Value::Null => Ok(answer["value"].clone()),
@@ -262,7 +269,11 @@ impl Browser {
         };
         let look = "const done = arguments[0]; axe.run(document, { resultTypes: ['violations'] }).then(found => done(
             found.violations.filter(v => ['serious', 'critical'].includes(v.impact)).map(v => [v.id, v.nodes[0].html])))";
-        let script = json!({ "script": format!("{axe};{look}"), "args": [] });
+        // The library is large, so each page loads it only once.
+        if self.run("return 'axe' in window") == false {
+            self.run(&axe);
+        }
+        let script = json!({ "script": look, "args": [] });
         let found = self.of_session("POST", "/execute/async", script);
         Some(found.unwrap_or_else(|why| panic!("{why}")))
     }

@@ -102,6 +102,11 @@ pub fn assert_passed(printed: &str, nodes: usize) {
             transfer["download_sent"], transfer["download_received"],
             "{step}"
         );
+        assert_eq!(
+            step["connection_survived"].as_bool(),
+            (step["step"] == "handover").then_some(true),
+            "{step}"
+        );
         // Nobody takes over from a silent owner at once, with any timing.
         let least = if step["step"] == "handover" { 1 } else { 80 };
         assert!(step["downtime_ms"].as_u64() >= Some(least), "{step}");

@@ -1,7 +1,7 @@
 //! Skips a test unless it runs as root and the programs that it needs are installed.
 //! With `CI=true`, and outside `tests/run`, the test fails instead.
 
-pub use ha_testkit::{find_program, print_uncaptured as say, skip};
+pub use ha_test_support::{find_program, print_uncaptured as say, skip};
 
 /// Skips the calling test unless it may create namespaces and these programs are installed.
 #[macro_export]
@@ -16,5 +16,5 @@ macro_rules! require_root {
 /// The condition of [`require_root!`]. A `false` result has been reported as a skip.
 #[track_caller]
 pub fn ready(tools: &[&str]) -> bool {
-    ha_testkit::require_namespaces() && ha_testkit::require_programs(tools)
+    ha_test_support::require_namespaces() && ha_test_support::require_programs(tools)
 }

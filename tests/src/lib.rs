@@ -13,10 +13,12 @@
 //! the tests and benchmarks.
 
 pub mod acceptance;
-pub mod bench;
+pub mod application;
+pub mod arguments;
 pub mod booted;
 pub mod browser;
 pub mod capture;
+pub mod carry_over;
 pub mod client;
 pub mod clock;
 pub mod cluster;
@@ -24,6 +26,7 @@ pub mod datagrams;
 pub mod delivery;
 pub mod disk;
 pub mod drill;
+pub mod figures;
 pub mod firewall;
 pub mod guard;
 pub mod h2;
@@ -33,15 +36,19 @@ pub mod netns;
 pub mod network_manager;
 pub mod observer;
 pub mod peer;
+pub mod poll;
 pub mod preload;
 pub mod process;
+pub mod random_faults;
 pub mod scenario;
 pub mod servers;
 pub mod site;
+pub mod streams;
 pub mod survivor;
 pub mod sys;
 pub mod system;
+pub mod usage;
 pub mod wait;
 pub mod wine;
 
-pub use ha_testkit::{assert_timing, turn};
+pub use ha_test_support::{assert_timing, turn};

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::bench::usage::writable;
+use crate::usage::writable;
 
 /// For [`crate::cluster::Plan::agent_env`]. Stops the allocator from committing a gigabyte at once.
 pub fn environment() -> Vec<(String, String)> {

@@ -8,6 +8,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 
 use crate::client::{GapClient, Pace, Session};
+use crate::cluster::AGENT_PORT;
 use crate::guard::say;
 use crate::sys;
 use crate::system::System;
@@ -25,8 +26,10 @@ pub enum Fault {
     /// Ends around the time at which the lease does, so the VIP may or may not move.
     ShortSuspension,
     Handover,
-    /// The clients still reach every node.
+    /// No frame passes between the owner and the other nodes. The clients still reach every node.
     Partition,
+    /// The owner loses its connections to the other nodes, but ARP and the beacons still pass.
+    BlockedPeerPort,
     /// The owner's messages arrive, but the replies do not.
     OneWayPartition,
     Unplugged,
@@ -36,7 +39,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// The faults that apply to every mode.
+    /// The faults that apply to every mode with `on_quorum_loss = "stop"`.
     pub const ALL: [Fault; 8] = [
         Fault::Suspension,
         Fault::Kill,
@@ -45,6 +48,18 @@ impl Fault {
         Fault::ShortSuspension,
         Fault::PowerLoss,
         Fault::OneWayPartition,
+        Fault::Unplugged,
+    ];
+
+    /// The faults under which `on_quorum_loss = "serve"` guarantees one owner. `Partition` and
+    /// `OneWayPartition` stop the beacons, so the old owner could return as a survivor.
+    pub const WITH_SURVIVORS: [Fault; 7] = [
+        Fault::Suspension,
+        Fault::Kill,
+        Fault::BlockedPeerPort,
+        Fault::Handover,
+        Fault::ShortSuspension,
+        Fault::PowerLoss,
         Fault::Unplugged,
     ];
 }
@@ -154,6 +169,7 @@ pub fn inject(system: &mut dyn System, fault: Fault, node: u8) {
         Fault::Suspension | Fault::ShortSuspension => _ = system.stop_process(node),
         Fault::Handover => _ = system.graceful_move(node),
         Fault::Partition => topology.cut_from_peers(node),
+        Fault::BlockedPeerPort => topology.block_tcp_port(node, AGENT_PORT),
         Fault::OneWayPartition => {
             let others = topology.nodes().iter().filter(|n| n.number != node);
             topology.cut_one_way(&others.collect::<Vec<_>>(), &[topology.node(node)]);

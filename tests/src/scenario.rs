@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use crate::client::{Gap, GapClient, History, Outcome, Pace};
+use crate::client::{Attempt, Gap, GapClient, History, Outcome, Pace};
 use crate::cluster::{Cluster, Plan};
 use crate::observer::{Observer, Report};
 use crate::system::System;
@@ -146,27 +146,36 @@ impl Seen {
 
     #[track_caller]
     pub fn assert_nothing_failed(&self) -> &Seen {
-        crate::assert_timing!(
-            Stability,
-            self.history.failures().is_empty(),
-            "connections failed: {}",
-            self.history
-        );
-        self
+        self.assert_failures(<[Attempt]>::is_empty)
+    }
+
+    /// Each move may lose at most one SYN. Nothing else may fail.
+    #[track_caller]
+    pub fn assert_no_session_cut(&self, moves: usize) -> &Seen {
+        self.assert_failures(|failed| {
+            failed.len() <= moves && failed.iter().all(|a| a.outcome == Outcome::TimedOut)
+        })
     }
 
     /// Each move may reset a few open sessions and lose at most one SYN. Nothing else may fail.
     #[track_caller]
     pub fn assert_no_connect_failed(&self, moves: usize) -> &Seen {
-        let failures = self.history.failures();
-        let reset = failures.get(&Outcome::Reset).copied().unwrap_or(0);
-        let late = failures.get(&Outcome::TimedOut).copied().unwrap_or(0);
-        crate::assert_timing!(
-            Stability,
-            reset + late == failures.values().sum::<usize>() && reset <= 3 * moves && late <= moves,
-            "connects failed: {}",
-            self.history
-        );
+        self.assert_failures(|failed| {
+            let count = |outcome| failed.iter().filter(|a| a.outcome == outcome).count();
+            let reset = count(Outcome::Reset);
+            let late = count(Outcome::TimedOut);
+            reset + late == failed.len() && reset <= 3 * moves && late <= moves
+        })
+    }
+
+    /// The test is retried only if a stall of the machine explains each failure that is not allowed.
+    #[track_caller]
+    fn assert_failures(&self, are_allowed: impl Fn(&[Attempt]) -> bool) -> &Seen {
+        let mut failed = self.history.attempts.clone();
+        failed.retain(|attempt| !matches!(attempt.outcome, Outcome::Answered(_)));
+        let span_of = |attempt: &Attempt| attempt.started..=attempt.ended;
+        let message = format!("connections failed: {}", self.history);
+        ha_test_support::assert_failures(failed, span_of, are_allowed, &message);
         self
     }
 }

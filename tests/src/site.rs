@@ -10,7 +10,7 @@ use crate::cluster::{agent_program, cli_program};
 use crate::process::{Finished, Process, run};
 use crate::turn::{Taken, Turn};
 use crate::wait;
-use ha_testkit::loopback::{free_address, own_address};
+use ha_test_support::loopback::{free_address, own_address};
 
 const BOUND: Duration = Duration::from_secs(20);
 

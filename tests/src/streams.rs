@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::load::Poll;
 use crate::client::{connect_from, many};
 use crate::netns::Machine;
+use crate::poll::Poll;
 use crate::{sys, wait};
 
 /// Bytes per message.

@@ -51,7 +51,7 @@ fn poll<T>(
 pub fn stable_for(what: &str, span: Duration, look: impl FnMut() -> Result<(), String>) {
     if let Some(seen) = first_failure(span, look) {
         let message = format!("expected {what} for {span:?}, but saw: {seen}");
-        ha_testkit::timing_failed(ha_testkit::Timing::Stability, &message);
+        ha_test_support::timing_failed(ha_test_support::Timing::Stability, &message);
     }
 }
 

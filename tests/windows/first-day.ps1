@@ -1,5 +1,5 @@
 # Tests an administrator's first day with the MSI and native mode, on a disposable Windows Server.
-# The directory `packages` has the MSI and next.msi. Run tests/private-adapter.ps1 first.
+# The directory `packages` has the MSI and next.msi. Run tests/windows/private-adapter.ps1 first.
 . "$PSScriptRoot/machine.ps1"
 if (Test-Path C:\ProgramData\ha-agent\agent.toml) { throw 'this machine has an agent: use a disposable machine' }
 $ca = "$evidence/ha-agent-ca.pem"

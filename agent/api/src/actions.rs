@@ -5,10 +5,9 @@ pub(crate) mod hooks;
 use crate::context::Context;
 use crate::context::quorum::ControllerStatus;
 use crate::error::RequestError;
-use ha_check::Action;
 use ha_core::base::id::{Epoch, NodeId};
 use ha_core::base::units::millis;
-use ha_core::control::incidents::{ActionReport, describe, runners, variables};
+use ha_core::control::action_runs::{ActionReport, describe, runners, variables};
 use ha_core::model::{Trigger, TriggerCondition};
 use ha_core::state::command::Command;
 use ha_core::state::incidents::{
@@ -16,6 +15,7 @@ use ha_core::state::incidents::{
 };
 use ha_core::state::stored_text::reword;
 use ha_core::state::{Facts, placement};
+use ha_health_check::Action;
 use ha_proto::control as pb;
 use ha_proto::control::adjust_request::What;
 use std::time::Duration;

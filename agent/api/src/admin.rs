@@ -1,6 +1,7 @@
 //! Administrative state: drain and maintenance, the maintenance lock, scheduled maintenance, health
 //! overrides and weights.
 
+mod carried;
 pub(crate) mod leadership;
 pub(crate) mod sessions;
 pub(crate) mod sticky;

@@ -4,9 +4,9 @@ use crate::actions::hooks;
 use crate::admin::sessions::SessionService;
 use crate::audit::log::AuditLog;
 use crate::audit::{self, AuditService};
-use crate::availability::Availability;
 use crate::backup::{self, BackupStatus};
 use crate::closed_ports::ClosedPorts;
+use crate::conditions::{self, ConditionWatch};
 use crate::config::ConfigService;
 use crate::context::Context;
 use crate::counters::CounterService;
@@ -20,7 +20,7 @@ use crate::membership::{Membership, meet};
 use crate::node_checks::NodeChecks;
 use crate::notify::{self, Notifications};
 use crate::observations::Observations;
-use crate::outages::{self, Outages};
+use crate::outage_history::OutageHistory;
 use crate::sign_in::SignIns;
 use crate::stats::StatsService;
 use crate::status::StatusService;
@@ -44,7 +44,7 @@ pub struct Api {
     pub tickles: Arc<Tickles>,
     pub web_access: Arc<WebAccess>,
     pub(crate) audit: AuditService,
-    pub(crate) availability: Arc<Availability>,
+    pub(crate) outage_history: Arc<OutageHistory>,
     pub(crate) config: ConfigService,
     pub(crate) counters: Arc<CounterService>,
     pub(crate) failovers: Arc<Failovers>,
@@ -55,7 +55,7 @@ pub struct Api {
     pub(crate) stats: StatsService,
     pub(crate) status: Arc<StatusService>,
     certificates: Arc<CertificateMonitor>,
-    outages: Arc<Outages>,
+    condition_watch: Arc<ConditionWatch>,
     data_dir: PathBuf,
 }
 
@@ -66,13 +66,13 @@ impl Api {
         let (searches, observations) =
             (Arc::<WorkQueue>::default(), Arc::<Observations>::default());
         let counters = Arc::new(CounterService::new(cx.clone(), observations.clone()));
-        let outages = Arc::new(Outages::new(cx.clone(), data_dir));
-        let notify = Arc::new(Notifications::new(cx.clone(), outages.clone()));
+        let condition_watch = Arc::new(ConditionWatch::new(cx.clone(), data_dir));
+        let notify = Arc::new(Notifications::new(cx.clone(), condition_watch.clone()));
         let certificates = Arc::new(CertificateMonitor::new(cx.clone()));
         let tickles = Arc::new(Tickles::new(cx.clone()));
         let web_access = Arc::new(WebAccess::new(cx.clone()));
         let node_checks = Arc::new(NodeChecks::new(cx.clone()));
-        let availability = Arc::new(Availability::new(cx.clone(), data_dir));
+        let outage_history = Arc::new(OutageHistory::new(cx.clone(), data_dir));
         Arc::new(Api {
             audit: AuditService::new(cx.clone(), Arc::new(AuditLog::of(data_dir))),
             closed_ports: Arc::new(ClosedPorts::new(cx.clone())),
@@ -91,17 +91,17 @@ impl Api {
                 counters.clone(),
                 notify.clone(),
                 certificates.clone(),
-                outages.clone(),
+                condition_watch.clone(),
                 web_access.clone(),
             )),
             data_dir: data_dir.to_owned(),
-            availability,
+            outage_history,
             web_access,
             tickles,
             counters,
             notify,
             certificates,
-            outages,
+            condition_watch,
             cx,
         })
     }
@@ -111,8 +111,8 @@ impl Api {
         let cx = || self.cx.clone();
         let counter_sync = CounterSync::load(self.counters.clone(), &self.data_dir);
         self.sign_ins.sessions.load();
-        self.availability.load();
-        self.spawn("availability", self.availability.clone().run());
+        self.outage_history.load();
+        self.spawn("availability", self.outage_history.clone().run());
         self.spawn("sign-ins", self.sign_ins.clone().run());
         self.spawn("erasures", self.journal.clone().run());
         self.spawn("renewal", renewal::renew_certificates(cx()));
@@ -137,8 +137,9 @@ impl Api {
         let notify = self.notify.clone();
         let send = move |alert| notify.send_directly(alert);
         let notify = self.notify.clone();
-        let watch =
-            outages::watch_conditions(self.outages.clone(), send, move || notify.conditions());
+        let watch = conditions::watch_conditions(self.condition_watch.clone(), send, move || {
+            notify.conditions()
+        });
         self.spawn("conditions", watch);
         if let Some(config) = backups {
             self.spawn(
@@ -157,15 +158,15 @@ impl Api {
         self.spawn("removed", meet::stop_if_removed(cx()));
         self.spawn("recheck", meet::recheck_membership(cx()));
         self.spawn("counters", counter_sync.clone().run());
-        let availability = self.availability.clone();
+        let outage_history = self.outage_history.clone();
         self.spawn(
             "failovers",
             failovers::record_failovers(self.failovers.clone(), move |seen| {
-                availability.on_seen(seen)
+                outage_history.on_seen(seen)
             }),
         );
         BackgroundTasks {
-            availability: self.availability.clone(),
+            outage_history: self.outage_history.clone(),
             counter_sync,
             notify: self.notify.clone(),
             sign_ins: self.sign_ins.clone(),
@@ -179,7 +180,7 @@ impl Api {
 
 /// The background tasks that have work to finish at shutdown.
 pub struct BackgroundTasks {
-    availability: Arc<Availability>,
+    outage_history: Arc<OutageHistory>,
     counter_sync: Arc<CounterSync>,
     notify: Arc<Notifications>,
     sign_ins: Arc<SignIns>,
@@ -191,7 +192,7 @@ impl BackgroundTasks {
     pub async fn flush(&self) {
         tokio::join!(
             self.counter_sync.flush(),
-            Box::pin(self.availability.save()),
+            Box::pin(self.outage_history.save()),
             // Unboxed, this future nests too deeply for the compiler.
             Box::pin(self.sign_ins.finish()),
             notify::finish_deliveries(&self.notify)

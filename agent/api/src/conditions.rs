@@ -1,4 +1,4 @@
-//! Observes this node's conditions, and carries out what `ha_core::control::outage` decides: it
+//! Observes this node's conditions, and carries out what `ha_core::control::conditions` decides: it
 //! records events, hands alerts to the notifier and writes the agent's log.
 
 use crate::context::Context;
@@ -7,10 +7,10 @@ use crate::cross_checks::cross_check_conditions;
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
-use ha_core::control::controller::{Controller, RaftRole};
-use ha_core::control::outage::{
+use ha_core::control::conditions::{
     Change, Condition, ConditionKind, Observation, Tracker, Viewpoint, log, node_conditions,
 };
+use ha_core::control::controller::{Controller, RaftRole};
 use ha_core::model::Severity;
 use ha_core::state::Facts;
 use ha_core::state::events::typed::TypedEvent;
@@ -30,16 +30,16 @@ const QUORUM_MARKER: &str = "quorum-lost";
 const OUTAGES_MARKER: &str = "open-outages";
 
 /// The conditions that this node has observed.
-pub(crate) struct Outages {
+pub(crate) struct ConditionWatch {
     cx: Arc<Context>,
     tracker: Mutex<Tracker>,
     data_dir: PathBuf,
 }
 
-impl Outages {
+impl ConditionWatch {
     pub(crate) fn new(cx: Arc<Context>, data_dir: &Path) -> Self {
         let timeout = cx.consensus.grant_length();
-        Outages {
+        ConditionWatch {
             tracker: Mutex::new(Tracker::new(&cx.member.name, timeout, cx.env.clock.now())),
             data_dir: data_dir.to_owned(),
             cx,
@@ -131,7 +131,12 @@ impl Outages {
         let facts = cx.consensus.facts();
         // A removed node has no quorum for good, and that is no outage.
         let is_member = facts.members.contains_key(&cx.member.id);
-        let (conditions, viewpoint) = if standing.leads || (is_member && standing.has_lost_quorum) {
+        // A former owner without a log cannot follow the election, but it hears the next owner.
+        let is_only_finishing = cx.consensus.has_storage_failed()
+            && cx.consensus.carry_over().former_owner.is_finishing();
+        let (conditions, viewpoint) = if is_only_finishing {
+            (Vec::new(), Viewpoint::Stale)
+        } else if standing.leads || (is_member && standing.has_lost_quorum) {
             let snapshot = cx.controller_status(now).await.ok()?;
             let viewpoint = match snapshot.quorum_lost {
                 true if snapshot.contact.serves_since.is_some() => Viewpoint::Survivor,
@@ -213,18 +218,18 @@ impl Standing {
 /// Observes this node's conditions until the agent stops. `send_directly` takes the alerts that
 /// cannot go through the Raft log, and `channels` returns the conditions of the channels.
 pub(crate) async fn watch_conditions(
-    outages: Arc<Outages>,
+    watch: Arc<ConditionWatch>,
     send_directly: impl Fn(TypedEvent),
     channels: impl Fn() -> Vec<Condition>,
 ) {
-    let cx = &outages.cx;
-    outages.load_markers();
+    let cx = &watch.cx;
+    watch.load_markers();
     // Unset until the Raft log has been replayed, so that old changes are not logged again.
     let mut logged: Option<Arc<Facts>> = None;
     let mut logged_overlay = Overlay::default();
     loop {
         cx.env.clock.rest(EVERY).await;
-        let Some((changes, standing)) = outages.round(channels()).await else {
+        let Some((changes, standing)) = watch.round(channels()).await else {
             return;
         };
         let has_alerts = changes.iter().any(|c| !matches!(c, Change::Record(_)));
@@ -242,7 +247,7 @@ pub(crate) async fn watch_conditions(
             send_directly(alert);
         }
         if has_alerts {
-            outages.save_markers().await;
+            watch.save_markers().await;
         }
         tokio::time::timeout(RECORD_WITHIN, record(cx, notes))
             .await

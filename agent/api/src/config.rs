@@ -23,9 +23,10 @@ use ha_core::control::controller::NodeReport;
 use ha_core::model::diff::displayed_changes;
 use ha_core::model::{ClusterConfig, TimingSettings, node_address};
 use ha_core::state::command::{Command, Outcome, Rejection};
+use ha_core::state::events::EventKind;
 use ha_core::state::timing::Retiming;
 use ha_core::state::{ConfigVersion, Facts};
-use ha_node::fin_timeouts;
+use ha_node::stored_defaults;
 use ha_proto::control as pb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -120,7 +121,11 @@ impl ConfigService {
                 warnings: valid.warnings,
             });
         }
-        let (config, text) = fin_timeouts::proposal(&facts, valid.config, text);
+        let (config, text) = match valid.retiming {
+            // A change of the timing always creates a version, and only its text has the timing.
+            Some(_) => (valid.config, text),
+            None => stored_defaults::proposal(&facts, valid.config, text),
+        };
         let expect = (r.expect_version > 0).then_some(r.expect_version);
         let command = match valid.retiming {
             Some(change) => Command::Retime {
@@ -319,7 +324,8 @@ fn validate(
     timing: &ClusterTiming,
     now: &LiveState,
 ) -> Result<ValidatedConfig, Vec<Problem>> {
-    let parsed = parse_cluster(file, text).map_err(|problems| problems.0)?;
+    let mut parsed = parse_cluster(file, text).map_err(|problems| problems.0)?;
+    stored_defaults::adapt(&mut parsed.config, text, facts.active_version);
     let (retiming, mut problems) = match timing.change((file, text), facts, &parsed) {
         Ok(change) => (change, Vec::new()),
         Err(problem) => (None, vec![problem]),
@@ -351,7 +357,7 @@ fn validate(
         .concat(),
         changes: [
             timing::changes(retiming),
-            displayed_changes(&fin_timeouts::current(facts), &parsed.config),
+            displayed_changes(&stored_defaults::current(facts), &parsed.config),
         ]
         .concat(),
         notes: apply_notes(facts, &parsed, now)
@@ -389,13 +395,28 @@ pub(crate) fn compared(
     version: u64,
 ) -> Option<(Arc<ClusterConfig>, Arc<ClusterConfig>)> {
     let at = facts.history.iter().position(|h| h.version == version)?;
-    let effective = |h: &ConfigVersion| fin_timeouts::effective(&h.config, &h.text);
+    let active = active_when_applied(facts, version);
+    let effective = |h: &ConfigVersion| stored_defaults::effective(&h.config, &h.text, active);
     let new = effective(&facts.history[at]);
     if version == 1 {
         return Some((Arc::default(), new));
     }
     let old = facts.history.get(at.checked_sub(1)?)?;
     (old.version + 1 == version).then(|| (effective(old), new))
+}
+
+/// The record version that was active when a configuration was applied. Every node must describe
+/// that change alike, whenever it writes its audit log.
+pub(crate) fn active_when_applied(facts: &Facts, config_version: u64) -> RecordVersion {
+    let mut replaced = None;
+    for event in facts.events.kept() {
+        match &event.what {
+            EventKind::ConfigApplied { version } if *version == config_version => replaced = None,
+            EventKind::VersionActivated { before, .. } => replaced = replaced.or(Some(*before)),
+            _ => {}
+        }
+    }
+    replaced.unwrap_or(facts.active_version)
 }
 
 /// The settings that the members cannot run at present.

@@ -5,16 +5,16 @@ use crate::context::Context;
 use crate::context::quorum::ControllerStatus;
 use crate::error::RequestError;
 use crate::work_queue::{QueuePermit, WorkQueue};
-use ha_check::ActionError;
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
+use ha_core::control::conditions::{Condition, ConditionKind};
 use ha_core::control::mesh::{
     self, CrossCheckReport, consistency_problems, mesh_problems, new_events,
 };
-use ha_core::control::outage::{Condition, ConditionKind};
 use ha_core::model::{ClusterConfig, Member, Severity};
 use ha_core::state::Facts;
 use ha_core::state::labels::with_label;
+use ha_health_check::ActionError;
 use ha_proto::control as pb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

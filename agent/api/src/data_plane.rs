@@ -1,6 +1,7 @@
 //! What the control API needs from the component that forwards client traffic.
 
 use ha_core::base::id::ServerId;
+use ha_core::base::time::Instant;
 use ha_core::routing::proxy_stats::{ProxyCounters, SessionFilter, SessionInfo};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -19,6 +20,10 @@ pub trait DataPlane: Send + Sync {
     fn open_clients(&self) -> Vec<IpAddr>;
     /// Up to `limit` matching sessions, and the number of all matches.
     fn sessions(&self, filter: SessionFilter, limit: usize) -> (Vec<SessionInfo>, usize);
+    /// Whether the sessions from before this time have at most paused.
+    fn has_kept_sessions_since(&self, _: Instant) -> bool {
+        false
+    }
     /// The number of sessions that `end_sessions` would close.
     fn count_sessions(&self, id: Option<u64>, server: Option<ServerId>) -> usize;
     /// Closes the sessions that match `id` and `server`, and returns their number.

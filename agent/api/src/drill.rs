@@ -48,9 +48,10 @@ pub trait DrillHost: Send + Sync {
     /// Leaves `cannot_own` to the leader. Unless `quick`, it asks the service manager.
     fn inspect(self: Arc<Self>, quick: bool) -> Boxed<pb::DrillNode>;
     /// Starts to observe the step that begins in `epoch`, and returns the first observations.
-    fn watch(self: Arc<Self>, epoch: Epoch) -> Boxed<pb::DrillObservation>;
+    /// With `hold`, it also opens a connection, which `collect` tests.
+    fn watch(self: Arc<Self>, epoch: Epoch, hold: bool) -> Boxed<pb::DrillObservation>;
     /// Ends that observation and returns it. It can be repeated.
-    fn collect(&self, epoch: Epoch) -> pb::DrillObservation;
+    fn collect(&self, epoch: Epoch) -> Boxed<pb::DrillObservation>;
     /// Tests the VIP owner's ports and a transfer.
     fn check(self: Arc<Self>) -> Boxed<pb::DrillCheck>;
     /// Suspends this agent for `length`, once the current request has been answered.
@@ -111,6 +112,7 @@ impl Drills {
                     Some(Err(why)) => exclusion_reason(&why),
                     None => "the leader is stopping".to_owned(),
                 };
+                node.carries_over = self.carries_over(id).await;
             }
             node.name = member.name;
             node
@@ -171,7 +173,16 @@ impl Drills {
             let text = format!("the step `{}` is not possible on {me}: {obstacle}", r.fault);
             return Err(RequestError::failed_precondition(text));
         }
-        let observations = self.observe("watch", &r.drill, r.epoch).await;
+        let hold = match fault {
+            Fault::Handover => {
+                let to = cx.find_member(&r.to)?.id;
+                self.carries_over(to).await
+            }
+            Fault::Suspend | Fault::Kill => false,
+        };
+        // Carrying over needs a record version whose agents all know this action.
+        let action = if hold { "watch-hold" } else { "watch" };
+        let observations = self.observe(action, &r.drill, r.epoch).await;
         if !is_steady(&observations, me) {
             return Ok(pb::DrillStepReply {
                 started: false,
@@ -256,10 +267,10 @@ impl Drills {
         match r.action.as_str() {
             "inspect" => reply.node = Some(host.inspect(false).await),
             "inspect-quick" => reply.node = Some(host.inspect(true).await),
-            "collect" => reply.observation = Some(host.collect(epoch)),
-            "watch" => {
+            "collect" => reply.observation = Some(host.collect(epoch).await),
+            action @ ("watch" | "watch-hold") => {
                 self.await_lock(&r.drill).await?;
-                reply.observation = Some(host.watch(epoch).await);
+                reply.observation = Some(host.watch(epoch, action == "watch-hold").await);
             }
             "check" => {
                 self.await_lock(&r.drill).await?;
@@ -332,6 +343,12 @@ impl Drills {
     async fn audit(&self, by: &str, what: String) -> Result<(), RequestError> {
         let note = (self.cx.consensus.facts()).record(TypedEvent::Drill { step: what });
         self.cx.propose(by, note).await.map(drop)
+    }
+
+    /// Whether the proxy's connections should survive a handover to `to`.
+    async fn carries_over(&self, to: NodeId) -> bool {
+        let applies = self.cx.driver.ask(move |c| c.check_carry_over(to).is_ok());
+        applies.await == Some(true)
     }
 
     async fn owned_epoch(&self) -> Option<u64> {

@@ -1,6 +1,6 @@
 //! Streams the cluster's event log and describes its events.
 
-use crate::config::compared;
+use crate::config::{active_when_applied, compared};
 use crate::context::Context;
 use crate::context::quorum::QuorumLoss;
 use crate::error::RequestError;
@@ -13,8 +13,8 @@ use ha_core::state::events::rating::rated;
 use ha_core::state::events::{EventKind, EventRecord, TEXT_MAX, Wording};
 use ha_core::state::trust::Access;
 use ha_core::state::{Facts, placement};
+use ha_node_transport::listener::ClientCredential;
 use ha_proto::control as pb;
-use ha_transport::listener::ClientCredential;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -192,16 +192,7 @@ pub(crate) fn describe_event(facts: &Facts, what: &EventKind, wording: Wording) 
 
 /// Whether this is a configuration that was applied before record version 3 was active.
 fn precedes_redaction(facts: &Facts, what: &EventKind) -> bool {
-    const FIRST: RecordVersion = RecordVersion(3);
-    let mut later = facts
-        .events
-        .kept()
-        .map(|e| &e.what)
-        .skip_while(|e| *e != what);
-    let activates =
-        |e: &EventKind| matches!(e, EventKind::VersionActivated { before, .. } if *before < FIRST);
-    matches!(what, EventKind::ConfigApplied { .. })
-        && (facts.active_version < FIRST || later.any(activates))
+    matches!(what, EventKind::ConfigApplied { version } if active_when_applied(facts, *version) < RecordVersion(3))
 }
 
 fn describe(

@@ -11,10 +11,12 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
 use ha_core::base::units::millis;
 use ha_core::control::controller::ControllerSettings;
+use ha_core::control::failover_report::recorder::{
+    OBSERVATION_RETENTION, Observation, PROBE_TIMEOUT,
+};
 use ha_core::control::failover_report::{
     ClockReading, OwnerChange, ServerLoss, Takeovers, concerns_takeover, missed_since, moved,
 };
-use ha_core::control::recorder::{OBSERVATION_RETENTION, Observation, PROBE_TIMEOUT};
 use ha_core::control::survivor::SegmentTiming;
 use ha_core::model::check::{CheckKind, CheckStatus, Probe};
 use ha_core::model::{PortRange, Protocol};
@@ -24,13 +26,13 @@ use ha_core::state::failover_report::{
     Downtime, FailoverReport, FailoverSubject, FailoverTimeline,
 };
 use ha_core::state::stick::StickTable;
+use ha_os::source_ports;
 use ha_proto::control as pb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::net::TcpStream;
 
 /// By this time members have sent their observations and clients have reconnected.
 const REPORT_AFTER: Duration = Duration::from_millis(2500);
@@ -73,7 +75,16 @@ impl Failovers {
     fn follow_takeovers(&self, seen: Observation) {
         let facts = self.cx.consensus.facts();
         let timing = SegmentTiming::of(self.cx.consensus.grant_length());
-        let sessions_of = |node| self.observations.sessions_of(node);
+        let sessions_of = |node| {
+            if node == self.cx.member.id {
+                self.cx
+                    .data_plane
+                    .has_kept_sessions_since(seen.at)
+                    .then_some(0)
+            } else {
+                self.observations.sessions_of(node)
+            }
+        };
         lock(&self.takeovers).on_seen(seen, self.now(), &facts, timing, sessions_of);
     }
 
@@ -162,6 +173,17 @@ impl Failovers {
         let (from, to) = (id(from), id(to));
         let known = self.observations.accounts(self.cx.member.id);
         let accounts: Vec<_> = known.iter().map(|(account, _)| account.clone()).collect();
+        // The sessions that former owners are finishing are not lost.
+        let next_owner = &self.cx.consensus.carry_over().next_owner;
+        let lost_by = |node: NodeId| {
+            let carried = next_owner.sessions_by_node().remove(&node).unwrap_or(0);
+            let open = self.observations.sessions_of(node);
+            open.map(|open| open.saturating_sub(carried))
+        };
+        let passed = next_owner.passed();
+        let passed_on = passed
+            .values()
+            .filter(|c| Some(c.node) != from && c.session.is_some_and(|s| s.uses_slot));
         let change = OwnerChange {
             facts,
             from,
@@ -171,7 +193,8 @@ impl Failovers {
             accounts: &accounts,
             lease: settings.lease,
             lease_every: settings.lease_answered_every,
-            sessions: from.and_then(|from| self.observations.sessions_of(from)),
+            sessions: from.and_then(lost_by),
+            passed_on: passed_on.count() as u32,
         };
         let held = change.held_at(now);
         let has_reported = |node: &NodeId| {
@@ -202,6 +225,12 @@ impl Failovers {
         // A leader that has restarted has lost the observations behind the earlier measurement.
         if let Some(before) = before.filter(|b| b.gap.is_some() && timeline.gap.is_none()) {
             timeline = FailoverTimeline::clone(before);
+        }
+        // A later owner may complete the report, and cannot know that the sessions resumed.
+        let has_resumed = before.is_some_and(|course| course.sessions == Some(0))
+            || (to == Some(self.cx.member.id) && self.cx.data_plane.has_kept_sessions_since(held));
+        if from == to && has_resumed {
+            timeline.sessions = timeline.sessions.map(|_| 0);
         }
         Some(FailoverTimeline {
             moved: before.map_or_else(
@@ -429,7 +458,7 @@ async fn answers_ping(cx: &Context, address: IpAddr) -> bool {
 }
 
 async fn is_answered(at: SocketAddr) -> bool {
-    match tokio::time::timeout(PROBE_TIMEOUT, TcpStream::connect(at)).await {
+    match tokio::time::timeout(PROBE_TIMEOUT, source_ports::connect(at)).await {
         Ok(Ok(_)) => true,
         Ok(Err(refused)) => refused.kind() == ErrorKind::ConnectionRefused,
         Err(_) => false,

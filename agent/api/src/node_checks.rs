@@ -5,6 +5,7 @@
 //! `on_quorum_loss = "serve"`.
 
 pub mod survivors;
+mod trial;
 
 use crate::context::Context;
 use crate::error::RequestError;
@@ -74,6 +75,9 @@ impl NodeChecks {
         &self,
         r: pb::CheckConfigRequest,
     ) -> Result<pb::CheckConfigReply, RequestError> {
+        if r.try_checks {
+            return self.try_local_checks(r.text).await;
+        }
         let missing = || RequestError::unimplemented("this agent cannot check a configuration");
         let checker = self.checker.get().ok_or_else(missing)?;
         let is_read = r.dry_run;
@@ -91,7 +95,11 @@ impl NodeChecks {
         let beacons = heard.flatten().map(|nodes| pb::BeaconTest {
             heard: nodes.iter().map(NodeId::to_string).collect(),
         });
-        Ok(pb::CheckConfigReply { findings, beacons })
+        Ok(pb::CheckConfigReply {
+            findings,
+            beacons,
+            failed_checks: Vec::new(),
+        })
     }
 
     /// Returns the warnings, or the reasons to refuse the change.
@@ -166,6 +174,7 @@ impl NodeChecks {
         let request = pb::CheckConfigRequest {
             text: change.text.to_owned(),
             dry_run: change.is_dry_run,
+            try_checks: false,
         };
         let within = if change.is_dry_run {
             DRY_RUN_WITHIN

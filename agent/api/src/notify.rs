@@ -2,27 +2,27 @@
 
 mod message;
 
+use crate::conditions::ConditionWatch;
 use crate::context::{Context, internal_command};
 use crate::error::RequestError;
 use crate::member_client::{MemberClient, channel_pool};
-use crate::outages::Outages;
 use crate::permissions::{Caller, Permission, authorize};
 use crate::trust::secrets::open_secret;
 use ha_core::base::sync::lock;
 use ha_core::base::units::millis;
+use ha_core::control::conditions::Condition;
 use ha_core::control::notify::{
     ATTEMPT_TIMEOUT, CLAIM_TIMEOUT, DeliveryAttempt, Failure, FailureKind, Notifier, NotifyAction,
     NotifyContext, Receipt,
 };
-use ha_core::control::outage::Condition;
 use ha_core::model::{Destination, NotifyChannel};
 use ha_core::state::command::Command;
 use ha_core::state::events::typed::TypedEvent;
 use ha_core::state::notify::{AuditHead, Lane, LaneKey, NotifyStep};
 use ha_core::state::trust::Digest;
+use ha_node_transport::pool::ChannelPool;
 use ha_notify::{Delivered, DeliveryError, Message, SEND_MAX, Sender, minute_of_day};
 use ha_proto::control as pb;
-use ha_transport::pool::ChannelPool;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -56,15 +56,15 @@ enum Purpose {
 /// The delivery state of the notification channels.
 pub(crate) struct Notifications {
     cx: Arc<Context>,
-    outages: Arc<Outages>,
+    condition_watch: Arc<ConditionWatch>,
     notifier: Mutex<Notifier>,
 }
 
 impl Notifications {
-    pub(crate) fn new(cx: Arc<Context>, outages: Arc<Outages>) -> Self {
+    pub(crate) fn new(cx: Arc<Context>, condition_watch: Arc<ConditionWatch>) -> Self {
         Notifications {
             notifier: Mutex::default(),
-            outages,
+            condition_watch,
             cx,
         }
     }
@@ -79,8 +79,8 @@ impl Notifications {
             me: self.cx.member.id,
             leads: self.cx.is_leader(),
             facts: &facts,
-            lost: &self.outages.lost_nodes(&facts),
-            awaits_node_down: self.outages.awaits_node_down(),
+            lost: &self.condition_watch.lost_nodes(&facts),
+            awaits_node_down: self.condition_watch.awaits_node_down(),
             minute: &|zone: &str| minute_of_day(zone, wall),
         };
         f(&mut lock(&self.notifier), &moment)
@@ -108,7 +108,7 @@ impl Notifications {
         let gone = || DeliveryError::temporary("the channel is no longer configured".to_owned());
         let notify = notify.ok_or_else(gone)?;
         let (mut message, audit_head) =
-            message::for_attempt(&self.cx, &self.outages, &facts, notify, attempt);
+            message::for_attempt(&self.cx, &self.condition_watch, &facts, notify, attempt);
         if message::wants_advice(notify, attempt) {
             let current = tokio::time::timeout(PROBLEMS_WITHIN, problems()).await;
             message::add_advice(&mut message.lines, &current.unwrap_or_default());

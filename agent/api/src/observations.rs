@@ -5,7 +5,7 @@ use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::failover_report::NodeObservations;
-use ha_core::control::recorder::{
+use ha_core::control::failover_report::recorder::{
     ClockBounds, Observation, ObservationKind, ObservationLog, VipMonitor,
 };
 use ha_core::state::stick::StickTable;

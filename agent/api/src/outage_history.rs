@@ -10,12 +10,12 @@ use crate::error::RequestError;
 use crate::member_client::Members;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
-use ha_core::control::availability::{Observer, SAMPLE_EVERY, Sample, Tenure};
 use ha_core::control::failover_report::ClockReading;
-use ha_core::control::recorder::Observation;
+use ha_core::control::failover_report::recorder::Observation;
+use ha_core::control::outage_history::{Observer, SAMPLE_EVERY, Sample, Tenure};
 use ha_core::state::Facts;
-use ha_core::state::availability::FIRST_VERSION;
 use ha_core::state::command::Command;
+use ha_core::state::outage_history::FIRST_VERSION;
 use ha_proto::control as pb;
 use saved::SavedReport;
 use std::path::Path;
@@ -32,16 +32,16 @@ const CHECKPOINT_EVERY: Duration = Duration::from_secs(60);
 const SAVE_EVERY: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(crate) struct Availability {
+pub(crate) struct OutageHistory {
     cx: Arc<Context>,
     observer: Mutex<Observer>,
     saved: SavedReport,
     members: Members,
 }
 
-impl Availability {
+impl OutageHistory {
     pub(crate) fn new(cx: Arc<Context>, data_dir: &Path) -> Self {
-        Availability {
+        OutageHistory {
             observer: Mutex::default(),
             saved: SavedReport::new(data_dir),
             members: Members::new(cx.clone()),

@@ -10,7 +10,7 @@ use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
 use ha_core::state::Facts;
 use ha_core::state::trust::{Access, Digest, TrustState};
-use ha_transport::listener::ClientCredential;
+use ha_node_transport::listener::ClientCredential;
 use ha_trust::identity::Subject;
 use ha_trust::store::TrustSnapshot;
 use std::net::IpAddr;

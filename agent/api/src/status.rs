@@ -7,6 +7,7 @@ pub(crate) mod explain;
 mod first_steps;
 mod held_alerts;
 mod passive;
+mod planned_move;
 mod problems;
 pub(crate) mod spreads;
 pub mod warnings;
@@ -14,6 +15,7 @@ pub mod warnings;
 use crate::actions::hooks::hook_statuses;
 use crate::actions::{incident_statuses, incident_warnings, trigger_statuses};
 use crate::admin::scheduled_maintenance;
+use crate::conditions::ConditionWatch;
 use crate::context::Context;
 use crate::context::quorum::ControllerStatus;
 use crate::counters::CounterService;
@@ -21,7 +23,6 @@ use crate::cross_checks::{consistency_statuses, mesh_statuses};
 use crate::direct::counts::DirectCounts;
 use crate::error::RequestError;
 use crate::notify::Notifications;
-use crate::outages::Outages;
 use crate::status::certificates::CertificateMonitor;
 use crate::status::warnings::{
     cluster_advisories, condition_warnings, counter_warnings, heavy_client_warnings,
@@ -31,8 +32,8 @@ use ha_core::base::id::NodeId;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::units::millis;
 use ha_core::base::version::{RecordVersion, VersionRange};
+use ha_core::control::conditions::{Condition, ConditionKind, direct_problem};
 use ha_core::control::controller::{Controller, FaultTolerance, RaftRole};
-use ha_core::control::outage::{Condition, ConditionKind, direct_problem};
 use ha_core::model::{AdminState, ClusterConfig, Frontend, Group, GroupMember, Member, VirtualIp};
 use ha_core::routing::named_routes::NamedRoutes;
 use ha_core::routing::proxy_stats::{ProxyCounters, RefusalCount};
@@ -60,7 +61,7 @@ pub(crate) struct StatusService {
     counters: Arc<CounterService>,
     notifications: Arc<Notifications>,
     certificates: Arc<CertificateMonitor>,
-    outages: Arc<Outages>,
+    condition_watch: Arc<ConditionWatch>,
     web_access: Arc<WebAccess>,
     census: spreads::CensusCache,
 }
@@ -71,7 +72,7 @@ impl StatusService {
         counters: Arc<CounterService>,
         notifications: Arc<Notifications>,
         certificates: Arc<CertificateMonitor>,
-        outages: Arc<Outages>,
+        condition_watch: Arc<ConditionWatch>,
         web_access: Arc<WebAccess>,
     ) -> Self {
         StatusService {
@@ -79,7 +80,7 @@ impl StatusService {
             counters,
             notifications,
             certificates,
-            outages,
+            condition_watch,
             web_access,
             census: spreads::CensusCache::new(),
         }
@@ -93,12 +94,18 @@ impl StatusService {
         snapshot.checks = self.cx.check_statuses().await;
         snapshot.survivor_changes = self.cx.survivor_changes().await;
         snapshot.warmups = self.cx.warmups(now).await;
+        let planned_moves = planned_move::effects(&self.cx).await;
+        let next_owner = &self.cx.consensus.carry_over().next_owner;
+        // This comes before all counts, so that a list that arrives meanwhile is not missed.
+        let carried_sessions_pending = next_owner.awaits_list();
+        let carried = next_owner.sessions_by_node();
+        let carried_total: u64 = carried.values().copied().map(u64::from).sum();
         let held_alerts = self
             .notifications
             .with_notifier(|_, m| held_alerts::notices(m));
         let applied = self.cx.consensus.read();
         let (facts, counters) = (&applied.facts, self.counters.totals(None).await);
-        let mut conditions = self.outages.observe(now, facts, &snapshot).await;
+        let mut conditions = self.condition_watch.observe(now, facts, &snapshot).await;
         passive::warn_of_stopped(facts, &snapshot, &mut conditions);
         let failures = match conditions
             .iter()
@@ -201,7 +208,11 @@ impl StatusService {
             config_applied_ms: facts.history.back().map_or(0, |version| version.at.0),
             nodes: by_name(facts)
                 .into_iter()
-                .map(|m| node_status(facts, &snapshot, m))
+                .map(|m| pb::NodeStatus {
+                    carried_sessions: carried.get(&m.id).copied().map_or(0, u64::from),
+                    planned_move: planned_moves.get(&m.id).cloned(),
+                    ..node_status(facts, &snapshot, m)
+                })
                 .collect(),
             servers: placement::all(facts)
                 .map(|p| pb::ServerStatus {
@@ -221,7 +232,8 @@ impl StatusService {
             whens: trigger_statuses(facts, &snapshot),
             incidents: incident_statuses(facts),
             groups: group_statuses(&facts.config, &routes, &snapshot.overlay),
-            sessions: counters.sessions + u64::from(direct_total.known),
+            sessions: counters.sessions + carried_total + u64::from(direct_total.known),
+            carried_sessions_pending,
             direct_sessions: direct_total.known.into(),
             sessions_unknown: direct_total.is_partial,
             sessions_total: total.fold(0, u64::saturating_add),
@@ -235,7 +247,7 @@ impl StatusService {
             warnings,
             warnings_are_classified: is_current,
             advisories,
-            conditions: self.outages.to_proto(conditions),
+            conditions: self.condition_watch.to_proto(conditions),
         };
         let to_start = self.cx.voters_to_start(&snapshot);
         status.problems = problems::group(&status, facts, &snapshot, &failures, &to_start, wall);
@@ -257,13 +269,21 @@ impl StatusService {
         }
         let now = self.cx.env.clock.now();
         let cut_off = self.cx.describe_quorum_loss(now, &snapshot.contact);
+        let own = snapshot.reports.get(&self.cx.member.id);
+        let shortage = own.filter(|own| own.lacks_sockets);
         let why = match snapshot.raft.leader {
             _ if snapshot.quorum_lost => return Some((cut_off.since, cut_off.message)),
-            Some(leader) => format!(
-                "the leader, {}, does not respond to {}",
-                facts.node_name(leader),
-                self.cx.member.name
-            ),
+            Some(leader) => match shortage {
+                Some(own) => format!(
+                    "{} cannot connect to the leader, because {}",
+                    self.cx.member.name, own.why_not
+                ),
+                None => format!(
+                    "the leader, {}, does not respond to {}",
+                    facts.node_name(leader),
+                    self.cx.member.name
+                ),
+            },
             None => format!("{} has no leader at the moment", self.cx.member.name),
         };
         Some((cut_off.since, self.cx.after_lost_address(why)))
@@ -348,7 +368,9 @@ fn node_status(facts: &Facts, snapshot: &ControllerStatus, m: &Member) -> pb::No
     };
     let report = snapshot.reports.get(&m.id);
     let stalls = report.map_or_else(Default::default, |r| r.stalls);
-    let admin = facts.node_admin.get(&m.id).map(|a| a.state);
+    let record = facts.node_admin.get(&m.id);
+    let admin = record.map(|a| a.state);
+    let drain = record.filter(|a| a.state == AdminState::Drain && a.ended.is_none());
     let labels = facts.node_labels.get(&m.id).cloned().unwrap_or_default();
     pb::NodeStatus {
         labels_pending: report.is_none_or(|r| r.details.node_labels != labels),
@@ -371,6 +393,10 @@ fn node_status(facts: &Facts, snapshot: &ControllerStatus, m: &Member) -> pb::No
         voter,
         order: facts.order_of(&AdminTarget::Node(m.id)),
         fence: report.map_or_else(String::new, |r| r.fence.clone()),
+        deadline_ms: drain.and_then(|a| a.deadline).map_or(0, |at| at.0),
+        // Filled in by `status`.
+        carried_sessions: 0,
+        planned_move: None,
     }
 }
 
@@ -726,7 +752,7 @@ mod tests {
                 }
             }
         }
-        let rows = ha_testkit::states::rows("servers");
+        let rows = ha_test_support::states::rows("servers");
         assert_eq!(texts, rows.iter().map(|row| row["state"].clone()).collect());
     }
 }

@@ -32,8 +32,8 @@ use ha_core::state::trust::Access;
 use ha_node::consensus::{ConsensusSettings, SNAPSHOT_EVERY};
 use ha_node::environment::Clock as _;
 use ha_node::node::{NodeParts, NodeSettings};
+use ha_node_transport::listener::ClientCredential;
 use ha_proto::control as pb;
-use ha_transport::listener::ClientCredential;
 use ha_web::Client;
 use machine::Machine;
 pub(crate) use machine::PausedClock;
@@ -80,6 +80,7 @@ impl TestCluster {
             machines: BTreeMap::new(),
             agents: BTreeMap::new(),
         };
+        ha_node::stored_defaults::adapt(&mut cluster.file.config, text, version);
         cluster.create(version, text).await;
         for number in 2..=servers {
             let token = cluster.token(1, Role::Server).await;

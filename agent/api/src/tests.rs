@@ -1,10 +1,11 @@
 //! Tests of the API across nodes and over time, on a [`TestCluster`].
 
 mod absence;
-mod availability;
+mod check_trial;
 mod compaction;
 mod drill_reports;
 mod last_server;
+mod outage_history;
 mod problems;
 mod rebalance;
 mod sign_in;
@@ -17,8 +18,8 @@ use crate::test_cluster::TestCluster;
 use ha_core::model::{ClusterConfig, Role};
 use ha_core::state::trust::Access;
 use ha_node::environment::Boxed;
+use ha_node_transport::listener::ClientCredential;
 use ha_proto::control as pb;
-use ha_transport::listener::ClientCredential;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

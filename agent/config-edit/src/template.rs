@@ -4,8 +4,8 @@ use crate::draft::{Draft, names};
 use crate::form::{EditForm, Field, Filled, Input, Place, Result, one_of, words};
 use crate::service::ports_field;
 use crate::{ports, service_name, tree};
+use ha_config_profiles::{Profile, Setting, SettingKind};
 use ha_core::model::DisplayNames;
-use ha_profile::{Profile, Setting, SettingKind};
 use std::collections::BTreeSet;
 use toml_edit::{DocumentMut, Item};
 
@@ -21,7 +21,7 @@ const SERVER_KEYS: &[&str] = &[
 ];
 
 fn find(name: &str) -> Result<Profile> {
-    ha_profile::find(name).map_err(|error| Place::Target.error(error.to_string()))
+    ha_config_profiles::find(name).map_err(|error| Place::Target.error(error.to_string()))
 }
 
 /// The other settings describe the cluster, which already exists.
@@ -164,7 +164,7 @@ fn add_local(draft: &mut Draft, template: &Item, virtual_ip: &str) {
         if draft.document["virtual_ip"][at].get("check").is_some() {
             draft.notes.push(format!("virtual IP {virtual_ip} keeps the intervals of its check and any `warmup`, instead of the profile's: compare them with `ha-cli profile new`. An `expected_up` applies to the combined check"));
         }
-        ha_profile::serve_locally(template, &mut draft.document["virtual_ip"][at]);
+        ha_config_profiles::serve_locally(template, &mut draft.document["virtual_ip"][at]);
     }
     draft.notes.push(format!("the ports and the check become part of virtual IP {virtual_ip}, and all virtual IPs leave a node that fails the check: open the ports in each node's firewall, and change or remove them with `ha-cli config edit`"));
 }

@@ -2,7 +2,7 @@
 
 use ha_core::base::time::format_duration;
 use ha_core::model::check::{CheckClose, HttpCheck};
-use ha_core::model::{Backend, Check, Frontend, HttpMode, Persistence, Server};
+use ha_core::model::{Backend, Check, Frontend, HttpMode, OnDown, Persistence, Server};
 use std::time::Duration;
 
 /// Returns the default of each frontend, backend, server, check and persistence key that has an
@@ -47,7 +47,7 @@ pub fn default_values() -> Vec<(&'static str, String)> {
         ("method", http_check.method),
         ("minconn", server.minconn.to_string()),
         ("mode", frontend.mode.word().into()),
-        ("on_down", backend.on_down.word().into()),
+        ("on_down", OnDown::Finish.word().into()),
         ("on_up", backend.on_up.word().into()),
         ("path", http_check.path),
         ("redispatch", backend.redispatch.to_string()),
@@ -83,7 +83,7 @@ mod tests {
              expire=30m fall=3 forward=proxy \
              forwardfor=add fullconn=0 http_request_timeout=10s init_state=up \
              inter=2s keepalive=1m mask=32 maxconn=0 maxqueue=0 method=GET minconn=0 mode=tcp \
-             on_down=purge on_up=keep path=/ redispatch=true retries=3 rise=2 send_proxy=off \
+             on_down=finish on_up=keep path=/ redispatch=true retries=3 rise=2 send_proxy=off \
              server_close=false server_fin_timeout=0 server_timeout=35m slowstart=0 source=auto \
              spread=0% status=200-399 udp_timeout=30s warmup=0 weight=1"
         );

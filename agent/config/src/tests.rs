@@ -6,7 +6,6 @@ mod aliases;
 mod balancing;
 mod checks;
 mod direct;
-mod fin_timeouts;
 mod hooks;
 mod logs;
 mod mesh;
@@ -15,6 +14,7 @@ mod names;
 mod profiles;
 mod remedies;
 mod saved_files;
+mod stored_defaults;
 mod survivors;
 mod triggers;
 

@@ -64,7 +64,7 @@ mod tests {
             assert_eq!(is_address(text), ha_notify::is_address(text), "{text}");
             assert_eq!(is_url(text), ha_notify::is_url(text), "{text}");
             assert_eq!(is_zone(text), ha_notify::is_zone(text), "{text}");
-            let compiles = ha_check::check_pattern(text).is_ok();
+            let compiles = ha_health_check::check_pattern(text).is_ok();
             assert_eq!(check_pattern(text).is_ok(), compiles, "{text}");
         }
     }

@@ -255,10 +255,10 @@ fn a_hostile_file_costs_little_time_and_memory() {
             "{what}: {} bytes of problems",
             message.len()
         );
-        ha_testkit::assert_timing!(Latency, cost.took < WITHIN, "{what}: {:?}", cost.took);
+        ha_test_support::assert_timing!(Latency, cost.took < WITHIN, "{what}: {:?}", cost.took);
         assert!(cost.memory < MEMORY_MAX, "{what}: {} bytes", cost.memory);
         let (_, cost) = measured(|| drop(AgentConfig::parse("agent.toml", &text)));
-        ha_testkit::assert_timing!(
+        ha_test_support::assert_timing!(
             Latency,
             cost.took < WITHIN,
             "{what} as agent.toml: {:?}",

@@ -1,26 +1,26 @@
 //! Decisions that change the cluster: lease, elections, health, notifications and hooks.
 
-pub mod availability;
+pub mod action_runs;
 pub mod backups;
+pub mod carry_over;
 pub mod certificates;
+pub mod conditions;
 pub mod controller;
 pub mod direct;
 pub mod dns;
 pub mod drill;
 pub mod failover_report;
-pub mod history;
 pub mod hooks;
-pub mod incidents;
 pub mod lease;
 pub mod lineage;
 pub mod local_changes;
 pub mod mesh;
 pub mod notify;
-pub mod outage;
+pub mod outage_history;
 pub mod quorum_advice;
 pub mod rebalance;
-pub mod recorder;
 pub mod recovery_guards;
+pub mod revert_guard;
 pub mod sign_in_throttle;
 pub mod survivor;
 pub mod tickle;

@@ -80,6 +80,7 @@ pub struct ClusterConfig {
     /// `None`: a default that depends on the membership.
     pub voter_timeout: Option<Duration>,
     pub on_quorum_loss: OnQuorumLoss,
+    pub on_move: OnMove,
     pub hooks: Vec<Hook>,
     #[serde(rename = "whens")]
     pub triggers: Vec<Trigger>,
@@ -142,7 +143,7 @@ pub const FAILBACK_AFTER: Duration = Duration::from_secs(60);
 /// The default of [`ClusterConfig::bindings_max`].
 pub const BINDINGS_MAX: u32 = 100_000;
 /// The largest [`ClusterConfig::bindings_max`] whose snapshot fits the record size limit, even with
-/// the longest names and addresses. `ha-record` tests this.
+/// the longest names and addresses. `ha-format` tests this.
 pub const BINDINGS_LIMIT: u32 = 2_000_000;
 /// The default of [`ClusterConfig::certificate_lifetime`].
 pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
@@ -173,6 +174,25 @@ impl OnQuorumLoss {
         match self {
             OnQuorumLoss::Stop => "stop",
             OnQuorumLoss::Serve => "serve",
+        }
+    }
+}
+
+/// What a planned move of the virtual IPs does to the proxy's TCP connections.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub enum OnMove {
+    /// The former owner finishes them.
+    #[default]
+    Finish,
+    Reset,
+}
+
+impl OnMove {
+    /// The value in the configuration file.
+    pub const fn word(self) -> &'static str {
+        match self {
+            OnMove::Finish => "finish",
+            OnMove::Reset => "reset",
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Measures the size and the encoding and decoding time of a snapshot with a given number of sticky
-//! sessions: `cargo run --release -p ha-record --example snapshot -- 1000000`.
+//! sessions: `cargo run --release -p ha-format --example snapshot -- 1000000`.
 #![allow(
     clippy::disallowed_methods,
     missing_docs,
@@ -40,10 +40,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let copied = began.elapsed();
     let at = RecordVersion(1);
     let began = Instant::now();
-    let bytes = ha_record::encode(at, &written)?;
+    let bytes = ha_format::encode(at, &written)?;
     let encoded = began.elapsed();
     let began = Instant::now();
-    let back: ClusterState = ha_record::decode(VersionRange { min: at, max: at }, &bytes)?;
+    let back: ClusterState = ha_format::decode(VersionRange { min: at, max: at }, &bytes)?;
     let decoded = began.elapsed();
     assert_eq!(
         back.stick.table().len(),

@@ -6,10 +6,10 @@ use crate::form::Codec;
 use ha_core::base::id::{Epoch, NodeId, ServerId};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::VersionRange;
+use ha_core::control::action_runs::ActionReport;
 use ha_core::control::controller::{NodeReport, ObstacleKind, Stalls, SurvivorVerdict};
 use ha_core::control::direct::DirectReport;
 use ha_core::control::hooks::{HookReport, NodeDetails};
-use ha_core::control::incidents::ActionReport;
 use ha_core::control::lease::{Lease, LeaseRefusal};
 use ha_core::control::mesh::{BrokenPath, CrossCheckReport, DigestReport, MeshReport};
 use ha_core::control::survivor::SegmentFault;
@@ -89,6 +89,9 @@ structs! {
         [4] warmth: BTreeMap<ServerId, Warmth> = BTreeMap::new(),
         [4] verdicts: BTreeMap<ServerId, SurvivorVerdict> = BTreeMap::new(),
         [4] is_stopping: bool = false,
+        [5] lacks_sockets: bool = false,
+        [5] closed_ports: BTreeMap<ServerId, BTreeSet<u16>> = BTreeMap::new(),
+        [5] can_carry_over: bool = false,
     }
     NodeDetails { node_labels: NodeLabels, hooks: BTreeMap<String, HookReport>, runs: ActionReport, cross_checks: CrossCheckReport }
     CrossCheckReport { meshes: BTreeMap<String, MeshReport>, copies: BTreeMap<String, DigestReport> }

@@ -15,6 +15,7 @@
 mod bytes;
 #[macro_use]
 mod form;
+mod carry_over;
 mod parts;
 
 pub mod backup;
@@ -78,6 +79,8 @@ kinds! {
     26 => lease::Released,
     // A survivor's local change, and the revision on which it was made.
     27 => (StampedCommand, u64),
+    28 => ha_core::control::carry_over::CarriedList,
+    29 => ha_core::control::carry_over::ListReply,
 }
 
 /// Why a record cannot be decoded or encoded.

@@ -2,6 +2,7 @@
 //!
 //! Their strings are part of the golden files and must stay byte for byte.
 
+mod carry_over;
 mod consensus;
 mod model;
 
@@ -36,6 +37,7 @@ pub fn all(at: RecordVersion) -> Result<Vec<Sample>, RecordError> {
     consensus::entries(&mut samples)?;
     consensus::messages(&mut samples)?;
     consensus::kept(&mut samples)?;
+    carry_over::lists(&mut samples)?;
     Ok(samples.made)
 }
 

@@ -5,13 +5,16 @@ use futures_util::future::join_all;
 use ha_core::model::check::{CheckResult, CheckStatus, Probe};
 use std::sync::Arc;
 
-/// Returns the first failure in configuration order, preferring a `certain` one; else the last
-/// result.
+/// Returns the first failure in configuration order, preferring a `certain` one and then any
+/// verdict; else the last result.
 pub(crate) async fn all(of: &Probe, context: &Arc<CheckContext>) -> CheckResult {
     let found = ask(of, context).await;
     let failed = |result: &CheckResult| !result.passed();
     let certain = found.iter().find(|(_, r)| failed(r) && r.certain);
-    let first = certain.or_else(|| found.iter().find(|(_, r)| failed(r)));
+    let verdict = found.iter().find(|(_, r)| failed(r) && r.is_verdict());
+    let first = certain
+        .or(verdict)
+        .or_else(|| found.iter().find(|(_, r)| failed(r)));
     match first.or(found.last()) {
         Some((what, result)) if !result.passed() => named(what, result),
         Some((_, result)) => result.clone(),
@@ -24,6 +27,10 @@ pub(crate) async fn any(of: &Probe, context: &Arc<CheckContext>) -> CheckResult 
     let found = ask(of, context).await;
     if let Some((_, passed)) = found.iter().find(|(_, result)| result.passed()) {
         return passed.clone();
+    }
+    // A part that could not run may be the one that passes.
+    if let Some((what, skipped)) = found.iter().find(|(_, result)| !result.is_verdict()) {
+        return named(what, skipped);
     }
     // The text is limited, so parts that fail in the same way share their words.
     let alike = found.chunk_by(|(_, a), (_, b)| a.in_words() == b.in_words());

@@ -143,7 +143,10 @@ pub(crate) async fn run(
     }
     let (mut child, group) = match process::spawn_group(&mut command) {
         Ok((child, group)) => (child, ProcessGroup(group)),
-        Err(e) => return failed(&format!("{program}: {e}")).into(),
+        Err(e) => {
+            let result = crate::shortage::failure(CheckStatus::ProcErr, &e);
+            return result.with_text(&format!("{program}: {e}")).into();
+        }
     };
     let within = action.timeout.min(within);
     let ended = tokio::time::timeout(within, output(&mut child)).await;

@@ -21,6 +21,7 @@ mod pattern;
 mod progress;
 #[cfg(any(windows, test))]
 mod service_steps;
+mod shortage;
 mod tcp;
 mod tls;
 mod udp;
@@ -40,6 +41,7 @@ pub use certificate::FetchError;
 pub use command::{Action, ActionOutput, OUTPUT_MAX};
 pub use error::{ActionError, ServiceNameError};
 pub use pattern::{PatternError, check as check_pattern, is_found as pattern_is_found};
+pub use shortage::find_shortage;
 
 use ha_core::model::check::{CheckKind, CheckResult, CheckStatus, Probe};
 use std::collections::BTreeMap;

@@ -1,11 +1,12 @@
 //! The `udp` check: sends a datagram, and waits for a reply or an ICMP port unreachable error.
 
 use crate::pattern::compiled;
+use crate::shortage::failure;
 use ha_core::model::check::{CheckResult, CheckStatus};
+use ha_os::source_ports;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::net::UdpSocket;
 
 /// How long to wait for an ICMP error if no reply is expected.
 const ICMP_ERROR_TIMEOUT: Duration = Duration::from_millis(300);
@@ -35,17 +36,13 @@ async fn ask(
     expect: Option<&str>,
 ) -> Result<CheckResult, CheckResult> {
     let pattern = expect.map(compiled).transpose()?;
-    let any: IpAddr = match to {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
     let broken = |e: io::Error| match e.kind() {
         // Windows reports a closed port as a reset.
         io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset => CheckResult::refused(),
-        _ => CheckResult::refused().with_text(&e.to_string()),
+        _ => failure(CheckStatus::L4Con, &e),
     };
-    let ours = |e: io::Error| CheckResult::of(CheckStatus::SockErr).with_text(&e.to_string());
-    let socket = UdpSocket::bind((any, 0)).await.map_err(ours)?;
+    let ours = |e: io::Error| failure(CheckStatus::SockErr, &e);
+    let socket = source_ports::async_udp_socket(to).map_err(ours)?;
     socket.connect(to).await.map_err(broken)?;
     socket.send(send).await.map_err(broken)?;
     let mut answer = vec![0; DATAGRAM_MAX];

@@ -1,7 +1,7 @@
 //! Removes what a killed agent left in the kernel. It goes by a mark and needs no configuration.
 
-use ha_address::{VipError, VipSettings};
 use ha_os::process::missing_network_privileges;
+use ha_vip_kernel::{VipError, VipSettings};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -1,16 +1,16 @@
 //! The production [`Environment`] of a node: clocks, tasks, peers and health checks.
 
-use ha_check::CheckContext;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::{Instant, Timestamp};
-use ha_core::model::check::{CheckResult, Probe};
+use ha_core::model::check::{CheckResult, Probe, Shortage};
+use ha_health_check::CheckContext;
 use ha_node::environment::{
     Addresses, Alarm, Boxed, Clock, Environment, Prober, Tasks, ThreadUsage,
 };
 use ha_node::log_store::LogStore;
+use ha_node_transport::channels::{PeerChannels, SharedPeers};
+use ha_node_transport::threads::Handles;
 use ha_os::{boot_now, wall_now};
-use ha_transport::channels::{PeerChannels, SharedPeers};
-use ha_transport::threads::Handles;
 use ha_trust::store::TrustStore;
 use openraft_rt_tokio::TokioRuntime;
 use std::sync::Arc;
@@ -156,7 +156,7 @@ impl Prober for SystemProber {
         let (threads, checks) = (self.threads.clone(), self.checks.clone());
         Box::pin(async move {
             let began = boot_now();
-            let probing = threads.spawn(ha_check::probe(probe, checks));
+            let probing = threads.spawn(ha_health_check::probe(probe, checks));
             // A check that panicked counts as failed.
             let result = probing.await.unwrap_or(CheckResult::timed_out());
             result.after(boot_now().saturating_since(began))
@@ -166,6 +166,17 @@ impl Prober for SystemProber {
     fn listeners(&self) -> Boxed<Option<Vec<std::net::SocketAddr>>> {
         let listing = self.threads.spawn_blocking(crate::platform::tcp_listeners);
         Box::pin(async move { listing.await.ok()?.ok() })
+    }
+
+    fn shortage(&self) -> Boxed<Option<Shortage>> {
+        let test = self
+            .threads
+            .spawn(async { ha_health_check::find_shortage() });
+        Box::pin(async move { test.await.ok()? })
+    }
+
+    fn reserve_ports(&self, ports: std::collections::BTreeSet<u16>) {
+        ha_os::source_ports::reserve(&ports);
     }
 
     fn lost_address(&self, listen: std::net::SocketAddr) -> Option<String> {

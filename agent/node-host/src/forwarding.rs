@@ -3,7 +3,6 @@
 //! Each call runs on a thread of the control runtime's blocking pool, so it has normal priority,
 //! and no thread exists while there is no call.
 
-use ha_address::{DirectError, DirectKernel, VipError, VipSettings, VirtualIps};
 use ha_config::{AgentConfig, VipMode};
 use ha_core::base::sync::lock;
 use ha_core::control::direct::{DirectFault, DirectProbe, DirectProbeError, DirectProbeResult};
@@ -11,6 +10,7 @@ use ha_core::model::Role;
 use ha_core::routing::direct::{DirectConnection, DirectPlan, SeenClient, StickyChange};
 use ha_core::state::direct::Link;
 use ha_node::environment::{Boxed, Forwarding, ForwardingError, ForwardingUnsupported};
+use ha_vip_kernel::{DirectError, DirectKernel, VipError, VipSettings, VirtualIps};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::runtime::Handle;
@@ -284,7 +284,7 @@ mod tests {
     }
 
     fn start() -> (tokio::runtime::Runtime, Arc<FakeKernel>, KernelForwarding) {
-        let runtime = ha_transport::threads::control().unwrap();
+        let runtime = ha_node_transport::threads::control().unwrap();
         let kernel = Arc::<FakeKernel>::default();
         let forwarding = KernelForwarding::new(kernel.clone(), runtime.handle().clone());
         (runtime, kernel, forwarding)

@@ -11,6 +11,7 @@
 //! Log targets begin with `ha_agent`, because existing `HA_LOG` filters select them by that name.
 
 mod alarm;
+pub mod carry_over;
 pub mod cleanup;
 pub mod environment;
 pub mod forwarding;

@@ -1,4 +1,4 @@
-//! Connects `ha-node` to `ha-address`, `ha-packet` or `ha-native`, and opens and closes the data
+//! Connects `ha-node` to `ha-vip-kernel`, `ha-vip-packet` or `ha-vip-native`, and opens and closes the data
 //! plane with the virtual IP.
 
 mod beacons;
@@ -6,27 +6,28 @@ mod beacons;
 use crate::forwarding::{self, KernelForwarding};
 use crate::platform;
 use beacons::Beacons;
-use ha_address::{
-    BindAddresses, Intercept, ReleaseReason as VipReleaseReason, Traffic, Vip, VipError, VipEvent,
-    VipSettings, VirtualIps,
-};
 use ha_config::{AgentConfig, VipMode};
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::ControllerSettings;
-use ha_core::control::history::{Beacon, SegmentProbe};
+use ha_core::control::revert_guard::{Beacon, SegmentProbe};
 use ha_core::control::survivor::{BeaconKind, SegmentAnswer, SegmentQuery, VipBeacon};
 use ha_core::model::native::{Unsupported, unsupported};
 use ha_core::model::{ClusterConfig, LocalPorts, PortRange, Protocol, Role, VirtualIp};
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
-use ha_native::NativeVips;
+use ha_core::routing::refusal::RefusedPorts;
 use ha_node::environment::{
     Addresses, Boxed, Forwarding, ForwardingUnsupported, InterceptedPorts, ReleaseReason,
 };
-use ha_packet::{Clients, PacketVips};
+use ha_node_transport::beacons::SegmentBeacon;
 use ha_proxy::{ListenMode, WatchedGate};
-use ha_transport::beacons::SegmentBeacon;
 use ha_trust::store::TrustStore;
+use ha_vip_kernel::{
+    BindAddresses, Intercept, ReleaseReason as VipReleaseReason, Traffic, Vip, VipError, VipEvent,
+    VipSettings, VirtualIps,
+};
+use ha_vip_native::NativeVips;
+use ha_vip_packet::{Clients, PacketVips};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -58,7 +59,7 @@ pub enum StartError {
         "{0}: managing the virtual IP needs root, or CAP_NET_ADMIN and CAP_NET_RAW; otherwise set vip = \"bind\""
     )]
     KernelMode(VipError),
-    #[error("the only fence available is the address lifetime, which needs a failover timeout of at least {LIFETIME_FAILOVER_TIMEOUT_MIN:?}, but the cluster's is {0:?}. Install nftables {nft} or later and set `fence = \"auto\"` in agent.toml; `ha-agent preflight` shows what is missing", nft = ha_address::NFT_MIN)]
+    #[error("the only fence available is the address lifetime, which needs a failover timeout of at least {LIFETIME_FAILOVER_TIMEOUT_MIN:?}, but the cluster's is {0:?}. Install nftables {nft} or later and set `fence = \"auto\"` in agent.toml; `ha-agent preflight` shows what is missing", nft = ha_vip_kernel::NFT_MIN)]
     FenceTooSlow(Duration),
 }
 
@@ -131,8 +132,8 @@ impl VipManager {
                 (vips, Some(receiver))
             }
             VipMode::Native => {
-                let vips = NativeVips::start(ha_native::system()?, settings, traffic, events)?;
-                (native, fence_minimum) = (Some(vips.clone()), ha_native::FAILOVER_TIMEOUT_MIN);
+                let vips = NativeVips::start(ha_vip_native::system()?, settings, traffic, events)?;
+                (native, fence_minimum) = (Some(vips.clone()), ha_vip_native::FAILOVER_TIMEOUT_MIN);
                 (vips, Some(receiver))
             }
             VipMode::Kernel => {
@@ -337,7 +338,7 @@ fn intercept(vip: &VirtualIp, listeners: &[PortRange], to_port: u16) -> Option<I
         ports: of(listeners, Protocol::Tcp),
         udp_ports: of(listeners, Protocol::Udp),
         to_port,
-        local: ha_address::LocalTraffic {
+        local: ha_vip_kernel::LocalTraffic {
             tcp: of(&local, Protocol::Tcp),
             udp: of(&local, Protocol::Udp),
             other_protocols: is_open,
@@ -399,8 +400,14 @@ impl Addresses for VipManager {
         let why = match why {
             ReleaseReason::Handover => VipReleaseReason::Handover,
             ReleaseReason::Ended => VipReleaseReason::Ended,
+            ReleaseReason::Paused => VipReleaseReason::Paused,
+            ReleaseReason::Finish => VipReleaseReason::Finish,
         };
         self.addresses.release(why, done);
+    }
+
+    fn refuse(&self, ports: &RefusedPorts) {
+        self.addresses.refuse(ports.clone());
     }
 
     fn announce(&self) {
@@ -475,7 +482,7 @@ impl Addresses for VipManager {
     }
 }
 
-/// Lets `ha-address` open and close the data plane.
+/// Lets `ha-vip-kernel` open and close the data plane.
 struct ProxyTraffic(Arc<WatchedGate>);
 
 impl Traffic for ProxyTraffic {
@@ -485,6 +492,14 @@ impl Traffic for ProxyTraffic {
 
     fn close(&self) {
         self.0.close();
+    }
+
+    fn pause(&self) {
+        self.0.pause();
+    }
+
+    fn finish(&self, until: Instant) {
+        self.0.finish(until);
     }
 
     fn rebind(&self) {

@@ -1,7 +1,7 @@
 //! Seals the beacons that members broadcast on the segment with the cluster's key.
 
 use ha_core::base::id::NodeId;
-use ha_core::control::history::Beacon;
+use ha_core::control::revert_guard::Beacon;
 use ha_core::control::survivor::VipBeacon;
 use ha_trust::seal::SealKey;
 

@@ -1,14 +1,15 @@
 //! Creates all gRPC channels and servers, and sends the peer protocol over them. Every channel uses
 //! TLS. Incoming connections arrive through [`crate::listener`].
 
-use super::history;
 use super::pool::ChannelPool;
+use super::revert_guard;
 use super::streams::{StreamKind, StreamPool};
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
-use ha_core::control::history::{HistoryReply, HistoryRequest};
+use ha_core::control::revert_guard::{HistoryReply, HistoryRequest};
 use ha_core::control::survivor::VipBeacon;
 use ha_node::environment::{Boxed, Call, CallError, CallTarget, MESSAGE_MAX, Peers};
+use ha_os::source_ports;
 use ha_proto::consensus::consensus_client::ConsensusClient;
 use ha_proto::consensus::{Envelope, SnapshotPiece};
 use ha_trust::store::TrustStore;
@@ -18,7 +19,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Code, Request, Response, Status};
@@ -83,7 +83,7 @@ pub fn channel(
         let (address, config) = (address.clone(), client_tls());
         async move {
             let stream =
-                tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
+                tokio::time::timeout(CONNECT_TIMEOUT, source_ports::connect(address)).await??;
             tls::connect(stream, node, config).await.map(TokioIo::new)
         }
     });
@@ -192,12 +192,12 @@ impl PeerChannels {
     ) -> Result<Option<HistoryReply>, CallError> {
         let sending = async {
             self.client(to)?
-                .history(history::encode_request(request))
+                .history(revert_guard::encode_request(request))
                 .await
         };
         let failed = |what| CallError::NoAnswer(format!("{}: {what}", to.at));
         match tokio::time::timeout(within, sending).await {
-            Ok(Ok(reply)) => history::decode_reply(to.node, reply.get_ref())
+            Ok(Ok(reply)) => revert_guard::decode_reply(to.node, reply.get_ref())
                 .map(Some)
                 .ok_or_else(|| failed("malformed history")),
             Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(None),
@@ -224,6 +224,7 @@ impl PeerChannels {
             Call::PreVote => client.pre_vote(envelope).await,
             Call::TransferLeader => client.transfer_leader(envelope).await,
             Call::Merge => client.merge(envelope).await,
+            Call::CarryOver => client.carry_over(envelope).await,
             Call::Release => client.release(envelope).await,
             Call::InstallSnapshot => {
                 let pieces = tokio_stream::iter(pieces(envelope));

@@ -2,12 +2,12 @@
 
 pub mod beacons;
 pub mod channels;
-pub mod history;
 #[cfg(feature = "testing")]
 pub mod in_memory;
 pub mod lineage;
 pub mod listener;
 pub mod pool;
+pub mod revert_guard;
 pub mod segment_hosts;
 pub(crate) mod streams;
 pub mod threads;

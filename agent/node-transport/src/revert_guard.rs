@@ -2,7 +2,7 @@
 
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
-use ha_core::control::history::{Fingerprint, History, HistoryReply, HistoryRequest};
+use ha_core::control::revert_guard::{Fingerprint, History, HistoryReply, HistoryRequest};
 use ha_proto::consensus as pb;
 
 /// More voters than any cluster has.

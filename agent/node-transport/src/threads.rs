@@ -7,8 +7,9 @@
 //! | `ha-entrance` | 1 | normal | accepts connections and assigns them to a runtime |
 //! | `ha-control` | 4 | normal | API clients, other handshakes, probes, renewal, preflight |
 //!
-//! The fence and VIP (`ha-address`, high priority), the Raft log writer (`ha-store`) and the data
-//! plane (`ha-proxy`) have their own threads. Priorities apply only where the system permits them.
+//! The fence and VIP (`ha-vip-kernel`, high priority), the Raft log writer (`ha-node-store`) and
+//! the data plane (`ha-proxy`) have their own threads. Priorities apply only where the system
+//! permits them.
 
 use ha_os::process::{Priority, set_thread_priority};
 use std::io;

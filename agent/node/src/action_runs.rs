@@ -1,5 +1,5 @@
 //! Runs cluster-wide actions. The leader records in the log which node runs each one, and that node
-//! runs it. `ha_core::control::incidents` decides what is due.
+//! runs it. `ha_core::control::action_runs` decides what is due.
 //!
 //! ```text
 //!   lead:       all reports --decide--> log
@@ -14,8 +14,8 @@ use futures_util::future::{Either, select};
 use ha_core::base::id::Epoch;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
+use ha_core::control::action_runs::{ActionReport, ActionRun, ActionRunner, decide};
 use ha_core::control::controller::RaftRole;
-use ha_core::control::incidents::{ActionReport, ActionRun, ActionRunner, decide};
 use ha_core::state::Facts;
 use ha_core::state::command::Command;
 use ha_core::state::incidents::{ActionOffer, RunResult};

@@ -11,9 +11,9 @@
 
 mod ack_tracker;
 mod backlog;
+pub mod carry_over;
 mod compaction;
 pub mod convert;
-pub mod history;
 mod inbound;
 mod local_changes;
 pub mod log;
@@ -22,6 +22,7 @@ pub mod network;
 pub mod peer_addresses;
 pub mod recovery;
 mod replica_wait;
+pub mod revert_guard;
 mod takeover;
 pub mod terms;
 mod ticks;
@@ -34,6 +35,7 @@ pub use ticks::Heartbeats;
 
 use crate::environment::Environment;
 use ack_tracker::AckTracker;
+use carry_over::CarryOver;
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::{lock, read_lock, write_lock};
 use ha_core::base::time::Instant;
@@ -42,9 +44,8 @@ use ha_core::control::controller::{NodeReport, RaftRole, RaftStatus};
 use ha_core::control::lease::{Lease, VoterGrant};
 use ha_core::model::{Role, StoredTimers, Timers};
 use ha_core::state::command::{Command, CommandResult, StampedCommand};
-use ha_record::lease::LeaseAnswer;
-use ha_record::{ENTRY_MAX, RecordError};
-use history::HistoryGuard;
+use ha_format::lease::LeaseAnswer;
+use ha_format::{ENTRY_MAX, RecordError};
 use log::Log;
 use machine::{AppliedState, StateMachine, StickListener};
 use network::Network;
@@ -58,6 +59,7 @@ use openraft::{
 };
 use peer_addresses::PeerAddresses;
 use replica_wait::ReplicaWait;
+use revert_guard::HistoryGuard;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -97,6 +99,7 @@ pub struct Consensus<R: Runtime> {
     peer_addresses: PeerAddresses,
     history: Arc<HistoryGuard<R>>,
     pub(crate) backlog: Arc<backlog::Backlog>,
+    carry_over: Arc<CarryOver>,
 }
 
 impl<R: Runtime> Clone for Consensus<R> {
@@ -121,6 +124,7 @@ impl<R: Runtime> Clone for Consensus<R> {
             peer_addresses: self.peer_addresses.clone(),
             history: self.history.clone(),
             backlog: self.backlog.clone(),
+            carry_over: self.carry_over.clone(),
         }
     }
 }
@@ -194,6 +198,7 @@ impl<R: Runtime> Consensus<R> {
             me: settings.me,
             report: Arc::default(),
             backlog: Arc::default(),
+            carry_over: Arc::default(),
             versions,
             acknowledged,
             replica_wait: Arc::default(),
@@ -244,7 +249,7 @@ impl<R: Runtime> Consensus<R> {
             _ => self.versions.writes(),
         };
         let version = version.max(RecordVersion(1));
-        let size = match ha_record::encode(version, &stamped) {
+        let size = match ha_format::encode(version, &stamped) {
             Ok(bytes) => bytes.len(),
             Err(e) => return Err(ProposeError::NotYet(e)),
         };
@@ -405,7 +410,10 @@ impl<R: Runtime> Consensus<R> {
 
     /// Transfers leadership to `to`. The caller must have released the virtual IP.
     pub async fn transfer(&self, to: NodeId) {
-        if let Err(e) = self.raft.trigger().transfer_leader(to).await {
+        // A failed log has been reported, and the attempts go on while the node finishes its connections.
+        if let Err(e) = self.raft.trigger().transfer_leader(to).await
+            && !self.has_storage_failed()
+        {
             tracing::warn!(error = %e, "failed to transfer leadership");
         }
     }
@@ -701,6 +709,11 @@ impl<R: Runtime> Consensus<R> {
     /// The record versions that this node reads and writes.
     pub const fn versions(&self) -> &Versions {
         &self.versions
+    }
+
+    /// The connections that continue after a move of the VIP.
+    pub fn carry_over(&self) -> &Arc<CarryOver> {
+        &self.carry_over
     }
 
     /// Calls `notify` with the current status and on each change, until Raft stops.

@@ -27,9 +27,11 @@ use futures_util::future::{Either, poll_fn};
 use ha_core::base::id::Epoch;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::{Action, Controller, ControllerSettings, Event, RaftRole};
-use ha_core::control::history::Confirmation;
-use ha_core::control::recorder::Recorder;
+use ha_core::control::failover_report::recorder::Recorder;
+use ha_core::control::revert_guard::Confirmation;
 use ha_core::routing::clientip::{self, ClientIpConfig};
+use ha_core::routing::refusal::RefusedPorts;
+use ha_core::routing::reserved_ports;
 use ha_core::routing::view::Routes;
 use ha_core::state::Facts;
 use reply_cache::LeaseReplyCache;
@@ -60,6 +62,7 @@ pub struct Driver<R: Runtime> {
     heartbeats: Heartbeats,
     configured: Option<u64>,
     client_ip: Option<ClientIpConfig>,
+    refused: RefusedPorts,
     membership: MembershipSeen,
     /// No slow iteration is logged before this time.
     quiet_until: Instant,
@@ -90,6 +93,7 @@ impl<R: Runtime> Driver<R> {
             heartbeats: Heartbeats::default(),
             configured: None,
             client_ip: None,
+            refused: RefusedPorts::default(),
             membership: None,
             quiet_until: Instant::ZERO,
         }
@@ -213,6 +217,7 @@ impl<R: Runtime> Driver<R> {
             handle: &self.handle,
             replies: &self.replies,
             look_first: self.controller.probes_for_conflict(),
+            term: self.controller.raft().term,
         };
         let mut refresh = false;
         for action in actions {
@@ -264,6 +269,9 @@ impl<R: Runtime> Driver<R> {
         }
         if self.configured != Some(facts.config_version) {
             self.configured = Some(facts.config_version);
+            self.env
+                .prober
+                .reserve_ports(reserved_ports::of(&facts.config));
             executor::configure_addresses(&*self.env.addresses, &facts);
         }
         if facts.survivors_possible() != self.controller.facts().survivors_possible() {
@@ -293,6 +301,16 @@ impl<R: Runtime> Driver<R> {
         let routes = Routes::updated(&before, &facts, &self.controller.next_overlay());
         let now = self.env.clock.now();
         self.controller.note_routes(now, &before, &routes);
+        let refused = self.controller.refused_ports(&routes);
         self.view.set_routes(routes);
+        if refused != self.refused {
+            if refused.0.is_empty() {
+                tracing::info!("every port has a server again");
+            } else {
+                tracing::info!(ports = ?refused.0, "this node cannot forward new connections on these ports");
+            }
+            self.env.addresses.refuse(&refused);
+            self.refused = refused;
+        }
     }
 }

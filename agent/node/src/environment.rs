@@ -6,22 +6,27 @@
 //!   reporter ---------> SelfCheck
 //! ```
 
+mod carry_over;
+
+pub use carry_over::CarryOverHost;
+
 use crate::log_store::LogStore;
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::controller::Stalls;
 use ha_core::control::direct::{DirectFault, DirectProbe, DirectProbeResult};
-use ha_core::control::history::{Beacon, HistoryReply, HistoryRequest, SegmentProbe};
 use ha_core::control::hooks::NodeDetails;
+use ha_core::control::revert_guard::{Beacon, HistoryReply, HistoryRequest, SegmentProbe};
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery, VipBeacon};
 use ha_core::control::vip_probe::VipObservation;
-use ha_core::model::check::{CheckResult, Probe};
+use ha_core::model::check::{CheckResult, Probe, Shortage};
 use ha_core::model::{ClusterConfig, PortRange, VirtualIp};
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use ha_core::routing::direct::{DirectConnection, DirectPlan, SeenClient, StickyChange};
+use ha_core::routing::refusal::RefusedPorts;
 use ha_core::state::direct::Link;
 use ha_core::state::trust::Credentials;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -53,6 +58,8 @@ pub enum Call {
     Release,
     /// Passes the leader what a survivor could not commit.
     Merge,
+    /// Lists the connections that the sender is finishing after a move of the VIP.
+    CarryOver,
 }
 
 /// Why a call failed.
@@ -167,6 +174,12 @@ pub trait Prober: Send + Sync + 'static {
     fn listeners(&self) -> Boxed<Option<Vec<SocketAddr>>> {
         Box::pin(std::future::ready(None))
     }
+    /// Tests whether this machine could open a connection, without reaching any application.
+    fn shortage(&self) -> Boxed<Option<Shortage>> {
+        Box::pin(std::future::ready(None))
+    }
+    /// Keeps this process from using these ports as source ports. Called on each change.
+    fn reserve_ports(&self, _: BTreeSet<u16>) {}
     /// Names the fault if this machine has lost the IP address of `listen`.
     fn lost_address(&self, _listen: SocketAddr) -> Option<String> {
         None
@@ -205,6 +218,8 @@ pub trait Addresses: Send + Sync + 'static {
     fn hold(&self, until: Instant, look_first: bool);
     /// Releases the addresses and calls `done` once this node no longer responds on them.
     fn release(&self, why: ReleaseReason, done: Box<dyn FnOnce() + Send>);
+    /// Sets the ports that refuse new connections. Called on each change.
+    fn refuse(&self, _: &RefusedPorts) {}
     /// Sends gratuitous ARP (or its IPv6 equivalent) again.
     fn announce(&self);
     /// Probes the segment for the virtual IPs, and `neighbours` for signs of life. The default is
@@ -344,7 +359,11 @@ pub trait SelfCheck: Send + Sync + 'static {
     fn owns_vip(&self) -> bool {
         false
     }
-    /// Sessions and queued clients, by server.
+    /// `None` if this node cannot carry connections over a move. The node asks once, at its start.
+    fn carry_over(&self) -> Option<Arc<dyn CarryOverHost>> {
+        None
+    }
+    /// Sessions and queued clients by server, including those of [`CarryOverHost::pass_on`].
     fn sessions(&self) -> BTreeMap<ServerId, u32>;
     /// The node's trusted CAs and its own certificate.
     fn credentials(&self) -> Credentials;
@@ -394,8 +413,12 @@ pub enum ReleaseReason {
     /// Another node takes over at once. Connection attempts that still arrive here are forwarded to
     /// it.
     Handover,
-    /// The lease has ended.
+    /// The ownership has ended, and the sessions end with it.
     Ended,
+    /// The lease is lost, and the sessions wait for this node to regain it.
+    Paused,
+    /// Like `Handover`, but the TCP sessions continue. See [`CarryOverHost`].
+    Finish,
 }
 
 /// Ports of one virtual IP that the proxy accepts on.

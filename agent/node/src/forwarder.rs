@@ -17,9 +17,9 @@ mod search_hold;
 #[cfg(test)]
 mod tests;
 
-use crate::binder::LogBinder;
 use crate::consensus::machine::AppliedState;
 use crate::environment::{Clock, Forwarding, ForwardingError};
+use crate::sticky_writer::LogBinder;
 use ha_core::base::id::NodeId;
 use ha_core::base::version::RecordVersion;
 use ha_core::control::direct::DirectReport;

@@ -6,8 +6,8 @@ use crate::driver::DriverHandle;
 use crate::environment::Call;
 use ha_core::base::id::NodeId;
 use ha_core::control::controller::Event;
+use ha_core::control::failover_report::recorder::ObservationKind;
 use ha_core::control::lease::Lease;
-use ha_core::control::recorder::ObservationKind;
 use std::io;
 
 /// Handles a request from peer `from`. An error fails only that call.

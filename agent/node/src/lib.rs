@@ -14,15 +14,12 @@
 
 #![forbid(unsafe_code)]
 
-pub mod binder;
+pub mod action_runs;
 pub mod bootstrap;
 pub mod consensus;
 pub mod driver;
 pub mod environment;
-pub mod fin_timeouts;
 mod forwarder;
-mod history_watch;
-pub mod incidents;
 pub mod incoming;
 mod local_checks;
 pub mod log_store;
@@ -33,6 +30,9 @@ pub mod rebalancer;
 pub mod recovery;
 mod report;
 mod restarts;
+mod revert_guard;
+pub mod sticky_writer;
+pub mod stored_defaults;
 mod stored_state;
 pub mod timers;
 mod vip_checks;

@@ -1,11 +1,14 @@
-//! Checks the servers on this machine, and the services that the virtual IPs follow. Besides the
-//! scheduled checks, cheap probes of the servers run once per second, so that other nodes learn of
-//! a failure early.
+//! Checks the servers on this machine, and the services that the virtual IPs follow. Only the
+//! scheduled checks connect. Between them, the service manager and the list of listeners show a
+//! failure early, so that the VIP owner can check at once.
 //!
 //! ```text
 //!   CheckRun --due--> Prober --result--> CheckRun --> down: counted by rise and fall
 //!                                   \---------------> failing: the last probe failed
 //! ```
+
+mod ports;
+mod sampler;
 
 use crate::environment::{Boxed, Clock, Prober};
 use crate::restarts::Restarts;
@@ -16,13 +19,22 @@ use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::time::Instant;
 use ha_core::control::warm_up::Warmth;
 use ha_core::model::AdminState;
-use ha_core::model::check::{CheckKind, CheckResult, CheckRun, HealthReason, Probe, ProbeOrigin};
+use ha_core::model::check::{
+    CheckKind, CheckResult, CheckRun, HealthReason, Probe, ProbeOrigin, Shortage, ShortageWatch,
+};
+use ha_core::routing::listeners::ports_of;
+use ha_core::routing::refusal::ClosedPorts;
 use ha_core::state::Facts;
 use ha_core::state::placement;
+use ports::PortWatch;
+use sampler::Sampler;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The next poll reads the list of listeners, so a closed port is reported within a second.
+const LIST_EVERY: Duration = Duration::from_millis(750);
 /// Timeout of an unscheduled probe.
 const QUICK_PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 /// A probe that overruns its own timeout by this much is discarded: the fault is this machine's,
@@ -31,6 +43,8 @@ const LOST_AFTER: Duration = Duration::from_millis(600);
 /// Probes due within this time start now. Polling has jitter, and a probe that missed a poll by a
 /// millisecond would wait for the next one.
 const EARLY: Duration = Duration::from_millis(25);
+/// Interval between the tests for a lack of sockets.
+const SOCKET_TEST_EVERY: Duration = Duration::from_secs(1);
 /// Maximum concurrent probes.
 const CONCURRENCY: usize = 64;
 
@@ -39,9 +53,15 @@ pub(crate) struct LocalChecks {
     prober: Arc<dyn Prober>,
     clock: Arc<dyn Clock>,
     servers: BTreeMap<ServerId, LocalServer>,
+    /// The local servers that have no check. One that gets a check may already have clients.
+    unchecked: BTreeSet<ServerId>,
     in_flight: FuturesUnordered<Boxed<LocalProbe>>,
     pub(crate) vips: VipProbes,
     restarts: Restarts,
+    ports: PortWatch,
+    socket_test: Sampler<Option<Shortage>>,
+    shortage: ShortageWatch,
+    listing: Sampler<Option<Vec<SocketAddr>>>,
     config_version: u64,
     /// The position of the first server that [`CONCURRENCY`] left out. The next round starts there.
     resume_at: usize,
@@ -49,10 +69,27 @@ pub(crate) struct LocalChecks {
 
 struct LocalServer {
     run: CheckRun,
+    /// The ports to which the check connects.
+    checked_ports: Vec<u16>,
     quick_probe_at: Instant,
+    /// Whether the port of a `tcp` check was in the last list of listeners.
+    is_listening: Option<bool>,
     /// The result of the last probe, if it failed.
     failing: Option<CheckResult>,
     in_flight: bool,
+    /// The check was edited and has not passed since, so it may name the wrong service.
+    is_unproven: bool,
+}
+
+impl LocalServer {
+    /// Only a change counts, because a port behind NAT never has a listener.
+    fn on_listed(&mut self, is_listening: bool) {
+        match (self.is_listening.replace(is_listening), is_listening) {
+            (Some(true), false) => self.failing = Some(CheckResult::refused()),
+            (Some(false), true) => self.failing = None,
+            _ => {}
+        }
+    }
 }
 
 /// A completed probe.
@@ -72,9 +109,12 @@ struct LocalProbe {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LocalHealth {
     pub down: BTreeMap<ServerId, HealthReason>,
-    /// Servers whose last probe failed.
+    /// Servers whose last probe failed, or whose port has closed since.
     pub failing: BTreeSet<ServerId>,
     pub warmth: BTreeMap<ServerId, Warmth>,
+    pub closed_ports: ClosedPorts,
+    /// Why the proxy could not connect to any server.
+    pub shortage: Option<Shortage>,
     /// The configuration version that was checked.
     pub config_version: u64,
 }
@@ -86,8 +126,13 @@ impl LocalChecks {
             prober,
             clock,
             servers: BTreeMap::new(),
+            unchecked: BTreeSet::new(),
             in_flight: FuturesUnordered::new(),
             restarts: Restarts::default(),
+            ports: PortWatch::default(),
+            socket_test: Sampler::default(),
+            shortage: ShortageWatch::default(),
+            listing: Sampler::default(),
             config_version: 0,
             resume_at: 0,
         }
@@ -98,9 +143,14 @@ impl LocalChecks {
         let now = self.clock.now();
         self.config_version = facts.config_version;
         self.vips.begin_due(facts, me);
+        self.test_sockets(now, facts);
         let (mut wanted, mut probes) = (BTreeSet::new(), Vec::new());
+        let unchecked = std::mem::take(&mut self.unchecked);
         for place in placement::on_node(facts, me) {
             let (Some(check), Some(probe)) = (place.check(), place.probe(ProbeOrigin::Node)) else {
+                if place.check().is_none() {
+                    self.unchecked.insert(place.id);
+                }
                 continue;
             };
             wanted.insert(place.id);
@@ -114,17 +164,47 @@ impl LocalChecks {
             let local = self.servers.get(&place.id);
             if local.is_none_or(|local| local.run.check() != check) {
                 // A server that is warming up passes its checks.
-                let known = facts.health.get(&place.id).map(|h| h.up || h.warms);
+                let stored = facts.health.get(&place.id).map(|h| h.up || h.warms);
+                let is_added = unchecked.contains(&place.id);
+                // A server that has never changed its state has no record. An edit keeps it up.
+                let stays_up = is_added || (local.is_some() && place.server.init_state.is_up());
+                let known = stored.or(stays_up.then_some(true));
+                let is_unproven = is_added
+                    || local
+                        .is_some_and(|old| old.is_unproven || old.run.check().kind != check.kind);
                 let (init, seed) = (place.server.init_state, u64::from(place.id.0));
                 let local = LocalServer {
                     run: CheckRun::new(check, known, init, now, seed),
+                    checked_ports: place
+                        .checked_ports()
+                        .into_iter()
+                        .map(|(_, port)| port)
+                        .collect(),
                     quick_probe_at: now,
+                    is_listening: None,
                     failing: None,
                     in_flight: false,
+                    is_unproven,
                 };
                 self.servers.insert(place.id, local);
             }
             probes.push((probes.len(), place.id, probe));
+        }
+        let listing = self.listing.take();
+        if let Some(listeners) = &listing {
+            self.ports.record(now, facts, me, listeners.as_deref());
+        }
+        let listeners = listing.flatten();
+        let mut has_tcp_check = false;
+        for (_, server, probe) in &probes {
+            if !matches!(probe.kind.plain(), CheckKind::Tcp { .. }) {
+                continue;
+            }
+            has_tcp_check = true;
+            if let (Some(all), Some(local)) = (&listeners, self.servers.get_mut(server)) {
+                let on_port = all.iter().filter(|at| at.port() == probe.port);
+                local.on_listed(!ports_of(on_port, probe.address).is_empty());
+            }
         }
         let first = std::mem::take(&mut self.resume_at).min(probes.len());
         probes.rotate_left(first);
@@ -141,7 +221,32 @@ impl LocalChecks {
                 .get(&id)
                 .is_some_and(|local| local.run.health().is_up())
         };
-        self.restarts.poll(now, (facts, me), &*self.prober, passes);
+        self.restarts
+            .poll(now, (facts, me), listeners.as_deref(), passes);
+        let list = || self.prober.listeners();
+        if self.restarts.is_watching() || !self.ports.closed().is_empty() {
+            // A restart that falls between two lists would get no warm-up, and the VIP may refuse
+            // clients until a list shows the port again.
+            self.listing.begin_due(now, Duration::ZERO, list);
+        } else if has_tcp_check
+            || placement::on_node(facts, me).any(|place| place.watched_ports().next().is_some())
+        {
+            self.listing.begin_due(now, LIST_EVERY, list);
+        }
+    }
+
+    /// The checks cannot replace this test, because a standby may have no server to check.
+    fn test_sockets(&mut self, now: Instant, facts: &Facts) {
+        // Only the proxy opens connections for clients.
+        if facts.config.frontends.iter().all(|f| f.is_direct()) {
+            self.shortage = ShortageWatch::default();
+            return;
+        }
+        if let Some(found) = self.socket_test.take() {
+            self.shortage.record(found);
+        }
+        self.socket_test
+            .begin_due(now, SOCKET_TEST_EVERY, || self.prober.shortage());
     }
 
     /// Makes all cheap probes due, after a change on this machine.
@@ -185,7 +290,7 @@ impl LocalChecks {
         let probing = self.prober.probe(probe);
         self.in_flight.push(Box::pin(async move {
             let result = match select(probing, lost).await {
-                Either::Left((result, _)) => Some(result),
+                Either::Left((result, _)) => Some(result).filter(CheckResult::is_verdict),
                 Either::Right(_) => None,
             };
             LocalProbe {
@@ -222,16 +327,24 @@ impl LocalChecks {
             // The check was reconfigured in the meantime, so the result does not apply.
             return;
         }
-        let Some(result) = done.result else {
+        let Some(mut result) = done.result else {
             if done.scheduled {
                 local.run.postpone(now);
             }
             return;
         };
+        if local.is_unproven {
+            // Only the scheduled checks count, and `fall` applies.
+            result.certain = false;
+        }
         if !result.passed() {
             local.failing = Some(result.clone());
         } else if done.whole {
             local.failing = None;
+            local.is_unproven = false;
+            for port in &local.checked_ports {
+                self.ports.on_check_passed(done.server, *port);
+            }
         }
         if done.scheduled {
             local.run.on_checked(now, result);
@@ -279,6 +392,8 @@ impl LocalChecks {
             down: down.map(|(id, local)| (*id, why(local))).collect(),
             failing: failing.map(|(id, _)| *id).collect(),
             warmth: self.restarts.report(),
+            closed_ports: self.ports.closed(),
+            shortage: self.shortage.confirmed(),
             config_version: self.config_version,
         }
     }

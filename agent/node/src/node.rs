@@ -2,23 +2,25 @@
 //!
 //! ```text
 //!   start: Raft, from disk > first self-check > driver, binder, forwarder, reporter
-//!   stop:  hand_over > the caller releases the virtual IPs > stop > consensus.shutdown
+//!   stop:  hand_over > finish_jobs > stop_finishing > the caller releases the virtual IPs
+//!          > stop > consensus.shutdown
 //! ```
 //!
 //! Openraft's tasks run on the runtime that first polls [`Node::start`]. All other tasks go through
 //! [`Tasks`](crate::environment::Tasks). The caller can thus use separate threads for openraft,
 //! which waits for disks. The binder waits for the data plane, so it is kept off the lease thread.
 
-use crate::binder::LogBinder;
+use crate::consensus::carry_over::{FormerOwner, NextOwner};
 use crate::consensus::types::Runtime;
 use crate::consensus::{Consensus, ConsensusSettings};
 use crate::driver::{self, Driver, DriverHandle, Inbox};
-use crate::environment::{Boxed, Environment, Forwarding, SelfCheck};
+use crate::environment::{Boxed, CarryOverHost, Environment, Forwarding, SelfCheck};
 use crate::forwarder::{Forwarder, ForwarderLink};
-use crate::history_watch;
 use crate::publisher::Publisher;
 use crate::rebalancer::Rebalancer;
 use crate::report::{Lifecycle, Reporter};
+use crate::revert_guard;
+use crate::sticky_writer::LogBinder;
 use crate::timers::{TimerKeeper, TimerStore};
 use crate::voter_ping::PingTracker;
 use ha_core::base::id::NodeId;
@@ -37,6 +39,8 @@ use tokio::sync::{Notify, watch};
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 const HANDOVER_POLL: Duration = Duration::from_millis(5);
 const ANNOUNCE_POLL: Duration = Duration::from_millis(100);
+/// The time for the last list of a former owner to arrive.
+const LAST_LIST: Duration = Duration::from_millis(100);
 /// Why a stopping node is ineligible for the virtual IP.
 const STOPPING: &str = "its agent is stopping";
 
@@ -177,6 +181,14 @@ impl<R: Runtime> Node<R> {
             stage: watch::channel(Lifecycle::Running).0,
             ended: Arc::default(),
         };
+        if let Some(host) = node.self_check.carry_over() {
+            node.start_carry_over(
+                host,
+                binder.clone(),
+                &view,
+                settings.controller.failover_timeout,
+            );
+        }
         let pings = PingTracker::default();
         let reporter = node.reporter(&settings, pings.clone());
         let mut servers = reporter.local_checks();
@@ -196,7 +208,7 @@ impl<R: Runtime> Node<R> {
             settings.ping_interval,
         );
         node.spawn("ping", pinging);
-        let watching = history_watch::run(
+        let watching = revert_guard::run(
             node.consensus.clone(),
             node.env.clone(),
             node.driver.clone(),
@@ -244,6 +256,30 @@ impl<R: Runtime> Node<R> {
             }
         }));
         self.env.tasks.spawn_background("forwarder", task);
+    }
+
+    fn start_carry_over(
+        &self,
+        host: Arc<dyn CarryOverHost>,
+        binder: Arc<LogBinder>,
+        view: &Publisher,
+        failover_timeout: Duration,
+    ) {
+        let Node { consensus, env, .. } = self;
+        consensus.carry_over().next_owner.attach(host.clone());
+        let task = FormerOwner::run(consensus.clone(), env.clone(), host, view.subscribe());
+        env.tasks
+            .spawn_background("former-owner", self.essential(Box::pin(task)));
+        let refresh = Arc::new(move |key, entry| drop(binder.refresh(key, entry)));
+        let task = NextOwner::run(
+            consensus.clone(),
+            env.clone(),
+            refresh,
+            view.subscribe(),
+            failover_timeout,
+        );
+        env.tasks
+            .spawn_background("next-owner", self.essential(Box::pin(task)));
     }
 
     fn start_backlog(&self) {
@@ -347,6 +383,29 @@ impl<R: Runtime> Node<R> {
             clock.sleep(HANDOVER_POLL).await;
         }
         true
+    }
+
+    /// Waits while this node, as a former owner, is delivering jobs. Returns whether they have all
+    /// ended within `limit`. Idle connections do not count.
+    pub async fn finish_jobs(&self, limit: Duration) -> bool {
+        // A follower has not reported that yet, and the VIP must not return to it.
+        self.consensus.report_unable(STOPPING);
+        let former_owner = &self.consensus.carry_over().former_owner;
+        let deadline = self.env.clock.now() + limit;
+        while former_owner.has_jobs() && self.env.clock.now() < deadline {
+            self.env.clock.sleep(ANNOUNCE_POLL).await;
+        }
+        !former_owner.has_jobs()
+    }
+
+    /// Resets what this former owner has not finished, and tells the VIP owner. Otherwise that node
+    /// would count the sessions for 2 s more, and keep their clients on a server that has stopped.
+    pub async fn stop_finishing(&self) {
+        let former_owner = &self.consensus.carry_over().former_owner;
+        if former_owner.is_finishing() {
+            former_owner.stop();
+            self.env.clock.sleep(LAST_LIST).await;
+        }
     }
 
     /// Stops the driver.

@@ -1,10 +1,10 @@
 //! Runs the rebalancings on the VIP owner. `ha_core::control::rebalance` decides each round.
 
-use crate::binder::LogBinder;
 use crate::consensus::Consensus;
 use crate::consensus::types::Runtime;
 use crate::driver::DriverHandle;
 use crate::environment::Environment;
+use crate::sticky_writer::LogBinder;
 use ha_core::base::id::Epoch;
 use ha_core::base::sync::lock;
 use ha_core::control::rebalance::{Planner, Remaining, Round, round_pause, spare_arrivals};
@@ -97,6 +97,8 @@ impl Rebalancer {
             let (_, overlay) = self.ownership(env).await.filter(|(now, _)| *now == epoch)?;
             // A session is open before it reports its arrival, so this order misses none.
             let mut busy = self.binder.take_arrivals()?;
+            let passed = consensus.carry_over().next_owner.passed();
+            busy.extend(passed.values().filter_map(|c| Some(c.session?.client.ip())));
             let stick = consensus.sticky_sessions();
             let (sender, decided) = oneshot::channel();
             let (open, clock, known) = (open.clone(), env.clock.clone(), facts.clone());

@@ -12,8 +12,8 @@ use ha_core::model::Member;
 use ha_core::state::command::Command;
 use ha_core::state::stick::StickIndex;
 use ha_core::state::{ClusterState, Facts};
-use ha_record::encode;
-use ha_record::vote::Vote;
+use ha_format::encode;
+use ha_format::vote::Vote;
 use std::io;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn the_latest_outages_are_dropped_last() {
-        use ha_core::state::availability::{Evidence, Service, ServiceState, Span};
+        use ha_core::state::outage_history::{Evidence, Service, ServiceState, Span};
         let (mut facts, service) = (Facts::default(), Service::new("print", false));
         let spans = [0, 10, 20, 30].map(|at| Span {
             start: Timestamp(at),

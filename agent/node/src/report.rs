@@ -20,7 +20,7 @@ use ha_core::base::id::ServerId;
 use ha_core::base::time::format_duration;
 use ha_core::base::version::VersionRange;
 use ha_core::control::controller::{Controller, Event, NodeReport, SurvivorVerdict};
-use ha_core::control::recorder::ObservationKind;
+use ha_core::control::failover_report::recorder::ObservationKind;
 use ha_core::control::survivor::SegmentFault;
 use ha_core::control::vip_check::{
     self, ApplicationPhase, CheckObstacle, NEVER_OWNS_VIP, ObstacleKind,
@@ -166,8 +166,7 @@ impl<R: Runtime> Reporter<R> {
             // The controller must have a report of the failure before it is asked about it.
             let failure = self.consensus.failure();
             self.publish(&found);
-            self.driver
-                .send(Event::Sessions(self.self_check.sessions()));
+            self.count_sessions();
             if let Some(error) = failure {
                 if !self.is_needed_without_log().await {
                     return;
@@ -180,6 +179,20 @@ impl<R: Runtime> Reporter<R> {
                 }
             }
         }
+    }
+
+    fn count_sessions(&self) {
+        let next_owner = &self.consensus.carry_over().next_owner;
+        // Without the former owner's sessions, a drain would look empty.
+        if next_owner.awaits_list() {
+            return;
+        }
+        if next_owner.has_host() {
+            let nodes = next_owner.sessions_by_node().into_keys();
+            self.driver.send(Event::FormerOwners(nodes.collect()));
+        }
+        self.driver
+            .send(Event::Sessions(self.self_check.sessions()));
     }
 
     async fn survival(
@@ -197,7 +210,14 @@ impl<R: Runtime> Reporter<R> {
     async fn is_needed_without_log(&self) -> bool {
         let (now, can_restart) = (self.env.clock.now(), self.self_check.can_restart());
         let is_needed = move |c: &Controller| c.is_needed_without_log(now, can_restart);
-        self.consensus.has_storage_failed() && self.driver.ask(is_needed).await == Some(true)
+        if !self.consensus.has_storage_failed() {
+            return false;
+        }
+        // The controller comes first, because its last step may have begun the handover.
+        let former_owner = &self.consensus.carry_over().former_owner;
+        self.driver.ask(is_needed).await == Some(true)
+            || former_owner.has_jobs()
+            || (former_owner.is_finishing() && !can_restart)
     }
 
     fn publish(&self, found: &SelfCheckResult) {
@@ -237,6 +257,7 @@ impl<R: Runtime> Reporter<R> {
             .or_else(|| self.self_check.obstacle())
             .or(slow_fence)
             .or(cannot_forward);
+        let can_carry_over = other.is_none() && self.consensus.carry_over().next_owner.has_host();
         let (check, mut application) = found.vip_check.clone();
         if witness.is_some() || other.is_some() {
             // A passive application must not hide another obstacle.
@@ -245,6 +266,9 @@ impl<R: Runtime> Reporter<R> {
         let why_not = witness
             .or_else(|| vip_check::why_not(check, other))
             .or_else(|| Some((ObstacleKind::Disk, disk.clone().filter(|_| cannot_write)?)));
+        // This obstacle comes last, because it must not delay a handover for another one.
+        let shortage = found.servers.shortage.filter(|_| why_not.is_none());
+        let why_not = why_not.or_else(|| Some((ObstacleKind::Other, shortage?.to_string())));
         let lacks = self.env.addresses.lacks_for_clientip();
         let mut down = found.servers.down.clone();
         if let Some(lacks) = lacks.as_ref().filter(|l| l.for_all) {
@@ -264,6 +288,9 @@ impl<R: Runtime> Reporter<R> {
             why_not: why_not.map(|(_, text)| text).unwrap_or_default(),
             disk: disk.unwrap_or_default(),
             cannot_write,
+            can_carry_over,
+            lacks_sockets: shortage.is_some(),
+            closed_ports: found.servers.closed_ports.clone(),
             is_stopping: stage == Lifecycle::Leaving,
             segment_fault: found.segment_fault,
             verdicts: found.verdicts.clone(),

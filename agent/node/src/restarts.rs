@@ -1,8 +1,6 @@
 //! Watches the listeners of the local servers that have a `warmup`, which shows restarts that are
 //! over before the next check.
 
-use crate::environment::{Boxed, Prober};
-use futures_util::FutureExt;
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::time::Instant;
 use ha_core::control::warm_up::{LocalState, RestartWatch, Warmth};
@@ -22,23 +20,19 @@ const STARTS_WITHIN: Duration = Duration::from_secs(30);
 pub(crate) struct Restarts {
     started: Option<Instant>,
     watches: BTreeMap<ServerId, RestartWatch>,
-    /// The listing that the last poll started. The node's report never waits for it.
-    listing: Option<Boxed<Option<Vec<SocketAddr>>>>,
 }
 
 impl Restarts {
-    /// `passes` gives the verdict of this node's own check.
+    /// `listeners` is set if there is a new list. `passes` gives the verdict of this node's own check.
     pub(crate) fn poll(
         &mut self,
         now: Instant,
         (facts, me): (&Facts, NodeId),
-        prober: &dyn Prober,
+        listeners: Option<&[SocketAddr]>,
         passes: impl Fn(ServerId) -> bool,
     ) {
         let is_starting = now < *self.started.get_or_insert(now) + STARTS_WITHIN;
-        let listed = self.listing.as_mut().and_then(FutureExt::now_or_never);
-        self.listing.take_if(|_| listed.is_some());
-        let (mut before, listeners) = (std::mem::take(&mut self.watches), listed.flatten());
+        let mut before = std::mem::take(&mut self.watches);
         for place in placement::on_node(facts, me) {
             let (id, warmup) = (place.id, place.server.warmup);
             if warmup.is_zero() || !facts.follows_restarts() {
@@ -48,7 +42,7 @@ impl Restarts {
                 .remove(&id)
                 .or_else(|| is_starting.then(|| RestartWatch::at_start(now, warmup)))
                 .unwrap_or_default();
-            if let Some((checked, open)) = listeners.as_ref().and_then(|all| ports(&place, all)) {
+            if let Some((checked, open)) = listeners.and_then(|all| ports(&place, all)) {
                 watch.on_listeners(&checked, &open);
             }
             let forced = facts.adjusted.get(&id).and_then(|a| a.forced.as_ref());
@@ -60,9 +54,10 @@ impl Restarts {
             watch.update(now, warmup, state);
             self.watches.insert(id, watch);
         }
-        if self.listing.is_none() && !self.watches.is_empty() {
-            self.listing = Some(prober.listeners());
-        }
+    }
+
+    pub(crate) fn is_watching(&self) -> bool {
+        !self.watches.is_empty()
     }
 
     pub(crate) fn report(&self) -> BTreeMap<ServerId, Warmth> {

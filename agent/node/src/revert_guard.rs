@@ -2,14 +2,14 @@
 //! several voters, only a node at a new address sends anything.
 
 use crate::consensus::Consensus;
-use crate::consensus::history::{COMPARE_TIMEOUT, HistoryGuard};
+use crate::consensus::revert_guard::{COMPARE_TIMEOUT, HistoryGuard};
 use crate::consensus::types::Runtime;
 use crate::driver::DriverHandle;
 use crate::environment::Environment;
 use futures_util::future::{join, join_all};
 use ha_core::control::controller::Event;
-use ha_core::control::history::Confirmation;
 use ha_core::control::lineage::StaleReason;
+use ha_core::control::revert_guard::Confirmation;
 use std::net::SocketAddr;
 use std::time::Duration;
 

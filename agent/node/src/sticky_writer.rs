@@ -122,8 +122,8 @@ impl LogBinder {
 
     /// Proposes pending bindings, one log entry at a time, until the process exits.
     ///
-    /// A batch that fails because this node lost leadership is dropped: its sessions ended with the
-    /// lease. While this node is the `survivor`, a batch is stored locally and counts as committed.
+    /// A batch that fails because this node lost leadership is dropped, unless the node is finishing
+    /// its sessions. While this node is the `survivor`, a batch is stored locally and counts as committed.
     /// A VIP owner also stores a batch locally if it keeps failing, without acknowledging it.
     pub async fn run<R: Runtime>(
         self: Arc<Self>,
@@ -153,6 +153,11 @@ impl LogBinder {
                 };
                 if committed || consensus.has_storage_failed() || !owns_vip().await {
                     fails_since = None;
+                    if !committed && consensus.carry_over().former_owner.is_finishing() {
+                        // A merged refresh could undo a move that the next owner has made.
+                        let new = batch.iter().filter(|(_, entry)| !entry.is_refresh());
+                        consensus.bind_locally(&Vec::from_iter(new.cloned()));
+                    }
                 } else {
                     if clock.now() < *fails_since.get_or_insert(clock.now()) + RETRY_FOR {
                         // A pending refresh would keep its client from moving, so it is not repeated.

@@ -1,10 +1,12 @@
-//! Applies the current default of the half-close timeouts to configurations stored by 0.2.0.
+//! Applies the current defaults to configurations that an older release stored.
 //!
 //! Release 0.2.0 stored 30 s where the file did not set `client_fin_timeout` or
-//! `server_fin_timeout`. The file's text is stored too, so each node can tell that default from an
-//! explicit `"30s"`. The correction is local: the replicated state stays the same as on 0.2.0.
+//! `server_fin_timeout`. Before record version 5, a missing `on_down` is stored as `"purge"`. The
+//! file's text is stored too, so each node can tell such a default from an explicit value. The
+//! correction is local: the replicated state stays the same as on the older release.
 
-use ha_core::model::{ClusterConfig, FIN_TIMEOUT};
+use ha_core::base::version::RecordVersion;
+use ha_core::model::{ClusterConfig, FIN_TIMEOUT, OnDown};
 use ha_core::state::Facts;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -16,20 +18,50 @@ const OLD_DEFAULT: Duration = Duration::from_secs(30);
 /// An explicit 30 s that must differ from a stored [`OLD_DEFAULT`]; see [`proposal`]. No file can
 /// express the extra nanosecond, and the proxy's timers count whole milliseconds.
 const EXPLICIT: Duration = Duration::new(30, 1);
-/// The tables and their keys, in the order of [`values_mut`].
-const KEYS: [(&str, &str); 2] = [
-    ("frontend", "client_fin_timeout"),
-    ("backend", "server_fin_timeout"),
-];
 
 /// The configuration that this release derives from `stored` and its text.
-pub fn effective(stored: &Arc<ClusterConfig>, text: &str) -> Arc<ClusterConfig> {
+pub fn effective(
+    stored: &Arc<ClusterConfig>,
+    text: &str,
+    active: RecordVersion,
+) -> Arc<ClusterConfig> {
+    let mut config = with_fin_timeouts(stored, text);
+    for place in with_other_on_down(&config, text, active) {
+        Arc::make_mut(&mut config).backends[place].on_down = OnDown::default_at(active);
+    }
+    config
+}
+
+/// Gives a parsed file the defaults of the active version, which the parser does not know.
+pub fn adapt(parsed: &mut ClusterConfig, text: &str, active: RecordVersion) {
+    for place in with_other_on_down(parsed, text, active) {
+        parsed.backends[place].on_down = OnDown::default_at(active);
+    }
+}
+
+/// The indexes of the backends whose `on_down` is the default of another version than `active`.
+fn with_other_on_down(config: &ClusterConfig, text: &str, active: RecordVersion) -> Vec<usize> {
+    let is_other = |value| value != OnDown::Keep && value != OnDown::default_at(active);
+    let mut places = Vec::from_iter(0..config.backends.len());
+    places.retain(|place| is_other(config.backends[*place].on_down));
+    if !places.is_empty() {
+        let [is_set] = tables_with_key(text, [("backend", "on_down")]);
+        places.retain(|place| is_set.get(*place) == Some(&false));
+    }
+    places
+}
+
+fn with_fin_timeouts(stored: &Arc<ClusterConfig>, text: &str) -> Arc<ClusterConfig> {
     let clients = stored.frontends.iter().map(|f| f.client_fin_timeout);
     let mut values = clients.chain(stored.backends.iter().map(|b| b.server_fin_timeout));
     if !values.any(|value| value == OLD_DEFAULT || value == EXPLICIT) {
         return stored.clone();
     }
-    let [mut frontends, mut backends] = tables_with_key(text);
+    let keys = [
+        ("frontend", "client_fin_timeout"),
+        ("backend", "server_fin_timeout"),
+    ];
+    let [mut frontends, mut backends] = tables_with_key(text, keys);
     // A table that the text does not account for keeps its stored value.
     frontends.resize(stored.frontends.len(), true);
     backends.resize(stored.backends.len(), true);
@@ -46,7 +78,7 @@ pub fn effective(stored: &Arc<ClusterConfig>, text: &str) -> Arc<ClusterConfig> 
 
 /// The effective form of [`Facts::written`].
 pub fn current(facts: &Facts) -> Arc<ClusterConfig> {
-    effective(facts.written(), current_text(facts))
+    effective(facts.written(), current_text(facts), facts.active_version)
 }
 
 /// The configuration and text to propose for a parsed file.
@@ -56,7 +88,7 @@ pub fn current(facts: &Facts) -> Arc<ClusterConfig> {
 pub fn proposal(facts: &Facts, mut parsed: ClusterConfig, text: String) -> (ClusterConfig, String) {
     let stored = &**facts.written();
     match (parsed == *current(facts), parsed == *stored) {
-        (true, false) => return (stored.clone(), current_text(facts).to_owned()),
+        (true, _) => return (stored.clone(), current_text(facts).to_owned()),
         (false, true) => {
             let explicit = values_mut(&mut parsed).filter(|value| **value == OLD_DEFAULT);
             explicit.for_each(|value| *value = EXPLICIT);
@@ -77,9 +109,13 @@ impl Cache {
     /// `facts` with the effective configuration, for building routes.
     pub(crate) fn correct(&mut self, facts: &Arc<Facts>) -> Arc<Facts> {
         if !Arc::ptr_eq(&self.stored, facts) {
-            let config = match Arc::ptr_eq(&self.stored.config, &facts.config) {
-                true => self.effective.config.clone(),
-                false => effective(&facts.config, current_text(facts)),
+            let is_unchanged = Arc::ptr_eq(&self.stored.config, &facts.config)
+                && self.stored.config_version == facts.config_version
+                && self.stored.active_version == facts.active_version;
+            let config = if is_unchanged {
+                self.effective.config.clone()
+            } else {
+                effective(&facts.config, current_text(facts), facts.active_version)
             };
             (self.stored, self.effective) = (facts.clone(), facts.clone());
             if !Arc::ptr_eq(&config, &facts.config) {
@@ -107,19 +143,19 @@ fn values_mut(config: &mut ClusterConfig) -> impl Iterator<Item = &mut Duration>
     )
 }
 
-/// For each frontend and each backend of a valid file, in order: whether it sets its key.
+/// For each pair of a table name and a key: whether each such table of a valid file sets the key.
 ///
 /// Later log entries wait for this, so it makes one pass and builds no document.
-fn tables_with_key(text: &str) -> [Vec<bool>; 2] {
+fn tables_with_key<const N: usize>(text: &str, keys: [(&str, &str); N]) -> [Vec<bool>; N] {
     let source = Source::new(text);
-    let mut found = [Vec::new(), Vec::new()];
+    let mut found = keys.map(|_| Vec::new());
     // The parts of the dotted key that is being read.
     let mut key: Vec<Cow<'_, str>> = Vec::new();
-    // An index into `KEYS`, while the parser is in one of those tables.
+    // An index into `keys`, while the parser is in one of those tables.
     let mut table: Option<usize> = None;
     // Before the first header, the tables can be written as `frontend = [{ ... }]`.
     let (mut at_root, mut depth) = (true, 0);
-    let table_named = |key: &[Cow<'_, str>]| KEYS.iter().position(|(name, _)| *key == [*name]);
+    let table_named = |key: &[Cow<'_, str>]| keys.iter().position(|(name, _)| *key == [*name]);
     let mut on_event = |event: Event| match event.kind() {
         EventKind::SimpleKey => {
             let mut part = Cow::Borrowed("");
@@ -140,7 +176,7 @@ fn tables_with_key(text: &str) -> [Vec<bool>; 2] {
                 table = table_named(&key);
             } else if let Some(table) = table
                 && depth == i32::from(at_root)
-                && key == [KEYS[table].1]
+                && key == [keys[table].1]
                 && let Some(is_set) = found[table].last_mut()
             {
                 *is_set = true;

@@ -5,11 +5,11 @@ use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
 use ha_core::base::version::CURRENT;
 use ha_core::state::ClusterState;
-use ha_record::decode;
-use ha_record::entry::{Entry, Payload};
-use ha_record::membership::Membership;
-use ha_record::snapshot::Header;
-use ha_record::vote::{LogId, Vote};
+use ha_format::decode;
+use ha_format::entry::{Entry, Payload};
+use ha_format::membership::Membership;
+use ha_format::snapshot::Header;
+use ha_format::vote::{LogId, Vote};
 use std::collections::BTreeSet;
 use std::io;
 
@@ -115,8 +115,8 @@ mod tests {
     use ha_core::base::version::RecordVersion;
     use ha_core::model::Timing;
     use ha_core::state::command::{Command, StampedCommand};
-    use ha_record::encode;
-    use ha_record::membership::MembershipRecord;
+    use ha_format::encode;
+    use ha_format::membership::MembershipRecord;
     use std::collections::BTreeMap;
     use std::sync::Arc;
     use std::sync::mpsc;

@@ -10,9 +10,10 @@ use crate::timeouts::{Timeouts, within};
 use crate::{host_and_port, tls};
 use ha_core::base::text::printable;
 use ha_core::model::{SyslogFraming, Transport};
+use ha_os::source_ports;
 use std::fmt::Write as _;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::{TcpStream, UdpSocket};
+use tokio::net::TcpStream;
 
 /// The facility for audit log lines. Everything else uses `daemon`.
 const AUDIT: u8 = 13;
@@ -55,7 +56,7 @@ async fn transfer(
             SyslogFraming::Line => writeln!(all, "{line}"),
         };
     }
-    let stream = within(timeouts.request, TcpStream::connect((host, port))).await?;
+    let stream = within(timeouts.request, source_ports::connect((host, port))).await?;
     let mut stream = stream.map_err(failed)?;
     if over == Transport::Tls {
         let mut stream = tls::connect(stream, host, timeouts.request).await?;
@@ -85,8 +86,7 @@ async fn send_udp(
     let to = found.next();
     let to =
         to.ok_or_else(|| std::io::Error::other("the host name does not resolve to an address"))?;
-    let own = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-    let socket = UdpSocket::bind(own).await?;
+    let socket = source_ports::async_udp_socket(to)?;
     socket.connect(to).await?;
     for line in lines {
         let end = line.floor_char_boundary(DATAGRAM_MAX);

@@ -9,6 +9,7 @@ mod platform;
 use crate::outcome::DeliveryError;
 use crate::timeouts::within;
 use ha_core::base::pem;
+use ha_os::source_ports;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
@@ -106,7 +107,7 @@ pub(crate) async fn connect(
         return Err(failed(error));
     };
     let again = async {
-        let stream = TcpStream::connect(peer).await.map_err(failed)?;
+        let stream = source_ports::connect(peer).await.map_err(failed)?;
         handshake_on_thread(stream, host, &trust).await
     };
     within(timeout, again).await.map_err(|_| failed(error))?

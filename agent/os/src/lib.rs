@@ -3,7 +3,7 @@
 //! Each module `x.rs` has the portable interface and logic, and `x/linux.rs` and `x/windows.rs`
 //! have the system calls. A platform must return an error for what its system lacks, never `Ok`.
 //!
-//! The virtual IP (`ha-address`) and the data plane (`ha-proxy`) make their own system calls.
+//! The virtual IP (`ha-vip-kernel`) and the data plane (`ha-proxy`) make their own system calls.
 
 #[cfg(not(any(target_os = "linux", windows)))]
 compile_error!("only Linux and Windows are supported");
@@ -20,6 +20,7 @@ pub mod machine;
 pub mod paths;
 pub mod process;
 pub mod service;
+pub mod source_ports;
 pub mod text;
 pub mod users;
 #[cfg(windows)]

@@ -19,8 +19,8 @@ pub(crate) use linux::show;
 pub(crate) use windows::restarts_after_failure;
 
 pub use system::{
-    COMMANDS, disable, is_supervised, notify, query, runtime_dir, start, stderr_is_journal, stop,
-    watchdog_timeout,
+    COMMANDS, JOBS_WAIT, disable, is_supervised, notify, query, runtime_dir, start,
+    stderr_is_journal, stop, watchdog_timeout,
 };
 #[cfg(windows)]
 pub use windows::{
@@ -65,4 +65,6 @@ pub enum ServiceState<'a> {
     /// Also resets the watchdog.
     Alive(&'a str),
     Stopping(&'a str),
+    /// Follows `Stopping`, and extends the time limit of the stop by [`JOBS_WAIT`].
+    FinishingJobs(&'a str),
 }

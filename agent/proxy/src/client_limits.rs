@@ -64,6 +64,21 @@ pub(super) struct ClientPermit {
 pub(super) struct LimitExceeded;
 
 impl ClientPermit {
+    /// Counts a session that is already open on another node, whatever the limit.
+    pub(super) fn occupy(clients: &Arc<ClientLimiter>, network: IpAddr) -> ClientPermit {
+        let mut shard = lock(clients.shard(network));
+        let was_idle = shard
+            .of
+            .get(&network)
+            .is_some_and(|client| client.sessions == 0);
+        shard.idle -= usize::from(was_idle);
+        shard.of.entry(network).or_default().sessions += 1;
+        ClientPermit {
+            clients: clients.clone(),
+            network,
+        }
+    }
+
     /// Counts a new session of `client` on a node that allows `sessions_max` in total. Returns
     /// `None` if there is no limit; a limit added later counts only later sessions.
     ///

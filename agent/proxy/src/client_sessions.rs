@@ -3,13 +3,16 @@
 //! Only a client that may leave a failing server needs this, so no session pays for an index. Many
 //! such clients ask at once, and they share one scan of the tables.
 
+mod remote;
+
 use crate::entry::{SessionEntry, Side};
 use crate::table::Table;
 use ha_core::base::id::ServerId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
-use ha_core::model::Protocol;
+use ha_core::model::{OnDown, Protocol};
 use ha_core::routing::close::CloseReason;
+use remote::RemoteSessions;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -22,6 +25,7 @@ const REUSE_PER_SESSION: Duration = Duration::from_micros(3);
 pub(super) struct ClientSessions {
     tables: Vec<Arc<Table>>,
     scans: Mutex<BTreeMap<ServerId, Scan>>,
+    remote: RemoteSessions,
 }
 
 struct Scan {
@@ -35,20 +39,29 @@ impl ClientSessions {
         ClientSessions {
             tables,
             scans: Mutex::default(),
+            remote: RemoteSessions::default(),
         }
     }
 
+    pub(super) const fn remote(&self) -> &RemoteSessions {
+        &self.remote
+    }
+
     pub(super) fn any_open(&self, now: Instant, client: IpAddr, server: ServerId) -> bool {
-        let mut found = false;
-        self.visit(now, client, server, |entry, _| {
+        let mut found = self.remote.any_open(client, server);
+        self.visit(now, client, server, |_, entry, _| {
             found |= entry.protocol() == Protocol::Tcp
         });
         found
     }
 
-    pub(super) fn end(&self, now: Instant, client: IpAddr, server: ServerId) {
-        self.visit(now, client, server, |entry, task| {
-            entry.end(CloseReason::ServerDown, task)
+    /// Applies `on_down` to the sessions of a client that has left `server`.
+    pub(super) fn leave(&self, now: Instant, client: IpAddr, server: ServerId, on_down: OnDown) {
+        self.remote.leave(client, server);
+        self.visit(now, client, server, |table, entry, task| {
+            if let Some(reason) = leave(table, entry, on_down) {
+                entry.end(reason, task);
+            }
         });
     }
 
@@ -59,7 +72,7 @@ impl ClientSessions {
         now: Instant,
         client: IpAddr,
         server: ServerId,
-        mut visit: impl FnMut(&SessionEntry, &AbortHandle),
+        mut visit: impl FnMut(&Table, &SessionEntry, &AbortHandle),
     ) {
         let mut scans = lock(&self.scans);
         scans.retain(|_, scan| now < scan.expires);
@@ -72,13 +85,14 @@ impl ClientSessions {
             .iter()
             .take_while(|(other, ..)| *other == client)
         {
-            self.tables[*worker].visit(*index, |entry, task| {
+            let table = &self.tables[*worker];
+            table.visit(*index, |entry, task| {
                 // Another session may have taken the position since the scan.
                 if entry.held_server() == Some(server)
                     && entry.client().ip() == client
                     && !entry.timers().is_half_closed(Side::Server)
                 {
-                    visit(entry, task);
+                    visit(table, entry, task);
                 }
             });
         }
@@ -96,5 +110,20 @@ impl ClientSessions {
         }
         sessions.sort_unstable();
         Scan { expires, sessions }
+    }
+}
+
+/// Applies `on_down` to one session whose client has moved. Returns the reason to end it at once.
+pub(super) fn leave(table: &Table, entry: &SessionEntry, on_down: OnDown) -> Option<CloseReason> {
+    match (on_down, entry.protocol()) {
+        _ if entry.timers().is_half_closed(Side::Server) => None,
+        (OnDown::Finish, Protocol::Tcp) => {
+            if entry.departure().set_client_moved() {
+                table.request_check(entry);
+            }
+            None
+        }
+        (OnDown::Finish | OnDown::Purge, _) => Some(CloseReason::ServerDown),
+        (OnDown::Keep, _) => None,
     }
 }

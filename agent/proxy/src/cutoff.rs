@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) fn apply(table: &Table, counted: &CountedView, before: &Routes) {
     let routes = &counted.view().routes;
     cut_servers(table, counted);
+    watch_jobs(table, routes, before);
     cut_inactive_servers(table, routes, before);
     cut_orphaned_flows(table, routes, before);
     cut_direct_ports(table, routes, before);
@@ -19,13 +20,14 @@ pub(super) fn apply(table: &Table, counted: &CountedView, before: &Routes) {
 fn cut_servers(table: &Table, counted: &CountedView) {
     let routes = &counted.view().routes;
     let in_use = |id| counted.server(id).is_some_and(|s| s.pool().used() > 0);
-    let servers = routes.backends.iter().flat_map(|b| {
-        let purges = b.on_down == OnDown::Purge;
-        b.servers.iter().map(move |s| (s, purges && !s.up))
-    });
+    let servers = routes
+        .backends
+        .iter()
+        .flat_map(|b| b.servers.iter().map(move |s| (b, s)));
     let cut: BTreeMap<_, _> = servers
-        .filter_map(|(s, dead)| {
-            let all = s.cut.map(|cut| (cut, true));
+        .filter_map(|(b, s)| {
+            let dead = b.on_down != OnDown::Keep && !s.up;
+            let all = s.cut.map(|cut| (cut, !b.finishes_jobs_on(s)));
             Some((s.id, all.or(dead.then_some((CutReason::Down, false)))?))
         })
         .filter(|(id, _)| in_use(*id))
@@ -47,6 +49,25 @@ fn cut_servers(table: &Table, counted: &CountedView) {
             CutReason::Drained => CloseReason::Drained,
             CutReason::ActiveUp => CloseReason::ActiveServerUp,
         })
+    });
+}
+
+/// Has each session judged by its own evidence, for as long as its server is down.
+fn watch_jobs(table: &Table, routes: &Routes, before: &Routes) {
+    let finishing = |routes: &Routes| {
+        let backends = routes.backends.iter();
+        let servers = backends.flat_map(|b| b.servers.iter().filter(|s| b.finishes_jobs_on(s)));
+        BTreeSet::from_iter(servers.map(|s| s.id))
+    };
+    let down = finishing(routes);
+    if down == finishing(before) {
+        return;
+    }
+    table.for_each(|entry| {
+        let is_down = entry.held_server().is_some_and(|id| down.contains(&id));
+        if entry.protocol() == Protocol::Tcp && entry.departure().set_server_down(is_down) {
+            table.request_check(entry);
+        }
     });
 }
 

@@ -23,7 +23,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// The protocol-specific parts of connecting a client to a server.
 pub(super) trait Connector {
@@ -42,6 +42,11 @@ pub(super) trait Connector {
 
     /// Completes when the client aborts, if the protocol can detect that.
     async fn gone(&self);
+
+    /// Whether the client, whose dispatch `began` then, is sending a job. Its bytes stay unread.
+    async fn has_job(&self, _began: Instant) -> bool {
+        false
+    }
 }
 
 /// Why a connect failed.
@@ -245,7 +250,9 @@ pub(super) async fn find_server<C: Connector>(
     held: &mut ServerHold<C::Server>,
     happened: StepResult,
 ) -> Result<Forward, CloseReason> {
+    entry.set_dispatching(true);
     let found = run_steps(worker, entry, client, dispatch, held, happened).await;
+    entry.set_dispatching(false);
     found.inspect_err(|reason| {
         let backend = dispatch.backend().map(|b| b.name.as_str());
         held.trace.enter(worker, entry, backend);
@@ -264,6 +271,8 @@ async fn run_steps<C: Connector>(
     let mut pending: Option<AwaitedBinding> = None;
     // How long the last refusal waited for the server's agent.
     let mut waited = Duration::ZERO;
+    let began = Instant::now();
+    let mut gave_up_at = None;
     loop {
         happened = match worker.next_step(dispatch, happened) {
             Step::Settle => {
@@ -359,14 +368,29 @@ async fn run_steps<C: Connector>(
                     worker.shared().stats().count_uncommitted_binding();
                 }
                 for server in dispatch.abandoned_servers() {
-                    let shared = worker.shared();
-                    shared
-                        .client_sessions()
-                        .end(shared.now(), entry.client().ip(), *server);
+                    let counted = worker.counted_view();
+                    if let Some((backend, _)) = counted.view().routes.server(*server) {
+                        let sessions = worker.shared().client_sessions();
+                        sessions.leave(worker.now(), entry.client().ip(), *server, backend.on_down);
+                    }
                 }
                 return Ok(forward);
             }
-            Step::GiveUp(reason) => return Err(reason),
+            Step::GiveUp(reason) => {
+                let is_first_round = gave_up_at.is_none();
+                let since = *gave_up_at.get_or_insert_with(Instant::now);
+                let pause = dispatch
+                    .start_over(reason, since.elapsed(), worker.counted_view().view())
+                    .ok_or(reason)?;
+                held.release_server(entry);
+                if is_first_round && !client.has_job(began).await {
+                    return Err(reason);
+                }
+                if timeout(pause, client.gone()).await.is_ok() {
+                    return Err(CloseReason::ClientGone);
+                }
+                StepResult::Paused
+            }
         }
     }
 }
@@ -491,7 +515,7 @@ async fn wait_in_queue(
     mut turn: QueueTicket,
     request: &QueueRequest,
 ) -> Result<Result<Slot, StepResult>, CloseReason> {
-    let waited = sleep(request.within);
+    let waited = worker.shared().gate().queue_timeout(request.within);
     tokio::pin!(waited);
     loop {
         let changed = worker.routes_changed();

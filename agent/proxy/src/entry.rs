@@ -3,7 +3,9 @@
 //! Only the session's worker writes it. The API reads it.
 
 mod byte_counts;
+mod carried;
 mod history;
+mod job;
 mod side;
 mod timers;
 
@@ -17,16 +19,19 @@ use ha_core::base::hash::mix;
 use ha_core::base::id::ServerId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
+use ha_core::control::carry_over::ProgressWatch;
 use ha_core::control::tickle::ClientConnection;
 use ha_core::model::Protocol;
 use ha_core::model::proxy_header::ProxiedAddresses;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::counters::SumCounter;
 use ha_core::routing::dispatch::Forward;
+use ha_core::routing::jobs::REVIEW_EVERY;
 use ha_core::routing::journal::{JournalEntry, SessionEnd};
 use ha_core::routing::proxy_stats::{SessionFilter, SessionInfo};
 use ha_core::routing::view::{FrontendView, Routes};
 use history::History;
+use job::{Departure, Job};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64};
@@ -59,8 +64,12 @@ pub(super) struct SessionEntry {
     timers: IdleTimers,
     bytes: ByteCounts,
     history: History,
+    departure: Departure,
     /// The worker's sweep will add the new bytes to the shared counters.
     awaits_flush: AtomicBool,
+    is_dispatching: AtomicBool,
+    /// The last review after a move has found no job.
+    is_idle: AtomicBool,
     /// Set once the session has a server. From then on idle timers run and bytes count towards it.
     link: Mutex<Option<ServerLink>>,
 }
@@ -70,6 +79,9 @@ pub(super) struct SessionEntry {
 struct ServerLink {
     stats: Arc<ServerStats>,
     sockets: Sockets,
+    job: Job,
+    /// Boxed, because only a former owner needs it.
+    progress: Option<Box<ProgressWatch>>,
 }
 
 impl SessionEntry {
@@ -96,7 +108,10 @@ impl SessionEntry {
             timers: IdleTimers::default(),
             bytes: ByteCounts::default(),
             history: History::new(started),
+            departure: Departure::default(),
             awaits_flush: AtomicBool::new(false),
+            is_dispatching: AtomicBool::new(false),
+            is_idle: AtomicBool::new(false),
             link: Mutex::default(),
         }
     }
@@ -127,6 +142,10 @@ impl SessionEntry {
 
     pub(super) fn history(&self) -> &History {
         &self.history
+    }
+
+    pub(super) fn departure(&self) -> &Departure {
+        &self.departure
     }
 
     pub(super) fn index(&self) -> u32 {
@@ -193,6 +212,8 @@ impl SessionEntry {
     pub(super) fn wait_for(&self, server: Option<ServerId>) {
         let number = server.map_or(NO_SERVER, |s| u64::from(s.0) | WAITED_FOR);
         self.server.store(number, Relaxed);
+        // The session chooses its server again, by the current view.
+        self.departure.clear();
     }
 
     /// Why the session was aborted from outside, if it was.
@@ -218,9 +239,14 @@ impl SessionEntry {
         self.timers.start_both(forward, now);
         // Bytes so far belong to the previous server.
         self.flush_bytes();
-        *self.link() = Some(ServerLink {
+        let mut link = self.link();
+        // In HTTP mode, an upload begins before its server connection.
+        let job = link.take().map(|earlier| earlier.job.for_next_server());
+        *link = Some(ServerLink {
             stats,
             sockets: Sockets::new(ends),
+            job: job.unwrap_or_default(),
+            progress: None,
         });
     }
 
@@ -251,9 +277,17 @@ impl SessionEntry {
     }
 
     /// Performs the flush that [`SessionEntry::count`] asked for.
-    pub(super) fn flush_scheduled(&self) {
+    pub(super) fn flush_scheduled(&self, at: Instant) {
         self.awaits_flush.store(false, Relaxed);
         self.flush_bytes();
+        if let Some(link) = &mut *self.link() {
+            self.record_upload(link, at);
+        }
+    }
+
+    fn record_upload(&self, link: &mut ServerLink, at: Instant) {
+        link.job
+            .record(at, self.bytes(Side::Client), self.bytes.last_sender());
     }
 
     pub(super) fn bytes(&self, from: Side) -> u64 {
@@ -280,13 +314,21 @@ impl SessionEntry {
 
     /// Checks the timers of both sides. Returns the milliseconds until the next check and whether
     /// to write a progress entry to the connection history, or the reason to end the session.
-    pub(super) fn check_timers(&self, now: u32) -> Result<(u32, bool), CloseReason> {
+    /// `at` is `now` on the boot-time clock.
+    pub(super) fn check_timers(&self, now: u32, at: Instant) -> Result<(u32, bool), CloseReason> {
         let mut link = self.link();
         let Some(link) = &mut *link else {
             return Ok((HORIZON, false));
         };
         let first = !link.sockets.were_checked();
-        let next = self.timers.check(self.protocol, &mut link.sockets, now)?;
+        let mut next = self.timers.check(self.protocol, &mut link.sockets, now)?;
+        self.record_upload(link, at);
+        if !link.job.continues(at, &self.departure, &link.sockets) {
+            return Err(CloseReason::ServerDown);
+        }
+        if self.departure.is_due() {
+            next = next.min(REVIEW_EVERY.as_millis() as u32);
+        }
         Ok((
             next.min(self.spread()).max(1),
             self.history.is_progress_due(first, now),

@@ -2,9 +2,11 @@
 
 use ha_core::base::time::Instant;
 use ha_core::routing::gate::Gate;
+use ha_os::boot_now;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::sync::watch;
 
 /// A [`Gate`] that notifies the workers when it opens or closes.
@@ -13,6 +15,8 @@ pub struct WatchedGate {
     gate: Gate,
     changed: watch::Sender<()>,
     rebinds: AtomicU64,
+    /// When the gate last opened without sessions to resume.
+    started_at: AtomicU64,
 }
 
 impl WatchedGate {
@@ -21,11 +25,20 @@ impl WatchedGate {
             gate: Gate::new(),
             changed: watch::Sender::new(()),
             rebinds: AtomicU64::new(0),
+            started_at: AtomicU64::new(0),
         })
     }
 
     /// Serves until `until`. A renewal notifies nobody: waiters recheck at the previous deadline.
     pub fn open(&self, until: Instant) {
+        let now = boot_now();
+        if !self.keeps_sessions(now) {
+            self.started_at.store(now.0, Ordering::SeqCst);
+            // After a long freeze, this call may come before the workers have seen the end of the pause.
+            if self.sessions() > 0 {
+                self.gate.close();
+            }
+        }
         let goes_on = self.gate.extends_lease(until);
         self.gate.open(until);
         if !goes_on {
@@ -39,6 +52,26 @@ impl WatchedGate {
         self.changed.send_replace(());
     }
 
+    /// Stops serving, and keeps the TCP sessions for the next [`open`](WatchedGate::open).
+    pub fn pause(&self) {
+        self.gate.pause();
+        self.changed.send_replace(());
+    }
+
+    /// Ends the lease, and lets the TCP sessions run until `until`.
+    pub fn finish(&self, until: Instant) {
+        let is_new = !self.is_finishing();
+        self.gate.finish(until);
+        if is_new {
+            self.changed.send_replace(());
+        }
+    }
+
+    /// Whether the sessions from before `at` have at most paused.
+    pub fn has_kept_sessions_since(&self, at: Instant) -> bool {
+        self.keeps_sessions(boot_now()) && self.started_at.load(Ordering::SeqCst) < at.0
+    }
+
     /// Asks the listeners on the VIPs to bind again. Unlike a close, it does not run `on_loss`.
     pub fn rebind(&self) {
         self.rebinds.fetch_add(1, Ordering::SeqCst);
@@ -49,7 +82,19 @@ impl WatchedGate {
         self.rebinds.load(Ordering::SeqCst)
     }
 
-    /// Completes at the first [`close`](WatchedGate::close) after this call.
+    /// Waits for a queue's timeout. It waits again if a pause began meanwhile, because no slot can
+    /// become free during a pause.
+    pub(crate) async fn queue_timeout(&self, timeout: Duration) {
+        loop {
+            let closings = self.closings();
+            tokio::time::sleep(timeout).await;
+            if self.closings() == closings {
+                return;
+            }
+        }
+    }
+
+    /// Completes at the first pause or close after this call.
     pub(crate) fn next_close(self: &Arc<Self>) -> impl Future<Output = ()> + use<> {
         let (this, mut changed, closings) = (self.clone(), self.subscribe(), self.closings());
         async move {
@@ -58,7 +103,7 @@ impl WatchedGate {
         }
     }
 
-    /// Notifies of every [`close`](WatchedGate::close), of the first [`open`](WatchedGate::open)
+    /// Notifies of every pause and close, of the first [`open`](WatchedGate::open)
     /// after it, and of any `open` that shortens the lease.
     pub fn subscribe(&self) -> watch::Receiver<()> {
         self.changed.subscribe()

@@ -100,7 +100,7 @@ fn late_workers(shared: &Shared) -> Vec<usize> {
 /// Returns the index of the worker that responds at `at`.
 async fn probe(at: SocketAddr) -> std::io::Result<usize> {
     let mut answer = String::new();
-    tokio::net::TcpStream::connect(at)
+    ha_os::source_ports::connect(at)
         .await?
         .take(64)
         .read_to_string(&mut answer)

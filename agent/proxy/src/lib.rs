@@ -3,7 +3,7 @@
 //!
 //! This crate owns sockets, sessions, slots and counters. Its inputs are the servers and their
 //! health ([`View`]), the dispatch decisions (`ha_core::routing::dispatch`), sticky sessions
-//! ([`Binder`]) and the lease ([`WatchedGate`]). `ha-address` manages the addresses themselves.
+//! ([`Binder`]) and the lease ([`WatchedGate`]). `ha-vip-kernel` manages the addresses themselves.
 //!
 //! ```text
 //!               WatchedGate (lease)     View (routes)      Binder (sticky sessions)
@@ -13,7 +13,7 @@
 //!                  +-- one worker per core; a session stays on its worker
 //! ```
 //!
-//! A UDP session is a flow of datagrams; see `udp`. In packet mode, clients come from `ha-packet`
+//! A UDP session is a flow of datagrams; see `udp`. In packet mode, clients come from `ha-vip-packet`
 //! instead of kernel sockets, and `tcp::stream` hides the difference from the sessions.
 //!
 //! | resource | limit |
@@ -26,6 +26,7 @@
 mod atomic_counters;
 mod binder;
 mod capacity;
+mod carry_over;
 mod client_limits;
 mod client_sessions;
 mod cutoff;
@@ -41,6 +42,7 @@ mod linux;
 mod listen;
 mod listener_query;
 mod outbox;
+mod pause;
 mod pool;
 mod probe_state;
 mod recent_clients;

@@ -245,6 +245,13 @@ impl Pool {
         place.look()
     }
 
+    /// Takes a slot whatever the limit, for a session that is already open on another node.
+    pub(super) fn occupy(self: &Arc<Pool>) -> Slot {
+        self.used.fetch_add(1, SeqCst);
+        self.wait_queue.used.fetch_add(1, SeqCst);
+        self.slot()
+    }
+
     /// `coming` is 1 for a caller that is not queued, and so not counted yet.
     fn take(&self, coming: u32) -> bool {
         let max = self.limit(coming);

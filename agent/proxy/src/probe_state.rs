@@ -3,6 +3,7 @@
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
+use ha_core::control::tickle::ClientConnection;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -25,6 +26,9 @@ pub(crate) struct Probes {
     /// This node, which a drill's probes ask for.
     node: OnceLock<NodeId>,
     inspections: Arc<AtomicUsize>,
+    /// The connections that a drill keeps open during a handover. One appears twice if its port is
+    /// used again before its task has ended.
+    held: Mutex<Vec<ClientConnection>>,
     /// Listeners that leave connections in the backlog because of `maxconn`.
     paused: Arc<AtomicUsize>,
     /// In nanoseconds of boot time.
@@ -44,6 +48,21 @@ impl Counted {
 impl Drop for Counted {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Lists a drill's connection while it exists.
+pub(crate) struct Held<'a> {
+    probes: &'a Probes,
+    connection: ClientConnection,
+}
+
+impl Drop for Held<'_> {
+    fn drop(&mut self) {
+        let mut held = lock(&self.probes.held);
+        if let Some(index) = held.iter().position(|c| *c == self.connection) {
+            held.swap_remove(index);
+        }
     }
 }
 
@@ -81,6 +100,19 @@ impl Probes {
     /// Counts an inspection until the result is dropped. Returns `None` at the limit.
     pub(crate) fn begin_inspection(&self) -> Option<Counted> {
         (self.inspections.load(Relaxed) < INSPECTIONS_MAX).then(|| Counted::new(&self.inspections))
+    }
+
+    /// Has `connection` carried over a move until the result is dropped.
+    pub(crate) fn hold(&self, connection: ClientConnection) -> Held<'_> {
+        lock(&self.held).push(connection);
+        Held {
+            probes: self,
+            connection,
+        }
+    }
+
+    pub(crate) fn held(&self) -> Vec<ClientConnection> {
+        lock(&self.held).clone()
     }
 
     /// Only the first call counts.

@@ -11,7 +11,6 @@ use ha_core::model::Protocol;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::counters::SumCounter;
 use std::time::Duration;
-use tokio::time::timeout;
 
 /// Maximum accepted sessions that wait for a frontend at its `maxconn`. Further ones are rejected.
 const FRONTEND_QUEUE: u32 = 1024;
@@ -59,14 +58,18 @@ impl<S> Resources<S> {
             Acquired::Now(slot) => slot,
             Acquired::Full => return Err(CloseReason::QueueFull),
             Acquired::Later(turn) => {
+                entry.set_dispatching(true);
                 let bound = queue_timeout(worker, entry).ok_or(CloseReason::NoFrontend)?;
+                let gate = worker.shared().gate();
                 tokio::select! {
                     biased;
-                    slot = timeout(bound, turn) => slot.map_err(|_| CloseReason::QueueTimeout)?,
+                    slot = turn => slot,
+                    () = gate.queue_timeout(bound) => return Err(CloseReason::QueueTimeout),
                     () = client.gone() => return Err(CloseReason::ClientGone),
                 }
             }
         };
+        entry.set_dispatching(false);
         self.frontend_slot = Some(slot);
         Ok(())
     }

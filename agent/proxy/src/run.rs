@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   view      --> follow_view: look up counters, end the sessions of servers that are cut off
-//!   gate      --> tick: end all sessions when the lease ends; check timers; flush byte counts
+//!   gate      --> tick: resume or reset the paused sessions; check timers; flush byte counts
 //!   listeners --> accept loops, UDP receivers --> sessions
 //! ```
 
@@ -25,7 +25,7 @@ use ha_core::routing::close::CloseReason;
 use ha_core::routing::journal::JournalEntry;
 use ha_core::routing::session_log::LogLine;
 use ha_core::routing::view::View;
-use ha_packet::Datagrams;
+use ha_vip_packet::Datagrams;
 use std::net::{TcpListener, UdpSocket};
 use std::sync::{Arc, Mutex, PoisonError, mpsc as std_mpsc};
 use std::thread::JoinHandle;

@@ -1,7 +1,7 @@
 //! The proxy's startup settings and startup errors.
 
 use ha_core::base::time::{Instant, Timestamp};
-use ha_packet::Clients;
+use ha_vip_packet::Clients;
 
 /// The proxy's time source. These functions are called on every accept and must be cheap.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +25,7 @@ pub enum ListenMode {
     /// Listeners on the frontends' own addresses, open only while the gate is open. They are
     /// exclusive: a second process gets `EADDRINUSE`.
     Bind,
-    /// Connections and datagrams come from `ha-packet`. The kernel has no socket on a virtual IP.
+    /// Connections and datagrams come from `ha-vip-packet`. The kernel has no socket on a virtual IP.
     Packet(Clients),
     /// No frontend is served, because the ports of the virtual IPs belong to the applications.
     Off,

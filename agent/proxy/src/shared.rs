@@ -15,7 +15,7 @@ use super::table::Table;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::model::Protocol;
 use ha_core::routing::proxy_stats::ProxyCounters;
-use ha_packet::Clients;
+use ha_vip_packet::Clients;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -7,7 +7,7 @@
 use super::atomic_counters::{AtomicCounters, Peak};
 use super::capacity::Capacity;
 use super::client_limits::{ClientLimiter, ClientPermit, LimitExceeded};
-use super::pool::{Pool, WaitQueue};
+use super::pool::{Pool, Slot, WaitQueue};
 use super::refusals::Refusals;
 use ha_core::base::hash::mix;
 use ha_core::base::id::ServerId;
@@ -236,6 +236,28 @@ impl Stats {
         let frontends: Vec<_> = self.known().frontends.values().cloned().collect();
         let heaviest = |f: &Arc<FrontendStats>| Some((f.name.to_string(), f.clients.heaviest()?));
         frontends.iter().filter_map(heaviest).collect()
+    }
+
+    /// Counts a session of a former owner towards its frontend and its client's `limit`.
+    pub(super) fn occupy_frontend(
+        &self,
+        frontend: &FrontendView,
+        client: IpAddr,
+        capacity: &Capacity,
+    ) -> Option<(Slot, Option<ClientPermit>)> {
+        let stats = self.known().frontends.get(&frontend.spec.name)?.clone();
+        let limit = frontend.spec.limit;
+        let is_limited = limit.of_node(capacity.sessions_max()).is_some();
+        let permit =
+            is_limited.then(|| ClientPermit::occupy(&stats.clients, limit.network_of(client)));
+        Some((stats.pool.occupy(), permit))
+    }
+
+    /// Counts a session of a former owner towards its server and its backend.
+    pub(super) fn occupy_server(&self, id: ServerId) -> Option<(Slot, BackendGuard)> {
+        let stats = self.known().servers.get(&id)?.clone();
+        stats.backend.now.fetch_add(1, Relaxed);
+        Some((stats.pool.occupy(), BackendGuard(stats.backend.clone())))
     }
 
     /// The open and the queued sessions of each server.

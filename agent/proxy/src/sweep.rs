@@ -2,8 +2,9 @@
 //! that were active or are due.
 
 use super::entry::{SessionEntry, Side};
-use super::table::Table;
+use super::table::{SessionCheck, Table};
 use super::timer_wheel::{HORIZON, TICK, TimerEntry, TimerWheel};
+use ha_core::base::time::Instant;
 use std::cell::{Cell, RefCell};
 use std::sync::{Arc, Weak};
 
@@ -22,11 +23,14 @@ pub(super) struct Sweep {
 
 impl Sweep {
     /// Call every few milliseconds while there are sessions. `now` is the worker's coarse time, as
-    /// in all methods here. For `on_progress`, see [`Table::check_timers`].
-    pub(super) fn turn(&self, table: &Table, now: u32, on_progress: &dyn Fn(&SessionEntry)) {
+    /// in all methods here. `at` is the same moment on the boot-time clock.
+    pub(super) fn turn(&self, table: &Table, now: u32, at: Instant, check: SessionCheck<'_>) {
+        for index in table.take_requested_checks() {
+            table.visit(index, |entry, _| self.check_no_later(entry, 0, now));
+        }
         let due = self.wheel.borrow_mut().take_due(now, CHECKS_MAX);
         if !due.is_empty() {
-            let next = table.check_timers(&due, now, on_progress);
+            let next = table.check_timers(&due, now, check);
             let mut wheel = self.wheel.borrow_mut();
             next.into_iter().for_each(|timer| wheel.put(timer));
         }
@@ -34,7 +38,7 @@ impl Sweep {
             self.settled_at.set(now);
             let active = self.unflushed.take();
             for entry in active.iter().filter_map(Weak::upgrade) {
-                entry.flush_scheduled();
+                entry.flush_scheduled(at);
             }
         }
     }

@@ -16,12 +16,17 @@ use tokio::task::AbortHandle;
 /// Entries that a listing scans before it releases the lock.
 const LIST_CHUNK: usize = 1024;
 
+/// Returns the milliseconds until a session's next check, or the reason to end it.
+pub(super) type SessionCheck<'a> = &'a dyn Fn(&SessionEntry) -> Result<u32, CloseReason>;
+
 /// The sessions of one worker.
 #[derive(Debug, Default)]
 pub(super) struct Table {
     slots: Mutex<Slots>,
     len: AtomicUsize,
     tcp_len: AtomicUsize,
+    /// The positions of the sessions whose next timer check must not wait.
+    urgent: Mutex<Vec<u32>>,
 }
 
 #[derive(Debug, Default)]
@@ -93,25 +98,30 @@ impl Table {
             .count()
     }
 
-    /// Checks the timers of the due sessions, aborts those that timed out, and returns the next
-    /// checks of the others. Calls `on_progress` when a session needs a progress entry in the
-    /// history.
+    /// Has the session's worker check it at its next tick. Any thread may call this.
+    pub(super) fn request_check(&self, entry: &SessionEntry) {
+        lock(&self.urgent).push(entry.index());
+    }
+
+    pub(super) fn take_requested_checks(&self) -> Vec<u32> {
+        std::mem::take(&mut lock(&self.urgent))
+    }
+
+    /// Checks the due sessions, aborts those that must end, and returns the next checks of the
+    /// others.
     pub(super) fn check_timers(
         &self,
         due: &[TimerEntry],
         now: u32,
-        on_progress: &dyn Fn(&SessionEntry),
+        check: SessionCheck<'_>,
     ) -> Vec<TimerEntry> {
         let slots = self.slots();
         let find = |timer: &TimerEntry| {
             let (entry, task) = slots.live.get(timer.index as usize)?.as_ref()?;
             let is_current = entry.id() == timer.id && entry.timers().next_check() == timer.due;
             let (index, id) = is_current.then_some((timer.index, timer.id))?;
-            match entry.check_timers(now) {
-                Ok((after, is_progress_due)) => {
-                    if is_progress_due {
-                        on_progress(entry);
-                    }
+            match check(entry) {
+                Ok(after) => {
                     let due = now.wrapping_add(after);
                     entry.timers().schedule_check(due);
                     Some(TimerEntry { index, due, id })

@@ -13,7 +13,7 @@ pub struct VipListener(Source);
 
 enum Source {
     Kernel(TcpListener),
-    Packet(ha_packet::Listener),
+    Packet(ha_vip_packet::Listener),
 }
 
 impl VipListener {

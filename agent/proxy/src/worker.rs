@@ -5,6 +5,7 @@
 use super::cutoff;
 use super::entry::{SessionEntry, Side, SocketWatch};
 use super::outbox::Outbox;
+use super::pause::PausedSessions;
 use super::shared::Shared;
 use super::stats::{CountedView, FrontendStats, ServerStats};
 use super::sweep::Sweep;
@@ -20,12 +21,14 @@ use ha_core::routing::close::CloseReason;
 use ha_core::routing::dispatch::{Dispatch, DispatchContext, Forward, Step, StepResult};
 use ha_core::routing::journal::JournalEntry;
 use ha_core::routing::session_log::LogLine;
+use ha_core::routing::sticky_use::StickyUse;
 use ha_core::routing::view::{ServerView, View};
 use std::cell::{Cell, RefCell, RefMut};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, mpsc, watch};
@@ -57,6 +60,7 @@ pub(super) struct Worker {
     /// The handoff queues of all workers, by index.
     handoffs: Vec<mpsc::Sender<Handoff>>,
     sweep: Sweep,
+    paused: PausedSessions,
     buffer: RefCell<Box<[u8]>>,
     pipes: Pipes,
     /// Fires when servers or frontends have changed.
@@ -93,6 +97,7 @@ impl Worker {
             table: shared.tables()[index].clone(),
             handoffs,
             sweep: Sweep::default(),
+            paused: PausedSessions::new(shared.gate()),
             buffer: RefCell::new(vec![0; BUFFER].into_boxed_slice()),
             pipes: shared.capacity().pipe_pool(),
             routes_changed: Notify::new(),
@@ -179,9 +184,22 @@ impl Worker {
         }
     }
 
-    /// Whether this node may serve right now.
+    /// Whether the open TCP connections may send right now.
     pub(super) fn may_serve(&self) -> bool {
+        self.shared.gate().carries_sessions(self.shared.now())
+    }
+
+    pub(super) fn has_lease(&self) -> bool {
         self.shared.gate().is_open(self.shared.now())
+    }
+
+    /// Pending while the sessions are paused.
+    pub(super) fn poll_serving(&self, session: u64, cx: &Context<'_>) -> Poll<()> {
+        if self.may_serve() {
+            return Poll::Ready(());
+        }
+        self.paused.wait(session, cx.waker());
+        Poll::Pending
     }
 
     pub(super) fn now(&self) -> Instant {
@@ -329,11 +347,37 @@ impl Worker {
         }
     }
 
+    /// Returns the milliseconds until the session's next check, or the reason to end it.
+    fn check_session(
+        &self,
+        entry: &SessionEntry,
+        view: &View,
+        now: Instant,
+    ) -> Result<u32, CloseReason> {
+        let (next, is_progress_due) = entry.check_timers(self.coarse(), now)?;
+        if is_progress_due {
+            self.record_progress(entry);
+        }
+        let refresh_in = self.refresh_sticky_session(entry, view);
+        Ok(refresh_in.map_or(next, |left| left.as_millis().clamp(1, next.into()) as u32))
+    }
+
+    /// Keeps the client's sticky session alive. Returns the time until it needs that again.
+    fn refresh_sticky_session(&self, entry: &SessionEntry, view: &View) -> Option<Duration> {
+        let frontend = entry.frontend_in(&view.routes)?;
+        let now = self.shared.wall_time();
+        let used = StickyUse::of(view, frontend, entry.client().ip(), entry.server()?, now)?;
+        if let Some((key, refreshed)) = used.refresh.filter(|_| self.has_lease()) {
+            // The next check repeats a refresh that was not committed.
+            self.shared.binder().refresh(key, refreshed);
+        }
+        Some(used.next_in)
+    }
+
     /// Enforces the lease, checks timers and flushes counters, for as long as the gate exists.
     pub(super) async fn tick(&self) {
         let shared = &self.shared;
         let mut gate = shared.gate().subscribe();
-        let mut closings = shared.gate().closings();
         // Registering a timer earlier than all others wakes the runtime with a system call. Right after
         // a tick, each connect's timers would do that. This timer is always earlier, and never expires.
         let mut earliest = pin!(tokio::time::sleep(IDLE_TICK));
@@ -341,13 +385,16 @@ impl Worker {
             self.update_coarse();
             shared.note_tick(self.index);
             let busy = self.table.len() > 0;
-            let left = shared.gate().left(shared.now());
-            let closed = std::mem::replace(&mut closings, shared.gate().closings()) != closings;
-            if (left.is_zero() && busy) || closed {
-                self.end_sessions(CloseReason::LeaseEnded);
-            }
-            let on_progress = |entry: &SessionEntry| self.record_progress(entry);
-            self.sweep.turn(&self.table, self.coarse(), &on_progress);
+            let now = shared.now();
+            let left = shared.gate().left(now);
+            self.paused.follow(shared.gate(), now, &self.table);
+            self.paused
+                .review(shared.gate(), self.coarse(), now, &self.table);
+            // Taking a newer view locks the table, so no check may do that.
+            let counted = self.counted_view();
+            let check = |entry: &SessionEntry| self.check_session(entry, counted.view(), now);
+            self.sweep.turn(&self.table, self.coarse(), now, &check);
+            drop(counted);
             self.journal.settle(self.coarse(), busy);
             self.log.settle(self.coarse(), busy);
             shared.events().settle();

@@ -3,8 +3,8 @@
 use crate::error::BootstrapError;
 use crate::recover::StoppedNode;
 use ha_core::state::Facts;
+use ha_format::backup::Backup;
 use ha_os::wall_now;
-use ha_record::backup::Backup;
 use ha_trust::passphrase;
 use std::fs;
 use std::io::{self, Write as _};

@@ -12,11 +12,11 @@ use ha_core::control::recovery_guards::{self, RecoveryRefusal};
 use ha_core::model::TimingSettings;
 use ha_core::state::NewGeneration;
 use ha_node::recovery::{self, StoredState};
+use ha_node_store::SledStore;
+use ha_node_store::version_file;
+use ha_node_transport::lineage::{self, PeerAddress, check_others_unreachable, places};
 use ha_os::wall_now;
 use ha_proto::consensus::MeetRequest;
-use ha_store::SledStore;
-use ha_store::version_file;
-use ha_transport::lineage::{self, PeerAddress, check_others_unreachable, places};
 use ha_trust::authority::Authority;
 use ha_trust::store::TrustStore;
 use std::collections::BTreeSet;
@@ -47,7 +47,9 @@ impl StoppedNode {
         let identity = Identity::load(&config.data_dir)?;
         version_file::check(&config.data_dir)?;
         let store = match SledStore::open_existing(&config.data_dir, identity.store) {
-            Err(ha_store::OpenError::InUse(dir)) => return Err(BootstrapError::StillRunning(dir)),
+            Err(ha_node_store::OpenError::InUse(dir)) => {
+                return Err(BootstrapError::StillRunning(dir));
+            }
             other => other?,
         };
         let disk = StoredState::read(&store)?;

@@ -47,7 +47,7 @@ pub fn check_stopped(data_dir: &Path) -> Result<(), BootstrapError> {
         Ok(_) | Err(IdentityError::Damaged { .. } | IdentityError::Missing(_)) => {}
         Err(other) => return Err(other.into()),
     }
-    if ha_store::is_in_use(data_dir) {
+    if ha_node_store::is_in_use(data_dir) {
         return Err(BootstrapError::StillRunning(data_dir.to_owned()));
     }
     Ok(())

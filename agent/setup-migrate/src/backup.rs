@@ -6,8 +6,8 @@
 use crate::FORMAT;
 use crate::decode::record;
 use crate::error::BackupError;
-use ha_record::Record as _;
-use ha_record::backup::Backup;
+use ha_format::Record as _;
+use ha_format::backup::Backup;
 use ha_trust::passphrase;
 use ring::{aead, pbkdf2};
 use std::num::NonZeroU32;

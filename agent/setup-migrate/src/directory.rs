@@ -5,13 +5,13 @@
 
 use crate::error::{MigrationError, MigrationFailure};
 use crate::{FORMAT, TARGET, log};
-use ha_bootstrap::identity::Identity;
-use ha_bootstrap::staging;
 use ha_core::base::id::NodeId;
 use ha_core::model::Timing;
+use ha_node_store::SledStore;
+use ha_node_store::version_file;
 use ha_os::wall_now;
-use ha_store::SledStore;
-use ha_store::version_file;
+use ha_setup_bootstrap::identity::Identity;
+use ha_setup_bootstrap::staging;
 use ha_trust::keyring::Keyring;
 use serde::Deserialize;
 use std::fs::{self, File};

@@ -1,8 +1,8 @@
 //! The errors of the migration.
 
-use ha_bootstrap::identity::IdentityError;
-use ha_record::RecordError;
-use ha_store::OpenError;
+use ha_format::RecordError;
+use ha_node_store::OpenError;
+use ha_setup_bootstrap::identity::IdentityError;
 use ha_trust::TrustError;
 use std::io;
 use std::path::PathBuf;

@@ -8,12 +8,12 @@ use crate::TARGET;
 use crate::decode::{Decode, corrupt, record};
 use crate::records::{OldEntry, OldPayload};
 use crate::replay::Replay;
+use ha_format::entry::{Entry, Payload};
+use ha_format::membership::MembershipRecord;
+use ha_format::snapshot::Header;
+use ha_format::vote::{LogId, Vote};
+use ha_format::{ENTRY_MAX, encode};
 use ha_node::log_store::{Batch, FlushCallback, LogStore, Meta, StoredSnapshot};
-use ha_record::entry::{Entry, Payload};
-use ha_record::membership::MembershipRecord;
-use ha_record::snapshot::Header;
-use ha_record::vote::{LogId, Vote};
-use ha_record::{ENTRY_MAX, encode};
 use std::io;
 use std::sync::{Arc, mpsc};
 

@@ -30,10 +30,10 @@ use ha_core::state::trust::{
 use ha_core::state::{
     AdminRecord, ClusterState, ConfigVersion, Facts, HealthRecord, MaintenanceLock, OwnerRecord,
 };
-use ha_record::backup::Backup;
-use ha_record::membership::{Membership, MembershipRecord};
-use ha_record::snapshot::Header;
-use ha_record::vote::{LogId, Vote};
+use ha_format::backup::Backup;
+use ha_format::membership::{Membership, MembershipRecord};
+use ha_format::snapshot::Header;
+use ha_format::vote::{LogId, Vote};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;

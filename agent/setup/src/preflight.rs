@@ -42,10 +42,10 @@ pub use windows::facts::web_firewall;
 #[cfg(windows)]
 use windows::facts::{TOPICS as MACHINE_TOPICS, check as check_machine};
 
-use ha_address::FirewallManager;
 use ha_config::AgentConfig;
 use ha_core::model::{ClusterConfig, PortRange, VirtualIp};
 use ha_core::state::trust::Digest;
+use ha_vip_kernel::FirewallManager;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;

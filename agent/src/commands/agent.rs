@@ -14,10 +14,11 @@ pub(super) async fn run(config: PathBuf) -> Result<(), BoxError> {
         tracing::warn!("{warning}");
     }
     let stop = CancellationToken::new();
-    stop_on_signal(&stop)?;
+    let stop_now = stop_on_signal(&stop)?;
     let data_dir = agent.data_dir.clone();
-    ha_migrate::upgrade_data_dir(&data_dir).map_err(|e| explain_full_disk(e.into(), &data_dir))?;
-    let ended = ha_agent::run::run(agent, stop).await;
+    ha_setup_migrate::upgrade_data_dir(&data_dir)
+        .map_err(|e| explain_full_disk(e.into(), &data_dir))?;
+    let ended = ha_agent::run::run(agent, stop, stop_now).await;
     ended.map_err(|e| explain_full_disk(e, &data_dir))?;
     Ok(())
 }

@@ -8,8 +8,8 @@ use crate::args::Output;
 use ha_agent::BoxError;
 use ha_config::{NodeNames, Problems, cluster_warnings, parse_cluster};
 use ha_core::model::ClusterConfig;
-use ha_selftest::Outcome;
 use ha_setup::preflight::{self, PreflightContext, PreflightStage};
+use ha_vip_selftest::Outcome;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::path::PathBuf;
@@ -121,12 +121,12 @@ pub(super) async fn machine(
 }
 
 pub(super) async fn selftest(
-    options: &ha_selftest::Options,
+    options: &ha_vip_selftest::Options,
     output: Output,
 ) -> Result<(), BoxError> {
     let stop = CancellationToken::new();
     stop_on_signal(&stop)?;
-    let summary = ha_selftest::run(options, ha_version::version!(), &stop).await?;
+    let summary = ha_vip_selftest::run(options, ha_version::version!(), &stop).await?;
     print_result(output, &summary.text, &summary.json);
     match summary.outcome {
         Outcome::Passed => Ok(()),

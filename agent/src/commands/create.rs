@@ -3,15 +3,15 @@
 use super::super::args::Output;
 use super::{cluster_of, print_result, read_agent, start_command};
 use ha_agent::BoxError;
-use ha_bootstrap::JoinOutcome;
-use ha_bootstrap::identity::Identity;
-use ha_bootstrap::preview::{self, PreviewError};
 use ha_config::VipMode;
 use ha_core::base::id::NodeId;
 use ha_core::base::text::printable;
 use ha_core::model::node_address::REMEDY as OWN_REMEDY;
 use ha_core::model::{Timing, TimingSettings};
 use ha_setup::preflight::{self, Finding, PreflightContext, PreflightStage, Verdict};
+use ha_setup_bootstrap::JoinOutcome;
+use ha_setup_bootstrap::identity::Identity;
+use ha_setup_bootstrap::preview::{self, PreviewError};
 use ha_trust::token::Token;
 use std::path::{Path, PathBuf};
 
@@ -32,7 +32,7 @@ impl ConfigSource {
         match (file, profile) {
             (Some(file), _) => Ok(ConfigSource::File(file)),
             (None, Some(name)) => {
-                let text = ha_profile::find(&name)
+                let text = ha_config_profiles::find(&name)
                     .and_then(|profile| profile.failover_only(failover_only).write(&set));
                 let text = text.map_err(|error| {
                     format!("{error}\nsee `ha-cli profile list` and `ha-cli profile show NAME`")
@@ -65,7 +65,7 @@ pub(super) async fn init(
     if matches!(source, ConfigSource::Profile(..)) && agent.vip_mode() == VipMode::Native {
         let settings = TimingSettings {
             timing: Timing::Wan,
-            failover_timeout: ha_native::FAILOVER_TIMEOUT_MIN,
+            failover_timeout: ha_vip_native::FAILOVER_TIMEOUT_MIN,
         };
         text = ha_config::with_timing(&text, settings);
     }
@@ -85,7 +85,7 @@ pub(super) async fn init(
         stage: PreflightStage::Creating,
     };
     require_preflight(&context, skip_preflight).await?;
-    let identity = ha_bootstrap::create(&agent, parsed, text, id).await?;
+    let identity = ha_setup_bootstrap::create(&agent, parsed, text, id).await?;
     let message = format!(
         "created cluster {}; this node is {} ({})\nnext: {}",
         identity.cluster_id,
@@ -133,7 +133,7 @@ pub(super) async fn join(
         identity,
         cluster,
         notes,
-    } = ha_bootstrap::join(&agent, address, &token, id, check).await?;
+    } = ha_setup_bootstrap::join(&agent, address, &token, id, check).await?;
     let message = format!(
         "{} ({}) joined cluster {cluster}\n{}next: {}",
         agent.name,
@@ -151,7 +151,8 @@ pub(super) async fn join(
 
 /// A leader before 0.4.0 cannot be asked. The running node then reports what it cannot serve.
 async fn require_native_support(address: &str, token: &Token, name: &str) -> Result<(), BoxError> {
-    let obstacles = match preview::ask(address, token, name, ha_bootstrap::JOIN_TIMEOUT).await {
+    let obstacles = match preview::ask(address, token, name, ha_setup_bootstrap::JOIN_TIMEOUT).await
+    {
         Err(PreviewError::Unsupported) => Vec::new(),
         preview => preview?.native_obstacles,
     };

@@ -60,8 +60,8 @@ pub(super) fn uninstall(root: &Path, output: Output) -> Result<(), BoxError> {
     if root == Path::new("/") && (ha_os::WINDOWS || !has_service()) {
         done.extend(setup::revert());
     }
-    if root == Path::new("/") && ha_host::platform::HAS_KERNEL_MODE {
-        let left = ha_host::cleanup::cleanup(false)?.removed;
+    if root == Path::new("/") && ha_node_host::platform::HAS_KERNEL_MODE {
+        let left = ha_node_host::cleanup::cleanup(false)?.removed;
         done.extend(left.iter().map(|what| format!("removed {what}")));
     }
     print_steps(output, &done);
@@ -69,7 +69,7 @@ pub(super) fn uninstall(root: &Path, output: Output) -> Result<(), BoxError> {
 }
 
 pub(super) fn cleanup(for_restart: bool, output: Output) -> Result<(), BoxError> {
-    let found = ha_host::cleanup::cleanup(for_restart)?;
+    let found = ha_node_host::cleanup::cleanup(for_restart)?;
     print_result(
         output,
         &found.to_string(),

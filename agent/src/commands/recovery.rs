@@ -4,10 +4,6 @@ use super::super::args::{ExportArgs, Output, RecoverArgs, RejoinArgs, RestoreArg
 use super::create::{format_notes, require_preflight};
 use super::{print_result, read_agent, start_command};
 use ha_agent::BoxError;
-use ha_bootstrap::identity::Identity;
-use ha_bootstrap::preview::{self, PreviewError};
-use ha_bootstrap::recover::StoppedNode;
-use ha_bootstrap::{JoinOutcome, staging};
 use ha_config::AgentConfig;
 use ha_core::base::text::printable;
 use ha_core::base::units::count;
@@ -15,6 +11,10 @@ use ha_core::control::recovery_guards;
 use ha_core::model::ClusterConfig;
 use ha_os::wall_now;
 use ha_setup::preflight::{PreflightContext, PreflightStage};
+use ha_setup_bootstrap::identity::Identity;
+use ha_setup_bootstrap::preview::{self, PreviewError};
+use ha_setup_bootstrap::recover::StoppedNode;
+use ha_setup_bootstrap::{JoinOutcome, staging};
 use ha_trust::passphrase;
 use ha_trust::token::Token;
 use std::collections::BTreeSet;
@@ -51,14 +51,14 @@ pub async fn restore(args: RestoreArgs, output: Output) -> Result<(), BoxError> 
     let encrypted = std::fs::read(&file).map_err(|e| format!("{}: {e}", file.display()))?;
     let describe = |e| format!("{}: {e}", file.display());
     let passphrase = passphrase::ask(passphrase_file.as_deref(), false)?;
-    let backup = ha_migrate::open_backup(&passphrase, &encrypted).map_err(describe)?;
+    let backup = ha_setup_migrate::open_backup(&passphrase, &encrypted).map_err(describe)?;
     let failover_timeout = backup.timing().with(timing, None).failover_timeout;
     let context = replacement_checks(&agent, &backup.facts.config, failover_timeout);
     require_preflight(&context, skip_preflight).await?;
     let cluster = backup.facts.config.name.clone();
     let operators: Vec<String> = backup.facts.trust.users.keys().cloned().collect();
     let hours = wall_now().saturating_since(backup.made).as_secs() / 3600;
-    let identity = ha_bootstrap::restore(&agent, backup, id, timing).await?;
+    let identity = ha_setup_bootstrap::restore(&agent, backup, id, timing).await?;
     let users = if operators.is_empty() {
         "It contains no users".to_owned()
     } else {
@@ -85,7 +85,7 @@ pub async fn restore(args: RestoreArgs, output: Output) -> Result<(), BoxError> 
 pub fn export(args: &ExportArgs, output: Output) -> Result<(), BoxError> {
     let agent = read_agent(&args.config)?;
     staging::finish(&agent.data_dir)?;
-    ha_migrate::upgrade_data_dir(&agent.data_dir)?;
+    ha_setup_migrate::upgrade_data_dir(&agent.data_dir)?;
     let stopped = StoppedNode::open(&agent)?;
     if args.file.exists() {
         return Err(format!(
@@ -95,7 +95,7 @@ pub fn export(args: &ExportArgs, output: Output) -> Result<(), BoxError> {
         .into());
     }
     let passphrase = passphrase::ask(args.passphrase_file.as_deref(), true)?;
-    let bindings = ha_bootstrap::export::export(&stopped, &args.file, &passphrase)?;
+    let bindings = ha_setup_bootstrap::export::export(&stopped, &args.file, &passphrase)?;
     let sessions = count(bindings as u64, "sticky session");
     let end = stopped.disk.end();
     let message = format!(
@@ -130,7 +130,7 @@ pub async fn recover(args: RecoverArgs, output: Output) -> Result<(), BoxError> 
         print_result(output, &message, &serde_json::json!({ "kept": kept }));
         return Ok(());
     }
-    ha_migrate::upgrade_data_dir(&agent.data_dir)?;
+    ha_setup_migrate::upgrade_data_dir(&agent.data_dir)?;
     let stopped = StoppedNode::open(&agent)?;
     stopped.check_recoverable(&agent)?;
     let (disk, others) = (&stopped.disk, stopped.others());
@@ -202,9 +202,14 @@ async fn lost_labels(
     address: &str,
     token: &Token,
 ) -> Result<Option<String>, PreviewError> {
-    let old = preview::ask(address, token, &agent.name, ha_bootstrap::JOIN_TIMEOUT)
-        .await?
-        .predecessor;
+    let old = preview::ask(
+        address,
+        token,
+        &agent.name,
+        ha_setup_bootstrap::JOIN_TIMEOUT,
+    )
+    .await?
+    .predecessor;
     Ok(old.and_then(|old| {
         let lost = preview::losses(&old, &agent.node_labels.labels)?;
         Some(format!(
@@ -225,7 +230,7 @@ pub async fn rejoin(args: RejoinArgs, output: Output) -> Result<(), BoxError> {
     } = args;
     let agent = read_agent(&config)?;
     staging::finish(&agent.data_dir)?;
-    ha_bootstrap::check_stopped(&agent.data_dir)?;
+    ha_setup_bootstrap::check_stopped(&agent.data_dir)?;
     let token = token.ok_or("a join token is required: run `ha-cli token create` on any member, and pass the token with --token or HA_TOKEN")?;
     let token: Token = token.parse()?;
     let context = PreflightContext {
@@ -245,7 +250,7 @@ pub async fn rejoin(args: RejoinArgs, output: Output) -> Result<(), BoxError> {
         Err(why @ PreviewError::Unsupported) => eprintln!("warning: cannot ask {address} for this node's labels ({why}): the node loses the servers of any label that agent.toml lacks"),
         Err(why) => return Err(why.into()),
     }
-    let done = ha_bootstrap::rejoin(&agent, &address, &token, id).await?;
+    let done = ha_setup_bootstrap::rejoin(&agent, &address, &token, id).await?;
     let JoinOutcome {
         identity,
         cluster,

@@ -2,15 +2,15 @@
 
 use super::membership_check::InterventionRequired;
 use crate::BoxError;
-use ha_check::{Action, CheckContext};
 use ha_config::ActionConfig;
 use ha_core::base::id::NodeId;
-use ha_core::control::incidents::{ActionRun, ActionRunner};
+use ha_core::control::action_runs::{ActionRun, ActionRunner};
 use ha_core::routing::view::View;
 use ha_core::state::incidents::{ActionOffer, RunOutcome, RunResult};
-use ha_host::environment::Node;
+use ha_health_check::{Action, CheckContext};
+use ha_node::action_runs::{ActionRuns, Actions, are_in_use, lead};
 use ha_node::environment::{Boxed, Clock, Environment};
-use ha_node::incidents::{ActionRuns, Actions, are_in_use, lead};
+use ha_node_host::environment::Node;
 use ha_os::process::can_switch_user;
 use ha_os::users::{self, Account};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ pub fn resolve(actions: &[ActionConfig]) -> Result<CheckContext, BoxError> {
 fn prepare(action: &ActionConfig) -> Result<Action, BoxError> {
     let user = action.user.as_ref().map(|user| account(&action.name, user));
     let command = match &action.control {
-        Some(control) => ha_check::service_command(&control.service, control.verb)
+        Some(control) => ha_health_check::service_command(&control.service, control.verb)
             .map_err(|why| InterventionRequired(format!("action {}: {why}", action.name)))?,
         None => action.command.clone(),
     };

@@ -1,7 +1,7 @@
 //! Runs the preflight checks for a configuration that the leader is about to propose.
 
 use ha_api::Consensus;
-use ha_host::vip::VipManager;
+use ha_node_host::vip::VipManager;
 use ha_setup::preflight::{self, PreflightContext, PreflightStage, Verdict};
 
 use ha_api::node_checks::ConfigChecker;
@@ -10,8 +10,8 @@ use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
 use ha_core::model::ClusterConfig;
 use ha_node::environment::Boxed;
+use ha_node_transport::segment_hosts::SegmentHosts;
 use ha_proto::control::ConfigFinding;
-use ha_transport::segment_hosts::SegmentHosts;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 

@@ -4,7 +4,6 @@ use super::hooks::SharedDetails;
 use futures_util::stream::{self, StreamExt as _};
 use ha_api::context::Context;
 use ha_api::cross_checks::{CopyError, CrossChecks};
-use ha_check::{ActionError, OUTPUT_MAX};
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::{Instant, format_duration};
@@ -12,7 +11,8 @@ use ha_core::control::mesh::{self, BrokenPath, DigestReport, MeshReport};
 use ha_core::model::check::{CheckResult, CheckStatus, Probe};
 use ha_core::model::{ConsistencyCheck, DigestSource};
 use ha_core::state::labels::has_label;
-use ha_file_edit::{FILE_MAX, file};
+use ha_health_check::{ActionError, OUTPUT_MAX};
+use ha_hook_files::{FILE_MAX, file};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -70,7 +70,7 @@ async fn probe_paths(
             (
                 to,
                 at.port(),
-                (!found.passed()).then(|| {
+                (found.is_verdict() && !found.passed()).then(|| {
                     let why = found.describe();
                     if found.status == CheckStatus::L4Tout {
                         format!("{why} after {}", format_duration(within))

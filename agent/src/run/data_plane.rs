@@ -3,13 +3,14 @@
 use ha_api::closed_ports::ClosedPorts;
 use ha_api::data_plane::DataPlane;
 use ha_core::base::id::ServerId;
+use ha_core::base::time::Instant;
 use ha_core::control::controller::Event;
 use ha_core::routing::dispatch::{PendingBindings, RecentBinding};
 use ha_core::routing::listeners::Listening;
 use ha_core::state::stick::{StickEntry, StickKey};
-use ha_node::binder::LogBinder;
 use ha_node::driver::DriverHandle;
-use ha_packet::PacketVips;
+use ha_node::sticky_writer::LogBinder;
+use ha_node_host::vip::VipManager;
 use ha_proxy::{Binder, Binding, Proxy, ProxyCounters, ProxyEvent, SessionFilter, SessionInfo};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -43,7 +44,7 @@ impl Binder for ProxyBinder {
     }
 }
 
-fn convert(binding: ha_node::binder::Binding) -> Binding {
+fn convert(binding: ha_node::sticky_writer::Binding) -> Binding {
     Binding {
         entry: binding.entry,
         committed: binding.committed,
@@ -72,14 +73,21 @@ pub async fn handle_proxy_events(mut news: mpsc::Receiver<ProxyEvent>, driver: D
 }
 
 /// Gives the control API access to the proxy.
-pub struct ProxyDataPlane(pub Arc<Proxy>, pub Option<Arc<PacketVips>>);
+pub struct ProxyDataPlane(pub Arc<Proxy>, pub Option<VipManager>);
 
 impl DataPlane for ProxyDataPlane {
     fn counters(&self) -> ProxyCounters {
-        self.0.counters()
+        let mut counters = self.0.counters();
+        if let Some(vips) = &self.1 {
+            counters.refused += vips.addresses().refused_connections();
+        }
+        counters
+    }
+    fn has_kept_sessions_since(&self, at: Instant) -> bool {
+        self.0.gate().has_kept_sessions_since(at)
     }
     fn packet_events(&self) -> Vec<(&'static str, u64)> {
-        let Some(vips) = &self.1 else {
+        let Some(vips) = self.1.as_ref().and_then(VipManager::packet_mode) else {
             return Vec::new();
         };
         let (frames, tcp) = (vips.counters(), vips.tcp_counters());

@@ -8,7 +8,7 @@ use ha_core::base::time::Instant;
 use ha_core::control::controller::Controller;
 use ha_core::model::Role;
 use ha_core::state::Facts;
-use ha_host::platform::dead_host_responder;
+use ha_node_host::platform::dead_host_responder;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const EVERY: Duration = Duration::from_millis(500);
 const AFTER: Duration = Duration::from_secs(5);
 
 pub async fn answer_for_dead(config: AgentConfig, cx: Arc<Context>) {
-    if !config.answer_for_dead || ha_host::vip::election_role(&config) == Role::Witness {
+    if !config.answer_for_dead || ha_node_host::vip::election_role(&config) == Role::Witness {
         return;
     }
     if !config.manages_kernel_addresses() || config.address.is_ipv6() {
@@ -29,7 +29,7 @@ pub async fn answer_for_dead(config: AgentConfig, cx: Arc<Context>) {
             "answer_for_dead is ignored: it requires vip = \"kernel\" and an IPv4 `address`"
         );
     }
-    let answer_for = match dead_host_responder(ha_host::vip::settings(&config)) {
+    let answer_for = match dead_host_responder(ha_node_host::vip::settings(&config)) {
         Ok(answer_for) => answer_for,
         Err(error) => {
             return tracing::error!(%error, "answer_for_dead not started");

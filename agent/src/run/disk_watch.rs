@@ -1,11 +1,11 @@
 //! Watches the data directory: its free space, the Raft log's flushes, and the files that the next
 //! start needs. A thread of its own does the reading, because the disk may hang.
 
-use ha_bootstrap::identity::Identity;
 use ha_core::base::sync::lock;
 use ha_node::environment::DiskHealth;
+use ha_node_store::StoreMonitor;
 use ha_os::fs::free_space;
-use ha_store::StoreMonitor;
+use ha_setup_bootstrap::identity::Identity;
 use ha_trust::store::TrustStore;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

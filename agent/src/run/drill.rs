@@ -1,9 +1,9 @@
 //! This machine's part in a failover drill: it observes the other nodes, and suffers the faults.
 
 mod check;
+mod held;
 mod watch;
 
-use ha_address::VirtualIps;
 use ha_api::context::Context;
 use ha_api::drill::DrillHost;
 use ha_config::{AgentConfig, VipMode};
@@ -16,6 +16,7 @@ use ha_core::control::vip_probe::{PortKind, ProbeTarget, VipObservation, ports, 
 use ha_node::environment::Boxed;
 use ha_os::{fault, service, wall_now};
 use ha_proto::control as pb;
+use ha_vip_kernel::VirtualIps;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::process::Stdio;
@@ -139,8 +140,10 @@ impl DrillHost for Host {
         })
     }
 
-    fn watch(self: Arc<Self>, epoch: Epoch) -> Boxed<pb::DrillObservation> {
+    fn watch(self: Arc<Self>, epoch: Epoch, hold: bool) -> Boxed<pb::DrillObservation> {
         let target = self.targets().map(|targets| targets[0]);
+        let held_port = target.as_ref().ok().copied();
+        let held_port = held_port.filter(|target| hold && target.kind == PortKind::Proxied);
         let watch = Watch::start(
             &self.cx,
             &self.addresses,
@@ -151,16 +154,23 @@ impl DrillHost for Host {
         if let Some(earlier) = lock(&self.watch).replace(watch.clone()) {
             earlier.stop();
         }
-        Box::pin(async move { watch.first_observations().await })
+        Box::pin(async move {
+            if let Some(target) = held_port {
+                watch.hold(target).await;
+            }
+            watch.first_observations().await
+        })
     }
 
-    fn collect(&self, epoch: Epoch) -> pb::DrillObservation {
+    fn collect(&self, epoch: Epoch) -> Boxed<pb::DrillObservation> {
         let watch = lock(&self.watch).clone();
         let watch = watch.filter(|watch| watch.epoch == epoch);
-        // The node that suffered the fault did not observe it.
-        watch.map_or_else(pb::DrillObservation::default, |watch| {
-            watch.stop();
-            watch.observation()
+        Box::pin(async move {
+            match watch {
+                Some(watch) => watch.finish().await,
+                // The node that suffered the fault did not observe it.
+                None => pb::DrillObservation::default(),
+            }
         })
     }
 

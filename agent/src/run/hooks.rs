@@ -1,5 +1,5 @@
 //! Edits the managed configuration files on this machine. `ha_core::control::hooks` decides when,
-//! and `ha_file_edit` how.
+//! and `ha_hook_files` how.
 
 use ha_api::context::Context;
 use ha_config::{AgentConfig, FileConfig};
@@ -10,7 +10,7 @@ use ha_core::model::Hook;
 use ha_core::model::check::{CheckKind, Probe};
 use ha_core::state::Facts;
 use ha_core::state::labels::NodeLabels;
-use ha_file_edit::{EditResult, NodeEntry, file};
+use ha_hook_files::{EditResult, NodeEntry, file};
 use ha_trust::keyring::write_private;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -13,10 +13,11 @@ use ha_core::control::controller::Stalls;
 use ha_core::control::hooks::NodeDetails;
 use ha_core::control::vip_probe::VipObservation;
 use ha_core::state::trust::Credentials;
-use ha_host::local_address;
-use ha_host::vip::VipManager;
+use ha_node::action_runs::ActionRuns;
+use ha_node::environment::CarryOverHost;
 use ha_node::environment::{Boxed, DiskHealth, SelfCheck};
-use ha_node::incidents::ActionRuns;
+use ha_node_host::local_address;
+use ha_node_host::vip::VipManager;
 use ha_proxy::Proxy;
 use ha_trust::store::TrustStore;
 use std::collections::BTreeMap;
@@ -107,6 +108,10 @@ impl SelfCheck for HostCheck {
 
     fn owns_vip(&self) -> bool {
         self.proxy.gate().is_open(ha_os::boot_now())
+    }
+
+    fn carry_over(&self) -> Option<Arc<dyn CarryOverHost>> {
+        ha_node_host::carry_over::host(&self.vips, self.proxy.clone())
     }
 
     fn sessions(&self) -> BTreeMap<ServerId, u32> {

@@ -10,12 +10,12 @@
 use ha_api::Consensus;
 use ha_api::journal::{LocalJournal, SessionOutput};
 use ha_config::LogConfig;
+use ha_connection_history::{Journal, RESERVE, SessionLog};
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
 use ha_core::routing::journal::JournalEntry;
 use ha_core::routing::session_log::LogLine;
 use ha_core::state::{Erasure, Facts};
-use ha_journal::{Journal, RESERVE, SessionLog};
 use ha_os::clock::{is_expiry_confirmed, local_offset};
 use ha_os::expiry_now;
 use ha_os::process::lower_thread_priority;

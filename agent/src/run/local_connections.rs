@@ -6,7 +6,7 @@ use ha_core::control::controller::Event;
 use ha_core::model::{AdminState, PortRange};
 use ha_core::routing::view::View;
 use ha_core::state::Facts;
-use ha_host::platform::connections_to;
+use ha_node_host::platform::connections_to;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,12 +3,12 @@
 use super::fenced::Fenced;
 use crate::BoxError;
 use ha_api::membership::meet::{START_WITHIN, announcement};
-use ha_bootstrap::identity::Identity;
 use ha_config::AgentConfig;
 use ha_core::control::lineage::{FENCED_PREFIX, StaleReason, refused_recovery, stale_reason};
 use ha_core::state::Facts;
 use ha_node::recovery::StoredState;
-use ha_transport::lineage::{self, PeerAddress, places};
+use ha_node_transport::lineage::{self, PeerAddress, places};
+use ha_setup_bootstrap::identity::Identity;
 use ha_trust::store::TrustStore;
 use std::sync::Arc;
 

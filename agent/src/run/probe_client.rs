@@ -167,7 +167,7 @@ fn open(target: ProbeTarget, position: &AtomicUsize) -> Option<TcpSocket> {
     socket.set_zero_linger().ok()?;
     if target.kind != PortKind::Proxied {
         let ttl = (target.kind == PortKind::Direct).then_some(DIRECT_TTL);
-        ha_host::platform::prepare_handshake_probe(&socket, target.at, ttl).ok()?;
+        ha_node_host::platform::prepare_handshake_probe(&socket, target.at, ttl).ok()?;
     }
     let next = || SOURCE_PORTS.start + (position.fetch_add(1, Relaxed) % SOURCE_PORTS.len()) as u16;
     let mut ports = std::iter::repeat_with(next).take(SOURCE_PORTS.len());
@@ -178,7 +178,7 @@ fn open(target: ProbeTarget, position: &AtomicUsize) -> Option<TcpSocket> {
 /// Where a reset passes, a firewall's rejection must not.
 async fn connect(socket: TcpSocket, target: ProbeTarget) -> io::Result<TcpStream> {
     match target.kind.may_refuse() {
-        true => ha_host::platform::connect_noting_icmp(socket, target.at).await,
+        true => ha_node_host::platform::connect_noting_icmp(socket, target.at).await,
         false => socket.connect(target.at).await,
     }
 }

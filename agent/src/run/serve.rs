@@ -13,16 +13,16 @@ use ha_api::grpc::web_ui::WebUiHandle;
 use ha_api::permissions::{Caller, authenticate};
 use ha_api::{Api, Consensus};
 use ha_config::{AgentConfig, RuntimeSocket};
-use ha_host::environment::Node;
 use ha_node::environment::{Boxed, Environment};
+use ha_node_host::environment::Node;
+use ha_node_transport::channels;
+use ha_node_transport::listener::{self, ApiListener, ClientCredential, Incoming};
+use ha_node_transport::threads::Handles;
 use ha_os::ipc::Listener;
 use ha_os::machine::port_owner;
 use ha_os::service::COMMANDS;
 use ha_os::wall_now;
 use ha_proxy::Proxy;
-use ha_transport::channels;
-use ha_transport::listener::{self, ApiListener, ClientCredential, Incoming};
-use ha_transport::threads::Handles;
 use ha_trust::store::TrustStore;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ pub async fn bind(
     trust: Arc<TrustStore>,
     consensus: Consensus,
 ) -> Result<ApiListener, BoxError> {
-    let listener = match ha_host::platform::listen(config.listen).await {
+    let listener = match ha_node_host::platform::listen(config.listen).await {
         Ok(listener) => listener,
         Err(e) => return Err(cannot_listen("listen", config.listen, &e).await.into()),
     };

@@ -8,22 +8,22 @@ use ha_api::Api;
 use ha_api::backup::BackupStatus;
 use ha_api::context::{Context, peers::PeerKnowledge, quorum::SnapshotLimit};
 use ha_api::journal::LocalJournal;
-use ha_bootstrap::identity::Identity;
-use ha_check::CheckContext;
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
 use ha_core::control::vip_probe::VipObservation;
 use ha_core::routing::view::View;
-use ha_host::environment::{self, Node};
-use ha_host::vip::VipManager;
+use ha_health_check::CheckContext;
+use ha_node::action_runs::ActionRuns;
 use ha_node::environment::Environment;
-use ha_node::incidents::ActionRuns;
 use ha_node::log_store::LogStore;
 use ha_node::node::NodeParts;
+use ha_node_host::environment::{self, Node};
+use ha_node_host::vip::VipManager;
+use ha_node_transport::threads::Handles;
 use ha_os::{boot_now, expiry_now};
 use ha_proxy::SessionFeeds;
 use ha_proxy::{Clock, ListenMode, Proxy, ProxyEvent, WatchedGate};
-use ha_transport::threads::Handles;
+use ha_setup_bootstrap::identity::Identity;
 use ha_trust::store::TrustStore;
 use openraft_rt_tokio::TokioRuntime;
 use std::sync::Arc;
@@ -117,7 +117,7 @@ impl Services {
             consensus: node.consensus.clone(),
             driver: node.driver.clone(),
             rebalancer: node.rebalancer.clone(),
-            data_plane: Arc::new(ProxyDataPlane(self.proxy.clone(), self.vips.packet_mode())),
+            data_plane: Arc::new(ProxyDataPlane(self.proxy.clone(), Some(self.vips.clone()))),
             env: self.env.clone(),
             trust: self.trust.clone(),
             actions: self.allowed_actions.clone(),

@@ -1,6 +1,5 @@
 //! Derives the settings of the node and the proxy from `agent.toml` and the node's identity.
 
-use ha_bootstrap::identity::Identity;
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
 use ha_core::base::version::CURRENT;
@@ -12,11 +11,12 @@ use ha_node::node::NodeSettings;
 use ha_node::timers::TimerStore;
 use ha_node::voter_ping::PING_INTERVAL;
 use ha_proxy::{ListenMode, ProxySettings};
+use ha_setup_bootstrap::identity::Identity;
 use std::sync::Arc;
 
 pub(super) fn node(config: &AgentConfig, identity: &Identity) -> NodeSettings {
     let (me, failover_timeout) = (identity.node_id, identity.failover_timeout());
-    let role = ha_host::vip::election_role(config);
+    let role = ha_node_host::vip::election_role(config);
     NodeSettings {
         consensus: ConsensusSettings {
             me,

@@ -7,10 +7,11 @@ use super::services::Services;
 use super::vip_actions::VipActions;
 use crate::BoxError;
 use ha_api::BackgroundTasks;
-use ha_bootstrap::identity::Identity;
 use ha_core::control::lineage::StaleReason;
-use ha_host::environment::Node;
 use ha_node::driver::SlowestIterations;
+use ha_node_host::environment::Node;
+use ha_os::service::JOBS_WAIT;
+use ha_setup_bootstrap::identity::Identity;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -29,7 +30,11 @@ pub(super) struct Running<'a> {
 }
 
 impl Running<'_> {
-    pub(super) async fn until_stopped(self, stop: &CancellationToken) -> Result<(), BoxError> {
+    pub(super) async fn until_stopped(
+        self,
+        stop: &CancellationToken,
+        stop_now: &CancellationToken,
+    ) -> Result<(), BoxError> {
         let node = self.node;
         tokio::select! {
             biased;
@@ -37,7 +42,7 @@ impl Running<'_> {
             () = node.ended() => return Err(self.stop_failed().await),
             why = node.consensus.history().fenced() => return Err(self.stop_stale(why).await),
         }
-        self.stop_gracefully().await;
+        self.stop_gracefully(stop_now).await;
         Ok(())
     }
 
@@ -66,15 +71,23 @@ impl Running<'_> {
         refusal
     }
 
-    async fn stop_gracefully(self) {
+    async fn stop_gracefully(self, stop_now: &CancellationToken) {
         let (services, node) = (self.services, self.node);
         tracing::info!("stopping; handing over leadership first");
         crate::service_manager::stopping();
+        let deadline = services.env.clock.now() + JOBS_WAIT;
         services.action_runs.shutdown(&*services.env.clock).await;
-        if node.hand_over().await {
-            // Forward new connections until gratuitous ARP has reached the clients.
-            services.env.clock.sleep(PASS_ON).await;
+        hand_over(services, node).await;
+        let may_wait = || services.env.clock.now() < deadline && !stop_now.is_cancelled();
+        while node.consensus.carry_over().former_owner.has_jobs() && may_wait() {
+            let limit = deadline.saturating_since(services.env.clock.now());
+            wait_for_jobs(node, limit, stop_now).await;
+            // This node may have won an election during the wait.
+            if node.consensus.raft_status().leader == Some(node.consensus.me()) {
+                hand_over(services, node).await;
+            }
         }
+        node.stop_finishing().await;
         services.vips.release_for_exit(STOP_WITHIN).await;
         self.api_tasks.flush().await;
         self.writers.end().await;
@@ -87,6 +100,31 @@ impl Running<'_> {
         let SlowestIterations { by_clock, own } = node.driver.slowest_iterations();
         tracing::debug!(took = ?by_clock.took, what = by_clock.what, own = ?own.own, own_what = own.what, "slowest driver iterations");
         tracing::info!("stopped");
+    }
+}
+
+async fn hand_over(services: &Services, node: &Node) {
+    if node.hand_over().await {
+        // Forward new connections until gratuitous ARP has reached the clients.
+        services.env.clock.sleep(PASS_ON).await;
+    }
+}
+
+/// The driver still runs, and keeps resetting the service's watchdog.
+async fn wait_for_jobs(node: &Node, limit: Duration, stop_now: &CancellationToken) {
+    let seconds = JOBS_WAIT.as_secs();
+    tracing::info!("waiting up to {seconds} s for running jobs to finish before stopping");
+    crate::service_manager::finishing_jobs();
+    tokio::select! {
+        biased;
+        have_ended = node.finish_jobs(limit) => {
+            if !have_ended {
+                tracing::warn!("jobs are still running after {seconds} s; resetting their connections");
+            }
+        }
+        () = stop_now.cancelled() => {
+            tracing::warn!("second stop signal received; resetting the connections of running jobs");
+        }
     }
 }
 

@@ -9,10 +9,10 @@ use super::{
     vip_probe,
 };
 use ha_api::Api;
-use ha_host::environment::Node;
-use ha_host::vip::VipEvents;
 use ha_node::driver::DriverHandle;
 use ha_node::environment::{Addresses, Environment};
+use ha_node_host::environment::Node;
+use ha_node_host::vip::VipEvents;
 use ha_proxy::ProxyEvent;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -44,7 +44,7 @@ pub(super) fn start_monitors(services: &Services, api: &Api) {
     services.spawn("connectivity", connectivity);
     data_plane::ask_agents(&services.proxy, &api.closed_ports);
     let closed_ports = api.closed_ports.clone();
-    let watch = closed_ports.watch_listeners(ha_host::platform::tcp_listeners);
+    let watch = closed_ports.watch_listeners(ha_node_host::platform::tcp_listeners);
     services.spawn("listeners", watch);
     services.spawn("drain", local_connections::run(cx(), services.view.clone()));
     let checks = api.cross_checks.clone();

@@ -7,7 +7,6 @@
 use super::services::Services;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use ha_address::VirtualIps;
 use ha_api::Api;
 use ha_api::context::Context;
 use ha_api::tickle::Tickles;
@@ -18,8 +17,10 @@ use ha_core::control::tickle::{
     UpdateReply,
 };
 use ha_core::model::{Member, Role};
+use ha_node::consensus::carry_over::NextOwner;
 use ha_os::boot_now;
 use ha_proxy::Proxy;
+use ha_vip_kernel::VirtualIps;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,8 +91,16 @@ impl Tickler {
                 true => EXPIRY_INTERVAL,
                 false => LAPSED_POLL,
             };
-            timeout(pause, gate_changes.changed()).await.ok();
+            tokio::select! {
+                _ = timeout(pause, gate_changes.changed()) => {}
+                // The VIP may have no owner that could tickle them now.
+                orphans = self.next_owner().departures() => self.tickles.standby().keep(boot_now(), orphans),
+            }
         }
+    }
+
+    fn next_owner(&self) -> &NextOwner {
+        &self.cx.consensus.carry_over().next_owner
     }
 
     fn is_owner(&self, period: &Period) -> bool {
@@ -109,6 +118,8 @@ impl Tickler {
             list: mix(boot_now().0) ^ self.cx.member.id.0.as_u64_pair().0,
             ..Period::default()
         };
+        // Sessions that have resumed after a pause are no orphans.
+        self.scan(&mut period).await;
         let orphans = self.tickles.standby().take(boot_now());
         schedule(&mut period, orphans);
         let clock = &self.cx.env.clock;
@@ -121,6 +132,7 @@ impl Tickler {
             let burst_in = period.schedule.next_at().map(|at| at - boot_now());
             tokio::select! {
                 _ = gate_changes.changed() => {}
+                orphans = self.next_owner().departures() => schedule(&mut period, orphans),
                 () = async { sleep(burst_in.unwrap_or_default()).await }, if burst_in.is_some() => {}
                 () = &mut scan_due => {
                     scan_due = clock.rest(SCAN_INTERVAL);
@@ -153,7 +165,7 @@ impl Tickler {
         }
         let proxy = self.proxy.clone();
         let reading = spawn_blocking(move || ConnectionList::new(proxy.client_connections()));
-        // The end of the lease empties the tables, although the clients are still waiting.
+        // The loss of the VIP may empty the tables, although the clients are still waiting.
         if let Ok(connections) = reading.await
             && self.is_owner(period)
         {
@@ -205,8 +217,11 @@ impl Tickler {
             return;
         }
         let facts = self.cx.consensus.facts();
+        let passed = self.next_owner().passed();
         let burst = period.schedule.burst(now, |orphan| {
-            orphan.is_proxied(&facts.config) && !period.connections.contains(orphan)
+            orphan.is_proxied(&facts.config)
+                && !period.connections.contains(orphan)
+                && !passed.contains_key(orphan)
         });
         let addresses = self.addresses.clone();
         match spawn_blocking(move || addresses.tickle(&burst)).await {
@@ -220,7 +235,8 @@ impl Tickler {
     }
 }
 
-fn schedule(period: &mut Period, orphans: Vec<ClientConnection>) {
+fn schedule(period: &mut Period, mut orphans: Vec<ClientConnection>) {
+    orphans.retain(|orphan| !period.connections.contains(orphan));
     if !orphans.is_empty() && period.schedule.next_at().is_none() {
         tracing::info!("sending tickle ACKs to the clients of the former VIP owner");
     }

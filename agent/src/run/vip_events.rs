@@ -1,20 +1,20 @@
 //! Logs the events of the VIP manager, and reports conflicts and lost addresses to the cluster.
 
 use super::services::Services;
-use ha_address::{ConflictPolicy, VipEvent, format_mac};
 use ha_api::Consensus;
 use ha_api::status::warnings::CONFLICT_EVENT;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::Event;
-use ha_core::control::recorder::ObservationKind;
+use ha_core::control::failover_report::recorder::ObservationKind;
 use ha_core::control::survivor::{BeaconKind, SegmentRole};
 use ha_core::state::command::{Command, StampedCommand};
-use ha_host::environment::Node;
-use ha_host::vip::VipManager;
 use ha_node::driver::DriverHandle;
 use ha_node::environment::Environment;
-use ha_segment::frames::AddressClaim;
-use ha_transport::beacons::SegmentBeacon;
+use ha_node_host::environment::Node;
+use ha_node_host::vip::VipManager;
+use ha_node_transport::beacons::SegmentBeacon;
+use ha_vip::frames::AddressClaim;
+use ha_vip_kernel::{ConflictPolicy, VipEvent, format_mac};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -3,7 +3,6 @@
 
 use super::probe_client::{probe, probes_kind};
 use futures_util::future::join_all;
-use ha_address::VirtualIps;
 use ha_api::context::Context;
 use ha_config::{AgentConfig, VipMode};
 use ha_core::control::vip_probe::{
@@ -13,6 +12,7 @@ use ha_core::model::LocalPorts;
 use ha_core::state::Facts;
 use ha_os::boot_now;
 use ha_proxy::Proxy;
+use ha_vip_kernel::VirtualIps;
 use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
@@ -49,7 +49,7 @@ pub async fn run(
         served.extend(local_port_clients(&facts, &addresses).await);
         schedule.check_routes(&facts, served, &known, can_reply);
         if is_native && schedule.owns_vip() {
-            let read = tokio::task::spawn_blocking(ha_host::platform::tcp_listeners).await;
+            let read = tokio::task::spawn_blocking(ha_node_host::platform::tcp_listeners).await;
             match read.unwrap_or_else(|error| Err(error.into())) {
                 Ok(listeners) => schedule.check_listeners(&facts, &cx.member, &listeners),
                 Err(error) => tracing::debug!(%error, "cannot list the listening ports"),

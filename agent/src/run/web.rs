@@ -86,8 +86,8 @@ async fn opened(web: &WebConfig) -> Result<(TcpListener, ListenerOptions), BoxEr
         Some((certificate, key)) => Some(secure(TlsFiles::read(certificate, key)?)),
         None => None,
     };
-    ha_host::local_address::wait_as_service("web.listen", web.listen).await;
-    let listener = match ha_host::platform::listen(web.listen).await {
+    ha_node_host::local_address::wait_as_service("web.listen", web.listen).await;
+    let listener = match ha_node_host::platform::listen(web.listen).await {
         Ok(listener) => listener,
         Err(e) => return Err(cannot_listen("web.listen", web.listen, &e).await.into()),
     };

@@ -1,10 +1,10 @@
 //! Runs the agent as a Windows service, which has no console for its messages.
 
 use crate::{BoxError, logging};
-use ha_bootstrap::identity::IdentityError;
 use ha_os::fs::repair_service_directory;
 use ha_os::paths::base_dir;
 use ha_os::service::{self, COMMANDS, EXIT_NEEDS_ADMIN, EventLog};
+use ha_setup_bootstrap::identity::IdentityError;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -120,11 +120,12 @@ async fn runtime_command(dir: &Path, line: &str) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "needs root: use tests/run"]
 async fn directory_accounts_work_for_actions_sockets_and_the_audit_log() {
     if !ha_os::process::can_switch_user() {
-        return ha_testkit::skip("needs root");
+        return ha_test_support::skip("needs root");
     }
-    if !ha_testkit::require_user_id(65_534) {
+    if !ha_test_support::require_user_id(65_534) {
         return;
     }
     let temporary = tempfile::tempdir().unwrap();
@@ -147,7 +148,7 @@ async fn directory_accounts_work_for_actions_sockets_and_the_audit_log() {
     assert!(created.status.success(), "{created:?}");
     // The dynamic linker reports a missing library and continues.
     if String::from_utf8_lossy(&created.stderr).contains("LD_PRELOAD") {
-        return ha_testkit::skip("needs libnss-wrapper (not installed)");
+        return ha_test_support::skip("needs libnss-wrapper (not installed)");
     }
     let stderr = File::create(dir.join("stderr")).unwrap();
     let _agent = Agent(agent(dir, &["run"]).stderr(stderr).spawn().unwrap());

@@ -175,7 +175,7 @@ fn init_keeps_a_node_whose_swap_was_interrupted() {
     let identity = || std::fs::read(at("data/identity.json")).expect("an identity");
     let before = identity();
     std::fs::rename(at("data"), at("staged")).expect("a node");
-    ha_bootstrap::identity::Identity::make_directory(&at("data")).expect("a directory");
+    ha_setup_bootstrap::identity::Identity::make_directory(&at("data")).expect("a directory");
     std::fs::rename(at("staged"), at("data/next-node")).expect("a node");
     let marker = r#"{"before":"before-1","kept":true}"#;
     std::fs::write(at("data/switch.json"), marker).expect("a file");
@@ -203,7 +203,7 @@ fn a_backup_whose_passphrase_included_a_byte_order_mark_opens() {
     let content = ha_trust::passphrase::decrypt(typed, &new).expect("the typed passphrase");
     let old = ha_trust::passphrase::encrypt(&format!("\u{feff}{typed}"), &content);
     let old = old.expect("a backup as 0.2 made it");
-    ha_migrate::open_backup(typed, &old).expect("the typed passphrase");
+    ha_setup_migrate::open_backup(typed, &old).expect("the typed passphrase");
     std::fs::write(at("old"), old).expect("a file");
     std::fs::remove_dir_all(at("data")).expect("the data directory");
     let restore = ["restore", "old", export[2], export[3], "--skip-preflight"];

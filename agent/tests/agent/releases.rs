@@ -7,7 +7,7 @@ mod fixture;
 mod migration;
 
 use fixture::Fixture;
-use ha_core::model::{AdminState, Balance, StickyPolicy};
+use ha_core::model::{AdminState, Balance, StickyPolicy, SyslogFraming};
 use ha_core::state::trust::Access;
 use ha_core::state::{ClusterState, Facts};
 use ha_trust::keyring::Keyring;
@@ -17,17 +17,20 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 #[test]
+#[ignore = "needs tar and xz: use tests/run"]
 fn release_0_1_opens_whole() {
     opens_whole(Fixture::v0_1);
 }
 
 #[test]
+#[ignore = "needs tar and xz: use tests/run"]
 fn release_0_2_0_opens_whole() {
     opens_whole(Fixture::v0_2_0);
     audit_log_is_reproduced(&Fixture::v0_2_0());
 }
 
 #[test]
+#[ignore = "needs tar and xz: use tests/run"]
 fn release_0_3_0_opens_whole() {
     opens_whole(Fixture::v0_3_0);
     audit_log_is_reproduced(&Fixture::v0_3_0());
@@ -48,6 +51,7 @@ fn release_0_3_0_opens_whole() {
 }
 
 #[test]
+#[ignore = "needs tar and xz: use tests/run"]
 fn release_0_4_0_opens_whole() {
     opens_whole(Fixture::v0_4_0);
     audit_log_is_reproduced(&Fixture::v0_4_0());
@@ -62,6 +66,28 @@ fn release_0_4_0_opens_whole() {
         let web_ui = facts.trust.web_ui.as_ref().unwrap();
         assert_eq!((web_ui.enabled, web_ui.port), (true, 8431));
         assert_eq!(web_ui.allow[0].to_string(), "127.31.4.0/24");
+    }
+}
+
+#[test]
+#[ignore = "needs tar and xz: use tests/run"]
+fn release_0_5_0_opens_whole() {
+    opens_whole(Fixture::v0_5_0);
+    audit_log_is_reproduced(&Fixture::v0_5_0());
+    // The data of record version 4, from the backup, a snapshot and a Raft log.
+    let fixture = Fixture::v0_5_0();
+    let stored = [2, 3].map(|node| fixture.open(node).state.facts);
+    for facts in stored.into_iter().chain([fixture.backup().facts.into()]) {
+        assert_eq!(facts.active_version.0, 4);
+        let naming = &facts.config.display_names.backends["scan"];
+        assert_eq!(naming.display_name.as_deref(), Some("Scan to folder"));
+        let channel = &facts.config.notifies[0].options;
+        assert_eq!(channel.framing, SyslogFraming::Line);
+        assert_eq!(channel.test_interval, Some(Duration::from_secs(7 * 86_400)));
+        let rebalancing = &facts.rebalancings["print"];
+        assert_eq!(rebalancing.order.idle, Duration::from_secs(3600));
+        let services = facts.availability.keys().map(|service| &service.name);
+        assert_eq!(services.collect::<Vec<_>>(), ["churn", "print", "web"]);
     }
 }
 

@@ -311,8 +311,8 @@ async fn a_check_passes_once_windows_has_fetched_the_root() {
         kind: cluster(&backend).backends.remove(0).check.unwrap().kind,
         ..Probe::connect(at, WITHIN)
     };
-    let context = Arc::<ha_check::CheckContext>::default();
-    let check = || ha_check::probe(probe.clone(), context.clone());
+    let context = Arc::<ha_health_check::CheckContext>::default();
+    let check = || ha_health_check::probe(probe.clone(), context.clone());
     assert_eq!(check().await.status, CheckStatus::L6Rsp);
 
     let fetched = async {

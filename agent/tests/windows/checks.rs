@@ -8,8 +8,8 @@
     reason = "tests fail by panicking and read the clock"
 )]
 
-use ha_check::{Action, ActionOutput, CheckContext};
 use ha_core::model::check::{CheckKind, CheckResult, CheckStatus};
+use ha_health_check::{Action, ActionOutput, CheckContext};
 use ha_os::windows::wide;
 use std::io::Write as _;
 use std::net::{IpAddr, Ipv4Addr, TcpListener, TcpStream};
@@ -155,7 +155,7 @@ impl TestService {
     }
 
     async fn control(&self, verb: &str, within: Duration) -> CheckResult {
-        let command = ha_check::service_command(&self.name, verb).unwrap();
+        let command = ha_health_check::service_command(&self.name, verb).unwrap();
         run(command, within).await.result
     }
 }
@@ -242,7 +242,7 @@ async fn a_wrong_service_name_is_explained_and_not_certain() {
     let advice = format!("use the service name {}", service.name);
     assert!(displayed.text.ends_with(&advice), "{displayed}");
     assert!(!missing.certain && !displayed.certain && !displayed.passed());
-    let command = ha_check::service_command("cups", "restart").unwrap();
+    let command = ha_health_check::service_command("cups", "restart").unwrap();
     let refused = run(command, WITHIN).await.result;
     assert!(refused.text.contains("cups not found"), "{refused}");
 }
@@ -251,7 +251,7 @@ async fn a_wrong_service_name_is_explained_and_not_certain() {
 async fn this_machine_answers_a_ping() {
     let to = IpAddr::V4(Ipv4Addr::LOCALHOST);
     let probe = CheckKind::Icmp.probe(to, None, WITHIN).unwrap();
-    let found = ha_check::probe(probe, Arc::default()).await;
+    let found = ha_health_check::probe(probe, Arc::default()).await;
     assert!(found.passed(), "{found}");
 }
 
@@ -281,7 +281,7 @@ async fn powershell_scripts_and_ipv6_pings_work() {
     assert_eq!((done.result.code, done.output.trim()), (Some(3), argument));
     let to = IpAddr::V6(std::net::Ipv6Addr::LOCALHOST);
     let probe = CheckKind::Icmp.probe(to, None, WITHIN).unwrap();
-    let found = ha_check::probe(probe, Arc::default()).await;
+    let found = ha_health_check::probe(probe, Arc::default()).await;
     assert!(found.passed(), "{found}");
 }
 

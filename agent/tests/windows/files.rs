@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
-use ha_file_edit::{Editor, NodeEntry};
+use ha_hook_files::{Editor, NodeEntry};
 use ha_os::fs::{self as os, AtomicFile, FileMode};
 use ha_os::windows::{check, wide};
 use std::fs::{self, File};
@@ -223,9 +223,9 @@ fn a_hook_edit_keeps_the_acl_and_the_encoding() {
         for encode in encodings {
             fs::write(&path, encode("# Büro\r\nservers=10.0.0.1\r\nend=1\r\n")).unwrap();
             set_acl(&path, others);
-            let (before, old) = (security(&path), ha_file_edit::file::read(&path).unwrap());
+            let (before, old) = (security(&path), ha_hook_files::file::read(&path).unwrap());
             let new = editor.edit(&old, &nodes, &[].into()).unwrap().content;
-            ha_file_edit::file::replace(&path, &old, &new, &dir.path().join("undo")).unwrap();
+            ha_hook_files::file::replace(&path, &old, &new, &dir.path().join("undo")).unwrap();
             let expected = encode("# Büro\r\nservers=10.0.0.1,10.0.0.2\r\nend=1\r\n");
             assert_eq!(fs::read(&path).unwrap(), expected);
             assert_eq!(security(&path), before, "{others}");

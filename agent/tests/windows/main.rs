@@ -12,6 +12,8 @@ mod checks;
 mod clocks;
 mod faults;
 mod files;
+#[path = "../../proxy/tests/proxy/sessions/jobs.rs"]
+mod jobs;
 mod native;
 mod packet;
 mod pipe;

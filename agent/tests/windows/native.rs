@@ -1,9 +1,9 @@
 //! The IP Helper calls of native mode. The tests change the machine's addresses, so they run only on
 //! request: as an administrator, with an unused address of a local subnet in `HA_SPARE_ADDRESS`.
 
-use ha_native::{AddressEntry, AddressState, Binding, Detection, IpStack};
 use ha_os::boot_now;
-use ha_packet::measure::Target;
+use ha_vip_native::{AddressEntry, AddressState, Binding, Detection, IpStack};
+use ha_vip_packet::measure::Target;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,7 +27,7 @@ impl Spare {
         let address = std::env::var("HA_SPARE_ADDRESS").expect("HA_SPARE_ADDRESS is set");
         let address = address.parse().expect("an IPv4 address");
         let target = Target::find(address, None).expect("a spare address");
-        let stack = ha_native::system().expect("the IP stack");
+        let stack = ha_vip_native::system().expect("the IP stack");
         let mut adapters = stack.adapters().expect("the adapters").into_iter();
         let index = adapters
             .find(|a| a.name == target.interface())

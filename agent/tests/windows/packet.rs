@@ -1,6 +1,6 @@
 //! Packet mode on a machine without Npcap.
 
-use ha_address::{Vip, VipSettings};
+use ha_vip_kernel::{Vip, VipSettings};
 
 #[test]
 fn preflight_explains_installing_npcap_and_reads_the_adapters() {
@@ -11,7 +11,7 @@ fn preflight_explains_installing_npcap_and_reads_the_adapters() {
         prefix: None,
         interface: None,
     };
-    let facts = ha_packet::preflight(&VipSettings::new(loopback), &[vip]);
+    let facts = ha_vip_packet::preflight(&VipSettings::new(loopback), &[vip]);
     let obstacles = facts.obstacles.concat();
     assert!(
         obstacles.contains("not an Ethernet interface"),

@@ -157,5 +157,7 @@ fn the_tcp_table_has_both_ends_of_a_connection() {
         let rows = machine::tcp_states(at.is_ipv6()).unwrap();
         let expected = (ESTABLISHED, [client.local_addr().unwrap(), at]);
         assert!(rows.contains(&expected), "{rows:?}");
+        let listeners = machine::tcp_listeners().unwrap();
+        assert!(!listeners.contains(&client.local_addr().unwrap()));
     }
 }

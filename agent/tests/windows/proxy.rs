@@ -18,9 +18,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
-use windows_sys::Win32::Networking::WinSock::{
-    POLLERR, POLLWRNORM, SIO_TCP_INFO, TCP_INFO_v0, WSAIoctl, WSAPOLLFD, WSAPoll,
-};
+use windows_sys::Win32::Networking::WinSock::{SIO_TCP_INFO, TCP_INFO_v0, WSAIoctl};
 
 /// Long enough for a wrong FIN or reset to arrive.
 const QUIET: Duration = Duration::from_millis(500);
@@ -55,33 +53,12 @@ async fn plain_session() -> (Lab, TcpStream, TcpStream) {
     session(TcpListener::bind((own_address(), 0)).await.unwrap()).await
 }
 
-/// Wine reads a reset as an EOF, and reports it only here.
-fn has_failed(stream: &TcpStream) -> bool {
-    let mut entry = WSAPOLLFD {
-        fd: stream.as_raw_socket() as _,
-        events: POLLWRNORM,
-        revents: 0,
-    };
-    // SAFETY: the array has one entry, as stated.
-    unsafe { WSAPoll(&raw mut entry, 1, 0) };
-    entry.revents & POLLERR != 0
-}
-
 /// Reads until the connection ends, which must be by a FIN.
 async fn read_all(stream: &mut TcpStream) -> Vec<u8> {
     let mut all = Vec::new();
     in_time(stream.read_to_end(&mut all)).await;
     assert!(!has_failed(stream), "reset after {} bytes", all.len());
     all
-}
-
-/// Reads until the connection ends, which must be by a reset.
-async fn expect_reset(stream: &mut TcpStream) {
-    let ended = timeout(BOUND, stream.read_to_end(&mut Vec::new())).await;
-    match ended.expect("a reset in time") {
-        Ok(_) => assert!(has_failed(stream), "closed cleanly instead of reset"),
-        Err(error) => assert_eq!(error.kind(), ErrorKind::ConnectionReset),
-    }
 }
 
 #[tokio::test]

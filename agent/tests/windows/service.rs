@@ -18,7 +18,7 @@ fn config(data_dir: &Path, rest: &str) -> AgentConfig {
 #[tokio::test]
 async fn the_listen_port_cannot_be_taken_over() {
     let any = "127.0.0.1:0".parse().unwrap();
-    let listener = ha_host::platform::listen(any).await.unwrap();
+    let listener = ha_node_host::platform::listen(any).await.unwrap();
     let at = listener.local_addr().unwrap();
     let other = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     other.set_reuse_address(true).unwrap();
@@ -32,7 +32,7 @@ async fn the_listen_port_cannot_be_taken_over() {
 
 #[test]
 fn a_server_can_own_the_virtual_ip_by_default() {
-    let role = |rest| ha_host::vip::election_role(&config(Path::new(r"C:\data"), rest));
+    let role = |rest| ha_node_host::vip::election_role(&config(Path::new(r"C:\data"), rest));
     assert_eq!(
         [role(""), role("vip = \"bind\""), role("vip = \"none\"")],
         [Role::Server, Role::Server, Role::Witness]

@@ -3,13 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use crate::files::while_scanned;
-use ha_bootstrap::staging;
 use ha_config::AgentConfig;
+use ha_connection_history::{LogTarget, SessionLog};
 use ha_core::base::time::Timestamp;
 use ha_core::routing::session_log::LogLine;
-use ha_journal::{LogTarget, SessionLog};
 use ha_node::log_store::{Batch, LogStore as _, StoredSnapshot};
-use ha_store::{OpenError, SledStore};
+use ha_node_store::{OpenError, SledStore};
+use ha_setup_bootstrap::staging;
 use std::sync::mpsc;
 use std::time::Duration;
 

@@ -9,8 +9,8 @@ use std::net::IpAddr;
 use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
-use ha_address::platform::{Kernel, boot_now, watchdog};
-use ha_address::{FenceMode, Vip, VipSettings};
+use ha_vip_kernel::platform::{Kernel, boot_now, watchdog};
+use ha_vip_kernel::{FenceMode, Vip, VipSettings};
 
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).collect();

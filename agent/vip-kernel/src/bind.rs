@@ -2,7 +2,7 @@
 
 use crate::{AddressInUse, Intercept, ReleaseReason, Traffic, Vip, VirtualIps};
 use ha_core::base::time::Instant;
-use ha_core::control::history::SegmentProbe;
+use ha_core::control::revert_guard::SegmentProbe;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -33,6 +33,7 @@ impl VirtualIps for BindAddresses {
     }
 
     fn release(&self, _: ReleaseReason, done: Box<dyn FnOnce() + Send>) {
+        // Sessions cannot pause without a fence: the kernel would go on acknowledging their jobs.
         self.traffic.close();
         done();
     }

@@ -17,8 +17,9 @@ pub mod linux;
 mod types;
 
 pub use bind::BindAddresses;
-pub use ha_segment::{
-    DirectError, DirectKernel, DirectUnsupported, ReleaseReason, Traffic, VirtualIps, validate,
+pub use ha_vip::{
+    CarryOverLink, DirectError, DirectKernel, DirectUnsupported, ReleaseReason, Traffic,
+    VirtualIps, validate,
 };
 #[cfg(target_os = "linux")]
 pub use linux as platform;

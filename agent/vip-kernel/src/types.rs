@@ -1,6 +1,6 @@
 //! The types of kernel mode, beside those that all modes share.
 
-pub use ha_segment::types::*;
+pub use ha_vip::types::*;
 
 /// The oldest version of `nft` that accepts the agent's rulesets.
 pub const NFT_MIN: &str = "0.9.8";

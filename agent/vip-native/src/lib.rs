@@ -22,7 +22,7 @@ pub mod watchdog;
 #[cfg(windows)]
 mod windows;
 
-pub use ha_packet::host::Adapter;
+pub use ha_vip_packet::host::Adapter;
 pub use lifetime::{EXPIRY_DELAY_MAX, FAILOVER_TIMEOUT_MIN, lifetime_of};
 pub use owner::RENEWAL_GAIN;
 pub use plan::{Placed, Plan, preflight};

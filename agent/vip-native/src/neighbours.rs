@@ -4,11 +4,11 @@
 use crate::plan::{Placed, Plan};
 use crate::stack::{Binding, IpStack};
 use ha_core::base::time::Instant;
-use ha_core::control::history::SegmentProbe;
+use ha_core::control::revert_guard::SegmentProbe;
 use ha_os::boot_now;
-use ha_segment::AddressInUse;
-use ha_segment::frames::Mac;
-use ha_segment::probe::{CONFIG_PROBE, NEIGHBOURS_MAX, VIP_PROBE};
+use ha_vip::AddressInUse;
+use ha_vip::frames::Mac;
+use ha_vip::probe::{CONFIG_PROBE, NEIGHBOURS_MAX, VIP_PROBE};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, mpsc};
@@ -179,7 +179,7 @@ fn announce(stack: &Arc<dyn IpStack>, vip: Binding, target: &Target) {
     drop(ask(stack, [target.host], Some(vip.address), Duration::ZERO));
 }
 
-/// See [`ha_segment::VirtualIps::probe_segment`]. One node owns all VIPs, so `vip` reveals it.
+/// See [`ha_vip::VirtualIps::probe_segment`]. One node owns all VIPs, so `vip` reveals it.
 pub(crate) fn survey(stack: &Arc<dyn IpStack>, vip: &Placed, known: &[IpAddr]) -> SegmentProbe {
     let mut hosts = stack.hosts(&vip.adapter);
     hosts.truncate(NEIGHBOURS_MAX);

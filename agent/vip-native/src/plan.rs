@@ -2,8 +2,8 @@
 
 use crate::stack::{AddressEntry, Binding, IpStack};
 use ha_core::model::native::Unsupported;
-use ha_packet::host::{self, Adapter};
-use ha_segment::{AddressInUse, Vip, VipSettings};
+use ha_vip::{AddressInUse, Vip, VipSettings};
+use ha_vip_packet::host::{self, Adapter};
 use std::io;
 use std::net::IpAddr;
 

@@ -1,7 +1,7 @@
 //! The calls that native mode needs from the operating system.
 
-use ha_packet::host::Adapter;
-use ha_segment::frames::Mac;
+use ha_vip::frames::Mac;
+use ha_vip_packet::host::Adapter;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -2,9 +2,9 @@
 
 use crate::stack::{AddressEntry, AddressState, Binding, Detection, IpStack};
 use ha_core::base::time::Instant;
-use ha_packet::host::Adapter;
-use ha_segment::frames::Mac;
-use ha_segment::{Vip, VipSettings};
+use ha_vip::frames::Mac;
+use ha_vip::{Vip, VipSettings};
+use ha_vip_packet::host::Adapter;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Mutex, MutexGuard};

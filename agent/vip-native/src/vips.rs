@@ -12,15 +12,15 @@ use crate::stack::IpStack;
 use crate::watchdog::Watchdog;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
-use ha_core::control::history::SegmentProbe;
+use ha_core::control::revert_guard::SegmentProbe;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use ha_os::boot_now;
-use ha_packet::sync::Alarm;
-use ha_segment::gateway::GatewayStatus;
-use ha_segment::{
+use ha_vip::gateway::GatewayStatus;
+use ha_vip::{
     AddressInUse, ArpAnswer, Intercept, ReleaseReason, Traffic, Vip, VipEvent, VipSettings,
     VirtualIps,
 };
+use ha_vip_packet::sync::Alarm;
 use shared::Shared;
 use std::io;
 use std::net::IpAddr;

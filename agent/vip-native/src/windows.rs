@@ -2,8 +2,8 @@
 
 use crate::stack::{AddressEntry, AddressState, Binding, Detection, IpStack};
 use ha_os::windows::check_code;
-use ha_packet::host::{self, Adapter};
-use ha_segment::frames::Mac;
+use ha_vip::frames::Mac;
+use ha_vip_packet::host::{self, Adapter};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::ptr::{from_ref, null, null_mut};
@@ -108,7 +108,7 @@ impl IpStack for IpHelper {
     }
 
     fn static_neighbours(&self, adapter: &Adapter) -> Vec<IpAddr> {
-        ha_packet::static_neighbours(adapter)
+        ha_vip_packet::static_neighbours(adapter)
     }
 
     fn send_datagram(&self, target: Binding, source: Ipv4Addr) -> io::Result<()> {

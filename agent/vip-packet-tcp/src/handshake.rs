@@ -238,6 +238,14 @@ impl Handshakes {
         }
     }
 
+    pub(crate) fn keys(&self) -> impl Iterator<Item = Key> {
+        self.half_open.keys().copied()
+    }
+
+    pub(crate) fn hop_of(&self, key: Key) -> Option<Hop> {
+        Some(self.half_open.get(&key)?.hop)
+    }
+
     fn cookie(&self, key: Key, incoming: Origin, bits: u8, period: u64) -> u32 {
         self.hash((key, incoming.0, bits, period)) << 8 | u32::from(bits)
     }

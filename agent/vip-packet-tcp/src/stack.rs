@@ -11,7 +11,7 @@ use crate::{Counters, Hop, Settings, Wire};
 use smoltcp::wire::{TcpControl, TcpRepr};
 use std::collections::{HashMap, VecDeque};
 use std::io::ErrorKind;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::panic::catch_unwind;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -171,24 +171,35 @@ impl Stack {
         }
     }
 
+    /// The way to the peer of a connection or a handshake, if the stack has one.
+    pub fn hop_of(&self, local: SocketAddrV4, peer: SocketAddrV4) -> Option<Hop> {
+        let key = Key { local, peer };
+        match self.find(key) {
+            Some(shared) => Some(shared.inspect(Flow::hop)),
+            None => lock(&self.registry().table).handshakes.hop_of(key),
+        }
+    }
+
+    /// The local and the remote end of each handshake, and of each connection before TIME-WAIT.
+    pub fn unfinished(&self) -> Vec<(SocketAddrV4, SocketAddrV4)> {
+        let table = lock(&self.registry().table);
+        let handshakes = Vec::from_iter(table.handshakes.keys());
+        let mut connections = table.connections.clone();
+        // A connection takes the table's lock while it holds its own.
+        drop(table);
+        connections.retain(|_, shared| !shared.inspect(Flow::is_complete));
+        let keys = connections.into_keys().chain(handshakes);
+        keys.map(|key| (key.local, key.peer)).collect()
+    }
+
     /// Ends every connection with a reset.
     pub fn reset_all(&self) {
         self.registry().end(None, true);
     }
 
-    /// Ends every connection without sending anything.
-    pub fn forget_all(&self) {
-        self.registry().end(None, false);
-    }
-
     /// Ends the connections to one local address with a reset.
     pub fn reset_address(&self, local: Ipv4Addr) {
         self.registry().end(Some(local), true);
-    }
-
-    /// Ends the connections to one local address without sending anything.
-    pub fn forget_address(&self, local: Ipv4Addr) {
-        self.registry().end(Some(local), false);
     }
 
     /// The current figures.

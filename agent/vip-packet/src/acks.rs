@@ -6,7 +6,7 @@
 use crate::device::Batch;
 use crate::engine::ipv4::{HEADER, TCP, number};
 use crate::engine::{ACK, ETHERNET, IPV4, SEGMENT, TCP_HEADER};
-use ha_tcp::wire::TcpPacket;
+use ha_vip_packet_tcp::wire::TcpPacket;
 use std::ops::Range;
 
 /// The most ACKs that may wait for the sender thread. Beyond this, the thread that queues them

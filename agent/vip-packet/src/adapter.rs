@@ -1,8 +1,8 @@
 //! The machine's network adapters, and the choice of one for each VIP. Does no I/O.
 
 use ha_core::base::network::Network;
-use ha_segment::frames::Mac;
-use ha_segment::{AddressInUse, Vip, VipError, VipSettings};
+use ha_vip::frames::Mac;
+use ha_vip::{AddressInUse, Vip, VipError, VipSettings};
 use std::cmp::Reverse;
 use std::net::{IpAddr, Ipv4Addr};
 

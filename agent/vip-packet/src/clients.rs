@@ -4,7 +4,7 @@ use crate::egress::Egress;
 use crate::engine::packets::Message;
 use crate::queue::Queue;
 use ha_core::base::sync::lock;
-use ha_tcp::{Connection, Hop, Wire as _};
+use ha_vip_packet_tcp::{Connection, Hop, Wire as _};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;

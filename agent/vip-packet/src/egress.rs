@@ -8,8 +8,8 @@ use crate::link::Link;
 use crate::neighbours::Fallback;
 use crate::sync::Alarm;
 use ha_core::base::sync::{lock, read_lock, write_lock};
-use ha_segment::frames;
-use ha_tcp::{Hop, Wire};
+use ha_vip::frames;
+use ha_vip_packet_tcp::{Hop, Wire};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 pub(crate) type Links = Arc<[Arc<Link>]>;
@@ -68,7 +68,7 @@ impl Egress {
         let mut neighbours = lock(&link.neighbours);
         match fallback {
             Fallback::Source(mac) if mac == link.own.mac => out(mac, packet),
-            // The resets of a release cannot wait for an ARP reply.
+            // The resets of a release cannot wait for an ARP reply, and a former owner may not ask.
             Fallback::Source(mac) if self.fence.phase() != Phase::Serving => {
                 out(neighbours.cached(to).unwrap_or(mac), packet);
             }

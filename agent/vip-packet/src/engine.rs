@@ -2,6 +2,7 @@
 
 pub(crate) mod ipv4;
 pub(crate) mod packets;
+pub(crate) mod passing;
 mod reassembly;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -9,10 +10,10 @@ pub mod testing;
 mod tests;
 
 use crate::backlog::Backlog;
-use ha_segment::beacons::{BEACON_AGE_MAX, BeaconLimit};
-use ha_segment::frames::{self, AddressClaim, Mac};
-use ha_tcp::Hop;
-use ha_tcp::wire::UdpPacket;
+use ha_vip::beacons::{BEACON_AGE_MAX, BeaconLimit};
+use ha_vip::frames::{self, AddressClaim, Mac};
+use ha_vip_packet_tcp::Hop;
+use ha_vip_packet_tcp::wire::UdpPacket;
 use ipv4::{Header, ICMP, TCP, UDP, checksum, number};
 use packets::{MTU_MIN, Message, UDP_HEADER};
 use reassembly::Reassembly;
@@ -37,7 +38,7 @@ const ICMP_HEADER: usize = 8;
 const ERRORS_PER_SECOND: u32 = 100;
 const PINGS_PER_SECOND: u32 = 1000;
 /// The size of the pieces into which a large-send frame is split.
-const PIECE: usize = 32 * 1024;
+const PIECE: usize = ipv4::HEADER + TCP_HEADER + 32 * 1024;
 
 /// A frame as a device delivers it.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +61,8 @@ pub(crate) enum Mode {
     },
     /// A handover has begun. A new client gets no answer, and its SYN goes to the next owner.
     Draining,
+    /// Another node owns the VIPs, and passes on the segments of the open connections.
+    Finishing,
 }
 
 /// The adapter and the open ports of one VIP.
@@ -185,6 +188,9 @@ impl Engine {
         if mode == Mode::Standby || is_group(from) {
             return Ok(());
         }
+        if mode == Mode::Finishing && !passing::continues_connection(&bytes) {
+            return Ok(());
+        }
         if is_stale(frame.age, mode) {
             return Err(Dropped::Stale);
         }
@@ -277,7 +283,10 @@ impl Engine {
         }
         arrival.is_trusted |= is_local || is_coalesced || is_unfinished;
         if length == 0 && arrival.is_trusted && header.protocol == TCP && !header.is_fragment() {
-            let pieces = split_large_send(header, &bytes[start..]).ok_or(Dropped::Malformed)?;
+            // Windows (large send offload) and Linux (BIG TCP) leave the total length at zero if a
+            // segment may exceed 64 KiB.
+            let pieces =
+                passing::split(header, &bytes[start..], PIECE).ok_or(Dropped::Malformed)?;
             let mut pieces = pieces.iter();
             return pieces.try_for_each(|piece| self.transport(arrival, piece, act));
         }
@@ -434,23 +443,6 @@ fn icmp(request: Header, [kind, code]: [u8; 2], rest: &[&[u8]]) -> Message {
         protocol: ICMP,
         bytes,
     }
-}
-
-/// Turns a TCP segment that may exceed 64 KiB into valid packets. Windows (large send offload) and
-/// Linux (BIG TCP) leave the total length of such a segment at zero.
-fn split_large_send(header: Header, segment: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let length = usize::from(segment.get(12)? >> 4) * 4;
-    let (tcp, data) = segment.split_at_checked(length.max(TCP_HEADER))?;
-    let sequence = u32::from_be_bytes(*tcp[4..].first_chunk()?);
-    let piece = |(number, piece): (usize, &[u8])| {
-        let (mut tcp, offset) = (tcp.to_vec(), number * PIECE);
-        tcp[4..8].copy_from_slice(&sequence.wrapping_add(offset as u32).to_be_bytes());
-        if offset + piece.len() < data.len() {
-            tcp[13] &= !FIN;
-        }
-        header.packet(&[&tcp, piece])
-    };
-    Some(data.chunks(PIECE).enumerate().map(piece).collect())
 }
 
 /// Counts events in the current second.

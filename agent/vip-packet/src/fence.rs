@@ -22,6 +22,8 @@ pub(crate) struct Fence {
     until: AtomicU64,
     /// When the VIPs were acquired. It also identifies this period of ownership.
     since: AtomicU64,
+    /// Until when the open connections may send without a lease. Zero unless they are finishing.
+    finish_until: AtomicU64,
     phase: AtomicU8,
     /// Each thread that sends holds a read lock from its lease check to the end of its system call.
     sending: RwLock<()>,
@@ -38,6 +40,7 @@ impl Fence {
             self.until.fetch_max(until.0, SeqCst);
         }
         self.set_phase(Phase::Serving);
+        self.finish_until(Instant::ZERO);
         is_new
     }
 
@@ -45,6 +48,19 @@ impl Fence {
     pub(crate) fn shut(&self) {
         self.until.store(0, SeqCst);
         self.set_phase(Phase::Released);
+    }
+
+    pub(crate) fn finish_until(&self, until: Instant) {
+        self.finish_until.store(until.0, SeqCst);
+    }
+
+    /// Whether the connections are finishing after a move, even if they are paused.
+    pub(crate) fn is_finishing(&self) -> bool {
+        self.finish_until.load(SeqCst) > 0
+    }
+
+    pub(crate) fn may_finish(&self, now: Instant) -> bool {
+        now.0 < self.finish_until.load(SeqCst)
     }
 
     pub(crate) fn set_phase(&self, phase: Phase) {
@@ -71,6 +87,7 @@ impl Fence {
                 owned_for: now.saturating_since(since),
             },
             (Some(_), Phase::Draining) => Mode::Draining,
+            _ if self.may_finish(now) => Mode::Finishing,
             _ => Mode::Standby,
         }
     }

@@ -4,7 +4,7 @@
 //! address and checks the lease before it sends, so a dead or suspended agent answers nothing.
 //!
 //! ```text
-//!   adapter --> link --> engine (no I/O) --> plane --+--> ha-tcp -----+--> Clients --> proxy
+//!   adapter --> link --> engine (no I/O) --> plane --+--> TCP --------+--> Clients --> proxy
 //!      ^                                             +--> datagrams --+
 //!      +------- link <-- fence <-- egress <-- ARP, ICMP, TCP and UDP from any thread
 //! ```
@@ -62,7 +62,7 @@ pub use device::Driver;
 #[cfg(any(test, feature = "testing"))]
 pub use engine::testing;
 pub use error::{DeviceError, DriverError, LinkFailure};
-pub use ha_tcp::{self as tcp, Connection, Handle, Hop, SendQueue};
+pub use ha_vip_packet_tcp::{self as tcp, Connection, Handle, Hop, SendQueue};
 #[cfg(windows)]
 pub use platform::static_neighbours;
 pub use preflight::{AdapterFacts, Facts, preflight};

@@ -6,6 +6,7 @@ use crate::arp_budget::ArpBudget;
 use crate::backlog::Backlog;
 use crate::counters::Totals;
 use crate::device::Batch;
+use crate::engine::passing::continues_connection;
 use crate::engine::{self, ARP, Frame, IPV4};
 use crate::error::{DeviceError, LinkFailure};
 use crate::fence::Fence;
@@ -14,9 +15,9 @@ use crate::platform::{self, Capture, Transmitter};
 use crate::sync::spawn;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
-use ha_segment::Nic;
-use ha_segment::frames::{self, Mac};
-use ha_tcp::Hop;
+use ha_vip::Nic;
+use ha_vip::frames::{self, Mac};
+use ha_vip_packet_tcp::Hop;
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -254,14 +255,29 @@ impl Link {
         acks::may_wait(&lock(&self.queue))
     }
 
-    /// Sends the queued frames while the lease is valid, and discards the rest.
+    /// Sends the queued frames that the fence allows, and discards the rest.
     pub(crate) fn flush(&self, fence: &Fence, totals: &Totals) {
         if lock(&self.queue).count() == 0 {
             return;
         }
         let sender = &mut *lock(&self.sender);
         std::mem::swap(&mut sender.batch, &mut lock(&self.queue));
-        let result = fence.guard(|is_allowed| sender.transmitter.send(&sender.batch, is_allowed));
+        let result = fence.guard(|has_lease| {
+            if !fence.is_finishing() || has_lease() {
+                return sender.transmitter.send(&sender.batch, has_lease);
+            }
+            let mut allowed = Batch::default();
+            for frame in sender
+                .batch
+                .frames()
+                .filter(|frame| continues_connection(frame))
+            {
+                allowed.push(&[frame]);
+            }
+            sender
+                .transmitter
+                .send(&allowed, &|| fence.may_finish(ha_os::boot_now()))
+        });
         totals.sent.add(result.sent);
         totals.send_errors.add(result.failed);
         let fenced = sender.batch.count() - result.sent - result.failed;

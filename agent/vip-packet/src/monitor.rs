@@ -11,8 +11,8 @@ use crate::platform::{self, Watcher};
 use crate::probe::{self, Target};
 use ha_core::base::sync::lock;
 use ha_os::boot_now;
-use ha_segment::probe::VIP_PROBE;
-use ha_segment::{Intercept, Vip, VipEvent, format_mac};
+use ha_vip::probe::VIP_PROBE;
+use ha_vip::{Intercept, Vip, VipEvent, format_mac};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -24,7 +24,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// An adapter that keeps failing is opened at most this often.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the callers of [`VirtualIps`](ha_segment::VirtualIps) share with this thread. The lock is
+/// What the callers of [`VirtualIps`](ha_vip::VirtualIps) share with this thread. The lock is
 /// held only to copy data.
 #[derive(Default)]
 pub(crate) struct Status {
@@ -89,7 +89,7 @@ impl Monitor {
         let wanted = lock(status).wanted.clone();
         let is_wanted = wanted.is_some();
         let (vips, intercepts) = &*wanted.unwrap_or_default();
-        let listed = ha_segment::validate(vips, intercepts)
+        let listed = ha_vip::validate(vips, intercepts)
             .map_err(|error| format!("cannot configure the virtual IPs: {error}"))
             .and_then(|()| platform::adapters().map_err(|error| error.to_string()));
         let adapters = match listed {

@@ -5,7 +5,7 @@
 
 use crate::arp_budget::ArpBudget;
 use crate::routes::{Route, next_hop};
-use ha_segment::frames::Mac;
+use ha_vip::frames::Mac;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -397,7 +397,7 @@ mod tests {
     fn a_failover_tickles_every_client_within_the_limit_of_arp_inspection() {
         for vips in 1..=3 {
             let mut cache = Cache::new(Ipv4Addr::UNSPECIFIED);
-            let mut schedule = ha_segment::announce::AnnounceSchedule::claimed(Duration::ZERO);
+            let mut schedule = ha_vip::announce::AnnounceSchedule::claimed(Duration::ZERO);
             let mut frames = Vec::new();
             for ms in 0..45_000 {
                 let now = Duration::from_millis(ms);

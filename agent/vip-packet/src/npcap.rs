@@ -1,7 +1,7 @@
 //! The parts of the Npcap device that make no system calls.
 
 use crate::error::{DriverError, NPCAP_VERSION_MIN};
-use ha_segment::frames::Mac;
+use ha_vip::frames::Mac;
 use std::borrow::Cow;
 use std::net::Ipv4Addr;
 
@@ -68,17 +68,13 @@ pub(crate) fn frames_within(frames: &[&[u8]], bytes: usize) -> usize {
 /// The capture filter for ARP, and for relayed beacons and IPv4 packets to `vips` at `mac`, untagged or
 /// in VLAN 0. It sees only the tags that the adapter has left in the frame.
 pub(crate) fn filter(mac: Mac, vips: &[Ipv4Addr]) -> String {
-    let mac = ha_segment::format_mac(mac);
+    let mac = ha_vip::format_mac(mac);
     let wanted = |tag: usize| {
         let (kind, destination) = (12 + tag, 30 + tag);
         let is_vip = |vip: &Ipv4Addr| format!("ether[{destination}:4] = {:#x}", vip.to_bits());
         let vips: Vec<_> = vips.iter().map(is_vip).collect();
         let arp = format!("ether[{kind}:2] = 0x806");
-        let beacon = format!(
-            "ether[{}:4] = {:#x}",
-            42 + tag,
-            ha_segment::frames::BEACON_MARK
-        );
+        let beacon = format!("ether[{}:4] = {:#x}", 42 + tag, ha_vip::frames::BEACON_MARK);
         match vips.join(" or ").as_str() {
             "" => arp,
             vips => format!(

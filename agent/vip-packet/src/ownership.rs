@@ -2,16 +2,21 @@
 //!
 //! ```text
 //!   handover: buffer new clients --> drain (2 to 10 ms) --+
-//!   end of the lease -------------------------------------+--> close the proxy, reset connections
-//!                                                              --> shut the fence --> `done`
+//!   end of the ownership ---------------------------------+--> close the proxy, reset connections --+
+//!   lost lease: pause the proxy --------------------------------------------------------------------+
+//!                                                                     `done` <-- shut the fence <---+
 //! ```
+//!
+//! If the connections are carried over, the drain leads straight to shutting the fence.
 
 use crate::fence::Phase;
 use crate::plane::Plane;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
+use ha_core::control::carry_over::PERMIT;
+use ha_core::control::controller::SessionFate;
 use ha_os::boot_now;
-use ha_segment::{ReleaseReason, Traffic};
+use ha_vip::{ReleaseReason, Traffic};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -34,6 +39,8 @@ struct Release {
     /// Counts the calls of `hold`, each of which cancels a release in progress.
     holds: u64,
     drain_start: Instant,
+    /// What the last release does to the connections. `None` after a `hold`.
+    fate: Option<SessionFate>,
     waiting: Vec<Box<dyn FnOnce() + Send>>,
 }
 
@@ -50,6 +57,7 @@ impl Ownership {
     pub(crate) fn hold(&self, until: Instant) {
         let (mut release, egress) = (lock(&self.release), &self.plane.egress);
         release.holds += 1;
+        release.fate = None;
         // Calling these would tell another node that it may take the VIPs.
         release.waiting.clear();
         self.plane.set_handover(None);
@@ -63,18 +71,51 @@ impl Ownership {
     pub(crate) fn release(&self, why: ReleaseReason, done: Box<dyn FnOnce() + Send>) {
         let (mut release, egress) = (lock(&self.release), &self.plane.egress);
         release.waiting.push(done);
+        let has_connections = matches!(release.fate, None | Some(SessionFate::Finish));
+        release.fate = Some(match why {
+            ReleaseReason::Finish if has_connections => SessionFate::Finish,
+            ReleaseReason::Paused => SessionFate::Pause,
+            _ => SessionFate::Reset,
+        });
         match (why, egress.fence.phase()) {
-            (ReleaseReason::Handover, Phase::Draining) => {}
-            (ReleaseReason::Handover, Phase::Serving) => {
+            (ReleaseReason::Paused, _) => {
+                egress.fence.set_phase(Phase::Closing);
+                self.traffic.pause();
+            }
+            (ReleaseReason::Handover | ReleaseReason::Finish, Phase::Draining) => {}
+            (ReleaseReason::Handover | ReleaseReason::Finish, Phase::Serving) => {
                 let now = boot_now();
                 release.drain_start = now;
                 self.plane
                     .set_handover(egress.fence.period(now).map(|_| now));
                 egress.fence.set_phase(Phase::Draining);
             }
+            (ReleaseReason::Finish, _) if has_connections => egress.fence.set_phase(Phase::Closing),
             _ => self.close(),
         }
         egress.timer.ring();
+    }
+
+    pub(crate) fn prolong(&self, until: Instant) {
+        let release = lock(&self.release);
+        if release.fate == Some(SessionFate::Finish) {
+            self.finish_until(until);
+        }
+    }
+
+    pub(crate) fn reset_remainder(&self) {
+        let mut release = lock(&self.release);
+        if release.fate == Some(SessionFate::Finish) {
+            release.fate = Some(SessionFate::Reset);
+            self.close();
+            self.plane.egress.timer.ring();
+        }
+    }
+
+    /// The caller holds the lock.
+    fn finish_until(&self, until: Instant) {
+        self.plane.egress.fence.finish_until(until);
+        self.traffic.finish(until);
     }
 
     /// The caller holds the lock.
@@ -88,6 +129,7 @@ impl Ownership {
         self.is_stopping.store(true, SeqCst);
         self.traffic.close();
         self.plane.egress.fence.shut();
+        self.plane.egress.fence.finish_until(Instant::ZERO);
         self.plane.egress.timer.ring();
         self.plane.egress.sender.ring();
     }
@@ -123,26 +165,44 @@ impl Ownership {
         let release = lock(&self.release);
         let elapsed = boot_now().saturating_since(release.drain_start);
         let is_due = elapsed >= DRAIN_MAX || elapsed >= DRAIN_MIN && self.traffic.sessions() == 0;
-        if is_due && self.plane.egress.fence.phase() == Phase::Draining {
+        let fence = &self.plane.egress.fence;
+        if !is_due || fence.phase() != Phase::Draining {
+            return;
+        }
+        if release.fate == Some(SessionFate::Finish) {
+            self.finish_until(boot_now() + PERMIT);
+            fence.set_phase(Phase::Closing);
+        } else {
             self.close();
         }
     }
 
     fn finish_release(&self) {
         let fence = &self.plane.egress.fence;
-        let holds = {
-            let release = lock(&self.release);
-            if fence.phase() != Phase::Closing {
-                return;
-            }
-            release.holds
-        };
-        let current = || Some(lock(&self.release)).filter(|release| release.holds == holds);
-        self.plane.reset_connections();
-        match current() {
-            Some(_release) => fence.shut(),
-            None => return,
+        let release = lock(&self.release);
+        if fence.phase() != Phase::Closing {
+            return;
         }
+        let holds = release.holds;
+        let fate = release.fate;
+        drop(release);
+        // If a reset follows the pause meanwhile, the next round finishes both.
+        let current = || {
+            Some(lock(&self.release))
+                .filter(|release| release.holds == holds && release.fate == fate)
+        };
+        match fate {
+            Some(SessionFate::Pause) => {}
+            // A SYN-ACK that still waits cannot leave later.
+            Some(SessionFate::Finish) => self.plane.send_all(|| {}),
+            Some(SessionFate::Reset) | None => self.plane.reset_connections(),
+        }
+        let Some(release) = current() else { return };
+        fence.shut();
+        if fate != Some(SessionFate::Finish) {
+            fence.finish_until(Instant::ZERO);
+        }
+        drop(release);
         fence.wait_for_senders();
         let waiting = current().map(|mut release| std::mem::take(&mut release.waiting));
         waiting.into_iter().flatten().for_each(|done| done());

@@ -1,23 +1,27 @@
 //! Executes the engine's decisions, feeds the TCP stack and sends the announcements.
 
+mod carry_over;
 mod handover;
 mod next_hops;
+mod refusals;
 
 use crate::clients::{Clients, Datagram};
 use crate::counters::count_drop;
 use crate::egress::Egress;
+use crate::engine::passing::PassedTable;
 use crate::engine::{Action, Engine, Frame, Mode, Setup, is_stale, without_priority_tag};
 use crate::link::Sink;
 use crate::sync::Alarm;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_os::boot_now;
-use ha_segment::announce::AnnounceSchedule;
-use ha_segment::conflict::ConflictTracker;
-use ha_segment::frames::{self, AddressClaim};
-use ha_segment::handover::SynForwarder;
-use ha_segment::{VipEvent, VipSettings};
-use ha_tcp::{Hop, Stack, Wire as _};
+use ha_vip::announce::AnnounceSchedule;
+use ha_vip::conflict::ConflictTracker;
+use ha_vip::frames::{self, AddressClaim};
+use ha_vip::handover::SynForwarder;
+use ha_vip::{VipEvent, VipSettings};
+use ha_vip_packet_tcp::{Hop, Stack, Wire as _};
+use refusals::Refusals;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -28,6 +32,7 @@ pub(crate) struct Plane {
     pub(crate) egress: Arc<Egress>,
     pub(crate) clients: Clients,
     pub(crate) stack: Stack,
+    pub(crate) refusals: Refusals,
     pub(crate) conflicts: Mutex<ConflictTracker>,
     /// Wakes the `ha-adapters` thread.
     pub(crate) monitor: Alarm,
@@ -39,18 +44,23 @@ pub(crate) struct Plane {
     timer_due: AtomicU64,
     /// When this node began to hand the VIPs over, or 0.
     handover: AtomicU64,
+    /// See [`SynForwarder::last_misdirected`]. Zero: never.
+    last_syn: AtomicU64,
+    /// Until when unknown segments get no reset.
+    withhold_until: AtomicU64,
     events: Sender<VipEvent>,
 }
 
 #[derive(Default)]
 struct Feed {
     engine: Engine,
-    /// The period of ownership to which the connections belong.
+    /// The period of ownership to which the neighbours and the announcements belong.
     period: Option<Instant>,
     announcements: Option<AnnounceSchedule>,
     /// The handover to which `syns` belongs.
     handover: u64,
     syns: Option<SynForwarder>,
+    passed: PassedTable,
 }
 
 impl Plane {
@@ -58,16 +68,22 @@ impl Plane {
         let egress = clients.egress().clone();
         let clock = Arc::new(|| boot_now().since_boot());
         Plane {
-            stack: Stack::new(ha_tcp::Settings::new(clock, rand::random()), egress.clone()),
+            stack: Stack::new(
+                ha_vip_packet_tcp::Settings::new(clock, rand::random()),
+                egress.clone(),
+            ),
             settings,
             egress,
             clients,
+            refusals: Refusals::default(),
             conflicts: Mutex::default(),
             monitor: Alarm::default(),
             feed: Mutex::default(),
             must_announce: AtomicBool::new(false),
             timer_due: AtomicU64::new(u64::MAX),
             handover: AtomicU64::new(0),
+            last_syn: AtomicU64::new(0),
+            withhold_until: AtomicU64::new(0),
             events,
         }
     }
@@ -84,18 +100,16 @@ impl Plane {
         self.egress.timer.ring();
     }
 
-    /// Locks the feed and returns the time. Ends the connections of an earlier period first.
+    /// Locks the feed and returns the time. Connections outlast a period, because they may resume.
     fn feed(&self) -> (MutexGuard<'_, Feed>, Instant) {
         let (mut feed, now) = (lock(&self.feed), boot_now());
         let period = self.egress.fence.period(now);
         if feed.period != period {
-            match period {
-                Some(_) => self.stack.reset_all(),
-                None => self.stack.forget_all(),
-            }
-            self.clients.clear();
-            for link in self.egress.links().iter() {
-                lock(&link.neighbours).clear();
+            // A former owner cannot ask for its clients again.
+            if period.is_some() || !self.egress.fence.is_finishing() {
+                for link in self.egress.links().iter() {
+                    lock(&link.neighbours).clear();
+                }
             }
             feed.period = period;
             feed.announcements = period.map(|_| AnnounceSchedule::claimed(now.since_boot()));
@@ -127,11 +141,19 @@ impl Plane {
 
     /// Resets every connection, as far as the lease allows.
     pub(crate) fn reset_connections(&self) {
+        self.send_all(|| {
+            self.stack.reset_all();
+            self.clients.clear();
+        });
+    }
+
+    /// Sends every frame that waits, and then those that `queue` adds.
+    pub(crate) fn send_all(&self, queue: impl FnOnce()) {
         let _feed = self.feed();
         self.expire_neighbours(Duration::MAX);
-        self.stack.reset_all();
+        queue();
         self.egress.flush_now();
-        // Another thread may be sending some of the resets, and shutting the fence would discard them.
+        // Another thread may be sending some of the frames, and shutting the fence would discard them.
         for link in self.egress.links().iter() {
             link.wait_for_sender();
         }
@@ -212,9 +234,10 @@ impl Plane {
                 packet,
                 local,
                 listens,
-                ..
+                is_syn,
             } => {
-                let listens = listens || self.clients.has_listener(local);
+                let is_forwarded = listens && (!is_syn || self.refusals.admit(local, packet));
+                let listens = is_forwarded || self.clients.has_listener(local);
                 self.stack.receive(hop, packet, listens);
             }
             Action::Udp {
@@ -281,9 +304,17 @@ impl Sink for Arc<Plane> {
             self.forward_syns(&mut feed, own, bytes, now);
         }
         let frame = Frame { bytes, ..frame };
-        let act = &mut |action: Action<'_>| self.execute(own, action, now);
+        let Feed { engine, passed, .. } = &mut *feed;
+        let act = &mut |action: Action<'_>| {
+            if let Action::Tcp { packet, is_syn, .. } = action
+                && self.carry(passed, own.adapter, packet, is_syn, mode, now)
+            {
+                return;
+            }
+            self.execute(own, action, now);
+        };
         self.egress.totals.received.add(1);
-        if let Err(why) = feed.engine.receive(own, frame, mode, now, act) {
+        if let Err(why) = engine.receive(own, frame, mode, now, act) {
             count_drop(&self.egress.totals, why);
         }
     }

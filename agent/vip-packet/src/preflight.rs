@@ -5,7 +5,7 @@ use crate::error::DriverError;
 use crate::link::Link;
 use crate::settings::AdapterSettings;
 use crate::{adapter, platform, probe};
-use ha_segment::{AddressInUse, Interference, Vip, VipSettings};
+use ha_vip::{AddressInUse, Interference, Vip, VipSettings};
 use std::net::IpAddr;
 
 /// The state of this machine.

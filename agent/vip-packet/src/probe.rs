@@ -1,17 +1,17 @@
-//! Runs the probes of `ha-segment` on the adapters. They block the calling thread.
+//! Runs the probes of `ha-vip` on the adapters. They block the calling thread.
 
 use crate::adapter::{self, Adapter};
 use crate::error::DeviceError;
 use crate::link::{Heard, Ignore, Link};
 use crate::platform;
 use ha_core::base::sync::lock;
-use ha_core::control::history::SegmentProbe;
+use ha_core::control::revert_guard::SegmentProbe;
 use ha_core::control::survivor::SegmentQuery;
 use ha_os::boot_now;
-use ha_segment::frames::Mac;
-use ha_segment::probe::{self, CONFIG_PROBE, NEIGHBOURS_MAX, Source};
-use ha_segment::query::{Attachment, LiveHost, Querier, QueryError, Tables};
-use ha_segment::{AddressInUse, ArpAnswer, FrameIo, Nic, Vip, VipSettings};
+use ha_vip::frames::Mac;
+use ha_vip::probe::{self, CONFIG_PROBE, NEIGHBOURS_MAX, Source};
+use ha_vip::query::{Attachment, LiveHost, Querier, QueryError, Tables};
+use ha_vip::{AddressInUse, ArpAnswer, FrameIo, Nic, Vip, VipSettings};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
@@ -96,7 +96,7 @@ pub(crate) fn answers(
     probe::answers(&tap, &targets, sources, wait)
 }
 
-/// See [`VirtualIps::watch_arp`](ha_segment::VirtualIps::watch_arp).
+/// See [`VirtualIps::watch_arp`](ha_vip::VirtualIps::watch_arp).
 pub(crate) fn watch(
     links: &[Arc<Link>],
     address: IpAddr,

@@ -1,6 +1,6 @@
 //! The settings of a Windows adapter's driver that affect packet mode. Does no I/O.
 
-use ha_segment::Interference;
+use ha_vip::Interference;
 
 /// An adapter's advanced properties. A field is `None` if the driver has no such setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,18 +8,21 @@ use crate::plane::Plane;
 use crate::probe;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
-use ha_core::control::history::SegmentProbe;
+use ha_core::control::carry_over::Remainder;
+use ha_core::control::revert_guard::SegmentProbe;
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
 use ha_core::control::tickle::ClientConnection;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
-use ha_segment::conflict::ConflictTracker;
-use ha_segment::frames;
-use ha_segment::gateway::GatewayStatus;
-use ha_segment::query::{Querier, QueryBeacons, QueryError, Slots};
-use ha_segment::{
-    AddressInUse, ArpAnswer, Intercept, ReleaseReason, Traffic, Vip, VipError, VipEvent,
-    VipSettings, VirtualIps,
+use ha_core::routing::refusal::RefusedPorts;
+use ha_vip::conflict::ConflictTracker;
+use ha_vip::frames;
+use ha_vip::gateway::GatewayStatus;
+use ha_vip::query::{Querier, QueryBeacons, QueryError, Slots};
+use ha_vip::{
+    AddressInUse, ArpAnswer, CarryOverLink, Intercept, ReleaseReason, Traffic, Vip, VipError,
+    VipEvent, VipSettings, VirtualIps,
 };
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -107,7 +110,7 @@ impl PacketVips {
     }
 
     /// The gauges and totals of the TCP stack.
-    pub fn tcp_counters(&self) -> ha_tcp::Counters {
+    pub fn tcp_counters(&self) -> ha_vip_packet_tcp::Counters {
         self.plane.stack.counters()
     }
 }
@@ -151,6 +154,14 @@ impl VirtualIps for PacketVips {
 
     fn release(&self, why: ReleaseReason, done: Box<dyn FnOnce() + Send>) {
         self.ownership.release(why, done);
+    }
+
+    fn refuse(&self, ports: RefusedPorts) {
+        self.plane.refusals.set(ports);
+    }
+
+    fn refused_connections(&self) -> u64 {
+        self.plane.refusals.count()
     }
 
     fn announce(&self) {
@@ -216,6 +227,10 @@ impl VirtualIps for PacketVips {
         Some(lock(&self.plane.conflicts))
     }
 
+    fn carry_over(self: Arc<Self>) -> Option<Arc<dyn CarryOverLink>> {
+        Some(self)
+    }
+
     fn fence(&self) -> String {
         "agent (vip = \"packet\": the lease is checked before each frame)".to_owned()
     }
@@ -244,5 +259,35 @@ impl VirtualIps for PacketVips {
                 .to_owned(),
             for_all: true,
         })
+    }
+}
+
+impl CarryOverLink for PacketVips {
+    fn remainder(&self) -> Option<Remainder> {
+        self.plane
+            .egress
+            .fence
+            .is_finishing()
+            .then(|| self.plane.remainder())
+    }
+
+    fn prolong(&self, until: Instant) {
+        self.ownership.prolong(until);
+    }
+
+    fn last_syn(&self) -> Option<Instant> {
+        self.plane.last_syn()
+    }
+
+    fn reset_remainder(&self) {
+        self.ownership.reset_remainder();
+    }
+
+    fn withhold_resets(&self, until: Option<Instant>) {
+        self.plane.withhold_resets(until);
+    }
+
+    fn pass_on(&self, connections: BTreeMap<ClientConnection, frames::Mac>) {
+        self.plane.pass_on(connections);
     }
 }

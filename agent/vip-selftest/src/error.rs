@@ -3,7 +3,7 @@
 use crate::verdicts::CHOOSE_ANOTHER;
 use crate::{native, transfer};
 use ha_core::base::network::Network;
-use ha_packet::measure::TargetError;
+use ha_vip_packet::measure::TargetError;
 use std::io;
 use std::net::Ipv4Addr;
 

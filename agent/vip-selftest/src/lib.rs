@@ -14,7 +14,7 @@ mod verdicts;
 pub use error::SelftestError;
 pub use report::Outcome;
 
-use ha_packet::measure::Target;
+use ha_vip_packet::measure::Target;
 use report::{Mode, Report};
 use std::io::Write as _;
 use std::net::{IpAddr, Ipv4Addr};

@@ -11,8 +11,8 @@ mod verdicts;
 
 use crate::progress;
 use crate::report::{Check, Report};
-use ha_packet::measure::Target;
 use ha_setup::preflight::CheckOutcome;
+use ha_vip_packet::measure::Target;
 use peer::Peer;
 use spare::{Fault, Spare};
 use std::net::Ipv4Addr;

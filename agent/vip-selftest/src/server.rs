@@ -2,9 +2,9 @@
 
 use crate::transfer::{self, Fault, LOCAL, PEER, STALL, Transfer};
 use ha_core::base::time::Instant;
-use ha_packet::measure::Target;
-use ha_packet::{Clients, Connection, Listener, PacketVips};
-use ha_segment::{ReleaseReason, Traffic, Vip, VipError, VipEvent, VirtualIps as _};
+use ha_vip::{ReleaseReason, Traffic, Vip, VipError, VipEvent, VirtualIps as _};
+use ha_vip_packet::measure::Target;
+use ha_vip_packet::{Clients, Connection, Listener, PacketVips};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;

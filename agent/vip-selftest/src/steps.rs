@@ -5,10 +5,10 @@ use crate::server::{self, Server};
 use crate::transfer::{Fault, LOCAL, PEER};
 use crate::{Options, progress, verdicts};
 use ha_core::model::check::{CheckKind, Probe};
-use ha_packet::measure::{Meter, Neighbour, Target};
-use ha_segment::frames::Mac;
-use ha_segment::{VipEvent, VirtualIps as _};
 use ha_setup::preflight::{self, CheckOutcome};
+use ha_vip::frames::Mac;
+use ha_vip::{VipEvent, VirtualIps as _};
+use ha_vip_packet::measure::{Meter, Neighbour, Target};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub(crate) async fn run(
     options: &Options,
     report: &mut Report,
 ) -> Option<()> {
-    let facts = ha_packet::preflight(&target.settings(), &[]);
+    let facts = ha_vip_packet::preflight(&target.settings(), &[]);
     report.set(Check::Offloads, preflight::offloads(&facts));
     report.require(
         Check::Adapter,
@@ -175,7 +175,7 @@ impl Test<'_> {
         };
         self.report.set(
             Check::Ping,
-            verdicts::ping(&ha_check::probe(ping, Arc::default()).await),
+            verdicts::ping(&ha_health_check::probe(ping, Arc::default()).await),
         );
         progress("Measuring the wake-up delay, also with all processors busy...");
         let delays = self

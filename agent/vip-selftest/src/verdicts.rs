@@ -2,11 +2,11 @@
 
 use crate::transfer::{Fault, Flow, PEER, Transfer};
 use ha_core::model::check::CheckResult;
-use ha_packet::measure::{Inbound, Neighbour, Outbound};
-use ha_packet::{Counters, DeviceError, Facts};
-use ha_segment::format_mac;
-use ha_segment::frames::Mac;
 use ha_setup::preflight::CheckOutcome;
+use ha_vip::format_mac;
+use ha_vip::frames::Mac;
+use ha_vip_packet::measure::{Inbound, Neighbour, Outbound};
+use ha_vip_packet::{Counters, DeviceError, Facts};
 use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;

@@ -11,6 +11,8 @@
 //!                                                 directly after an announcement
 //! ```
 //!
+//! A node that is finishing its connections forwards for as long as it does.
+//!
 //! Forwarding stops when this node owns the VIP again or shuts down. Once 512 frames are buffered,
 //! new ones are dropped, so a flood cannot evict the clients that have waited longest. A client
 //! whose SYN is dropped retransmits as usual.
@@ -23,7 +25,7 @@
 //! 4. the Ethernet source is this node's own MAC address, so no switch learns a wrong port.
 //!
 //! Frames cannot loop: none is sent back to its sender, and a handover forwards at most 4096 frames
-//! within one second. Nothing is buffered if the lease had already expired.
+//! for each second. Nothing is buffered if the lease had already expired.
 
 use crate::frames::Mac;
 use crate::tcp::{Syn, forwarded};
@@ -31,6 +33,10 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+/// The TTL of a segment that the VIP owner passes to a former owner. No segment with this TTL or a
+/// lower one is passed on, so none can circulate. With 1, a former owner whose system routes packets
+/// would send the client an ICMP error.
+pub const PASSED_TTL: u8 = 2;
 /// How long after the release a frame may wait for an announcement.
 const BUFFER_TIME: Duration = Duration::from_millis(500);
 /// How long after the release frames are forwarded.
@@ -57,6 +63,10 @@ pub struct SynForwarder {
     owners: BTreeMap<IpAddr, Mac>,
     pub received: usize,
     pub forwarded: usize,
+    /// Set by the caller while the node is finishing its connections.
+    pub is_finishing: bool,
+    /// When a client last sent a SYN although its VIP had a new owner.
+    pub last_misdirected: Option<Duration>,
 }
 
 impl SynForwarder {
@@ -68,7 +78,7 @@ impl SynForwarder {
     }
 
     pub fn is_over(&self, now: Duration) -> bool {
-        now >= self.released + FORWARD_TIME
+        now >= self.released + FORWARD_TIME && !self.is_finishing
     }
 
     /// How long the caller may wait before it calls [`SynForwarder::forward`] again.
@@ -79,6 +89,9 @@ impl SynForwarder {
             .any(|(_, syn, _)| self.owners.contains_key(&syn.to))
         {
             return QUEUE_FULL;
+        }
+        if self.is_finishing {
+            return FORWARD_TIME;
         }
         (self.released + FORWARD_TIME).saturating_sub(now)
     }
@@ -96,6 +109,14 @@ impl SynForwarder {
     pub fn add(&mut self, interface: u32, syn: Syn, frame: &[u8], now: Duration) {
         self.expire(now);
         self.received += 1;
+        // A SYN from the owner itself says nothing about the network.
+        if self
+            .owners
+            .get(&syn.to)
+            .is_some_and(|owner| *owner != syn.from_mac)
+        {
+            self.last_misdirected = Some(now);
+        }
         if self.buffered.len() < MAX_BUFFERED {
             self.buffered.push((interface, syn, frame.to_vec()));
         }
@@ -113,11 +134,12 @@ impl SynForwarder {
         if self.is_over(now) || self.owners.is_empty() {
             return;
         }
+        let limit = MAX_FORWARDED * (now.saturating_sub(self.released).as_secs() as usize + 1);
         self.buffered.retain(|(interface, syn, frame)| {
             let Some(mac) = self.owners.get(&syn.to) else {
                 return true;
             };
-            let may_send = *mac != syn.from_mac && self.forwarded < MAX_FORWARDED;
+            let may_send = *mac != syn.from_mac && self.forwarded < limit;
             let frame = forwarded(frame, *mac).filter(|_| may_send);
             let outcome = frame.map_or(SendOutcome::Dropped, |frame| send(*interface, &frame));
             self.forwarded += usize::from(outcome == SendOutcome::Sent);

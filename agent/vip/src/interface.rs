@@ -5,14 +5,16 @@ use crate::direct_error::{DirectError, DirectUnsupported};
 use crate::query::{QueryBeacons, QueryError};
 use crate::types::{AddressInUse, ArpAnswer, Intercept, Vip};
 use ha_core::base::time::Instant;
+use ha_core::control::carry_over::Remainder;
 use ha_core::control::direct::{DirectFault, DirectProbe, DirectProbeResult};
-use ha_core::control::history::SegmentProbe;
+use ha_core::control::revert_guard::SegmentProbe;
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
 use ha_core::control::tickle::ClientConnection;
 use ha_core::control::vip_probe::ClientPath;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use ha_core::routing::direct::{DirectConnection, DirectPlan, SeenClient, StickyChange};
-use ha_core::state::direct::Link;
+use ha_core::routing::refusal::RefusedPorts;
+use ha_core::state::direct::{Link, Mac};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, MutexGuard};
@@ -30,6 +32,13 @@ pub trait VirtualIps: Send + Sync + 'static {
     fn find_conflicts(&self, vips: &[Vip]) -> Vec<(IpAddr, AddressInUse)>;
     /// Releases the VIPs immediately. `done` is called once this node no longer answers for them.
     fn release(&self, why: ReleaseReason, done: Box<dyn FnOnce() + Send>);
+    /// Answers each SYN for these ports with a reset, unless it comes from a source port of the VIP
+    /// probe. A mode that does not control the handshake does nothing.
+    fn refuse(&self, _: RefusedPorts) {}
+    /// The number of SYNs that [`VirtualIps::refuse`] has had reset. It may be a second old.
+    fn refused_connections(&self) -> u64 {
+        0
+    }
     /// Sends gratuitous ARP and unsolicited neighbour advertisements again.
     fn announce(&self);
     /// Probes the segment for the virtual IPs, and `neighbours` for signs of life. Blocks for up
@@ -90,6 +99,10 @@ pub trait VirtualIps: Send + Sync + 'static {
     fn configure_clientip(&self, wanted: ClientIpConfig);
     /// Returns what prevents `source = "clientip"` on this machine, if anything.
     fn clientip_problem(&self) -> Option<ClientIpProblem>;
+    /// `None` if this mode or this kernel cannot carry connections over a move.
+    fn carry_over(self: Arc<Self>) -> Option<Arc<dyn CarryOverLink>> {
+        None
+    }
     /// Returns the kernel side of direct mode.
     ///
     /// # Errors
@@ -97,6 +110,25 @@ pub trait VirtualIps: Send + Sync + 'static {
     fn direct(&self) -> Result<Arc<dyn DirectKernel>, DirectUnsupported> {
         Err(DirectUnsupported::VipMode)
     }
+}
+
+/// The network's part in [carrying connections over](ha_core::control::carry_over) a move. Methods
+/// do not block unless documented.
+pub trait CarryOverLink: Send + Sync + 'static {
+    /// Lists the TCP stack after [`ReleaseReason::Finish`], or returns `None` if its connections
+    /// were reset after all. Blocks.
+    fn remainder(&self) -> Option<Remainder>;
+    /// Lets those connections continue until `until`.
+    fn prolong(&self, until: Instant);
+    /// When a client last sent a SYN here although another node had announced the VIP.
+    fn last_syn(&self) -> Option<Instant>;
+    /// Resets the connections that remain, unless this node has regained the VIPs.
+    fn reset_remainder(&self);
+    /// Drops unknown segments without a reset until `until`, or ends that.
+    fn withhold_resets(&self, until: Option<Instant>);
+    /// Sets the connections whose segments go to a former owner while this node has the lease. A SYN
+    /// ends that for its ports. Blocks until packets follow the change.
+    fn pass_on(&self, connections: BTreeMap<ClientConnection, Mac>);
 }
 
 /// The kernel's part in direct mode. The rules outlive the agent, so that the local servers keep
@@ -140,8 +172,12 @@ pub trait DirectKernel: Send + Sync + 'static {
 pub enum ReleaseReason {
     /// Another node takes over immediately. SYNs that still arrive here are forwarded to it.
     Handover,
-    /// The lease has ended.
+    /// The ownership has ended, and the sessions end with it.
     Ended,
+    /// The lease is lost, and the sessions wait for this node to regain it.
+    Paused,
+    /// Like `Handover`, but the TCP sessions continue. Only a mode with a [`CarryOverLink`] gets this.
+    Finish,
 }
 
 /// The data plane behind the VIPs, which is opened and closed with them.
@@ -150,6 +186,14 @@ pub trait Traffic: Send + Sync + 'static {
     fn open(&self, until: Instant);
     /// Stops all traffic and resets open sessions.
     fn close(&self);
+    /// Stops all traffic, and keeps the sessions that can resume at the next `open`.
+    fn pause(&self) {
+        self.close();
+    }
+    /// Takes no more clients, and lets the TCP sessions run until `until`. They then pause.
+    fn finish(&self, _until: Instant) {
+        self.close();
+    }
     /// Has the listeners on the VIPs bind again, because an address was lost and added again.
     fn rebind(&self) {}
     /// Returns the number of open sessions.

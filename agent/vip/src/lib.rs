@@ -21,7 +21,7 @@ pub mod types;
 mod validate;
 
 pub use direct_error::{DirectError, DirectUnsupported, InstallError};
-pub use interface::{DirectKernel, ReleaseReason, Traffic, VirtualIps};
+pub use interface::{CarryOverLink, DirectKernel, ReleaseReason, Traffic, VirtualIps};
 pub use io::{FrameIo, Nic};
 pub use types::*;
 pub use validate::validate;

@@ -4,7 +4,7 @@ use crate::frames::{self, Mac, probe, read_advertisement, read_arp, read_arp_req
 use crate::io::{FrameIo, Nic, next};
 use crate::types::{ARP_WATCH_INTERVAL, ArpAnswer};
 use ha_core::base::network::Network;
-use ha_core::control::history::SegmentProbe;
+use ha_core::control::revert_guard::SegmentProbe;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;

@@ -182,12 +182,6 @@ impl Action {
 
     fn effects(self, target: &str, s: &StatusReply, targets: &Targets<'_>) -> Vec<String> {
         let sessions = targets.sessions();
-        let moves = match s.has_direct_frontend() {
-            true => {
-                "proxied sessions on all servers are reset. Direct connections to the other servers continue"
-            }
-            false => "sessions on all servers are reset",
-        };
         let mut lines = match self {
             Action::Patch => vec![
                 format!(
@@ -214,38 +208,69 @@ impl Action {
                 vec!["Clients are sent there even if the server cannot serve them.".to_owned()]
             }
             Action::Down => vec![format!(
-                "{sessions}. Open sessions are closed immediately, unless the backend has on_down = \"keep\"."
+                "{sessions}. By default, jobs in progress continue, and the other sessions are reset. Maintenance ends the jobs too."
             )],
             Action::Checks => vec!["Health checks decide the state again.".to_owned()],
             Action::Weight => {
                 vec!["Weight 0 acts like a drain: only clients with a sticky session are sent there.".to_owned()]
             }
-            Action::Lead if s.has_direct_frontend() => vec![
-                format!(
-                    "{} open. They get a few milliseconds to finish, then they are reset and clients reconnect.",
-                    count(s.proxied_sessions(), "proxied session")
-                ),
-                "Direct connections continue, and sticky sessions are preserved.".to_owned(),
-            ],
             Action::Lead => vec![
-                format!(
-                    "{} open. Open sessions get a few milliseconds to finish, then they are reset and clients reconnect.",
-                    count(s.sessions, "session")
-                ),
+                self.effect_of_move(target, s),
                 "Sticky sessions are preserved.".to_owned(),
             ],
         };
         let leaves = matches!(self, Action::Patch | Action::Drain | Action::Maintenance);
         if leaves && target == s.holder {
-            lines.insert(0, if self == Action::Drain {
-                "This node remains the VIP owner: a drain does not move the virtual IPs.".to_owned()
-            } else {
-                format!(
-                    "This node is the VIP owner. When it enters maintenance, the virtual IPs move to another node, and {moves}."
-                )
-            });
+            lines.insert(0, self.effect_on_owner(s));
         }
         lines
+    }
+
+    fn effect_on_owner(self, s: &StatusReply) -> String {
+        let owner = s.nodes.iter().find(|node| node.name == s.holder);
+        let planned = owner.and_then(|node| node.planned_move.as_ref());
+        let moves_first = planned.is_some_and(|m| m.keeps_connections && !m.patch_moves_last);
+        let when = match self {
+            Action::Drain => {
+                return "This node remains the VIP owner: a drain does not move the virtual IPs."
+                    .to_owned();
+            }
+            Action::Patch if moves_first => "first",
+            _ => "when it enters maintenance",
+        };
+        let mover = if moves_first {
+            self
+        } else {
+            Action::Maintenance
+        };
+        let effect = mover.effect_of_move(&s.holder, s);
+        format!("This node is the VIP owner. The virtual IPs move to another node {when}. {effect}")
+    }
+
+    /// What becomes of the open connections when this action moves the virtual IPs.
+    fn effect_of_move(self, target: &str, s: &StatusReply) -> String {
+        let mut effect = match (s.resets_on_move(target), self) {
+            (Some((open, why)), _) => format!(
+                "The move resets {}, because {why}.",
+                count(open, "open connection")
+            ),
+            (None, Action::Patch) => {
+                "Open connections continue through this node until they end or the deadline passes."
+                    .to_owned()
+            }
+            (None, Action::Maintenance) => {
+                "Jobs to other servers can finish. The remaining connections are then reset."
+                    .to_owned()
+            }
+            (None, _) => format!(
+                "Open connections continue through {} until they end, for at most 1 hour.",
+                s.leader
+            ),
+        };
+        if s.has_direct_frontend() {
+            effect += " The move does not affect direct connections.";
+        }
+        effect
     }
 
     /// The field to which a validation error of the agent belongs.
@@ -506,9 +531,34 @@ mod tests {
             confirmation.unwrap().effects.join("\n")
         };
         let moved = lines(Action::Lead, "node-1");
-        assert!(moved.starts_with("1 proxied session open"), "{moved}");
+        assert!(
+            moved.starts_with("The move resets 1 open connection,"),
+            "{moved}"
+        );
         let drained = lines(Action::Drain, "node-2");
         assert!(drained.contains("ts/primary-2 are unknown"), "{drained}");
+    }
+
+    #[test]
+    fn the_confirmation_says_whether_a_move_resets_connections() {
+        let mut status = cluster();
+        status.sessions = 5;
+        status.flows = 2;
+        for (keeps_connections, expected) in [
+            (true, "Open connections continue through"),
+            (false, "resets 3 open connections, because it is off."),
+        ] {
+            status.nodes[0].planned_move = Some(ha_proto::control::MoveEffect {
+                patch_moves_last: false,
+                keeps_connections,
+                why_not: "it is off".into(),
+            });
+            for action in [Action::Patch, Action::Lead] {
+                let confirmation = action.confirmation("node-1", &status, String::new());
+                let effects = confirmation.unwrap().effects;
+                assert!(effects[0].contains(expected), "{effects:?}");
+            }
+        }
     }
 
     #[test]

@@ -23,7 +23,6 @@ mod connections;
 mod form;
 pub mod haproxy;
 mod health;
-mod history;
 mod host;
 mod live;
 mod offload;
@@ -38,10 +37,11 @@ mod site;
 mod snapshot;
 #[cfg(test)]
 mod testing;
+mod traffic_samples;
 mod view;
 
 pub use connections::{CONNECTIONS_MAX, ConnectionCounts};
-pub use ha_tools::bundle::this_agent;
+pub use ha_admin_client::bundle::this_agent;
 pub use host::{ClientFactory, Host, WebUser};
 pub use response::{Body, HttpResponse};
 pub use server::{

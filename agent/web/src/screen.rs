@@ -2,9 +2,9 @@
 
 use crate::Client;
 use crate::form::{Form, encoded};
-use crate::history::{History, Range, Subject};
 use crate::host::Host;
 use crate::snapshot::{self, events};
+use crate::traffic_samples::{History, Range, Subject};
 use crate::view::{self, Filter, Graphs, Scene, Summary};
 use ha_core::base::sync::lock;
 use ha_core::base::text::printable;

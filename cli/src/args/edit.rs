@@ -1,5 +1,5 @@
 //! Arguments of the commands that edit the active configuration. The structs that derive
-//! `Serialize` name their options after the fields of `ha-edit`.
+//! `Serialize` name their options after the fields of `ha-config-edit`.
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde::Serialize;
@@ -22,10 +22,10 @@ pub enum ServiceEdit {
         #[command(flatten)]
         service: NewService,
         /// Template, from `profile list`
-        #[arg(long, default_value = ha_edit::BLANK_PROFILE)]
+        #[arg(long, default_value = ha_config_edit::BLANK_PROFILE)]
         profile: String,
         /// A setting of the profile
-        #[arg(long, value_name = "KEY=VALUE", value_parser = ha_profile::assignment)]
+        #[arg(long, value_name = "KEY=VALUE", value_parser = ha_config_profiles::assignment)]
         set: Vec<(String, String)>,
         #[command(flatten)]
         flags: EditFlags,

@@ -103,8 +103,9 @@ pub enum Command {
     /// Empty a machine and wait until it can be patched or restarted
     ///
     /// New and sticky clients go to other servers, and open sessions can finish. The machine then
-    /// enters maintenance. If it owns the virtual IP, the address moves, which resets the proxied
-    /// sessions of all servers.
+    /// enters maintenance. If it owns the virtual IP, the address normally moves first, and the
+    /// node finishes its proxied connections. Where the move would reset them, the command says so,
+    /// and the address moves when the drain ends.
     #[command(after_help = examples![
         "ha-cli patch node-2",
         "ha-cli return node-2",
@@ -423,6 +424,9 @@ pub enum Command {
         yes: Yes,
     },
     /// Move leadership and the virtual IPs to another node (planned failover)
+    ///
+    /// The former owner finishes its proxied TCP connections, for at most 1 hour. Where the move
+    /// resets them instead, the command says how many and why.
     #[command(after_help = examples![
         "ha-cli move-leader node-2 --wait",
     ])]

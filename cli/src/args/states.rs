@@ -181,7 +181,8 @@ pub struct StepArgs {
     /// last]
     #[arg(long, value_name = "NODE", value_delimiter = ',', value_parser = ha_core::base::list::item)]
     pub node: Vec<String>,
-    /// Drain deadline per node; remaining sessions are then closed
+    /// Drain deadline per node; remaining sessions are then closed. Sessions that pass through a
+    /// former VIP owner get this time again
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10m")]
     pub deadline: Duration,
     /// How long to wait for a node to rejoin and its servers to come up

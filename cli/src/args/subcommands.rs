@@ -214,7 +214,7 @@ pub enum ProfileCommand {
         /// Profile name
         name: String,
         /// Set one of the settings that `profile show` lists (repeatable)
-        #[arg(long, value_name = "KEY=VALUE", value_parser = ha_profile::assignment)]
+        #[arg(long, value_name = "KEY=VALUE", value_parser = ha_config_profiles::assignment)]
         set: Vec<(String, String)>,
         /// Do not balance: the VIP owner serves all clients, and the other servers stand by
         #[arg(long)]

@@ -226,7 +226,7 @@ impl Cluster {
         epoch: u64,
     ) -> Result<DrillResultReply, Failure> {
         let mut patient = self.clone();
-        patient.extend_timeout(ha_tools::drill::RESULT_TIMEOUT);
+        patient.extend_timeout(ha_admin_client::drill::RESULT_TIMEOUT);
         let by = caller_identity();
         let body = DrillResultRequest { drill, epoch, by };
         patient

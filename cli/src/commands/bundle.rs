@@ -1,11 +1,11 @@
-//! `support-bundle`: writes the diagnostics that `ha-tools` collects to a file.
+//! `support-bundle`: writes the diagnostics that `ha-admin-client` collects to a file.
 
 use std::path::{Path, PathBuf};
 
+use ha_admin_client::CallError;
+use ha_admin_client::bundle::{self, Bundle};
 use ha_core::base::time::Timestamp;
 use ha_proto::control as pb;
-use ha_tools::CallError;
-use ha_tools::bundle::{self, Bundle};
 use tokio_stream::StreamExt as _;
 
 use super::Context;

@@ -495,8 +495,8 @@ mod tests {
 
     #[test]
     fn a_cancelled_drain_is_recognised_for_every_state() {
-        ha_testkit::states::check("servers", "drain", |row| {
-            is_ready(&ha_testkit::server_of!(row), &StatusReply::default())
+        ha_test_support::states::check("servers", "drain", |row| {
+            is_ready(&ha_test_support::server_of!(row), &StatusReply::default())
         });
     }
 }

@@ -1,16 +1,16 @@
-//! `drill`: confirms and runs the drill of `ha-tools`, holds its lock, and prints its report.
+//! `drill`: confirms and runs the drill of `ha-admin-client`, holds its lock, and prints its report.
 //! `drills` prints the stored reports.
 
 use std::cell::Cell;
 
-use ha_core::base::units::millis;
-use ha_os::process::StopSignal;
-use ha_proto::control as pb;
-use ha_tools::CallError;
-use ha_tools::drill::{
+use ha_admin_client::CallError;
+use ha_admin_client::drill::{
     self, Drill, LOCK_PURPOSE, LOCK_RENEWAL, LOCK_TTL, Outcome, Plan, REQUEST_TIMEOUT, Refusal,
     Report, StoredReport, Verdict,
 };
+use ha_core::base::units::millis;
+use ha_os::process::StopSignal;
+use ha_proto::control as pb;
 use serde::Serialize;
 
 use super::wait::leader_status;

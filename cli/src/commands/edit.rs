@@ -1,6 +1,6 @@
 //! The commands that edit one service, port, server, check or notification channel.
 
-use ha_edit::{ChannelKind, EditError, Edited, FILE, Job, Members, Place, Values};
+use ha_config_edit::{ChannelKind, EditError, Edited, FILE, Job, Members, Place, Values};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, IsTerminal as _};
@@ -121,7 +121,7 @@ pub(super) async fn channel(ctx: &mut Context, command: ChannelEdit) -> Result<E
         ("password", args.password),
         ("url", args.url),
         ("key", args.key),
-        (ha_edit::PROXY_PASSWORD, args.proxy_password),
+        (ha_config_edit::PROXY_PASSWORD, args.proxy_password),
     ];
     let wanted = secrets.into_iter().filter(|(_, is_wanted)| *is_wanted);
     values.extend(read_secrets(&Vec::from_iter(

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use ha_edit::changed_lines;
+use ha_config_edit::changed_lines;
 use ha_os::{WINDOWS, process};
 use ha_proto::control::ConfigVersion;
 

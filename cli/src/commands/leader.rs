@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use ha_core::base::units::count;
 use ha_proto::control::StatusReply;
 
 use super::Context;
 use super::wait::wait;
 use crate::exit::{Exit, Failure};
-use crate::output::Progress;
+use crate::output::{Progress, note};
 use ha_os::process::StopSignal;
 
 /// Transfers leadership. With a `limit`, waits until the new leader owns the virtual IPs.
@@ -18,7 +19,17 @@ pub(super) async fn transfer(
 ) -> Result<Exit, Failure> {
     let mut stop = StopSignal::listen()?;
     ctx.cluster.extend_timeout(Duration::from_secs(15));
-    let moved = ctx.cluster.move_leader(node.unwrap_or_default()).await?;
+    let to = node.unwrap_or_default();
+    let before = ctx.cluster.status().await?;
+    if to.is_empty() {
+        warn_of_resets(ctx, &before, &before.leader);
+    } else if to != before.leader {
+        warn_of_resets(ctx, &before, &to);
+    }
+    let moved = ctx
+        .cluster
+        .move_leader_from(before.leader, before.term, to)
+        .await?;
     let mut owns_vip = false;
     if let Some(limit) = limit {
         let mut progress = Progress::new(&ctx.out);
@@ -58,4 +69,18 @@ pub(super) async fn transfer(
         ))?;
     }
     Ok(Exit::Done)
+}
+
+/// Says how many connections a move to `node`, or away from it if it leads, will reset.
+pub(super) fn warn_of_resets(ctx: &Context, status: &StatusReply, node: &str) {
+    // With JSON, scripts parse standard error. A stale status has no reliable count.
+    if ctx.out.is_json() || !status.cut_off.is_empty() {
+        return;
+    }
+    if let Some((open @ 1.., why)) = status.resets_on_move(node) {
+        let open = count(open, "open connection");
+        note(&format!(
+            "warning: the move of the virtual IP resets {open}, because {why}"
+        ));
+    }
 }

@@ -1,6 +1,6 @@
 //! `member list | add | remove | promote`.
 
-use ha_profile::{JoinCommand, Profile, Shell};
+use ha_config_profiles::{JoinCommand, Profile, Shell};
 use ha_proto::control::StatusReply;
 use serde_json::json;
 
@@ -136,7 +136,7 @@ pub(super) async fn profile(ctx: &mut Context, status: &StatusReply) -> Option<P
     history
         .versions
         .iter()
-        .find_map(|version| ha_profile::origin(&version.text))
+        .find_map(|version| ha_config_profiles::origin(&version.text))
 }
 
 fn addresses(status: &StatusReply) -> Vec<&str> {

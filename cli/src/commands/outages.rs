@@ -1,7 +1,7 @@
-//! `outages`: prints the monthly availability report of `ha-tools`.
+//! `outages`: prints the monthly availability report of `ha-admin-client`.
 
+use ha_admin_client::availability::{NO_HISTORY, PeriodKind, Report, Scope, length, length_ms};
 use ha_config::month::rfc3339;
-use ha_tools::availability::{NO_HISTORY, PeriodKind, Report, Scope, length, length_ms};
 use jiff::tz::TimeZone;
 
 use super::Context;

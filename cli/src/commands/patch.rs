@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::stale::{mark_in_memory, note_if_in_memory};
 use super::wait::{from_leader, from_owner, wait_on};
-use super::{Context, state};
+use super::{Context, leader, state};
 use crate::args::{PatchArgs, ReturnArgs};
 use crate::exit::{Exit, Failure};
 use crate::output::Progress;
@@ -21,6 +21,9 @@ const HANDOVER: Duration = Duration::from_secs(60);
 pub(super) async fn empty(ctx: &mut Context, args: PatchArgs) -> Result<Exit, Failure> {
     let status = ctx.cluster.status().await?;
     let machine = find(&status, &args.target)?;
+    if machine.name == status.holder {
+        leader::warn_of_resets(ctx, &status, &machine.name);
+    }
     let mut drains = Vec::new();
     // In a request, 0 means no deadline.
     for request in machine.patch_requests(millis(args.deadline).max(1)) {

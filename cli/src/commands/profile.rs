@@ -1,6 +1,6 @@
 //! `profile`: generates a cluster.toml from a built-in template, without contacting an agent.
 
-use ha_profile::{NodeTemplate, Platform, Profile, ProfileError, Setting};
+use ha_config_profiles::{NodeTemplate, Platform, Profile, ProfileError, Setting};
 use serde_json::json;
 
 use crate::args::ProfileCommand;
@@ -22,11 +22,11 @@ pub(super) fn run(out: &Output, command: ProfileCommand) -> Result<Exit, Failure
 }
 
 fn find(name: &str) -> Result<Profile, Failure> {
-    ha_profile::find(name).map_err(|wrong| Failure::new(Exit::NotFound, wrong.to_string()))
+    ha_config_profiles::find(name).map_err(|wrong| Failure::new(Exit::NotFound, wrong.to_string()))
 }
 
 fn list(out: &Output) -> Result<(), Failure> {
-    let all = ha_profile::all();
+    let all = ha_config_profiles::all();
     if out.is_json() {
         let all: Vec<_> = all
             .iter()

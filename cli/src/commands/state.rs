@@ -415,11 +415,11 @@ mod tests {
 
     #[test]
     fn the_waits_end_rightly_for_every_state() {
-        ha_testkit::states::check("servers", "maint", |row| {
-            ends_maintenance_wait(&ha_testkit::server_of!(row))
+        ha_test_support::states::check("servers", "maint", |row| {
+            ends_maintenance_wait(&ha_test_support::server_of!(row))
         });
-        ha_testkit::states::check("servers", "ready", |row| {
-            ends_ready_wait(&ha_testkit::server_of!(row))
+        ha_test_support::states::check("servers", "ready", |row| {
+            ends_ready_wait(&ha_test_support::server_of!(row))
         });
     }
 }

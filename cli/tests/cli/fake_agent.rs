@@ -149,7 +149,10 @@ impl Lead {
         };
         let server = format!("{}:{}", hosts[chosen], ports[chosen]);
         let listener = TcpListener::bind(vip).unwrap();
-        std::fs::write(self.dir.join("leader"), &self.name).unwrap();
+        // A rename never shows an empty file, which a reader would take for another leader.
+        let next = self.dir.join("leader.next");
+        std::fs::write(&next, &self.name).unwrap();
+        std::fs::rename(next, self.dir.join("leader")).unwrap();
         for mut client in listener.incoming().flatten() {
             let mut answer = Vec::new();
             let read = TcpStream::connect(&server).and_then(|mut s| s.read_to_end(&mut answer));

@@ -5,7 +5,7 @@ use ha_proto::control::ConfigVersion;
 use crate::common::{CliOutput, Mock, MockState, run, sample_status};
 
 fn fixture(name: &str) -> String {
-    format!("{}/../import/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))
+    format!("{}/import/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
 /// Runs `import` with no agent reachable.

@@ -175,6 +175,35 @@ fn waiting_for_ready_and_for_maintenance() {
 }
 
 #[test]
+fn a_move_warns_only_if_it_resets_connections() {
+    let mock = Mock::with(|state| {
+        state.status = sample_status();
+        state.status.sessions = 3;
+    });
+    let effect = |keeps_connections| MoveEffect {
+        patch_moves_last: false,
+        keeps_connections,
+        why_not: "it is off".into(),
+    };
+    for (planned_move, expected) in [
+        (
+            None,
+            Some("3 open connections, because the leader runs an older release"),
+        ),
+        (
+            Some(effect(false)),
+            Some("3 open connections, because it is off"),
+        ),
+        (Some(effect(true)), None),
+    ] {
+        mock.state().status.nodes[0].planned_move = planned_move;
+        let ran = mock.run(&["move-vip"]);
+        let warning = ran.err.trim().split_once(" resets ").map(|(_, rest)| rest);
+        assert_eq!((ran.code, warning), (0, expected), "{ran:?}");
+    }
+}
+
+#[test]
 fn leadership_moves_and_can_be_waited_for() {
     let mut after = sample_status();
     (after.leader, after.answered_by) = ("node-2".into(), "node-2".into());

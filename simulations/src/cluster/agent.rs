@@ -42,7 +42,7 @@ const SNAPSHOT_EVERY: u64 = 30;
 const STEADY_FOR: Duration = Duration::from_millis(1000);
 const KNOCK_EVERY: Duration = Duration::from_millis(150);
 /// The service manager's restart delay, in milliseconds.
-const RESTART_AFTER: u64 = 1000;
+pub const RESTART_AFTER: u64 = 1000;
 
 /// Starts a node's agent unless it is running. With `founding`, it has no earlier lease grant to
 /// wait out.
@@ -107,6 +107,9 @@ async fn run(universe: Arc<Universe>, me: usize, founding: bool) -> std::io::Res
     let (view, binder) = (parts.view(), parts.binder());
     let open = Open::new(planted == Planted::DoneLost);
     open.disk.get_or_init(|| world.disk.clone());
+    if let Some(host) = &vip_control.host {
+        open.host.get_or_init(|| host.clone());
+    }
     let settings = settings(&universe, me, role, record_versions, founding);
     universe.with(|s| s.invariants.versions.on_started(world.id, record_versions));
     let node = Node::start(parts, world.outside(), settings, open.clone())

@@ -63,6 +63,7 @@ pub fn of(universe: &Universe, weight: u64) -> (ClusterConfig, String) {
         certificate_lifetime: CERTIFICATE_LIFETIME,
         voter_timeout: Some(universe.voter_timeout()),
         on_quorum_loss: Default::default(),
+        on_move: Default::default(),
         display_names: Default::default(),
         notifies: Vec::new(),
         journal: Journal::default(),

@@ -18,11 +18,11 @@ use ha_core::base::id::NodeId;
 use ha_core::base::time::Instant;
 use ha_core::base::version::RecordVersion;
 use ha_core::control::lease::Lease;
+use ha_format::entry::{Entry, Payload};
+use ha_format::peer::{Append, Snapshot, Transfer, VoteRequest};
+use ha_format::snapshot::Header;
+use ha_format::vote::{LogId, Vote};
 use ha_node::environment::{Call, CallTarget};
-use ha_record::entry::{Entry, Payload};
-use ha_record::peer::{Append, Snapshot, Transfer, VoteRequest};
-use ha_record::snapshot::Header;
-use ha_record::vote::{LogId, Vote};
 use std::sync::Arc;
 
 const FLOOD: u64 = 200;
@@ -299,7 +299,7 @@ fn nonsense(me: NodeId, target: &Running, known: u64, last: u64) -> Option<(Call
             last: previous,
             transfer: true,
         })?,
-        Call::Lease | Call::Release | Call::Merge => encoded(&Lease {
+        Call::Lease | Call::Release | Call::Merge | Call::CarryOver => encoded(&Lease {
             term: vote.term,
             sent: instant(),
         })?,

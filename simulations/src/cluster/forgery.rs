@@ -5,13 +5,13 @@ use super::universe::Universe;
 use super::upgrade::NEW;
 use ha_core::base::id::NodeId;
 use ha_core::control::lease::LeaseRefusal;
+use ha_format::lease::LeaseAnswer;
+use ha_format::peer::{AppendAnswer, TransferAnswer, VoteAnswer};
+use ha_format::vote::{LogId, Vote};
+use ha_format::{Record, decode_message, encode_message};
 use ha_node::consensus::terms::TERM_STEP;
 use ha_node::consensus::validate::{INDEX_MAX, TERM_AHEAD_MAX};
 use ha_node::environment::Call;
-use ha_record::lease::LeaseAnswer;
-use ha_record::peer::{AppendAnswer, TransferAnswer, VoteAnswer};
-use ha_record::vote::{LogId, Vote};
-use ha_record::{Record, decode_message, encode_message};
 use std::cell::Cell;
 use std::sync::{Arc, PoisonError};
 
@@ -89,7 +89,7 @@ fn lie(universe: &Universe, to: usize, call: Call, answer: &[u8]) -> Option<Vec<
             expected: vote,
             actual: vote,
         }),
-        Call::InstallSnapshot | Call::Release | Call::Merge => None,
+        Call::InstallSnapshot | Call::Release | Call::Merge | Call::CarryOver => None,
     }
 }
 

@@ -8,11 +8,11 @@ use super::slots::Slots;
 use ha_core::base::version::VersionRange;
 use ha_core::model::Role;
 use ha_core::routing::view::View;
-use ha_node::binder::LogBinder;
 use ha_node::consensus::Consensus;
 use ha_node::driver::DriverHandle;
 use ha_node::environment::Clock;
 use ha_node::members::Members;
+use ha_node::sticky_writer::LogBinder;
 use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 

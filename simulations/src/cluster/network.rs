@@ -9,7 +9,7 @@ use super::tamper;
 use super::trace;
 use super::universe::Universe;
 use ha_core::base::id::NodeId;
-use ha_core::control::history::{HistoryReply, HistoryRequest};
+use ha_core::control::revert_guard::{HistoryReply, HistoryRequest};
 use ha_node::environment::{Call, CallError, CallTarget};
 use ha_node::incoming::handle_request;
 use std::collections::{BTreeMap, BTreeSet};

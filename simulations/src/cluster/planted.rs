@@ -30,6 +30,30 @@ pub enum Planted {
     MovesConnected,
     /// The status is OK while warming servers take the clients.
     StatusOmitsWarnings,
+    /// A server that fails its checks loses its jobs, although it is only busy.
+    DownCutsJobs,
+    /// The warm-up after a restart of one service cuts the jobs of the others.
+    WarmUpCutsJobs,
+    /// One refused connection cuts the other jobs from that address.
+    MoveCutsJobs,
+    /// The first failure of an edited check marks its server down.
+    EditForgetsHealth,
+    /// An owner without source ports finds every server down, and keeps the VIP.
+    ShortageFailsChecks,
+    /// An owner that loses its lease resets its sessions, although it regains the VIP.
+    PauseResetsJobs,
+    /// A planned move of the VIP resets the open connections.
+    HandoverResetsJobs,
+    /// A former owner takes the permit for its open connections for a lease.
+    FormerOwnerAccepts,
+    /// A former owner keeps sending although no owner's reply reaches it.
+    OutlastsElement,
+    /// The VIP completes handshakes while every server is down.
+    AcceptsWithoutServer,
+    /// An accepted job is reset after its retries.
+    JobDoesNotWait,
+    /// A sticky session expires under an open connection.
+    ExpiresWhileConnected,
     /// A restarted voter does not wait out its earlier lease grant.
     NoWaitAfterRestart,
     /// The lease lasts 450 ms, but its grant only 300.

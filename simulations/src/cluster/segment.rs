@@ -7,21 +7,24 @@ use super::direct::KernelControl;
 use super::plan::Theme;
 use super::planted::Planted;
 use super::scheduler::{self, world_now};
+use super::site::Host;
 use super::survivors::wire;
 use super::trace;
 use super::universe::Universe;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
-use ha_core::control::history::{Beacon, SegmentProbe};
+use ha_core::control::revert_guard::{Beacon, SegmentProbe};
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery, VipBeacon};
 use ha_core::model::{Role, VirtualIp};
 use ha_core::routing::gate::Gate;
+use ha_core::routing::refusal::RefusedPorts;
 use ha_node::environment::{
     Addresses, Boxed, Forwarding, ForwardingUnsupported, InterceptedPorts, ReleaseReason,
 };
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 /// Longer than any run, in nanoseconds.
@@ -102,6 +105,9 @@ pub struct VipControl {
     me: usize,
     universe: Weak<Universe>,
     pub gate: Arc<Gate>,
+    /// `None` in all themes but `site`, so their handovers reset the connections.
+    pub host: Option<Arc<Host>>,
+    pub refused: Mutex<RefusedPorts>,
     turn: Arc<AtomicU64>,
     planted: Planted,
     /// `None` on a witness, and in all themes but `direct`.
@@ -113,11 +119,14 @@ impl VipControl {
         let forwards =
             universe.theme == Theme::Direct && universe.with(|s| s.nodes[me].role == Role::Server);
         let kernel = KernelControl::new(me, Arc::downgrade(universe));
+        let gate = Arc::new(Gate::new());
         Arc::new(VipControl {
             kernel: forwards.then(|| Arc::new(kernel) as _),
             me,
             universe: Arc::downgrade(universe),
-            gate: Arc::new(Gate::new()),
+            host: (universe.theme == Theme::Site).then(|| Host::new(me, gate.clone(), planted)),
+            gate,
+            refused: Mutex::default(),
             turn: Arc::default(),
             planted,
         })
@@ -145,6 +154,9 @@ impl Addresses for VipControl {
         trace::mark(&[b"hold", &[self.me as u8], &until.0.to_le_bytes()]);
         self.turn.fetch_add(1, Ordering::Relaxed);
         self.gate.open(until);
+        if let Some(host) = &self.host {
+            host.on_hold();
+        }
         let Some(universe) = self.universe.upgrade() else {
             return;
         };
@@ -166,13 +178,21 @@ impl Addresses for VipControl {
         if why == ReleaseReason::Handover {
             self.check_handover_reason(&universe);
         }
-        if why == ReleaseReason::Ended {
-            self.gate.close();
+        if why == ReleaseReason::Finish && self.gate.is_finishing() {
+            return done();
+        }
+        if !matches!(why, ReleaseReason::Handover | ReleaseReason::Finish) {
+            if why == ReleaseReason::Paused && self.planted != Planted::PauseResetsJobs {
+                self.gate.pause();
+            } else {
+                self.gate.close();
+            }
             universe.give_up(self.me);
             return done();
         }
         let (me, turns, gate, planted) =
             (self.me, self.turn.clone(), self.gate.clone(), self.planted);
+        let host = self.host.clone();
         scheduler::spawn_on(me, async move {
             if planted == Planted::ReleasedBeforeAway {
                 done();
@@ -183,11 +203,20 @@ impl Addresses for VipControl {
             // The time that the proxy takes to finish or close its sessions.
             scheduler::sleep(Duration::from_millis(scheduler::between(2, 12))).await;
             if turns.load(Ordering::Relaxed) == turn {
-                gate.close();
+                match host {
+                    Some(host) => host.hand_over(why),
+                    None => gate.close(),
+                }
                 universe.give_up(me);
                 done();
             }
         });
+    }
+
+    fn refuse(&self, ports: &RefusedPorts) {
+        if self.planted != Planted::AcceptsWithoutServer {
+            lock(&self.refused).clone_from(ports);
+        }
     }
 
     fn announce(&self) {

@@ -10,12 +10,13 @@ use super::universe::Universe;
 use super::world::wall_of;
 use ha_core::base::id::ServerId;
 use ha_core::base::time::Instant;
+use ha_core::control::action_runs::ActionReport;
 use ha_core::control::hooks::NodeDetails;
-use ha_core::control::incidents::ActionReport;
 use ha_core::routing::view::ServerView;
 use ha_core::state::trust::Credentials;
+use ha_node::action_runs::ActionRuns;
+use ha_node::environment::CarryOverHost;
 use ha_node::environment::{Boxed, SelfCheck};
-use ha_node::incidents::ActionRuns;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -36,6 +37,8 @@ pub struct Open {
     pub turns: OnceLock<Arc<ActionRuns>>,
     /// The disk of its node.
     pub disk: OnceLock<super::disk::Disk>,
+    /// Set in the theme `site`.
+    pub host: OnceLock<Arc<super::site::Host>>,
     /// Planted bug: the results of actions are not reported.
     forgets: bool,
 }
@@ -67,7 +70,18 @@ impl SelfCheck for Open {
     }
 
     fn sessions(&self) -> BTreeMap<ServerId, u32> {
-        self.counts().clone()
+        let mut counts = self.counts().clone();
+        if let Some(host) = self.host.get() {
+            for server in host.passed_servers() {
+                *counts.entry(server).or_default() += 1;
+            }
+        }
+        counts
+    }
+
+    fn carry_over(&self) -> Option<Arc<dyn CarryOverHost>> {
+        let host = self.host.get()?.clone();
+        Some(host)
     }
 
     fn credentials(&self) -> Credentials {

@@ -9,25 +9,39 @@
 //! The nodes have the product's settings. All times are milliseconds of world time.
 
 mod absence;
+mod affinity;
+mod bounds;
 mod calendar;
+mod coincidences;
+mod cuts;
 mod devices;
+mod excuses;
+mod former_owner;
+mod host;
 mod judge;
 mod machines;
 mod monitor;
 mod proxy;
 mod rebalancing;
+mod session;
 mod setup;
 mod tamper;
+mod truth;
+mod waits;
 
 pub use calendar::must_happen;
-pub use judge::EXCEPTIONS;
-pub use machines::{listeners, probe};
+pub use excuses::EXCUSES;
+pub use former_owner::watch_list;
+pub use host::Host;
+pub use machines::{listeners, probe, shortage};
 pub use setup::{SIZES, Setup, timing_of};
 pub use tamper::on_event;
 
 use super::scheduler::{self, WORLD, world_ms, world_now};
 use super::trace;
 use super::universe::Universe;
+use ha_core::base::hash::mix;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Lets a new member get its vote, and a server with `init_state = "down"` pass its checks.
@@ -42,6 +56,12 @@ pub struct Model {
     machines: [machines::Machine; 4],
     sessions: proxy::Sessions,
     judge: judge::Judge,
+    waits: waits::Waits,
+    affinity: affinity::Affinity,
+    /// The known faults and exceptions that this run has met.
+    excuses: BTreeSet<excuses::Excuse>,
+    /// How many numbers the calendar has drawn.
+    draws: u64,
     rebalancing: rebalancing::Observed,
     /// The devices and their judge, which end before the rebalancing.
     routine: Vec<tokio::task::AbortHandle>,
@@ -64,6 +84,32 @@ impl Site {
         self.with(|m| m.routine.push(task.abort_handle()));
     }
 
+    /// A number in `low..high` for the calendar. The nodes draw from another sequence, so that a seed
+    /// keeps its faults when the product changes.
+    fn between(&self, low: u64, high: u64) -> u64 {
+        let draw = self.with(|m| {
+            m.draws += 1;
+            m.draws
+        });
+        low + mix(mix(!self.setup.seed) ^ draw) % (high - low)
+    }
+
+    fn happens(&self, per_mille: u64) -> bool {
+        self.between(0, 1000) < per_mille
+    }
+
+    /// `None` while the node's agent does not run.
+    fn host(&self, node: usize) -> Option<Arc<Host>> {
+        self.universe
+            .with(|s| s.nodes[node].running.as_ref()?.vip_control.host.clone())
+    }
+
+    /// After a failed write, a former owner restarts only when its jobs have ended.
+    fn awaits_restart(&self) -> bool {
+        let mut agents = self.nodes().filter_map(|node| self.universe.running(node));
+        agents.any(|a| a.consensus.has_storage_failed() && a.vip_control.gate.is_finishing())
+    }
+
     fn nodes(&self) -> std::ops::RangeInclusive<usize> {
         1..=self.universe.size()
     }
@@ -79,12 +125,15 @@ pub async fn run(universe: &Arc<Universe>, setup: Arc<Setup>) {
         scheduler::spawn_on(WORLD, monitor::watch(site.clone(), node));
     }
     world_ms(SETTLES_IN).await;
-    devices::start(&site);
+    site.spawn_routine(devices::start(site.clone()));
     site.spawn_routine(judge::watch(site.clone()));
-    world_ms(scheduler::between(3000, 8000)).await;
+    world_ms(site.between(3000, 8000)).await;
     calendar::play(&site).await;
+    while site.awaits_restart() {
+        world_ms(1000).await;
+    }
     // An outage that begins with the last repair must have time to exceed its bound.
-    world_ms(site.setup.bound() + 5000).await;
+    world_ms(site.setup.aftermath()).await;
     while site.with(|m| m.machines.iter().any(machines::Machine::is_cold)) {
         world_ms(1000).await;
     }

@@ -15,13 +15,13 @@ use ha_core::control::lease::{Lease, LeaseRefusal, VoterSets};
 use ha_core::state::ClusterState;
 use ha_core::state::command::{Command, StampedCommand};
 use ha_core::state::stick::StickIndex;
-use ha_node::environment::Call;
-use ha_record::entry::{Entry, Payload};
-use ha_record::lease::LeaseAnswer;
-use ha_record::peer::{Append, Snapshot, VoteAnswer, VoteRequest};
-use ha_record::{
+use ha_format::entry::{Entry, Payload};
+use ha_format::lease::LeaseAnswer;
+use ha_format::peer::{Append, Snapshot, VoteAnswer, VoteRequest};
+use ha_format::{
     Record, decode, decode_message, encode, encode_message, sender_versions, version_of,
 };
+use ha_node::environment::Call;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};

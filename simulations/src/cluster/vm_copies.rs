@@ -20,7 +20,7 @@ use super::segment::Port;
 use super::universe::Universe;
 use super::{agent, trace};
 use ha_core::control::controller::{Event, HandoverReason};
-use ha_core::control::history::is_sole_voter;
+use ha_core::control::revert_guard::is_sole_voter;
 use ha_core::state::command::Command;
 use ha_core::state::events::EventKind;
 use std::sync::Arc;

@@ -12,9 +12,9 @@ use super::universe::{EPOCH_MS, Universe};
 use ha_core::base::expiry_clock::ExpiryClock;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::{Instant, Timestamp};
-use ha_core::control::history::{HistoryReply, HistoryRequest};
+use ha_core::control::revert_guard::{HistoryReply, HistoryRequest};
 use ha_core::control::survivor::VipBeacon;
-use ha_core::model::check::{CheckResult, Probe};
+use ha_core::model::check::{CheckResult, Probe, Shortage};
 use ha_node::environment::{
     Boxed, Call, CallError, CallTarget, Clock, Environment, Peers, Prober, Tasks,
 };
@@ -132,7 +132,15 @@ impl Peers for NodeWorld {
             Call::AppendEntries | Call::InstallSnapshot if hurries => within.min(HURRY),
             _ => within,
         };
-        Box::pin(network::call(
+        let watched = match call {
+            Call::CarryOver => self
+                .vip_control
+                .host
+                .clone()
+                .zip(self.universe.node_at(&to.at)),
+            _ => None,
+        };
+        let reply: Boxed<Result<Vec<u8>, CallError>> = Box::pin(network::call(
             self.universe.clone(),
             Sender {
                 node: self.me,
@@ -142,7 +150,16 @@ impl Peers for NodeWorld {
             call,
             body,
             within,
-        ))
+        ));
+        match watched {
+            Some((host, to)) => Box::pin(super::site::watch_list(
+                self.universe.clone(),
+                host,
+                to,
+                reply,
+            )),
+            None => reply,
+        }
     }
 }
 
@@ -152,6 +169,11 @@ impl Prober for NodeWorld {
             &self.universe,
             self.me,
         )))
+    }
+
+    fn shortage(&self) -> Boxed<Option<Shortage>> {
+        let shortage = super::site::shortage(&self.universe, self.me);
+        Box::pin(std::future::ready(shortage))
     }
 
     fn probe(&self, probe: Probe) -> Boxed<CheckResult> {

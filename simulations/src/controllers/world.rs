@@ -290,7 +290,7 @@ impl World {
                 }
                 self.nodes[i].kernel = Some((until, epoch));
             }
-            Action::Drop { why, number } => {
+            Action::Drop { why, number, .. } => {
                 self.note(&format!("node-{} released the VIP: {why:?}", i + 1), trace);
                 self.nodes[i].kernel = None;
                 self.feed(i, Event::Dropped { number }, trace);

@@ -30,6 +30,7 @@ fn passing_runs(theme: Theme, seeds: impl IntoIterator<Item = u64>, seconds: u64
 }
 
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn no_seed_of_the_fixed_sweep_violates_an_invariant() {
     for seed in 0..20 {
         let outcome = run(short(seed));
@@ -38,6 +39,7 @@ fn no_seed_of_the_fixed_sweep_violates_an_invariant() {
 }
 
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn seeds_that_once_failed_do_not_fail_again() {
     let lines = include_str!("../../seeds.txt")
         .lines()
@@ -64,6 +66,7 @@ fn seeds_that_once_failed_do_not_fail_again() {
 }
 
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn a_seed_gives_the_same_trace_even_beside_another_run() {
     for seed in 0..3 {
         let alone = run(short(seed));
@@ -84,6 +87,7 @@ const SEEDS: u64 = 200;
 
 /// Only the quick bugs. `--planted` runs them all.
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn planted_bugs_are_found() {
     // The module `direct` has the bugs of direct mode.
     let quick = |bug: &&planted::Bug| !bug.is_slow && bug.theme != Theme::Direct;
@@ -99,6 +103,7 @@ fn planted_bugs_are_found() {
 
 /// Nodes are upgraded and downgraded during faults.
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn clusters_go_from_one_version_to_the_next() {
     let counts = passing_runs(Theme::Upgrading, 0..10, 40);
     let must = [
@@ -120,6 +125,7 @@ fn clusters_go_from_one_version_to_the_next() {
 }
 
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn five_voters_and_many_learners_agree() {
     let run_of_many = Run {
         nodes: 30,
@@ -132,6 +138,7 @@ fn five_voters_and_many_learners_agree() {
 
 /// A compromised member causes no split brain, and the cluster recovers afterwards.
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn a_cluster_survives_a_compromised_member() {
     let counts = passing_runs(Theme::Evil, 0..15, 20);
     for what in [
@@ -150,6 +157,7 @@ fn a_cluster_survives_a_compromised_member() {
 
 /// Overrides survive leader changes and expire.
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn a_server_forced_down_gets_no_clients_and_returns() {
     let counts = passing_runs(Theme::Overridden, 0..6, 30);
     let overrides = counts.get("overrides");
@@ -158,6 +166,7 @@ fn a_server_forced_down_gets_no_clients_and_returns() {
 
 /// Pins and a group of two backends with slow start, under all faults.
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn pins_hold_and_spill_over_ends() {
     for seed in 0..10 {
         let sessions = passing_runs(Theme::Grouped, [seed], 30).get("sessions");
@@ -167,6 +176,7 @@ fn pins_hold_and_spill_over_ends() {
 
 /// Recovery keeps acknowledged writes, and the returning old majority does not serve.
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn only_the_recovered_node_serves() {
     let counts = passing_runs(Theme::Alone, 0..10, 20);
     let taken_over = counts.get("nodes recovered alone");
@@ -176,6 +186,7 @@ fn only_the_recovered_node_serves() {
 
 /// An action is neither repeated nor lost when a node fails during it.
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn a_cluster_wide_action_runs_once() {
     let counts = passing_runs(Theme::Once, 0..10, 30);
     let (actions, ordered) = (counts.get("actions run"), counts.get("actions requested"));
@@ -184,6 +195,7 @@ fn a_cluster_wide_action_runs_once() {
 
 /// Heartbeats must not wait for the next `Lease`, because a leader without replies refuses writes.
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn the_leader_accepts_writes_with_a_long_failover_timeout() {
     let (mut done, mut refused) = (0, 0);
     for seed in 0..8 {
@@ -215,6 +227,7 @@ fn the_leader_accepts_writes_with_a_long_failover_timeout() {
 
 /// The leader's messages arrive, but most or all of the replies are lost.
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn a_leader_that_receives_no_replies_is_replaced() {
     // An even `into` selects inbound loss: 66 drops 96 % and 70 drops everything.
     for (nodes, failover_timeout, into) in [
@@ -245,6 +258,7 @@ fn a_leader_that_receives_no_replies_is_replaced() {
 }
 
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn reverted_and_cloned_nodes_do_no_harm() {
     let mut exercised = std::collections::BTreeSet::new();
     for (theme, seeds) in [(Theme::Reverts, 40), (Theme::Clones, 15)] {

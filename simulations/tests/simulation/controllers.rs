@@ -8,6 +8,7 @@ fn quiet(seed: u64, nodes: u8, planted: Planted) -> Summary {
 }
 
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn no_seed_has_two_owners_or_ends_without_one() {
     for nodes in [1, 2, 3, 5] {
         for seed in 0..40 {
@@ -21,6 +22,7 @@ fn no_seed_has_two_owners_or_ends_without_one() {
 }
 
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn the_same_seed_is_the_same_run() {
     for seed in 100..110 {
         assert_eq!(
@@ -35,6 +37,7 @@ fn the_same_seed_is_the_same_run() {
 }
 
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn every_planted_bug_is_found() {
     for (name, planted) in Planted::ALL {
         let found = (0..400).find(|seed| quiet(*seed, 3, planted).violation.is_some());
@@ -43,6 +46,7 @@ fn every_planted_bug_is_found() {
 }
 
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn the_sweep_exercises_every_fault() {
     let mut faults = [0; world::FAULTS.len()];
     for seed in 0..20 {

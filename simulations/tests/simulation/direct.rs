@@ -12,6 +12,7 @@ fn direct(seed: u64) -> Run {
 }
 
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn connections_survive_faults_and_changes() {
     let (mut searched, mut moved) = (0, 0);
     for seed in 0..5 {
@@ -24,11 +25,13 @@ fn connections_survive_faults_and_changes() {
 }
 
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn a_seed_gives_the_same_trace() {
     assert_eq!(run(direct(0)), run(direct(0)));
 }
 
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn every_planted_bug_is_found() {
     for bug in planted::ALL.iter().filter(|b| b.theme == Theme::Direct) {
         // About one seed in 60 shows `deleted-before-leaving`. The search ends at the first.

@@ -5,6 +5,7 @@ use ha_core::state::Facts;
 use ha_simulations::cluster::invariants::ideal::{Ideal, RegisterKey, Value};
 
 #[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
 fn an_acknowledgement_supersedes_only_earlier_commands() {
     let member = RegisterKey::Member(NodeId::from_random(1));
     let (added, without_member) = (Value::Is(true), Facts::default());

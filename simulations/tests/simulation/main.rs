@@ -4,3 +4,4 @@ mod cluster;
 mod controllers;
 mod direct;
 mod ideal;
+mod site;

@@ -7,7 +7,8 @@ use std::ops::Range;
 use std::os::fd::RawFd;
 use std::time::{Duration, Instant};
 
-use super::load::{Poll, REQUEST, REQUEST_AND_CLOSE, close, connect_from, read, write};
+use super::load::{REQUEST, REQUEST_AND_CLOSE, close, connect_from, read, write};
+use ha_tests::poll::Poll;
 
 /// Two million client addresses.
 pub const NETWORK: &str = "10.96.0.0/11";

@@ -19,11 +19,11 @@ use serde::Serialize;
 use super::load::{self, Work};
 use super::proxies::{Carries, FRONT_PORT, Peer, SERVER_PORT};
 use super::{echo, median, rotated};
-use crate::cluster::{Cluster, Config, Plan};
-use crate::netns::Machine;
-use crate::process::Process;
-use crate::system::System as _;
-use crate::{sys, wait};
+use ha_tests::cluster::{Cluster, Config, Plan};
+use ha_tests::netns::Machine;
+use ha_tests::process::Process;
+use ha_tests::system::System as _;
+use ha_tests::{sys, wait};
 
 const BOUND: Duration = Duration::from_secs(20);
 /// The workloads, each with its name, its unit and the divisor for that unit.

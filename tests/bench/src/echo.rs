@@ -9,7 +9,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::RawFd;
 
-use super::load::{Poll, accept, close, listen, read, write};
+use super::load::{accept, close, listen, read, write};
+use ha_tests::poll::Poll;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Job {

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
 use std::time::{Duration, Instant};
 
-use crate::sys::check;
+use ha_tests::sys::check;
 
 /// Datagrams in one call.
 const AT_ONCE: usize = 64;

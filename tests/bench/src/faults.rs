@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use super::Figures;
-use crate::client::GapClient;
-use crate::netns::Machine;
-use crate::observer::Observer;
-use crate::system::System;
+use ha_tests::client::GapClient;
+use ha_tests::figures::Figures;
+use ha_tests::netns::Machine;
+use ha_tests::observer::Observer;
+use ha_tests::system::System;
 
 const BOUND: Duration = Duration::from_secs(40);
 const STEADY: usize = 100;

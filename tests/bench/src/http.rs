@@ -6,8 +6,9 @@ use std::net::SocketAddr;
 use std::os::fd::RawFd;
 use std::time::{Duration, Instant};
 
-use super::load::{Poll, accept, close, connect, listen, read, write};
-use super::quantile;
+use super::load::{accept, close, connect, listen, read, write};
+use ha_tests::figures::quantile;
+use ha_tests::poll::Poll;
 
 /// A typical browser request.
 pub const REQUEST: &[u8] = b"GET /jobs/list?page=1 HTTP/1.1\r\nHost: print.example.org\r\nUser-Agent: bench/1\r\n\

@@ -1,6 +1,5 @@
-//! Statistics and argument parsing shared by the benchmarks.
+//! The load generators, statistics and options that the benchmarks in `bin` share.
 
-pub mod application;
 pub mod crowd;
 pub mod direct_speed;
 pub mod echo;
@@ -10,48 +9,12 @@ pub mod http;
 pub mod iterations;
 pub mod load;
 pub mod proxies;
-pub mod random_faults;
 pub mod report;
-pub mod streams;
 pub mod survival;
-pub mod usage;
 
-use std::time::Duration;
-
-use crate::cluster::Timing;
-
-use serde::Serialize;
-
-/// The median, 99th percentile and maximum, in milliseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
-pub struct Figures {
-    pub median: f64,
-    /// The maximum if there are fewer than 100 samples.
-    pub p99: f64,
-    pub max: f64,
-}
-
-impl Figures {
-    /// All zeros for no samples.
-    pub fn of(samples: impl IntoIterator<Item = Duration>) -> Figures {
-        let mut sorted: Vec<_> = samples
-            .into_iter()
-            .map(|sample| sample.as_secs_f64() * 1000.0)
-            .collect();
-        sorted.sort_by(f64::total_cmp);
-        Figures {
-            median: quantile(&sorted, 0.5),
-            p99: quantile(&sorted, 0.99),
-            max: quantile(&sorted, 1.0),
-        }
-    }
-}
-
-/// The nearest-rank quantile, or 0 for no samples.
-pub fn quantile(sorted: &[f64], share: f64) -> f64 {
-    let rank = (share * sorted.len() as f64).ceil() as usize;
-    sorted.get(rank.max(1) - 1).copied().unwrap_or_default()
-}
+use ha_tests::arguments::option;
+use ha_tests::cluster::Timing;
+use ha_tests::figures::quantile;
 
 /// 0 for no samples.
 pub fn median(samples: &[f64]) -> f64 {
@@ -94,43 +57,23 @@ pub fn timing() -> Timing {
     })
 }
 
-pub fn option(name: &str) -> Option<String> {
-    let mut args = std::env::args().skip(1);
-    args.find(|arg| arg == name).and_then(|_| args.next())
-}
-
 /// Whether `--forward direct` is given. Exits with a message if its value is unknown, or if an
-/// option that only the other mode has is given.
-pub fn forwards_directly(proxy_only: &[&str], direct_only: &[&str], usage: &str) -> bool {
+/// option of `proxy_only` is given with it.
+pub fn forwards_directly(proxy_only: &[&str], usage: &str) -> bool {
     let refuse = |why: String| -> ! {
         eprintln!("{why}\n{usage}");
         std::process::exit(2)
     };
     let mode = option("--forward").unwrap_or_else(|| "proxy".into());
     let foreign = match mode.as_str() {
-        "proxy" => direct_only,
+        "proxy" => return false,
         "direct" => proxy_only,
         _ => refuse(format!("--forward {mode}: use proxy or direct")),
     };
     if let Some(name) = foreign.iter().find(|name| option(name).is_some()) {
         refuse(format!("{name} does not apply to --forward {mode}"));
     }
-    mode == "direct"
-}
-
-/// Exits with a message if an argument is unknown.
-pub fn refuse_unknown(known: &[&str], usage: &str) {
-    let mut args = std::env::args().skip(1);
-    while let Some(arg) = args.next() {
-        if arg == "--help" || arg == "-h" {
-            println!("{usage}");
-            std::process::exit(0);
-        }
-        if !known.contains(&arg.as_str()) || args.next().is_none() {
-            eprintln!("{arg}: unknown, or without its value\n{usage}");
-            std::process::exit(2);
-        }
-    }
+    true
 }
 
 #[cfg(test)]
@@ -142,19 +85,5 @@ mod tests {
         let mut turn = 1..;
         let results = rotated(4, ['a', 'b', 'c'], |side| (side, turn.next().unwrap()));
         assert_eq!(results, [('a', 3), ('b', 1), ('c', 2)]);
-    }
-
-    #[test]
-    fn quantiles_are_samples() {
-        let sorted: Vec<_> = (1..=50).map(f64::from).collect();
-        assert_eq!(
-            (
-                quantile(&sorted, 0.5),
-                quantile(&sorted, 0.99),
-                quantile(&sorted, 1.0)
-            ),
-            (25.0, 50.0, 50.0)
-        );
-        assert_eq!(quantile(&[], 0.5), 0.0);
     }
 }

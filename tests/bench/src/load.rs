@@ -6,7 +6,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::RawFd;
 use std::time::{Duration, Instant};
 
-use crate::sys::check;
+use ha_tests::poll::Poll;
+use ha_tests::sys::check;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
@@ -165,50 +166,6 @@ impl Drop for Load {
             .zip(&self.heard)
             .filter(|(_, heard)| **heard != Heard::Closed);
         open.for_each(|(fd, _)| close(fd));
-    }
-}
-
-pub(super) struct Poll(RawFd);
-
-impl Poll {
-    pub(super) fn new() -> Poll {
-        // SAFETY: no preconditions.
-        Poll(unsafe { libc::epoll_create1(libc::EPOLL_CLOEXEC) })
-    }
-
-    pub(super) fn add(&self, fd: RawFd, read: bool, write: bool) {
-        self.control(libc::EPOLL_CTL_ADD, fd, read, write);
-    }
-
-    pub(super) fn change(&self, fd: RawFd, read: bool, write: bool) {
-        self.control(libc::EPOLL_CTL_MOD, fd, read, write);
-    }
-
-    pub(super) fn wait(&self, millis: i32) -> Vec<RawFd> {
-        let mut events = [libc::epoll_event { events: 0, u64: 0 }; 128];
-        // SAFETY: the list and its length belong together.
-        let count =
-            unsafe { libc::epoll_wait(self.0, events.as_mut_ptr(), events.len() as i32, millis) };
-        events[..count.max(0) as usize]
-            .iter()
-            .map(|event| event.u64 as RawFd)
-            .collect()
-    }
-
-    fn control(&self, operation: i32, fd: RawFd, read: bool, write: bool) {
-        let wanted = if read { libc::EPOLLIN } else { 0 } | if write { libc::EPOLLOUT } else { 0 };
-        let mut event = libc::epoll_event {
-            events: wanted as u32,
-            u64: fd as u64,
-        };
-        // SAFETY: the event outlives the call; a wrong descriptor is an error, not undefined.
-        unsafe { libc::epoll_ctl(self.0, operation, fd, &raw mut event) };
-    }
-}
-
-impl Drop for Poll {
-    fn drop(&mut self) {
-        close(self.0);
     }
 }
 

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::cluster::{
+use ha_tests::cluster::{
     Agent, Backend, Config, Frontend, Server, Timing, agent_program, cli_program,
 };
-use crate::guard::find_program;
-use crate::netns::Machine;
-use crate::process::Process;
-use crate::{sys, wait};
+use ha_tests::guard::find_program;
+use ha_tests::netns::Machine;
+use ha_tests::process::Process;
+use ha_tests::{sys, wait};
 
 pub const SERVER_PORT: u16 = 9000;
 const OURS: &str = "127.0.0.100";
@@ -215,7 +215,7 @@ impl Proxy {
 
     /// The CPU time of all threads.
     pub fn cpu(&self) -> Duration {
-        super::usage::process_time(self.process.pid())
+        ha_tests::usage::process_time(self.process.pid())
     }
 
     fn start(

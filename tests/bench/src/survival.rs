@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::Figures;
 use super::faults::Fault;
-use super::streams::{Streams, wait_for_servers};
-use crate::system::System;
+use ha_tests::figures::Figures;
+use ha_tests::streams::{Streams, wait_for_servers};
+use ha_tests::system::System;
 
 const BOUND: Duration = Duration::from_secs(40);
 /// A connection that is silent for this long after a takeover counts as lost. It is longer than

@@ -1,9 +1,9 @@
-//! Runs the `ha_inputs` target named by `HA_FUZZ_READER` under libFuzzer. With
+//! Runs the `ha_test_parsers` target named by `HA_FUZZ_READER` under libFuzzer. With
 //! `HA_FUZZ_SAMPLES=DIRECTORY`, it writes the seed corpus and exits.
 
 #![no_main]
 
-use ha_inputs::{READERS, Reader, samples};
+use ha_test_parsers::{READERS, Reader, samples};
 use libfuzzer_sys::fuzz_target;
 use std::sync::LazyLock;
 

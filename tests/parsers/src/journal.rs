@@ -1,10 +1,10 @@
 //! The fuzz target for connection history files.
 
+use ha_connection_history::{file_of, read_content, read_file};
 use ha_core::base::time::Timestamp;
 use ha_core::model::Protocol;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::journal::{JournalEntry, SessionEnd};
-use ha_journal::{file_of, read_content, read_file};
 
 /// The size of a block header, in bytes.
 const HEAD: usize = 16;

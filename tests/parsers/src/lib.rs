@@ -1,6 +1,8 @@
 //! One fuzz target for each parser of untrusted input, used by `tests/fuzz` and by the regression
 //! tests. Each must return without panicking for any input.
 
+#![cfg(feature = "targets")]
+
 mod imported;
 mod journal;
 pub mod listeners;
@@ -10,15 +12,16 @@ mod servers;
 use ha_config::{AgentConfig, parse_cluster};
 use ha_core::base::time::Timestamp;
 use ha_core::base::version::CURRENT;
+use ha_core::control::carry_over::{CarriedList, ListReply};
 use ha_core::control::lease::Lease;
 use ha_core::model::SendProxy;
 use ha_core::state::ClusterState;
 use ha_core::state::command::{Command, StampedCommand};
+use ha_format::backup::Backup;
+use ha_format::lease::LeaseAnswer;
+use ha_format::{decode, decode_message, encode, sender_versions};
 use ha_node::consensus::convert::RecordConvert;
 use ha_node::consensus::types::{LogId, SnapshotMeta, Types, Vote};
-use ha_record::backup::Backup;
-use ha_record::lease::LeaseAnswer;
-use ha_record::{decode, decode_message, encode, sender_versions};
 use ha_trust::identity::{CertificateClaims, key_id};
 use ha_trust::passphrase;
 use ha_trust::token::Token;
@@ -52,7 +55,7 @@ pub const READERS: &[(&str, Reader)] = &[
     ("exchange", servers::exchange),
     ("http_requests", servers::http_requests),
     ("journal_file", journal::journal_file),
-    ("frames", ha_packet::testing::frames),
+    ("frames", ha_vip_packet::testing::frames),
     ("haproxy_file", imported::haproxy_file),
     ("keepalived_file", imported::keepalived_file),
 ];
@@ -122,6 +125,8 @@ fn peer_message(bytes: &[u8]) {
     message::<SnapshotResponse<T>>(bytes);
     let _ = decode_message::<Lease>(CURRENT, bytes);
     let _ = decode_message::<LeaseAnswer>(CURRENT, bytes);
+    let _ = decode::<CarriedList>(CURRENT, bytes);
+    let _ = decode::<ListReply>(CURRENT, bytes);
     let _ = sender_versions(bytes);
 }
 
@@ -167,7 +172,7 @@ fn backup_file(bytes: &[u8]) {
     if let (Some(0..64), Some(0..4)) = (number(10), number(14)) {
         let _ = passphrase::decrypt("a passphrase", bytes);
     }
-    let _ = ha_migrate::decode_backup(bytes);
+    let _ = ha_setup_migrate::decode_backup(bytes);
 }
 
 /// A header survives a round trip, and its length does not depend on the bytes after it.
@@ -310,9 +315,10 @@ pub fn samples() -> Result<Vec<(&'static str, Vec<u8>)>, tower::BoxError> {
             passphrase::encrypt("a passphrase", b"content")?,
         ),
     ];
-    for sample in ha_record::samples::all(CURRENT.max)? {
+    for sample in ha_format::samples::all(CURRENT.max)? {
         samples.push(match sample.record {
             "backup" => ("backup_file", sample.bytes),
+            "carried-list" | "list-reply" => ("peer_message", sample.bytes),
             _ if sample.is_message => ("peer_message", sample.bytes),
             _ => ("stored_record", sample.bytes),
         });
@@ -344,7 +350,7 @@ pub fn samples() -> Result<Vec<(&'static str, Vec<u8>)>, tower::BoxError> {
     samples.extend(rpc::samples().into_iter().map(|asked| ("rpc", asked)));
     samples.extend(servers::samples());
     samples.extend(journal::samples());
-    let frames = ha_packet::testing::samples().into_iter();
+    let frames = ha_vip_packet::testing::samples().into_iter();
     samples.extend(frames.map(|input| ("frames", input)));
     samples.extend(imported::samples());
     samples.push(("stored_record", encode(CURRENT.max, &state)?));

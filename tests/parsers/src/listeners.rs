@@ -9,14 +9,14 @@ use ha_config::cluster_file::FILE_MAX;
 use ha_core::model::check::{AGENT_LINE_MAX, WITHIN_MAX};
 use ha_core::model::proxy_header::V2_MAX;
 use ha_node::environment::MESSAGE_MAX;
-use ha_notify::{RESPONSE_MAX, SEND_MAX, SMTP_READ_MAX, Timeouts};
-use ha_proxy::{HEADERS_MAX, PROXY_HEADER_TIMEOUT};
-use ha_transport::channels::{STREAM_REQUEST_MAX, STREAMS_MAX};
-use ha_transport::listener::{
+use ha_node_transport::channels::{STREAM_REQUEST_MAX, STREAMS_MAX};
+use ha_node_transport::listener::{
     ANONYMOUS_CONNECTIONS, ANONYMOUS_HANDSHAKES_MAX, ANONYMOUS_IDLE_TIMEOUT, ANONYMOUS_LIFETIME,
     AUTHENTICATED_CONNECTIONS, FAILURES_MAX, FAILURES_WINDOW, HANDSHAKE_TIMEOUT, HANDSHAKES,
     MEMBERS_HANDSHAKES,
 };
+use ha_notify::{RESPONSE_MAX, SEND_MAX, SMTP_READ_MAX, Timeouts};
+use ha_proxy::{HEADERS_MAX, PROXY_HEADER_TIMEOUT};
 use ha_web::haproxy::socket::{CONNECTIONS_MAX, IDLE_TIMEOUT, LINE_MAX};
 use ha_web::{BODY_MAX, READ_TIMEOUT, SIGN_IN_FAILURE_WINDOW, SIGN_IN_FAILURES_MAX, WRITE_TIMEOUT};
 
@@ -43,7 +43,7 @@ pub fn table() -> Vec<EntryPoint> {
         at_the_limit,
         tested_by,
     };
-    let admission = "agent/transport/src/listener/admission.rs";
+    let admission = "agent/node-transport/src/listener/admission.rs";
     vec![
         row(
             "`listen`: TLS handshakes from other addresses",
@@ -225,7 +225,7 @@ pub fn table() -> Vec<EntryPoint> {
             ),
             "the rest is not read, and the part received is evaluated",
             (
-                "agent/check/tests/kinds/network.rs",
+                "agent/health-check/tests/kinds/network.rs",
                 "each_kind_detects_healthy_faulty_slow_and_silent_servers",
             ),
         ),
@@ -264,7 +264,7 @@ pub fn table() -> Vec<EntryPoint> {
             "the source address is checked before each send".to_owned(),
             "nothing is sent",
             (
-                "agent/address/tests/netns/datagrams.rs",
+                "agent/vip-kernel/tests/netns/datagrams.rs",
                 "datagrams_for_configured_ports_reach_the_proxy_and_no_others_do",
             ),
         ),
@@ -276,7 +276,7 @@ pub fn table() -> Vec<EntryPoint> {
                 .to_owned(),
             "dropped and counted; SYN cookies",
             (
-                "agent/packet/tests/netns/traffic.rs",
+                "agent/vip-packet/tests/netns/traffic.rs",
                 "a_syn_flood_leaves_an_established_connection_working",
             ),
         ),
@@ -287,11 +287,11 @@ pub fn table() -> Vec<EntryPoint> {
             "the socket buffer".to_owned(),
             "the full state is read again",
             (
-                "agent/address/tests/netns/notifications.rs",
+                "agent/vip-kernel/tests/netns/notifications.rs",
                 "a_deleted_vip_is_restored_when_notifications_overflow",
             ),
         ),
-row("beacons, in ARP frames or on UDP port 7400","packet","anyone who can reach the node; the host's firewall does not apply","25 a second per source and 200 in all; one reply a second to a relay test, which needs no key".to_owned(),"dropped",("agent/segment/src/beacons.rs","a_flood_from_one_machine_leaves_room_for_the_others")),
+row("beacons, in ARP frames or on UDP port 7400","packet","anyone who can reach the node; the host's firewall does not apply","25 a second per source and 200 in all; one reply a second to a relay test, which needs no key".to_owned(),"dropped",("agent/vip/src/beacons.rs","a_flood_from_one_machine_leaves_room_for_the_others")),
         row(
             "ARP and neighbour discovery, to detect IP address conflicts",
             "packet",
@@ -299,7 +299,7 @@ row("beacons, in ARP frames or on UDP port 7400","packet","anyone who can reach 
             "one frame's length; a conflict is reported once a second".to_owned(),
             "further conflicts are not reported",
             (
-                "agent/segment/src/conflict.rs",
+                "agent/vip/src/conflict.rs",
                 "conflicts_are_reported_once_a_second_and_yielded_to_for_10_s",
             ),
         ),
@@ -308,7 +308,7 @@ row("beacons, in ARP frames or on UDP port 7400","packet","anyone who can reach 
             "",
             "root and the agent's user",
             "SIGTERM, SIGINT and SIGHUP stop the agent".to_owned(),
-            "further signals are ignored",
+            "a second signal ends the wait for jobs",
             (
                 "tests/tests/machine/service.rs",
                 "further_signals_change_nothing",
@@ -349,6 +349,7 @@ pub fn as_markdown() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ha_test_support::generated::assert_current;
     use std::path::Path;
 
     fn root() -> &'static Path {
@@ -356,13 +357,8 @@ mod tests {
     }
 
     #[test]
-    fn the_manual_has_this_table() {
-        let page = std::fs::read_to_string(root().join("docs/dev/limits.md")).unwrap();
-        let table = as_markdown();
-        assert!(
-            page.contains(&table),
-            "docs/dev/limits.md should have:\n{table}"
-        );
+    fn the_reference_describes_every_input() {
+        assert_current("docs/dev/limits.md", "inputs", &[("all", as_markdown())]);
     }
 
     #[test]

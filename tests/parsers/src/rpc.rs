@@ -13,7 +13,7 @@ use ha_core::base::time::Timestamp;
 use ha_core::model::CERTIFICATE_LIFETIME;
 use ha_core::state::Facts;
 use ha_core::state::trust::Access;
-use ha_transport::listener::{ClientCredential, ConnectionInfo};
+use ha_node_transport::listener::{ClientCredential, ConnectionInfo};
 use ha_trust::authority::{Authority, SealKey, request};
 use ha_trust::identity::{CertificateClaims, Subject};
 use ha_trust::keyring::Keyring;

@@ -23,8 +23,11 @@ pub(super) fn exchange(bytes: &[u8]) {
     let Ok(pattern) = std::str::from_utf8(pattern) else {
         return;
     };
-    let found = ha_check::pattern_is_found(pattern, answer);
-    assert_eq!(found.is_ok(), ha_check::check_pattern(pattern).is_ok());
+    let found = ha_health_check::pattern_is_found(pattern, answer);
+    assert_eq!(
+        found.is_ok(),
+        ha_health_check::check_pattern(pattern).is_ok()
+    );
 }
 
 /// No request smuggling: even a strict parser sees each forwarded request as exactly one.

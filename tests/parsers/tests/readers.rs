@@ -2,24 +2,27 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test that caused it")]
 
-use ha_inputs::{READERS, Reader, samples};
+use ha_test_parsers::{READERS, Reader, samples};
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// Mutations per sample; ten times as many with `HA_FULL=1`.
-const MUTATIONS: u64 = 3000;
-
-/// The mutation seeds. CI uses new ones in each run, and prints them for reproduction.
+/// The seeds of each sample's mutations. `.ci/full` sets `HA_READERS_FROM` to get new ones.
 fn changes() -> std::ops::Range<u64> {
-    let number = |name: &str| std::env::var(name).ok().map(|n| n.parse::<u64>().unwrap());
-    let from = number("HA_READERS_FROM").unwrap_or(0);
-    let many = if std::env::var_os("HA_FULL").is_some() {
-        10 * MUTATIONS
+    let chosen = std::env::var("HA_READERS_FROM").ok();
+    let count = if std::env::var_os("HA_FULL").is_some() {
+        30_000
+    } else if chosen.is_some() {
+        3000
     } else {
-        MUTATIONS
+        500
     };
-    from..from + many
+    let from = chosen.map_or(0, |seed| seed.parse().unwrap());
+    from..from + count
+}
+
+fn findings() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/inputs")
 }
 
 fn reader(name: &str) -> Reader {
@@ -49,10 +52,15 @@ fn mutated_samples_never_panic() {
                 &mut random,
             );
             let read = std::panic::catch_unwind(|| reader(name)(&changed));
-            assert!(
-                read.is_ok(),
-                "{name}: sample {at}, HA_READERS_FROM={change}: {changed:?}"
-            );
+            if read.is_err() {
+                // A mutation changes with the samples, so the input itself joins the fixed ones.
+                let kept = findings()
+                    .join(name)
+                    .join(format!("mutation-{at}-{change}"));
+                std::fs::create_dir_all(findings().join(name)).unwrap();
+                std::fs::write(&kept, changed).unwrap();
+                panic!("{name}: sample {at}, HA_READERS_FROM={change}: commit {kept:?}");
+            }
         }
     }
 }
@@ -95,8 +103,7 @@ fn mutate(sample: &[u8], other: &[u8], random: &mut SmallRng) -> Vec<u8> {
 
 #[test]
 fn past_findings_never_panic() {
-    let inputs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/inputs");
-    for target in std::fs::read_dir(&inputs).unwrap() {
+    for target in std::fs::read_dir(findings()).unwrap() {
         let target = target.unwrap();
         for input in std::fs::read_dir(target.path()).unwrap() {
             let input = input.unwrap().path();

@@ -18,7 +18,7 @@ const SETUP: &str = "ha-agent setup";
 /// The section of `docs/applications.md` with this title.
 pub(super) fn application(title: &str) -> &'static str {
     let page = include_str!("../../../docs/applications.md");
-    ha_testkit::manual::section(page, &format!("## {title}"))
+    ha_test_support::manual::section(page, &format!("## {title}"))
 }
 
 fn file(cluster: &Cluster) -> PathBuf {

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use ha_tests::acceptance::{Look, Requirement, SITES, Verdict, all, judge, run, tested};
-use ha_tests::bench::{option, refuse_unknown};
+use ha_tests::arguments::{option, refuse_unknown};
 use ha_tests::guard;
 
 const USAGE: &str = "usage: acceptance [--site dispatcher|blueprint|imagenow] [--tested FILE] [--breach ID] [--output table|json]

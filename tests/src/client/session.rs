@@ -28,9 +28,16 @@ impl Session {
 
     /// Sends a line and expects its echo.
     pub fn ping(&mut self) -> io::Result<()> {
-        self.reader.get_mut().write_all(b"ping\n")?;
+        self.echo("ping")
+    }
+
+    /// Sends `text` as a line and expects its echo.
+    pub fn echo(&mut self, text: &str) -> io::Result<()> {
+        self.reader
+            .get_mut()
+            .write_all(format!("{text}\n").as_bytes())?;
         match line(&mut self.reader)?.as_str() {
-            "ping" => Ok(()),
+            echo if echo == text => Ok(()),
             other => Err(io::Error::other(format!("echo was {other:?}"))),
         }
     }

@@ -275,7 +275,7 @@ impl Config {
         };
         let settings = "balance = \"roundrobin\"\n\
              persistence = { by = \"client-ip\", expire = \"30m\", group = \"mfp\" }\n\
-             check = { tcp = 5022, inter = \"1s\", fall = 3, rise = 2 }\non_down = \"purge\"\n";
+             check = { tcp = 5022, inter = \"1s\", fall = 3, rise = 2 }\n";
         Config {
             timing: Timing::Lan,
             failover_timeout: None,

@@ -118,6 +118,20 @@ impl Cluster {
         self.cli(&["apply", "--yes", &self.write_config(config)])
     }
 
+    /// Adds `on_move = "reset"` to the running configuration.
+    #[track_caller]
+    pub fn reset_on_move(&self) {
+        let running = self
+            .cli_json(&["config", "show"])
+            .expect("the configuration");
+        let text = running["text"].as_str().expect("its text");
+        let text = text.replacen("[cluster]\n", "[cluster]\non_move = \"reset\"\n", 1);
+        let path = self.topology.dir().join("reset.toml");
+        std::fs::write(&path, text).expect("reset.toml");
+        self.cli(&["apply", "--yes", &path.to_string_lossy()])
+            .expect("the setting is applied");
+    }
+
     /// Waits until the server's status starts with `state`.
     #[track_caller]
     pub fn wait_for_server(&self, server: &str, state: &str) {

@@ -4,20 +4,22 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
+use ha_test_support::cargo;
+
 pub fn agent_program() -> String {
     program("ha-agent")
 }
 
-/// The directory with the binaries of a release or commit, which `tests/release` builds once.
+/// The directory with the binaries of a release or commit, which `tests/scripts/release` builds once.
 /// `None` has been reported as a skip.
 pub fn release_dir(name: &str) -> Option<PathBuf> {
-    /// The exit code of `tests/release` if Git does not have the commit.
+    /// The exit code of `tests/scripts/release` if Git does not have the commit.
     const UNKNOWN_COMMIT: i32 = 3;
-    let mut command = script("tests/release");
+    let mut command = script("tests/scripts/release");
     let output = command.arg(name).stderr(Stdio::inherit()).output();
-    let output = output.expect("tests/release starts");
+    let output = output.expect("tests/scripts/release starts");
     if output.status.code() == Some(UNKNOWN_COMMIT) {
-        ha_testkit::skip(&format!("needs the Git history of {name}"));
+        ha_test_support::skip(&format!("needs the Git history of {name}"));
         return None;
     }
     assert!(output.status.success(), "cannot build {name}");
@@ -26,14 +28,14 @@ pub fn release_dir(name: &str) -> Option<PathBuf> {
 
 /// A script of the project, by its path from the workspace root.
 pub fn script(path: &str) -> Command {
-    let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path));
-    forget_cargo_variables(&mut command);
-    command
+    cargo::clean_command(cargo::workspace().join(path))
 }
 
-/// A path in the cache outside the checkout, whose location `tests/cache` prints.
+/// A path in the cache outside the checkout, whose location `tests/scripts/cache` prints.
 pub fn cached(path: &str) -> PathBuf {
-    let output = script("tests/cache").output().expect("tests/cache starts");
+    let output = script("tests/scripts/cache")
+        .output()
+        .expect("tests/scripts/cache starts");
     Path::new(String::from_utf8_lossy(&output.stdout).trim_end()).join(path)
 }
 
@@ -56,50 +58,22 @@ fn directory() -> PathBuf {
     if let Some(dir) = std::env::var_os("HA_BIN_DIR") {
         return dir.into();
     }
-    let profile = profile();
-    // Naming packages would change features and rebuild the dependencies.
-    let mut what = vec!["--workspace", "--bin", "ha-agent", "--bin", "ha-cli"];
-    what.extend(profile.ends_with("release").then_some("--release"));
-    cargo_build(&what);
-    profile
-}
-
-/// The target directory of the running executable's profile.
-fn profile() -> PathBuf {
-    let exe = std::env::current_exe().expect("the running executable is known");
-    exe.ancestors()
-        .skip(1)
-        .find(|dir| !dir.ends_with("deps"))
-        .expect("an executable is in a directory")
-        .to_owned()
+    eprintln!("building ha-agent and ha-cli");
+    run_build(&mut cargo::build_programs());
+    cargo::profile_dir()
 }
 
 /// Runs `cargo build` with these arguments, if the sources are there.
 pub fn cargo_build(what: &[&str]) {
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("a crate has a parent directory");
-    if !workspace.join("agent/Cargo.toml").is_file() {
-        return;
-    }
     eprintln!("building {}", what.join(" "));
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
-    command
-        .current_dir(workspace)
-        .args(["build", "--quiet"])
-        .args(what);
-    forget_cargo_variables(&mut command);
-    let status = command.status().expect("cargo can be started");
-    assert!(status.success(), "the product does not build: {status}");
+    run_build(cargo::command("build").args(what));
 }
 
-/// Removes the variables of `cargo test` that would make a nested cargo rerun build scripts.
-fn forget_cargo_variables(command: &mut Command) {
-    for (name, _) in std::env::vars_os() {
-        let text = name.to_string_lossy();
-        if text.starts_with("CARGO_MANIFEST_") || text.starts_with("CARGO_PKG_") {
-            command.env_remove(name);
-        }
+fn run_build(command: &mut Command) {
+    if !cargo::workspace().join("agent/Cargo.toml").is_file() {
+        return;
     }
+    let status = command.arg("--quiet").status();
+    let status = status.expect("cargo can be started");
+    assert!(status.success(), "the product does not build: {status}");
 }

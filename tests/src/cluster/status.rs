@@ -47,6 +47,8 @@ pub struct FaultTolerance {
     #[serde(default)]
     deaths: u32,
     #[serde(default)]
+    without_quorum: u32,
+    #[serde(default)]
     critical: Vec<String>,
 }
 
@@ -99,6 +101,12 @@ impl Status {
     /// The fault tolerance. `None` unless the leader answered.
     pub fn may_die(&self) -> Option<u32> {
         self.fault_tolerance.as_ref().map(|e| e.deaths)
+    }
+
+    /// How many nodes may fail before the quorum is lost.
+    pub fn may_die_with_quorum(&self) -> Option<u32> {
+        let tolerance = self.fault_tolerance.as_ref()?;
+        Some(tolerance.deaths - tolerance.without_quorum)
     }
 
     /// The nodes whose loss causes an outage.

@@ -31,6 +31,19 @@ impl Topology {
         self.cut(&[self.node(number)], &others);
     }
 
+    /// Drops the segments of one node's incoming and outgoing connections to a TCP port.
+    pub fn block_tcp_port(&self, number: u8, port: u16) {
+        let link = self.node(number).port();
+        let mut rules = String::new();
+        for direction in ["iifname", "oifname"] {
+            for end in ["sport", "dport"] {
+                let matching = format!("{direction} {link} tcp {end} {port}");
+                rules += &format!("add rule bridge cuts forward {matching} drop\n");
+            }
+        }
+        nft(&self.switch, &rules);
+    }
+
     /// Drops this share of all IPv4 frames at random, in both directions.
     pub fn lose_frames(&self, percent: u8) {
         let rule = format!("ether type ip numgen random mod 100 < {percent} drop");

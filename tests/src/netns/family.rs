@@ -48,6 +48,7 @@ macro_rules! in_both_families {
     (@$module:ident $family:ident $($test:ident)+) => {
         mod $module {
             $(#[test]
+            #[ignore = "end-to-end test: use tests/run"]
             fn $test() {
                 $crate::require_root!();
                 super::$test($crate::netns::Family::$family);

@@ -70,6 +70,7 @@ impl Capture {
         log: &Mutex<Log>,
     ) {
         let mut frame = [0_u8; SNAP];
+        let mut handshakes = packet::Handshakes::default();
         let mut counted = Duration::ZERO;
         while !stop.load(Ordering::Relaxed) {
             let began = sys::wall();
@@ -89,7 +90,8 @@ impl Capture {
                 && let Some(sign) = packet::sign(&frame[..length], addresses)
                 && !packet::is_direct_reply(&frame[..length], direct_ports)
             {
-                record(&mut log, sign, at);
+                let continues = handshakes.observe(&frame[..length], sign.mac);
+                record(&mut log, sign, continues, at);
             }
         }
     }
@@ -157,29 +159,27 @@ impl Capture {
     }
 }
 
-fn record(log: &mut Log, sign: packet::Sign, at: Duration) {
+fn record(log: &mut Log, sign: packet::Sign, continues: bool, at: Duration) {
     let phase = log.phases.iter().filter(|(began, _)| *began <= at).count();
     let last = log
         .reigns
         .iter_mut()
         .rev()
         .find(|reign| reign.address == sign.address);
-    if let Some(reign) = last.filter(|reign| reign.mac == sign.mac && reign.phase == phase) {
-        reign.last = at;
-        reign.signs += 1;
-        reign.claims += u64::from(sign.claim);
-    } else {
-        let claims = u64::from(sign.claim);
-        let (address, mac) = (sign.address, sign.mac);
-        log.reigns.push(Reign {
-            address,
-            mac,
-            phase,
-            first: at,
-            last: at,
-            signs: 1,
-            claims,
-            first_kind: sign.kind,
-        });
+    let new = Reign {
+        address: sign.address,
+        mac: sign.mac,
+        phase,
+        first: at,
+        last: at,
+        signs: 1,
+        claims: u64::from(sign.claim),
+        first_kind: sign.kind,
+        only_continues: continues,
+    };
+    match last.filter(|reign| reign.mac == sign.mac && reign.phase == phase) {
+        // The report may excuse the segments that precede a machine's first other sign.
+        Some(reign) if continues || !reign.only_continues => reign.extend(&new),
+        _ => log.reigns.push(new),
     }
 }

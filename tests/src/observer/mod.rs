@@ -7,12 +7,17 @@
 //!
 //! In direct mode every server sends from the VIP, so the traffic of direct ports is no sign. All
 //! other frames from the VIP still are.
+//!
+//! After a planned move, the former owner's TCP segments without SYN begin no reign, unless another
+//! machine has accepted their connection. After a failover they do.
 
 mod capture;
+mod former_owners;
 pub mod packet;
 pub mod report;
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -29,10 +34,12 @@ pub struct Observer {
     stop: Arc<AtomicBool>,
     log: Arc<Mutex<Log>>,
     names: Vec<([u8; 6], String)>,
+    /// The directory of each machine in `names`.
+    dirs: Vec<PathBuf>,
     thread: Option<JoinHandle<()>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
     pub(crate) reigns: Vec<Reign>,
     /// When each phase after the first began, and its name.
@@ -62,6 +69,7 @@ impl Observer {
             .and_then(|opened| opened)
             .expect("the observer can listen on the switch");
         let machines = (topology.nodes().iter()).chain(topology.clients());
+        let dirs = machines.clone().map(|m| m.dir().to_owned()).collect();
         let names = machines
             .map(|machine| (machine.mac(), machine.name.clone()))
             .collect();
@@ -73,6 +81,7 @@ impl Observer {
             stop,
             log,
             names,
+            dirs,
             thread: Some(thread),
         }
     }
@@ -100,7 +109,12 @@ impl Observer {
                 }
             },
         );
-        let log = self.log.lock().expect("capture does not panic");
+        let mut log = self.log.lock().expect("capture does not panic").clone();
+        // The agents' logs are read last, so that they cover every frame.
+        let periods = (self.names.iter().zip(&self.dirs))
+            .map(|((mac, name), dir)| (*mac, former_owners::read_periods(name, dir)))
+            .collect();
+        log.reigns = former_owners::excuse(&log.reigns, &periods);
         Report::new(&log, &self.names)
     }
 

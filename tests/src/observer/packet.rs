@@ -1,6 +1,12 @@
 //! Recognises frames in which a machine answers for a virtual IP.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
+
+const TCP: u8 = 6;
+const SYN: u8 = 0x02;
+const RST: u8 = 0x04;
+const ACK: u8 = 0x10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sign {
@@ -32,7 +38,6 @@ pub fn sign(frame: &[u8], addresses: &[IpAddr]) -> Option<Sign> {
 /// Whether a frame is TCP or UDP from one of these ports. A later fragment has no port, and counts
 /// if it is UDP and there is any direct port.
 pub fn is_direct_reply(frame: &[u8], ports: &[u16]) -> bool {
-    const TCP: u8 = 6;
     const UDP: u8 = 17;
     match transport(frame) {
         Some((TCP | UDP, Some([high, low, ..]))) => {
@@ -41,6 +46,37 @@ pub fn is_direct_reply(frame: &[u8], ports: &[u16]) -> bool {
         Some((UDP, None)) => !ports.is_empty(),
         _ => false,
     }
+}
+
+/// The machine that sent the latest SYN-ACK of each connection.
+#[derive(Default)]
+pub(super) struct Handshakes(BTreeMap<Vec<u8>, [u8; 6]>);
+
+impl Handshakes {
+    /// Returns whether a frame from a VIP continues a TCP connection that no other machine has
+    /// accepted. The connection may be older than the observer.
+    pub(super) fn observe(&mut self, frame: &[u8], sender: [u8; 6]) -> bool {
+        let Some((connection, flags)) = segment(frame) else {
+            return false;
+        };
+        if flags & SYN != 0 {
+            self.0.insert(connection, sender);
+            return false;
+        }
+        flags & (ACK | RST) != 0 && self.0.get(&connection).is_none_or(|mac| *mac == sender)
+    }
+}
+
+/// The addresses and ports of a TCP segment, and its flags.
+fn segment(frame: &[u8]) -> Option<(Vec<u8>, u8)> {
+    let (TCP, Some(header)) = transport(frame)? else {
+        return None;
+    };
+    let addresses = match frame.get(12..14)? {
+        [0x08, 0x00] => frame.get(26..34)?,
+        _ => frame.get(22..54)?,
+    };
+    Some(([addresses, header.get(..4)?].concat(), *header.get(13)?))
 }
 
 /// The protocol of an IP packet, and its transport header unless it is a later fragment.
@@ -153,6 +189,28 @@ mod tests {
             assert_eq!(is_direct_reply(&frame, &[80]), is_exempt, "{frame:?}");
             assert!(!is_direct_reply(&frame, &[]), "{frame:?}");
         }
+    }
+
+    #[test]
+    fn only_the_machine_that_accepted_a_connection_continues_it() {
+        let mut handshakes = Handshakes::default();
+        for (node, port, flags, continues) in [
+            (1, 7, ACK, true),
+            (2, 7, SYN | ACK, false),
+            (2, 7, ACK, true),
+            (1, 7, ACK, false),
+            (1, 7, RST, false),
+            (1, 8, RST, true),
+        ] {
+            let mut frame = [0_u8; 14 + 20 + 20];
+            frame[12..15].copy_from_slice(&[0x08, 0x00, 0x45]);
+            frame[14 + 9] = TCP;
+            frame[34 + 3] = port;
+            frame[34 + 13] = flags;
+            let seen = handshakes.observe(&frame, [node; 6]);
+            assert_eq!(seen, continues, "{node} {port} {flags:#x}");
+        }
+        assert!(!handshakes.observe(&arp(2, VIP, VIP), [1; 6]));
     }
 
     #[test]

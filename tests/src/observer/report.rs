@@ -22,6 +22,17 @@ pub struct Reign {
     /// How many of them were ARP or neighbour advertisements.
     pub claims: u64,
     pub first_kind: &'static str,
+    /// Every sign continued a TCP connection that no other machine had accepted.
+    pub(super) only_continues: bool,
+}
+
+impl Reign {
+    pub(super) const fn extend(&mut self, later: &Reign) {
+        self.last = later.last;
+        self.signs += later.signs;
+        self.claims += later.claims;
+        self.only_continues &= later.only_continues;
+    }
 }
 
 /// A split brain: two machines answered for one address in one phase.
@@ -285,6 +296,7 @@ mod tests {
             signs: 1,
             claims: 1,
             first_kind: "arp reply",
+            only_continues: false,
         };
         let log = Log {
             reigns: rows.iter().map(reign).collect(),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use crate::bench::application::Applications;
+use crate::application::Applications;
 use crate::guard::find_program;
 use crate::netns::{Topology, VIP4};
 use crate::process::Process;

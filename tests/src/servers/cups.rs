@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::listens;
+use crate::cluster::cached;
 use crate::guard::find_program;
 use crate::netns::Machine;
 use crate::process::{Finished, Process};
@@ -22,16 +23,51 @@ pub fn spool(machine: &Machine) -> PathBuf {
 
 /// Starts CUPS with a stopped queue, so that accepted jobs stay in the [`spool`].
 pub fn start_with_queue(machine: &Machine) -> Process {
-    let root = machine.dir().join("cups/root");
-    fs::create_dir_all(&root).expect("cups directory");
-    let queue = format!(
-        "<Printer {QUEUE}>\nDeviceURI file:///dev/null\nState Stopped\nAccepting Yes\nShared Yes\n</Printer>\n"
-    );
-    fs::write(root.join("printers.conf"), queue).expect("printers.conf");
+    write_queue(machine, "file:///dev/null", "Stopped");
     start(machine)
 }
 
-/// Begins to send a Print-Job request to the queue of [`start_with_queue`].
+/// CUPS's program for raw TCP printers, which `.ci/install-tools` has unpacked.
+pub fn socket_backend() -> String {
+    cached("cups/usr/lib/cups/backend-available/socket")
+        .display()
+        .to_string()
+}
+
+/// Starts CUPS with a queue that sends its jobs to a raw TCP port.
+pub fn start_with_printer(machine: &Machine, printer: SocketAddr) -> Process {
+    write_queue(machine, &format!("socket://{printer}"), "Idle");
+    let programs = machine.dir().join("cups/bin");
+    let at = programs.display();
+    // With this mode, CUPS runs the backend as root, who can reach the test's directory.
+    machine.sh(&format!(
+        "install -D -m 700 -t {at}/backend {}",
+        socket_backend()
+    ));
+    machine.sh(&format!(
+        "install -D -t {at}/daemon /usr/lib/cups/daemon/cups-exec"
+    ));
+    start_with(machine, &format!("ServerBin {at}\n"))
+}
+
+/// The number of jobs that CUPS has logged as completed.
+pub fn completed_jobs(machine: &Machine) -> usize {
+    let log = fs::read_to_string(machine.dir().join("cups/log/error"));
+    log.expect("the log of CUPS")
+        .matches("Job completed")
+        .count()
+}
+
+fn write_queue(machine: &Machine, device: &str, state: &str) {
+    let root = machine.dir().join("cups/root");
+    fs::create_dir_all(&root).expect("cups directory");
+    let queue = format!(
+        "<Printer {QUEUE}>\nDeviceURI {device}\nState {state}\nAccepting Yes\nShared Yes\n</Printer>\n"
+    );
+    fs::write(root.join("printers.conf"), queue).expect("printers.conf");
+}
+
+/// Begins to send a Print-Job request to the only queue.
 pub fn print(client: &Machine, to: SocketAddr, document: &Path) -> Process {
     let uri = format!("ipp://{to}/printers/{QUEUE}");
     let attributes = [
@@ -50,6 +86,11 @@ pub fn print(client: &Machine, to: SocketAddr, document: &Path) -> Process {
 }
 
 pub fn start(machine: &Machine) -> Process {
+    start_with(machine, "")
+}
+
+/// `more_files` are further lines for `cups-files.conf`.
+fn start_with(machine: &Machine, more_files: &str) -> Process {
     let dir = machine.dir().join("cups");
     for name in ["root", "spool", "cache", "state", "log"] {
         fs::create_dir_all(dir.join(name)).expect("cups directory");
@@ -57,10 +98,10 @@ pub fn start(machine: &Machine) -> Process {
     let at = dir.display();
     let files = format!(
         "SystemGroup root\nServerRoot {at}/root\nRequestRoot {at}/spool\nTempDir {at}/spool\nCacheDir {at}/cache\n\
-         StateDir {at}/state\nAccessLog {at}/log/access\nErrorLog {at}/log/error\nPageLog {at}/log/page\n"
+         StateDir {at}/state\nAccessLog {at}/log/access\nErrorLog {at}/log/error\nPageLog {at}/log/page\n{more_files}"
     );
     let daemon = format!(
-        "LogLevel warn\nListen 0.0.0.0:{PORT}\nServerName {}\nServerAlias *\nBrowsing Off\nWebInterface Yes\n\
+        "LogLevel info\nListen 0.0.0.0:{PORT}\nServerName {}\nServerAlias *\nBrowsing Off\nWebInterface Yes\n\
          DefaultEncryption Never\n<Location />\n  Order allow,deny\n  Allow all\n</Location>\n",
         machine.name
     );

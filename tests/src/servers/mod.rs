@@ -3,6 +3,7 @@
 pub mod client_address;
 pub mod cups;
 pub mod nginx;
+pub mod p910nd;
 pub mod patient;
 pub mod postgres;
 pub mod receivers;

@@ -1,7 +1,6 @@
 //! Keeps the generated tables of the manual current.
 
 use std::fs;
-use std::path::Path;
 
 const END: &str = "<!-- /generated -->";
 
@@ -28,7 +27,7 @@ pub fn table<const N: usize>(header: [&str; N], rows: &[[String; N]]) -> String 
 ///
 /// Panics if a block is stale, missing or unknown.
 pub fn assert_current(page: &str, kind: &str, blocks: &[(&str, String)]) {
-    let path = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")).join(page);
+    let path = crate::cargo::workspace().join(page);
     // Tests in several processes share a page.
     let lock = fs::File::open(&path).expect(page);
     lock.lock().expect(page);
@@ -48,11 +47,21 @@ pub fn assert_current(page: &str, kind: &str, blocks: &[(&str, String)]) {
     }
     let count = new.matches(&prefix).count();
     assert_eq!(count, blocks.len(), "{page} has an unknown block of {kind}");
-    if new != old {
+    assert_page(page, &new);
+}
+
+/// Asserts that a page has this text. With `HA_UPDATE_DOCS=1`, it rewrites the page instead.
+///
+/// # Panics
+///
+/// Panics if the page is stale.
+pub fn assert_page(page: &str, text: &str) {
+    let path = crate::cargo::workspace().join(page);
+    if fs::read_to_string(&path).expect(page) != text {
         assert!(
             std::env::var("HA_UPDATE_DOCS").is_ok_and(|value| value == "1"),
-            "the {kind} in {page} differ from the code: run this test with HA_UPDATE_DOCS=1"
+            "the generated parts of {page} are stale: run .ci/regenerate"
         );
-        fs::write(path, new).expect(page);
+        fs::write(path, text).expect(page);
     }
 }

@@ -1,5 +1,5 @@
 //! Feeds every state of a server or node to a display or a wait, and compares the results with a
-//! column of the tables in `tests/kit/states`.
+//! column of the tables in `tests/support/states`.
 //!
 //! The displays are private to their crates, so each crate checks its own columns, in tests whose
 //! names end with `for_every_state`. A new state is one more row, which all of them then receive.

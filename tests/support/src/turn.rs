@@ -7,6 +7,8 @@ use std::fs::File;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::stalls;
+
 const LOCK: &str = "/tmp/ha-tests.lock";
 /// Longer than any test run.
 const BOUND: Duration = Duration::from_secs(1800);
@@ -34,6 +36,9 @@ impl Drop for Taken {
     fn drop(&mut self) {
         if self.turn == Turn::Alone {
             EXCLUSIVE_TURNS.fetch_sub(1, Ordering::Relaxed);
+        }
+        if std::thread::panicking() {
+            eprintln!("during this test, {}", stalls::measured());
         }
     }
 }
@@ -79,6 +84,10 @@ impl Turn {
         }
         if self == Turn::Alone {
             EXCLUSIVE_TURNS.fetch_add(1, Ordering::Relaxed);
+        }
+        // A benchmark takes its turn on the main thread. The measuring threads would disturb it.
+        if std::thread::current().name() != Some("main") {
+            stalls::start();
         }
         Taken {
             _lock: file,

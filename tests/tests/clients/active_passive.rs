@@ -28,6 +28,7 @@ fn assert_active(cluster: &Cluster, number: u8) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn all_clients_use_one_server_and_never_fail_back() {
     require_root!();
     let settings = "balance = \"active-passive\"\n\

@@ -17,6 +17,7 @@ const PAGE: &str = include_str!("../../../docs/modes.md");
 const KEPT: usize = 50;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn servers_know_the_client_of_every_request_and_connection() {
     require_root!("nginx", "haproxy");
     let many = if std::env::var("HA_FULL").is_ok() {
@@ -117,7 +118,7 @@ fn servers_know_the_client_of_every_request_and_connection() {
 
 /// The page's example with the addresses of these machines.
 fn example(cluster: &Cluster) -> String {
-    let begun = ha_testkit::manual::section(PAGE, "## Client addresses")
+    let begun = ha_test_support::manual::section(PAGE, "## Client addresses")
         .split_once("```toml\n")
         .expect("the page has an example")
         .1;

@@ -11,6 +11,7 @@ use ha_tests::servers::PRINT_PORTS;
 use ha_tests::system::System;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn every_port_of_the_print_system_leads_one_client_to_one_server() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
@@ -41,6 +42,7 @@ fn every_port_of_the_print_system_leads_one_client_to_one_server() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_local_listener_on_the_owner_gets_no_vip_traffic() {
     require_root!();
     // The sample servers listen on 0.0.0.0 with the very ports of the frontends, on the holder too.
@@ -64,6 +66,7 @@ fn a_local_listener_on_the_owner_gets_no_vip_traffic() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn bindings_survive_kills_of_the_leader() {
     require_root!();
     let (clients, kills) = if std::env::var("HA_FULL").is_ok() {
@@ -99,6 +102,7 @@ fn bindings_survive_kills_of_the_leader() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn state_survives_a_power_loss_of_all_nodes() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());

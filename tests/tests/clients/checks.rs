@@ -92,6 +92,7 @@ const PATIENTS: &[(&str, u16, &str, &[Case])] = &[
 ];
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn server_states_match_haproxy() {
     require_root!("haproxy", "nft");
     let cases: usize = PATIENTS.iter().map(|(.., cases)| cases.len()).sum();

@@ -32,7 +32,7 @@ fn servers_see_the_client_address_with_any_owner(family: Family) {
         }
         .in_family(family),
     );
-    let section = ha_testkit::manual::section(PAGE, "### Transparent source address");
+    let section = ha_test_support::manual::section(PAGE, "### Transparent source address");
     let example = section.split("```toml\n").nth(1).expect("an example");
     let example = example.split("```").next().expect("it ends");
     let example = example.replace("10.0.0.100/24", &family.vip());
@@ -84,12 +84,12 @@ fn servers_see_the_client_address_with_any_owner(family: Family) {
         );
     }
 
-    // The sessions through the new owner end when it hands over.
+    // The sessions through the new owner continue when it hands over.
     observer.phase("moved by hand");
     cluster.move_leader(None).expect("another one takes it");
     cluster.wait_for_other_owner(new, SOON);
     for mut session in fresh {
-        assert!(session.ping().is_err(), "its holder has gone");
+        session.ping().expect("the former owner finishes it");
     }
     seen_by_all(&cluster, 2);
     let report = observer.finish();

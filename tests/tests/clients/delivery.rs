@@ -7,7 +7,7 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::thread::sleep;
 use std::time::Duration;
 
-use ha_testkit::loopback::free_address;
+use ha_test_support::loopback::free_address;
 use ha_tests::client::Session;
 use ha_tests::cluster::{Cluster, Plan, Timing};
 use ha_tests::delivery::{
@@ -132,6 +132,7 @@ fn receive_slowly(mut stream: &TcpStream, pause: Duration) -> (usize, Option<Err
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_killed_agent_resets_both_sides() {
     for signal in [libc::SIGKILL, libc::SIGABRT] {
         let proxied = Proxied::start("", "");
@@ -144,6 +145,7 @@ fn a_killed_agent_resets_both_sides() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_killed_agent_resets_both_sides_in_http_mode() {
     let mut proxied = Proxied::start(HTTP, "");
     let (client, server) = proxied.http_download();
@@ -152,6 +154,7 @@ fn a_killed_agent_resets_both_sides_in_http_mode() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_completely_queued_job_outlives_the_agent() {
     for signal in [libc::SIGKILL, libc::SIGTERM] {
         let mut proxied = Proxied::start("", "");
@@ -168,6 +171,7 @@ fn a_completely_queued_job_outlives_the_agent() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_half_close_timeout_starts_after_delivery() {
     let proxied = Proxied::start("", "server_fin_timeout = '1s'");
     let (client, server) = proxied.session();
@@ -178,6 +182,7 @@ fn the_half_close_timeout_starts_after_delivery() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_draining_send_queue_is_not_idle() {
     const SIZE: usize = 1_500_000;
     for mode in ["", HTTP] {
@@ -197,6 +202,7 @@ fn a_draining_send_queue_is_not_idle() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_stalled_send_queue_times_out_with_a_reset() {
     let proxied = Proxied::start("", "server_timeout = '2s'");
     let (client, server) = proxied.session();
@@ -206,6 +212,7 @@ fn a_stalled_send_queue_times_out_with_a_reset() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_drain_waits_for_the_send_queue() {
     let proxied = Proxied::start("", "");
     let (client, server) = proxied.session();
@@ -223,6 +230,7 @@ fn a_drain_waits_for_the_send_queue() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_queued_download_keeps_its_session() {
     for mode in ["", HTTP] {
         let proxied = Proxied::start(mode, "");
@@ -241,6 +249,7 @@ fn a_queued_download_keeps_its_session() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_client_is_reset_when_the_server_closes_on_a_queued_job() {
     let proxied = Proxied::start("", "");
     let (client, server) = proxied.session();
@@ -251,6 +260,7 @@ fn the_client_is_reset_when_the_server_closes_on_a_queued_job() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn status_messages_to_a_departed_client_do_not_cut_its_job() {
     let proxied = Proxied::start("", "");
     let (client, mut server) = proxied.session();
@@ -264,6 +274,7 @@ fn status_messages_to_a_departed_client_do_not_cut_its_job() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_server_that_only_writes_is_reset_after_its_client_has_left() {
     let proxied = Proxied::start("", "");
     let (client, mut server) = proxied.session();
@@ -277,6 +288,7 @@ fn a_server_that_only_writes_is_reset_after_its_client_has_left() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn resets_pass_the_fence_when_the_only_node_stops() {
     require_root!();
     for signal in [libc::SIGTERM, libc::SIGKILL] {

@@ -264,6 +264,7 @@ fn try_seed(theirs: &Machine, ours: &Machine, file: &File) -> Result<Option<Obse
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn imported_files_behave_as_in_haproxy() {
     require_root!("haproxy", "openssl");
     let topology = Topology::new(2, 0, Turn::BesideOthers);

@@ -88,6 +88,7 @@ fn config() -> Config {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_server_follows_its_dns_name_and_survives_its_removal() {
     require_root!("dnsmasq");
     let mut cluster = Cluster::machines_only(Plan {
@@ -177,6 +178,7 @@ fn no_client_reaches_an_agent(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_certificate_that_clients_will_refuse_is_a_warning_and_an_event() {
     require_root!("openssl");
     let cluster = Cluster::form(Plan {

@@ -56,6 +56,7 @@ fn is(cluster: &Cluster, name: &str, status: &str) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn clients_of_two_sites_spill_over_stay_and_return() {
     require_root!();
     let cluster = Cluster::start(Plan {

@@ -8,6 +8,7 @@ use ha_tests::servers::nginx::noise;
 use ha_tests::site::Site;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn garbage_closes_its_connection_and_nothing_else() {
     let mut site = Site::start();
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
@@ -62,6 +63,7 @@ fn garbage_closes_its_connection_and_nothing_else() {
 
 /// An oversized request is refused before it is proposed, or it would stop the leader.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn oversized_requests_are_refused_without_harm() {
     let mut site = Site::start();
     let refused = site.cli(&["drain", "b/s", "--force", "--reason", &"x".repeat(20_000)]);
@@ -102,6 +104,7 @@ fn oversized_requests_are_refused_without_harm() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_second_agent_on_the_same_data_is_refused() {
     let site = Site::start();
     let refused = site

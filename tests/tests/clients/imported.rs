@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-use ha_testkit::loopback::own_address;
+use ha_test_support::loopback::own_address;
 use ha_tests::cluster::cli_program;
 use ha_tests::process::{Process, run};
 use ha_tests::site::Site;
@@ -88,6 +88,7 @@ fn free_port() -> u16 {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn imported_balancing_matches_haproxy_and_moves_only_a_failed_servers_clients() {
     require_root!("haproxy");
     let servers = NAMES.map(Named::start);

@@ -14,6 +14,8 @@ mod hostile;
 mod imported;
 mod monitoring;
 mod netbios;
+mod paper_out;
+mod print_queue;
 mod profiles;
 mod programs;
 mod prometheus;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use ha_testkit::loopback::{free_address, own_address};
+use ha_test_support::loopback::{free_address, own_address};
 use ha_tests::process::{Process, run};
 use ha_tests::site::Site;
 use ha_tests::{require_root, wait};
@@ -41,6 +41,7 @@ fn is(socket: &Path, server: &str, wanted: &str) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn runtime_socket_commands_take_effect_and_are_logged() {
     require_root!();
     let site = Site::start();
@@ -71,6 +72,7 @@ fn runtime_socket_commands_take_effect_and_are_logged() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_session_is_shown_and_ended() {
     let site = Site::start();
     site.holds();
@@ -102,6 +104,7 @@ fn a_session_is_shown_and_ended() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn exporter_and_plugin_see_a_healthy_haproxy() {
     require_root!("prometheus-haproxy-exporter", "curl", "perl", CHECK);
     let site = Site::start();
@@ -141,6 +144,7 @@ fn exporter_and_plugin_see_a_healthy_haproxy() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn hatop_shows_the_servers_and_takes_one_out() {
     require_root!("tmux", "hatop");
     let site = Site::start();
@@ -191,6 +195,7 @@ print(hap.version, hap.nodename, hap.totalrequests > 0)
 ";
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn haproxyadmin_reads_everything_and_haproxytool_takes_a_server_out() {
     let (tool, python) = (of_haproxytool("haproxytool"), of_haproxytool("python3"));
     require_root!(&tool);

@@ -26,6 +26,7 @@ fn run(client: &Machine, words: &[&str]) -> Result<String, String> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn names_and_shares_of_samba_are_reached_through_the_virtual_ip() {
     require_root!("nmbd", "smbd", "nmblookup", "smbclient");
     let cluster = behind("\"udp/137\", \"udp/138\", 139, 445", 445);
@@ -72,6 +73,7 @@ fn names_and_shares_of_samba_are_reached_through_the_virtual_ip() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn dns_and_snmp_are_answered_through_the_virtual_ip() {
     require_root!("dnsmasq", "dig", "snmpd", "snmpget");
     let cluster = behind("53, \"udp/53\", \"udp/161\"", 53);

@@ -17,6 +17,7 @@ const HEALTHY: &str = "answer 000000009SUCCESS000000008END_MARK";
 const ILL: &str = "answer 000000009FAILURE000000008END_MARK";
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_imagenow_profile_serves_its_clients() {
     require_root!();
     let cluster = Cluster::form(Plan {
@@ -32,17 +33,7 @@ fn the_imagenow_profile_serves_its_clients() {
         .map(|m| Patient::start(m, "imagenow", PORT, HEALTHY))
         .collect();
     let address = cluster.address_on(PORT);
-    let virtual_ip = format!("virtual_ip={}/24", address.ip());
-    let set = ["--set", &virtual_ip, "--set", "nodes=node-1,node-2"];
-    let written = cluster.cli(&[&["profile", "new", "imagenow"], &set[..]].concat());
-    let written: serde_json::Value =
-        serde_json::from_str(&written.expect("a configuration")).expect("JSON");
-    let file = cluster.topology().dir().join("imagenow.toml");
-    std::fs::write(&file, written["text"].as_str().expect("a text")).expect("a file");
-    let file = file.to_string_lossy();
-    wait::until("the configuration to be taken", SOON, || {
-        cluster.cli(&["apply", &file, "--yes"])
-    });
+    apply(&cluster, "imagenow", &["nodes=node-1,node-2"]);
     for server in ["server-1", "server-2"] {
         cluster.wait_for_server(server, "UP");
     }
@@ -77,4 +68,19 @@ fn the_imagenow_profile_serves_its_clients() {
         },
     );
     assert!(cluster.status().is_ok_and(|s| s.server("server-2") == "UP"));
+}
+
+/// Applies an unmodified profile with the cluster's virtual IP and these further settings.
+pub fn apply(cluster: &Cluster, profile: &str, settings: &[&str]) {
+    let virtual_ip = format!("virtual_ip={}/24", cluster.address_on(PORT).ip());
+    let mut words = vec!["profile", "new", profile, "--set", &virtual_ip];
+    words.extend(settings.iter().flat_map(|setting| ["--set", *setting]));
+    let written = cluster.cli(&words).expect("a configuration");
+    let written: serde_json::Value = serde_json::from_str(&written).expect("JSON");
+    let file = cluster.topology().dir().join("profile.toml");
+    std::fs::write(&file, written["text"].as_str().expect("a text")).expect("a file");
+    let file = file.to_string_lossy();
+    wait::until("the configuration to be taken", SOON, || {
+        cluster.cli(&["apply", &file, "--yes"])
+    });
 }

@@ -13,6 +13,7 @@ const TLS_PORT: u16 = 8443;
 const LARGE: usize = 64 << 20;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn tls_passes_through_untouched_and_a_large_download_is_byte_exact() {
     require_root!("nginx", "openssl", "curl");
     let (cluster, nginxes) = with_nginx();
@@ -49,6 +50,7 @@ fn tls_passes_through_untouched_and_a_large_download_is_byte_exact() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn https_continues_after_the_owner_fails() {
     require_root!("nginx", "openssl", "curl");
     let (mut cluster, nginxes) = with_nginx();
@@ -77,6 +79,7 @@ fn https_continues_after_the_owner_fails() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_print_service_answers_through_the_virtual_ip() {
     require_root!("cupsd", "curl");
     let mut cluster = Cluster::start_without_servers(Config::simple(cups::PORT, &[1, 2, 3]));

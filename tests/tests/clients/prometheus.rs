@@ -32,6 +32,7 @@ fn series(line: &str) -> String {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_shipped_alert_rules_pass_promtool() {
     require_root!("promtool");
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/prometheus");
@@ -47,6 +48,7 @@ fn the_shipped_alert_rules_pass_promtool() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn metrics_are_those_of_haproxy() {
     require_root!("haproxy", "curl", "prometheus", "promtool");
     let topology = Topology::new(1, 0, Turn::BesideOthers);

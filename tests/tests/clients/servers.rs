@@ -35,6 +35,7 @@ fn wait_for_new_clients(run: &Watched, server: &str) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn drain_with_honour_keeps_sticky_clients_and_refuses_new_ones() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
@@ -70,6 +71,7 @@ fn drain_with_honour_keeps_sticky_clients_and_refuses_new_ones() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn drain_with_move_takes_a_returning_client_elsewhere_without_a_failure() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
@@ -92,6 +94,7 @@ fn drain_with_move_takes_a_returning_client_elsewhere_without_a_failure() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn drain_with_wait_ends_when_the_last_session_has_ended() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
@@ -127,6 +130,7 @@ fn drain_with_wait_ends_when_the_last_session_has_ended() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_last_usable_server_is_not_drained_without_force() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
@@ -167,6 +171,7 @@ fn the_last_usable_server_is_not_drained_without_force() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_server_in_maintenance_gets_no_session_and_no_check() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
@@ -189,6 +194,7 @@ fn a_server_in_maintenance_gets_no_session_and_no_check() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn server_failure_fails_no_connection_and_recovery_restores_traffic() {
     require_root!();
     let mut run = Watched::patient(Plan::default(), Duration::from_secs(20));
@@ -227,6 +233,7 @@ fn server_failure_fails_no_connection_and_recovery_restores_traffic() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn when_nothing_is_usable_the_client_gets_a_reset_at_once() {
     require_root!();
     let mut cluster = Cluster::start(Plan::default());

@@ -64,6 +64,7 @@ fn is_logged_alike(case: &Case, both: &[Proxy; 2], machine: &Machine, servers: &
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn lines_are_those_of_haproxy() {
     require_root!("haproxy");
     let topology = Topology::new(1, 0, Turn::BesideOthers);

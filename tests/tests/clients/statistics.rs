@@ -164,6 +164,7 @@ fn differences(form: &str, theirs: &Table, ours: &Table, skews: &Skews) -> Vec<S
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn figures_match_haproxy() {
     require_root!("haproxy", "curl");
     // The figures include rates, which the load of other tests would change.

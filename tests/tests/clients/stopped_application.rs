@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ha_tests::bench::application::{served_by, set_silent};
+use ha_tests::application::{served_by, set_silent};
 use ha_tests::client::Session;
 use ha_tests::cluster::{Cluster, Plan};
 use ha_tests::require_root;
@@ -26,6 +26,7 @@ fn start(settings: &str) -> (Cluster, u8) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_device_is_rebound_when_its_application_restarts() {
     require_root!();
     let (mut cluster, mut home) = start("");
@@ -48,6 +49,7 @@ fn a_device_is_rebound_when_its_application_restarts() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_port_that_is_unused_or_behind_nat_moves_no_device() {
     require_root!();
     let (cluster, home) = start("");
@@ -79,6 +81,7 @@ fn a_port_that_is_unused_or_behind_nat_moves_no_device() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_quick_restart_starts_a_warm_up_in_which_the_last_servers_serve() {
     require_root!();
     let (mut cluster, home) = start("default_server = { warmup = \"30s\" }");
@@ -96,7 +99,11 @@ fn a_quick_restart_starts_a_warm_up_in_which_the_last_servers_serve() {
         restart(&mut cluster, node);
     }
     cluster.wait_for_server(&format!("server-{other}"), "UP (warmup)");
-    assert_eq!(served_by(&cluster, SOON), Ok(other));
+    // The port reopens a moment after the status has changed.
+    assert_eq!(
+        ha_tests::wait::until("service", SOON, || served_by(&cluster, SOON)),
+        other
+    );
     let check = cluster.cli_at(home, &["status", "--check"], SOON);
     assert_eq!(check.code, Some(1), "{}", check.text());
 }

@@ -129,6 +129,7 @@ fn flows_move_when_their_server_is_taken_out_or_closes_its_port(family: Family) 
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_closed_port_redispatches_an_unbound_client_at_once() {
     require_root!();
     let (cluster, mut servers) = started(Family::Four, false);

@@ -62,6 +62,7 @@ fn open_job(cluster: &Cluster) -> Session {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn drains_and_patches_move_the_address_between_jobs() {
     require_root!();
     // Linux nodes, with the long failover timeout that native mode needs.

@@ -95,6 +95,7 @@ fn power_on(cluster: &mut Cluster, nodes: &[u8]) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_failover_a_lost_quorum_and_a_power_loss_are_recorded() {
     require_root!();
     let mut plan = survivor::plan(3, "kernel");
@@ -135,6 +136,7 @@ fn a_failover_a_lost_quorum_and_a_power_loss_are_recorded() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_outage_ends_when_a_survivor_serves() {
     require_root!();
     let (mut site, mut dead) = (Site::start(survivor::plan(2, "kernel")), 0);
@@ -157,6 +159,7 @@ fn an_outage_ends_when_a_survivor_serves() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_stopped_application_is_recorded_from_its_first_failed_check() {
     require_root!();
     for (name, mode) in [
@@ -174,6 +177,7 @@ fn a_stopped_application_is_recorded_from_its_first_failed_check() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_application_of_a_floating_ip_is_recorded_too() {
     require_root!();
     Site::start(Mode::Floating.plan(5022)).compare(

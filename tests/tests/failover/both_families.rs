@@ -11,6 +11,7 @@ use ha_tests::wait;
 use std::net::{IpAddr, SocketAddr};
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn both_families_share_servers_and_fail_over_together() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
@@ -59,6 +60,7 @@ fn both_families_share_servers_and_fail_over_together() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_node_without_ipv6_reports_it() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());

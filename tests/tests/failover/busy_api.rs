@@ -19,6 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Validating such a file takes seconds of CPU time, and there are more requests than CPUs.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn files_that_take_long_to_read_do_not_move_the_address() {
     require_root!();
     let run = Watched::start(Plan::default());

@@ -60,6 +60,7 @@ fn went(served: &many::Map, node: u8) -> impl Iterator<Item = Went> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn sessions_are_counted_and_found_over_kills_moves_and_restarts() {
     require_root!();
     let (sessions, changes) = match std::env::var("HA_FULL") {

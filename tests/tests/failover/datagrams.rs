@@ -31,18 +31,21 @@ enum Move {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn flows_keep_their_server_through_a_graceful_move() {
     require_root!();
     through(Move::Graceful, Duration::from_millis(200));
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn flows_keep_their_server_when_the_owner_is_killed() {
     require_root!();
     through(Move::Killed, Duration::from_millis(500));
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_resumed_owner_sends_nothing_from_the_vip() {
     require_root!();
     through(Move::Frozen, Duration::from_millis(500));

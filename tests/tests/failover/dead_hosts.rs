@@ -34,6 +34,7 @@ fn refused(cluster: &Cluster, node: u8) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn connections_to_a_dead_machine_are_refused_until_it_returns() {
     require_root!();
     let mut cluster = Cluster::start(Plan {

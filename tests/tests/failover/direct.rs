@@ -12,11 +12,11 @@ mod transfers;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use ha_tests::bench::streams::{Streams, wait_for_servers};
 use ha_tests::client::Session;
 use ha_tests::cluster::{Backend, Cluster, Config, Frontend, Plan};
 use ha_tests::netns::{Family, Machine};
 use ha_tests::scenario::SOON;
+use ha_tests::streams::{Streams, wait_for_servers};
 use ha_tests::system::System as _;
 use ha_tests::wait;
 

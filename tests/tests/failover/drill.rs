@@ -77,6 +77,7 @@ fn complete_and_interrupted(plan: Plan) {
     };
     let stored = as_text(["drills", "1"]).expect("the first report");
     assert!(stored.contains("Drill passed: 9 passed"), "{stored}");
+    assert!(stored.contains("test connection open: 3 of 3"), "{stored}");
     let outages = as_text(["outages", "--csv"]).expect("outages");
     assert!(outages.contains(",total,"), "{outages}");
     // A double answer that the drill has missed would add two changes on the wire.
@@ -88,6 +89,7 @@ fn complete_and_interrupted(plan: Plan) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_drill_passes_and_restores_the_owner_also_when_interrupted() {
     require_root!();
     complete_and_interrupted(Plan::default());
@@ -104,6 +106,7 @@ fn a_drill_passes_in_packet_mode() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_drill_reports_a_double_answer_and_refuses_a_weak_cluster() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());

@@ -104,6 +104,7 @@ fn wait_for_status(cluster: &Cluster, node: u8, code: i32, words: &str) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_imported_floating_ip_follows_its_check_and_runs_its_actions() {
     require_root!();
     let mut cluster = Cluster::machines_only(Plan {
@@ -180,6 +181,7 @@ fn an_imported_floating_ip_follows_its_check_and_runs_its_actions() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn bind_mode_reports_why_it_cannot_serve_local_ports() {
     require_root!();
     let mut cluster = Cluster::machines_only(Plan {

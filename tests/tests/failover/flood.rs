@@ -73,6 +73,7 @@ pub fn needs(pid: u32) -> (u64, usize) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn floods_from_any_source_do_not_move_the_vip() {
     require_root!();
     let length = length();
@@ -138,6 +139,7 @@ fn floods_from_any_source_do_not_move_the_vip() {
 
 /// Idle connections must not lock out users and joining nodes.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn idle_unauthenticated_connections_do_not_block_new_ones() {
     require_root!();
     let mut cluster = Cluster::machines_only(Plan::default());
@@ -249,6 +251,7 @@ fn written(page: &str, part: &str) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn every_socket_is_in_the_table_of_listeners() {
     require_root!("openssl");
     let cluster = Cluster::start(Plan::beside_others());

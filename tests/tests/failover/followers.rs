@@ -64,6 +64,7 @@ fn await_reset(mut kept: Session) -> JoinHandle<Instant> {
 
 /// The node's silence is noticed after 0.3 s, but only the checks mark its server DOWN.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_followers_power_loss_resets_its_sessions_when_the_checks_fail() {
     require_root!();
     let mut cluster = cluster(FALL);
@@ -80,6 +81,7 @@ fn a_followers_power_loss_resets_its_sessions_when_the_checks_fail() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_client_without_a_session_leaves_a_dead_follower_within_a_second() {
     require_root!();
     let mut cluster = cluster(NEVER_DOWN);
@@ -99,6 +101,7 @@ fn a_client_without_a_session_leaves_a_dead_follower_within_a_second() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_client_with_a_session_leaves_a_dead_follower_after_one_connect_timeout() {
     require_root!();
     let mut cluster = cluster(NEVER_DOWN);
@@ -118,6 +121,7 @@ fn a_client_with_a_session_leaves_a_dead_follower_after_one_connect_timeout() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_client_keeps_its_server_while_that_agent_is_suspended() {
     require_root!();
     let cluster = cluster(FALL);

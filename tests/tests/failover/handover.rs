@@ -32,10 +32,11 @@ fn a_graceful_move_fails_no_connection(family: Family) {
     assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
     run.finish()
         .assert_changes_of_hand(1)
-        .assert_no_connect_failed(1);
+        .assert_no_session_cut(1);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_address_moves_to_the_node_that_was_named_and_back() {
     require_root!();
     let run = Watched::start(Plan::default());
@@ -52,7 +53,7 @@ fn the_address_moves_to_the_node_that_was_named_and_back() {
     }
     run.finish()
         .assert_changes_of_hand(3)
-        .assert_no_connect_failed(3);
+        .assert_no_session_cut(3);
 }
 
 fn a_stopping_owner_hands_the_vip_over_first(family: Family) {
@@ -64,10 +65,11 @@ fn a_stopping_owner_hands_the_vip_over_first(family: Family) {
     assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
     run.finish()
         .assert_changes_of_hand(1)
-        .assert_no_connect_failed(1);
+        .assert_no_session_cut(1);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_move_to_an_unavailable_node_is_refused() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
@@ -103,9 +105,11 @@ fn an_address_removed_by_hand_is_back_within_a_second(family: Family) {
 }
 
 #[test]
-fn an_open_session_of_the_old_owner_is_ended() {
+#[ignore = "end-to-end test: use tests/run"]
+fn an_open_session_of_the_old_owner_is_ended_with_on_move_reset() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
+    cluster.reset_on_move();
     let run = Watched::over(cluster);
     let client = ha_tests::system::System::topology(&run.cluster).client(1);
     let mut session = Session::open(client, run.on(5014), SOON).expect("a session");

@@ -51,6 +51,7 @@ fn flood(machine: &Machine, at: SocketAddr, who: (&str, &Papers), stop: &AtomicB
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn authenticated_floods_do_not_move_the_vip() {
     require_root!();
     let run = Watched::start(Plan::default());

@@ -42,6 +42,7 @@ fn wait_for_the_only_voter(cluster: &Cluster, node: u8) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn two_successive_node_failures_cause_no_downtime() {
     require_root!();
     one_after_the_other(plan());
@@ -49,6 +50,7 @@ fn two_successive_node_failures_cause_no_downtime() {
 
 /// With a witness, the voter timeout applies only if it is configured, as it is here.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn successive_witness_and_server_failures_cause_no_downtime() {
     require_root!();
     one_after_the_other(Plan {
@@ -106,6 +108,7 @@ fn one_after_the_other(plan: Plan) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_sole_vote_moves_with_the_vip() {
     require_root!();
     let mut run = Watched::start(plan());
@@ -129,6 +132,7 @@ fn the_sole_vote_moves_with_the_vip() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn two_simultaneous_failures_cause_a_reported_outage() {
     require_root!();
     let mut run = Watched::start(plan());

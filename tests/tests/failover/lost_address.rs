@@ -7,6 +7,7 @@ use ha_tests::system::System;
 use ha_tests::wait;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_owner_that_loses_its_listen_address_names_it_and_is_replaced() {
     require_root!();
     let run = Watched::start(Plan::beside_others());

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use ha_tests::bench::streams::{Streams, wait_for_servers};
 use ha_tests::cluster::{Cluster, Mode, Timing};
 use ha_tests::netns::Family;
 use ha_tests::network_manager::{Change, Manager};
 use ha_tests::scenario::SOON;
+use ha_tests::streams::{Streams, wait_for_servers};
 use ha_tests::system::System as _;
 
 const NODES: [u8; 3] = [1, 2, 3];
@@ -18,6 +18,7 @@ fn clientip_survives_a_networkd_restart_in_ipv4() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn clientip_survives_a_networkd_restart_in_ipv6() {
     survives(Mode::ClientIp, Change::RestartNetworkd, Family::Six);
 }
@@ -35,6 +36,7 @@ fn clientip_survives_nmcli_reapply_in_ipv6() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn clientip_survives_nmcli_up_in_ipv4() {
     survives(Mode::ClientIp, Change::ConnectionUp, Family::Four);
 }
@@ -46,6 +48,7 @@ fn clientip_survives_nmcli_up_in_ipv6() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn direct_survives_a_networkd_restart_in_ipv4() {
     survives(Mode::Direct, Change::RestartNetworkd, Family::Four);
 }

@@ -5,12 +5,12 @@ use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use ha_tests::bench::streams::{Streams, wait_for_servers};
 use ha_tests::client::Session;
 use ha_tests::cluster::{Cluster, Mode, Plan, Timing};
 use ha_tests::netns::Family;
 use ha_tests::process::must;
 use ha_tests::scenario::SOON;
+use ha_tests::streams::{Streams, wait_for_servers};
 use ha_tests::system::System as _;
 use ha_tests::{assert_timing, require_root, sys, wait};
 
@@ -23,6 +23,7 @@ macro_rules! cases {
         mod $name {
             use super::*;
             $(#[test]
+            #[ignore = "end-to-end test: use tests/run"]
             fn $case() {
                 require_root!();
                 super::$name($($argument),+);

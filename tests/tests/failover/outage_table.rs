@@ -68,19 +68,21 @@ const TABLE: [(On, Fault); 16] = [
 ];
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn direct() {
     require_root!();
     run(Mode::Direct);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn floating() {
     require_root!();
     run(Mode::Floating);
 }
 
 #[test]
-#[ignore = "too slow for CI: the outage test of the `operating` suite covers the proxy"]
+#[ignore = "too slow for CI: repeats the table with the proxy"]
 fn proxy_with_every_fault() {
     require_root!();
     run(Mode::Proxy);
@@ -94,6 +96,7 @@ fn packet_mode_with_every_fault() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn one_unrouted_network_of_three_warns_in_direct_mode() {
     require_root!();
     let cluster = Cluster::start(Mode::Direct.plan(PORT));

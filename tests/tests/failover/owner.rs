@@ -78,6 +78,7 @@ fn an_unplugged_owner_is_replaced_and_reconnects_silently(family: Family) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_owner_that_loses_power_is_replaced_and_returns() {
     require_root!();
     let mut run = Watched::start(Plan::beside_others());
@@ -91,18 +92,21 @@ fn an_owner_that_loses_power_is_replaced_and_returns() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn repeated_power_losses_each_fail_over_within_a_second() {
     require_root!();
     kills(Plan::beside_others(), DOWNTIME_MAX, 5);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn fast_timing_is_back_within_half_a_second() {
     require_root!();
     kills(Plan::timed(Timing::Fast), Duration::from_millis(500), 5);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_follower_that_dies_is_not_noticed_by_clients_of_other_servers() {
     require_root!();
     let mut run = Watched::start(Plan::default());
@@ -118,6 +122,7 @@ fn a_follower_that_dies_is_not_noticed_by_clients_of_other_servers() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn two_servers_and_a_witness_survive_the_loss_of_the_owner() {
     require_root!();
     let plan = Plan {

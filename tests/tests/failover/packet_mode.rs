@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use ha_tests::bench::random_faults::{Fault, Series};
 use ha_tests::cluster::{Cluster, Plan};
+use ha_tests::random_faults::{Fault, Series};
 use ha_tests::require_root;
 use ha_tests::system::System as _;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn random_faults_never_cause_two_owners() {
     require_root!();
     let mut cluster = Cluster::start(Plan {

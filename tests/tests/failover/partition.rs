@@ -35,6 +35,7 @@ fn an_owner_that_only_clients_reach_loses_the_vip(family: Family) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_isolated_owner_is_replaced() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
@@ -64,12 +65,15 @@ fn an_owner_that_cannot_send_loses_the_vip(family: Family) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_cut_between_two_of_three_leaves_the_address_served() {
     require_root!();
     for one_way in [false, true] {
         let run = Watched::start(Plan::beside_others());
         let owner = run.owner();
-        let other = run.cluster.other_than(owner);
+        // The cut spares the client's server. A client with a session open there would wait for it,
+        // in case it is only frozen, and this test would count that wait as downtime of the VIP.
+        let other = run.bystander(owner);
         let topology = run.cluster.topology();
         let (a, b) = (topology.node(owner), topology.node(other));
         let at = Instant::now();
@@ -104,6 +108,7 @@ fn a_cut_between_two_of_three_leaves_the_address_served() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_followers_partition_does_not_affect_clients() {
     require_root!();
     let run = Watched::start(Plan::default());

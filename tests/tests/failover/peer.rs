@@ -11,6 +11,7 @@ use ha_tests::system::System;
 const BOUND: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn keepalived_fails_over_with_exactly_one_owner_change() {
     require_root!("keepalived", "haproxy");
     let mut peer = Peer::start(3, Adverts::Fast);
@@ -31,6 +32,7 @@ fn keepalived_fails_over_with_exactly_one_owner_change() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn keepalived_causes_split_brain_when_killed() {
     require_root!("keepalived", "haproxy");
     let mut peer = Peer::start(3, Adverts::Fast);
@@ -53,6 +55,7 @@ fn keepalived_causes_split_brain_when_killed() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_peer_reports_missing_prerequisites() {
     require_root!("keepalived", "haproxy");
     assert_eq!(peer::available(), Ok(()));

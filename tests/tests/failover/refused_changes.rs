@@ -3,10 +3,10 @@
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use ha_tests::bench::streams::{Streams, wait_for_servers};
 use ha_tests::cluster::{Backend, Cluster, Config, DIRECT, Frontend, Mode, Timing};
 use ha_tests::guard::find_program;
 use ha_tests::scenario::SOON;
+use ha_tests::streams::{Streams, wait_for_servers};
 use ha_tests::system::System as _;
 use ha_tests::{require_root, servers, wait};
 
@@ -69,6 +69,7 @@ fn assert_serves(cluster: &Cluster, port: u16) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn apply_names_the_node_that_cannot_carry_out_a_change() {
     require_root!("iptables");
     let (cluster, direct) = start();
@@ -110,6 +111,7 @@ fn apply_names_the_node_that_cannot_carry_out_a_change() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn packet_mode_refuses_the_settings_that_need_kernel_mode() {
     require_root!();
     let cluster = Cluster::start(Mode::Packet.plan(PORT));
@@ -124,6 +126,7 @@ fn packet_mode_refuses_the_settings_that_need_kernel_mode() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_late_failure_spares_other_frontends_and_can_be_undone() {
     require_root!();
     let (cluster, direct) = start();
@@ -147,6 +150,7 @@ fn a_late_failure_spares_other_frontends_and_can_be_undone() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_direct_frontend_survives_the_failed_install_of_another() {
     require_root!();
     let (mut cluster, mut both) = start();

@@ -82,6 +82,7 @@ fn lose_owner(run: &mut Watched, name: &str, is_power: bool) -> u64 {
 
 /// The kernel of a frozen owner answers for most of the outage, so only a client can measure it.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_downtime_of_a_frozen_agent_is_that_of_its_clients() {
     require_root!();
     let mut plan = Plan::default();
@@ -101,6 +102,7 @@ fn the_downtime_of_a_frozen_agent_is_that_of_its_clients() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_failover_report_matches_the_observation() {
     require_root!();
     let kills = if std::env::var("HA_FULL").is_ok() {

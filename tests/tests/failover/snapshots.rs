@@ -148,6 +148,7 @@ fn wait_until_fenced(cluster: &Cluster, node: u8) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_reverted_sole_voter_stays_fenced_until_it_rejoins() {
     require_root!();
     let mut cluster = two_nodes();
@@ -179,6 +180,7 @@ fn a_reverted_sole_voter_stays_fenced_until_it_rejoins() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_old_sole_voter_snapshot_does_not_disturb_three_voters() {
     require_root!();
     let mut cluster = two_nodes();
@@ -193,6 +195,7 @@ fn an_old_sole_voter_snapshot_does_not_disturb_three_voters() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_newest_log_takes_over_when_the_current_sole_voter_is_reverted() {
     require_root!();
     // Node 1 is the sole voter in its snapshot. Node 2 gets the vote after its snapshot.
@@ -268,18 +271,21 @@ fn resume_memory_snapshot(block_peer_port: bool) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_resumed_memory_snapshot_is_fenced() {
     require_root!();
     resume_memory_snapshot(false);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_resumed_memory_snapshot_is_fenced_by_arp_alone() {
     require_root!();
     resume_memory_snapshot(true);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_rebooted_last_survivor_serves_and_yields_until_confirmed() {
     require_root!("arping");
     let mut cluster = two_nodes();
@@ -310,6 +316,7 @@ fn a_rebooted_last_survivor_serves_and_yields_until_confirmed() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_clone_is_refused_and_the_original_keeps_its_place() {
     require_root!();
     let cluster = two_nodes();

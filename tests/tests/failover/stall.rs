@@ -11,6 +11,7 @@ const STALL: Duration = Duration::from_secs(2);
 
 /// Pauses the VIP owner, then each other node. Only pausing the current owner moves the VIP.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_stall_moves_the_address_once_at_most_and_is_counted() {
     require_root!();
     let run = Watched::start(Plan::default());
@@ -61,6 +62,7 @@ fn counted(run: &Watched, node: u8) {
 
 /// Simulates a hypervisor that takes snapshots of all machines at once.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_stall_of_all_machines_ends_with_one_owner() {
     require_root!();
     let run = Watched::start(Plan::default());

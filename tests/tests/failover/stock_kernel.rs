@@ -5,14 +5,15 @@
 //!   client-2 -- client-1 (router) -- switch -- node-N -- client-(N + 2), a container
 //! ```
 
-use ha_tests::bench::streams::banners;
 use ha_tests::client::{Session, many};
-use ha_tests::cluster::{AGENT_PORT, Cluster, Mode, Plan, Timing};
+use ha_tests::cluster::{AGENT_PORT, Cluster, Config, Mode, Plan, Timing};
 use ha_tests::firewall::Firewall;
 use ha_tests::netns::Family;
 use ha_tests::scenario::SOON;
+use ha_tests::streams::banners;
 use ha_tests::system::System as _;
 use ha_tests::{guard, servers, survivor, wait};
+use std::io::ErrorKind;
 use std::time::Duration;
 
 const PORT: u16 = 5022;
@@ -27,6 +28,7 @@ macro_rules! cells {
         mod $module {
             use super::*;
             $(#[test]
+            #[ignore = "end-to-end test: use tests/run"]
             fn $name() {
                 let (firewall, family) = cells!(@$name);
                 $scenario(Mode::$mode, firewall, family);
@@ -47,6 +49,9 @@ cells! {
     clientip fails_over(ClientIp): open;
     proxy_survivor survives(Proxy): ufw firewalld_ipv6;
     packet_survivor survives(Packet): ufw;
+    proxy_jobs pauses_and_refuses(Proxy): ufw firewalld_ipv6;
+    packet_jobs pauses_and_refuses(Packet): ufw;
+    floating_jobs pauses_and_refuses(Floating): ufw;
 }
 
 /// Suspends the owner's agent, so that only the fence keeps its machine from answering.
@@ -96,6 +101,21 @@ fn fails_over(mode: Mode, firewall: Option<Firewall>, family: Family) {
     let report = observer.finish();
     report.assert_changes_of_hand(cluster.plan.vip(), 1);
     wait_for_clean_status(&cluster);
+    if matches!(mode, Mode::Proxy | Mode::Packet | Mode::ClientIp) {
+        keeps_connections_in_a_move(&cluster, old);
+    }
+}
+
+/// The firewall of the next owner has never seen the connections that it must pass on.
+fn keeps_connections_in_a_move(cluster: &Cluster, next: u8) {
+    let sessions = [1, 2].map(|client| {
+        let machine = cluster.topology().client(client);
+        Session::open(machine, cluster.address(), SOON).expect("a session")
+    });
+    cluster.make_owner(next, SOON);
+    for mut session in sessions {
+        session.ping().expect("the session outlasts the move");
+    }
 }
 
 /// Suspends the owner of two nodes, which is the only voter.
@@ -143,6 +163,63 @@ fn survives(mode: Mode, firewall: Option<Firewall>, family: Family) {
     wait_for_clean_status(&cluster);
     wait::until("the leader to serve", SOON, || is_served(&cluster));
     observer.finish().assert_no_overlap(vip);
+}
+
+/// The only server loses its lease while both witnesses are suspended. Then its application stops.
+fn pauses_and_refuses(mode: Mode, firewall: Option<Firewall>, family: Family) {
+    if !guard::ready(firewall.map_or(&[], Firewall::programs)) {
+        return;
+    }
+    let mut plan = mode.plan(PORT);
+    if mode != Mode::Floating {
+        plan.config = Config::simple(PORT, &[1]);
+    }
+    plan.config.timing = Timing::Wan;
+    plan.witnesses = vec![2, 3];
+    let mut cluster = Cluster::machines_only(plan.in_family(family));
+    cluster.start_server(1);
+    let _firewall = firewall.map(|f| f.start(cluster.machine(1), &[AGENT_PORT, PORT]));
+    cluster.init_three();
+    let open =
+        |cluster: &Cluster| Session::open(cluster.topology().client(1), cluster.address(), SOON);
+    let served = |cluster: &Cluster| {
+        wait::until("service", SOON, || {
+            open(cluster).map_err(|error| error.to_string())
+        })
+    };
+    let remote = served(&cluster);
+    let local = Session::open(cluster.machine(1), cluster.address(), SOON).expect("a session");
+
+    cluster.freeze(2);
+    cluster.freeze(3);
+    wait::until("the end of the lease", SOON, || {
+        let tried = cluster
+            .topology()
+            .client(1)
+            .connect(cluster.address(), Duration::from_secs(1));
+        tried.err().ok_or("the VIP answers".to_owned())
+    });
+    std::thread::scope(|scope| {
+        let pings = [remote, local].map(|mut session| scope.spawn(move || session.ping()));
+        std::thread::sleep(Duration::from_millis(500));
+        assert!(
+            pings.iter().all(|ping| !ping.is_finished()),
+            "a session has not paused"
+        );
+        cluster.thaw(2);
+        cluster.thaw(3);
+        for ping in pings {
+            ping.join().unwrap().expect("the session resumes");
+        }
+    });
+
+    cluster.kill_server(1);
+    wait::until("a refusal", SOON, || match open(&cluster).map(drop) {
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    cluster.start_server(1);
+    served(&cluster);
 }
 
 #[track_caller]

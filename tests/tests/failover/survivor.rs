@@ -32,24 +32,28 @@ fn run_orders(plans: impl IntoIterator<Item = Plan>, sample: &str) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn either_of_two_nodes_serves() {
     require_root!();
     run_orders([ipv6(2), plan(2, "kernel"), plan(2, "packet")], "-a +a");
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn any_of_three_nodes_serves_in_kernel_mode() {
     require_root!();
     run_orders([plan(3, "kernel")], "-ab +ab");
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn any_of_three_nodes_serves_in_packet_mode() {
     require_root!();
     run_orders([plan(3, "packet")], "-bc +bc");
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_returning_voter_gives_the_survivor_its_vote_and_cuts_no_session() {
     require_root!();
     for mut plan in variants([plan(2, "kernel"), plan(2, "packet")]) {
@@ -96,6 +100,7 @@ fn run_faults(plans: impl IntoIterator<Item = Plan>, sample: &[Fault]) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn no_fault_gives_two_owners_in_kernel_mode() {
     require_root!();
     run_faults(
@@ -105,6 +110,7 @@ fn no_fault_gives_two_owners_in_kernel_mode() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn no_fault_gives_two_owners_in_packet_mode() {
     require_root!();
     run_faults(
@@ -139,6 +145,7 @@ fn wait_for_owners(cluster: &Cluster, count: usize) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn one_owner_remains_when_a_split_segment_heals() {
     require_root!();
     const CONFLICT: &str = "IP address conflict";
@@ -177,7 +184,7 @@ fn one_owner_remains_when_a_split_segment_heals() {
         let report = observer.finish();
         let [while_split, overlap] = [0, 1].map(|phase| report.overlap(vip, phase));
         assert_timing!(
-            Stability,
+            Coverage,
             !while_split.is_zero(),
             "the observer saw one owner: {report}"
         );
@@ -208,6 +215,7 @@ fn one_owner_remains_when_a_split_segment_heals() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn nodes_on_isolated_ports_hear_each_other_through_the_gateway() {
     require_root!();
     let further = [ipv6(2), plan(3, "kernel")]
@@ -242,6 +250,7 @@ fn assert_refused<T: std::fmt::Debug>(result: Result<T, String>, cause: &str) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_setting_is_refused_where_the_network_cannot_support_it() {
     require_root!();
     const NO_HOST: &str = "no host outside the cluster answers";

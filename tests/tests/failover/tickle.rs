@@ -1,5 +1,6 @@
 //! Tickle ACKs: clients that only wait are reset after a failover.
 
+use ha_core::routing::gate::PAUSE_MAX;
 use ha_tests::client::{Session, many};
 use ha_tests::cluster::{AGENT_PORT, Cluster, Config, Plan};
 use ha_tests::netns::{Family, Machine, VIP4, VIP6};
@@ -8,7 +9,7 @@ use ha_tests::process::must;
 use ha_tests::scenario::SOON;
 use ha_tests::system::System;
 use ha_tests::turn::Turn;
-use ha_tests::{assert_timing, require_root, sys};
+use ha_tests::{assert_timing, require_root, sys, wait};
 use socket2::{Domain, Socket, Type};
 use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -25,6 +26,7 @@ const OTHER_CLIENT: &str = "10.79.0.201";
 const ROUTED6: &str = "fd78::1";
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_thousand_idle_clients_are_reset_within_a_second_of_the_takeover() {
     require_root!("curl");
     let mut cluster = start("kernel", 3);
@@ -47,8 +49,12 @@ fn a_thousand_idle_clients_are_reset_within_a_second_of_the_takeover() {
         let ping = session.ping();
         assert_timing!(Stability, ping.is_ok(), "{ping:?}");
     }
-    let sent = tickles_sent(cluster.machine(new));
-    assert_timing!(Stability, sent >= 4 * 1000, "{sent}");
+    ha_tests::wait::until("four tickle ACKs for each client", SOON, || {
+        let sent = tickles_sent(cluster.machine(new));
+        (sent >= 4 * 1000)
+            .then_some(())
+            .ok_or(format!("{sent} ACKs"))
+    });
     if std::env::var_os("HA_FULL").is_some() {
         cluster.restore(old);
         two_moves_in_quick_succession(&cluster);
@@ -57,6 +63,7 @@ fn a_thousand_idle_clients_are_reset_within_a_second_of_the_takeover() {
 
 /// Neither the resets of the first owner nor the tickles of the second reach the clients.
 fn two_moves_in_quick_succession(cluster: &Cluster) {
+    cluster.reset_on_move();
     cluster.make_owner(1, SOON);
     let (idle, topology) = (one_of_each_family(cluster), cluster.topology());
     topology.cut(&[topology.node(1), topology.node(2)], &[topology.client(1)]);
@@ -66,6 +73,7 @@ fn two_moves_in_quick_succession(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn idle_clients_are_reset_in_packet_mode() {
     require_root!();
     let mut cluster = start("packet", 3);
@@ -76,6 +84,7 @@ fn idle_clients_are_reset_in_packet_mode() {
 
 /// Of two nodes, one votes alone. After its reboot, only the other one knows its clients.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_rebooted_owner_resets_its_former_clients_through_its_firewall() {
     require_root!("curl");
     let mut cluster = start("kernel", 2);
@@ -90,11 +99,12 @@ fn a_rebooted_owner_resets_its_former_clients_through_its_firewall() {
 }
 
 #[test]
-fn an_owner_that_regains_its_lease_resets_its_former_clients() {
+#[ignore = "end-to-end test: use tests/run"]
+fn an_owner_that_regains_its_lease_too_late_resets_its_former_clients() {
     require_root!();
     let cluster = start("kernel", 1);
     let idle = one_of_each_family(&cluster);
-    cluster.machine(1).stall(Duration::from_millis(600));
+    cluster.machine(1).stall(PAUSE_MAX + Duration::from_secs(1));
     reset_times(idle);
 }
 
@@ -191,7 +201,9 @@ fn one_of_each_family(cluster: &Cluster) -> Vec<Idle> {
 fn wait_idle(machine: &Machine, from: IpAddr, vip: &str) -> Idle {
     let stream = connect(machine, SocketAddr::new(from, 0), vip);
     let from = stream.local_addr().expect("an address");
-    stream.set_read_timeout(Some(SOON)).expect("a timeout");
+    stream
+        .set_read_timeout(Some(PAUSE_MAX + SOON))
+        .expect("a timeout");
     let (mut reader, mut banner) = (BufReader::new(stream), String::new());
     reader.read_line(&mut banner).expect("a banner");
     assert!(banner.starts_with("server-"), "{from}: {banner:?}");
@@ -235,6 +247,12 @@ fn lose_owner(cluster: &mut Cluster, old: u8, idle: Vec<Idle>) -> u8 {
 
 /// Asserts that every client is reset, and returns the times in ascending order.
 fn reset_times(idle: Vec<Idle>) -> Vec<Duration> {
+    wait::until("every client's read to end", SOON, || {
+        let mut waiting = idle.iter().filter(|client| !client.reading.is_finished());
+        waiting
+            .next()
+            .map_or(Ok(()), |client| Err(format!("{} waits", client.from)))
+    });
     let (mut times, mut others) = (Vec::new(), Vec::new());
     for Idle { from, reading } in idle {
         match reading.join().expect("the thread ends") {

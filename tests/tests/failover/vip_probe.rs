@@ -51,6 +51,7 @@ fn check_says(cluster: &Cluster, node: u8, cause: Option<&str>) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_unreachable_owner_hands_over_and_the_last_candidate_reports_the_cause() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
@@ -115,6 +116,7 @@ fn with_blocked_standbys() -> (Cluster, u8) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_owner_with_clients_keeps_the_vip_when_the_standbys_are_blocked() {
     require_root!();
     let (cluster, owner) = with_blocked_standbys();
@@ -138,6 +140,7 @@ fn an_owner_with_clients_keeps_the_vip_when_the_standbys_are_blocked() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_idle_owner_gets_the_vip_back_from_blocked_standbys() {
     require_root!();
     let (cluster, owner) = with_blocked_standbys();

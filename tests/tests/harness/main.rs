@@ -7,17 +7,18 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use ha_tests::bench::streams::Streams;
 use ha_tests::client::{GapClient, Outcome, Session, many};
 use ha_tests::netns::{Machine, Topology, VIP4, VIP6};
 use ha_tests::observer::Observer;
 use ha_tests::servers::{self, PRINT_PORTS, cups, nginx};
+use ha_tests::streams::Streams;
 use ha_tests::turn::Turn;
 use ha_tests::{require_root, sys, wait};
 
 const SOON: Duration = Duration::from_secs(5);
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_cut_drops_frames_in_exactly_the_directions_asked_for() {
     require_root!();
     let topology = Topology::new(3, 1, Turn::BesideOthers);
@@ -47,6 +48,7 @@ fn a_cut_drops_frames_in_exactly_the_directions_asked_for() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn power_off_is_silent_and_power_on_restores_the_machine() {
     require_root!();
     let topology = Topology::new(2, 1, Turn::BesideOthers);
@@ -76,6 +78,7 @@ fn power_off_is_silent_and_power_on_restores_the_machine() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_pulled_cable_takes_the_carrier_and_keeps_processes() {
     require_root!();
     let topology = Topology::new(2, 1, Turn::BesideOthers);
@@ -99,6 +102,7 @@ fn a_pulled_cable_takes_the_carrier_and_keeps_processes() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_observer_sees_one_owner_change() {
     require_root!();
     let topology = Topology::new(2, 1, Turn::BesideOthers);
@@ -119,6 +123,7 @@ fn the_observer_sees_one_owner_change() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_observer_catches_two_machines_that_both_answer() {
     require_root!();
     for vip in [VIP4, VIP6] {
@@ -149,6 +154,7 @@ fn the_observer_catches_two_machines_that_both_answer() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn direct_ports_do_not_hide_a_second_arp_or_neighbour_discovery_answer() {
     require_root!();
     for vip in [VIP4, VIP6] {
@@ -171,6 +177,7 @@ fn direct_ports_do_not_hide_a_second_arp_or_neighbour_discovery_answer() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn streams_report_wrong_bytes_and_lost_connections() {
     require_root!();
     let topology = Topology::new(1, 1, Turn::BesideOthers);
@@ -189,6 +196,7 @@ fn streams_report_wrong_bytes_and_lost_connections() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_gap_client_measures_an_outage_as_long_as_it_was() {
     require_root!();
     let topology = Topology::new(1, 1, Turn::Alone);
@@ -222,6 +230,7 @@ fn the_gap_client_measures_an_outage_as_long_as_it_was() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn ten_thousand_clients_have_an_address_each() {
     require_root!();
     let topology = Topology::new(1, 1, Turn::Alone);
@@ -240,6 +249,7 @@ fn ten_thousand_clients_have_an_address_each() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn real_programs_serve_without_a_proxy() {
     require_root!("nginx", "openssl", "curl", "cupsd");
     let topology = Topology::new(1, 1, Turn::BesideOthers);
@@ -266,6 +276,7 @@ fn real_programs_serve_without_a_proxy() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_topology_leaves_nothing_behind_also_after_a_panic() {
     require_root!();
     let made = Mutex::new(None);

@@ -1,8 +1,8 @@
 //! Checks that user operations are linearizable while nodes are killed, paused and partitioned.
 //!
 //! The test records 20 seconds, an hour with `HA_FULL=1`, or `HA_HISTORY_SECONDS`. An undecided
-//! history is a timing failure, so `tests/run` records another one. `HA_HISTORY_SEED` repeats the
-//! faults of an earlier run.
+//! history is a timing failure, so `tests/run` records another one. `HA_HISTORY_SEED` selects
+//! other faults.
 
 mod clients;
 mod faults;
@@ -23,15 +23,21 @@ use ha_tests::{assert_timing, require_root};
 use recorded::Recorded;
 
 const OPERATORS: u64 = 6;
+/// A seed that fails in `.ci/full` joins these.
+const SEEDS: &[u64] = &[1];
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn operator_requests_are_linearizable() {
     require_root!();
+    match std::env::var("HA_HISTORY_SEED") {
+        Ok(seed) => check_history(seed.parse().expect("HA_HISTORY_SEED is a number")),
+        Err(_) => SEEDS.iter().copied().for_each(check_history),
+    }
+}
 
+fn check_history(seed: u64) {
     let length = length();
-    let seed = std::env::var("HA_HISTORY_SEED").map_or(u64::from(std::process::id()), |seed| {
-        seed.parse().expect("HA_HISTORY_SEED is a number")
-    });
     say(&format!("histories: {length:?}, seed {seed}"));
     let mut cluster = Cluster::start(Plan {
         nodes: 4,

@@ -214,6 +214,7 @@ impl Recorded {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn only_a_read_that_begins_after_another_shows_a_lost_sticky_session() {
     let changes = |second_begins| {
         let reads = vec![

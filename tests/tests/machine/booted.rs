@@ -22,6 +22,7 @@ const CLUSTER: &str = "[[virtual_ip]]\nname = \"v\"\naddress = \"10.79.0.100/24\
      [[backend]]\nname = \"b\"\n[[backend.server]]\nname = \"s\"\naddress = \"10.79.0.1\"\nport = 9\n";
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_service_starts_is_killed_is_upgraded_and_goes_with_its_package() {
     require_root!(
         "dpkg",

@@ -15,6 +15,7 @@ use ha_tests::{disk, require_root, wait};
 use crate::files::copy;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_owner_reports_a_full_disk_hands_over_and_recovers() {
     require_root!("mount", "umount");
     let mut run = Watched::start(Plan {
@@ -42,6 +43,7 @@ fn an_owner_reports_a_full_disk_hands_over_and_recovers() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_owner_reports_a_broken_disk_hands_over_and_recovers() {
     require_root!("cc");
     flushes_fail(libc::EIO, "Input/output error");
@@ -49,18 +51,21 @@ fn an_owner_reports_a_broken_disk_hands_over_and_recovers() {
 
 /// The kernel remounts a failing disk read-only.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_owner_reports_a_read_only_disk_hands_over_and_recovers() {
     require_root!("cc");
     flushes_fail(libc::EROFS, "Read-only file system");
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_vip_stays_in_service_when_every_disk_is_full() {
     require_root!("mount", "umount");
     every_disk_fills(Mode::Proxy);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn direct_mode_stays_in_service_when_every_disk_is_full() {
     require_root!("mount", "umount");
     every_disk_fills(Mode::Direct);
@@ -142,6 +147,7 @@ fn every_disk_fills(mode: Mode) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_node_reports_that_its_files_are_gone() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others().on_disk());

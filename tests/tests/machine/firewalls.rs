@@ -13,11 +13,13 @@ use serde_json::Value;
 const PORT: u16 = 5022;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn ufw() {
     preflight_names_a_closed_port_and_its_remedy(Firewall::Ufw);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn firewalld() {
     preflight_names_a_closed_port_and_its_remedy(Firewall::Firewalld);
 }

@@ -40,6 +40,7 @@ const CLUSTER: &str = "\u{feff}hook = [\r
 ]";
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_hook_edits_a_group_writable_file_of_another_owner() {
     require_root!("strip", "pivot_root", "systemd-run", "useradd", "python3");
     let dir = tempfile::tempdir().expect("a directory");

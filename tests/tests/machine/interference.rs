@@ -12,6 +12,7 @@ use crate::files::copy;
 const BOUND: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_second_agent_takes_nothing_from_the_first() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
@@ -62,6 +63,7 @@ fn a_second_agent_takes_nothing_from_the_first() {
 
 /// Wall clocks affect certificates and timestamps, but not the lease.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn wall_clock_jumps_have_no_effect() {
     require_root!("cc");
     let directory = tempfile::tempdir().expect("directory");
@@ -85,13 +87,7 @@ fn wall_clock_jumps_have_no_effect() {
         let server = not_of(&run.client);
         // Cause writes and new connections under the stepped clock.
         for order in ["drain", "ready"] {
-            let give = || run.cluster.cli_at(node, &[order, &server], SOON).ok();
-            // A retry is rejected if its timestamp is too old to deduplicate. Repeat the command,
-            // as `ha-cli` advises.
-            let given = give().or_else(|why| match why.contains("this request is too old") {
-                true => give(),
-                false => Err(why),
-            });
+            let given = order_at(&run, node, &[order, &server]).ok();
             given.unwrap_or_else(|why| panic!("{hours} h on node-{node}: {order}: {why}"));
         }
         run.served_again();
@@ -100,17 +96,13 @@ fn wall_clock_jumps_have_no_effect() {
     // Timestamps from the future must not delay a drain. A drain can reset a session as it ends, so
     // use another server than the client's.
     let server = not_of(&run.client);
-    let drained = run.cluster.cli_at(
-        owner,
-        &["drain", &server, "--deadline", "2s", "--wait=20s"],
-        Duration::from_secs(25),
-    );
+    let drain = ["drain", &server, "--deadline", "2s", "--wait=20s"];
+    let drained = order_at(&run, owner, &drain);
     assert!(
         drained.text().contains("\"drained\"") || drained.text().contains("\"cut\""),
         "{drained:?}"
     );
-    run.cluster
-        .cli_at(owner, &["ready", &server], SOON)
+    order_at(&run, owner, &["ready", &server])
         .ok()
         .expect("ready");
     // The step reached the agents: some events are dated in the future.
@@ -142,6 +134,17 @@ fn wall_clock_jumps_have_no_effect() {
     run.finish()
         .assert_changes_of_hand(0)
         .assert_nothing_failed();
+}
+
+/// Runs a command that changes the cluster. After a step of a clock, a retry can be rejected because
+/// its timestamp is too old to deduplicate. This repeats the command then, as `ha-cli` advises.
+fn order_at(run: &Watched, node: u8, words: &[&str]) -> ha_tests::process::Finished {
+    let give = || run.cluster.cli_at(node, words, Duration::from_secs(25));
+    let first = give();
+    if first.stderr.contains("this request is too old") {
+        return give();
+    }
+    first
 }
 
 /// A server to which the client was not sent last.

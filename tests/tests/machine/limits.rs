@@ -14,6 +14,7 @@ const BOUND: Duration = Duration::from_secs(20);
 
 /// Each new client grows the stick table, until an allocation fails.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_owner_out_of_memory_hands_over_without_losing_bindings() {
     require_root!("prlimit");
     const NEW_CLIENTS: u32 = 4_000;
@@ -59,6 +60,7 @@ fn an_owner_out_of_memory_hands_over_without_losing_bindings() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_agent_survives_and_reports_descriptor_exhaustion() {
     require_root!("prlimit");
     let mut site = Site::start();
@@ -92,6 +94,7 @@ fn an_agent_survives_and_reports_descriptor_exhaustion() {
 
 /// Simulates a stalled service manager: the log pipe fills up with trace output.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_agent_survives_a_blocked_log_reader() {
     require_root!("python3");
     let mut site = Site::start();

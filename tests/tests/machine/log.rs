@@ -10,6 +10,7 @@ use crate::files::copy;
 const BOUND: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn acknowledged_writes_survive_kills() {
     let rounds: u32 = if std::env::var("HA_FULL").is_ok() {
         200
@@ -66,6 +67,7 @@ fn acknowledged_writes_survive_kills() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_log_of_another_cluster_is_refused() {
     let (mut own, mut other) = (Site::start(), Site::start());
     own.agent.terminate(BOUND);
@@ -81,6 +83,7 @@ fn the_log_of_another_cluster_is_refused() {
 
 /// With one corrupt byte, the agent either refuses to start with advice or has lost nothing.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_damaged_log_is_refused_with_instructions_or_has_lost_nothing() {
     const WRITES: u32 = 20;
     let places: usize = if std::env::var("HA_FULL").is_ok() {

@@ -11,6 +11,7 @@ const BOUND: Duration = Duration::from_secs(20);
 
 /// A machine outside the cluster repeatedly claims the virtual IP.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn another_machine_that_claims_the_address_is_an_event_and_a_warning() {
     require_root!("arping");
     let cluster = Cluster::start(Plan::beside_others());
@@ -27,6 +28,7 @@ fn another_machine_that_claims_the_address_is_an_event_and_a_warning() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_yielding_owner_releases_a_conflicting_address_and_logs_it() {
     require_root!("arping");
     let cluster = Cluster::start(where_the_first_says("on_claim = \"yield\""));
@@ -37,6 +39,7 @@ fn a_yielding_owner_releases_a_conflicting_address_and_logs_it() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_owner_without_its_gateway_hands_over_and_logs_why() {
     require_root!();
     let mut cluster = Cluster::machines_only(where_the_first_says("gateway = \"10.77.0.254\""));
@@ -56,6 +59,7 @@ fn an_owner_without_its_gateway_hands_over_and_logs_why() {
 
 /// By its subnet it would go on `eth0`.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_vip_uses_its_configured_interface_and_cleanup_needs_no_file() {
     require_root!();
     let mut cluster = Cluster::machines_only(Plan::beside_others());

@@ -130,6 +130,7 @@ pub fn build_as(format: &str, version: &str, into: &Path) -> String {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_demo_runs_from_a_directory_with_only_the_two_programs() {
     let dir = tempfile::tempdir().expect("a directory");
     let into = dir.path().to_string_lossy();
@@ -146,6 +147,7 @@ fn the_demo_runs_from_a_directory_with_only_the_two_programs() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_package_installs_is_upgraded_and_removed_and_leaves_the_data() {
     require_root!(
         "dpkg",
@@ -246,12 +248,14 @@ fn a_package_installs_is_upgraded_and_removed_and_leaves_the_data() {
 
 /// An agent's memory contains the cluster's keys.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_crash_of_the_service_leaves_no_core() {
     let unit = std::fs::read_to_string(packaging("ha-agent.service")).expect("the unit");
     assert!(unit.lines().any(|line| line == "LimitCORE=0"), "{unit}");
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn without_a_package_install_and_uninstall_do_the_same() {
     require_root!("systemd-sysusers");
     let root = Root(tempfile::tempdir().expect("a root"));
@@ -301,6 +305,7 @@ fn without_a_package_install_and_uninstall_do_the_same() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_examples_of_the_package_are_right() {
     let (agent, cluster) = (
         packaging("examples/agent.toml"),
@@ -321,6 +326,7 @@ fn the_examples_of_the_package_are_right() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_unit_is_valid_and_exposes_little() {
     require_root!("systemd-analyze");
     let directory = tempfile::tempdir().expect("a directory");

@@ -108,6 +108,7 @@ fn text(path: &Path) -> String {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_ready_machine_passes() {
     require_root!();
     let bare = Bare::new();
@@ -141,6 +142,7 @@ fn a_ready_machine_passes() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn init_requires_nft_even_with_a_long_failover_timeout() {
     require_root!();
     let bare = Bare::new();
@@ -166,6 +168,7 @@ fn init_requires_nft_even_with_a_long_failover_timeout() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_address_that_another_machine_has_stops_init_before_anything_is_made() {
     require_root!();
     let bare = Bare::new();
@@ -203,6 +206,7 @@ fn an_address_that_another_machine_has_stops_init_before_anything_is_made() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn init_refuses_an_address_of_this_machine() {
     require_root!();
     let bare = Bare::new();
@@ -246,6 +250,7 @@ fn init_refuses_an_address_of_this_machine() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_blocking_firewall_is_reported_with_the_missing_rule() {
     require_root!();
     let bare = Bare::new();
@@ -263,6 +268,7 @@ fn a_blocking_firewall_is_reported_with_the_missing_rule() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn missing_prerequisites_are_named() {
     require_root!("setpriv");
     let bare = Bare::new();
@@ -300,6 +306,7 @@ fn missing_prerequisites_are_named() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_member_that_cannot_reach_back_stops_join_before_anything_is_made() {
     require_root!();
     let mut cluster = Cluster::start(Plan {

@@ -70,6 +70,7 @@ echo "$3 $owned $(systemctl is-active printing)"
 "#;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn imported_scripts_run_with_the_drop_in_of_the_manual() {
     require_root!(
         "strip",
@@ -119,7 +120,7 @@ fn imported_scripts_run_with_the_drop_in_of_the_manual() {
         report["cluster"].as_str().expect("cluster"),
     );
 
-    let section = ha_testkit::manual::section(MANUAL, "### Scripts");
+    let section = ha_test_support::manual::section(MANUAL, "### Scripts");
     let (_, drop_in) = section.split_once("```ini\n").expect("a drop-in");
     let (drop_in, _) = drop_in.split_once("```").expect("its end");
     write(

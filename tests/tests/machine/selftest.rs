@@ -82,6 +82,7 @@ fn connect(machine: &Machine) -> Option<i32> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_healthy_machine_passes_and_serves_only_its_peer() {
     require_root!();
     let net = topology();
@@ -106,6 +107,7 @@ fn a_healthy_machine_passes_and_serves_only_its_peer() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn without_a_peer_the_result_is_incomplete() {
     require_root!();
     let net = topology();
@@ -130,6 +132,7 @@ fn without_a_peer_the_result_is_incomplete() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_missing_peer_fails() {
     require_root!();
     let net = topology();
@@ -144,6 +147,7 @@ fn a_missing_peer_fails() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_path_that_drops_large_frames_fails() {
     require_root!();
     let net = topology();
@@ -156,6 +160,7 @@ fn a_path_that_drops_large_frames_fails() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_address_in_use_is_refused_or_given_up() {
     require_root!();
     let net = topology();
@@ -182,6 +187,7 @@ fn an_address_in_use_is_refused_or_given_up() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_firewall_that_rejects_packets_for_the_address_is_reported() {
     require_root!();
     let net = topology();
@@ -196,6 +202,7 @@ fn a_firewall_that_rejects_packets_for_the_address_is_reported() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_interrupted_test_writes_its_report() {
     require_root!();
     let net = topology();

@@ -50,6 +50,7 @@ impl Ears {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_service_manager_gets_ready_watchdog_and_stopping_notifications() {
     require_root!();
     // Short: a socket's path has room for 107 bytes.
@@ -88,6 +89,7 @@ fn the_service_manager_gets_ready_watchdog_and_stopping_notifications() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_service_waits_for_its_address_at_boot() {
     require_root!();
     let directory = tempfile::tempdir_in("/tmp").expect("a directory");
@@ -122,6 +124,7 @@ fn a_service_waits_for_its_address_at_boot() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_dedicated_user_with_three_capabilities_is_enough() {
     require_root!("setpriv");
     let (plan, topology) = (
@@ -213,6 +216,7 @@ fn a_dedicated_user_with_three_capabilities_is_enough() {
 
 /// Each line has a priority prefix, and the journal adds the time.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn journald_gets_the_severity_of_each_line() {
     let mut site = Site::start();
     site.agent.terminate(SOON);
@@ -249,6 +253,7 @@ fn journald_gets_the_severity_of_each_line() {
 
 /// SIGHUP stops the agent cleanly, unless it was started by nohup.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn closing_the_terminal_stops_the_agent_cleanly() {
     let mut site = Site::start();
     site.agent.terminate(SOON);
@@ -282,6 +287,7 @@ fn fill(at: SocketAddr) -> Vec<TcpStream> {
 
 /// A full backlog must not keep the agent from handling a signal.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_agent_stops_cleanly_with_full_backlogs() {
     ha_tests::sys::open_files_max(20_000).expect("files");
     let mut site = Site::start();
@@ -309,6 +315,7 @@ fn the_agent_stops_cleanly_with_full_backlogs() {
 
 /// Another process holds the agent's port and never accepts.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_busy_backlogged_port_is_reported_and_does_not_block_shutdown() {
     ha_tests::sys::open_files_max(20_000).expect("files");
     let mut site = Site::start();
@@ -339,6 +346,7 @@ fn a_busy_backlogged_port_is_reported_and_does_not_block_shutdown() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn further_signals_change_nothing() {
     let mut site = Site::start();
     site.holds();

@@ -100,7 +100,7 @@ impl Node {
 /// The guide's `setup` command for a node, for the test's network.
 fn from_guide(number: u8) -> String {
     let prompt = format!("node-{number}$ ");
-    let guide = ha_testkit::manual::section(APPLICATIONS, "## Dispatcher Suite");
+    let guide = ha_test_support::manual::section(APPLICATIONS, "## Dispatcher Suite");
     let commands = guide.lines().filter_map(|line| line.strip_prefix(&prompt));
     let mut commands = commands.filter(|command| command.starts_with("ha-agent setup"));
     let command = commands.next().expect("the guide sets up each node");
@@ -148,6 +148,7 @@ fn boot_all(dir: &tempfile::TempDir, count: u8) -> Option<(Vec<Node>, Switch)> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn setup_opens_the_needed_ports_in_ufw_and_firewalld() {
     require_root!("ufw", "firewalld");
     let dir = tempfile::tempdir().expect("a directory");
@@ -237,6 +238,7 @@ fn setup_opens_the_needed_ports_in_ufw_and_firewalld() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn three_servers_are_set_up_with_one_command_each() {
     let dir = tempfile::tempdir().expect("a directory");
     let Some((nodes, _switch)) = boot_all(&dir, 3) else {

@@ -11,6 +11,7 @@ use ha_tests::{disk, require_root, wait};
 const DELAY: Duration = Duration::from_secs(3);
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_program_with_the_library_is_slow_exactly_while_it_should_be() {
     require_root!("cc", "python3");
     let topology = Topology::new(1, 0, Turn::Alone);
@@ -42,18 +43,21 @@ fn a_program_with_the_library_is_slow_exactly_while_it_should_be() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_slow_disk_on_the_owner_moves_nothing() {
     require_root!("cc");
     slow(|run| vec![run.owner()]);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_slow_disk_on_a_follower_moves_nothing() {
     require_root!("cc");
     slow(|run| vec![run.cluster.other_than(run.owner())]);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn slow_disks_on_all_nodes_move_nothing() {
     require_root!("cc");
     slow(|_| vec![1, 2, 3]);
@@ -61,6 +65,7 @@ fn slow_disks_on_all_nodes_move_nothing() {
 
 /// A sole voter has no successor, so it renews its lease while it waits for its last writes.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_stopping_agent_does_not_reacquire_the_vip() {
     require_root!("cc");
     let dir = tempfile::tempdir().expect("directory");

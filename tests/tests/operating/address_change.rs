@@ -18,6 +18,7 @@ fn ip(run: &Watched, node: u8, words: &[&str]) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn every_node_changes_its_network_while_clients_are_served() {
     require_root!();
     let mut run = Watched::start(Plan::default());
@@ -77,6 +78,7 @@ fn every_node_changes_its_network_while_clients_are_served() {
 
 /// Invalid changes to `agent.toml` are refused at startup. The original file still works.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_node_that_contradicts_its_configuration_refuses_to_start() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());

@@ -27,6 +27,7 @@ fn restore(cluster: &Cluster, node: u8, words: &[&str]) -> Result<String, String
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_restored_cluster_keeps_its_identity() {
     require_root!();
     let mut cluster = Cluster::start(Plan {

@@ -12,6 +12,7 @@ use ha_tests::wait;
 use crate::remote_user::{by, context};
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn ca_rotation_under_load_fails_no_request() {
     require_root!();
     let run = Watched::start(Plan::beside_others());

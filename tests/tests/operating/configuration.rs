@@ -13,6 +13,7 @@ use ha_tests::wait;
 const EXTRA_PORT: u16 = 9100;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn join_and_rollback_refuse_a_node_address_as_vip() {
     require_root!();
     let mut cluster = Cluster::machines_only(Plan {
@@ -45,6 +46,7 @@ fn join_and_rollback_refuse_a_node_address_as_vip() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_frontend_serves_after_apply_and_stops_after_rollback() {
     require_root!();
     let run = Watched::start(plan());
@@ -79,6 +81,7 @@ fn a_frontend_serves_after_apply_and_stops_after_rollback() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn repeated_reconfiguration_under_load_resets_nothing() {
     require_root!();
     let times = if std::env::var("HA_FULL").is_ok() {
@@ -120,6 +123,7 @@ fn repeated_reconfiguration_under_load_resets_nothing() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_broken_configuration_is_refused_and_changes_nothing() {
     require_root!();
     let run = Watched::start(plan());
@@ -144,6 +148,7 @@ fn a_broken_configuration_is_refused_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_address_in_use_is_refused_without_disturbing_its_machine() {
     require_root!();
     let run = Watched::start(plan());
@@ -205,6 +210,7 @@ fn an_address_in_use_is_refused_without_disturbing_its_machine() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_configuration_applied_on_one_leader_is_there_on_the_next() {
     require_root!();
     let mut run = Watched::start(plan());

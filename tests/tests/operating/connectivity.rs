@@ -64,6 +64,7 @@ fn wait_for(cluster: &Cluster, ways: &str, third_is_equal: bool) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn blocked_paths_and_differing_copies_are_reported() {
     require_root!();
     let says =

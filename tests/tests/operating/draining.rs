@@ -15,7 +15,7 @@ in_both_families!(draining_the_owner_ends_no_session_early,);
 
 const DEADLINE: Duration = Duration::from_secs(6);
 
-/// All sessions pass through the VIP owner, so the VIP moves only when the drain has ended.
+/// The VIP moves first. The sessions to all servers pass through the former owner until the deadline.
 fn draining_the_owner_ends_no_session_early(family: Family) {
     let run = Watched::over(Cluster::start(Plan {
         clients: 6,
@@ -57,7 +57,7 @@ fn draining_the_owner_ends_no_session_early(family: Family) {
             }
             std::thread::sleep(Duration::from_millis(50));
         }
-        assert_eq!(run.cluster.owner(), Some(owner));
+        assert!(!run.cluster.owners().contains(&owner));
         let (ended, after) = waiting.join().expect("no panic");
         assert_eq!(ended.code, Some(3), "{}{}", ended.stderr, ended.text());
         // The measuring client may add one session.
@@ -68,11 +68,18 @@ fn draining_the_owner_ends_no_session_early(family: Family) {
         let after = after.expect("a status");
         assert_eq!(after.server(&drained), "MAINT");
     });
+    for session in &mut sessions {
+        let ended = wait::until("the deadline to end the session", SOON, || {
+            session.ping().err().ok_or("still echoes".into())
+        });
+        assert_ne!(ended.kind(), std::io::ErrorKind::WouldBlock, "no reset");
+    }
     run.cluster.wait_for_other_owner(owner, SOON);
     let moved = run.cluster.cli(&["events", "--grep", "hands over"]);
     let moved = moved.expect("events");
     assert!(
-        moved.contains(&format!("{name} hands over to")) && moved.contains("to maint"),
+        moved.contains(&format!("{name} hands over to"))
+            && moved.contains("draining for maintenance"),
         "{moved}"
     );
     run.served_again();
@@ -80,6 +87,7 @@ fn draining_the_owner_ends_no_session_early(family: Family) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn drain_reports_sticky_clients_until_they_are_moved() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
@@ -111,6 +119,7 @@ fn drain_reports_sticky_clients_until_they_are_moved() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn moves_avoid_nodes_in_maintenance_and_log_their_user() {
     require_root!();
     let run = Watched::start(Plan::beside_others());

@@ -70,6 +70,7 @@ fn virtual_ips(text: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn every_example_is_taken_by_an_agent_and_its_ports_are_open() {
     require_root!();
     let (of_nodes, of_clusters): (Vec<_>, Vec<_>) =

@@ -72,6 +72,7 @@ fn wait_for_files(cluster: &Cluster, wanted: &str) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn spooler_controllers_know_a_new_management_server_one_after_the_other() {
     require_root!();
     let check = "check = { tcp = 5022, inter = \"200ms\", fall = 2, rise = 1 }\n";

@@ -25,6 +25,7 @@ fn renewals(cluster: &Cluster) -> Vec<(u64, u64, String)> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_action_runs_on_one_node_or_on_each_in_turn() {
     require_root!();
     let action = "action = [{ name = \"renew\", command = [\"{dir}/renew\"], by_hand = true }]\n";

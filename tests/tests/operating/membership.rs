@@ -11,6 +11,7 @@ use ha_tests::wait;
 const UNNOTICED: Duration = Duration::from_millis(100);
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_fourth_node_joins_through_a_follower_while_traffic_flows() {
     require_root!();
     let mut run = Watched::start(Plan {
@@ -34,6 +35,7 @@ fn a_fourth_node_joins_through_a_follower_while_traffic_flows() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_follower_leaves_while_traffic_flows() {
     require_root!();
     let run = Watched::start(Plan {
@@ -51,6 +53,7 @@ fn a_follower_leaves_while_traffic_flows() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_owner_hands_over_before_it_leaves() {
     require_root!();
     let run = Watched::start(Plan::default());
@@ -63,6 +66,7 @@ fn the_owner_hands_over_before_it_leaves() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_dead_node_is_replaced_by_a_new_machine() {
     require_root!();
     let mut run = Watched::start(Plan {
@@ -94,6 +98,7 @@ fn a_dead_node_is_replaced_by_a_new_machine() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn from_three_to_one_and_back_while_traffic_flows() {
     require_root!();
     let mut run = Watched::start(Plan::default());
@@ -125,6 +130,7 @@ fn from_three_to_one_and_back_while_traffic_flows() {
 
 /// A dead node's log position does not show that it is alive. The change would block all others.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_removal_without_quorum_is_refused_and_names_the_missing_nodes() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
@@ -153,6 +159,7 @@ fn a_removal_without_quorum_is_refused_and_names_the_missing_nodes() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_node_whose_name_is_taken_is_refused() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());

@@ -12,6 +12,7 @@ use ha_tests::wait;
 const WORDS: &str = "or repair the network; if they are permanently lost, see `ha-cli recover";
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_isolated_node_reports_quorum_loss_in_every_reply() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
@@ -152,6 +153,7 @@ fn says_so(cluster: &Cluster, node: u8, what: &str) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_frontend_without_a_server_is_not_open() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());

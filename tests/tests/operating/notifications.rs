@@ -62,6 +62,7 @@ fn happened(cluster: &Cluster, words: &[&str]) -> BTreeMap<u64, String> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn events_are_delivered_once_despite_failovers_and_a_hanging_receiver() {
     require_root!("openssl", "rsyslogd", "aiosmtpd");
     let plan = Plan {
@@ -186,6 +187,7 @@ fn alert(receivers: &Receivers, kind: &str, node: Option<u8>) -> (String, String
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_default_channel_reports_quorum_loss_but_not_maintenance() {
     require_root!("openssl", "rsyslogd", "aiosmtpd");
     let mut cluster = Cluster::start(Plan::beside_others());

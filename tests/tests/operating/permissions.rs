@@ -12,6 +12,7 @@ use ha_tests::wait;
 use crate::remote_user::{by, context};
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn roles_are_enforced_and_changes_are_attributed() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
@@ -91,6 +92,7 @@ fn roles_are_enforced_and_changes_are_attributed() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_removed_member_is_rejected_immediately() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());

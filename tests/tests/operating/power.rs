@@ -13,6 +13,7 @@ use ha_tests::wait;
 const DOWNTIME_MAX: Duration = Duration::from_secs(5);
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn any_two_of_three_nodes_restore_service_after_a_power_cut() {
     require_root!();
     let full = std::env::var("HA_FULL").is_ok();

@@ -101,6 +101,7 @@ fn refused(cluster: &Cluster, node: u8, words: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_recovered_node_serves_alone_and_refuses_the_old_majority() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
@@ -237,6 +238,7 @@ fn a_recovered_node_serves_alone_and_refuses_the_old_majority() {
 
 /// Without powering off the old nodes, both sides serve until the partition heals.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_partitioned_old_majority_stops_when_it_reconnects() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
@@ -272,6 +274,7 @@ fn a_partitioned_old_majority_stops_when_it_reconnects() {
 
 /// An export of a stopped node recreates the cluster on a fourth machine, with sticky sessions.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_export_without_a_majority_is_restored_with_its_bindings() {
     require_root!();
     let mut cluster = Cluster::start(Plan {
@@ -346,6 +349,7 @@ fn an_export_without_a_majority_is_restored_with_its_bindings() {
 
 /// After a kill, the node is unchanged or the next run completes the recovery.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_interrupted_recovery_is_completed_by_the_next_run() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());

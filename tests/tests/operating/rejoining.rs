@@ -11,6 +11,7 @@ use ha_tests::system::System;
 const UNNOTICED: Duration = Duration::from_millis(100);
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_node_that_lost_its_log_rejoins_without_downtime() {
     require_root!();
     let mut run = Watched::start(Plan::default());
@@ -100,6 +101,7 @@ fn a_node_that_lost_its_log_rejoins_without_downtime() {
 
 /// The new disk holds only `agent.toml`.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_node_with_an_empty_disk_comes_back_under_its_name() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());

@@ -11,6 +11,7 @@ const REMOVE: [&str; 4] = ["member", "remove", "node-3", "--yes"];
 const REMOVED: &str = "this node was removed from the cluster";
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_removed_node_stops_and_cannot_recover() {
     require_root!();
     let mut cluster = Cluster::start(Plan::beside_others());
@@ -27,6 +28,7 @@ fn a_removed_node_stops_and_cannot_recover() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_quorum_ignores_the_recovery_of_a_node_that_it_removed() {
     require_root!();
     for starts_connected in [true, false] {

@@ -15,6 +15,7 @@ use ha_tests::wait;
 const MOVE_GAP: Duration = Duration::from_millis(250);
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn three_nodes_are_restarted_in_turn_and_no_connect_fails() {
     require_root!("mkfifo");
     let mut run = Watched::start(Plan {

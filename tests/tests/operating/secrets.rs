@@ -48,6 +48,7 @@ const PAGES: [&str; 10] = [
 ];
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn no_credential_is_shown_outside_the_configuration() {
     require_root!("curl", "unshare");
     let config = Config::print(&[1]);

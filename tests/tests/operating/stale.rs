@@ -28,6 +28,7 @@ struct Changed {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_resumed_leader_returns_no_stale_data() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
@@ -67,6 +68,7 @@ fn a_resumed_leader_returns_no_stale_data() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_isolated_leader_returns_no_stale_data() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());

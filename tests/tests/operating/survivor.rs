@@ -190,6 +190,7 @@ fn lose_quorum_and_regain_it(nodes: u8, lost: &[u8]) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_survivor_reports_refuses_changes_and_stores_its_sticky_sessions_later() {
     require_root!("curl", "openssl", "rsyslogd");
     lose_quorum_and_regain_it(2, &[1]);
@@ -204,6 +205,7 @@ fn larger_clusters_report_their_survivor_on_every_node() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn what_a_survivor_excludes_is_refused_until_every_member_has_stop() {
     require_root!();
     let mut config = Config::simple(5022, &[1, 2]);

@@ -7,6 +7,7 @@ use ha_tests::system::System;
 use ha_tests::{assert_timing, require_root, wait};
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_survivor_returns_its_server_and_replaces_the_lost_node_without_a_reset() {
     require_root!();
     let mut cluster = Cluster::start(Plan {

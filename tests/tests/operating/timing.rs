@@ -37,6 +37,7 @@ fn timers(cluster: &Cluster, node: u8) -> String {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_timing_changes_while_a_client_is_served() {
     require_root!();
     let plan = Plan::beside_others();
@@ -104,6 +105,7 @@ fn the_timing_changes_while_a_client_is_served() {
 
 /// The fence gets no renewal until the longer lease has nearly run out.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_shorter_timeout_interrupts_no_client() {
     require_root!();
     for fence in ["auto", "lifetime"] {
@@ -126,6 +128,7 @@ fn a_shorter_timeout_interrupts_no_client() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_suggested_steps_change_survivor_timing_and_backups_keep_it() {
     require_root!();
     let mut plan = Plan {

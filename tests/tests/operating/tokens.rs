@@ -10,6 +10,7 @@ use ha_tests::wait;
 use crate::remote_user;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn each_kind_of_invalid_token_has_its_own_error() {
     require_root!();
     let mut cluster = founded(3);
@@ -156,6 +157,7 @@ fn token_of_another_cluster(cluster: &mut Cluster) -> String {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn removing_a_user_revokes_only_that_users_tokens() {
     require_root!();
     let cluster = founded(2);

@@ -62,6 +62,7 @@ fn list_jobs(
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_failed_collectors_jobs_are_removed_once_and_restored() {
     require_root!("psql", "pg_ctlcluster", "runuser");
     let when = "\n[[when]]\nname = \"dead\"\nserver = \"collectors/*\"\ndown_for = \"6s\"\ndo = \"forget\"\nundo = \"remember\"\nlabel = \"sql\"\n";
@@ -191,6 +192,7 @@ fn begun(ledger: &Path) -> BTreeMap<(String, String), usize> {
 
 /// A non-idempotent action runs at most once. An idempotent one is repeated until it succeeds.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_trigger_tolerates_runner_failure_at_any_point() {
     require_root!();
     let when = |name: &str| {

@@ -32,6 +32,7 @@ fn served(cluster: &Cluster) -> Result<String, String> {
 
 /// Losing the learner is survived. Losing the only voter needs a manual recovery.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn losing_the_sole_voter_of_two_needs_manual_recovery() {
     require_root!();
     let mut cluster = Cluster::machines_only(Plan {
@@ -109,6 +110,7 @@ fn losing_the_sole_voter_of_two_needs_manual_recovery() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_witness_added_online_tolerates_the_loss_of_either_server() {
     require_root!();
     let mut run = Watched::start(two());
@@ -137,6 +139,7 @@ fn a_witness_added_online_tolerates_the_loss_of_either_server() {
 
 /// A sole voter has no lease grants to rule out another owner, so it probes the VIP at startup.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_starting_sole_voter_does_not_claim_a_vip_in_use() {
     require_root!();
     let mut cluster = Cluster::start(Plan {

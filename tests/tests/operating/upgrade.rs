@@ -5,7 +5,7 @@
 mod activation;
 mod survivor;
 
-use ha_tests::client::many;
+use ha_tests::client::{Outcome, many};
 use ha_tests::cluster::{Cluster, Plan, agent_program, release_dir};
 use ha_tests::scenario::{SOON, Watched};
 use ha_tests::servers::receivers::Receivers;
@@ -13,8 +13,11 @@ use ha_tests::system::System;
 use ha_tests::wait;
 use ha_tests::{assert_timing, require_root};
 use serde_json::Value;
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::Instant;
 
-const LATEST_RELEASE: &str = "0.4.0";
+const LATEST_RELEASE: &str = "0.5.0";
 /// New sticky clients per step.
 const CLIENTS: u32 = 20;
 
@@ -24,6 +27,10 @@ struct Upgrade {
     sticky: many::Map,
     /// The IDs of the join tokens that serve as acknowledged writes.
     tokens: Vec<String>,
+    /// The nodes that run the current program.
+    upgraded: BTreeSet<u8>,
+    /// When the release's agent handed the VIP over.
+    handovers_of_release: Vec<Range<Instant>>,
 }
 
 impl Upgrade {
@@ -32,18 +39,33 @@ impl Upgrade {
         let step = format!("node-{node} runs {program}");
         println!("{step}");
         self.run.phase(&step);
-        self.run.cluster.stop_agent(node);
+        self.record_handover(|cluster| cluster.stop_agent(node));
         // The node has to catch up on this write after its restart.
         self.run.served_again();
         self.write();
         self.run.cluster.start_agent_of(node, program);
+        if program == agent_program() {
+            self.upgraded.insert(node);
+        } else {
+            self.upgraded.remove(&node);
+        }
         self.run.cluster.wait_for_all_serving();
         self.run.phase(&format!("{step} and leads"));
-        self.run.cluster.make_owner(node, SOON);
+        self.record_handover(|cluster| cluster.make_owner(node, SOON));
         self.run.served_again();
         self.write();
         self.verify();
         println!("  so far: {}", self.run.client.history());
+    }
+
+    /// Runs a step that may move the VIP.
+    fn record_handover(&mut self, step: impl FnOnce(&mut Cluster)) {
+        let owner = self.run.owner();
+        let began = Instant::now();
+        step(&mut self.run.cluster);
+        if self.run.owner() != owner && !self.upgraded.contains(&owner) {
+            self.handovers_of_release.push(began..Instant::now());
+        }
     }
 
     fn write(&mut self) {
@@ -67,6 +89,10 @@ impl Upgrade {
         self.steps += 1;
         self.sticky = ask(self.steps * CLIENTS);
     }
+}
+
+fn initial_release() -> String {
+    std::env::var("HA_UPGRADE_FROM").unwrap_or_else(|_| LATEST_RELEASE.into())
 }
 
 fn json(cluster: &Cluster, words: &[&str]) -> Value {
@@ -103,10 +129,10 @@ fn assert_moves_are_notices(receivers: &Receivers) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn three_nodes_upgrade_roll_back_and_upgrade_under_traffic() {
     require_root!("openssl", "rsyslogd", "aiosmtpd");
-    let from = std::env::var("HA_UPGRADE_FROM").unwrap_or_else(|_| LATEST_RELEASE.into());
-    let Some(release) = release_dir(&from) else {
+    let Some(release) = release_dir(&initial_release()) else {
         return;
     };
     let plan = Plan {
@@ -120,6 +146,8 @@ fn three_nodes_upgrade_roll_back_and_upgrade_under_traffic() {
         steps: 0,
         sticky: many::Map::default(),
         tokens: Vec::new(),
+        upgraded: BTreeSet::new(),
+        handovers_of_release: Vec::new(),
     };
     let receivers = notify_of_moves(&upgrade.run.cluster);
     upgrade.verify();
@@ -162,6 +190,18 @@ fn three_nodes_upgrade_roll_back_and_upgrade_under_traffic() {
     if initial > 1 {
         assert_moves_are_notices(&receivers);
     }
-    // `finish` fails if two nodes ever answered for the VIP. Each step moves it at most twice.
-    upgrade.run.finish().assert_no_connect_failed(2 * 7);
+    // `finish` fails if two nodes ever answered for the VIP.
+    let mut seen = upgrade.run.finish();
+    // Releases up to 0.5.0 can close their fence before the reset of a connection has left. Such a
+    // connection counts as reset. The current program must send every reset.
+    for handover in &upgrade.handovers_of_release {
+        for attempt in &mut seen.history.attempts {
+            let was_open = attempt.started < handover.end && handover.start < attempt.ended;
+            if was_open && attempt.outcome == Outcome::Unanswered {
+                attempt.outcome = Outcome::Reset;
+            }
+        }
+    }
+    // Each step moves the VIP at most twice.
+    seen.assert_no_connect_failed(2 * 7);
 }

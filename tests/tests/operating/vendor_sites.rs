@@ -17,18 +17,21 @@ fn is_as_its_paper_asks(site: &str) {
 }
 
 #[test]
+#[ignore = "too slow for CI: CI runs this site under wine"]
 fn dispatcher_suite_meets_the_vendor_requirements() {
     require_root!("nginx", "openssl", "curl");
     is_as_its_paper_asks("dispatcher");
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn blueprint_meets_the_vendor_requirements() {
     require_root!("nginx", "openssl", "curl");
     is_as_its_paper_asks("blueprint");
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn imagenow_meets_the_vendor_requirements() {
     require_root!("curl");
     is_as_its_paper_asks("imagenow");

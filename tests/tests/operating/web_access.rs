@@ -84,6 +84,7 @@ fn one_node(mode: Mode) -> Plan {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_virtual_ip_serves_it_in_every_mode_behind_a_firewall() {
     require_root!("curl", "ufw");
     for mode in [Mode::Proxy, Mode::Packet, Mode::Direct, Mode::Floating] {
@@ -113,6 +114,7 @@ fn the_virtual_ip_serves_it_in_every_mode_behind_a_firewall() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn monitors_connect_as_the_manual_says_and_see_an_outage() {
     require_root!("curl", "openssl", "prometheus", "promtool");
     let mut cluster = Cluster::start(one_node(Mode::Proxy));
@@ -214,6 +216,7 @@ fn prometheus_scrapes_with_the_manuals_job(cluster: &Cluster, ca: &str, password
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn settings_apply_through_a_join_a_failover_and_quorum_loss() {
     require_root!("curl", "chromium", "chromedriver");
     let mut cluster = Cluster::form(Plan {
@@ -290,6 +293,7 @@ fn settings_apply_through_a_join_a_failover_and_quorum_loss() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn clients_accept_the_ca_only_for_the_cluster() {
     require_root!("curl", "openssl", "certutil", "chromium", "chromedriver");
     let cluster = Cluster::start(one_node(Mode::Proxy));

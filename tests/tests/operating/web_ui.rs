@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use ha_testkit::loopback::{free_address, own_address};
+use ha_test_support::loopback::{free_address, own_address};
 use ha_tests::browser::Browser;
 use ha_tests::client::Session;
 use ha_tests::cluster::{Cluster, Plan, cli_program};
@@ -34,6 +34,7 @@ pub fn ui(client: &Machine, context: &str, name: &str) -> (Process, String) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_operator_uses_the_web_ui_through_a_failover() {
     require_root!("chromium", "chromedriver", "curl");
     let mut cluster = Cluster::start(Plan::beside_others());
@@ -119,6 +120,7 @@ fn an_operator_uses_the_web_ui_through_a_failover() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_web_ui_needs_no_scripts_and_admits_only_its_browser() {
     require_root!("chromium", "chromedriver", "curl");
     let cluster = Cluster::start(Plan::beside_others());
@@ -171,6 +173,7 @@ fn certificate(dir: &Path, name: &str) -> [String; 2] {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_web_ui_on_the_vip_follows_the_owner() {
     require_root!("curl", "openssl", "ss");
     let dir = tempfile::tempdir().expect("a directory");
@@ -218,6 +221,7 @@ fn the_web_ui_on_the_vip_follows_the_owner() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_web_ui_requires_tls_and_authentication() {
     if !ha_tests::guard::ready(&["curl", "openssl"]) {
         return;

@@ -11,6 +11,7 @@ use crate::remote_user::{by, context};
 
 /// From before `init` or `join`, a node sends only TLS to agents and client traffic.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn nothing_but_tls_leaves_a_node() {
     require_root!();
     let mut cluster = Cluster::machines_only(Plan::beside_others());

@@ -1,5 +1,6 @@
 //! Collects the configuration keys and values that `ha-agent check` accepts.
 
+use std::collections::BTreeSet;
 use std::fs;
 
 use ha_tests::process::Finished;
@@ -16,7 +17,12 @@ pub fn collect() -> Items {
         .parse()
         .unwrap();
     for file in ["agent", "cluster"] {
-        visit(file, "", "@", &[], &mut items);
+        let mut search = KeySearch {
+            file,
+            items: &mut items,
+            plain_keys: BTreeSet::new(),
+        };
+        search.visit("", "@", "");
         for change in values[file]["changes"].as_str().unwrap().lines() {
             let mut config = values[file]["base"].clone();
             let table: Table = change.replace("; ", "\n").parse().expect(change);
@@ -29,30 +35,46 @@ pub fn collect() -> Items {
     items
 }
 
-/// Writes an unknown key at the `@` of `template`; the error then lists the keys of that table.
-/// Returns whether the table exists.
-fn visit(file: &str, path: &str, template: &str, parent: &[&str], items: &mut Items) -> bool {
-    let error = check(file, &template.replace('@', &format!("{UNKNOWN_KEY} = 1"))).stderr;
-    // Releases up to 0.2.0 say "field".
-    if !error.contains("found unknown key `") && !error.contains("unknown field") {
-        return false;
-    }
-    let (_, keys) = error.trim().rsplit_once(": ").unwrap();
-    let keys: Vec<_> = keys.split(", ").collect();
-    // A combined health check contains health checks.
-    if keys == parent {
-        return true;
-    }
-    for key in &keys {
-        items.insert(format!("key {file}.toml {path}{key}"));
-        for value in ["{ @ }", "[{ @ }]"] {
-            let nested = template.replace('@', &format!("{key} = {value}"));
-            if visit(file, &format!("{path}{key}."), &nested, &keys, items) {
-                break;
+/// Finds the keys of one file.
+struct KeySearch<'a> {
+    file: &'a str,
+    items: &'a mut Items,
+    /// The keys that hold no table, each with the list of its table's keys. A kind of table can occur
+    /// in many places, and every attempt starts the agent.
+    plain_keys: BTreeSet<(String, String)>,
+}
+
+impl KeySearch<'_> {
+    /// Writes an unknown key at the `@` of `template`; the error then lists the keys of that table.
+    /// Returns whether the table exists.
+    fn visit(&mut self, path: &str, template: &str, parent_keys: &str) -> bool {
+        let file = self.file;
+        let error = check(file, &template.replace('@', &format!("{UNKNOWN_KEY} = 1"))).stderr;
+        // Releases up to 0.2.0 say "field".
+        if !error.contains("found unknown key `") && !error.contains("unknown field") {
+            return false;
+        }
+        let (_, keys) = error.trim().rsplit_once(": ").unwrap();
+        // A combined health check contains health checks.
+        if keys == parent_keys {
+            return true;
+        }
+        for key in keys.split(", ") {
+            self.items.insert(format!("key {file}.toml {path}{key}"));
+            let key_in_table = (key.to_owned(), keys.to_owned());
+            if self.plain_keys.contains(&key_in_table) {
+                continue;
+            }
+            let holds_table = ["{ @ }", "[{ @ }]"].iter().any(|value| {
+                let nested = template.replace('@', &format!("{key} = {value}"));
+                self.visit(&format!("{path}{key}."), &nested, keys)
+            });
+            if !holds_table {
+                self.plain_keys.insert(key_in_table);
             }
         }
+        true
     }
-    true
 }
 
 /// Applies a change. A change to an array of tables applies to its first table.

@@ -9,6 +9,7 @@ mod config;
 mod http;
 mod json;
 mod reference;
+mod rust_api;
 mod session;
 mod sources;
 
@@ -46,6 +47,11 @@ fn released_grpc_methods_and_fields_exist() {
 }
 
 #[test]
+fn the_released_rust_api_of_ha_proto_is_unchanged() {
+    assert_kept(&["rust"], &rust_api::collect());
+}
+
+#[test]
 fn released_golden_lines_are_unchanged() {
     assert_kept(&["golden"], &sources::golden());
 }
@@ -71,7 +77,7 @@ fn the_version_names_a_commit_of_this_checkout() {
 
 #[test]
 #[ignore = "writes the snapshot of a new release"]
-fn record() {
+fn record_the_snapshot_of_a_release() {
     let version = run("ha-agent", &["--version"]).ok().unwrap();
     let version = version.split_whitespace().nth(1).unwrap();
     let path = fixture(&format!("released/{version}.txt"));
@@ -81,6 +87,7 @@ fn record() {
         config::collect(),
         session::collect(),
         sources::proto(),
+        rust_api::collect(),
         sources::golden(),
     ];
     let lines: String = parts

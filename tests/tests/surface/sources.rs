@@ -11,9 +11,17 @@ pub fn root() -> PathBuf {
     std::env::var_os("HA_SOURCE_DIR").map_or(checkout, PathBuf::from)
 }
 
-/// The package, the methods, and the type, name and number of each field.
+/// The definitions of both protocols. `ha-proto` exports the Rust code of each.
 pub fn proto() -> Items {
-    let text = fs::read_to_string(root().join("proto/control.proto")).unwrap();
+    let mut items = definitions("proto/control.proto");
+    let consensus = definitions("proto/consensus.proto").into_iter();
+    items.extend(consensus.map(|item| item.replacen("proto", "proto consensus:", 1)));
+    items
+}
+
+/// The package, the methods, and the type, name and number of each field.
+fn definitions(file: &str) -> Items {
+    let text = fs::read_to_string(root().join(file)).unwrap();
     let code: Vec<_> = text
         .lines()
         .filter_map(|line| line.split("//").next())
@@ -47,9 +55,9 @@ pub fn proto() -> Items {
     items
 }
 
-/// A checksum of each golden line. The tests of `ha-record` compare the lines with the code.
+/// A checksum of each golden line. The tests of `ha-format` compare the lines with the code.
 pub fn golden() -> Items {
-    let golden = root().join("agent/record/golden");
+    let golden = root().join("agent/format/golden");
     let mut items = Items::new();
     // 0.1 had no golden files.
     for version in fs::read_dir(&golden).into_iter().flatten() {

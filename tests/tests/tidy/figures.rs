@@ -1,7 +1,8 @@
 //! Checks that the manual's figures are those of the stored benchmark results.
 
-use ha_tests::bench::report::pages::{PAGES, render};
-use ha_tests::bench::report::{self, MIN_ROUNDS};
+use ha_bench::report::pages::{PAGES, render};
+use ha_bench::report::{self, MIN_ROUNDS};
+use ha_test_support::generated::assert_page;
 use serde_json::json;
 
 use super::root;
@@ -15,10 +16,7 @@ fn the_pages_show_the_stored_samples_of_at_least_five_rounds() {
     }
     for page in PAGES {
         let text = report::read(&root().join(page)).unwrap();
-        assert!(
-            render(&text, &plan, &samples).unwrap() == text,
-            "{page} differs from the samples: run `bench-report --only none`"
-        );
+        assert_page(page, &render(&text, &plan, &samples).unwrap());
     }
 }
 

@@ -11,41 +11,41 @@ const CORE_LAYERS: [&str; 5] = ["base", "model", "state", "routing", "control"];
 /// The workspace crates and [`WATCHED`] libraries that each crate may depend on.
 const ALLOWED: &str = "
     agent/core:
-    agent/profile: ha-core
-    agent/tcp: tokio
+    agent/config-profiles: ha-core
+    agent/vip-packet-tcp: tokio
     agent/os: ha-core tokio
-    agent/record: ha-core
-    agent/file-edit: ha-os
-    agent/config: ha-core ha-file-edit ha-os
-    agent/journal: ha-core ha-os
-    agent/node: ha-core ha-record openraft openraft-rt tokio
-    agent/proxy: ha-core ha-os ha-packet ha-tcp libc socket2 tokio
-    agent/segment: ha-core
-    agent/address: ha-core ha-segment libc netlink-sys socket2 tokio
-    agent/packet: ha-core ha-os ha-segment ha-tcp libc socket2 tokio
-    agent/native: ha-core ha-os ha-packet ha-segment tokio
-    agent/check: ha-core ha-os hyper rustls socket2 tokio
-    agent/notify: ha-core rustls tokio ureq
+    agent/format: ha-core
+    agent/hook-files: ha-os
+    agent/config: ha-core ha-hook-files ha-os
+    agent/connection-history: ha-core ha-os
+    agent/node: ha-core ha-format openraft openraft-rt tokio
+    agent/proxy: ha-core ha-os ha-vip-packet ha-vip-packet-tcp libc socket2 tokio
+    agent/vip: ha-core
+    agent/vip-kernel: ha-core ha-vip libc netlink-sys socket2 tokio
+    agent/vip-packet: ha-core ha-os ha-vip ha-vip-packet-tcp libc socket2 tokio
+    agent/vip-native: ha-core ha-os ha-vip-packet ha-vip tokio
+    agent/health-check: ha-core ha-os hyper libc rustls socket2 tokio
+    agent/notify: ha-core ha-os rustls tokio ureq
     agent/trust: ha-core ha-os rustls tokio
-    agent/edit: ha-config ha-core ha-profile
-    agent/tools: ha-config ha-core ha-os ha-proto tokio
-    agent/web: ha-config ha-core ha-edit ha-os ha-profile ha-proto ha-tools hyper tokio tonic
-    agent/store: ha-core ha-node ha-os ha-record ha-trust sled
-    agent/transport: ha-core ha-node ha-os ha-proto ha-trust socket2 tokio tonic
-    agent/api: ha-check ha-config ha-core ha-journal ha-node ha-notify ha-os ha-profile ha-proto ha-record \
-        ha-transport ha-trust ha-web openraft-rt-tokio tokio tonic
-    agent/host: ha-address ha-check ha-config ha-core ha-native ha-node ha-os ha-packet ha-proxy \
-        ha-segment ha-transport ha-trust openraft-rt-tokio socket2 tokio libc
-    agent/bootstrap: ha-config ha-core ha-host ha-node ha-os ha-proto ha-record ha-store ha-transport \
+    agent/config-edit: ha-config ha-core ha-config-profiles
+    agent/admin-client: ha-config ha-core ha-os ha-proto tokio
+    agent/web: ha-config ha-core ha-config-edit ha-os ha-config-profiles ha-proto ha-admin-client hyper tokio tonic
+    agent/node-store: ha-core ha-node ha-os ha-format ha-trust sled
+    agent/node-transport: ha-core ha-node ha-os ha-proto ha-trust socket2 tokio tonic
+    agent/api: ha-health-check ha-config ha-core ha-connection-history ha-node ha-notify ha-os ha-config-profiles ha-proto ha-format \
+        ha-node-transport ha-trust ha-web openraft-rt-tokio tokio tonic
+    agent/node-host: ha-vip-kernel ha-health-check ha-config ha-core ha-vip-native ha-node ha-os ha-vip-packet ha-proxy \
+        ha-vip ha-node-transport ha-trust openraft-rt-tokio socket2 tokio libc
+    agent/setup-bootstrap: ha-config ha-core ha-node-host ha-node ha-os ha-proto ha-format ha-node-store ha-node-transport \
         ha-trust tokio tonic
-    agent/migrate: ha-bootstrap ha-core ha-node ha-os ha-record ha-store ha-trust
-    agent/setup: ha-address ha-bootstrap ha-check ha-config ha-core ha-file-edit ha-host ha-native \
-        ha-os ha-packet ha-profile ha-proto ha-proxy ha-segment ha-transport ha-trust tokio tonic \
+    agent/setup-migrate: ha-setup-bootstrap ha-core ha-node ha-os ha-format ha-node-store ha-trust
+    agent/setup: ha-vip-kernel ha-setup-bootstrap ha-health-check ha-config ha-core ha-hook-files ha-node-host ha-vip-native \
+        ha-os ha-vip-packet ha-config-profiles ha-proto ha-proxy ha-vip ha-node-transport ha-trust tokio tonic \
         libc
-    agent/selftest: ha-check ha-core ha-native ha-os ha-packet ha-segment ha-setup socket2 tokio
-    import: ha-config ha-core
-    cli: ha-config ha-core ha-edit ha-import ha-os ha-profile ha-proto ha-tools ha-trust ha-version hyper tokio tonic
-    simulations: ha-config ha-core ha-node ha-profile ha-record openraft openraft-rt openraft-rt-tokio tokio";
+    agent/vip-selftest: ha-health-check ha-core ha-vip-native ha-os ha-vip-packet ha-vip ha-setup socket2 tokio
+    cli/import: ha-config ha-core
+    cli: ha-config ha-core ha-config-edit ha-import ha-os ha-config-profiles ha-proto ha-admin-client ha-trust ha-version hyper tokio tonic
+    simulations: ha-config ha-core ha-node ha-config-profiles ha-format openraft openraft-rt openraft-rt-tokio tokio";
 
 /// Libraries that perform I/O.
 const WATCHED: &str = "hyper libc netlink-sys openraft openraft-rt openraft-rt-tokio rustls sled socket2 tokio tonic ureq";
@@ -204,7 +204,8 @@ fn crates_list_only_allowed_dependencies() {
 
 #[test]
 fn files_that_people_save_are_read_by_ha_os() {
-    let dirs = "cli/src/ import/src/ agent/config/src/ agent/src/commands agent/setup/src/setup";
+    let dirs =
+        "cli/src/ cli/import/src/ agent/config/src/ agent/src/commands agent/setup/src/setup";
     let mut readers = sources();
     readers.retain(|(path, text)| {
         dirs.split(' ').any(|dir| path.starts_with(dir))

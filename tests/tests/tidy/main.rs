@@ -1,6 +1,8 @@
 //! Rules for the source tree and the manual that the compiler cannot check.
 
+mod builds;
 mod figures;
+mod ignored;
 mod layers;
 mod links;
 mod requirements;
@@ -11,8 +13,8 @@ use std::path::{Path, PathBuf};
 /// The only files that may select code by operating system.
 const PLATFORM_SELECTORS: &[&str] = &[
     "agent/config/src/agent_file/platform.rs",
-    "agent/address/src/lib.rs",
-    "agent/check/src/lib.rs",
+    "agent/vip-kernel/src/lib.rs",
+    "agent/health-check/src/lib.rs",
     "agent/notify/src/tls/platform.rs",
     "agent/os/src/clock.rs",
     "agent/os/src/fault.rs",
@@ -23,20 +25,23 @@ const PLATFORM_SELECTORS: &[&str] = &[
     "agent/os/src/paths.rs",
     "agent/os/src/process.rs",
     "agent/os/src/service.rs",
+    "agent/os/src/source_ports.rs",
     "agent/os/src/users.rs",
-    "agent/native/src/lib.rs",
-    "agent/packet/src/lib.rs",
+    "agent/vip-native/src/lib.rs",
+    "agent/vip-packet/src/lib.rs",
     "agent/proxy/src/lib.rs",
-    "agent/segment/src/lib.rs",
+    "agent/vip/src/lib.rs",
     "agent/setup/src/install.rs",
     "agent/src/main.rs",
-    "agent/host/src/platform.rs",
+    "agent/node-host/src/platform.rs",
     "agent/setup/src/preflight.rs",
     "agent/setup/src/preflight/windows.rs",
     "agent/src/service_manager.rs",
     "agent/setup/src/setup/platform.rs",
     "agent/os/src/desktop.rs",
 ];
+
+const RUST_DIRECTORIES: [&str; 5] = ["agent", "cli", "proto", "simulations", "tests"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -45,7 +50,7 @@ fn root() -> PathBuf {
 /// The relative path and the text of every Rust file.
 fn sources() -> Vec<(String, String)> {
     let mut found = Vec::new();
-    for top in ["agent", "cli", "import", "proto", "simulations", "tests"] {
+    for top in RUST_DIRECTORIES {
         collect(&root().join(top), &mut found);
     }
     let top = root();
@@ -119,7 +124,8 @@ fn targets_whose_tests_do_not_run_have_none() {
         "simulations/src/main.rs",
         "simulations/src/shrink",
         "simulations/src/sweep",
-        "tests/kit/",
+        "tests/bench/src/bin/",
+        "tests/support/",
         "tests/src/bin/",
     ];
     let complaints = sources()

@@ -8,6 +8,7 @@ use ha_tests::wine::{AGENT, BOUND, Windows};
 use crate::{eventually, has, is_ready, plan};
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_backup_goes_from_linux_to_windows_and_back() {
     if !is_ready() {
         return;

@@ -18,12 +18,12 @@ const ENVIRONMENT: &str = r"HKLM\System\CurrentControlSet\Control\Session Manage
 
 const PACKAGE: &str = concat!("ha-agent-", env!("CARGO_PKG_VERSION"), "-x64");
 
-/// Builds the MSI, the zip and the packages of `tests/upgrade-msis` into a directory.
+/// Builds the MSI, the zip and the packages of `tests/windows/upgrade-msis` into a directory.
 fn build_packages(dir: &Path) {
     let agent = program("ha-agent");
     let mut package = script("packaging/windows/package");
     package.arg("--binaries").args(agent.parent());
-    for mut command in [package, script("tests/upgrade-msis")] {
+    for mut command in [package, script("tests/windows/upgrade-msis")] {
         // A temporary package needs no compression.
         command.arg(dir).env("ZIPOPT", "-0");
         let built = process::run(command, b"", BOUND * 3);
@@ -85,7 +85,7 @@ fn run_hosted_script(machine: &Machine, packages: &Path) {
     let windows = Windows::boot(machine);
     let mut wine = windows.launcher("");
     wine.pop();
-    let mut command = machine.command(script("tests/msi").get_program());
+    let mut command = machine.command(script("tests/windows/msi").get_program());
     command.arg(packages).args(wine);
     let done = process::run(command, b"", BOUND * 5);
     assert_eq!(done.code, Some(0), "{}{}", done.text(), done.stderr);
@@ -96,6 +96,7 @@ fn service_is(windows: &Windows, state: &str) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_msi_installs_upgrades_and_uninstalls_and_keeps_the_data() {
     if !is_ready() {
         return;

@@ -1,6 +1,7 @@
 //! Tests of the Windows programs under wine. `docs/dev/testing.md` says what wine cannot show.
 
 mod backup;
+mod carry_over;
 mod installer;
 mod mixed_cluster;
 mod native;

@@ -47,6 +47,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn windows_nodes_are_full_members() {
     if !is_ready() {
         return;

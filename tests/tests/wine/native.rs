@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use ha_tests::bench::Figures;
-use ha_tests::bench::random_faults::{Fault, Series, inject};
 use ha_tests::client::Session;
 use ha_tests::cluster::{Cluster, Mode, Plan};
+use ha_tests::figures::Figures;
 use ha_tests::observer::Report;
+use ha_tests::random_faults::{Fault, Series, inject};
 use ha_tests::system::System as _;
 use ha_tests::wine::AddressEvent::{self, Announced, Created, Deleted, Duplicate, Expired};
 use ha_tests::wine::{BOUND, CLI, DadState, IpHelper, StackSettings, Windows};
@@ -23,6 +23,7 @@ const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(1);
 const NEVER: Duration = Duration::MAX;
 
 #[test]
+#[ignore = "too slow for CI: repeats the site in native mode"]
 fn the_dispatcher_site_fails_over_without_npcap() {
     if !guard::ready(&["nginx", "openssl", "curl"]) || !is_ready() {
         return;
@@ -35,6 +36,7 @@ fn the_dispatcher_site_fails_over_without_npcap() {
 /// `HA_FAULTS` replaces the sample with that many random faults, and `HA_SEED` sets their seed. With
 /// an odd seed, the agent's ARP requests do not announce the VIP.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn random_faults_cause_no_overlap_at_the_latest_expiry() {
     if !is_ready() {
         return;
@@ -79,6 +81,7 @@ fn random_faults_cause_no_overlap_at_the_latest_expiry() {
 
 /// The cases share one cluster, because wine starts slowly.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn each_fence_works_alone_and_a_lost_address_returns() {
     if !is_ready() {
         return;

@@ -21,6 +21,7 @@ const NO_FRONTENDS: &str = "native mode cannot serve frontend";
 const NO_BEACONS: &str = "native mode cannot exchange the beacons";
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn refusals_alerts_actions_the_web_ui_and_the_drill_work() {
     if !ha_tests::guard::ready(&["curl", "nft"]) || !is_ready() {
         return;

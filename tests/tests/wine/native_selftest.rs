@@ -64,6 +64,7 @@ fn expect_nothing_left(windows: &Windows) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_verdict_follows_the_expiry_and_nothing_is_left_behind() {
     if !crate::is_ready() {
         return;

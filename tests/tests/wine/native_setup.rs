@@ -18,6 +18,7 @@ fn assert_has(text: &str, parts: &[&str]) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_server_without_npcap_gets_native_mode() {
     if !is_ready() {
         return;

@@ -25,6 +25,7 @@ fn owner(adapter: Adapter, uses_queues: bool) -> Cluster {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn streams_arrive_whole_or_end_in_an_error() {
     if !ha_tests::guard::ready(&["haproxy"]) || !is_ready() {
         return;
@@ -99,6 +100,7 @@ fn status(windows: &Windows) -> String {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_removed_adapter_and_bad_checksums_are_reported() {
     if !is_ready() {
         return;

@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::is_ready;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_platform_tests_pass() {
     if !is_ready() {
         return;
@@ -28,6 +29,7 @@ fn the_platform_tests_pass() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_demo_shows_a_failover() {
     if !is_ready() {
         return;
@@ -57,9 +59,10 @@ fn the_demos_printers_print(machine: &Machine, windows: &Windows) {
     let start = windows.launcher(r"C:\Download\ha-cli.exe");
     let mut words = Vec::from_iter(start.iter().map(String::as_str));
     words.extend(["demo", "--port=8404", "--output=json"]);
-    let demo = machine.spawn("demo", words[0], &words[1..]);
+    let mut demo = machine.spawn("demo", words[0], &words[1..]);
     let link = wait::until("the demo's link", BOUND, || {
         let printed = demo.tail();
+        assert_eq!(demo.ended(), None, "the demo has exited: {printed}");
         let link = printed.split('"').find(|text| text.starts_with("http://"));
         link.map(str::to_owned).ok_or(printed)
     });
@@ -86,6 +89,7 @@ fn the_demos_printers_print(machine: &Machine, windows: &Windows) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn preflight_checks_the_prerequisites_of_a_windows_server() {
     if !is_ready() {
         return;
@@ -119,6 +123,7 @@ fn preflight_checks_the_prerequisites_of_a_windows_server() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn setup_suits_a_virtual_machine_without_a_firewall_service() {
     if !is_ready() {
         return;

@@ -25,6 +25,7 @@ fn release(binaries: &Path, output: &Path) -> Result<String, String> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn only_intact_packages_are_published_and_only_under_their_version() {
     let dir = tempfile::tempdir().unwrap();
     let files = r#"cd "$0" && touch a.msi old.msi && sha256sum a.msi >SHA256SUMS"#;
@@ -40,6 +41,7 @@ fn only_intact_packages_are_published_and_only_under_their_version() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_release_without_its_programs_writes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let refused = release(dir.path(), dir.path()).unwrap_err();

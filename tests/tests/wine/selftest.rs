@@ -6,6 +6,7 @@ use ha_tests::turn::Turn;
 use ha_tests::wine::{Adapter, BOUND, Windows};
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_verdict_follows_the_adapter() {
     if !crate::is_ready() {
         return;

@@ -6,10 +6,10 @@ use std::io::Read as _;
 use std::time::Duration;
 
 use ha_tests::acceptance::dispatcher_on_windows;
-use ha_tests::bench::random_faults::{Fault, Series};
 use ha_tests::cluster::{Cluster, Config, Plan};
 use ha_tests::drill::{self, Drill};
 use ha_tests::process::must;
+use ha_tests::random_faults::{Fault, Series};
 use ha_tests::servers::samba;
 use ha_tests::system::System as _;
 use ha_tests::wine::{Adapter, BOUND, CLI};
@@ -21,6 +21,7 @@ const SAMPLE_PORT: u16 = 9100;
 const FILE_SIZE: u64 = 4 << 20;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn three_windows_servers_own_the_virtual_ip() {
     let tools = ["nginx", "openssl", "curl"];
     let samba = ["nmbd", "smbd", "nmblookup", "smbclient"];
@@ -42,7 +43,7 @@ fn check_site(adapter: Adapter, is_full: bool) {
     });
     let (looks, mut cluster) = dispatcher_on_windows(plan, adapter);
     let failed: Vec<_> = looks.iter().filter(|look| look.saw.is_err()).collect();
-    assert!(failed.is_empty(), "{failed:#?}");
+    assert!(failed.is_empty(), "{failed:?}");
 
     let owner = cluster.wait_for_owner(BOUND);
     let web_ui = sign_in(&cluster, owner);
@@ -58,7 +59,9 @@ fn check_site(adapter: Adapter, is_full: bool) {
         a_drill_passes(&mut cluster);
     }
     // Packet mode's fence matters most for a suspended or killed agent.
-    let faults = [&Fault::ALL[..], &[Fault::Suspension, Fault::Kill].repeat(2)].concat();
+    let frequent = [Fault::Suspension, Fault::Kill].repeat(2);
+    // The guide chooses `on_quorum_loss = "serve"`.
+    let faults = [&Fault::WITH_SURVIVORS[..], &frequent].concat();
     let usual = if is_full { 50 } else { 3 };
     let series = Series {
         seed: std::env::var("HA_SEED").map_or(0, |seed| seed.parse().unwrap()),

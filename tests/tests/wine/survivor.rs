@@ -8,6 +8,7 @@ use ha_tests::survivor::{is_full, orders, plan};
 use crate::{eventually, is_ready, setup_line, words};
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_last_windows_server_serves() {
     if !is_ready() {
         return;

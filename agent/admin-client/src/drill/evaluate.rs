@@ -37,6 +37,8 @@ pub struct StepReport {
     /// The ports that answered, as `9/10`.
     pub ports_summary: Option<String>,
     pub transfer_summary: Option<String>,
+    /// Whether a connection from before a handover still worked after it. `None` if none was tested.
+    pub connection_survived: Option<bool>,
     #[serde(skip_deserializing)]
     pub ports: Vec<DrillPort>,
     #[serde(skip_deserializing)]
@@ -67,6 +69,7 @@ impl StepReport {
             double_answers: None,
             ports_summary: None,
             transfer_summary: None,
+            connection_survived: None,
             ports: Vec::new(),
             transfer: None,
             observations: Vec::new(),
@@ -190,6 +193,7 @@ pub(super) fn evaluate(step: &Step, result: &DrillResultReply) -> StepReport {
     report.new_owner = Some(owner.to_owned());
     judge_downtime(&mut report, owner, observations);
     judge_arp(&mut report, owner, observations);
+    judge_held_connections(&mut report, owner, observations);
     judge_check(
         &mut report,
         owner,
@@ -269,6 +273,26 @@ fn judge_arp(report: &mut StepReport, owner: &str, observations: &[DrillObservat
     }
 }
 
+fn judge_held_connections(report: &mut StepReport, owner: &str, observations: &[DrillObservation]) {
+    let mut tested: Vec<_> = observations
+        .iter()
+        .filter_map(|seen| Some((seen.node.as_str(), seen.held.as_ref()?)))
+        .collect();
+    // The new owner's own connection does not take the path of a client's.
+    if tested.iter().any(|(observer, _)| *observer != owner) {
+        tested.retain(|(observer, _)| *observer != owner);
+    }
+    let lost = tested.iter().find(|(_, held)| !held.survived);
+    report.connection_survived = (!tested.is_empty()).then_some(lost.is_none());
+    if let Some((observer, held)) = lost {
+        let former_owner = report.node.clone();
+        report.fail(format!(
+            "the move broke an open connection from {observer} ({}): set `on_move = \"reset\"`, or let {former_owner} send from the VIP after a move (check the switch's IP source guard)",
+            held.error
+        ));
+    }
+}
+
 fn judge_check(report: &mut StepReport, owner: &str, check: &DrillCheck) {
     report.ports.clone_from(&check.ports);
     report.transfer.clone_from(&check.transfer);
@@ -324,6 +348,7 @@ fn transfer_problem(transfer: &DrillTransfer, owner: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ha_proto::control::DrillHeldConnection;
 
     /// Each character of `runs` is a machine. A capital letter is a run with a gratuitous ARP.
     fn timeline(protocol: &str, runs: &str, longest_gap_ms: u64) -> DrillTimeline {
@@ -445,6 +470,43 @@ mod tests {
             });
             assert!(report.ends_the_drill());
         }
+    }
+
+    /// A handover with the results of the connections of the new owner and of the third node.
+    fn handover(survived: [Option<bool>; 2]) -> StepReport {
+        let mut result = clean();
+        for (seen, survived) in result.observations.iter_mut().zip(survived) {
+            seen.held = survived.map(|survived| DrillHeldConnection {
+                survived,
+                ..DrillHeldConnection::default()
+            });
+        }
+        evaluate(&step("a", Fault::Handover), &result)
+    }
+
+    #[test]
+    fn the_new_owners_held_connection_counts_only_without_another() {
+        for (held, verdict, survived) in [
+            ([None, None], Verdict::Passed, None),
+            ([Some(true), None], Verdict::Passed, Some(true)),
+            ([Some(false), None], Verdict::Failed, Some(false)),
+            ([Some(false), Some(true)], Verdict::Passed, Some(true)),
+            ([Some(true), Some(false)], Verdict::Failed, Some(false)),
+        ] {
+            let report = handover(held);
+            assert_eq!(report.result, verdict, "{held:?}");
+            assert_eq!(report.connection_survived, survived, "{held:?}");
+        }
+    }
+
+    #[test]
+    fn a_broken_held_connection_names_both_remedies_and_fails_only_its_step() {
+        let mut report = handover([None, Some(false)]);
+        report.condense();
+        for part in ["from c", "on_move = \"reset\"", "IP source guard"] {
+            assert!(report.reasons[0].contains(part), "{:?}", report.reasons);
+        }
+        assert!(!report.ends_the_drill());
     }
 
     #[test]

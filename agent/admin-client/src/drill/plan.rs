@@ -33,6 +33,9 @@ pub struct Plan {
     /// One of the owners is in native mode.
     #[serde(default)]
     pub(super) is_native: bool,
+    /// Connections continue after a handover between any two of the owners.
+    #[serde(default)]
+    carries_over: bool,
 }
 
 /// Why a drill cannot start.
@@ -202,6 +205,8 @@ impl Plan {
         Ok(Plan {
             initial_owner: survey.owner.clone(),
             is_native: owners.iter().any(|n| n.native),
+            // The answer for each standby also covers the initial owner.
+            carries_over: owners.iter().skip(1).all(|n| n.carries_over),
             suspension_ms: owners
                 .iter()
                 .map(|n| n.suspension_ms)
@@ -284,9 +289,15 @@ impl Plan {
         if self.is_native {
             lines.push("During each step, the application gets five empty connections a second from each node in native mode.".to_owned());
         }
+        let cause = if self.carries_over {
+            lines.push("Proxied TCP connections continue after a handover, if your network permits it. The step `handover` tests that.".to_owned());
+            "Every suspension or kill"
+        } else {
+            "Every move of the VIP"
+        };
         lines.extend([
             format!(
-                "Every move of the VIP {sessions}, so print jobs in transit fail. The drill also moves the VIP between steps, and back to {} at the end.",
+                "{cause} {sessions}, so print jobs in transit fail. The drill also moves the VIP between steps, and back to {} at the end.",
                 self.initial_owner
             ),
             format!(
@@ -397,6 +408,17 @@ pub(super) mod tests {
             .join("\n");
         for part in ["the direct frontends (direct)", "proxied sessions (now 2)"] {
             assert!(text.contains(part), "{part}: {text}");
+        }
+    }
+
+    #[test]
+    fn the_plan_warns_of_every_move_unless_all_owners_carry_connections_over() {
+        let mut survey = survey();
+        for (standby, warning) in [(0, "move of the VIP resets"), (2, "or kill resets")] {
+            survey.nodes[standby].carries_over = true;
+            let plan = Plan::new(&survey, &[], &[]).unwrap();
+            let text = plan.effects(&healthy()).join("\n");
+            assert!(text.contains(warning), "{text}");
         }
     }
 

@@ -75,7 +75,7 @@ impl Report {
         longest.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms"))
     }
 
-    /// Why steps failed or were skipped, and what was not observed.
+    /// Why steps failed or were skipped, what was not observed, and whether connections survived.
     pub fn remarks(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for step in &self.steps {
@@ -88,6 +88,14 @@ impl Report {
         }
         let notes: BTreeSet<&String> = self.steps.iter().flat_map(|s| &s.notes).collect();
         lines.extend(notes.iter().map(|note| format!("note: {note}")));
+        let held = Vec::from_iter(self.steps.iter().filter_map(|s| s.connection_survived));
+        if !held.is_empty() {
+            lines.push(format!(
+                "Handovers that kept a test connection open: {} of {}.",
+                held.iter().filter(|survived| **survived).count(),
+                held.len()
+            ));
+        }
         if self.steps.iter().any(|step| step.ports_summary.is_some()) {
             lines.push("The column Ports counts the ports that answered on the new VIP owner. For a proxied port, that tests only the proxy, not the servers behind it.".to_owned());
         }

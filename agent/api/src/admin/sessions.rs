@@ -1,6 +1,6 @@
 //! Lists and closes sessions, and publishes the signed endpoint list of a frontend.
 
-use super::sticky;
+use super::{carried, sticky};
 use crate::context::Context;
 use crate::direct::remote::{DirectSessions, merge};
 use crate::error::RequestError;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// Direct connections in the reply of `whereis`.
 const WHEREIS_MAX: u32 = 100;
 
-/// Handles the RPCs that concern both the leader's proxy and the direct connections of all nodes.
+/// Handles the RPCs that concern the proxied sessions and the direct connections of all nodes.
 pub(crate) struct SessionService {
     cx: Arc<Context>,
     direct: DirectSessions,
@@ -41,7 +41,7 @@ impl SessionService {
         let server = optional(&r.server, |name| server_id(&facts, name))?;
         let client = optional(&r.client, client_address)?;
         let limit = sessions_limit(r.limit);
-        let mut parts = vec![proxied(&self.cx, SessionFilter { client, server }, limit)];
+        let mut parts = proxied(&self.cx, SessionFilter { client, server }, limit);
         let direct = pb::DirectSessionsRequest {
             client: r.client,
             server_id: server.map(|id| id.0),
@@ -96,8 +96,16 @@ impl SessionService {
             limit: 1,
         };
         let direct = merge(self.direct.list(&request).await, 0);
+        let next_owner = &cx.consensus.carry_over().next_owner;
+        let filter = SessionFilter {
+            client: None,
+            server,
+        };
+        let mut carried = carried::select(&next_owner.passed(), filter);
+        carried.retain(|session| id.is_none_or(|id| id == session.id));
         let found = direct
             .total
+            .saturating_add(carried.len() as u64)
             .saturating_add(cx.data_plane.count_sessions(id, server) as u64);
         let text = match (id, found, direct.missing.first()) {
             (Some(id), 0, Some(pb::MissingSessions { node, why, .. })) => {
@@ -119,7 +127,10 @@ impl SessionService {
         };
         let kind = "sessions-ended".to_owned();
         cx.propose(&r.by, Command::Note { kind, text }).await?;
-        let proxied = cx.data_plane.end_sessions(id, server) as u64;
+        for session in &carried {
+            next_owner.kill(session.connection);
+        }
+        let proxied = (cx.data_plane.end_sessions(id, server) + carried.len()) as u64;
         let mut reply = match direct.total {
             0 => pb::EndSessionsReply {
                 ended: 0,
@@ -132,13 +143,13 @@ impl SessionService {
     }
 }
 
-/// The sessions of this node's proxy.
-fn proxied(cx: &Context, filter: SessionFilter, limit: usize) -> pb::SessionsReply {
+/// The sessions of this node's proxy, and those of the former VIP owners.
+fn proxied(cx: &Context, filter: SessionFilter, limit: usize) -> Vec<pb::SessionsReply> {
     let facts = cx.consensus.facts();
     let routes = Routes::from_facts(&facts, &Overlay::default());
     let (sessions, total) = cx.data_plane.sessions(filter, limit);
     let now = cx.env.clock.wall();
-    let one = |s: SessionInfo| {
+    let one = |s: SessionInfo, node: String| {
         let names = s.server.and_then(|id| facts.server_name(id));
         let (backend, server) = names.unwrap_or_default();
         let view = s.server.and_then(|id| routes.server(id));
@@ -158,15 +169,25 @@ fn proxied(cx: &Context, filter: SessionFilter, limit: usize) -> pb::SessionsRep
             bytes_in: s.bytes_in,
             bytes_out: s.bytes_out,
             forward: ForwardMode::Proxy.word().to_owned(),
-            node: cx.member.name.clone(),
+            node,
             idle_ms: 0,
         }
     };
-    pb::SessionsReply {
-        sessions: sessions.into_iter().map(one).collect(),
+    let part = |sessions: Vec<pb::SessionInfo>, total: usize| pb::SessionsReply {
+        sessions,
         total: total as u64,
         ..pb::SessionsReply::default()
-    }
+    };
+    let own = sessions.into_iter().map(|s| one(s, cx.member.name.clone()));
+    let carried = carried::select(&cx.consensus.carry_over().next_owner.passed(), filter);
+    let others = carried
+        .iter()
+        .take(limit)
+        .map(|s| one(s.info(&routes), facts.node_name(s.node)));
+    vec![
+        part(own.collect(), total),
+        part(others.collect(), carried.len()),
+    ]
 }
 
 pub(crate) async fn endpoints(

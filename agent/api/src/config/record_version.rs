@@ -7,7 +7,7 @@ use ha_core::model::check::{CheckKind, VerifyHost};
 use ha_core::model::{ClusterConfig, DisplayNames, EventFilter};
 use ha_core::state::Facts;
 use ha_core::state::events::filter::first_version;
-use ha_record::RecordError;
+use ha_format::RecordError;
 use std::sync::Arc;
 
 /// Returns the first setting that needs a newer record version than `active`. Proposing a new key
@@ -26,7 +26,13 @@ pub(super) fn problem(
         ..Facts::default()
     };
     let check_key = new_check_key(config).filter(|_| active < RecordVersion(2));
-    let (key, line, what, needs) = match ha_record::encode(active, &facts) {
+    let new_value = |key: &'static str, value: &str, needs| {
+        let has_value = |line: &str| line.contains(key) && line.contains(value);
+        let line = text.lines().zip(1..).find(|(line, _)| has_value(line));
+        let line = line.map_or(0, |(_, number)| number);
+        (key, line, format!("{value:?}, a value"), needs)
+    };
+    let (key, line, what, needs) = match ha_format::encode(active, &facts) {
         Err(RecordError::NotYet {
             what: "display_names",
             needs,
@@ -46,12 +52,12 @@ pub(super) fn problem(
             what: "ActivePassive",
             needs,
             ..
-        }) => {
-            let has_word = |l: &str| l.contains("balance") && l.contains("active-passive");
-            let line = text.lines().zip(1..).find(|(line, _)| has_word(line));
-            let what = "\"active-passive\", a value".to_owned();
-            ("balance", line.map_or(0, |(_, number)| number), what, needs)
-        }
+        }) => new_value("balance", "active-passive", needs),
+        Err(RecordError::NotYet {
+            what: "Finish",
+            needs,
+            ..
+        }) => new_value("on_down", "finish", needs),
         Err(RecordError::NotYet { what, needs, .. }) => {
             (what, line_of(text, what), "a setting".to_owned(), needs)
         }
@@ -135,7 +141,7 @@ mod tests {
         for (key, value) in [("display_name", "'A'"), ("port_names", "{ 80 = 'A' }")] {
             let text =
                 format!("[[virtual_ip]]\n{key} = {value}\nname = 'v'\naddress = '10.0.0.100/24'");
-            let config = ha_config::parse_cluster("c", &text).unwrap().config;
+            let config = parsed(&text);
             let at = |version| problem("c", &text, &config, RecordVersion(version));
             let found = at(3).map(|problem| (problem.key, problem.line));
             assert_eq!((found, at(4)), (Some((key.to_owned(), 2)), None));
@@ -146,7 +152,7 @@ mod tests {
     fn active_passive_is_refused_until_version_2_is_active() {
         let text = "[[backend]]\nname = 'b'\nbalance = 'active-passive'\n\
                     [[backend.server]]\nname = 's'\naddress = '10.0.0.1'";
-        let config = ha_config::parse_cluster("c", text).unwrap().config;
+        let config = parsed(text);
         let at = |version| problem("c", text, &config, RecordVersion(version));
         let found = at(1).map(|problem| (problem.key, problem.line));
         assert_eq!((found, at(2)), (Some(("balance".to_owned(), 3)), None));
@@ -158,7 +164,7 @@ mod tests {
             let text = format!(
                 "[cluster]\non_quorum_loss = '{policy}'\n[[virtual_ip]]\nname = 'v'\naddress = '10.0.0.100/24'"
             );
-            let config = ha_config::parse_cluster("c", &text).unwrap().config;
+            let config = parsed(&text);
             problem("c", &text, &config, RecordVersion(version)).map(|p| (p.key, p.line))
         };
         assert_eq!(at("serve", 2), Some(("on_quorum_loss".to_owned(), 2)));
@@ -173,7 +179,7 @@ mod tests {
                  name = 'f'\nvirtual_ip = 'v'\nlisteners = [515]\nbackend = 'b'\n\
                  [[backend]]\nname = 'b'\n[[backend.server]]\nname = 's'\nnode = 'n'"
             );
-            let config = ha_config::parse_cluster("c", &text).unwrap().config;
+            let config = parsed(&text);
             problem("c", &text, &config, RecordVersion(version)).map(|p| (p.key, p.line))
         };
         assert_eq!(at("direct", 1), Some(("frontend.forward".to_owned(), 5)));
@@ -187,7 +193,7 @@ mod tests {
                     [[backend]]\nname = 'b'\n[[backend.server]]\nname = 's'\nnode = 'n'\n\
                     [[notify]]\nname = 'n'\nwebhook = 'https://a.example.org/'\n\
                     proxy = 'http://p:3128'\nproxy_user = 'u'\nproxy_secret = 's'";
-        let config = ha_config::parse_cluster("c", text).unwrap().config;
+        let config = parsed(text);
         let found = problem("c", text, &config, RecordVersion(3)).unwrap();
         assert_eq!(found.key, "proxy_user");
     }
@@ -206,7 +212,7 @@ mod tests {
             let text = format!(
                 "[[backend]]\nname = 'b'\ncheck = {{ {check} }}\n[[backend.server]]\nname = 's'\naddress = '10.0.0.1'"
             );
-            let config = ha_config::parse_cluster("c", &text).unwrap().config;
+            let config = parsed(&text);
             let at = |version| problem("c", &text, &config, RecordVersion(version));
             let found = at(1).map(|problem| (problem.key, problem.line));
             assert_eq!((found, at(2)), (key.map(|key| (key.to_owned(), 3)), None));
@@ -234,11 +240,37 @@ mod tests {
             ("events = 'notify-dropped'", webhook, Some("events")),
         ] {
             let text = format!("[[notify]]\nname = \"n\"\n{line}\n{destination}");
-            let config = ha_config::parse_cluster("c", &text).unwrap().config;
+            let config = parsed(&text);
             let at = |version| problem("c", &text, &config, RecordVersion(version));
             let found = at(1).map(|problem| (problem.key, problem.line));
             assert_eq!(found, key.map(|key| (key.to_owned(), 3)), "{line}");
             assert_eq!(at(2), None, "{line}");
         }
+    }
+
+    #[test]
+    fn only_an_explicit_finish_needs_version_5() {
+        let text = "[[backend]]\nname = 'b'\nserver = [{ name = 's', node = 'n' }]\n";
+        assert!(problem("c", text, &parsed(text), RecordVersion(4)).is_none());
+        let text = format!("{text}on_down = 'finish'");
+        let found = problem("c", &text, &parsed(&text), RecordVersion(4)).unwrap();
+        assert_eq!((found.key.as_str(), found.line), ("on_down", 4));
+    }
+
+    #[test]
+    fn a_reset_on_move_is_refused_until_version_5_is_active() {
+        let at = |policy: &str, version| {
+            let text = format!("[cluster]\non_move = '{policy}'");
+            problem("c", &text, &parsed(&text), RecordVersion(version)).map(|p| (p.key, p.line))
+        };
+        assert_eq!(at("reset", 4), Some(("on_move".to_owned(), 2)));
+        assert_eq!((at("reset", 5), at("finish", 4)), (None, None));
+    }
+
+    /// The file with the defaults of the versions before 5.
+    fn parsed(text: &str) -> ClusterConfig {
+        let mut config = ha_config::parse_cluster("c", text).unwrap().config;
+        ha_node::stored_defaults::adapt(&mut config, text, RecordVersion(4));
+        config
     }
 }

@@ -6,10 +6,10 @@ use crate::error::RequestError;
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::units::millis;
+use ha_core::control::conditions::serving_without_quorum;
 use ha_core::control::controller::{Controller, FaultTolerance, NodeReport, RaftRole, RaftStatus};
 use ha_core::control::failover_report::ClockReading;
 use ha_core::control::lease::VoterSets;
-use ha_core::control::outage::serving_without_quorum;
 use ha_core::control::quorum_advice::{Survey, advise, nodes_to_start};
 use ha_core::control::survivor::SegmentFault;
 use ha_core::routing::view::Routes;
@@ -383,6 +383,7 @@ pub(crate) struct ControllerStatus {
     pub(crate) quorum_lost: bool,
     pub(crate) direct: ReportedCounts,
     pub(crate) drain_successor: Option<NodeId>,
+    pub(crate) starved_server: Option<ServerId>,
     pub(crate) local_connections: Option<u32>,
 }
 
@@ -417,6 +418,7 @@ impl ControllerStatus {
             survivor_changes: BTreeMap::new(),
             warmups: BTreeMap::new(),
             successor: c.best_successor(),
+            starved_server: c.starved_server(),
             drain_successor: c.drain_successor(),
             local_connections: c.local_connections(),
             direct: ReportedCounts::of(c),

@@ -4,7 +4,7 @@ use crate::counters::{CounterService, SyncCursor};
 use crate::member_client::{MemberClient, channel_pool};
 use futures_util::future::{join, join_all};
 use ha_core::base::id::NodeId;
-use ha_transport::pool::ChannelPool;
+use ha_node_transport::pool::ChannelPool;
 use ha_trust::keyring::write_private;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

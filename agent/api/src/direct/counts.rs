@@ -5,7 +5,7 @@
 
 use crate::context::direct::ReportedCounts;
 use ha_core::base::id::{NodeId, ServerId};
-use ha_core::control::outage::direct_problem;
+use ha_core::control::conditions::direct_problem;
 use ha_core::model::{Frontend, Protocol};
 use ha_core::state::Facts;
 use ha_core::state::direct::{DirectHost, DirectServer, Phase};

@@ -19,12 +19,12 @@ use ha_core::base::network::Network;
 use ha_core::base::text::validate_strings;
 use ha_core::base::time::Timestamp;
 use ha_core::state::trust::Access;
+use ha_node_transport::ON_BEHALF;
+use ha_node_transport::listener::ClientCredential;
+use ha_node_transport::pool::ChannelPool;
 use ha_proto::Message;
 use ha_proto::control as pb;
 use ha_proto::control::control_server::ControlServer;
-use ha_transport::ON_BEHALF;
-use ha_transport::listener::ClientCredential;
-use ha_transport::pool::ChannelPool;
 use serde::Serialize;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -336,10 +336,19 @@ impl ControlService {
         mut r: pb::ApplyRequest,
     ) -> RpcResult<pb::ApplyReply> {
         r.dry_run = true;
-        match self.leader(origin).await? {
-            Some(leader) => leader.call("Diff", origin.forward(r)).await,
-            None => Ok(Response::new(self.api.config.apply(r).await?)),
+        if let Some(leader) = self.leader(origin).await? {
+            return leader.call("Diff", origin.forward(r)).await;
         }
+        let text = r.text.clone();
+        let mut reply = self.api.config.apply(r).await?;
+        // A check sends any bytes to any address, or runs an action. Only a user who could apply it
+        // may therefore try it.
+        if origin.who.caller.access() == Some(Access::Admin) && !reply.changes.is_empty() {
+            reply
+                .warnings
+                .extend(self.api.node_checks.try_checks(text).await);
+        }
+        Ok(Response::new(reply))
     }
 
     /// Counts invalid tokens on the node that the caller connected to.

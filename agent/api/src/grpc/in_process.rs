@@ -3,8 +3,8 @@
 
 use super::control::ControlService;
 use super::guard::Guard;
+use ha_node_transport::listener::{ClientCredential, ConnectionInfo};
 use ha_proto::control::control_server::ControlServer;
-use ha_transport::listener::{ClientCredential, ConnectionInfo};
 use ha_web::Client;
 use std::net::IpAddr;
 use tower::util::BoxCloneSyncService;

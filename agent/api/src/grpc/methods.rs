@@ -93,6 +93,7 @@ macro_rules! methods {
             ("Consensus/Heartbeats", MEMBER),
             ("Consensus/Release", MEMBER),
             ("Consensus/Merge", MEMBER),
+            ("Consensus/CarryOver", MEMBER),
             ("Consensus/History", MEMBER),
             ("Consensus/Beacon", MEMBER),
             // The handler checks the certificate itself, because it also answers removed nodes.
@@ -131,8 +132,8 @@ methods! {
     Events events(EventsRequest) -> ReplyStream<EventRecord>: VIEWER read custom stream_events;
     ExplainVip explain_vip(ExplainVipRequest) -> ExplainVipReply: VIEWER read custom best_explanation;
     Failovers failovers(FailoversRequest) -> FailoversReply: VIEWER read local failovers.failovers;
-    Outages outages(OutagesRequest) -> OutagesReply: VIEWER read local availability.outages;
-    ReportOutages report_outages(ReportOutagesRequest) -> ReportOutagesReply: MEMBER unattributed local availability.report_outages;
+    Outages outages(OutagesRequest) -> OutagesReply: VIEWER read local outage_history.outages;
+    ReportOutages report_outages(ReportOutagesRequest) -> ReportOutagesReply: MEMBER unattributed local outage_history.report_outages;
     Endpoints endpoints(EndpointsRequest) -> EndpointsReply: VIEWER read local admin::sessions::endpoints;
     Stats stats(StatsRequest) -> StatsReply: VIEWER read owner stats.stats;
     ClearCounters clear_counters(ClearCountersRequest) -> ClearCountersReply: OPERATOR change leader counters.clear_counters;

@@ -11,14 +11,14 @@ use futures_util::future::Shared;
 use ha_core::base::id::NodeId;
 use ha_core::control::controller::Event;
 use ha_core::control::survivor::VipBeacon;
+use ha_format::RECORD_MAX;
 use ha_node::environment::{Boxed, Call, MESSAGE_MAX};
 use ha_node::incoming::handle_request;
+use ha_node_transport::revert_guard;
 use ha_proto::consensus::consensus_server::{Consensus as Service, ConsensusServer};
 use ha_proto::consensus::{
     Envelope, HistoryReply, HistoryRequest, MeetReply, MeetRequest, Numbered, SnapshotPiece,
 };
-use ha_record::RECORD_MAX;
-use ha_transport::history;
 use std::io;
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -51,15 +51,17 @@ impl PeerService {
         let caller = principal(&request)?.caller;
         let Envelope { from, body } = request.into_inner();
         let from = verified_sender(&caller, &from)?;
-        let body = if body.len() <= IN_PLACE_MAX && call != Call::Merge {
-            handle_request(&self.cx.consensus, &self.cx.driver, from, call, &body).await
-        } else {
-            let (consensus, driver) = (self.cx.consensus.clone(), self.cx.driver.clone());
-            let heard = async move { handle_request(&consensus, &driver, from, call, &body).await };
-            let heard = self.large.spawn(heard).await;
-            heard.unwrap_or_else(|e| Err(io::Error::other(e)))
-        }
-        .map_err(status)?;
+        let body =
+            if body.len() <= IN_PLACE_MAX && !matches!(call, Call::Merge | Call::CarryOver) {
+                handle_request(&self.cx.consensus, &self.cx.driver, from, call, &body).await
+            } else {
+                let (consensus, driver) = (self.cx.consensus.clone(), self.cx.driver.clone());
+                let heard =
+                    async move { handle_request(&consensus, &driver, from, call, &body).await };
+                let heard = self.large.spawn(heard).await;
+                heard.unwrap_or_else(|e| Err(io::Error::other(e)))
+            }
+            .map_err(status)?;
         Ok(Response::new(Envelope {
             from: self.cx.consensus.me().0.as_bytes().to_vec(),
             body,
@@ -125,7 +127,9 @@ impl Service for PeerService {
     async fn merge(&self, r: Request<Envelope>) -> RpcResult<Envelope> {
         self.answer(Call::Merge, r).await
     }
-
+    async fn carry_over(&self, r: Request<Envelope>) -> RpcResult<Envelope> {
+        self.answer(Call::CarryOver, r).await
+    }
     async fn release(&self, r: Request<Envelope>) -> RpcResult<Envelope> {
         self.answer(Call::Release, r).await
     }
@@ -149,7 +153,7 @@ impl Service for PeerService {
         let Caller::Member(from) = principal(&r)?.caller else {
             return Err(Status::permission_denied("only members compare logs"));
         };
-        let request = history::decode_request(from, r.get_ref())
+        let request = revert_guard::decode_request(from, r.get_ref())
             .ok_or_else(|| Status::invalid_argument("malformed history request"))?;
         // The answer reads the log, and the lease thread must not wait for a disk.
         let consensus = self.cx.consensus.clone();
@@ -160,7 +164,7 @@ impl Service for PeerService {
             .await
             .unwrap_or_else(|e| Err(io::Error::other(e)))
             .map_err(status)?;
-        Ok(Response::new(history::encode_reply(&reply)))
+        Ok(Response::new(revert_guard::encode_reply(&reply)))
     }
     async fn install_snapshot(&self, r: Request<Streaming<SnapshotPiece>>) -> RpcResult<Envelope> {
         let asked_by = principal(&r)?;

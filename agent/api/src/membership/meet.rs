@@ -9,9 +9,9 @@ use ha_core::control::lineage::{
     ClusterLineage, PeerInfo, StaleReason, refused_recovery, stale_reason,
 };
 use ha_core::state::command::Command;
+use ha_node_transport::lineage::{self, ContactResult, PeerAddress, places};
+use ha_node_transport::listener::ClientCredential;
 use ha_proto::consensus::{MeetReply, MeetRequest};
-use ha_transport::lineage::{self, ContactResult, PeerAddress, places};
-use ha_transport::listener::ClientCredential;
 use ha_trust::identity::Subject;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

@@ -55,7 +55,7 @@ impl Membership {
         let profile = facts
             .history
             .back()
-            .and_then(|v| ha_profile::origin(&v.text));
+            .and_then(|v| ha_config_profiles::origin(&v.text));
         let timing = facts.timing_settings(self.cx.consensus.grant_length());
         let unsupported =
             ha_core::model::native::unsupported(&facts.config, Some(timing.failover_timeout));

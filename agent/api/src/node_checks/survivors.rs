@@ -34,12 +34,13 @@ pub(super) fn require_beacons(
                 let remedy = "start that node or remove it from the cluster, then try again";
                 *answer = Ok(pb::CheckConfigReply {
                     findings: vec![failure(found, remedy)],
-                    beacons: None,
+                    ..Default::default()
                 });
             }
             Ok(pb::CheckConfigReply {
                 findings,
                 beacons: Some(test),
+                ..
             }) => {
                 let missed = senders
                     .iter()

@@ -1,10 +1,10 @@
 //! Builds the message for a delivery attempt.
 
+use crate::conditions::ConditionWatch;
 use crate::context::Context;
 use crate::events::describe_event;
-use crate::outages::Outages;
+use ha_core::control::conditions::ConditionKind;
 use ha_core::control::notify::{DeliveryAttempt, Outgoing, Route};
-use ha_core::control::outage::ConditionKind;
 use ha_core::model::check::ProbeOrigin;
 use ha_core::model::{NotifyChannel, Severity};
 use ha_core::state::events::{EventKind, EventRecord, Wording};
@@ -20,7 +20,7 @@ const SHORTENED_TO: usize = 200;
 /// Returns the message, and the head of the channel's audit chain after it.
 pub(super) fn for_attempt(
     cx: &Context,
-    outages: &Outages,
+    condition_watch: &ConditionWatch,
     facts: &Facts,
     notify: &NotifyChannel,
     attempt: &DeliveryAttempt,
@@ -33,7 +33,7 @@ pub(super) fn for_attempt(
             _ if is_audit_log => describe_event(facts, what, Wording::Audit),
             // The stored event has neither a cause nor a next step.
             EventKind::BackendWentDown { backend } => {
-                let current = outages.text(ConditionKind::BackendDown, backend);
+                let current = condition_watch.text(ConditionKind::BackendDown, backend);
                 current.unwrap_or_else(|| what.to_string())
             }
             _ => describe_event(facts, what, Wording::Display),

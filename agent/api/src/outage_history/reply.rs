@@ -4,10 +4,10 @@ use crate::error::RequestError;
 use ha_core::base::text::printable;
 use ha_core::base::time::Timestamp;
 use ha_core::base::units::millis;
-use ha_core::control::availability::{Period, periods};
+use ha_core::control::outage_history::{Period, periods};
 use ha_core::state::Facts;
-use ha_core::state::availability::{RETENTION, Service, ServiceHistory, ServiceState};
 use ha_core::state::failover_report::FailoverSubject;
+use ha_core::state::outage_history::{RETENTION, Service, ServiceHistory, ServiceState};
 use ha_proto::control as pb;
 use std::time::Duration;
 

@@ -4,8 +4,8 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
 use ha_core::base::version::CURRENT;
 use ha_core::state::Facts;
-use ha_core::state::availability::{FIRST_VERSION, Report};
 use ha_core::state::command::{Command, StampedCommand};
+use ha_core::state::outage_history::{FIRST_VERSION, Report};
 use ha_trust::keyring::write_private;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,11 +20,11 @@ const WRITE_WITHIN: Duration = Duration::from_secs(1);
 pub(super) fn encode(facts: &Facts, report: Report) -> Vec<u8> {
     let stamped = Command::RecordAvailability(report)
         .stamp(Timestamp::default(), &facts.cluster_id.to_string());
-    ha_record::encode(FIRST_VERSION, &stamped).unwrap_or_default()
+    ha_format::encode(FIRST_VERSION, &stamped).unwrap_or_default()
 }
 
 pub(super) fn decode(facts: &Facts, bytes: &[u8]) -> Option<Report> {
-    let stamped: StampedCommand = ha_record::decode(CURRENT, bytes).ok()?;
+    let stamped: StampedCommand = ha_format::decode(CURRENT, bytes).ok()?;
     match stamped.command {
         Command::RecordAvailability(report) if stamped.by == facts.cluster_id.to_string() => {
             Some(report)

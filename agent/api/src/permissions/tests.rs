@@ -60,6 +60,7 @@ const CELLS: &str = "
     Consensus/Heartbeats      -----m---
     Consensus/Release         -----m---
     Consensus/Merge           -----m---
+    Consensus/CarryOver       -----m---
     Consensus/History         -----m---
     Consensus/Beacon          -----m---
     Consensus/Meet            svoalmVOA

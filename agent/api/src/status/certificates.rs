@@ -3,13 +3,13 @@
 
 use crate::context::Context;
 use futures_util::stream::{self, StreamExt as _};
-use ha_check::FetchError;
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::certificates::{name_problem, names_of, problems};
 use ha_core::state::events::EventKind;
 use ha_core::state::stored_text::reword;
 use ha_core::state::{Facts, placement};
+use ha_health_check::FetchError;
 use ha_os::dns::{is_local_alias, resolve};
 use std::io;
 use std::sync::{Arc, Mutex};

@@ -2,7 +2,7 @@
 //! failure, so this needs the VIP owner's latest check.
 
 use super::ControllerStatus;
-use ha_core::control::outage::{Condition, ConditionKind};
+use ha_core::control::conditions::{Condition, ConditionKind};
 use ha_core::model::Severity;
 use ha_core::state::placement::{self, Placement};
 use ha_core::state::{Facts, server_status};

@@ -5,7 +5,7 @@ use crate::context::quorum::ControllerStatus;
 use ha_core::base::id::ServerId;
 use ha_core::base::time::Instant;
 use ha_core::base::units::millis;
-use ha_core::control::outage::{Condition, ConditionKind};
+use ha_core::control::conditions::{Condition, ConditionKind};
 use ha_core::model::Severity;
 use ha_core::routing::spread::{Readiness, Spread};
 use ha_core::state::overlay::Overlay;

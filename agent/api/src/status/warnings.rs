@@ -4,7 +4,7 @@ use crate::context::quorum::{ControllerStatus, majority_needed};
 use crate::counters::recent::{Fault, RecentFaults};
 use ha_core::base::network::StrayNetmask;
 use ha_core::base::time::Timestamp;
-use ha_core::control::outage::{Condition, ConditionKind, no_redundancy};
+use ha_core::control::conditions::{Condition, ConditionKind, no_redundancy};
 use ha_core::model::Severity;
 use ha_core::routing::proxy_stats::ProxyCounters;
 use ha_core::state::events::EventKind;
@@ -59,6 +59,16 @@ pub(crate) fn cluster_advisories(
     found.extend(schedule_warnings(facts));
     found.extend(snapshot.raft.leader.is_none().then(no_leader));
     found.extend(unplaced);
+    if let Some(place) = snapshot
+        .starved_server
+        .and_then(|id| placement::of(facts, id))
+    {
+        found.push(format!(
+            "{} has no source port, buffer or descriptor left to check {}, whose state may be wrong: find the program that holds the sockets",
+            facts.node_name(snapshot.me),
+            place.name()
+        ));
+    }
     found.extend(dns_warnings(facts));
     found.extend(ha_config::unusable_addresses(facts.written()));
     let web = facts.trust.enabled_web_ui();

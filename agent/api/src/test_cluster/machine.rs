@@ -6,7 +6,7 @@ use crate::data_plane::DataPlane;
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
-use ha_core::control::history::SegmentProbe;
+use ha_core::control::revert_guard::SegmentProbe;
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
 use ha_core::model::check::{CheckResult, Probe};
 use ha_core::model::{Member, VirtualIp};
@@ -15,7 +15,7 @@ use ha_core::state::trust::Credentials;
 use ha_node::environment::{
     Addresses, Boxed, Clock, Environment, InterceptedPorts, Prober, ReleaseReason, SelfCheck, Tasks,
 };
-use ha_transport::channels::{PeerChannels, SharedPeers};
+use ha_node_transport::channels::{PeerChannels, SharedPeers};
 use ha_trust::store::TrustStore;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -8,9 +8,9 @@ use crate::grpc::peers::PeerService;
 use futures_util::FutureExt as _;
 use ha_core::base::id::NodeId;
 use ha_node::environment::Boxed;
+use ha_node_transport::in_memory::{self, Dial};
+use ha_node_transport::listener::{ClientCredential, ConnectionInfo};
 use ha_proto::control::control_server::ControlServer;
-use ha_transport::in_memory::{self, Dial};
-use ha_transport::listener::{ClientCredential, ConnectionInfo};
 use ha_trust::identity::CertificateClaims;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -124,7 +124,7 @@ impl Listener {
         };
         let never: Boxed<()> = Box::pin(std::future::pending());
         let peers = PeerService::server(Handle::current(), self.cx.clone(), never.shared());
-        let serving = ha_transport::channels::server()
+        let serving = ha_node_transport::channels::server()
             .layer(MapRequestLayer::new(identify))
             .layer(Guard(self.cx))
             .add_service(peers)

@@ -3,9 +3,9 @@
 use super::{SITE, has_no_quorum};
 use crate::test_cluster::TestCluster;
 use ha_core::state::trust::Access;
+use ha_format::backup::Backup;
+use ha_node_transport::listener::{ClientCredential, SessionCredential};
 use ha_proto::control as pb;
-use ha_record::backup::Backup;
-use ha_transport::listener::{ClientCredential, SessionCredential};
 use ha_web::{HttpResponse, Ingress};
 use http::Request;
 use http_body_util::BodyExt as _;

@@ -23,7 +23,7 @@ async fn merge(cluster: &TestCluster, to: u8) -> std::io::Result<Vec<u8>> {
         expire: Duration::from_secs(3600),
     };
     let command = Command::MergeBindings(vec![(key, entry)]).stamp(now, "");
-    let body = ha_record::encode(CURRENT.max, &command).unwrap();
+    let body = ha_format::encode(CURRENT.max, &command).unwrap();
     consensus
         .handle(cluster.consensus(3).me(), Call::Merge, &body)
         .await

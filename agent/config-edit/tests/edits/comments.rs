@@ -2,7 +2,7 @@
 
 use super::random::respell;
 use super::*;
-use ha_edit::{ChannelKind, Setting};
+use ha_config_edit::{ChannelKind, Setting};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use toml_edit::DocumentMut;

@@ -1,7 +1,7 @@
 //! The exact text that each kind of edit writes, and the field that each error names.
 
 use super::*;
-use ha_edit::{ChannelKind, Input, Place};
+use ha_config_edit::{ChannelKind, Input, Place};
 
 const SITE: &str = r#"# The site.
 [[frontend]]
@@ -144,7 +144,7 @@ fn a_removed_table_takes_only_its_own_comments() {
 
 #[test]
 fn every_profile_is_a_template() {
-    for profile in ha_profile::all() {
+    for profile in ha_config_profiles::all() {
         let job = add_service(profile.name);
         let form = job.form(SITE, &members(SITE)).unwrap();
         let mut values = vec![("name", "new"), ("servers", "node-1, fd00::1 label:x")];

@@ -6,8 +6,8 @@ mod comments;
 mod examples;
 mod random;
 
+use ha_config_edit::{EditError, Edited, Job, Members};
 use ha_core::model::ClusterConfig;
-use ha_edit::{EditError, Edited, Job, Members};
 
 const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 

@@ -1,8 +1,8 @@
 //! In every spelling of a configuration, an edit changes its own setting and nothing else.
 
 use super::*;
+use ha_config_edit::ChannelKind;
 use ha_core::model::{EventFilter, PortRange, Severity};
-use ha_edit::ChannelKind;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -11,8 +11,8 @@ use toml_edit::{DocumentMut, Item, Table};
 
 fn samples() -> Vec<String> {
     let mut all = Vec::new();
-    for profile in ha_profile::all() {
-        let given = |s: Vec<ha_profile::Setting>| {
+    for profile in ha_config_profiles::all() {
+        let given = |s: Vec<ha_config_profiles::Setting>| {
             Vec::from_iter(s.iter().map(|s| (s.name.into(), s.example.into())))
         };
         all.push(profile.write(&given(profile.settings())).unwrap());

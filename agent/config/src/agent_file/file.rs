@@ -3,7 +3,7 @@
 use super::platform::is_absolute;
 use crate::problems::Checker;
 use crate::values::{NAME_REMEDY, is_name};
-use ha_file_edit::Editor;
+use ha_hook_files::Editor;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;

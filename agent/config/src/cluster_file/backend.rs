@@ -38,8 +38,9 @@ pub struct RawBackend {
     pub persistence: Option<Spanned<RawPersistence>>,
     /// Health check. Without one, servers count as up.
     pub check: Option<SpannedCheck>,
-    /// `"purge"` resets the sessions of a server that goes down or enters maintenance. `"keep"`
-    /// leaves them open. Default: `"purge"`.
+    /// What happens to the sessions of a server that goes down. `"finish"` lets jobs end and resets
+    /// the other sessions, `"purge"` resets all, and `"keep"` none. Maintenance resets all, unless
+    /// the value is `"keep"`. Default: `"finish"`.
     pub on_down: Option<Spanned<String>>,
     /// Timeout of one connection attempt, above 0. Default: `"5s"`.
     pub connect_timeout: Option<Spanned<ConfigDuration>>,
@@ -84,7 +85,7 @@ pub struct RawBackend {
     /// next connection (`"return"`), or are also reset (`"shutdown-backup-sessions"`, which
     /// includes a `backup_server`). Default: `"keep"`.
     pub on_up: Option<Spanned<String>>,
-    /// Delay before `"purge"`, so that sessions can survive a short interruption. New connections,
+    /// Delay before `on_down`, so that sessions can survive a short interruption. New connections,
     /// UDP flows and maintenance do not wait. Default: `0`.
     pub down_for: Option<Spanned<ConfigDuration>>,
     /// Number of sessions, including queued ones, at which servers with `minconn` reach their
@@ -263,7 +264,7 @@ fn parse_on_down(checker: &mut Checker<'_>, b: &RawBackend) -> (OnDown, Option<D
         "backend.on_down",
         b.on_down.as_ref(),
         &words,
-        OnDown::default(),
+        OnDown::Finish,
     );
     let Some(down_for) = &b.down_for else {
         return (on_down, None);
@@ -273,7 +274,7 @@ fn parse_on_down(checker: &mut Checker<'_>, b: &RawBackend) -> (OnDown, Option<D
             down_for.span().start,
             "backend.down_for",
             "`down_for` with on_down = \"keep\", which never ends a session",
-            "set on_down = \"purge\", or remove `down_for`",
+            "remove `on_down`, or remove `down_for`",
         );
     }
     (on_down, Some(down_for.get_ref().0))

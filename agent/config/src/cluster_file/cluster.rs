@@ -7,7 +7,7 @@ use crate::values::{Aliased, NAME_REMEDY, is_name};
 use ha_core::base::text::validation_error;
 use ha_core::model::{
     BINDINGS_LIMIT, BINDINGS_MAX, CERTIFICATE_LIFETIME, CLUSTER_NAME, ClusterConfig,
-    FAILBACK_AFTER, Failback, OnQuorumLoss, Timing, VOTER_TIMEOUT_MIN,
+    FAILBACK_AFTER, Failback, OnMove, OnQuorumLoss, Timing, VOTER_TIMEOUT_MIN,
 };
 use serde::Deserialize;
 use std::time::Duration;
@@ -50,6 +50,9 @@ pub struct RawClusterTable {
     /// With `"serve"`, one node without quorum keeps serving. That excludes
     /// `balance = "active-passive"`, `on_gain` and direct frontends. Default: `"stop"`.
     pub on_quorum_loss: Option<Spanned<String>>,
+    /// With `"finish"`, the former owner finishes its TCP connections after a planned move of the
+    /// virtual IP. Set `"reset"` if the network cannot carry that. Default: `"finish"`.
+    pub on_move: Option<Spanned<String>>,
     /// Connection history.
     pub history: Option<Spanned<RawHistory>>,
     /// Alias of `history`.
@@ -182,8 +185,15 @@ pub(crate) fn parse(
         &[OnQuorumLoss::Stop, OnQuorumLoss::Serve].map(|o| (o.word(), o)),
         OnQuorumLoss::default(),
     );
+    let on_move = checker.choice(
+        "cluster.on_move",
+        raw.on_move.as_ref(),
+        &[OnMove::Finish, OnMove::Reset].map(|o| (o.word(), o)),
+        OnMove::default(),
+    );
     let config = ClusterConfig {
         name,
+        on_move,
         on_quorum_loss,
         failback,
         bindings_max,

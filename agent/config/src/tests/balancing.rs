@@ -158,7 +158,7 @@ fn the_example_of_the_reference_is_valid() {
 #[test]
 fn the_example_of_groups_is_valid() {
     let page = include_str!("../../../../docs/load-balancing.md");
-    let page = ha_testkit::manual::section(page, "## Backend groups");
+    let page = ha_test_support::manual::section(page, "## Backend groups");
     let config = valid(examples(page)[0]);
     let members = &config.groups[0].members;
     assert_eq!((members.len(), members[1].clients.len()), (2, 2));

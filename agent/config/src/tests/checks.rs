@@ -269,7 +269,7 @@ pub(super) const BROKEN: &[Broken] = &[
 #[test]
 fn the_examples_in_the_manual_are_valid() {
     let page = include_str!("../../../../docs/load-balancing.md");
-    let page = ha_testkit::manual::section(page, "## Health checks");
+    let page = ha_test_support::manual::section(page, "## Health checks");
     let (mut clusters, mut agents) = (0, 0);
     for text in examples(page) {
         if text.contains("[[action]]") {
@@ -337,7 +337,7 @@ fn a_service_action_generates_start_stop_and_restart() {
             .all(|a| a.timeout == Duration::from_secs(120))
     );
     let stop = actions[2].control.as_ref().unwrap();
-    let command = ha_check::service_command(&stop.service, stop.verb).unwrap();
+    let command = ha_health_check::service_command(&stop.service, stop.verb).unwrap();
     assert_eq!(command[2..], ["stop", "--", "spoc"]);
 }
 

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 fn written(name: &str) -> ClusterFile {
-    let profile = ha_profile::find(name).unwrap();
-    let owned = |s: ha_profile::Setting| (s.name.to_owned(), s.example.to_owned());
+    let profile = ha_config_profiles::find(name).unwrap();
+    let owned = |s: ha_config_profiles::Setting| (s.name.to_owned(), s.example.to_owned());
     let examples: Vec<_> = profile.settings().into_iter().map(owned).collect();
     parse_cluster(name, &profile.write(&examples).unwrap()).unwrap_or_else(|why| panic!("{why}"))
 }
 
 #[test]
 fn all_profiles_are_valid() {
-    for profile in ha_profile::all() {
+    for profile in ha_config_profiles::all() {
         let file = written(profile.name);
         for backend in &file.config.backends {
             assert!(
@@ -53,14 +53,17 @@ fn dispatcher_suite_backends_share_sticky_sessions() {
 
 #[test]
 fn both_forms_of_every_profile_agree() {
-    let by_label = |profile: ha_profile::Profile| {
+    let by_label = |profile: ha_config_profiles::Profile| {
         let settings = profile.settings_by_label().into_iter();
         let examples = Vec::from_iter(settings.map(|s| (s.name.into(), s.example.into())));
         let text = profile.write_by_label(&examples).unwrap();
-        assert_eq!(ha_profile::origin(&text).unwrap().name, profile.name);
+        assert_eq!(
+            ha_config_profiles::origin(&text).unwrap().name,
+            profile.name
+        );
         parse_cluster(profile.name, &text).expect(&text).config
     };
-    for profile in ha_profile::all() {
+    for profile in ha_config_profiles::all() {
         let name = profile.name;
         let [mut balancing, failover] =
             [false, true].map(|only| by_label(profile.failover_only(only)));

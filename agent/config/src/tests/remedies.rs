@@ -30,7 +30,7 @@ const RECOMMENDED: &[Recommended] = &[
     ("by = \"client-ip\"", "mask6 = {}", "129", &["0", "128"]),
     ("by = \"client-ip\"", "mode = \"{}\"", "x", &["commit", "async"]),
     ("fall = 3", "fall = {}", "1001", &["1", "1000"]),
-    ("on_down = \"purge\"", "on_down = \"{}\"", "x", &["purge", "keep"]),
+    ("on_down = \"purge\"", "on_down = \"{}\"", "x", &["finish", "purge", "keep"]),
     ("weight = 1", "weight = {}", "257", &["0", "256"]),
     ("weight = 1", "port = {}", "0", &["1", "65535"]),
     ("node = \"node-1\"", "address = \"{}\"", "x y", &["10.0.0.1", "print01.example.org"]),

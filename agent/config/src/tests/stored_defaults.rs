@@ -1,11 +1,13 @@
-//! Half-close timeouts of configurations that release 0.2.0 stored.
+//! The defaults of configurations that older releases stored.
 
 use super::{GOOD, valid};
 use ha_core::base::time::Timestamp;
-use ha_core::model::ClusterConfig;
+use ha_core::base::version::RecordVersion;
+use ha_core::model::{ClusterConfig, OnDown};
 use ha_core::state::ClusterState;
 use ha_core::state::command::{Command, StampedCommand};
-use ha_node::fin_timeouts::{current, proposal};
+use ha_node::stored_defaults::{adapt, current, proposal};
+use std::sync::Arc;
 use std::time::Duration;
 
 fn commit(state: &mut ClusterState, command: Command) {
@@ -38,6 +40,7 @@ fn stored_by_0_2_0(text: &str) -> ClusterState {
     for backend in &mut config.backends {
         backend.server_fin_timeout = old;
     }
+    adapt(&mut config, text, RecordVersion(1));
     let mut state = ClusterState::default();
     configure(&mut state, (config, text.to_owned()));
     state
@@ -70,11 +73,9 @@ fn a_stored_file_means_the_same_as_a_freshly_parsed_one() {
         inline.to_owned(),
         format!("{GOOD}[[trigger]]\nname = 't'\non = 'server-up'\ndo = 'x'\n{second}"),
     ] {
-        assert_eq!(
-            *current(&stored_by_0_2_0(&text).facts),
-            valid(&text),
-            "{text}"
-        );
+        let mut state = stored_by_0_2_0(&text);
+        Arc::make_mut(&mut state.facts).active_version = RecordVersion(5);
+        assert_eq!(*current(&state.facts), valid(&text), "{text}");
     }
 }
 
@@ -99,5 +100,31 @@ fn apply_and_rollback_follow_the_effective_configuration() {
             },
         );
         assert_eq!(*current(&state.facts), valid(text));
+    }
+}
+
+#[test]
+fn version_5_changes_the_default_of_on_down_and_a_file_can_restore_it() {
+    let on_down = |state: &ClusterState| current(&state.facts).backends[0].on_down;
+    let unset = GOOD.replace("on_down", "# on_down");
+    let mut stored = valid(&unset);
+    adapt(&mut stored, &unset, RecordVersion(4));
+    let mut state = ClusterState::default();
+    configure(&mut state, (stored, unset.clone()));
+    assert_eq!(on_down(&state), OnDown::Purge);
+
+    Arc::make_mut(&mut state.facts).active_version = RecordVersion(5);
+    for (text, version, expected) in [
+        (unset.clone(), 1, OnDown::Finish),
+        (GOOD.to_owned(), 2, OnDown::Purge),
+        (format!("# a comment\n{GOOD}"), 2, OnDown::Purge),
+        (unset, 3, OnDown::Finish),
+    ] {
+        let proposed = proposal(&state.facts, valid(&text), text);
+        configure(&mut state, proposed);
+        assert_eq!(
+            (state.facts.config_version, on_down(&state)),
+            (version, expected)
+        );
     }
 }

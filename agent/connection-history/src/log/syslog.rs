@@ -7,7 +7,7 @@ use ha_os::ipc;
 use ha_os::paths::JOURNALD_SOCKET;
 use std::io;
 use std::io::ErrorKind::{ConnectionRefused, ConnectionReset};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::UdpSocket;
 use std::path::Path;
 use std::time::Duration;
 
@@ -39,11 +39,7 @@ impl Syslog {
         let socket = match at {
             SyslogAddress::Path(path) => local(path)?,
             SyslogAddress::Udp(at) => {
-                let own = match at {
-                    SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
-                    SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
-                };
-                let socket = UdpSocket::bind(own)?;
+                let socket = ha_os::source_ports::udp_socket(*at)?;
                 socket.connect(at)?;
                 Socket::Udp(socket)
             }

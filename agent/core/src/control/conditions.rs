@@ -22,8 +22,8 @@ pub use tracker::{Change, Tracker, Viewpoint};
 use crate::base::id::NodeId;
 use crate::base::time::Timestamp;
 use crate::control::controller::{FaultTolerance, NodeReport, ObstacleKind};
-use crate::control::history::Confirmation;
 use crate::control::hooks::is_written_on;
+use crate::control::revert_guard::Confirmation;
 use crate::control::vip_probe::VipVerdict;
 use crate::model::check::HealthReason;
 use crate::model::{AdminState, Group, Severity};
@@ -109,6 +109,7 @@ impl Observation<'_> {
         let vip = self
             .survivor_beside_leader()
             .or_else(|| self.cut_off_leader())
+            .or_else(|| self.owner_without_sockets())
             .or_else(|| self.vip_down());
         let mut found = Vec::from_iter(vip.or_else(|| self.vip_unreachable()));
         found.extend(self.routes.backends.iter().filter_map(|b| self.backend(b)));
@@ -156,6 +157,29 @@ impl Observation<'_> {
         unconfirmed
             .filter(|_| !self.confirmation.may_claim())
             .or_else(|| self.segment_fault(self.me))
+    }
+
+    /// Unlike other obstacles, this one can keep the VIP on its node although another is eligible.
+    fn owner_without_sockets(&self) -> Option<Condition> {
+        let serves = self.owns || self.survivor == Some(self.me);
+        let own = self
+            .reports
+            .get(&self.me)
+            .filter(|own| serves && own.lacks_sockets)?;
+        let mut text = format!(
+            "{} owns the virtual IPs but cannot serve new connections: {}",
+            self.facts.node_name(self.me),
+            own.why_not
+        );
+        if self.owns && self.heard().any(|(_, report)| report.eligible) {
+            text += ". This fault moves the virtual IPs at most once an hour; `ha-cli move-leader` moves them now";
+        }
+        Some(Condition::new(
+            ConditionKind::VipDown,
+            "",
+            Severity::Critical,
+            text,
+        ))
     }
 
     fn vip_down(&self) -> Option<Condition> {

@@ -46,15 +46,16 @@ use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, Timestamp, scan_pause};
 use crate::control::lease::LeaseRefusal;
 pub use crate::control::vip_check::{NEVER_OWNS_VIP, ObstacleKind};
+use crate::routing::refusal::{RefusalEvidence, RefusedPorts};
 use crate::routing::view::Routes;
 use crate::state::Facts;
 use crate::state::overlay::{EarlyService, Overlay};
-pub use action::{Action, DropReason};
+pub use action::{Action, DropReason, SessionFate};
 use context::context_of;
 pub use event::{CheckPurpose, Event, NodeReport, RaftRole, RaftStatus, Stalls, SurvivorVerdict};
 use health::ServerHealth;
-use health::availability::AvailabilityTracker;
-pub use health::availability::BackendAvailability;
+use health::backend_downtime::AvailabilityTracker;
+pub use health::backend_downtime::BackendAvailability;
 pub use health::checks::{CheckCounts, CheckSnapshot};
 use health::suspicion::Suspicion;
 use inputs::Inputs;
@@ -99,6 +100,7 @@ pub struct Controller {
     next_suspects: Instant,
     /// The warming servers that have clients in the last published routes.
     early: BTreeMap<ServerId, EarlyService>,
+    refusal_evidence: RefusalEvidence,
     campaign: Campaign,
     planned: PlanScheduler,
     upgrade: Upgrade,
@@ -124,6 +126,7 @@ impl Controller {
             suspects: BTreeSet::new(),
             next_suspects: now,
             early: BTreeMap::new(),
+            refusal_evidence: RefusalEvidence::default(),
             campaign: Campaign::default(),
             planned: PlanScheduler::default(),
             upgrade: Upgrade::default(),
@@ -137,6 +140,7 @@ impl Controller {
     pub fn step(&mut self, now: Instant, wall: Timestamp, event: Event) -> Vec<Action> {
         let mut actions = Vec::new();
         self.survival.on_step(now);
+        self.ownership.on_step(now);
         let is_routine_renewal = self.is_routine_renewal(&event);
         match event {
             Event::Tick => {}
@@ -213,6 +217,11 @@ impl Controller {
                 return actions;
             }
             Event::Checked {
+                purpose: CheckPurpose::Suspicion,
+                result,
+                ..
+            } if !result.is_verdict() => {}
+            Event::Checked {
                 server,
                 purpose: CheckPurpose::Suspicion,
                 result,
@@ -267,6 +276,7 @@ impl Controller {
                 }
             }
             Event::Sessions(counts) => self.leadership.drains.on_sessions(counts),
+            Event::FormerOwners(nodes) => self.leadership.drains.on_former_owners(nodes),
             Event::LocalConnections(count) => self.on_local_connections(now, count, &mut actions),
             Event::MoveLeader { to, reason } => self.start_handover(now, to, reason, &mut actions),
         }
@@ -289,6 +299,11 @@ impl Controller {
         }
         self.on_reachability(now, silent_before, &mut actions);
         self.term.health_batch.discard_superseded(&actions);
+        let evidence = context_of!(self).refusal_evidence();
+        if evidence != self.refusal_evidence {
+            self.refusal_evidence = evidence;
+            actions.push(Action::Refresh);
+        }
         if self.survival.is_serving() {
             // A survivor's verdicts stay local, and so fire no trigger.
             actions.retain(|action| !matches!(action, Action::Propose(_)));
@@ -356,13 +371,13 @@ impl Controller {
     }
 
     /// Sets whether a lease suffices to hold the virtual IP. It does not on a fenced node, or on a
-    /// sole voter without [evidence](crate::control::history::Confirmation). Takes effect at the
+    /// sole voter without [evidence](crate::control::revert_guard::Confirmation). Takes effect at the
     /// next step.
     pub const fn permit_claim(&mut self, permitted: bool) {
         self.ownership.permit_claim(permitted);
     }
 
-    /// Sets whether this node's log is [confirmed](crate::control::history::Confirmation).
+    /// Sets whether this node's log is [confirmed](crate::control::revert_guard::Confirmation).
     pub const fn confirm_log(&mut self, is_confirmed: bool) {
         self.survival.confirm_log(is_confirmed);
     }
@@ -375,6 +390,11 @@ impl Controller {
             early: self.early.clone(),
             ..overlay
         }
+    }
+
+    /// The ports that refuse new connections under these routes.
+    pub fn refused_ports(&self, routes: &Routes) -> RefusedPorts {
+        RefusedPorts::of(routes, &self.refusal_evidence)
     }
 
     /// Records the routes that apply from `now`.
@@ -417,6 +437,17 @@ impl Controller {
     fn on_applied(&mut self, now: Instant, facts: Arc<Facts>, actions: &mut Vec<Action>) {
         let configured = facts.config_version != self.inputs.facts.config_version;
         self.health.note_changes(&self.inputs, now, &facts);
+        if let Some(owner) = &facts.owner
+            && owner.node != self.inputs.settings.me
+            && self
+                .inputs
+                .facts
+                .owner
+                .as_ref()
+                .is_none_or(|known| known.epoch != owner.epoch)
+        {
+            self.ownership.on_other_owner(actions);
+        }
         self.inputs.facts = facts;
         self.leadership.direct.invalidate();
         self.survival

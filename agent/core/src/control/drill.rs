@@ -1,9 +1,9 @@
-//! The rules of the failover drill that the agents and `ha-tools` share.
+//! The rules of the failover drill that the agents and `ha-admin-client` share.
 //!
 //! A drill holds the maintenance lock, whose owner text names the initial VIP owner. A running drill
 //! has no other replicated state, so any leader can finish a drill that its user has abandoned.
 //!
-//! The drill adds two requests to the protocol of the VIP probe:
+//! The drill adds three requests to the protocol of the VIP probe:
 //!
 //! ```text
 //!   observer --IDENTIFY_REQUEST--> proxy      observer --TRANSFER_REQUEST--> proxy
@@ -11,6 +11,11 @@
 //!                                                      --TRANSFER_BYTES-->
 //!                                                      <--their SHA-256--
 //!                                                      <--TRANSFER_BYTES, their SHA-256--
+//!   observer --HOLD_REQUEST--> proxy
+//!            <--GREETING, node ID--
+//!               (the VIP moves)
+//!            --HOLD_BYTES-->
+//!            <--the same bytes--
 //! ```
 
 use crate::base::time::{Instant, Timestamp};
@@ -19,6 +24,11 @@ use std::time::Duration;
 
 pub const IDENTIFY_REQUEST: &[u8; 16] = b"\0ha-agent probe\x03";
 pub const TRANSFER_REQUEST: &[u8; 16] = b"\0ha-agent probe\x04";
+pub const HOLD_REQUEST: &[u8; 16] = b"\0ha-agent probe\x05";
+/// Fills a jumbo frame, so that the new owner has to pass on packets of full size.
+pub const HOLD_BYTES: usize = 16 << 10;
+/// An observation that nobody collects ends after this long. `ha-cli` gives up on a step earlier.
+pub const WATCH_MAX: Duration = Duration::from_secs(180);
 /// In each direction. It exceeds the buffers of both ends, so that their windows must reopen.
 pub const TRANSFER_BYTES: usize = 4 << 20;
 /// A divisor of [`TRANSFER_BYTES`].

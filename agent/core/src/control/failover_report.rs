@@ -8,6 +8,7 @@
 //! ```
 
 mod owner;
+pub mod recorder;
 mod servers;
 mod survivor;
 
@@ -17,7 +18,7 @@ pub use survivor::Takeovers;
 
 use crate::base::id::NodeId;
 use crate::base::time::{Instant, Timestamp};
-use crate::control::recorder::Observation;
+use crate::control::failover_report::recorder::Observation;
 
 /// One node's observations, converted to the clock of the node that builds the timeline.
 #[derive(Clone, Debug, Default)]

@@ -12,7 +12,7 @@
 use crate::base::id::NodeId;
 use crate::base::text::truncate_chars;
 use crate::base::time::{Instant, Timestamp};
-use crate::control::incidents::ActionReport;
+use crate::control::action_runs::ActionReport;
 use crate::control::mesh::CrossCheckReport;
 use crate::model::{Hook, Member};
 use crate::state::command::Command;

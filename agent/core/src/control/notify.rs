@@ -21,7 +21,7 @@ mod outbox;
 
 use crate::base::id::NodeId;
 use crate::base::time::{Instant, Timestamp};
-use crate::control::outage::{Condition, ConditionKind};
+use crate::control::conditions::{Condition, ConditionKind};
 use crate::model::{NotifyChannel, Severity, TimeWindow};
 use crate::state::Facts;
 use crate::state::events::rating::Rated;

@@ -1,4 +1,4 @@
-//! Turns what one node sees into spans of the [outage history](crate::state::availability).
+//! Turns what one node sees into spans of the [outage history](crate::state::outage_history).
 //!
 //! ```text
 //!   Controller --Sample, each second--> Observer --Report--> leader --> Raft log
@@ -14,9 +14,9 @@ pub use sample::{Sample, Tenure};
 use crate::base::id::ServerId;
 use crate::base::time::{Instant, Timestamp};
 use crate::control::failover_report::ClockReading;
-use crate::control::recorder::{Observation, ObservationKind};
+use crate::control::failover_report::recorder::{Observation, ObservationKind};
 use crate::routing::view::Routes;
-use crate::state::availability::{
+use crate::state::outage_history::{
     Evidence, FIRST_VERSION, Finding, Report, Service, ServiceState, Span, Timeline,
 };
 use std::collections::{BTreeMap, BTreeSet};

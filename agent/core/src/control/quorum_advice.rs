@@ -5,8 +5,8 @@
 //! election against a newer log, so advice from its own voter list would name the wrong nodes.
 
 use crate::base::id::NodeId;
-use crate::control::history::History;
 use crate::control::lease::VoterSets;
+use crate::control::revert_guard::History;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a node without quorum has learnt by asking the other members directly.

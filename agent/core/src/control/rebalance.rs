@@ -20,6 +20,8 @@ use std::time::Duration;
 /// Assumes that a printer connects more often than this while a user is signed in.
 pub const DEFAULT_IDLE: Duration = Duration::from_secs(300);
 pub const IDLE_MIN: Duration = Duration::from_secs(1);
+/// A client that is busy for this long without a pause counts as always connected.
+const PERMANENT_AFTER: Duration = Duration::from_secs(30 * 60);
 /// The moves of one round fit into one Raft log entry.
 const MOVES_MAX: usize = 1000;
 /// The remaining clients that the status names for each table.
@@ -87,6 +89,8 @@ struct TableWatch {
 struct Activity {
     /// The first of the rounds in which the client was not busy. `None` while it is.
     idle_since: Option<Instant>,
+    /// The first of the rounds in which the client was busy. `None` while it is not.
+    busy_since: Option<Instant>,
     longest_idle: Duration,
 }
 
@@ -167,11 +171,27 @@ impl TableWatch {
                 .is_none_or(|now| now.server == to.server)
         };
         let was_even = !final_moves.is_empty() && final_moves.iter().all(has_moved);
-        if is_settled && (plan.moves == 0 || was_even) {
+        if is_settled
+            && (plan.moves == 0 || was_even || self.has_only_permanent_surplus(spread, round))
+        {
             return Some(RebalanceEnd::Complete);
         }
         (round.wall.saturating_since(record.since) >= Rebalancing::LIFETIME)
             .then_some(RebalanceEnd::Expired)
+    }
+
+    /// Whether the servers above their share have only clients that are always connected. Such a
+    /// client never moves, and its connection keeps its sticky session from expiring.
+    fn has_only_permanent_surplus(&self, spread: &Spread, round: &Round<'_>) -> bool {
+        let is_permanent = |client: &IpAddr| {
+            let since = self.clients.get(client).and_then(|seen| seen.busy_since);
+            since.is_some_and(|since| round.now >= since + PERMANENT_AFTER)
+        };
+        spread.pools.iter().all(|pool| {
+            let surplus = pool.surplus(is_permanent);
+            let crowded = pool.clients.iter().filter(|(at, _)| surplus[*at] > 0);
+            crowded.flat_map(|(_, clients)| clients).all(is_permanent)
+        })
     }
 
     fn observe(&mut self, spread: &Spread, round: &Round<'_>) {
@@ -185,6 +205,9 @@ impl TableWatch {
             let mut activity = self.clients.get(client).copied().unwrap_or_default();
             activity.idle_since =
                 (!busy.contains(client)).then(|| activity.idle_since.unwrap_or(round.now));
+            activity.busy_since = busy
+                .contains(client)
+                .then(|| activity.busy_since.unwrap_or(round.now));
             activity.longest_idle = activity.longest_idle.max(activity.idle_for(round.now));
             (*client, activity)
         });

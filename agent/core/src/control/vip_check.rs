@@ -105,6 +105,8 @@ pub struct DueCheck {
 
 struct Tracked {
     run: CheckRun,
+    /// The check was edited and has not passed since, so it may name the wrong service.
+    is_unproven: bool,
     on_all_down: OnAllDown,
     /// The latest failed result, which still explains the state while the check rises.
     failure: Option<CheckResult>,
@@ -157,10 +159,14 @@ impl VipChecks {
                 None if now.saturating_since(Instant::ZERO) < warmup => Warmth::Cold,
                 None => Warmth::Warm,
             };
-            let known = known.filter(|t| t.run.check() == check);
+            // A check without a result has no state that an edit could keep.
+            let known = known.filter(|t| {
+                t.run.check() == check || t.run.health().is_up() || t.failure.is_some()
+            });
             let mut tracked = known.unwrap_or_else(|| Tracked {
                 // With this state, the first result decides.
                 run: CheckRun::new(check, None, InitState::Down, now, 0),
+                is_unproven: false,
                 on_all_down: OnAllDown::Keep,
                 failure: None,
                 passed_at: None,
@@ -169,6 +175,13 @@ impl VipChecks {
                 may_be_passive: false,
                 warmth,
             });
+            if tracked.run.check() != check {
+                // An edit keeps a passing state, so that a mistake in it needs `fall` failures. A
+                // failing check is up after its first pass, because the edit may be its repair.
+                let stays_up = tracked.run.health().is_up().then_some(true);
+                tracked.is_unproven |= tracked.run.check().kind != check.kind;
+                tracked.run = CheckRun::new(check, stays_up, InitState::Down, now, 0);
+            }
             tracked.on_all_down = vip.floating.on_all_down;
             (tracked.warmup, tracked.warmth) = (warmup, warmth);
             tracked.may_be_passive = vip.floating.expected_up > 0;
@@ -189,10 +202,15 @@ impl VipChecks {
     }
 
     /// Records a result, unless the check has been changed since the probe began.
-    pub fn on_checked(&mut self, now: Instant, of: &DueCheck, result: CheckResult) {
+    pub fn on_checked(&mut self, now: Instant, of: &DueCheck, mut result: CheckResult) {
         let tracked = self.0.get_mut(&of.virtual_ip);
         if let Some(tracked) = tracked.filter(|t| *t.run.check() == of.check) {
+            if !result.is_verdict() {
+                return tracked.run.postpone(now);
+            }
             let has_passed = result.passed();
+            tracked.is_unproven &= !has_passed;
+            result.certain &= !tracked.is_unproven;
             if has_passed {
                 tracked.passed_at = Some(now);
             } else {
@@ -343,6 +361,32 @@ mod tests {
         assert_eq!(phases(1000, false, "+++"), "WWN");
         // The maintenance lasts for two results.
         assert_eq!(phases(60_000, true, "++-+++"), "WWWWWN");
+    }
+
+    #[test]
+    fn an_edit_needs_fall_failures_and_a_lack_of_sockets_is_none() {
+        let mut checks = VipChecks::default();
+        let mut now = at_ms(0);
+        let mut run = |kind, result| {
+            now = now + Duration::from_secs(2);
+            let due = checks.begin_due(now, &vips(kind, OnAllDown::Release), OWN, false);
+            checks.on_checked(now, &due[0], result);
+            state(&checks, true)
+        };
+        run(CheckKind::Always { up: true }, CheckResult::connected());
+        for _ in 0..5 {
+            assert_eq!(
+                run(CheckKind::Icmp, CheckResult::of(CheckStatus::NoSocket)),
+                None
+            );
+        }
+        for expected in [None, None, Some(VipCheckState::Barred)] {
+            let stopped = CheckResult {
+                certain: true,
+                ..CheckResult::refused()
+            };
+            assert_eq!(run(CheckKind::Icmp, stopped), expected);
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::{Check, FIN_TIMEOUT, IDLE_TIMEOUT, KEEPALIVE, Server};
 use crate::base::network::Network;
+use crate::base::version::RecordVersion;
 use serde::Serialize;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -171,7 +172,8 @@ impl Balance {
     }
 }
 
-/// What happens to the sessions of a server that goes down.
+/// What happens to the sessions of a server that goes down. A file without the key gets
+/// [`OnDown::default_at`], whereas `Default` is a value that every record version can store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub enum OnDown {
     /// They are closed, so that clients reconnect.
@@ -179,6 +181,8 @@ pub enum OnDown {
     Purge,
     /// They continue.
     Keep,
+    /// Those that are delivering a job continue until it is over. The others are closed.
+    Finish,
 }
 
 /// What happens to the clients of backup servers when an active server is up again.
@@ -194,12 +198,23 @@ pub enum OnUp {
 }
 
 impl OnDown {
-    pub const ALL: [OnDown; 2] = [OnDown::Purge, OnDown::Keep];
+    pub const ALL: [OnDown; 3] = [OnDown::Finish, OnDown::Purge, OnDown::Keep];
+    pub const FINISH_SINCE: RecordVersion = RecordVersion(5);
+
+    /// The value of a backend whose file does not set `on_down`.
+    pub fn default_at(active: RecordVersion) -> OnDown {
+        if active >= OnDown::FINISH_SINCE {
+            OnDown::Finish
+        } else {
+            OnDown::Purge
+        }
+    }
 
     pub const fn word(self) -> &'static str {
         match self {
             OnDown::Purge => "purge",
             OnDown::Keep => "keep",
+            OnDown::Finish => "finish",
         }
     }
 }

@@ -13,6 +13,7 @@ mod record_form;
 mod result;
 mod run;
 mod settings;
+mod shortage;
 mod summary;
 
 pub use agent_line::{AGENT_LINE_MAX, AgentCheckState};
@@ -23,6 +24,7 @@ pub use name::KindName;
 pub use reason::HealthReason;
 pub use result::{CheckResult, CheckStatus};
 pub use run::{CheckRun, LOST_AFTER};
+pub use shortage::{Shortage, ShortageWatch};
 
 use crate::model::proxy_header::{ProxiedAddresses, for_client, for_local};
 use crate::model::{PortRange, Protocol, SendProxy};

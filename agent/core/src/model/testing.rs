@@ -76,6 +76,7 @@ pub fn config(backends: Vec<Backend>) -> ClusterConfig {
         bindings_max: 100,
         voter_timeout: None,
         on_quorum_loss: Default::default(),
+        on_move: Default::default(),
         backends,
         ..ClusterConfig::default()
     }

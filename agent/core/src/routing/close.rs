@@ -35,7 +35,7 @@ pub enum CloseReason {
     RequestTimeout,
     /// The server's response was not valid HTTP.
     BadAnswer,
-    /// The server went down and its backend has `on_down = "purge"`.
+    /// The server went down or the client left it, and `on_down` ended the session.
     ServerDown,
     /// The server was put into maintenance.
     Maintenance,

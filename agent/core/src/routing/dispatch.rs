@@ -12,6 +12,7 @@
 //! A new client is bound before it connects, so that its concurrent sessions agree. An existing
 //! binding moves only after the connect, so that a port on which no server listens moves nobody.
 //! `retry` decides what follows a failed connect, and `departure` when a silent server is left.
+//! `job_wait` starts over for a job that has found no server.
 //!
 //! A UDP connect proves nothing. A closed port shows only after the first datagram, and the caller
 //! then reports [`StepResult::ConnectFailed`]. Such a flow is redispatched immediately, because
@@ -22,9 +23,11 @@
 //! back a [`StepResult`]. [`crate::routing::balance`] chooses the server.
 
 mod departure;
+mod job_wait;
 mod retry;
 mod step;
 
+pub use job_wait::{JOB_SHOWS_WITHIN, NEXT_BYTES_WITHIN, Upload};
 pub use step::{
     AskAgent, BindingState, COMMIT_WAIT, DispatchContext, Forward, PendingBindings, QueueRequest,
     RecentBinding, Step, StepResult,
@@ -32,7 +35,7 @@ pub use step::{
 
 use crate::base::id::ServerId;
 use crate::base::time::Timestamp;
-use crate::model::Protocol;
+use crate::model::{Mode, Protocol};
 use crate::routing::balance::{ClientInfo, GroupClient, Pick, member, open_to_new_clients, pick};
 use crate::routing::close::CloseReason;
 use crate::routing::view::{BackendView, ClientKind, FrontendView, ServerView, Target, View};
@@ -743,6 +746,7 @@ struct Route {
     backend: Arc<BackendView>,
     /// The frontend is direct, so no rules return the replies to a client's address to the proxy.
     is_direct: bool,
+    mode: Mode,
     client_timeout: Duration,
     client_fin_timeout: Duration,
     client_keepalive: Duration,
@@ -754,6 +758,7 @@ impl Route {
         Route {
             backend,
             is_direct: frontend.spec.is_direct(),
+            mode: frontend.spec.mode,
             client_timeout: frontend.spec.client_timeout,
             client_fin_timeout: frontend.spec.client_fin_timeout,
             client_keepalive: frontend.spec.keepalive,

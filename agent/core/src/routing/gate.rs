@@ -1,21 +1,29 @@
 //! The lease as the proxy sees it: a deadline until which it may serve connections.
 //!
-//! The driver sets the deadline, and the workers end their sessions once it has passed. The gate
-//! closes by time alone, even if [`Gate::close`] is never called.
+//! The driver sets the deadline. Once it has passed, the TCP sessions pause, and after [`PAUSE_MAX`]
+//! the workers reset them. Time alone causes both, so a hung driver cannot prevent them.
+//!
+//! After a planned move, a second deadline lets the TCP sessions finish without the lease.
 
 use crate::base::time::Instant;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+/// How long sessions wait for this node to regain the VIP. That covers the freeze of a snapshot and
+/// the election after it.
+pub const PAUSE_MAX: Duration = Duration::from_secs(15);
+
 /// A deadline in boot time. Reading it is one atomic load.
-///
-/// Call [`Gate::close`] between an expired lease and the next one, so that no session of the old
-/// lease survives.
 #[derive(Debug, Default)]
 pub struct Gate {
     until: AtomicU64,
+    /// Zero unless the sessions are finishing after a move.
+    finish_until: AtomicU64,
     closings: AtomicU64,
+    resets: AtomicU64,
+    /// When the sessions are reset, unless the gate opens again.
+    pause_end: AtomicU64,
     /// The end of the latest lease, retained after a close.
     lease_end: AtomicU64,
     sessions: Arc<AtomicU64>,
@@ -23,26 +31,64 @@ pub struct Gate {
 
 impl Gate {
     pub fn new() -> Gate {
-        Gate {
-            until: AtomicU64::new(0),
-            closings: AtomicU64::new(0),
-            lease_end: AtomicU64::new(0),
-            sessions: Arc::default(),
-        }
+        Gate::default()
     }
 
     /// Admits sessions until `until`, unless the gate is closed earlier.
     pub fn open(&self, until: Instant) {
-        self.until.store(until.0, Ordering::SeqCst);
         if until > Instant::ZERO {
+            self.pause_end
+                .store((until + PAUSE_MAX).0, Ordering::SeqCst);
             self.lease_end.store(until.0, Ordering::SeqCst);
         }
+        // This comes last, so that no worker sees an open gate whose pause has ended.
+        self.until.store(until.0, Ordering::SeqCst);
+        self.finish_until.store(0, Ordering::SeqCst);
     }
 
-    /// Stops accepting connections and has all sessions reset.
-    pub fn close(&self) {
+    /// Ends the lease, and lets the open TCP sessions run until `until`. A later call prolongs that.
+    pub fn finish(&self, until: Instant) {
+        self.pause_end
+            .store((until + PAUSE_MAX).0, Ordering::SeqCst);
+        self.lease_end.store(until.0, Ordering::SeqCst);
+        if self.finish_until.swap(until.0, Ordering::SeqCst) == 0 {
+            self.closings.fetch_add(1, Ordering::SeqCst);
+        }
+        self.until.store(0, Ordering::SeqCst);
+    }
+
+    /// Whether [`Gate::finish`] was the last call, even if its time has passed.
+    pub fn is_finishing(&self) -> bool {
+        self.finish_until.load(Ordering::SeqCst) > 0
+    }
+
+    /// Whether the open TCP sessions may send at `now`.
+    pub fn carries_sessions(&self, now: Instant) -> bool {
+        // The last read covers a move back between the first two.
+        self.is_open(now) || now.0 < self.finish_until.load(Ordering::SeqCst) || self.is_open(now)
+    }
+
+    /// Stops serving, and keeps the TCP sessions for the next [`Gate::open`].
+    pub fn pause(&self) {
         self.closings.fetch_add(1, Ordering::SeqCst);
         self.open(Instant::ZERO);
+    }
+
+    /// Stops serving, and has all sessions reset.
+    pub fn close(&self) {
+        self.pause();
+        self.pause_end.store(0, Ordering::SeqCst);
+        self.resets.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Whether the TCP sessions are running or may still resume.
+    pub fn keeps_sessions(&self, now: Instant) -> bool {
+        now.0 < self.pause_end.load(Ordering::SeqCst)
+    }
+
+    /// The number of [`Gate::close`] calls. It reveals a close that an open has followed at once.
+    pub fn resets(&self) -> u64 {
+        self.resets.load(Ordering::SeqCst)
     }
 
     /// Whether the latest lease has expired, so that another node may answer for the VIP.
@@ -50,8 +96,7 @@ impl Gate {
         now.0 >= self.lease_end.load(Ordering::SeqCst)
     }
 
-    /// The number of [`Gate::close`] calls. It reveals a close that was immediately followed by an
-    /// open.
+    /// Like [`Gate::resets`], but it also counts the calls of [`Gate::pause`].
     pub fn closings(&self) -> u64 {
         self.closings.load(Ordering::SeqCst)
     }
@@ -71,7 +116,7 @@ impl Gate {
         now < self.until()
     }
 
-    /// Whether the gate was closed by [`Gate::close`] or never opened. Expiry alone does not count.
+    /// Whether the gate was paused, closed or never opened. Expiry alone does not count.
     pub fn is_shut(&self) -> bool {
         self.until() == Instant::ZERO
     }
@@ -94,6 +139,52 @@ impl Gate {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::at_ms;
+
+    #[test]
+    fn sessions_outlast_the_lease_by_15_seconds_unless_the_gate_is_closed() {
+        let gate = Gate::new();
+        assert!(!gate.keeps_sessions(at_ms(0)));
+        gate.open(at_ms(1000));
+        gate.pause();
+        assert!(!gate.is_open(at_ms(500)));
+        assert!(gate.keeps_sessions(at_ms(15_999)));
+        assert!(!gate.keeps_sessions(at_ms(16_000)));
+        assert_eq!(gate.resets(), 0);
+        gate.close();
+        assert!(!gate.keeps_sessions(at_ms(500)));
+        assert_eq!(gate.resets(), 1);
+    }
+
+    #[test]
+    fn a_finishing_gate_admits_nothing_and_carries_sessions_until_its_deadline() {
+        let gate = Gate::new();
+        gate.open(at_ms(1000));
+        gate.finish(at_ms(2000));
+        assert!(!gate.is_open(at_ms(500)));
+        assert!(gate.carries_sessions(at_ms(1999)));
+        assert!(!gate.carries_sessions(at_ms(2000)));
+        gate.finish(at_ms(3000));
+        assert!(gate.carries_sessions(at_ms(2999)));
+        assert!(gate.keeps_sessions(at_ms(17_999)));
+        assert!(!gate.keeps_sessions(at_ms(18_000)));
+        assert_eq!((gate.closings(), gate.resets()), (1, 0));
+    }
+
+    #[test]
+    fn a_new_lease_or_a_close_replaces_the_deadline_for_finishing() {
+        let gate = Gate::new();
+        gate.finish(at_ms(2000));
+        assert!(gate.is_finishing());
+        gate.open(at_ms(1000));
+        assert!(!gate.is_finishing());
+        assert!(gate.carries_sessions(at_ms(999)));
+        assert!(!gate.carries_sessions(at_ms(1000)));
+        gate.finish(at_ms(2000));
+        gate.close();
+        assert!(!gate.carries_sessions(at_ms(500)));
+        assert!(!gate.keeps_sessions(at_ms(500)));
+    }
 
     #[test]
     fn time_alone_closes_the_gate() {

@@ -1,4 +1,4 @@
-//! Entries of the connection history, which `ha-journal` stores.
+//! Entries of the connection history, which `ha-connection-history` stores.
 
 use crate::base::network::{Network, bits};
 use crate::base::time::Timestamp;

@@ -120,7 +120,7 @@ pub struct ServerView {
     pub suspect: bool,
     /// It is suspect and has failed a quick probe, so a sticky client may leave it.
     pub silent: bool,
-    /// Set if its sessions must end now.
+    /// Set if its sessions must end now, except as [`BackendView::finishes_jobs_on`] says.
     pub cut: Option<CutReason>,
     /// Set if it is the substitute for another server.
     pub substitute: Option<Substitute>,
@@ -140,9 +140,9 @@ pub struct Substitute {
 /// Why the sessions of a server end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CutReason {
-    /// The server is down and the backend has `on_down = "purge"`.
+    /// The server is down, and `on_down` is not `"keep"`.
     Down,
-    /// The server is in maintenance and the backend has `on_down = "purge"`.
+    /// The server is in maintenance, and `on_down` is not `"keep"`.
     Maintenance,
     /// The server's drain completed or reached its deadline.
     Drained,
@@ -411,6 +411,11 @@ impl BackendView {
         view
     }
 
+    /// Whether [`super::jobs`] decides the end of each TCP session of this server.
+    pub fn finishes_jobs_on(&self, server: &ServerView) -> bool {
+        self.on_down == OnDown::Finish && server.cut == Some(CutReason::Down)
+    }
+
     /// The client's stick table key. `None` without persistence.
     pub fn stick_key(&self, client: IpAddr) -> Option<StickKey> {
         let p = self.persistence.as_ref()?;
@@ -516,6 +521,11 @@ impl BackendView {
 }
 
 fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> BackendView {
+    let on_down = match (b.on_down, b.balance) {
+        // A job on the former active server would keep two servers in use.
+        (OnDown::Finish, Balance::ActivePassive) => OnDown::Purge,
+        (configured, _) => configured,
+    };
     let mut servers: Vec<ServerView> = placement::in_backend(facts, b)
         .map(|place| {
             let (id, s) = (place.id, place.server);
@@ -523,13 +533,15 @@ fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> BackendView {
             let (order, up) = (status.order, status.up);
             // Maintenance counts as down, as with HAProxy's `on-marked-down`. A finished drain
             // always ends sessions, because a user requested it.
-            let cut = match (status.admin, up, b.on_down) {
-                (AdminState::Maintenance, _, OnDown::Purge) => Some(CutReason::Maintenance),
-                (_, false, OnDown::Purge) if b.down_for.is_zero() || overlay.lost.contains(&id) => {
-                    Some(CutReason::Down)
+            let is_drained = status.admin != AdminState::Ready && order.ended.is_some();
+            let is_lost = !up && (b.down_for.is_zero() || overlay.lost.contains(&id));
+            let cut = match on_down {
+                OnDown::Purge | OnDown::Finish if status.admin == AdminState::Maintenance => {
+                    Some(CutReason::Maintenance)
                 }
-                (AdminState::Ready, _, _) => None,
-                _ => order.ended.as_ref().map(|_| CutReason::Drained),
+                OnDown::Purge if is_lost => Some(CutReason::Down),
+                OnDown::Finish if is_lost && !is_drained => Some(CutReason::Down),
+                _ => is_drained.then_some(CutReason::Drained),
             };
             ServerView {
                 id,
@@ -564,7 +576,7 @@ fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> BackendView {
         balance: b.balance,
         persistence: b.persistence.clone(),
         table,
-        on_down: b.on_down,
+        on_down,
         fullconn: if b.servers.iter().any(|s| s.minconn > 0) {
             b.fullconn_behind(facts.frontends_of(&b.name))
         } else {

@@ -278,7 +278,7 @@ pub enum Command {
         json: Vec<u8>,
     },
     /// Adds observations to the outage history. Unknown services are ignored.
-    RecordAvailability(super::availability::Report),
+    RecordAvailability(super::outage_history::Report),
     /// Starts or replaces the rebalancing of these stick tables.
     Rebalance(BTreeMap<String, RebalanceOrder>),
     EndRebalance {

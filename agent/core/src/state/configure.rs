@@ -3,7 +3,7 @@
 use super::{ConfigVersion, Facts, HISTORY_MAX};
 use crate::base::id::ServerId;
 use crate::base::time::Timestamp;
-use crate::model::{ClusterConfig, Member};
+use crate::model::{ClusterConfig, Member, OnDown};
 use crate::state::command::{CommandResult, Outcome, Rejection};
 use crate::state::events::EventKind;
 use crate::state::timing::Retiming;
@@ -20,7 +20,11 @@ impl Facts {
         by: &str,
     ) -> CommandResult {
         self.check_version(expect)?;
-        if **self.written() == *config && self.config_version > 0 {
+        // A stored "purge" may be the former default. A file that makes it explicit differs only in
+        // its text. The API proposes the stored text for a file that changes nothing.
+        let has_new_text = self.active_version >= OnDown::FINISH_SINCE
+            && self.history.back().is_some_and(|last| last.text != text);
+        if **self.written() == *config && !has_new_text && self.config_version > 0 {
             return Ok(Outcome::Configured(self.config_version));
         }
         check_kinds(config, self.members.values())?;

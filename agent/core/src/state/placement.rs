@@ -8,7 +8,11 @@ use crate::model::check::{CheckKind, HealthReason, Probe, ProbeHeader, ProbeOrig
 use crate::model::{Backend, Check, ClusterConfig, Member, PortRange, Protocol, SendProxy, Server};
 use crate::state::Facts;
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::time::Duration;
+
+/// An application opens the ports of a wider range only on demand.
+pub const WATCHED_RANGE_MAX: usize = 16;
 
 /// A server with its backend and node.
 #[derive(Clone, Copy, Debug)]
@@ -104,6 +108,19 @@ impl<'a> Placement<'a> {
             Some(own) => vec![PortRange::tcp(own)],
             None => self.listeners().copied().collect(),
         }
+    }
+
+    /// The TCP ports whose listeners its agent watches.
+    pub fn watched_ports(&self) -> impl Iterator<Item = RangeInclusive<u16>> {
+        let ranges = self
+            .listeners()
+            .filter(|range| range.protocol == Protocol::Tcp);
+        let own = ranges.map(|range| {
+            self.server
+                .port
+                .map_or(range.first..=range.last, |port| port..=port)
+        });
+        own.filter(|range| range.len() <= WATCHED_RANGE_MAX)
     }
 
     /// The listeners of all frontends that use its backend.

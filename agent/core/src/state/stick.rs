@@ -53,7 +53,7 @@ pub struct StickEntry {
 
 impl StickEntry {
     /// The time after a replicated use in which further uses are not replicated.
-    fn unrecorded(&self) -> Duration {
+    pub(crate) fn unrecorded(&self) -> Duration {
         self.expire / 4
     }
 

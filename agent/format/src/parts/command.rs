@@ -9,7 +9,6 @@ use ha_core::base::time::Timestamp;
 use ha_core::base::version::{RecordVersion, VersionRange};
 use ha_core::model::check::{AgentCheckState, HealthReason};
 use ha_core::model::{AdminState, ClusterConfig, Member, StickyPolicy, Timing};
-use ha_core::state::availability::Report;
 use ha_core::state::command::{
     AdminChange, AdminTarget, Command, DnsAnswer, DrainEnd, HealthChange, HealthOverride,
     StampedCommand,
@@ -21,6 +20,7 @@ use ha_core::state::hooks::HookCommand;
 use ha_core::state::incidents::IncidentCommand;
 use ha_core::state::labels::NodeLabels;
 use ha_core::state::notify::NotifyStep;
+use ha_core::state::outage_history::Report;
 use ha_core::state::rebalancing::{RebalanceEnd, RebalanceOrder};
 use ha_core::state::request::{Request, RequestId};
 use ha_core::state::stick::{StickEntry, StickKey};

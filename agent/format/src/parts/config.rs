@@ -12,7 +12,7 @@ use ha_core::model::{
     NotifyChannel, OnDown, OnUp, Persistence, Pin, PortRange, Protocol, Rate, SeenBy, SendProxy,
     Server, ServerName, SessionLog, Source, Trigger, VirtualIp,
 };
-use ha_core::model::{DisplayNames, Floating, LocalPorts, Naming, OnAllDown, OnQuorumLoss};
+use ha_core::model::{DisplayNames, Floating, LocalPorts, Naming, OnAllDown, OnMove, OnQuorumLoss};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -36,6 +36,7 @@ structs! {
         consistency_checks: Vec<ConsistencyCheck>,
         [3] on_quorum_loss: OnQuorumLoss,
         [4] display_names: Box<DisplayNames>,
+        [5] on_move: OnMove,
     }
     DisplayNames {
         frontends: BTreeMap<String, Naming>,
@@ -174,10 +175,11 @@ enums! {
     SessionLog { 0 => Off, 1 => Tcp, 2 => Http }
     SendProxy { 0 => Off, 1 => V1, 2 => V2 }
     Source { 0 => Auto, 1 => ClientIp }
-    OnDown { 0 => Purge, 1 => Keep }
+    OnDown { 0 => Purge, 1 => Keep, [5] 2 => Finish }
     SeenBy { 0 => Both, 1 => Node, 2 => Owner }
     InitState { 0 => Up, 1 => FullyUp, 2 => Down, 3 => FullyDown }
     OnQuorumLoss { 0 => Stop, 1 => Serve }
+    OnMove { 0 => Finish, 1 => Reset }
     Failback { 0 => Never, 1 => Auto { prefer: String, hold_down: Duration }, 2 => Manual }
 }
 

@@ -103,7 +103,7 @@ enums! {
         3 => Dropped { channel: String, text: String },
         4 => Drill { step: String },
     }
-    HandoverCause { 0 => Requested, 1 => Planned, 2 => Fault }
+    HandoverCause { 0 => Requested, 1 => Planned, 2 => Fault, [5] 3 => Shortage }
     ConditionKind {
         0 => QuorumLost,
         1 => VipDown,

@@ -5,7 +5,7 @@ use crate::bytes::{Decoder, Encoder};
 use crate::form::Codec;
 use ha_core::base::id::{Epoch, NodeId, ServerId};
 use ha_core::base::time::Timestamp;
-use ha_core::control::incidents::ActionReport;
+use ha_core::control::action_runs::ActionReport;
 use ha_core::model::{ServerName, Trigger, TriggerCondition};
 use ha_core::state::incidents::{
     ActionOffer, Incident, IncidentCause, IncidentCommand, IncidentState, Incidents, ManualRun,

@@ -1,6 +1,5 @@
 //! The layouts of the core types that records contain.
 
-mod availability;
 mod command;
 mod config;
 mod direct;
@@ -9,6 +8,7 @@ mod facts;
 mod failovers;
 mod incidents;
 mod notify;
+mod outage_history;
 mod plain;
 mod responses;
 mod stick;

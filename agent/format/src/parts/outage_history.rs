@@ -4,7 +4,7 @@ use crate::RecordError;
 use crate::bytes::{Decoder, Encoder};
 use crate::form::Codec;
 use ha_core::base::time::Timestamp;
-use ha_core::state::availability::{
+use ha_core::state::outage_history::{
     Evidence, Finding, Service, ServiceHistory, ServiceState, Span, Timeline,
 };
 

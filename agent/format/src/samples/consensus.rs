@@ -271,6 +271,12 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
         adapter: if is_typed { "wrong checksums" } else { "" }.to_owned(),
         cannot_write: is_typed,
         is_stopping: samples.at >= RecordVersion(4),
+        closed_ports: (samples.at >= RecordVersion(5))
+            .then(|| (ServerId(1), [515, 9100].into()))
+            .into_iter()
+            .collect(),
+        lacks_sockets: samples.at >= RecordVersion(5),
+        can_carry_over: samples.at >= RecordVersion(5),
         verdicts: match samples.at >= RecordVersion(4) {
             true => [
                 (ServerId(1), SurvivorVerdict::Up),

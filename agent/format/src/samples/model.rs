@@ -1,6 +1,5 @@
 //! Values that the sample commands and the sample state share.
 
-mod availability;
 pub(super) mod commands;
 pub(super) mod direct;
 mod drills;
@@ -9,6 +8,7 @@ mod failovers;
 pub(super) mod hooks;
 pub(super) mod incidents;
 mod notify;
+mod outage_history;
 mod rebalancing;
 mod sign_in;
 pub(super) mod state;
@@ -19,9 +19,9 @@ use ha_core::base::id::{Epoch, NodeId, ServerId};
 use ha_core::base::network::Network;
 use ha_core::base::time::Timestamp;
 use ha_core::base::version::{RecordVersion, VersionRange};
-use ha_core::model::OnQuorumLoss;
 use ha_core::model::check::{AgentCheckState, CheckKind, HealthReason};
 use ha_core::model::*;
+use ha_core::model::{OnMove, OnQuorumLoss};
 use ha_core::state::command::{
     AdminChange, AdminTarget, Command, DnsAnswer, DrainEnd, HealthChange, HealthOverride, Outcome,
     Rejection, StampedCommand,
@@ -225,6 +225,7 @@ pub(super) fn config(at: RecordVersion) -> ClusterConfig {
         ]
         .into_iter()
         .chain((at.0 >= 2).then(|| backend("g", Balance::ActivePassive, purge, None, None)))
+        .chain((at.0 >= 5).then(|| backend("h", Balance::First, OnDown::Finish, None, None)))
         .collect(),
         groups: GroupBalance::ALL
             .map(|balance| Group {
@@ -252,6 +253,11 @@ pub(super) fn config(at: RecordVersion) -> ClusterConfig {
         bindings_max: 100_000,
         certificate_lifetime: CERTIFICATE_LIFETIME,
         voter_timeout: Some(MINUTE),
+        on_move: if at >= RecordVersion(5) {
+            OnMove::Reset
+        } else {
+            OnMove::Finish
+        },
         on_quorum_loss: match at >= RecordVersion(3) {
             true => OnQuorumLoss::Serve,
             false => OnQuorumLoss::Stop,

@@ -114,7 +114,7 @@ fn summary(facts: &Facts) -> String {
         expired_changes: facts.expired_changes.clone(),
         ..Facts::default()
     };
-    let bytes = ha_record::encode(V3, &kept).unwrap();
+    let bytes = ha_format::encode(V3, &kept).unwrap();
     let checksum = bytes.iter().fold(0_u64, |sum, byte| {
         sum.wrapping_mul(257).wrapping_add(u64::from(*byte))
     });

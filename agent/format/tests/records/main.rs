@@ -6,10 +6,10 @@ mod expiry;
 
 use ha_core::base::hex;
 use ha_core::base::version::{CURRENT, RecordVersion, VersionRange};
-use ha_record::entry::{Entry, Payload};
-use ha_record::samples::{Sample, all};
-use ha_record::vote::{LogId, Vote};
-use ha_record::*;
+use ha_format::entry::{Entry, Payload};
+use ha_format::samples::{Sample, all};
+use ha_format::vote::{LogId, Vote};
+use ha_format::*;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -46,14 +46,19 @@ fn golden_files_match_in_both_directions() {
         let samples = all(version).unwrap();
         let files = files(&samples);
         let there = fs::read_dir(&dir)
-            .unwrap_or_else(|e| panic!("{}: {e}: `cargo test -p ha-record --test records -- --ignored` writes the files of a new version", dir.display()))
+            .unwrap_or_else(|e| {
+                panic!(
+                    "{}: {e}: .ci/regenerate writes the files of a new version",
+                    dir.display()
+                )
+            })
             .count();
         assert_eq!(there, files.len(), "files in {}", dir.display());
         for (record, lines) in files {
             let kept = fs::read_to_string(dir.join(format!("{record}.txt"))).unwrap();
             assert_eq!(
                 kept, lines,
-                "the encoding of {record} at version {version} has changed: put the change in a new version"
+                "the encoding of {record} at version {version} has changed: put the change in an unreleased version, and run .ci/regenerate"
             );
             for line in kept.lines() {
                 let (name, bytes) = line.split_once(' ').unwrap();
@@ -161,8 +166,8 @@ fn the_senders_versions_are_readable_in_a_newer_message() {
         min: RecordVersion(7),
         max: RecordVersion(900),
     };
-    let bytes = encode_message(RecordVersion(900), later, &ha_record::lease::Released).unwrap();
-    assert!(decode_message::<ha_record::lease::Released>(CURRENT, &bytes).is_err());
+    let bytes = encode_message(RecordVersion(900), later, &ha_format::lease::Released).unwrap();
+    assert!(decode_message::<ha_format::lease::Released>(CURRENT, &bytes).is_err());
     assert_eq!(sender_versions(&bytes), Some(later));
     assert_eq!(sender_versions(&bytes[..3]), None);
     assert_eq!(

@@ -3,6 +3,7 @@
 //! It uses a ping socket if `net.ipv4.ping_group_range` allows that, and otherwise a raw socket,
 //! which requires `CAP_NET_RAW`.
 
+use crate::shortage::failure;
 use ha_core::model::check::{CheckResult, CheckStatus};
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use std::io;
@@ -23,8 +24,8 @@ pub(crate) async fn probe(to: IpAddr, within: Duration) -> CheckResult {
 }
 
 async fn echo(to: IpAddr) -> Result<(), CheckResult> {
-    let ours = |e: io::Error| CheckResult::of(CheckStatus::SockErr).with_text(&e.to_string());
-    let far = |e: io::Error| CheckResult::refused().with_text(&e.to_string());
+    let ours = |e: io::Error| failure(CheckStatus::SockErr, &e);
+    let far = |e: io::Error| failure(CheckStatus::L4Con, &e);
     let (socket, raw) = open(to).map_err(ours)?;
     let sequence = SEQUENCE.fetch_add(1, Ordering::Relaxed);
     // On a ping socket, the kernel replaces this ID.

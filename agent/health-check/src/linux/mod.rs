@@ -3,6 +3,7 @@
 pub(crate) mod icmp;
 mod programs;
 mod services;
+pub(crate) mod sockets;
 
 pub(crate) use programs::{command, decode, run_built_in, service_command};
 use rustls::pki_types::{CertificateDer, ServerName};

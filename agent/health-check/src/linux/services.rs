@@ -127,7 +127,15 @@ impl Services {
             }
             Ok(Err(e)) => {
                 self.forget();
-                CheckResult::of(CheckStatus::SockErr).with_text(&format!("systemd: {e}"))
+                let status = match &e {
+                    zbus::Error::InputOutput(cause)
+                        if super::sockets::shortage_of(cause).is_some() =>
+                    {
+                        CheckStatus::NoSocket
+                    }
+                    _ => CheckStatus::SockErr,
+                };
+                CheckResult::of(status).with_text(&format!("systemd: {e}"))
             }
             Err(_) => {
                 self.forget();

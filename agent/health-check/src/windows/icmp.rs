@@ -1,6 +1,7 @@
 //! The `icmp` check, through the IP Helper API, which needs no privilege.
 
 use super::threads;
+use crate::shortage::failure;
 use ha_core::model::check::{CheckResult, CheckStatus};
 use socket2::SockAddr;
 use std::io;
@@ -13,9 +14,9 @@ use windows_sys::Win32::Foundation::{
 };
 use windows_sys::Win32::NetworkManagement::IpHelper::{
     ICMP_ECHO_REPLY, ICMPV6_ECHO_REPLY_LH, IP_DEST_HOST_UNREACHABLE, IP_DEST_NET_UNREACHABLE,
-    IP_DEST_UNREACHABLE, IP_GENERAL_FAILURE, IP_REQ_TIMED_OUT, IP_STATUS_BASE, IP_SUCCESS,
-    IP_TTL_EXPIRED_TRANSIT, Icmp6CreateFile, Icmp6SendEcho2, IcmpCloseHandle, IcmpCreateFile,
-    IcmpSendEcho2,
+    IP_DEST_UNREACHABLE, IP_GENERAL_FAILURE, IP_NO_RESOURCES, IP_REQ_TIMED_OUT, IP_STATUS_BASE,
+    IP_SUCCESS, IP_TTL_EXPIRED_TRANSIT, Icmp6CreateFile, Icmp6SendEcho2, IcmpCloseHandle,
+    IcmpCreateFile, IcmpSendEcho2,
 };
 
 const PAYLOAD: &[u8] = b"ha-agent";
@@ -30,7 +31,7 @@ pub(crate) async fn probe(to: IpAddr, within: Duration) -> CheckResult {
     let echo = threads::run("ha-ping", &REQUESTS, move || echo(to, timeout));
     match tokio::time::timeout(within, echo).await {
         Ok(Ok(Ok(status))) => evaluate(status),
-        Ok(Ok(Err(e)) | Err(e)) => CheckResult::of(CheckStatus::SockErr).with_text(&e.to_string()),
+        Ok(Ok(Err(e)) | Err(e)) => failure(CheckStatus::SockErr, &e),
         Err(_) => CheckResult::timed_out(),
     }
 }
@@ -46,10 +47,11 @@ fn evaluate(status: u32) -> CheckResult {
             refused("host unreachable")
         }
         IP_TTL_EXPIRED_TRANSIT => refused("TTL expired in transit"),
+        IP_NO_RESOURCES => CheckResult::of(CheckStatus::NoSocket).with_text("no IP resources"),
         IP_STATUS_BASE..=IP_GENERAL_FAILURE => refused(&format!("ping failed: IP status {status}")),
         _ => {
             let error = io::Error::from_raw_os_error(status as i32);
-            CheckResult::of(CheckStatus::SockErr).with_text(&error.to_string())
+            failure(CheckStatus::SockErr, &error)
         }
     }
 }

@@ -6,6 +6,7 @@ mod programs;
 mod roots;
 mod scm;
 mod services;
+pub(crate) mod sockets;
 mod threads;
 
 pub(crate) use control::{run_built_in, service_command};

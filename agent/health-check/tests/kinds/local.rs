@@ -1,8 +1,8 @@
 //! Tests of the checks that run against the local machine: commands and ICMP.
 
 use super::{LOCALHOST, WITHIN, found, found_on};
-use ha_check::{Action, CheckContext};
 use ha_core::model::check::{CheckKind, CheckStatus};
+use ha_health_check::{Action, CheckContext};
 use std::path::Path;
 use std::time::Duration;
 
@@ -100,13 +100,14 @@ async fn an_undefined_action_is_not_run() {
 }
 
 #[tokio::test]
+#[ignore = "needs permission to send ICMP: use tests/run"]
 async fn localhost_answers_a_ping() {
     let kind = CheckKind::Icmp;
     for address in [LOCALHOST, std::net::Ipv6Addr::LOCALHOST.into()] {
         let asked = kind.probe(address, None, WITHIN).unwrap();
-        let found = ha_check::probe(asked, std::sync::Arc::default()).await;
+        let found = ha_health_check::probe(asked, std::sync::Arc::default()).await;
         if found.status == CheckStatus::SockErr {
-            ha_testkit::skip(&format!("needs permission to send ICMP: {found}"));
+            ha_test_support::skip(&format!("needs permission to send ICMP: {found}"));
             return;
         }
         assert!(found.passed(), "{address}: {found}");

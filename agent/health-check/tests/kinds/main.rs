@@ -13,8 +13,8 @@ mod privileges;
 mod responses;
 mod tls;
 
-use ha_check::{CheckContext, probe};
 use ha_core::model::check::{CheckKind, CheckResult, Probe};
+use ha_health_check::{CheckContext, probe};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;

@@ -269,3 +269,19 @@ async fn an_http_check_accepts_folded_headers() {
     let result = found(&CheckKind::Http(HttpCheck::default()), port, WITHIN).await;
     assert_eq!(result.status, CheckStatus::L7Ok, "{result}");
 }
+
+#[tokio::test]
+async fn a_tcp_check_reaches_the_application_only_with_fin() {
+    // A probe that is stalled for 200 ms completes its handshake.
+    for (close, expected) in [(CheckClose::Rst, 0..=2), (CheckClose::Fin, 20..=20)] {
+        let listener = std::net::TcpListener::bind((LOCALHOST, 0)).unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let kind = CheckKind::Tcp { port: None, close };
+        for _ in 0..20 {
+            assert!(found(&kind, port, WITHIN).await.passed());
+        }
+        let accepted = listener.incoming().map_while(Result::ok).count();
+        assert!(expected.contains(&accepted), "{close:?}: {accepted}");
+    }
+}

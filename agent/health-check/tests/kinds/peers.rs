@@ -1,11 +1,11 @@
 //! Tests against nginx, dnsmasq and HAProxy, each running, stopped (SIGSTOP) and terminated.
 
 use super::{LOCALHOST, WITHIN, closed, found};
-use ha_check::probe;
 use ha_core::model::check::{
     CheckKind, CheckStatus, ExchangeStep, HttpCheck, HttpsCheck, Probe, ProbeHeader,
 };
 use ha_core::model::{PortRange, SendProxy};
+use ha_health_check::probe;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -18,18 +18,15 @@ pub(super) struct Peer(Child);
 impl Peer {
     /// `None`: the program is not installed, and the test may be skipped.
     pub(super) fn start(program: &str, arguments: &[&str]) -> Option<Peer> {
-        let mut command = Command::new(program);
+        if !ha_test_support::require_programs(&[program]) {
+            return None;
+        }
+        let mut command = Command::new(ha_test_support::find_program(program)?);
         command
             .args(arguments)
             .stdout(Stdio::null())
             .stderr(Stdio::null());
-        match command.spawn() {
-            Ok(child) => Some(Peer(child)),
-            Err(e) => {
-                ha_testkit::skip(&format!("needs {program}: {e}"));
-                None
-            }
-        }
+        Some(Peer(command.spawn().unwrap()))
     }
 
     fn signal(&self, name: &str) {
@@ -70,9 +67,10 @@ fn certificate(dir: &Path, days: i64) {
 }
 
 #[tokio::test]
+#[ignore = "needs nginx: use tests/run"]
 async fn nginx_is_seen_by_http_https_and_tls() {
     // As root, the server uses the account `nobody`.
-    if rustix::process::geteuid().is_root() && !ha_testkit::require_user_id(65_534) {
+    if rustix::process::geteuid().is_root() && !ha_test_support::require_user_id(65_534) {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -178,9 +176,10 @@ async fn nginx_is_seen_by_http_https_and_tls() {
 }
 
 #[tokio::test]
+#[ignore = "needs dnsmasq: use tests/run"]
 async fn dnsmasq_is_seen_by_udp() {
     // As root, the server uses the account `nobody`.
-    if rustix::process::geteuid().is_root() && !ha_testkit::require_user_id(65_534) {
+    if rustix::process::geteuid().is_root() && !ha_test_support::require_user_id(65_534) {
         return;
     }
     let port = closed();
@@ -223,6 +222,7 @@ async fn dnsmasq_is_seen_by_udp() {
 
 /// A line-based protocol: HAProxy's runtime socket.
 #[tokio::test]
+#[ignore = "needs haproxy: use tests/run"]
 async fn haproxy_is_seen_by_exchange() {
     let dir = tempfile::tempdir().unwrap();
     let port = closed();

@@ -1,7 +1,7 @@
 //! The privileges of actions when the agent runs as under systemd: not as root, but with ambient
 //! capabilities. The kernel clears capabilities on a change of user only if the old user is root.
 
-use ha_check::{Action, CheckContext};
+use ha_health_check::{Action, CheckContext};
 use std::process::Command;
 use std::time::Duration;
 
@@ -39,10 +39,10 @@ fn field<'a>(status: &'a str, name: &str) -> &'a str {
 
 fn rerun_under_setpriv(test: &str) {
     if !rustix::process::geteuid().is_root() {
-        ha_testkit::skip("needs root");
+        ha_test_support::skip("needs root");
         return;
     }
-    if !ha_testkit::require_user_id(64_000) {
+    if !ha_test_support::require_user_id(64_000) {
         return;
     }
     let output = Command::new("setpriv")
@@ -55,7 +55,7 @@ fn rerun_under_setpriv(test: &str) {
         .arg("--inh-caps=-all,+setuid,+setgid,+net_raw")
         .arg("--ambient-caps=-all,+setuid,+setgid,+net_raw")
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", test])
+        .args(["--include-ignored", "--exact", test])
         .env(UNDER_SETPRIV, "1")
         .output()
         .unwrap();
@@ -66,6 +66,7 @@ fn rerun_under_setpriv(test: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs root: use tests/run"]
 async fn an_action_with_a_user_inherits_no_privileges() {
     if std::env::var_os(UNDER_SETPRIV).is_none() {
         return rerun_under_setpriv("privileges::an_action_with_a_user_inherits_no_privileges");

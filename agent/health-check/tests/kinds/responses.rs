@@ -119,6 +119,7 @@ async fn unusual_responses_pass_or_fail_as_in_haproxy() {
 }
 
 #[tokio::test]
+#[ignore = "needs haproxy: use tests/run"]
 async fn the_installed_haproxy_agrees_with_the_table() {
     let mut config = String::new();
     let mut expected = Vec::new();

@@ -95,6 +95,7 @@ fn write_certificates(dir: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl: use tests/run"]
 async fn every_tls_check_verifies_against_a_ca_file() {
     let dir = tempfile::tempdir().unwrap();
     write_certificates(dir.path());
@@ -167,6 +168,7 @@ async fn every_tls_check_verifies_against_a_ca_file() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl: use tests/run"]
 async fn an_old_server_fails_with_the_cause_and_passes_the_hello_check() {
     let dir = tempfile::tempdir().unwrap();
     let made = std::process::Command::new("openssl")
@@ -177,7 +179,7 @@ async fn an_old_server_fails_with_the_cause_and_passes_the_hello_check() {
         .current_dir(dir.path())
         .output();
     if made.is_err() {
-        ha_testkit::skip("needs openssl");
+        ha_test_support::skip("needs openssl");
         return;
     }
     let hello = CheckKind::TlsHello {

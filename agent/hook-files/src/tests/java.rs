@@ -119,8 +119,9 @@ fn check_numbered(before: &Properties, after: &Properties, case: &str) {
 }
 
 #[test]
+#[ignore = "needs java: use tests/run"]
 fn java_reads_the_nodes_and_the_same_other_properties() {
-    if !ha_testkit::require_programs(&["java"]) {
+    if !ha_test_support::require_programs(&["java"]) {
         return;
     }
     let mut rng = StdRng::seed_from_u64(11);

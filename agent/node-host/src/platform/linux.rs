@@ -1,14 +1,14 @@
-//! On Linux the kernel owns the virtual IP, through `ha-address`.
+//! On Linux the kernel owns the virtual IP, through `ha-vip-kernel`.
 
-pub use ha_address::platform::preflight::find_host;
-pub use ha_address::platform::watchdog::run as run_warden;
-pub use ha_address::platform::{
+pub use ha_vip_kernel::platform::preflight::find_host;
+pub use ha_vip_kernel::platform::watchdog::run as run_warden;
+pub use ha_vip_kernel::platform::{
     cleanup as remove_addresses, remove_clientip_rules, remove_direct_rules, start as start_vips,
 };
 
-use ha_address::platform::DeadHostResponder;
-use ha_address::{VipError, VipSettings};
 use ha_core::model::PortRange;
+use ha_vip_kernel::platform::DeadHostResponder;
+use ha_vip_kernel::{VipError, VipSettings};
 use socket2::SockRef;
 use std::io;
 use std::mem::MaybeUninit;
@@ -20,12 +20,12 @@ pub const HAS_KERNEL_MODE: bool = true;
 
 /// The number of TCP connections to these ports of these virtual IPs.
 pub fn connections_to(ports: &[(IpAddr, Vec<PortRange>)]) -> io::Result<usize> {
-    Ok(ha_address::platform::connections(ports)?.len())
+    Ok(ha_vip_kernel::platform::connections(ports)?.len())
 }
 
 /// The addresses of all TCP listeners. `/proc` is much slower, but needs no kernel module.
 pub fn tcp_listeners() -> io::Result<Vec<SocketAddr>> {
-    ha_address::platform::tcp_listeners().or_else(|_| ha_os::machine::tcp_listeners())
+    ha_vip_kernel::platform::tcp_listeners().or_else(|_| ha_os::machine::tcp_listeners())
 }
 
 /// Listens on a port that no other process can take over.

@@ -2,10 +2,10 @@
 
 pub use ha_os::machine::tcp_listeners;
 
-use ha_address::{ActiveFence, Traffic, Vip, VipError, VipEvent, VipSettings, VirtualIps};
 use ha_core::control::survivor::SegmentQuery;
 use ha_core::model::{PortRange, Protocol};
-use ha_segment::query::{LiveHost, QueryError};
+use ha_vip::query::{LiveHost, QueryError};
+use ha_vip_kernel::{ActiveFence, Traffic, Vip, VipError, VipEvent, VipSettings, VirtualIps};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::windows::io::AsRawSocket as _;

@@ -140,7 +140,7 @@ impl<R: Runtime> Consensus<R> {
 
     /// Handles [`Call::Merge`].
     pub(super) fn receive_backlog(&self, body: &[u8]) -> io::Result<()> {
-        let stamped: StampedCommand = ha_record::decode(CURRENT, body)?;
+        let stamped: StampedCommand = ha_format::decode(CURRENT, body)?;
         match stamped.command {
             Command::MergeBindings(batch) if batch.len() <= BATCH_MAX => {
                 let (max, now) = (
@@ -274,7 +274,7 @@ impl<R: Runtime> Consensus<R> {
             node: leader,
             at: self.address_of(leader)?,
         };
-        let body = ha_record::encode(self.versions.writes(), &stamped).ok()?;
+        let body = ha_format::encode(self.versions.writes(), &stamped).ok()?;
         let reply = self.env.peers.call(to, Call::Merge, body, CALL_TIMEOUT);
         reply.await.ok().map(drop)
     }

@@ -4,10 +4,10 @@
 use super::types::{Proposal, Runtime, Types};
 use ha_core::base::id::NodeId;
 use ha_core::base::version::RecordVersion;
-use ha_record::entry::{self, Payload};
-use ha_record::membership::{self, MembershipRecord};
-use ha_record::peer::{self, AppendAnswer, TransferAnswer};
-use ha_record::{RecordError, snapshot, vote};
+use ha_format::entry::{self, Payload};
+use ha_format::membership::{self, MembershipRecord};
+use ha_format::peer::{self, AppendAnswer, TransferAnswer};
+use ha_format::{RecordError, snapshot, vote};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -17,7 +17,7 @@ use openraft::{BasicNode, EntryPayload};
 
 /// An openraft type that has a record form.
 pub trait RecordConvert: Sized {
-    type Record: ha_record::Record;
+    type Record: ha_format::Record;
 
     /// Converts to a record. A value without a version of its own is written at `at`.
     fn to_record(&self, at: RecordVersion) -> Self::Record;

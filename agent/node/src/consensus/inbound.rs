@@ -7,8 +7,9 @@ use super::{Consensus, SharedGrant};
 use crate::environment::Call;
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
+use ha_core::control::carry_over;
 use ha_core::control::lease::{Ballot, Lease, ReleaseOutcome, VoteDecision};
-use ha_record::lease::Released;
+use ha_format::lease::Released;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest};
 use std::cmp::Ordering;
@@ -69,16 +70,26 @@ impl<R: Runtime> Consensus<R> {
                 let answer = self.grant_to(self.env.clock.now(), from, lease);
                 Ok(self.versions.encode_for(from, &answer)?)
             }
-            Call::Merge => match ha_record::decode(self.versions.record_versions(), body) {
+            Call::Merge => match ha_format::decode(self.versions.record_versions(), body) {
                 Ok(change) => self.receive_local_change(change).await,
                 Err(_) => self.receive_backlog(body).map(|()| Vec::new()),
             },
+            Call::CarryOver => self
+                .carry_over
+                .next_owner
+                .receive(self.env.clock.now(), from, body),
             Call::Release => {
                 let release: Lease = self.versions.decode_from(from, body)?;
                 let outcome = lock(&self.grant).on_release(from, release);
                 if outcome == ReleaseOutcome::Refused {
                     let why = "the sender or term does not match this node's lease grant";
                     self.warn_rejected(from, call, &why);
+                } else if carry_over::check_cluster(&self.facts()).is_ok()
+                    && self.facts().is_server(from)
+                {
+                    self.carry_over
+                        .next_owner
+                        .on_release(self.env.clock.now(), from, release.term);
                 }
                 Ok(self.versions.encode_for(from, &Released)?)
             }

@@ -7,7 +7,7 @@ use crate::environment::{Call, CallTarget};
 use ha_core::base::id::NodeId;
 use ha_core::control::local_changes::{LocalChange, LocalRefusal};
 use ha_core::state::command::{Rejection, StampedCommand};
-use ha_record::vote::LogId;
+use ha_format::vote::LogId;
 use std::io;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -88,10 +88,10 @@ impl<R: Runtime> Consensus<R> {
             at: self.address_of(leader)?,
         };
         let body =
-            ha_record::encode(self.versions.writes(), &(change.stamped, change.base)).ok()?;
+            ha_format::encode(self.versions.writes(), &(change.stamped, change.base)).ok()?;
         let reply = self.env.peers.call(to, Call::Merge, body, DECISION_TIMEOUT);
         let reply = reply.await.ok()?;
-        ha_record::decode::<Option<LogId>>(self.versions.record_versions(), &reply).ok()?
+        ha_format::decode::<Option<LogId>>(self.versions.record_versions(), &reply).ok()?
     }
 
     /// Handles a [`Call::Merge`] that has a local change.
@@ -102,7 +102,7 @@ impl<R: Runtime> Consensus<R> {
         let decided = self
             .decide_local_change(&LocalChange { stamped, base })
             .await;
-        Ok(ha_record::encode(self.versions.writes(), &decided)?)
+        Ok(ha_format::encode(self.versions.writes(), &decided)?)
     }
 
     async fn decide_local_change(&self, change: &LocalChange) -> Option<LogId> {

@@ -5,7 +5,7 @@ use super::convert::RecordConvert;
 use super::types::{Entry, LogId, Runtime, Types, Vote};
 use super::versions::Versions;
 use crate::log_store::{Batch, FlushCallback, LogStore, Meta};
-use ha_record::RecordError;
+use ha_format::RecordError;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 use std::fmt::Debug;
@@ -67,7 +67,7 @@ impl<R: Runtime> Log<R> {
     /// A record of a newer version halts the node. It is never skipped or removed.
     fn decode<T: RecordConvert>(&self, bytes: &[u8]) -> io::Result<T> {
         let record =
-            ha_record::decode(self.versions.record_versions(), bytes).inspect_err(|e| {
+            ha_format::decode(self.versions.record_versions(), bytes).inspect_err(|e| {
                 if let RecordError::Newer { found, .. } = e {
                     self.versions.halt(*found);
                 }
@@ -77,7 +77,7 @@ impl<R: Runtime> Log<R> {
 
     fn encode<T: RecordConvert>(&self, value: &T) -> io::Result<Vec<u8>> {
         let at = self.versions.writes();
-        Ok(ha_record::encode(at, &value.to_record(at))?)
+        Ok(ha_format::encode(at, &value.to_record(at))?)
     }
 
     fn id_at(&self, index: u64) -> io::Result<Option<LogId<R>>> {
@@ -286,20 +286,20 @@ mod tests {
     use super::*;
     use crate::log_store::memory::MemoryStore;
     use ha_core::base::version::{CURRENT, RecordVersion, VersionRange};
-    use ha_record::entry::{Entry, Payload};
+    use ha_format::entry::{Entry, Payload};
     use openraft_rt_tokio::TokioRuntime;
 
     #[tokio::test]
     async fn the_log_size_survives_a_restart_and_a_purge() {
         let version = RecordVersion(1);
         let entry = |index| {
-            let (id, payload) = (ha_record::vote::LogId { term: 1, index }, Payload::Blank);
+            let (id, payload) = (ha_format::vote::LogId { term: 1, index }, Payload::Blank);
             let entry = Entry {
                 version,
                 id,
                 payload,
             };
-            (index, ha_record::encode(version, &entry).unwrap())
+            (index, ha_format::encode(version, &entry).unwrap())
         };
         for upto in [5, 998] {
             let store = Arc::new(MemoryStore::default());
@@ -329,7 +329,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_commit_marker_is_limited_to_the_log_at_startup() {
-        let id = |term, index| ha_record::vote::LogId { term, index };
+        let id = |term, index| ha_format::vote::LogId { term, index };
         let version = RecordVersion(1);
         let entry = Entry {
             version,
@@ -343,9 +343,9 @@ mod tests {
             (id(2, 7), None),
             (id(1, 6), None),
         ] {
-            let marker = ha_record::encode(version, &Some(marker)).unwrap();
+            let marker = ha_format::encode(version, &Some(marker)).unwrap();
             let batch = Batch {
-                put: vec![(7, ha_record::encode(version, &entry).unwrap())],
+                put: vec![(7, ha_format::encode(version, &entry).unwrap())],
                 meta: vec![(Meta::Committed, marker)],
                 ..Batch::default()
             };
@@ -366,7 +366,7 @@ mod tests {
         let store = Arc::new(MemoryStore::default());
         let entry = |version: u32| {
             let version = RecordVersion(version);
-            let id = ha_record::vote::LogId {
+            let id = ha_format::vote::LogId {
                 term: 1,
                 index: version.0.into(),
             };
@@ -376,7 +376,7 @@ mod tests {
                 id,
                 payload,
             };
-            (id.index, ha_record::encode(version, &entry).unwrap())
+            (id.index, ha_format::encode(version, &entry).unwrap())
         };
         let batch = Batch {
             put: vec![entry(1), entry(2)],

@@ -12,8 +12,8 @@ use super::Consensus;
 use super::convert::RecordConvert;
 use super::types::{Applied, LogId, Membership, Proposal, Runtime, Snapshot, SnapshotMeta, Types};
 use super::versions::Versions;
-use crate::fin_timeouts;
 use crate::log_store::{LogStore, StoredSnapshot};
+use crate::stored_defaults;
 use futures_util::{Stream, TryStreamExt};
 use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
@@ -22,7 +22,7 @@ use ha_core::control::local_changes::LocalChanges;
 use ha_core::state::command::{Command, StampedCommand};
 use ha_core::state::stick::{StickIndex, StickTable};
 use ha_core::state::{ClusterState, Facts};
-use ha_record::RecordError;
+use ha_format::RecordError;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use std::io;
@@ -53,7 +53,7 @@ struct Inner<R: Runtime> {
     state: ClusterState,
     /// Readers see these changes, but entries and snapshots do not.
     local: LocalChanges,
-    fin_timeouts: fin_timeouts::Cache,
+    stored_defaults: stored_defaults::Cache,
 }
 
 impl<R: Runtime> Inner<R> {
@@ -62,7 +62,7 @@ impl<R: Runtime> Inner<R> {
         self.state.facts.prepare_index();
         let applied_index = self.applied.map_or(0, |l| l.index);
         let facts = self.local.overlay(&self.state.facts, applied_index);
-        let effective_facts = self.fin_timeouts.correct(&facts);
+        let effective_facts = self.stored_defaults.correct(&facts);
         effective_facts.prepare_index();
         AppliedState {
             facts,
@@ -80,7 +80,7 @@ impl<R: Runtime> Inner<R> {
 pub struct AppliedState {
     /// Everything but the bindings, with a survivor's [`LocalChanges`].
     pub facts: Arc<Facts>,
-    /// `facts` with the corrections of [`fin_timeouts`].
+    /// `facts` with the corrections of [`stored_defaults`].
     pub effective_facts: Arc<Facts>,
     pub stick: StickTable,
     /// The latest timestamp of an applied command.
@@ -129,7 +129,7 @@ impl<R: Runtime> StateMachine<R> {
             membership: Membership::<R>::default(),
             state: ClusterState::default(),
             local: LocalChanges::default(),
-            fin_timeouts: fin_timeouts::Cache::default(),
+            stored_defaults: stored_defaults::Cache::default(),
         };
         let mut snapshot_size = 0;
         if let Some(stored) = store.load_snapshot()? {
@@ -241,7 +241,7 @@ impl<R: Runtime> StateMachine<R> {
         meta: SnapshotMeta<R>,
         state: &ClusterState,
     ) -> io::Result<Snapshot<R>> {
-        let data = ha_record::encode(self.versions.writes(), state)?;
+        let data = ha_format::encode(self.versions.writes(), state)?;
         self.save(&meta, data.clone()).await?;
         Ok(Snapshot::<R> {
             meta,
@@ -259,7 +259,7 @@ impl<R: Runtime> StateMachine<R> {
         self.snapshot_size.store(data.len(), Ordering::Relaxed);
         let at = self.versions.writes();
         let stored = StoredSnapshot {
-            header: ha_record::encode(at, &meta.to_record(at))?,
+            header: ha_format::encode(at, &meta.to_record(at))?,
             data,
         };
         let (done, waiting) = tokio::sync::oneshot::channel();
@@ -371,12 +371,12 @@ impl<R: Runtime> RaftStateMachine<Types<R>> for StateMachine<R> {
 }
 
 fn header_of<R: Runtime>(versions: &Versions, header: &[u8]) -> io::Result<SnapshotMeta<R>> {
-    let header = ha_record::decode(versions.record_versions(), header)?;
+    let header = ha_format::decode(versions.record_versions(), header)?;
     Ok(SnapshotMeta::<R>::from_record(header)?)
 }
 
 fn state_of(versions: &Versions, data: &[u8]) -> io::Result<ClusterState> {
-    let state = ha_record::decode(versions.record_versions(), data).inspect_err(|e| {
+    let state = ha_format::decode(versions.record_versions(), data).inspect_err(|e| {
         if let RecordError::Newer { found, .. } = e {
             versions.halt(*found);
         }

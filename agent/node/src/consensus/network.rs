@@ -3,8 +3,8 @@
 use super::SharedGrant;
 use super::ack_tracker::AckTracker;
 use super::convert::RecordConvert;
-use super::history::HistoryGuard;
 use super::peer_addresses::PeerAddresses;
+use super::revert_guard::HistoryGuard;
 use super::terms::TermGuard;
 use super::types::{Runtime, Snapshot, SnapshotMeta, Types, Vote};
 use super::validate::{InvalidMessage, Validate};
@@ -14,7 +14,7 @@ use crate::environment::{Call, CallError, CallTarget, Environment};
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use ha_core::control::lease::{Ballot, VoteDecision};
-use ha_record::RecordError;
+use ha_format::RecordError;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{

@@ -16,10 +16,10 @@ use crate::stored_state::StoredState;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
 use ha_core::state::NewGeneration;
-use ha_record::membership::{Membership, MembershipRecord};
-use ha_record::peer::{self, Append, Transfer};
-use ha_record::snapshot::Header;
-use ha_record::vote::{LogId, Vote};
+use ha_format::membership::{Membership, MembershipRecord};
+use ha_format::peer::{self, Append, Transfer};
+use ha_format::snapshot::Header;
+use ha_format::vote::{LogId, Vote};
 use std::io;
 use std::sync::Arc;
 
@@ -80,7 +80,7 @@ impl ClosedLog {
         Ok(peer::Snapshot {
             vote: self.vote,
             header: Header { last, membership },
-            state: ha_record::encode(state.facts.active_version, &state)?,
+            state: ha_format::encode(state.facts.active_version, &state)?,
         })
     }
 }

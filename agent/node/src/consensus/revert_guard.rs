@@ -1,5 +1,5 @@
 //! Keeps diverged logs apart: compares histories with peers, blocks Raft traffic until they
-//! agree, and records when this node must fence itself. [`ha_core::control::history`] has the
+//! agree, and records when this node must fence itself. [`ha_core::control::revert_guard`] has the
 //! rules.
 
 use super::machine::StateMachine;
@@ -10,15 +10,15 @@ use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::VersionRange;
-use ha_core::control::history::{
+use ha_core::control::lineage::StaleReason;
+use ha_core::control::revert_guard::{
     Beacon, Confirmation, Fingerprint, History, HistoryReply, HistoryRequest, SegmentProbe,
     is_sole_voter,
 };
-use ha_core::control::lineage::StaleReason;
 use ha_core::control::survivor::{BeaconKind, SegmentRole, VipBeacon};
 use ha_core::state::placement;
-use ha_record::entry::{Entry, Payload};
-use ha_record::vote::LogId;
+use ha_format::entry::{Entry, Payload};
+use ha_format::vote::LogId;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{RaftMetrics, ServerState};
@@ -480,7 +480,7 @@ impl<R: Runtime> HistoryGuard<R> {
         let Some(bytes) = self.env.store.read(index..index.saturating_add(1))?.pop() else {
             return Ok(None);
         };
-        let entry: Entry = ha_record::decode(self.record_versions, &bytes)?;
+        let entry: Entry = ha_format::decode(self.record_versions, &bytes)?;
         let (term, proposed_at) = match &entry.payload {
             Payload::Command(stamped) => (entry.id.term, stamped.at),
             Payload::Blank | Payload::Membership(_) => (entry.id.term, Timestamp::default()),
@@ -492,7 +492,7 @@ impl<R: Runtime> HistoryGuard<R> {
     /// The end of the log, read from the store because metrics lag behind it.
     pub(super) fn last_entry(&self) -> io::Result<LogId> {
         let stored = match self.env.store.last()? {
-            Some(bytes) => ha_record::decode::<Entry>(self.record_versions, &bytes)?.id,
+            Some(bytes) => ha_format::decode::<Entry>(self.record_versions, &bytes)?.id,
             None => LogId::default(),
         };
         let applied = self.machine.read();

@@ -6,16 +6,18 @@
 
 use super::Consensus;
 use super::convert::RecordConvert;
-use super::history::COMPARE_TIMEOUT;
+use super::revert_guard::COMPARE_TIMEOUT;
 use super::types::Runtime;
 use super::validate::TERM_AHEAD_MAX;
 use futures_util::future::{join, join_all};
 use ha_core::base::id::NodeId;
-use ha_core::control::history::{History, HistoryReply, HistoryRequest, SegmentProbe, successor};
-use ha_record::entry::{Entry, Payload};
-use ha_record::membership::Membership;
-use ha_record::peer::{Append, Transfer};
-use ha_record::vote::{LogId, Vote};
+use ha_core::control::revert_guard::{
+    History, HistoryReply, HistoryRequest, SegmentProbe, successor,
+};
+use ha_format::entry::{Entry, Payload};
+use ha_format::membership::Membership;
+use ha_format::peer::{Append, Transfer};
+use ha_format::vote::{LogId, Vote};
 use std::io;
 use std::time::Duration;
 

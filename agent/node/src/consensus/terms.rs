@@ -84,8 +84,8 @@ impl TermGuard {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ha_record::peer::VoteRequest;
-    use ha_record::vote::Vote;
+    use ha_format::peer::VoteRequest;
+    use ha_format::vote::Vote;
 
     const FAR: u64 = TERM_AHEAD_MAX + 3 * TERM_STEP;
 

@@ -10,11 +10,11 @@
 //! | entries | consecutive, with terms up to the sender's | a log with a gap is unreadable |
 
 use ha_core::base::id::NodeId;
-use ha_record::peer::{
+use ha_format::peer::{
     Append, AppendAnswer, Snapshot, SnapshotAnswer, Transfer, TransferAnswer, VoteAnswer,
     VoteRequest,
 };
-use ha_record::vote::{LogId, Vote};
+use ha_format::vote::{LogId, Vote};
 use std::io;
 
 /// How far a term may be ahead of the local one to be accepted at once. This exceeds the elections
@@ -169,8 +169,8 @@ impl Validate for SnapshotAnswer {
 mod tests {
     use super::*;
     use ha_core::base::version::RecordVersion;
-    use ha_record::entry::{Entry, Payload};
-    use ha_record::snapshot::Header;
+    use ha_format::entry::{Entry, Payload};
+    use ha_format::snapshot::Header;
 
     const KNOWN: u64 = 7;
 

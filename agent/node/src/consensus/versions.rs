@@ -13,7 +13,7 @@ use crate::log_store::LogStore;
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use ha_core::base::version::{RecordVersion, VersionRange};
-use ha_record::{Record, RecordError, sender_versions, version_of};
+use ha_format::{Record, RecordError, sender_versions, version_of};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -66,7 +66,7 @@ impl Versions {
     /// The message has a field that the peer's version lacks. Senders leave such fields empty until
     /// that version is active.
     pub fn encode_for<T: Record>(&self, peer: NodeId, message: &T) -> Result<Vec<u8>, RecordError> {
-        ha_record::encode_message(self.to(peer), self.0.record_versions, message)
+        ha_format::encode_message(self.to(peer), self.0.record_versions, message)
     }
 
     /// Decodes a peer's message. The peer's supported versions are noted even if decoding fails.
@@ -75,7 +75,7 @@ impl Versions {
     /// The message is malformed or has a newer version.
     pub fn decode_from<T: Record>(&self, peer: NodeId, bytes: &[u8]) -> Result<T, RecordError> {
         self.note_version(peer, bytes);
-        ha_record::decode_message(self.0.record_versions, bytes)
+        ha_format::decode_message(self.0.record_versions, bytes)
     }
 
     /// Notes the peer's supported versions without decoding the message.
@@ -164,7 +164,7 @@ fn unsupported_message(needed: RecordVersion, record_versions: VersionRange) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ha_record::lease::Released;
+    use ha_format::lease::Released;
 
     fn record_versions(min: u32, max: u32) -> VersionRange {
         VersionRange {
@@ -210,12 +210,12 @@ mod tests {
 
     #[test]
     fn an_entry_of_a_newer_version_halts_the_node_with_a_reason() {
-        use ha_record::entry::{Entry, Payload};
+        use ha_format::entry::{Entry, Payload};
         let (old, new) = (
             Versions::of(record_versions(1, 1)),
             Versions::of(record_versions(1, 2)),
         );
-        let append = ha_record::peer::Append {
+        let append = ha_format::peer::Append {
             vote: Default::default(),
             previous: None,
             committed: None,
@@ -226,7 +226,7 @@ mod tests {
             }],
         };
         let bytes = new.encode_for(node(1), &append).unwrap();
-        let unread = old.decode_from::<ha_record::peer::Append>(node(2), &bytes);
+        let unread = old.decode_from::<ha_format::peer::Append>(node(2), &bytes);
         assert_eq!(old.halted(), None, "only the leader can halt a node");
         old.halt_if_unsupported(&bytes, &unread.unwrap_err());
         let why = old.halted().unwrap();

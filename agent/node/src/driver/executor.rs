@@ -9,13 +9,14 @@ use crate::environment::{
     Addresses, Call, CallTarget, Environment, InterceptedPorts, ReleaseReason,
 };
 use ha_core::base::id::{NodeId, ServerId};
-use ha_core::control::controller::{Action, DropReason, Event};
+use ha_core::control::controller::{Action, DropReason, Event, SessionFate};
 use ha_core::control::direct::{DirectProbe, DirectProbeError};
 use ha_core::control::lease::Lease;
 use ha_core::control::survivor::VipBeacon;
 use ha_core::model::PortRange;
 use ha_core::model::VirtualIp;
 use ha_core::model::node_address;
+use ha_core::routing::gate::PAUSE_MAX;
 use ha_core::state::Facts;
 use ha_core::state::command::Command;
 use std::collections::BTreeMap;
@@ -32,6 +33,7 @@ pub struct ActionExecutor<'a, R: Runtime> {
     pub replies: &'a LeaseReplyCache,
     /// Probe for an IP address conflict before acquiring: any machine that responds is foreign.
     pub look_first: bool,
+    pub term: u64,
 }
 
 impl<R: Runtime> ActionExecutor<'_, R> {
@@ -43,8 +45,19 @@ impl<R: Runtime> ActionExecutor<'_, R> {
             Action::Ping { ping, to } => self.send_to_peers(ping, &to),
             Action::PauseReplication(term) => self.consensus.pause_replication(term),
             Action::SendRelease { release, to } => self.send_release(release, &to),
-            Action::Hold { until, .. } => self.env.addresses.hold(until, self.look_first),
-            Action::Drop { why, number } => self.drop_addresses(why, number),
+            Action::Hold { until, .. } => {
+                self.consensus.carry_over().former_owner.on_hold();
+                self.env.addresses.hold(until, self.look_first);
+            }
+            Action::Drop {
+                why,
+                number,
+                sessions,
+            } => self.drop_addresses(why, number, sessions),
+            Action::ResetSessions => self
+                .env
+                .addresses
+                .release(ReleaseReason::Ended, Box::new(|| {})),
             Action::Announce => self.env.addresses.announce(),
             Action::SendBeacon { beacon, to_peers } => self.send_beacon(beacon, to_peers),
             Action::QuerySegment { round, query } => {
@@ -221,19 +234,42 @@ impl<R: Runtime> ActionExecutor<'_, R> {
         }
     }
 
-    fn drop_addresses(&self, why: DropReason, number: u64) {
+    fn drop_addresses(&self, why: DropReason, number: u64, sessions: SessionFate) {
         if why != DropReason::Handover {
             tracing::info!(reason = ?why, "dropping the virtual IP");
         }
         let handle = self.handle.clone();
-        let release = if why == DropReason::Handover {
-            ReleaseReason::Handover
-        } else {
-            ReleaseReason::Ended
+        let release = match sessions {
+            SessionFate::Finish => ReleaseReason::Finish,
+            SessionFate::Pause => ReleaseReason::Paused,
+            SessionFate::Reset if why == DropReason::Handover => ReleaseReason::Handover,
+            SessionFate::Reset => ReleaseReason::Ended,
         };
         let consensus = self.consensus.clone();
+        let term = self.term;
+        let ownership = consensus
+            .carry_over()
+            .former_owner
+            .on_drop(sessions == SessionFate::Finish);
+        if sessions == SessionFate::Finish {
+            let carry_over = consensus.carry_over().clone();
+            let overdue = self.env.clock.sleep(PAUSE_MAX);
+            let task = async move {
+                overdue.await;
+                carry_over.former_owner.on_release_overdue(ownership);
+            };
+            self.env.tasks.spawn("release", Box::pin(task));
+        }
         let report = move || handle.send(Event::Dropped { number });
-        let done = move || consensus.after_bindings_are_sent(report);
+        let done = move || {
+            if why == DropReason::Handover {
+                consensus
+                    .carry_over()
+                    .former_owner
+                    .on_handed_over(ownership, term);
+            }
+            consensus.after_bindings_are_sent(report);
+        };
         self.env.addresses.release(release, Box::new(done));
     }
 

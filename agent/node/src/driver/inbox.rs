@@ -17,7 +17,7 @@ use super::iterations::{Iteration, IterationStats, SlowestIterations};
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::{Controller, Event, RaftStatus};
-use ha_core::control::recorder::{Observation, ObservationKind};
+use ha_core::control::failover_report::recorder::{Observation, ObservationKind};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, mpsc, watch};

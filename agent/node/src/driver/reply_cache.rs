@@ -8,7 +8,7 @@ use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use ha_core::control::controller::NodeReport;
 use ha_core::control::lease::LeaseRefusal;
-use ha_record::lease::LeaseAnswer;
+use ha_format::lease::LeaseAnswer;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 

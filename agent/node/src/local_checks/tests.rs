@@ -3,7 +3,7 @@
 use super::*;
 use ha_core::base::time::Timestamp;
 use ha_core::model::check::CheckClose;
-use ha_core::model::{Backend, Check, ClusterConfig, Member, Role, Server};
+use ha_core::model::{Backend, Check, ClusterConfig, Frontend, Member, PortRange, Role, Server};
 use std::sync::Mutex;
 
 struct Tokio(tokio::time::Instant);
@@ -21,7 +21,7 @@ impl Clock for Tokio {
 }
 
 /// Responds by the port's last digit: 0 accepts, 1 times out, 2 never completes, and 3 accepts
-/// while `answers` is set.
+/// while `answers` is set. 4 is a service that runs while `answers` is set.
 #[derive(Default)]
 struct ByPort {
     asked: Mutex<BTreeMap<u16, u32>>,
@@ -29,13 +29,23 @@ struct ByPort {
 }
 
 impl Prober for ByPort {
+    fn listeners(&self) -> Boxed<Option<Vec<SocketAddr>>> {
+        let answers = *self.answers.lock().unwrap();
+        let open = answers.then(|| SocketAddr::from(([0, 0, 0, 0], 13)));
+        Box::pin(std::future::ready(Some(Vec::from_iter(open))))
+    }
+
     fn probe(&self, probe: Probe) -> Boxed<CheckResult> {
         *self.asked.lock().unwrap().entry(probe.port).or_default() += 1;
         let answers = *self.answers.lock().unwrap();
         Box::pin(async move {
             match probe.port % 10 {
                 0 => CheckResult::connected(),
-                3 if answers => CheckResult::connected(),
+                3 | 4 if answers => CheckResult::connected(),
+                4 => CheckResult {
+                    certain: true,
+                    ..CheckResult::refused()
+                },
                 3 => CheckResult::refused(),
                 1 => {
                     tokio::time::sleep(probe.within).await;
@@ -146,13 +156,17 @@ async fn silent_servers_are_probed_concurrently() {
 #[tokio::test(start_paused = true)]
 async fn jitter_skips_no_probe() {
     // Covers scheduled and unscheduled probes.
-    for inter in [SECOND, 3600 * SECOND] {
-        let (facts, me) = facts(&[10], &tcp(inter));
+    let service = Check {
+        kind: CheckKind::Service { name: "lpd".into() },
+        ..tcp(3600 * SECOND)
+    };
+    for (check, inter) in [(tcp(SECOND), SECOND), (service, SECOND / 4)] {
+        let (facts, me) = facts(&[10], &check);
         let prober = Arc::new(ByPort::default());
         let (mut local, began) = (probing(&prober), tokio::time::Instant::now());
         for turn in 0..10 {
             let late = Duration::from_millis(10 - u64::from(turn));
-            tokio::time::sleep_until(began + turn * SECOND + late).await;
+            tokio::time::sleep_until(began + turn * inter + late).await;
             local.begin_due(&facts, me);
             local.finish(SECOND / 2).await;
         }
@@ -170,7 +184,7 @@ async fn a_discarded_probe_keeps_the_previous_state() {
     assert_eq!(numbers(&local.health().failing), [11]);
 }
 
-/// The probe each second finds a failure early, but DOWN needs `fall` failures, `inter` apart.
+/// The list of listeners shows a failure early, but DOWN needs `fall` failures, `inter` apart.
 #[tokio::test(start_paused = true)]
 async fn a_failure_is_reported_at_once_but_down_needs_fall_checks() {
     let (facts, me) = facts(&[13], &tcp(10 * SECOND));
@@ -197,6 +211,29 @@ async fn a_failure_is_reported_at_once_but_down_needs_fall_checks() {
     assert!(local.health().down.is_empty());
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_edited_service_check_needs_fall_failures_until_it_has_passed() {
+    let service = |name: &str| Check::of(CheckKind::Service { name: name.into() });
+    for first in [Some(service("spooler")), None] {
+        let (edited, me) = facts(&[14], &service("spoler"));
+        let mut before = edited.clone();
+        Arc::make_mut(&mut before.config).backends[0].check = first;
+        let prober = Arc::new(ByPort::default());
+        let mut local = probing(&prober);
+        for (facts, runs, seconds, is_up) in [
+            (&before, true, 3, true),
+            (&edited, false, 3, true),
+            (&edited, false, 2, false),
+            (&edited, true, 5, true),
+            (&edited, false, 1, false),
+        ] {
+            *prober.answers.lock().unwrap() = runs;
+            watch(&mut local, facts, me, seconds * SECOND).await;
+            assert_eq!(local.health().down.is_empty(), is_up, "{runs} {seconds}");
+        }
+    }
+}
+
 /// A check that loads the server runs only at its configured interval.
 #[tokio::test(start_paused = true)]
 async fn an_http_check_runs_only_on_schedule() {
@@ -217,4 +254,74 @@ async fn every_server_of_many_gets_its_turn() {
     let ((facts, me), prober) = (facts(&ports, &tcp(SECOND)), Arc::default());
     watch(&mut probing(&prober), &facts, me, 5 * SECOND).await;
     assert_eq!(prober.asked.lock().unwrap().len(), ports.len());
+}
+
+/// The port has no listener, as behind NAT.
+#[tokio::test(start_paused = true)]
+async fn a_tcp_check_connects_only_on_schedule() {
+    let (facts, me) = facts(&[20], &tcp(10 * SECOND));
+    let prober = Arc::new(ByPort::default());
+    let mut local = probing(&prober);
+    watch(&mut local, &facts, me, 35 * SECOND).await;
+    assert_eq!(prober.asked.lock().unwrap()[&20], 4);
+    assert!(local.health().failing.is_empty());
+}
+
+#[test]
+fn a_port_is_closed_once_it_loses_its_listener_unless_its_check_passes() {
+    let (mut facts, me) = facts(&[9100, 515], &Check::of(CheckKind::Icmp));
+    Arc::make_mut(&mut facts.config).frontends.push(Frontend {
+        listeners: vec![PortRange::tcp(9100)],
+        backend: "b".to_owned(),
+        ..Frontend::default()
+    });
+    let mut ports = PortWatch::default();
+    let closed_at = |ports: &mut PortWatch, second, listeners: &[SocketAddr]| {
+        ports.record(
+            Duration::from_secs(second).into(),
+            &facts,
+            me,
+            Some(listeners),
+        );
+        Vec::from_iter(ports.closed().into_values().flatten())
+    };
+    let open = [([0, 0, 0, 0], 9100).into()];
+    assert!(closed_at(&mut ports, 0, &open).is_empty());
+    assert_eq!(closed_at(&mut ports, 5, &[]), [9100]);
+    assert!(closed_at(&mut ports, 6, &open).is_empty());
+    assert!(closed_at(&mut ports, 7, &[]).is_empty(), "opened on demand");
+    closed_at(&mut ports, 8, &open);
+    assert_eq!(closed_at(&mut ports, 608, &[]), [9100]);
+    closed_at(&mut ports, 609, &open);
+    assert_eq!(closed_at(&mut ports, 610, &[]), [9100], "a failed restart");
+    ports.record(Duration::from_secs(611).into(), &facts, me, None);
+    assert!(ports.closed().is_empty());
+    ports.on_check_passed(ServerId(9100), 9100);
+    assert_eq!(closed_at(&mut ports, 86_400, &[]), [9100]);
+    ports.on_check_passed(ServerId(9100), 9100);
+    assert!(closed_at(&mut ports, 86_401, &[]).is_empty());
+}
+
+#[test]
+fn a_port_of_a_range_is_watched_once_it_has_listened_for_ten_minutes() {
+    let (mut facts, me) = facts(&[1], &Check::of(CheckKind::Icmp));
+    let config = Arc::make_mut(&mut facts.config);
+    config.backends[0].servers[0].port = None;
+    config.frontends.push(Frontend {
+        listeners: vec![PortRange {
+            last: 9101,
+            ..PortRange::tcp(9100)
+        }],
+        backend: "b".to_owned(),
+        ..Frontend::default()
+    });
+    let mut ports = PortWatch::default();
+    let mut now = Instant::ZERO;
+    let closed = [&[9100, 9101][..], &[9101], &[9101], &[]].map(|open| {
+        now = now + SECOND * 200;
+        let open = Vec::from_iter(open.iter().map(|port| ([0, 0, 0, 0], *port).into()));
+        ports.record(now, &facts, me, Some(&open));
+        Vec::from_iter(ports.closed().into_values().flatten())
+    });
+    assert_eq!(closed, [&[][..], &[], &[], &[9101]]);
 }

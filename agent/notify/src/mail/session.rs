@@ -8,6 +8,7 @@ use crate::tls::{self, Trust};
 use crate::with_causes;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ha_os::source_ports;
 use lettre::Address;
 use lettre::transport::smtp::Error as SmtpError;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS, Mechanism};
@@ -18,7 +19,6 @@ use lettre::transport::smtp::response::Response;
 use std::error::Error as _;
 use std::fmt::Display;
 use std::time::Duration;
-use tokio::net::TcpStream;
 
 /// The port for SMTP with implicit TLS.
 const IMPLICIT_TLS_PORT: u16 = 465;
@@ -87,7 +87,7 @@ impl Session {
         timeouts: Timeouts,
     ) -> Result<Session, DeliveryError> {
         let failed = |e: std::io::Error| DeliveryError::temporary(e.to_string());
-        let stream = within(timeouts.request, TcpStream::connect((host, port))).await?;
+        let stream = within(timeouts.request, source_ports::connect((host, port))).await?;
         let stream = stream.map_err(failed)?;
         let peer = stream.peer_addr().map_err(failed)?;
         let stream: Box<dyn AsyncTokioStream> = if port == IMPLICIT_TLS_PORT {

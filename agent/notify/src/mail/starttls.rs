@@ -3,6 +3,7 @@
 use crate::limited::{LimitedStream, SMTP_READ_MAX};
 use crate::outcome::DeliveryError;
 use crate::tls::{self, Trust};
+use ha_os::source_ports;
 use lettre::transport::smtp::client::AsyncTokioStream;
 use lettre::transport::smtp::extension::ClientId;
 use std::io;
@@ -19,7 +20,7 @@ pub(super) async fn connect(
     trust: &Trust,
 ) -> Result<Box<dyn AsyncTokioStream>, DeliveryError> {
     let failed = |e: io::Error| DeliveryError::temporary(e.to_string());
-    let mut stream = TcpStream::connect((host, port)).await.map_err(failed)?;
+    let mut stream = source_ports::connect((host, port)).await.map_err(failed)?;
     let peer = stream.peer_addr().map_err(failed)?;
     negotiate(&mut stream, hello).await.map_err(failed)?;
     let (read, write) = tokio::io::split(tls::handshake_on_thread(stream, host, trust).await?);

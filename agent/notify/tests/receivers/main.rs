@@ -70,8 +70,8 @@ struct Daemon(Child);
 impl Daemon {
     /// Reports a skipped test and returns `None` if the program is not installed.
     fn start(program: &str, arguments: &[&str]) -> Option<Daemon> {
-        ha_testkit::require_programs(&[program]).then(|| {
-            let path = ha_testkit::find_program(program).unwrap();
+        ha_test_support::require_programs(&[program]).then(|| {
+            let path = ha_test_support::find_program(program).unwrap();
             Daemon(Command::new(path).args(arguments).spawn().unwrap())
         })
     }

@@ -79,6 +79,7 @@ async fn wait_for_lines(path: &str, count: usize) -> String {
 
 /// Like Logstash, this rsyslog splits the stream only at line feeds.
 #[tokio::test]
+#[ignore = "needs rsyslogd: use tests/run"]
 async fn rsyslog_without_octet_counting_reads_line_framing() {
     let dir = format!(
         "{}/rsyslog-{}",

@@ -189,6 +189,7 @@ async fn only_the_proxy_gets_the_proxy_login() {
 }
 
 #[tokio::test]
+#[ignore = "needs tinyproxy: use tests/run"]
 async fn tinyproxy_accepts_the_login_and_refuses_a_wrong_password() {
     let server = HttpMock::replying("200 OK").await;
     // Tinyproxy cannot choose a free port itself.

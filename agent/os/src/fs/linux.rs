@@ -281,7 +281,7 @@ mod tests {
         let (target, temporary) = (dir.path().join("t"), dir.path().join("n"));
         fs::write(&target, "old").unwrap();
         if users::current() == UserId::ROOT {
-            if !ha_testkit::require_user_id(1) {
+            if !ha_test_support::require_user_id(1) {
                 return;
             }
             std::os::unix::fs::chown(&target, Some(1), None).unwrap();
@@ -293,6 +293,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs a file system with ACLs: use tests/run"]
     fn a_replacement_keeps_the_acl() {
         const ACL: &str = "system.posix_acl_access";
         // Version 2, then tag, permissions and id: user::rw-, user:7:rw-, group::r--, mask::rw-,
@@ -302,8 +303,8 @@ mod tests {
         let (target, temporary) = (dir.path().join("t"), dir.path().join("n"));
         fs::write(&target, "old").unwrap();
         match rustix::fs::setxattr(&target, ACL, acl, XattrFlags::empty()) {
-            Err(Errno::NOTSUP) => return ha_testkit::skip("needs a file system with ACLs"),
-            Err(Errno::INVAL) if !ha_testkit::require_user_id(7) => return,
+            Err(Errno::NOTSUP) => return ha_test_support::skip("needs a file system with ACLs"),
+            Err(Errno::INVAL) if !ha_test_support::require_user_id(7) => return,
             set => set.unwrap(),
         }
         let file = AtomicFile::create(&target, &temporary, FileMode::LikeTarget).unwrap();
@@ -336,6 +337,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root: use tests/run"]
     fn a_directory_that_others_can_write_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let mode = |mode| fs::set_permissions(dir.path(), Permissions::from_mode(mode)).unwrap();
@@ -351,9 +353,9 @@ mod tests {
         }
         mode(0o700);
         if users::current() != UserId::ROOT {
-            return ha_testkit::skip("needs root");
+            return ha_test_support::skip("needs root");
         }
-        if !ha_testkit::require_user_id(65_534) {
+        if !ha_test_support::require_user_id(65_534) {
             return;
         }
         std::os::unix::fs::chown(dir.path(), Some(65_534), None).unwrap();

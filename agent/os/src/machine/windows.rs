@@ -9,10 +9,13 @@ use std::os::windows::io::AsRawHandle as _;
 use std::path::Path;
 use std::ptr::{null, null_mut};
 use windows_sys::Wdk::System::SystemServices::RtlGetVersion;
-use windows_sys::Win32::Foundation::{ERROR_INSUFFICIENT_BUFFER, ERROR_NOT_SUPPORTED, FILETIME};
+use windows_sys::Win32::Foundation::{
+    ERROR_INSUFFICIENT_BUFFER, ERROR_NOT_SUPPORTED, FILETIME, STATUS_UNSUCCESSFUL,
+};
 use windows_sys::Win32::NetworkManagement::IpHelper::{
-    GetExtendedTcpTable, GetTcp6Table, MIB_TCP_STATE, MIB_TCP_STATE_LAST_ACK,
-    MIB_TCP_STATE_SYN_RCVD, TCP_TABLE_BASIC_ALL, TCP_TABLE_CLASS, TCP_TABLE_OWNER_PID_LISTENER,
+    GetExtendedTcpTable, GetTcp6Table, MIB_TCP_STATE, MIB_TCP_STATE_LAST_ACK, MIB_TCP_STATE_LISTEN,
+    MIB_TCP_STATE_SYN_RCVD, TCP_TABLE_BASIC_ALL, TCP_TABLE_BASIC_LISTENER, TCP_TABLE_CLASS,
+    TCP_TABLE_OWNER_PID_LISTENER,
 };
 use windows_sys::Win32::Networking::WinSock::{AF_INET, AF_INET6};
 use windows_sys::Win32::System::Registry::{
@@ -122,13 +125,21 @@ pub fn port_owner(at: SocketAddr) -> Option<String> {
     })
 }
 
-/// The addresses of all TCP listeners.
+/// The addresses of all TCP listeners. The agent polls this, so it reads tables without the owning
+/// process, as [`tcp_states`] does.
 ///
 /// # Errors
 /// The system's tables cannot be read.
 pub fn tcp_listeners() -> io::Result<Vec<SocketAddr>> {
-    let all = listeners()?.into_iter();
-    Ok(all.map(|(ip, port, _)| SocketAddr::new(ip, port)).collect())
+    // The rows are `MIB_TCPROW`.
+    let v4 = empty_if_not_installed(tcp_table::<5>(AF_INET, TCP_TABLE_BASIC_LISTENER))?;
+    let v4 = v4.iter().map(|row| ipv4_end(&row[1..]));
+    // Windows does not support `TCP_TABLE_BASIC_LISTENER` for IPv6.
+    let v6 = empty_if_not_installed(tcp_states(true))?;
+    let v6 = v6
+        .iter()
+        .filter(|(state, _)| *state == MIB_TCP_STATE_LISTEN);
+    Ok(v4.chain(v6.map(|(_, [local, _])| *local)).collect())
 }
 
 /// The local address of each IPv4 TCP connection that is being accepted, is open or is closing.
@@ -160,13 +171,16 @@ pub fn tcp_states(v6: bool) -> io::Result<Vec<(MIB_TCP_STATE, [SocketAddr; 2])>>
     }
     // The rows are `MIB_TCPROW`.
     let rows = tcp_table::<5>(AF_INET, TCP_TABLE_BASIC_ALL)?;
-    let end = |words: &[u32]| SocketAddr::from((words[0].to_ne_bytes(), port(words[1])));
-    let row = |row: [u32; 5]| (row[0] as i32, [end(&row[1..]), end(&row[3..])]);
+    let row = |row: [u32; 5]| (row[0] as i32, [ipv4_end(&row[1..]), ipv4_end(&row[3..])]);
     Ok(rows.into_iter().map(row).collect())
 }
 
 const fn port(word: u32) -> u16 {
     u16::from_be(word as u16)
+}
+
+fn ipv4_end(words: &[u32]) -> SocketAddr {
+    SocketAddr::from((words[0].to_ne_bytes(), port(words[1])))
 }
 
 fn ipv6(words: &[u32]) -> IpAddr {
@@ -177,18 +191,20 @@ fn ipv6(words: &[u32]) -> IpAddr {
 /// The address, port and process of each TCP listener.
 fn listeners() -> io::Result<Vec<(IpAddr, u16, u32)>> {
     // The rows are `MIB_TCPROW_OWNER_PID` and `MIB_TCP6ROW_OWNER_PID`.
-    let v4 = listener_table::<6>(AF_INET)?.into_iter();
-    let v4 = v4.map(|row| (row[1].to_ne_bytes().into(), port(row[2]), row[5]));
-    let v6 = listener_table::<14>(AF_INET6)?
+    let v4 = empty_if_not_installed(tcp_table::<6>(AF_INET, TCP_TABLE_OWNER_PID_LISTENER))?;
+    let v4 = v4
+        .into_iter()
+        .map(|row| (row[1].to_ne_bytes().into(), port(row[2]), row[5]));
+    let v6 = empty_if_not_installed(tcp_table::<14>(AF_INET6, TCP_TABLE_OWNER_PID_LISTENER))?
         .into_iter()
         .map(|row| (ipv6(&row), port(row[5]), row[13]));
     Ok(v4.chain(v6).collect())
 }
 
-/// An address family that is not installed has no listeners. A table of connections keeps that
-/// error, because the proxy counts the job of an unlisted connection as delivered.
-fn listener_table<const WORDS: usize>(family: u16) -> io::Result<Vec<[u32; WORDS]>> {
-    match tcp_table(family, TCP_TABLE_OWNER_PID_LISTENER) {
+/// An address family that is not installed has no listeners. Use this only to list listeners,
+/// because the proxy counts the job of an unlisted connection as delivered.
+fn empty_if_not_installed<Row>(table: io::Result<Vec<Row>>) -> io::Result<Vec<Row>> {
+    match table {
         Err(error) if error.raw_os_error() == Some(ERROR_NOT_SUPPORTED as i32) => Ok(Vec::new()),
         other => other,
     }
@@ -209,23 +225,25 @@ fn tcp_table<const WORDS: usize>(
 fn read_table<const WORDS: usize>(
     fill: impl Fn(*mut u32, *mut u32) -> u32,
 ) -> io::Result<Vec<[u32; WORDS]>> {
+    /// Windows returns this status if the table changes during the call.
+    const CHANGED: u32 = STATUS_UNSUCCESSFUL.cast_unsigned();
     let mut size = 0_u32;
+    let mut code = 0;
     for _ in 0..4 {
         // The table can grow between two calls.
         size += 64 << 10;
         let mut table = vec![0u32; (size as usize).div_ceil(4)];
-        match fill(table.as_mut_ptr(), &raw mut size) {
+        code = fill(table.as_mut_ptr(), &raw mut size);
+        match code {
             0 => {
                 let rows = table[1..].as_chunks().0.iter();
                 return Ok(rows.take(table[0] as usize).copied().collect());
             }
-            ERROR_INSUFFICIENT_BUFFER => {}
-            code => return Err(io::Error::from_raw_os_error(code as i32)),
+            ERROR_INSUFFICIENT_BUFFER | CHANGED => {}
+            _ => break,
         }
     }
-    Err(io::Error::from_raw_os_error(
-        ERROR_INSUFFICIENT_BUFFER as i32,
-    ))
+    Err(io::Error::from_raw_os_error(code.cast_signed()))
 }
 
 fn program(pid: u32) -> Option<String> {

@@ -6,7 +6,7 @@ pub(crate) use control::show;
 pub use control::{disable, query, start, stop};
 
 use super::{Commands, ServiceState};
-use sd_notify::NotifyState::{Ready, Status, Stopping, Watchdog};
+use sd_notify::NotifyState::{ExtendTimeoutUsec, Ready, Status, Stopping, Watchdog};
 use std::time::Duration;
 
 pub const COMMANDS: Commands = Commands {
@@ -18,6 +18,11 @@ pub const COMMANDS: Commands = Commands {
     listeners: "ss -ltnp",
     admin: "as root",
 };
+
+/// How long after a stop request the agent may wait for running jobs.
+pub const JOBS_WAIT: Duration = Duration::from_secs(60);
+/// The unit's `TimeoutStopSec`, which covers the other steps of a stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Whether a service manager listens for reports.
 pub fn is_supervised() -> bool {
@@ -35,6 +40,11 @@ pub fn notify(state: ServiceState<'_>) {
         ServiceState::Ready => sd_notify::notify(&[Ready]),
         ServiceState::Alive(status) => sd_notify::notify(&[Watchdog, Status(status)]),
         ServiceState::Stopping(status) => sd_notify::notify(&[Stopping, Status(status)]),
+        ServiceState::FinishingJobs(status) => {
+            // systemd counts the new limit from this message.
+            let limit = (JOBS_WAIT + STOP_TIMEOUT).as_micros() as u32;
+            sd_notify::notify(&[ExtendTimeoutUsec(limit), Status(status)])
+        }
     };
     if let Err(error) = sent {
         tracing::debug!(%error, "service manager notification failed");

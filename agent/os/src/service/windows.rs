@@ -44,12 +44,20 @@ const START_TICKS: u32 = 90;
 const WATCHDOG_TICKS: u32 = 20;
 /// Stopping takes up to 3 s to hand over leadership and 3 s to flush the Raft log.
 const STOP_TICKS: u32 = 15;
+/// Windows Installer waits only 30 s for a service to stop, and the last steps need some of that.
+const JOBS_TICKS: u32 = 20;
+/// The limit of a stop that waits for jobs.
+const LONG_STOP_TICKS: u32 = STOP_TICKS + JOBS_TICKS;
+
+/// How long after a stop request the agent may wait for running jobs.
+pub const JOBS_WAIT: Duration = TICK.saturating_mul(JOBS_TICKS);
 
 /// What the thread that reports to the SCM learns from the other threads.
 enum Progress {
     Ready,
     Alive,
     Stopping,
+    FinishingJobs,
     Exited(u8),
 }
 
@@ -75,6 +83,7 @@ pub fn notify(state: ServiceState<'_>) {
         ServiceState::Ready => Progress::Ready,
         ServiceState::Alive(_) => Progress::Alive,
         ServiceState::Stopping(_) => Progress::Stopping,
+        ServiceState::FinishingJobs(_) => Progress::FinishingJobs,
     });
 }
 
@@ -150,6 +159,7 @@ fn on_control(control: ServiceControl) -> ServiceControlHandlerResult {
 /// that is to stay stopped; in all other cases it ends the process.
 fn supervise(handle: ServiceStatusHandle, progress: &Receiver<Progress>) -> u8 {
     let (mut state, mut ticks) = (ScmState::StartPending, 0);
+    let mut stop_ticks = STOP_TICKS;
     loop {
         match (progress.recv_timeout(TICK), state) {
             (Ok(Progress::Ready), ScmState::StartPending) => {
@@ -161,6 +171,7 @@ fn supervise(handle: ServiceStatusHandle, progress: &Receiver<Progress>) -> u8 {
                 report(handle, state, 0);
             }
             (Ok(Progress::Alive), ScmState::Running) => ticks = 0,
+            (Ok(Progress::FinishingJobs), _) => stop_ticks = LONG_STOP_TICKS,
             (Ok(Progress::Exited(code)), ScmState::StopPending)
             | (Ok(Progress::Exited(code @ (0 | EXIT_NEEDS_ADMIN))), _) => return code,
             (Ok(Progress::Exited(code)), _) => std::process::exit(code.into()),
@@ -178,7 +189,7 @@ fn supervise(handle: ServiceStatusHandle, progress: &Receiver<Progress>) -> u8 {
                     "the agent has not responded for {ticks} s and is restarted"
                 ));
             }
-            ScmState::StopPending if ticks >= STOP_TICKS => {
+            ScmState::StopPending if ticks >= stop_ticks => {
                 log_error(&format!(
                     "the agent did not stop within {ticks} s and is terminated"
                 ));
@@ -192,7 +203,7 @@ fn supervise(handle: ServiceStatusHandle, progress: &Receiver<Progress>) -> u8 {
 fn report(handle: ServiceStatusHandle, state: ScmState, code: u8) {
     let (checkpoint, wait_hint) = match state {
         ScmState::StartPending => (1, TICK * START_TICKS),
-        ScmState::StopPending => (1, TICK * STOP_TICKS),
+        ScmState::StopPending => (1, TICK * LONG_STOP_TICKS),
         _ => (0, Duration::ZERO),
     };
     let status = ServiceStatus {

@@ -1,7 +1,7 @@
 //! The bytes that a session has received from each side.
 
 use super::side::Side;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// Only the session's worker writes, so plain loads and stores are enough.
 #[derive(Debug, Default)]
@@ -9,11 +9,21 @@ pub(super) struct ByteCounts {
     total: [AtomicU64; 2],
     /// The part of `total` that the shared counters include.
     flushed: [AtomicU64; 2],
+    is_client_last: AtomicBool,
 }
 
 impl ByteCounts {
     pub(super) fn add(&self, from: Side, bytes: usize) {
         self.total[from as usize].store(self.total(from) + bytes as u64, Relaxed);
+        self.is_client_last.store(from == Side::Client, Relaxed);
+    }
+
+    pub(super) fn last_sender(&self) -> Side {
+        if self.is_client_last.load(Relaxed) {
+            Side::Client
+        } else {
+            Side::Server
+        }
     }
 
     pub(super) fn total(&self, from: Side) -> u64 {

@@ -3,7 +3,7 @@
 use ha_core::base::time::Timestamp;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
-/// Milliseconds between progress entries of a long session. `ha-journal` relies on this, so that a
+/// Milliseconds between progress entries of a long session. `ha-connection-history` relies on this, so that a
 /// query for the last day need not read the last month.
 const PROGRESS_INTERVAL: u32 = 6 * 3_600_000;
 

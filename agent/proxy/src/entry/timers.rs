@@ -97,6 +97,13 @@ impl IdleTimers {
         self.side(side).active_at.store(now, Relaxed);
     }
 
+    pub(super) fn idle_for(&self, side: Side, now: u32) -> Duration {
+        Duration::from_millis(
+            now.wrapping_sub(self.side(side).active_at.load(Relaxed))
+                .into(),
+        )
+    }
+
     /// The shortest of its timeouts, in milliseconds.
     pub(crate) fn shortest_timeout(&self) -> u32 {
         let timeouts = self.ends.iter().map(|end| end.timeout.load(Relaxed));
@@ -144,6 +151,8 @@ impl IdleTimers {
 pub(super) struct Sockets {
     ends: [SocketWatch; 2],
     keepalive_set: bool,
+    /// The client's socket has a shorter keepalive time than the configured one.
+    probes_client: bool,
     server_open: bool,
 }
 
@@ -152,6 +161,7 @@ impl Sockets {
         Sockets {
             ends,
             keepalive_set: false,
+            probes_client: false,
             server_open: true,
         }
     }
@@ -160,13 +170,34 @@ impl Sockets {
         self.keepalive_set
     }
 
+    /// Shortens the client's keepalive time to `within`, or restores it.
+    pub(super) fn probe_client(&mut self, within: Option<Duration>) {
+        /// Stands for no keepalive, which a socket cannot return to. It is the most that Linux takes.
+        const LONGEST: Duration = Duration::from_secs(32_767);
+        // The first timer check would overwrite the time.
+        if !self.keepalive_set || self.probes_client == within.is_some() {
+            return;
+        }
+        self.probes_client = within.is_some();
+        let client = &self.ends[Side::Client as usize];
+        let usual = Some(client.keepalive()).filter(|time| !time.is_zero());
+        client
+            .socket
+            .keep_alive(usual.into_iter().chain(within).min().unwrap_or(LONGEST));
+    }
+
     /// Stops using the server's descriptor, which may soon belong to another session.
     pub(super) const fn forget_server(&mut self) {
         self.ends[Side::Server as usize].keepalive = 0;
         self.server_open = false;
     }
 
-    fn socket(&self, side: Side) -> Option<&StreamHandle> {
+    /// The configured idle time before keepalive probes. Zero: none are sent.
+    pub(super) fn keepalive(&self, side: Side) -> Duration {
+        self.ends[side as usize].keepalive()
+    }
+
+    pub(super) fn socket(&self, side: Side) -> Option<&StreamHandle> {
         (side == Side::Client || self.server_open).then_some(&self.ends[side as usize].socket)
     }
 

@@ -18,7 +18,6 @@ use ha_core::routing::close::CloseReason;
 use ha_core::routing::session_log::HttpLogFields;
 use std::future::poll_fn;
 use std::rc::Rc;
-use std::task::Poll;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -71,10 +70,6 @@ pub(crate) async fn serve(
     // The box keeps this large future out of the sessions of TCP mode.
     let mut requests = Box::pin(serve_requests(&session, &client, mode.request_timeout));
     let result = poll_fn(|cx| {
-        if !timers.worker().may_serve() {
-            timers.note_failure(CloseReason::LeaseEnded);
-            return Poll::Ready(Err(CloseReason::LeaseEnded));
-        }
         let result = requests.as_mut().poll(cx);
         if timers.phase() == Phase::AwaitingRequest {
             session.poll_idle_server(cx);

@@ -140,9 +140,7 @@ impl<'a> Socket<'a> {
     ) -> Result<(), CloseReason> {
         let timers = self.timers;
         while !bytes.is_empty() {
-            if !timers.worker().may_serve() {
-                return Err(CloseReason::LeaseEnded);
-            }
+            poll_fn(|cx| timers.worker().poll_serving(timers.entry().id(), cx)).await;
             match try_write(self.stream, bytes) {
                 Ok(length) => {
                     self.delays_acks.set(true);

@@ -1,17 +1,15 @@
 //! TCP socket options and system calls that tokio does not provide.
 
 use super::handle::SocketHandle;
-use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::fs::File;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
-use std::os::fd::{AsFd, AsRawFd, FromRawFd, IntoRawFd};
+use std::os::fd::{AsFd, AsRawFd};
 use std::time::Duration;
 use tokio::io::Interest;
-use tokio::net::TcpSocket;
 
 /// The listen backlog. The kernel caps it at `somaxconn`.
 const BACKLOG: i32 = 4096;
@@ -108,26 +106,6 @@ pub(crate) fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAdd
         .as_socket()
         .ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionAborted))?;
     Ok((stream.into(), peer))
-}
-
-/// Connects. Unlike tokio's own method, it reads the socket's error only after a failure.
-pub(crate) async fn connect(
-    socket: TcpSocket,
-    to: SocketAddr,
-) -> io::Result<tokio::net::TcpStream> {
-    match rustix::net::connect(&socket, &to) {
-        Ok(()) | Err(Errno::INPROGRESS) => {}
-        Err(error) => return Err(error.into()),
-    }
-    // SAFETY: `socket` gives up its open descriptor.
-    let stream = unsafe { TcpStream::from_raw_fd(socket.into_raw_fd()) };
-    let stream = tokio::net::TcpStream::from_std(stream)?;
-    if stream.ready(Interest::WRITABLE).await?.is_write_closed()
-        && let Some(error) = stream.take_error()?
-    {
-        return Err(error);
-    }
-    Ok(stream)
 }
 
 /// Completes when the peer aborts. A half-close is not an abort.
@@ -304,12 +282,13 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root: use tests/run"]
     fn binding_a_client_address_takes_no_port() {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         let client = IpAddr::from([192, 0, 2, 1]);
         match bind_to_client(&socket, client) {
             Err(e) if e.kind() == io::ErrorKind::PermissionDenied => {
-                return ha_testkit::skip("needs CAP_NET_ADMIN for IP_TRANSPARENT");
+                return ha_test_support::skip("needs CAP_NET_ADMIN for IP_TRANSPARENT");
             }
             bound => bound.unwrap(),
         }

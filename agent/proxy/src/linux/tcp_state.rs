@@ -4,7 +4,7 @@
 
 use super::handle::SocketHandle;
 use super::sockets::set_int;
-use ha_tcp::SendQueue;
+use ha_vip_packet_tcp::SendQueue;
 use std::time::Duration;
 
 // Values of `tcpi_state`, from `include/net/tcp_states.h`.
@@ -65,6 +65,7 @@ pub(crate) fn peer_is_done(socket: SocketHandle) -> bool {
 }
 
 /// How long the peer has left data or window probes unanswered. `None`: nothing is outstanding.
+/// Zero: the peer answers, but its window is closed.
 ///
 /// `TCP_USER_TIMEOUT` cannot replace this check: it also ends a connection whose peer is alive and
 /// keeps its window closed, as a printer without paper does.
@@ -73,7 +74,7 @@ pub(crate) fn silent_for(socket: SocketHandle) -> Option<Duration> {
     // Window probes are up to two minutes apart, so the last answer of a live peer can be that
     // old. One outstanding probe may just be in flight.
     if info.tcpi_unacked > 0 || info.tcpi_probes > 1 {
-        return Some(Duration::from_millis(info.tcpi_last_ack_recv.into()));
+        return Some(Duration::from_millis(info.tcpi_last_ack_recv.max(1).into()));
     }
     (unacknowledged(socket) > 0).then_some(Duration::ZERO)
 }

@@ -26,10 +26,11 @@ use crate::platform::sockets::{self as sys, ReserveOutcome};
 use crate::pool::{Acquired, Slot};
 use crate::resources::Resources;
 use crate::worker::Worker;
+use ha_core::control::tickle::ClientConnection;
 use ha_core::control::vip_probe::ClientPath;
 use ha_core::model::{Mode, Protocol};
 use ha_core::routing::view::FrontendView;
-use ha_packet::Clients;
+use ha_vip_packet::Clients;
 use std::io::{self, Write};
 use std::iter;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -204,8 +205,9 @@ fn admit(
             admit_client(worker, stream, client, local, place);
         });
     }
+    let ends = ClientConnection::new(local, client);
     // A probe must not occupy the slot. If this is a client, its session acquires another.
-    vip_probe::inspect(worker.clone(), stream, move |worker, stream| {
+    vip_probe::inspect(worker.clone(), stream, ends, move |worker, stream| {
         admit_client(worker, stream, client, local, None);
     });
 }
@@ -222,7 +224,9 @@ fn admit_client(
     let (client, local) = (canonical(client), canonical(local));
     let counted = worker.counted_view();
     let frontend = counted.frontend_at(Protocol::Tcp, local);
-    let Some((frontend, view)) = frontend.filter(|_| worker.may_serve()) else {
+    // A handshake that was completed before a pause may already have brought a whole job.
+    let keeps_sessions = shared.gate().keeps_sessions(shared.now());
+    let Some((frontend, view)) = frontend.filter(|_| keeps_sessions) else {
         shared.stats().count_refused(1);
         return worker.prepare_abort(&stream);
     };

@@ -7,13 +7,16 @@ use crate::platform::sockets as sys;
 use crate::worker::Worker;
 use ha_core::model::proxy_header;
 use ha_core::routing::close::CloseReason;
-use ha_core::routing::dispatch::{Forward, StepResult};
+use ha_core::routing::dispatch::{
+    Forward, JOB_SHOWS_WITHIN, NEXT_BYTES_WITHIN, StepResult, Upload,
+};
+use ha_os::source_ports;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpSocket;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 impl Connector for Stream {
     type Server = Stream;
@@ -30,6 +33,32 @@ impl Connector for Stream {
 
     async fn gone(&self) {
         self.aborted().await;
+    }
+
+    async fn has_job(&self, began: Instant) -> bool {
+        let socket = self.handle();
+        let watched_since = Instant::now();
+        let mut earlier = None;
+        loop {
+            // Every byte has arrived before the end of the stream, so the end is read first.
+            let is_finished = socket.peer_is_done();
+            let bytes = socket.unread();
+            let is_growing = earlier.is_some_and(|earlier| (1..bytes).contains(&earlier));
+            let is_job = Upload {
+                bytes,
+                is_finished,
+                is_growing,
+            }
+            .is_job();
+            // Bytes that arrived during the retries may have done so at any time.
+            let silent_since = if bytes == 0 { began } else { watched_since };
+            let is_late = earlier == Some(bytes) && silent_since.elapsed() >= JOB_SHOWS_WITHIN;
+            if is_job || is_finished || is_late {
+                return is_job;
+            }
+            earlier = Some(bytes);
+            sleep(NEXT_BYTES_WITHIN).await;
+        }
     }
 }
 
@@ -98,16 +127,12 @@ async fn connect(
     bound: Duration,
     client: &Stream,
 ) -> Result<Stream, ConnectError> {
-    let socket = new_socket(address).map_err(ConnectError::Resources)?;
-    sys::reset_on_close(&socket);
-    sys::delay_acks(&socket);
-    if let Some(source) = source {
-        let named = sys::bind_to_client(&socket, source);
-        named.map_err(|e| ConnectError::Resources(client_address_error(source, &e)))?;
-    }
     tokio::select! {
         biased;
-        connected = sys::connect(socket, address) => connected.map(Stream::Kernel).map_err(classify),
+        connected = source_ports::connect_with(address, || new_socket(address, source)) => {
+            let connected = connected.map_err(ConnectError::Resources)?;
+            connected.map(Stream::Kernel).map_err(classify)
+        }
         () = client.aborted() => Err(ConnectError::ClientGone),
         () = sleep(bound) => Err(ConnectError::TimedOut),
     }
@@ -131,10 +156,12 @@ fn classify(error: io::Error) -> ConnectError {
     }
 }
 
-fn new_socket(address: SocketAddr) -> io::Result<TcpSocket> {
-    if address.is_ipv4() {
-        TcpSocket::new_v4()
-    } else {
-        TcpSocket::new_v6()
+fn new_socket(address: SocketAddr, source: Option<IpAddr>) -> io::Result<TcpSocket> {
+    let socket = source_ports::tcp_socket(address)?;
+    sys::reset_on_close(&socket);
+    sys::delay_acks(&socket);
+    if let Some(source) = source {
+        sys::bind_to_client(&socket, source).map_err(|e| client_address_error(source, &e))?;
     }
+    Ok(socket)
 }

@@ -111,11 +111,6 @@ pub(super) async fn relay(
     let mut inward = Direction::new(Side::Client, by_client);
     let mut outward = Direction::new(Side::Server, by_server);
     let relayed = poll_fn(|cx| {
-        // The worker checks the lease every few milliseconds, but later under load. This check
-        // ensures that no byte is forwarded after the lease has ended.
-        if !worker.may_serve() {
-            return Poll::Ready(None);
-        }
         for inwards in [true, false] {
             let (this, other, from, to) = if inwards {
                 (&mut inward, &outward, &mut *client, &mut *server)
@@ -128,7 +123,7 @@ pub(super) async fn relay(
             this.fin_follows = inwards || !other.done;
             match this.pump(cx, worker, entry, from, to, other.may_hide_reset) {
                 Poll::Pending => continue,
-                Poll::Ready(Err(lost)) => return Poll::Ready(Some(Err(lost))),
+                Poll::Ready(Err(lost)) => return Poll::Ready(Err(lost)),
                 Poll::Ready(Ok(())) => this.done = true,
             }
             if inwards {
@@ -143,16 +138,15 @@ pub(super) async fn relay(
             outward.acknowledge(server);
         }
         if inward.done && outward.done {
-            Poll::Ready(Some(Ok(())))
+            Poll::Ready(Ok(()))
         } else {
             Poll::Pending
         }
     })
     .await;
     let ended = match relayed {
-        None => (CloseReason::LeaseEnded, CloseMode::Reset),
-        Some(Ok(())) => finish(client, server).await,
-        Some(Err(lost)) => {
+        Ok(()) => finish(client, server).await,
+        Err(lost) => {
             let (rest, from, to) = match lost.side {
                 Side::Client => (&mut inward, client, server),
                 Side::Server => (&mut outward, server, client),
@@ -257,7 +251,7 @@ impl Direction {
         let survivor = &to.handle();
         let deliver = async {
             let rest = poll_fn(|cx| {
-                if exhausted || !worker.may_serve() {
+                if exhausted {
                     return Poll::Ready(false);
                 }
                 self.pump(cx, worker, entry, from, to, true)

@@ -22,8 +22,11 @@ use ha_core::model::{ClientLimit, HttpMode, Mode};
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::session_log::HttpLogFields;
 use ha_core::routing::view::FrontendView;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::ready;
 use std::time::Duration;
 use tokio::task::spawn_local;
 
@@ -76,7 +79,18 @@ pub(super) fn start(
 
 impl Session {
     async fn run(&mut self) {
-        self.outcome = match self.serve().await {
+        let worker = self.worker.clone();
+        let id = self.entry.id();
+        let served = {
+            let mut serving = pin!(self.serve());
+            // Every phase of the session stands still without a lease, so no byte is forwarded then.
+            poll_fn(|cx| {
+                ready!(worker.poll_serving(id, cx));
+                serving.as_mut().poll(cx)
+            })
+            .await
+        };
+        self.outcome = match served {
             Ok(outcome) => outcome,
             Err(reason) => (reason, CloseMode::Reset),
         };
@@ -131,7 +145,7 @@ impl Session {
             ending
         };
         let client = &self.client.handle();
-        if client.unacknowledged() == 0 || !self.worker.may_serve() {
+        if client.unacknowledged() == 0 {
             return (reason, ending);
         }
         if ending == CloseMode::Reset {

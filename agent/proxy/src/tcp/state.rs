@@ -2,7 +2,7 @@
 
 use crate::platform::handle::{AsSocket, SocketHandle};
 use crate::platform::{sockets as sys, tcp_state};
-use ha_tcp::SendQueue;
+use ha_vip_packet_tcp::SendQueue;
 use std::time::Duration;
 
 /// Refers to a connection without borrowing it, so that timer checks can query the connections of
@@ -10,7 +10,7 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub(crate) enum StreamHandle {
     Kernel(SocketHandle),
-    Packet(ha_tcp::Handle),
+    Packet(ha_vip_packet_tcp::Handle),
 }
 
 impl StreamHandle {

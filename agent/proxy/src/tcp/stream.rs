@@ -6,7 +6,7 @@
 use super::state::StreamHandle;
 use crate::platform::handle::SocketHandle;
 use crate::platform::{sockets as sys, tcp_state};
-use ha_tcp::Connection;
+use ha_vip_packet_tcp::Connection;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::pin::Pin;

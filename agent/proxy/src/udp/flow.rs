@@ -27,6 +27,7 @@ use crate::tcp::state::StreamHandle;
 use ha_core::base::id::ServerId;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::dispatch::StepResult;
+use ha_os::source_ports;
 use std::cell::RefCell;
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -185,7 +186,7 @@ impl Connector for UdpConnector {
         _: Option<IpAddr>,
         _: Duration,
     ) -> Result<ServerSocket, ConnectError> {
-        let connected = udp_sockets::connect(address);
+        let connected = source_ports::udp_socket_with(|| udp_sockets::connect(address));
         let watched = connected.and_then(|socket| handle::register(Arc::new(socket)));
         watched.map(Rc::new).map_err(|e| match e {
             // For UDP, `connect` also reports port exhaustion as `EAGAIN`.

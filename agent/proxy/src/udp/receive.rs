@@ -17,7 +17,7 @@ use super::state::UdpWorker;
 use crate::platform::datagrams::AT_ONCE;
 use crate::platform::handle;
 use ha_core::model::Protocol;
-use ha_packet::Datagrams;
+use ha_vip_packet::Datagrams;
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::io;
@@ -129,7 +129,7 @@ impl Receiver {
             let waiting = iter::once(first).chain(iter::from_fn(|| queue.try_recv()));
             for datagram in waiting.take(ROUNDS * AT_ONCE) {
                 let (client, local) = (datagram.client, datagram.local);
-                if self.udp.worker().may_serve() {
+                if self.udp.worker().has_lease() {
                     let reply_path = ReplyPath::Packet(datagram.hop);
                     self.route(FlowKey { client, local }, &[&datagram.payload], &reply_path);
                 } else {
@@ -165,7 +165,7 @@ impl Receiver {
         };
         let all: Vec<(Option<FlowKey>, &[u8])> =
             inbox.datagrams().map(|d| (ends(&d), d.bytes)).collect();
-        let may_serve = self.udp.worker().may_serve();
+        let may_serve = self.udp.worker().has_lease();
         for same in all.chunk_by(|(a, _), (b, _)| a == b) {
             let datagrams: Vec<&[u8]> = same.iter().map(|(_, bytes)| *bytes).collect();
             let ends = same.first().and_then(|(ends, _)| *ends);

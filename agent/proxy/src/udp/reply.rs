@@ -5,7 +5,7 @@ use super::datagram::Envelope;
 use crate::platform::datagrams;
 use crate::platform::udp_sockets::{self, RawSocket};
 use crate::worker::Worker;
-use ha_packet::Hop;
+use ha_vip_packet::Hop;
 use std::io;
 use std::net::UdpSocket;
 use std::sync::Weak;
@@ -57,7 +57,7 @@ impl ReplySockets {
         while !rest.is_empty() {
             // Check right before each call, so that a worker that was paused in between sends no
             // more.
-            if !worker.may_serve() {
+            if !worker.has_lease() {
                 return Err(LeaseExpired);
             }
             let (sent, error) = self.send(worker, reply_path, envelope, rest);

@@ -72,13 +72,6 @@ pub(crate) fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAdd
     })
 }
 
-pub(crate) async fn connect(
-    socket: tokio::net::TcpSocket,
-    to: SocketAddr,
-) -> io::Result<tokio::net::TcpStream> {
-    socket.connect(to).await
-}
-
 /// Completes when the peer aborts. Tokio reports a reset like a half-close, so this polls.
 pub(crate) async fn aborted(socket: &tokio::net::TcpStream) {
     loop {
@@ -155,9 +148,9 @@ pub(crate) fn is_out_of_resources(e: &io::Error) -> bool {
     )
 }
 
-/// Whether this machine has no source port left towards one destination.
+/// Whether this machine has no source port left. Windows also reports that as a lack of buffers.
 pub(crate) fn is_out_of_ports(e: &io::Error) -> bool {
-    e.raw_os_error() == Some(WSAEADDRINUSE)
+    matches!(e.raw_os_error(), Some(WSAEADDRINUSE | WSAENOBUFS))
 }
 
 /// Enables keepalive probes after an idle time of `every`. Windows drops the connection if they go

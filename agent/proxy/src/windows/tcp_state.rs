@@ -15,14 +15,15 @@
 
 use super::handle::{AsSocket, SocketHandle};
 use super::{sockets, tcp_table};
-use ha_tcp::SendQueue;
+use ha_vip_packet_tcp::SendQueue;
 use socket2::SockRef;
 use std::io::ErrorKind;
 use std::ptr::null_mut;
 use std::time::Duration;
 use windows_sys::Win32::Networking::WinSock::{
-    FIONREAD, POLLERR, POLLHUP, POLLWRNORM, SIO_TCP_INFO, TCP_INFO_v0, TCPSTATE_CLOSED,
-    TCPSTATE_FIN_WAIT_2, TCPSTATE_TIME_WAIT, WSAIoctl, WSAPOLLFD, WSAPoll, ioctlsocket,
+    FIONREAD, POLLERR, POLLHUP, POLLWRNORM, SIO_TCP_INFO, TCP_INFO_v0, TCPSTATE_CLOSE_WAIT,
+    TCPSTATE_CLOSED, TCPSTATE_FIN_WAIT_2, TCPSTATE_TIME_WAIT, WSAIoctl, WSAPOLLFD, WSAPoll,
+    ioctlsocket,
 };
 
 /// Whether every EOF needs [`received_fin`]. Wine reads a reset as an EOF, and one more call per
@@ -82,7 +83,15 @@ pub(crate) const fn make_room_to_receive(_: SocketHandle) {}
 
 /// Whether Windows has received everything that the peer will ever send.
 pub(crate) fn peer_is_done(socket: SocketHandle) -> bool {
-    poll(socket) & (POLLHUP | POLLERR) != 0
+    // Wine reports no `POLLHUP` while unread bytes precede the FIN.
+    poll(socket) & (POLLHUP | POLLERR) != 0 || (unread(socket) > 0 && is_in_close_wait(socket))
+}
+
+fn is_in_close_wait(socket: SocketHandle) -> bool {
+    tcp_info(socket).map_or_else(
+        || tcp_table::is_in_close_wait(socket),
+        |info| info.State == TCPSTATE_CLOSE_WAIT,
+    )
 }
 
 /// Always `None`: Windows does not report the time of the last acknowledgement. It aborts the

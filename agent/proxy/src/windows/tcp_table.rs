@@ -5,14 +5,14 @@
 use super::handle::SocketHandle;
 use socket2::SockRef;
 use std::cell::RefCell;
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::time::Instant;
 use windows_sys::Win32::NetworkManagement::IpHelper::{
-    MIB_TCP_STATE_CLOSED, MIB_TCP_STATE_DELETE_TCB, MIB_TCP_STATE_FIN_WAIT2,
-    MIB_TCP_STATE_TIME_WAIT,
+    MIB_TCP_STATE, MIB_TCP_STATE_CLOSE_WAIT, MIB_TCP_STATE_CLOSED, MIB_TCP_STATE_DELETE_TCB,
+    MIB_TCP_STATE_FIN_WAIT2, MIB_TCP_STATE_TIME_WAIT,
 };
 
 /// A worker normally spends at most one part in this many of its time on reading a table.
@@ -23,13 +23,14 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The local and the remote address.
 type Ends = [(IpAddr, u16); 2];
+type States = HashMap<Ends, MIB_TCP_STATE>;
 
 struct Snapshot {
     /// When the reading began.
     taken: Instant,
     next_allowed: Instant,
     /// The connections whose FIN is not acknowledged. `None`: the table could not be read.
-    sending: Option<HashSet<Ends>>,
+    sending: Option<States>,
 }
 
 thread_local! {
@@ -40,8 +41,18 @@ thread_local! {
 /// Whether the connection's FIN is acknowledged or the connection is gone. It returns `false` while
 /// that is unknown, so the caller asks again with the same handle.
 pub(super) fn has_stopped_sending(socket: SocketHandle) -> bool {
+    state(socket) == Some(MIB_TCP_STATE_CLOSED)
+}
+
+/// Whether only the peer has closed its side. It returns `false` while that is unknown.
+pub(super) fn is_in_close_wait(socket: SocketHandle) -> bool {
+    state(socket) == Some(MIB_TCP_STATE_CLOSE_WAIT)
+}
+
+/// A connection that has stopped sending counts as closed. `None`: the state is unknown.
+fn state(socket: SocketHandle) -> Option<MIB_TCP_STATE> {
     let Some(ends) = ends_of(socket) else {
-        return true;
+        return Some(MIB_TCP_STATE_CLOSED);
     };
     let v6 = ends[0].0.is_ipv6();
     SNAPSHOTS.with_borrow_mut(|snapshots| {
@@ -60,7 +71,7 @@ pub(super) fn has_stopped_sending(socket: SocketHandle) -> bool {
         // An older table may lack the connection only because it did not exist yet.
         let valid = snapshot.as_ref().filter(|s| s.taken >= socket.created);
         let sending = valid.and_then(|s| s.sending.as_ref());
-        sending.is_some_and(|sending| !sending.contains(&ends))
+        Some(sending?.get(&ends).copied().unwrap_or(MIB_TCP_STATE_CLOSED))
     })
 }
 
@@ -72,7 +83,7 @@ fn ends_of(socket: SocketHandle) -> Option<Ends> {
     Some([local, remote].map(|end: SocketAddr| (end.ip(), end.port())))
 }
 
-fn read(v6: bool) -> io::Result<HashSet<Ends>> {
+fn read(v6: bool) -> io::Result<States> {
     const STOPPED: [i32; 4] = [
         MIB_TCP_STATE_FIN_WAIT2,
         MIB_TCP_STATE_TIME_WAIT,
@@ -82,6 +93,6 @@ fn read(v6: bool) -> io::Result<HashSet<Ends>> {
     let rows = ha_os::machine::tcp_states(v6)?.into_iter();
     let sending = rows.filter(|(state, _)| !STOPPED.contains(state));
     Ok(sending
-        .map(|(_, ends)| ends.map(|end| (end.ip(), end.port())))
+        .map(|(state, ends)| (ends.map(|end| (end.ip(), end.port())), state))
         .collect())
 }

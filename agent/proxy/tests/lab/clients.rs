@@ -1,6 +1,6 @@
 //! Test clients and their assertions.
 
-use super::{BOUND, in_time};
+use super::{BOUND, has_failed, in_time};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -74,6 +74,7 @@ pub async fn expect_reset(client: &mut TcpStream) {
     let end = async {
         loop {
             match client.read(&mut buffer).await {
+                Ok(0) if has_failed(client) => return io::ErrorKind::ConnectionReset.into(),
                 Ok(0) => panic!("closed cleanly instead of reset"),
                 Ok(_) => {}
                 Err(e) => return e,

@@ -46,3 +46,8 @@ pub fn is_receiving(at: SocketAddr) -> bool {
         .lines()
         .any(|l| l.split_whitespace().nth(1) == Some(wanted.as_str()))
 }
+
+/// Whether an EOF was really a reset. Linux reports a reset in the read.
+pub const fn has_failed(_: &tokio::net::TcpStream) -> bool {
+    false
+}

@@ -57,7 +57,7 @@ thread_local! {
 pub fn own_address() -> IpAddr {
     NETWORK
         .get()
-        .map_or_else(ha_testkit::loopback::own_address, |network| {
+        .map_or_else(ha_test_support::loopback::own_address, |network| {
             (network.own_address)()
         })
 }

@@ -1,7 +1,7 @@
 //! Runs scenarios of the lab in packet mode, in a network namespace with a veth pair.
 //!
 //! ```text
-//!   clients (kernel) -- near ==== far -- ha-packet -- proxy -- lo -- servers (kernel)
+//!   clients (kernel) -- near ==== far -- ha-vip-packet -- proxy -- lo -- servers (kernel)
 //! ```
 //!
 //! Every address of the subnet is local, except those of frontends, which are routed to `near`.
@@ -10,9 +10,9 @@ use crate::lab::*;
 use ha_core::base::time::Instant;
 use ha_core::model::Protocol;
 use ha_core::routing::view::Routes;
-use ha_packet::{Clients, PacketVips};
 use ha_proxy::{ListenMode, ProxySettings, WatchedGate};
-use ha_segment::{Intercept, Traffic, Vip, VipSettings, VirtualIps};
+use ha_vip::{Intercept, Traffic, Vip, VipSettings, VirtualIps};
+use ha_vip_packet::{Clients, PacketVips};
 use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, UdpSocket};
 use std::os::fd::AsRawFd;
@@ -34,6 +34,7 @@ macro_rules! repeat_in_packet_mode {
         mod packet_mode {
             $(
                 #[test]
+                #[ignore = "needs root: use tests/run"]
                 fn $test() {
                     crate::packet_lab::in_packet_mode(super::$module::$test);
                 }
@@ -51,7 +52,7 @@ pub fn run(words: &str) {
 
 /// Runs a scenario in a new namespace. Every proxy that it starts is in packet mode.
 pub fn in_packet_mode(scenario: fn()) {
-    if !ha_testkit::require_namespaces() {
+    if !ha_test_support::require_namespaces() {
         return;
     }
     let thread = std::thread::spawn(move || {

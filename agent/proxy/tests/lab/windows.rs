@@ -2,13 +2,14 @@
 
 use ha_core::base::time::{Instant, Timestamp};
 use std::net::{SocketAddr, UdpSocket};
-use std::sync::LazyLock;
+use std::os::windows::io::AsRawSocket as _;
 use std::time::{Duration, UNIX_EPOCH};
+use tokio::net::TcpStream;
 use windows_sys::Win32::NetworkManagement::IpHelper::MIB_TCP_STATE_LISTEN;
+use windows_sys::Win32::Networking::WinSock::{POLLERR, POLLWRNORM, WSAPOLLFD, WSAPoll};
 
 pub fn boot() -> Instant {
-    static START: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
-    Instant::from(START.elapsed() + Duration::from_secs(3600))
+    ha_os::boot_now()
 }
 
 pub fn wall() -> Timestamp {
@@ -27,4 +28,16 @@ pub fn is_listening(at: SocketAddr) -> bool {
 /// Whether a UDP socket is bound to the address.
 pub fn is_receiving(at: SocketAddr) -> bool {
     UdpSocket::bind(at).is_err()
+}
+
+/// Wine reads a reset as an EOF, and reports it only here.
+pub fn has_failed(stream: &TcpStream) -> bool {
+    let mut entry = WSAPOLLFD {
+        fd: stream.as_raw_socket() as _,
+        events: POLLWRNORM,
+        revents: 0,
+    };
+    // SAFETY: the array has one entry, as stated.
+    unsafe { WSAPoll(&raw mut entry, 1, 0) };
+    entry.revents & POLLERR != 0
 }

@@ -23,7 +23,7 @@ fn run(words: &str) {
 
 /// Runs a test, and the threads that it starts, in a new network namespace.
 fn in_namespace<F: Future<Output = ()>>(test: impl FnOnce() -> F + Send + 'static) {
-    if !ha_testkit::require_namespaces() {
+    if !ha_test_support::require_namespaces() {
         return;
     }
     let thread = std::thread::spawn(|| {
@@ -66,6 +66,7 @@ async fn ends_within(lab: &Lab, bound: Duration) {
 }
 
 #[test]
+#[ignore = "needs root: use tests/run"]
 fn a_powered_off_client_frees_its_slot() {
     in_namespace(|| async {
         let (lab, client) = session(echo_server("a").await, KEEPALIVE).await;
@@ -75,6 +76,7 @@ fn a_powered_off_client_frees_its_slot() {
 }
 
 #[test]
+#[ignore = "needs root: use tests/run"]
 fn a_powered_off_server_ends_its_session() {
     in_namespace(|| async {
         let at = echo_server("a").await;
@@ -86,6 +88,7 @@ fn a_powered_off_server_ends_its_session() {
 }
 
 #[test]
+#[ignore = "needs root: use tests/run"]
 fn a_client_powered_off_during_a_transfer_is_detected() {
     in_namespace(|| async {
         let at = serve(own_address(), |mut s| async move {
@@ -103,6 +106,7 @@ fn a_client_powered_off_during_a_transfer_is_detected() {
 }
 
 #[test]
+#[ignore = "needs root: use tests/run"]
 fn a_live_peer_with_a_zero_window_keeps_its_session() {
     in_namespace(|| async {
         let at = serve(own_address(), |mut s| async move {
@@ -119,6 +123,7 @@ fn a_live_peer_with_a_zero_window_keeps_its_session() {
 }
 
 #[test]
+#[ignore = "needs root: use tests/run"]
 fn without_a_port_towards_one_server_a_client_gets_another() {
     in_namespace(|| async {
         const PORTS: usize = 4;

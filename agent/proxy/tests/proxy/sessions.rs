@@ -2,6 +2,7 @@
 
 mod bindings;
 mod counters;
+mod jobs;
 mod lease;
 mod packet;
 mod proxy_protocol;
@@ -21,6 +22,10 @@ crate::packet_lab::repeat_in_packet_mode! {
     relay::a_reset_is_forwarded_in_both_directions,
     relay::an_answer_given_while_the_client_still_sends_arrives,
     relay::a_half_close_starts_the_fin_timeout,
+    jobs::a_down_server_keeps_its_jobs_and_loses_its_other_sessions,
+    jobs::maintenance_ends_a_job_on_a_down_server,
+    jobs::a_session_pauses_in_both_directions_and_resumes,
+    jobs::an_accepted_job_waits_for_a_server_and_a_request_does_not,
     proxy_protocol::the_proxy_header_precedes_the_first_byte,
     lease::sessions_end_even_if_the_gate_reopens_at_once,
     lease::shutdown_resets_sessions_and_is_quick,

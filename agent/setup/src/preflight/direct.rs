@@ -1,13 +1,13 @@
 //! The checks for direct mode on Linux. They appear only if a frontend is direct.
 
 use super::{CheckOutcome, Finding, Members, PreflightContext, PreflightStage, Verdict, finding};
-use ha_address::platform::preflight::{self, direct};
-use ha_address::{Vip, VipError, VipSettings};
 use ha_core::control::direct::DirectProbe;
 use ha_core::model::{ClusterConfig, Frontend, Protocol, Server};
-use ha_host::forwarding;
-use ha_host::vip;
+use ha_node_host::forwarding;
+use ha_node_host::vip;
 use ha_os::{machine, process};
+use ha_vip_kernel::platform::preflight::{self, direct};
+use ha_vip_kernel::{Vip, VipError, VipSettings};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 

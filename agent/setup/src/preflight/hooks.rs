@@ -4,7 +4,7 @@
 //! service, a transient unit with the service's user and sandbox makes the attempt.
 
 use super::{CheckOutcome, PreflightContext, PreflightStage};
-use ha_file_edit::file::try_write;
+use ha_hook_files::file::try_write;
 use ha_os::service::{self, Status};
 use ha_os::users;
 use std::io::{self, Write as _};

@@ -1,10 +1,10 @@
 //! The local checks for every system: disk and ports.
 
 use super::{CheckOutcome, PreflightContext, PreflightStage};
-use ha_bootstrap::identity::agent_runs_on;
 use ha_config::exposed_port_warnings;
 use ha_os::service::COMMANDS;
 use ha_os::{boot_now, machine};
+use ha_setup_bootstrap::identity::agent_runs_on;
 use std::fs;
 use std::io::{self, Write as _};
 use std::net::{SocketAddr, TcpListener};

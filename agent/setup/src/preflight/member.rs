@@ -1,12 +1,12 @@
 //! Checks against a cluster member: connectivity in both directions, latency, clock and version.
 
 use super::{CheckOutcome, PreflightContext, PreflightStage};
-use ha_bootstrap::JOIN_TIMEOUT;
 use ha_core::state::trust::Digest;
+use ha_node_transport::channels::{self, IdlePolicy};
 use ha_os::{boot_now, wall_now};
 use ha_proto::control as pb;
 use ha_proto::control::control_client::ControlClient;
-use ha_transport::channels::{self, IdlePolicy};
+use ha_setup_bootstrap::JOIN_TIMEOUT;
 use ha_trust::tls::{self, cause};
 use std::net::TcpListener;
 use std::sync::Arc;

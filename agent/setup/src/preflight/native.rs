@@ -4,8 +4,8 @@ use super::packet::{UNTIL_THEN, conflict, new_obstacles};
 use super::{CheckOutcome, Finding, PreflightContext, PreflightStage, finding};
 use ha_config::VipMode;
 use ha_core::model::node_address;
-use ha_host::vip;
-use ha_packet::host;
+use ha_node_host::vip;
+use ha_vip_packet::host;
 use std::collections::BTreeSet;
 use std::io;
 
@@ -56,8 +56,8 @@ fn virtual_ip(context: &PreflightContext) -> io::Result<CheckOutcome> {
         return Ok(CheckOutcome::failed(own.to_string(), node_address::REMEDY));
     }
     let vips = vip::vips(&config.interfaces, context.virtual_ips());
-    let stack = ha_native::system()?;
-    let plan = ha_native::preflight(&*stack, &vip::settings(config), &vips)?;
+    let stack = ha_vip_native::system()?;
+    let plan = ha_vip_native::preflight(&*stack, &vip::settings(config), &vips)?;
     // Windows answers for a static address, whichever node owns the virtual IP.
     if let Some((address, taken)) = plan.in_use.first() {
         let (found, remedy) = taken.describe(*address);
@@ -74,7 +74,7 @@ fn virtual_ip(context: &PreflightContext) -> io::Result<CheckOutcome> {
             "the virtual IPs are unknown without --cluster",
         ));
     }
-    if let Some(used) = ha_native::neighbours::conflicts(&stack, &plan)?.first() {
+    if let Some(used) = ha_vip_native::neighbours::conflicts(&stack, &plan)?.first() {
         return Ok(conflict(used, context));
     }
     let names = BTreeSet::from_iter(plan.placed.iter().map(|vip| vip.adapter.name.as_str()));

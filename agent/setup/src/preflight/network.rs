@@ -2,12 +2,12 @@
 
 use super::linux::NO_KERNEL_VIP;
 use super::{BlockedPorts, CheckOutcome, PreflightContext, PreflightStage, Verdict, machine};
-use ha_address::platform::preflight::{self, OpenPorts};
-use ha_address::{FenceMode, NFT_MIN, Vip, VipError, VipSettings};
 use ha_config::AgentConfig;
 use ha_core::model::node_address;
 use ha_core::model::{ClusterConfig, LocalPorts, PortRange, VirtualIp};
-use ha_host::vip::{self, LIFETIME_FAILOVER_TIMEOUT_MIN};
+use ha_node_host::vip::{self, LIFETIME_FAILOVER_TIMEOUT_MIN};
+use ha_vip_kernel::platform::preflight::{self, OpenPorts};
+use ha_vip_kernel::{FenceMode, NFT_MIN, Vip, VipError, VipSettings};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use std::time::Duration;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 
 pub(super) fn settings(context: &PreflightContext) -> VipSettings {
-    ha_host::vip::settings(context.config)
+    ha_node_host::vip::settings(context.config)
 }
 
 pub(super) fn vips(context: &PreflightContext) -> Vec<Vip> {

@@ -1,11 +1,11 @@
 //! The checks for `vip = "packet"`, on both platforms.
 
 use super::{CheckOutcome, Finding, PreflightContext, PreflightStage, finding};
-use ha_address::AddressInUse;
 use ha_config::VipMode;
 use ha_core::model::{ClusterConfig, node_address};
-use ha_host::vip;
-use ha_packet::Facts;
+use ha_node_host::vip;
+use ha_vip_kernel::AddressInUse;
+use ha_vip_packet::Facts;
 use std::net::IpAddr;
 
 pub(super) const UNTIL_THEN: &str = "until then this node does not own the virtual IP; if it never should, set vip = \"none\" (`ha-agent setup --vip-mode none`)";
@@ -16,7 +16,7 @@ pub(super) fn check(context: &PreflightContext) -> Vec<Finding> {
         return Vec::new();
     }
     let vips = vip::vips(&context.config.interfaces, context.virtual_ips());
-    let facts = ha_packet::preflight(&vip::settings(context.config), &vips);
+    let facts = ha_vip_packet::preflight(&vip::settings(context.config), &vips);
     vec![
         finding("virtual IP", virtual_ip(&facts, context)),
         finding("offloads", offloads(&facts)),
@@ -31,7 +31,7 @@ pub(super) fn refuse_if(
     remedy: &str,
 ) -> Vec<Finding> {
     let has_driver = || {
-        ha_packet::preflight(&vip::settings(context.config), &[])
+        ha_vip_packet::preflight(&vip::settings(context.config), &[])
             .driver
             .is_ok()
     };
@@ -46,7 +46,7 @@ pub(super) fn refuse_if(
 }
 
 /// The warning about a capture driver that is not restricted to administrators.
-pub fn open_to_all(driver: &ha_packet::Driver) -> Option<CheckOutcome> {
+pub fn open_to_all(driver: &ha_vip_packet::Driver) -> Option<CheckOutcome> {
     let name = &driver.description;
     let found = format!("{name} lets every user of this machine capture and send packets");
     let remedy =

@@ -3,8 +3,8 @@
 //! The rules are those of sssd.conf(5), sssd-ad(5) and sssd-ipa(5).
 
 use super::{CheckOutcome, Finding, PreflightContext, finding, network};
-use ha_address::platform::preflight;
 use ha_core::base::network::Network;
+use ha_vip_kernel::platform::preflight;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;

@@ -1,14 +1,14 @@
 //! The check for `on_quorum_loss = "serve"`, with which every VIP owner probes its segment.
 
 use super::{CheckOutcome, Finding, PreflightContext, PreflightStage, Verdict, finding};
-use ha_bootstrap::UnfitSegment;
 use ha_config::{AgentConfig, VipMode};
 use ha_core::control::survivor::{QueryTopic, SegmentQuery};
-use ha_host::platform;
-use ha_host::vip;
-use ha_segment::frames::RELAY_PORT;
-use ha_segment::query::{BeaconPaths, QueryError};
-use ha_transport::segment_hosts::SegmentHosts;
+use ha_node_host::platform;
+use ha_node_host::vip;
+use ha_node_transport::segment_hosts::SegmentHosts;
+use ha_setup_bootstrap::UnfitSegment;
+use ha_vip::frames::RELAY_PORT;
+use ha_vip::query::{BeaconPaths, QueryError};
 use std::time::Duration;
 
 const NAME: &str = "segment";
@@ -94,8 +94,8 @@ fn probe(
             let remedy = "choose another `vip` mode in agent.toml, or set on_quorum_loss = \"stop\"; a running cluster must apply that first, with all nodes running";
             return Some(finding(NAME, CheckOutcome::failed(found, remedy)));
         }
-        VipMode::Packet if ha_packet::preflight(&settings, &[]).driver.is_err() => return None,
-        VipMode::Packet => ha_packet::find_host(&settings, &vips, &query),
+        VipMode::Packet if ha_vip_packet::preflight(&settings, &[]).driver.is_err() => return None,
+        VipMode::Packet => ha_vip_packet::find_host(&settings, &vips, &query),
         VipMode::Kernel => platform::find_host(&settings, &vips, &query),
     };
     let set_gateway = "set `gateway` in agent.toml to a router or another host on that segment that is always on; the node then owns the VIP only while that host answers";

@@ -14,12 +14,12 @@ use super::{platform, system};
 use crate::install;
 use crate::preflight::{self, PreflightContext, PreflightStage, Verdict};
 use ha_config::{VipMode, parse_cluster};
+use ha_config_profiles::Platform;
 use ha_core::model::ClusterConfig;
-use ha_host::local_address;
+use ha_node_host::local_address;
 use ha_os::fs::FileMode;
 use ha_os::process::StopSignal;
 use ha_os::service::{self, COMMANDS, Status};
-use ha_profile::Platform;
 use ha_proto::control::StatusReply;
 use std::path::Path;
 use std::time::Duration;
@@ -140,7 +140,7 @@ impl Work<'_> {
             }
             Action::Enter => {
                 let data_dir = &self.layout.data_dir;
-                ha_bootstrap::identity::Identity::check_unclaimed(data_dir)?;
+                ha_setup_bootstrap::identity::Identity::check_unclaimed(data_dir)?;
                 undos.push(Undo::directory(data_dir)?);
                 ha_os::fs::prepare_service_data(data_dir).map_err(about(data_dir))?;
                 progress.entered = true;
@@ -276,15 +276,20 @@ impl Work<'_> {
         let config = &self.node.config;
         match &self.request.membership {
             Membership::Create { source, text } => {
-                ha_bootstrap::create(config, parse_cluster(source, text)?, text.clone(), None)
-                    .await?;
+                ha_setup_bootstrap::create(
+                    config,
+                    parse_cluster(source, text)?,
+                    text.clone(),
+                    None,
+                )
+                .await?;
             }
             Membership::Join { address, token } => {
                 let check = (!self.skip_preflight).then_some(preflight::survivor::before_join as _);
                 super::replacement::recheck(self.request, address, token).await?;
                 let joined = match self.request.predecessor() {
-                    Some(_) => ha_bootstrap::replace(config, address, token, check).await?,
-                    None => ha_bootstrap::join(config, address, token, None, check).await?,
+                    Some(_) => ha_setup_bootstrap::replace(config, address, token, check).await?,
+                    None => ha_setup_bootstrap::join(config, address, token, None, check).await?,
                 };
                 for text in joined.notes {
                     note(&format!("note: {text}"));

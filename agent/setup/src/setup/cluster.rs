@@ -7,14 +7,14 @@
 use super::error::ClusterError;
 use ha_core::state::request::RequestId;
 use ha_core::state::trust::Access;
+use ha_node_transport::ON_BEHALF;
+use ha_node_transport::channels::{self, IdlePolicy};
 use ha_os::boot_now;
 use ha_proto::control::control_client::ControlClient;
 use ha_proto::control::{
     Asked, ConfigHistoryRequest, EnableWebUiRequest, RemoveMemberRequest, SetUserRequest,
     StatusReply, StatusRequest, WebUiStatusReply, WebUiStatusRequest,
 };
-use ha_transport::ON_BEHALF;
-use ha_transport::channels::{self, IdlePolicy};
 use ha_trust::store::TrustStore;
 use ha_trust::tls::cause;
 use std::path::Path;
@@ -236,10 +236,10 @@ mod tests {
 
     #[test]
     fn the_wait_for_the_agent_ends_rightly_for_every_state() {
-        ha_testkit::states::check("nodes", "replicates", |row| {
+        ha_test_support::states::check("nodes", "replicates", |row| {
             let status = StatusReply {
                 leader: "node-1".into(),
-                ..ha_testkit::cluster_of!(row["state"])
+                ..ha_test_support::cluster_of!(row["state"])
             };
             fault(&status, "", false).is_none()
         });

@@ -1,16 +1,16 @@
 //! The errors of `ha-agent setup`, in the order of its phases.
 
 use crate::install::InstallError;
-use ha_bootstrap::BootstrapError;
-use ha_bootstrap::identity::IdentityError;
-use ha_bootstrap::preview::PreviewError;
 use ha_config::Problems;
+use ha_config_profiles::ProfileError;
 use ha_core::base::network::Network;
 use ha_core::model::node_address::REMEDY;
 use ha_core::state::web_ui::ALLOW_MAX;
 use ha_os::service::COMMANDS;
 use ha_os::text::ReadError;
-use ha_profile::ProfileError;
+use ha_setup_bootstrap::BootstrapError;
+use ha_setup_bootstrap::identity::IdentityError;
+use ha_setup_bootstrap::preview::PreviewError;
 use ha_trust::TrustError;
 use ha_trust::tls::cause;
 use ha_trust::token::TokenError;

@@ -3,8 +3,8 @@
 use super::error::PlanError;
 use super::mode::Mode;
 use ha_config::AgentConfig;
+use ha_config_profiles::{NodeTemplate, Platform};
 use ha_core::model::Role;
-use ha_profile::{NodeTemplate, Platform};
 use ha_proto::control::{JoinPreview, Predecessor};
 use ha_trust::token::Token;
 use std::collections::BTreeMap;

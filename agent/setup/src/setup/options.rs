@@ -69,7 +69,7 @@ pub struct Options {
     #[arg(long, value_name = "LABELS", value_delimiter = ',', value_parser = ha_core::base::list::item)]
     pub(super) labels: Option<Vec<String>>,
     /// Set a setting of the profile or of a label. Can be repeated.
-    #[arg(long, value_name = "KEY=VALUE", value_parser = ha_profile::assignment)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = ha_config_profiles::assignment)]
     pub(super) set: Vec<(String, String)>,
     /// This node's name [default: the host name].
     #[arg(long)]

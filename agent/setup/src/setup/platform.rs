@@ -8,9 +8,9 @@ pub(super) use imp::{
 #[cfg(target_os = "linux")]
 mod imp {
     use super::super::system;
+    use ha_config_profiles::Platform;
     use ha_core::model::{PortRange, VirtualIp};
     use ha_os::users;
-    use ha_profile::Platform;
 
     use std::fs::{self, File};
     use std::io;
@@ -65,12 +65,12 @@ mod imp {
 
 #[cfg(windows)]
 mod imp {
-    use ha_profile::Platform;
+    use ha_config_profiles::Platform;
 
     pub(crate) use crate::preflight::windows::facts::{
         closed_local_ports, is_firewall_disabled, local_ports_warning,
     };
-    pub use ha_check::find_service as service_name;
+    pub use ha_health_check::find_service as service_name;
     pub use ha_os::users::is_elevated as is_administrator;
 
     /// Setup changes no permissions of an application on Windows.

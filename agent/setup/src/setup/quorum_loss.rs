@@ -37,7 +37,7 @@ mod tests {
 
     #[test]
     fn every_profile_allows_survivors_only_on_request() {
-        for profile in ha_profile::all() {
+        for profile in ha_config_profiles::all() {
             let settings = profile.settings_by_label().into_iter();
             let values: Vec<_> = settings
                 .map(|s| (s.name.to_owned(), s.example.to_owned()))

@@ -5,10 +5,10 @@ use super::mode::Site;
 use super::node::{Layout, Request};
 use super::options::Options;
 use super::survey;
-use ha_bootstrap::JOIN_TIMEOUT;
-use ha_bootstrap::preview::{self, PreviewError};
 use ha_config::AgentConfig;
 use ha_proto::control::{JoinPreview, Predecessor};
+use ha_setup_bootstrap::JOIN_TIMEOUT;
+use ha_setup_bootstrap::preview::{self, PreviewError};
 use ha_trust::token::Token;
 use std::time::Duration;
 

@@ -8,10 +8,10 @@ use super::platform;
 use super::terminal::{Terminal, note};
 use ha_config::agent_file::is_name;
 use ha_config::{AgentConfig, NodeNames, cluster_warnings, parse_cluster};
+use ha_config_profiles::{NodeTemplate, Platform, Profile, Setting, SettingKind};
 use ha_core::base::network::Network;
 use ha_core::model::{OnQuorumLoss, Role, VirtualIp, native};
 use ha_core::state::labels::NodeLabels;
-use ha_profile::{NodeTemplate, Platform, Profile, Setting, SettingKind};
 use ha_proto::control::JoinPreview;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
@@ -44,7 +44,7 @@ pub(super) async fn request(
     if let Some(Ok(preview)) = &preview
         && let Some(old) = preview.predecessor.clone()
     {
-        profile = profile.or(ha_profile::find(&preview.profile).ok());
+        profile = profile.or(ha_config_profiles::find(&preview.profile).ok());
         let labels = old.labels.into_iter().collect();
         let facts = old.facts.into_iter().collect();
         before = Some((&preview.role, NodeLabels { labels, facts }));
@@ -72,7 +72,7 @@ pub(super) async fn request(
     }
     let mut membership = membership(options, profile, cluster_values.clone(), false)?;
     let known = preview.as_ref().and_then(|preview| preview.as_ref().ok());
-    let application = profile.or_else(|| ha_profile::find(&known?.profile).ok());
+    let application = profile.or_else(|| ha_config_profiles::find(&known?.profile).ok());
     // Earlier releases let a Linux node without labels own the floating IP of a custom file.
     let is_bare =
         options.labels.is_some() && labels.is_empty() && layout.platform != Platform::Linux;
@@ -170,17 +170,17 @@ fn with_cluster_settings(
 
 fn profile(options: &Options, terminal: Terminal) -> Result<Option<Profile>, SetupError> {
     if let Some(name) = &options.profile {
-        return Ok(Some(ha_profile::find(name)?));
+        return Ok(Some(ha_config_profiles::find(name)?));
     }
     if options.join.is_some() || options.cluster.is_some() {
         return Ok(None);
     }
-    let names: Vec<&str> = ha_profile::all().iter().map(|p| p.name).collect();
+    let names: Vec<&str> = ha_config_profiles::all().iter().map(|p| p.name).collect();
     let names = names.join(", ");
     let question = format!(
         "To join a cluster, press Ctrl+C and run `ha-cli token create` on a member.\nProfile of the new cluster ({names})"
     );
-    let profile = terminal.ask(&question, ha_profile::find);
+    let profile = terminal.ask(&question, ha_config_profiles::find);
     Ok(Some(profile.ok_or(OptionError::NoCluster { names })?))
 }
 
@@ -414,7 +414,7 @@ mod tests {
 
     #[test]
     fn labels_default_to_the_profiles_application() {
-        let profile = ha_profile::find("dispatcher-suite").ok();
+        let profile = ha_config_profiles::find("dispatcher-suite").ok();
         let given = |list: &[&str]| labels(Some(&words(list)), profile, Role::Server);
         assert_eq!(
             labels(None, profile, Role::Server).unwrap(),

@@ -4,7 +4,7 @@
 use super::grants::words;
 use super::options::Options;
 use super::plan::{Action, Step};
-use ha_profile::Platform;
+use ha_config_profiles::Platform;
 
 const COST: &str = "restarts the adapter and interrupts its traffic for a few seconds";
 

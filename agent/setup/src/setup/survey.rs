@@ -6,14 +6,14 @@ use super::grants::{self, Access, DROP_IN, POLKIT_RULE};
 use super::node::{Layout, Membership, Request};
 use super::plan::Machine;
 use super::{platform, rsc, system};
-use ha_address::{FirewallManager, VipSettings};
-use ha_bootstrap::identity::{Identity, IdentityError};
 use ha_config::cluster_file::FILE_MAX;
 use ha_config::{AgentConfig, VipMode, parse_cluster};
+use ha_config_profiles::Platform;
 use ha_core::model::{ClusterConfig, PortRange};
-use ha_host::vip;
+use ha_node_host::vip;
 use ha_os::text::{self, ReadError};
-use ha_profile::Platform;
+use ha_setup_bootstrap::identity::{Identity, IdentityError};
+use ha_vip_kernel::{FirewallManager, VipSettings};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
@@ -116,7 +116,7 @@ pub(super) fn closed_local_ports(
 
 pub(super) fn lacks_npcap() -> bool {
     let anywhere = VipSettings::new(Ipv4Addr::UNSPECIFIED.into());
-    ha_os::WINDOWS && ha_packet::preflight(&anywhere, &[]).driver.is_err()
+    ha_os::WINDOWS && ha_vip_packet::preflight(&anywhere, &[]).driver.is_err()
 }
 
 /// The adapters of packet mode that coalesce received segments. A joining node does not know the
@@ -130,7 +130,7 @@ pub(super) fn rsc_adapters(
     }
     let virtual_ips = new_cluster(request)?.map(|cluster| cluster.virtual_ips);
     let vips = vip::vips(&config.interfaces, &virtual_ips.unwrap_or_default());
-    let adapters = ha_packet::preflight(&vip::settings(config), &vips).adapters;
+    let adapters = ha_vip_packet::preflight(&vip::settings(config), &vips).adapters;
     let coalescing = adapters.into_iter().filter_map(|adapter| {
         Some(rsc::Adapter {
             remedy: adapter.settings?.disable_coalescing(&adapter.name)?,

@@ -56,7 +56,7 @@ pub(super) fn for_native(membership: Membership) -> Result<Membership, Problems>
         timing: parsed.timing.unwrap_or_default(),
         failover_timeout: parsed
             .failover_timeout
-            .unwrap_or(ha_native::FAILOVER_TIMEOUT_MIN),
+            .unwrap_or(ha_vip_native::FAILOVER_TIMEOUT_MIN),
     };
     Ok(Membership::Create {
         source,
@@ -70,8 +70,8 @@ pub(super) fn note(membership: &Membership) -> Option<String> {
         return None;
     };
     let parsed = parse_cluster(source, text).ok()?;
-    if parsed.failover_timeout == Some(ha_native::FAILOVER_TIMEOUT_MIN) {
-        let timeout = format_duration(ha_native::FAILOVER_TIMEOUT_MIN);
+    if parsed.failover_timeout == Some(ha_vip_native::FAILOVER_TIMEOUT_MIN) {
+        let timeout = format_duration(ha_vip_native::FAILOVER_TIMEOUT_MIN);
         return Some(format!(
             "the failover timeout is {timeout}, so clients wait about that long, or longer, if the VIP owner loses power"
         ));
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn every_profile_takes_the_timing() {
-        for profile in ha_profile::all() {
+        for profile in ha_config_profiles::all() {
             let settings = profile.settings_by_label().into_iter();
             let values: Vec<_> = settings
                 .map(|s| (s.name.to_owned(), s.example.to_owned()))

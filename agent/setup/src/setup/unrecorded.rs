@@ -5,9 +5,9 @@ use super::grants::{self, words};
 use super::node::Layout;
 use super::plan::Action;
 use super::{firewall, survey, system};
-use ha_address::FirewallManager;
 use ha_config::AgentConfig;
-use ha_profile::Platform;
+use ha_config_profiles::Platform;
+use ha_vip_kernel::FirewallManager;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

@@ -9,6 +9,7 @@ use super::plan::{Action, Step};
 use super::terminal::Terminal;
 use super::{grants, platform, system};
 use ha_config::{AgentConfig, VipMode, parse_cluster};
+use ha_config_profiles::Platform;
 use ha_core::base::list;
 use ha_core::base::network::{Network, StrayNetmask};
 use ha_core::base::text::printable_lines;
@@ -16,7 +17,6 @@ use ha_core::base::time::Timestamp;
 use ha_core::control::web_ui::port_conflicts;
 use ha_core::state::Facts;
 use ha_core::state::web_ui::{ALLOW_MAX, DEFAULT_PORT};
-use ha_profile::Platform;
 use ha_proto::control::{EnableWebUiRequest, WebUiStatusReply};
 use serde_json::{Value, json};
 

@@ -65,7 +65,7 @@ pub(super) async fn run(cx: &Context, targets: Vec<ProbeTarget>) -> pb::DrillChe
 }
 
 /// Tries twice, because a source port may meet the remains of a connection that a fault cut.
-async fn twice<T, F: Future<Output = Result<T, ProbeError>>>(
+pub(super) async fn twice<T, F: Future<Output = Result<T, ProbeError>>>(
     attempt: impl Fn() -> F,
 ) -> Result<T, ProbeError> {
     match attempt().await {

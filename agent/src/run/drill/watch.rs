@@ -1,18 +1,19 @@
 //! Records who answers for the virtual IPs during one step of a drill, by TCP and by ARP.
 
+use super::held;
 use crate::run::probe_client::identify;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use ha_address::{ArpAnswer, VirtualIps, format_mac};
 use ha_api::context::Context;
-use ha_core::base::id::Epoch;
+use ha_core::base::id::{Epoch, NodeId};
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::base::units::millis;
-use ha_core::control::drill::{self, Timeline};
+use ha_core::control::drill::{self, Timeline, WATCH_MAX};
 use ha_core::control::vip_probe::{ProbeTarget, STEP_TIMEOUT};
 use ha_os::boot_now;
 use ha_proto::control as pb;
+use ha_vip_kernel::{ArpAnswer, VirtualIps, format_mac};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -26,8 +27,6 @@ const CONNECT_INTERVAL: Duration = Duration::from_millis(25);
 const NATIVE_CONNECT_INTERVAL: Duration = Duration::from_millis(200);
 /// Keeps at most half of the probe's source ports busy during an outage.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
-/// A watch that nobody collects ends after this long. `ha-cli` gives up on a step earlier.
-const WATCH_MAX: Duration = Duration::from_secs(180);
 /// The shortest and the longest observation before the fault.
 const BASELINE_MIN: Duration = Duration::from_millis(200);
 const BASELINE_MAX: Duration = Duration::from_secs(2);
@@ -44,6 +43,8 @@ pub(super) struct Watch {
     /// By protocol and address.
     timelines: Mutex<BTreeMap<(&'static str, IpAddr), Timeline>>,
     errors: Mutex<Vec<String>>,
+    /// Locked while the connection is open, so that a reader waits for its result.
+    held: Arc<tokio::sync::Mutex<Option<pb::DrillHeldConnection>>>,
 }
 
 impl Watch {
@@ -63,6 +64,7 @@ impl Watch {
             is_stopped: AtomicBool::new(false),
             timelines: Mutex::default(),
             errors: Mutex::default(),
+            held: Arc::default(),
         });
         match target {
             Ok(target) => {
@@ -78,6 +80,47 @@ impl Watch {
             tokio::task::spawn_blocking(move || watch.ask_repeatedly(&*addresses, address));
         }
         watch
+    }
+
+    /// Opens a connection to the owner, and tests it when the watch ends.
+    pub(super) async fn hold(self: &Arc<Self>, target: ProbeTarget) {
+        let (stream, owner) = match held::open(target).await {
+            Ok(opened) => opened,
+            Err(why) => {
+                let error = format!("cannot open a connection to test the handover: {why}");
+                return lock(&self.errors).push(error);
+            }
+        };
+        let mut result = self.held.clone().lock_owned().await;
+        let watch = self.clone();
+        let holding = async move {
+            while watch.is_active() {
+                tokio::time::sleep(CONNECT_INTERVAL).await;
+            }
+            // Packets that still go straight to the former owner would prove nothing.
+            if watch.reaches_other_than(owner, target.at.ip()) {
+                *result = Some(held::test(stream).await);
+            }
+        };
+        self.cx.env.tasks.spawn("drill-hold", Box::pin(holding));
+    }
+
+    /// Whether another node than `former_owner` has answered the latest connection to `vip`.
+    fn reaches_other_than(&self, former_owner: NodeId, vip: IpAddr) -> bool {
+        let name = self.cx.consensus.facts().node_name(former_owner);
+        let timelines = lock(&self.timelines);
+        let latest = timelines.get(&("tcp", vip)).and_then(|t| t.runs.last());
+        latest.is_some_and(|run| run.from != name)
+    }
+
+    /// Ends the watch and returns all that it has seen.
+    pub(super) async fn finish(&self) -> pb::DrillObservation {
+        self.stop();
+        let held = self.held.lock().await.clone();
+        pb::DrillObservation {
+            held,
+            ..self.observation()
+        }
     }
 
     pub(super) fn stop(&self) {
@@ -112,7 +155,7 @@ impl Watch {
         }
     }
 
-    pub(super) fn observation(&self) -> pb::DrillObservation {
+    fn observation(&self) -> pb::DrillObservation {
         let since = |at: Instant| millis(at.saturating_since(self.began));
         let run = |run: &drill::Run| pb::DrillRun {
             from: run.from.clone(),
@@ -135,6 +178,7 @@ impl Watch {
             errors: lock(&self.errors).clone(),
             timelines: timelines.collect(),
             arp_sampled: self.is_native,
+            held: None,
         }
     }
 

@@ -104,7 +104,7 @@ impl<'a> Listeners<'a> {
             check_no_wildcard(at).await?;
         }
         Ok(match place {
-            Place::Node => self.serve(ha_host::platform::listen(at).await?, on),
+            Place::Node => self.serve(ha_node_host::platform::listen(at).await?, on),
             Place::VirtualIp => self.serve(OnVip(self.proxy.listen_on_vip(at)?), on),
         })
     }
@@ -127,7 +127,7 @@ impl<'a> Listeners<'a> {
 /// Windows would let this listener take the connections of another program's wildcard listener.
 async fn check_no_wildcard(at: SocketAddr) -> io::Result<()> {
     if ha_os::WINDOWS {
-        let others = tokio::task::spawn_blocking(ha_host::platform::tcp_listeners).await?;
+        let others = tokio::task::spawn_blocking(ha_node_host::platform::tcp_listeners).await?;
         let covers = |other: &SocketAddr| other.port() == at.port() && other.ip().is_unspecified();
         if others.is_ok_and(|others| others.iter().any(covers)) {
             return Err(io::ErrorKind::AddrInUse.into());

@@ -1,9 +1,9 @@
 //! Unpacks a release's archive and runs the current agent on it.
 
 use ha_agent::BoxError;
+use ha_format::backup::Backup;
 use ha_node::recovery::StoredState;
-use ha_record::backup::Backup;
-use ha_store::SledStore;
+use ha_node_store::SledStore;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -32,6 +32,10 @@ impl Fixture {
 
     pub fn v0_4_0() -> Fixture {
         Fixture::unpack("0.4.0", "127.31.4")
+    }
+
+    pub fn v0_5_0() -> Fixture {
+        Fixture::unpack("0.5.0", "127.31.5")
     }
 
     fn unpack(release: &str, net: &'static str) -> Fixture {
@@ -83,12 +87,12 @@ impl Fixture {
     }
 
     pub fn backup(&self) -> Backup {
-        ha_migrate::open_backup(PASSPHRASE, &fs::read(self.path("backup")).unwrap()).unwrap()
+        ha_setup_migrate::open_backup(PASSPHRASE, &fs::read(self.path("backup")).unwrap()).unwrap()
     }
 
     /// Migrates a stopped node if necessary and applies its whole log.
     pub fn open(&self, node: u8) -> StoredState {
-        ha_migrate::upgrade_data_dir(&self.data_dir(node)).unwrap();
+        ha_setup_migrate::upgrade_data_dir(&self.data_dir(node)).unwrap();
         self.read(node).unwrap()
     }
 

@@ -1,16 +1,16 @@
 //! Properties of the migration from 0.1.
 
 use crate::releases::fixture::{Fixture, PASSPHRASE, files};
-use ha_bootstrap::identity::Identity;
-use ha_bootstrap::staging;
 use ha_core::base::version::CURRENT;
 use ha_core::model::ClusterConfig;
-use ha_migrate::{open_backup, upgrade_data_dir};
+use ha_format::decode;
+use ha_format::entry::{Entry, Payload};
+use ha_format::snapshot::Header;
 use ha_node::log_store::{Batch, LogStore, Meta};
-use ha_record::decode;
-use ha_record::entry::{Entry, Payload};
-use ha_record::snapshot::Header;
-use ha_store::SledStore;
+use ha_node_store::SledStore;
+use ha_setup_bootstrap::identity::Identity;
+use ha_setup_bootstrap::staging;
+use ha_setup_migrate::{open_backup, upgrade_data_dir};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -42,6 +42,7 @@ pub fn assert_snapshot_covers_imported_entries(data_dir: &Path) {
 }
 
 #[test]
+#[ignore = "needs tar and xz: use tests/run"]
 fn replay_reaches_the_state_that_0_1_computed() {
     // node-3 has no snapshot, so all of its state comes from the replay.
     let fixture = Fixture::v0_1();
@@ -63,6 +64,7 @@ fn replay_reaches_the_state_that_0_1_computed() {
 }
 
 #[test]
+#[ignore = "needs tar and xz: use tests/run"]
 fn state_does_not_depend_on_the_commit_index() {
     let (fixture, lagging) = (Fixture::v0_1(), Fixture::v0_1());
     for node in [2, 3] {
@@ -87,6 +89,7 @@ fn state_does_not_depend_on_the_commit_index() {
 }
 
 #[test]
+#[ignore = "needs tar and xz: use tests/run"]
 fn configuration_matches_what_0_2_0_parsed_from_the_same_file() {
     let (old, new) = (Fixture::v0_1(), Fixture::v0_2_0());
     let mut expected = ClusterConfig::clone(&new.open(3).state.facts.config);
@@ -107,6 +110,7 @@ fn configuration_matches_what_0_2_0_parsed_from_the_same_file() {
 }
 
 #[test]
+#[ignore = "needs tar and xz: use tests/run"]
 fn killed_migration_resumes_and_keeps_the_original() {
     let expected = Fixture::v0_1().open(2);
     // The agent is killed as soon as one of these paths appears or disappears.
@@ -138,6 +142,7 @@ fn killed_migration_resumes_and_keeps_the_original() {
 }
 
 #[test]
+#[ignore = "needs tar and xz: use tests/run"]
 fn node_that_joined_but_never_ran_gets_an_empty_log() {
     let fixture = Fixture::v0_1();
     assert_eq!(fixture.open(4).last, None);
@@ -154,6 +159,7 @@ fn assert_refused(dir: &Path, reason: &str) {
 }
 
 #[test]
+#[ignore = "needs tar and xz: use tests/run"]
 fn damaged_or_busy_directory_is_left_unchanged() {
     let fixture = Fixture::v0_1();
     fs::remove_file(fixture.path("node-1/snapshot")).unwrap();
@@ -166,6 +172,7 @@ fn damaged_or_busy_directory_is_left_unchanged() {
 }
 
 #[test]
+#[ignore = "needs tar and xz: use tests/run"]
 fn wrong_passphrase_and_truncated_backup_are_refused() {
     let file = fs::read(Fixture::v0_1().path("backup")).unwrap();
     for (passphrase, file) in [("another passphrase", &file[..]), (PASSPHRASE, &file[..20])] {

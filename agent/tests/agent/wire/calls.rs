@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use ha_host::environment;
 use ha_node::environment::{Call, CallError, CallTarget, MESSAGE_MAX};
+use ha_node_host::environment;
+use ha_node_transport::channels::{IdlePolicy, PeerChannels, STREAM_REQUEST_MAX, server};
+use ha_node_transport::listener::{ApiListener, ClientCredential};
+use ha_node_transport::pool::ChannelPool;
+use ha_node_transport::threads::Handles;
 use ha_os::wall_now;
 use ha_proto::consensus::Envelope;
 use ha_proto::consensus::consensus_client::ConsensusClient;
 use ha_proto::consensus::consensus_server::ConsensusServer;
-use ha_transport::channels::{IdlePolicy, PeerChannels, STREAM_REQUEST_MAX, server};
-use ha_transport::listener::{ApiListener, ClientCredential};
-use ha_transport::pool::ChannelPool;
-use ha_transport::threads::Handles;
 use ha_trust::authority::Authority;
 use ha_trust::keyring::Keyring;
 use ha_trust::store::TrustStore;
@@ -26,13 +26,14 @@ use crate::wire::cable::Cable;
 use crate::wire::certificates::{CLIENT, Cluster, SERVER, WITHIN, id};
 use crate::wire::echo::{Echo, HEARTBEATS};
 
-const CALLS: [Call; 6] = [
+const CALLS: [Call; 7] = [
     Call::AppendEntries,
     Call::Vote,
     Call::PreVote,
     Call::TransferLeader,
     Call::Lease,
     Call::Release,
+    Call::CarryOver,
 ];
 
 impl Cluster {
@@ -166,7 +167,7 @@ async fn a_stopped_peer_is_unreachable_until_it_starts() {
         matches!(nobody, Err(CallError::Unreachable(_))),
         "{nobody:?}"
     );
-    ha_testkit::assert_timing!(
+    ha_test_support::assert_timing!(
         Latency,
         began.elapsed() < WITHIN,
         "a refusal is not waited out"
@@ -174,7 +175,7 @@ async fn a_stopped_peer_is_unreachable_until_it_starts() {
     cluster.serve(at).await;
     let began = Instant::now();
     while ping(&peers, server_at(at)).await.is_err() {
-        ha_testkit::assert_timing!(Latency, began.elapsed() < WITHIN, "not found again");
+        ha_test_support::assert_timing!(Latency, began.elapsed() < WITHIN, "not found again");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -202,7 +203,7 @@ async fn a_black_holed_connection_is_given_up_and_a_new_one_made() {
             .await
             .is_err()
         {
-            ha_testkit::assert_timing!(
+            ha_test_support::assert_timing!(
                 Latency,
                 cut.elapsed() < WITHIN,
                 "the dead connection is still used after {:?}",

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use ha_core::base::id::NodeId;
 use ha_core::model::CERTIFICATE_LIFETIME;
+use ha_node_transport::channels::PeerChannels;
 use ha_os::wall_now;
-use ha_transport::channels::PeerChannels;
 use ha_trust::authority::{Authority, SealKey, request};
 use ha_trust::identity::Subject;
 use ha_trust::keyring::Keyring;

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use ha_core::model::CERTIFICATE_LIFETIME;
 use ha_core::state::trust::Access;
-use ha_host::environment;
 use ha_node::environment::MESSAGE_MAX;
+use ha_node_host::environment;
+use ha_node_transport::channels::{STREAMS_MAX, server};
+use ha_node_transport::listener::{
+    AUTHENTICATED_CONNECTIONS, ApiListener, ClientCredential, local_socket,
+};
+use ha_node_transport::threads::Handles;
 use ha_os::wall_now;
 use ha_proto::consensus::Envelope;
 use ha_proto::consensus::consensus_client::ConsensusClient;
 use ha_proto::consensus::consensus_server::ConsensusServer;
-use ha_transport::channels::{STREAMS_MAX, server};
-use ha_transport::listener::{
-    AUTHENTICATED_CONNECTIONS, ApiListener, ClientCredential, local_socket,
-};
-use ha_transport::threads::Handles;
 use ha_trust::authority::request;
 use ha_trust::identity::Subject;
 use ha_trust::tls::{self, ClientConfig, ClientStream, KeyedCertificate};

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use ha_config::cluster_file::FILE_MAX;
 use ha_config::parse_cluster;
+use ha_node_transport::channels::IdlePolicy;
+use ha_node_transport::pool::ChannelPool;
+use ha_node_transport::threads::control;
 use ha_os::boot_now;
 use ha_proto::control::control_client::ControlClient;
 use ha_proto::control::{ApplyRequest, LockRequest, SetStateRequest};
-use ha_transport::channels::IdlePolicy;
-use ha_transport::pool::ChannelPool;
-use ha_transport::threads::control;
 use tokio::runtime::Handle;
 use tonic::transport::Channel;
 use tonic::{Code, Request};

@@ -82,6 +82,9 @@ impl Consensus for Echo {
     async fn release(&self, r: Request<Envelope>) -> Result<Response<Envelope>, Status> {
         Echo::answer(5, r)
     }
+    async fn carry_over(&self, r: Request<Envelope>) -> Result<Response<Envelope>, Status> {
+        Echo::answer(6, r)
+    }
     async fn history(&self, _: Request<HistoryRequest>) -> Result<Response<HistoryReply>, Status> {
         Err(Status::unimplemented("the echo server has no log"))
     }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use ha_core::base::time::Instant;
 use ha_core::base::version::CURRENT;
 use ha_core::control::lease::Lease;
+use ha_format::entry::{Entry, Payload};
+use ha_format::peer::{Append, Transfer, VoteRequest};
+use ha_format::vote::{LogId, Vote};
+use ha_format::{Record, encode_message};
 use ha_node::environment::{Call, CallTarget};
+use ha_node_transport::channels::PeerChannels;
 use ha_os::boot_now;
-use ha_record::entry::{Entry, Payload};
-use ha_record::peer::{Append, Transfer, VoteRequest};
-use ha_record::vote::{LogId, Vote};
-use ha_record::{Record, encode_message};
-use ha_transport::channels::PeerChannels;
 
 use crate::wire::certificates::{Cluster, WITHIN, id};
 use crate::wire::nodes::{Running, cluster, owner};
@@ -89,7 +89,7 @@ fn impossible_peer_messages_neither_stop_nor_move_the_service() {
     let (me, leader) = (evil as u128 + 1, holds as u128 + 1);
     let term = nodes[holds].node.consensus.raft_status().term;
     let from = boot_now();
-    let threads = ha_transport::threads::control().expect("threads");
+    let threads = ha_node_transport::threads::control().expect("threads");
     threads.block_on(async {
         let peers = PeerChannels::new(id(me), nodes[evil].trust.clone());
         for _ in 0..ROUNDS {

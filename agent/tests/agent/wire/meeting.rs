@@ -7,9 +7,9 @@ use std::sync::Arc;
 use ha_core::base::id::NodeId;
 use ha_core::control::lineage::{ClusterLineage, PeerInfo};
 use ha_core::state::command::Command;
+use ha_node_transport::channels::{self, IdlePolicy};
+use ha_node_transport::lineage::{ContactResult, PeerAddress, ask, question};
 use ha_proto::consensus::consensus_client::ConsensusClient;
-use ha_transport::channels::{self, IdlePolicy};
-use ha_transport::lineage::{ContactResult, PeerAddress, ask, question};
 use ha_trust::tls;
 use tonic::Code;
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 use ha_core::base::id::NodeId;
 use ha_core::model::Member;
 use ha_core::state::command::Command;
+use ha_node_transport::threads::control;
 use ha_os::boot_now;
 use ha_proto::control::control_client::ControlClient;
 use ha_proto::control::{
     ApplyRequest, Asked, LockRequest, MoveLeaderRequest, PromoteMemberRequest, RemoveMemberRequest,
     SetStateRequest, StatusRequest,
 };
-use ha_transport::threads::control;
 use tonic::Code;
 use tonic::transport::Channel;
 

@@ -7,12 +7,12 @@ use ha_core::base::time::Instant;
 use ha_core::control::controller::ControllerSettings;
 use ha_core::model::{Role, Timing};
 use ha_node::environment::{Call, CallTarget};
+use ha_node_transport::channels::{IdlePolicy, PeerChannels};
+use ha_node_transport::pool::ChannelPool;
+use ha_node_transport::threads::control;
 use ha_os::boot_now;
 use ha_proto::control::StatusRequest;
 use ha_proto::control::control_client::ControlClient;
-use ha_transport::channels::{IdlePolicy, PeerChannels};
-use ha_transport::pool::ChannelPool;
-use ha_transport::threads::control;
 use ha_trust::store::TrustStore;
 use tokio::runtime::Handle;
 use tonic::Code;
@@ -159,5 +159,5 @@ pub fn kept_throughout(asked: &[(Instant, Asked)], from: Instant, to: Instant) {
         until.is_some_and(|until| until > to),
         "not renewed at the end"
     );
-    ha_testkit::assert_timing!(Latency, longest < lease / 2, "{longest:?}");
+    ha_test_support::assert_timing!(Latency, longest < lease / 2, "{longest:?}");
 }

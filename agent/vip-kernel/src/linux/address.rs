@@ -25,7 +25,7 @@ use super::shared::Shared;
 use super::watchdog::WatchdogHandle;
 use crate::types::{ActiveFence, DoneCallback, VipError, VipEvent};
 use announce::announce;
-use ha_segment::announce::AnnounceSchedule;
+use ha_vip::announce::AnnounceSchedule;
 use plan::{PlacedVip, VipPlan};
 
 /// Refreshes are one to two ticks apart, so that several fit into an address's lifetime of 1 s.
@@ -41,6 +41,8 @@ const KERNEL_SECOND: Duration = Duration::from_millis(1280);
 #[derive(Default)]
 pub(crate) struct AddressRequests {
     pub(crate) held: Option<Duration>,
+    /// Until when the connections of local programs wait for the VIPs to return.
+    pub(crate) pause_end: Duration,
     pub(crate) releases: Vec<DoneCallback>,
     pub(crate) announce: bool,
     /// Incremented for each request; `done` catches up when it has been handled.
@@ -303,7 +305,12 @@ impl AddressThread {
     /// configured address counts too, because a crashed agent may have left connections to it.
     fn abort_local_clients(&mut self) {
         let present = self.present.iter().map(|(_, address)| *address).collect();
-        let absent = &self.known - &present;
+        let mut absent = &self.known - &present;
+        let pause_end = self.shared.address.read(|o| o.pause_end);
+        if boot_now() < pause_end && !self.shared.is_stopping() {
+            // A VIP that is no longer configured will not return.
+            absent = &absent - &self.shared.plan().addresses();
+        }
         let tables = &self.shared.tables;
         let (services, direct) = tables.read(|o| (o.service_ports.clone(), o.direct_ports.clone()));
         let services = services.without(&direct);

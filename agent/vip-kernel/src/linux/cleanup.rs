@@ -11,7 +11,7 @@ use super::netlink::{Netlink, addresses};
 use super::nftables::delete_all;
 use super::nftables::nft::Nft;
 use super::nftables::ruleset::INTERCEPT_GUARD;
-use super::{clientip, direct};
+use super::{carry_over, clientip, direct};
 use crate::types::{VipError, VipSettings};
 
 const TIMEOUT: Duration = Duration::from_millis(500);
@@ -69,6 +69,7 @@ pub(crate) fn remove_leftovers(
     }
     return_routes::remove_all(&mut route);
     if let Ok(mut netfilter) = Netlink::open(libc::NETLINK_NETFILTER as isize, TIMEOUT) {
+        carry_over::remove_leftovers(&mut route, &mut netfilter);
         for guard in [INTERCEPT_GUARD, direct::GUARD] {
             guard.remove(&mut netfilter);
         }

@@ -13,7 +13,6 @@
 
 pub(crate) mod delivery;
 mod fallback;
-mod family;
 mod faults;
 pub(crate) mod marker;
 pub(crate) mod ports;
@@ -40,7 +39,7 @@ use ha_core::routing::direct::{
     BackendPlan, DirectConnection, DirectListener, DirectPlan, SeenClient, StickyChange,
 };
 use ha_core::state::direct::{Destination, Link};
-use ha_segment::{DirectError, InstallError};
+use ha_vip::{DirectError, InstallError};
 
 use super::netlink::Netlink;
 use super::nftables::clients;
@@ -49,10 +48,10 @@ use super::nftables::nft::Nft;
 use super::nftables::ruleset::{Features, fence_sets};
 use super::shared::Shared;
 use crate::DirectKernel;
+use crate::linux::nftables::family::FAMILIES;
 use crate::types::{VipError, VipEvent, VipSettings};
 use delivery::{Delivery, PortKind};
 use fallback::Fallback;
-use family::FAMILIES;
 use faults::Faults;
 use ports::DirectPorts;
 use site::{LOOPBACK, Segment, Site};
@@ -296,7 +295,12 @@ impl Installer {
 
 /// A failure is no error here: ufw may be reloading, and the VIP owner's probe finds a lasting one.
 fn adjust_ufw(netfilter: &mut Netlink, serves_ipv4: bool) {
-    if let Err(error) = delivery::ufw::apply(netfilter, serves_ipv4) {
+    if let Err(error) = super::nftables::ufw::apply(
+        netfilter,
+        marker::SERVED,
+        "ha-agent direct mode",
+        serves_ipv4,
+    ) {
         tracing::debug!(%error, "cannot change the rule for direct mode in ufw");
     }
 }

@@ -1,4 +1,4 @@
-//! The `ha-fence` thread, whose only job is to renew and remove the lease elements.
+//! The `ha-fence` thread, whose only job is to renew and remove the expiring elements.
 //!
 //! ```text
 //!  hold(until) ──> late? ──> not sent, FenceLate
@@ -15,6 +15,7 @@
 //! 4. a transaction that took longer than the margin is corrected immediately.
 
 pub(crate) mod detect;
+mod expiring;
 pub(crate) mod parking;
 
 use std::collections::BTreeSet;
@@ -23,10 +24,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ha_core::routing::gate::PAUSE_MAX;
+
 use super::clock::boot_now;
 use super::nftables::elements::{ElementSocket, MIN_TTL};
 use super::shared::Shared;
 use crate::types::{DoneCallback, VipEvent};
+use expiring::ExpiringElements;
 
 /// How long a transaction may take before it needs a correction. Measured: 0.1 ms.
 const MARGIN: Duration = Duration::from_millis(2);
@@ -37,11 +41,17 @@ const IDLE: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct FenceRequests {
     pub(crate) until: Option<Duration>,
+    /// Until when the proxy's open connections pass without a lease.
+    pub(crate) finish_until: Option<Duration>,
+    /// Until when unknown segments get no reset.
+    pub(crate) withhold_until: Option<Duration>,
     pub(crate) releases: Vec<DoneCallback>,
     /// A handover is imminent, so new connections are blocked.
     pub(crate) parking: bool,
     /// The first of the releases is for a handover.
     pub(crate) handover: bool,
+    /// One of the releases is not for a pause.
+    pub(crate) ends_connections: bool,
     pub(crate) members: BTreeSet<IpAddr>,
     /// Incremented for each request; `done` catches up when it has been handled.
     pub(crate) requested: u64,
@@ -60,12 +70,15 @@ pub(crate) fn run(shared: &Arc<Shared>, elements: Option<ElementSocket>) {
         parked: false,
         silenced: false,
         renewals: 0,
+        finishing: ExpiringElements::FINISHING,
+        withheld: ExpiringElements::WITHHELD,
     };
     while !shared.is_stopping() {
         let request = shared.lease.wait(IDLE, |o| {
             (o.requested != o.done).then(|| FenceRequests {
                 releases: std::mem::take(&mut o.releases),
                 handover: std::mem::take(&mut o.handover),
+                ends_connections: std::mem::take(&mut o.ends_connections),
                 members: o.members.clone(),
                 ..*o
             })
@@ -101,17 +114,38 @@ struct FenceThread {
     parked: bool,
     /// The kernel has been told to drop SYNs.
     silenced: bool,
+    finishing: ExpiringElements,
+    withheld: ExpiringElements,
     renewals: u32,
 }
 
 impl FenceThread {
     fn handle(&mut self, request: FenceRequests) {
+        self.withheld.set(
+            &self.shared,
+            &mut self.elements,
+            &request.members,
+            request.withhold_until,
+        );
+        // The open connections must always have one of the two elements. These therefore change before
+        // the lease ends, and after it has begun.
+        if request.until.is_none() {
+            self.finishing.set(
+                &self.shared,
+                &mut self.elements,
+                &request.members,
+                request.finish_until,
+            );
+        }
         if !request.releases.is_empty() {
             if request.handover && request.until.is_none() {
                 self.park(&request.members);
             }
             self.parked = false;
             self.remove();
+            if request.ends_connections {
+                self.shared.address.change(|o| o.pause_end = Duration::ZERO);
+            }
             self.notify_address_thread(None, request.releases);
         }
         let gone: Vec<IpAddr> = self.alive.difference(&request.members).copied().collect();
@@ -124,6 +158,12 @@ impl FenceThread {
                 false => self.unpark(&request.members),
             }
             self.hold(until, &request.members);
+            self.finishing.set(
+                &self.shared,
+                &mut self.elements,
+                &request.members,
+                request.finish_until,
+            );
         }
     }
 
@@ -140,13 +180,16 @@ impl FenceThread {
         if !held {
             return;
         }
-        if let Err(error) = self.shared.parking.begin(self.shared.plan()) {
-            return self.shared.report_failure(format!(
+        let shared = self.shared.clone();
+        if let Err(error) = shared
+            .parking
+            .begin(shared.plan(), || self.block_syns(members, true))
+        {
+            return shared.report_failure(format!(
                 "cannot capture connection attempts for the handover: {error}"
             ));
         }
         (self.parked, self.silenced) = (true, true);
-        self.block_syns(members, true);
     }
 
     /// Ends parking because this node owns the VIPs again.
@@ -274,6 +317,9 @@ impl FenceThread {
                 o.requested += 1;
             }
             o.held = held;
+            if let Some(until) = held {
+                o.pause_end = until + PAUSE_MAX;
+            }
             o.releases.extend(releases);
             is_urgent
         });

@@ -1,6 +1,6 @@
 //! The handle that starts the kernel-facing threads, sends them requests and stops them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::Ordering;
@@ -10,13 +10,16 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ha_core::base::sync::lock;
+use ha_core::control::tickle::ClientConnection;
 use ha_core::control::vip_probe::ClientPath;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
-use ha_segment::DirectUnsupported;
+use ha_vip::DirectUnsupported;
+use ha_vip::frames::Mac;
 use tokio::sync::mpsc::Sender;
 
 use super::address::host::HostAddresses;
 use super::address::plan::{VipPlan, place};
+use super::carry_over::Delivery;
 use super::cleanup::remove_leftovers;
 use super::clientip::{self, ClientIpControl};
 use super::clock::boot_now;
@@ -36,7 +39,7 @@ use super::{address, fence, monitor, nftables, probe};
 use crate::types::{
     ActiveFence, AddressInUse, DoneCallback, Intercept, Vip, VipError, VipEvent, VipSettings,
 };
-use crate::{DirectKernel, validate};
+use crate::{DirectKernel, ReleaseReason, validate};
 
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// Allows for two runs of `nft` that reach their timeout.
@@ -110,6 +113,10 @@ impl Kernel {
         let (for_addresses, for_tables, sender) =
             (route()?, route()?, packet(PacketFilter::Nothing)?);
         let shared = Arc::new(Shared::new(settings, fence, events, parking_mailbox));
+        if features.carry_over {
+            let delivery = Delivery::new(route()?, netfilter()?);
+            shared.delivery.get_or_init(|| Mutex::new(delivery));
+        }
         shared.set_plan(first_plan(&shared.settings, &mut route()?)?);
         update_carrier(&shared, &shared.plan().interfaces());
         let direct = fence.nftables().then(|| Direct::adopt(&shared));
@@ -211,6 +218,7 @@ impl Kernel {
         self.shared.lease.change(|o| {
             if o.until.is_none_or(|before| before < until) {
                 o.until = Some(until);
+                o.finish_until = None;
                 o.parking = false;
                 o.requested += 1;
             }
@@ -228,10 +236,30 @@ impl Kernel {
         });
     }
 
+    /// Lets the proxy's open connections pass without a lease until `until`. Any `hold` or plain
+    /// `release` ends that. Never blocks.
+    pub(crate) fn finish_until(&self, until: Duration) {
+        self.shared.lease.change(|o| {
+            o.finish_until = Some(until);
+            o.requested += 1;
+        });
+    }
+
+    /// See [`CarryOverLink::pass_on`](crate::CarryOverLink::pass_on).
+    pub(crate) fn pass_on(&self, connections: BTreeMap<ClientConnection, Mac>) {
+        lock(&self.shared.passed).set(&self.shared, &mut lock(&self.reader), connections);
+    }
+
     /// Closes the fence and then removes the addresses. Never blocks. A background thread calls
     /// `done` once the kernel no longer answers, typically within 1 ms.
     pub fn release(&self, done: DoneCallback) {
-        self.request_release(false, done);
+        self.request_release(ReleaseReason::Ended, done);
+    }
+
+    /// Like `release`, but the connections of local programs wait for the next `hold`, as they do
+    /// after an expired lease.
+    pub fn release_for_pause(&self, done: DoneCallback) {
+        self.request_release(ReleaseReason::Paused, done);
     }
 
     /// Like `release`, but forwards connection attempts to the next owner.
@@ -241,15 +269,17 @@ impl Kernel {
     /// Nothing is forwarded after the next `hold`, after `shutdown`, or if the lease had already
     /// ended. A later plain `release` has no effect on the forwarding.
     pub fn release_for_handover(&self, done: DoneCallback) {
-        self.request_release(true, done);
+        self.request_release(ReleaseReason::Handover, done);
     }
 
-    fn request_release(&self, for_handover: bool, done: DoneCallback) {
+    fn request_release(&self, why: ReleaseReason, done: DoneCallback) {
         self.shared.lease.change(|o| {
             o.until = None;
+            o.finish_until.take_if(|_| why != ReleaseReason::Handover);
             o.parking = false;
             // Only the first of several queued releases removes the addresses.
-            o.handover |= for_handover && o.releases.is_empty();
+            o.handover |= why == ReleaseReason::Handover && o.releases.is_empty();
+            o.ends_connections |= why != ReleaseReason::Paused;
             o.releases.push(done);
             o.requested += 1;
         });

@@ -9,7 +9,8 @@
 //! - `address`: assigns VIPs to interfaces, then adds, announces and removes them.
 //! - `nftables`: generates, installs and repairs the fence and interception tables.
 //! - `monitor`, `probe`: detect link changes and address conflicts, and query the segment.
-//! - `listeners`: lists the TCP listeners.
+//! - `listeners`, `proxied_connections`: list the TCP listeners, and wait for the proxy's resets.
+//! - `carry_over`: passes packets to a former owner, and delivers them there.
 //! - `tickle`: sends tickle ACKs after a takeover.
 //! - `clientip`, `dead_host_responder`: implement `source = "clientip"` and `answer_for_dead`.
 //! - `direct`: steers and accepts the packets of direct frontends.
@@ -42,6 +43,7 @@
 //! The tables have fixed names, so only one agent may run per network namespace.
 
 mod address;
+mod carry_over;
 mod cleanup;
 mod clientip;
 mod clock;
@@ -57,6 +59,7 @@ mod nftables;
 mod packet;
 pub mod preflight;
 mod probe;
+mod proxied_connections;
 mod shared;
 mod tickle;
 mod vip_manager;

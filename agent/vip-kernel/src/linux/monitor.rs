@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ha_segment::beacons::{BEACON_AGE_MAX, BeaconLimit};
+use ha_vip::beacons::{BEACON_AGE_MAX, BeaconLimit};
 use netlink_sys::{Socket, SocketAddr};
 use socket2::SockRef;
 

@@ -13,24 +13,30 @@
 pub(crate) mod bridge;
 pub(crate) mod clients;
 pub(crate) mod elements;
+pub(crate) mod family;
 pub(crate) mod flush_guard;
 pub(crate) mod nft;
+mod refusals;
 pub(crate) mod rule;
 pub(crate) mod ruleset;
 pub(crate) mod sets;
 mod source_filter;
+pub(crate) mod ufw;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
+use ha_core::base::sync::lock;
 use ha_core::model::Protocol;
+use ha_core::routing::refusal::RefusedPorts;
 
 use super::address::host::HostAddresses;
 use super::address::plan::{VipPlan, place, without_ipv6};
 use super::address::return_routes;
 use super::address::service_ports::ServicePorts;
+use super::carry_over::{self, rules::CHAIN_PREFIX};
 use super::clock::boot_now;
 use super::direct::ports::DirectPorts;
 use super::netlink::{Netlink, addresses, links};
@@ -39,6 +45,7 @@ use crate::types::{Intercept, Interference, Vip, VipError, VipEvent};
 use elements::NFPROTO_NETDEV;
 use flush_guard::FlushGuard;
 use nft::{Nft, NftObject};
+use refusals::RefusalCounter;
 use ruleset::{FENCE, Features, INTERCEPT, INTERCEPT_GUARD, Targets};
 use sets::SetContents;
 
@@ -79,6 +86,9 @@ pub(crate) struct TableRequests {
     pub(crate) direct_ports: Arc<DirectPorts>,
     /// Set by this thread to `direct_ports` once the table does.
     pub(crate) opened: Arc<DirectPorts>,
+    pub(crate) refused: RefusedPorts,
+    /// Set by this thread to the number of SYNs that the `refused` ports have reset.
+    pub(crate) refused_connections: u64,
     /// Tells the thread to delete its flush guard. The thread clears this when it has.
     pub(crate) retire_guard: bool,
 }
@@ -95,11 +105,13 @@ pub(crate) fn run(shared: &Arc<Shared>, netfilter: Netlink, route: Netlink, feat
         wanted: DesiredConfig::default(),
         written: InstalledTables::default(),
         guard: FlushGuard::new(INTERCEPT_GUARD),
+        refusals: RefusalCounter::default(),
     };
     loop {
         if let Some(within) = shared.tables.change(|o| o.stop) {
             tables.guard.cover(&mut tables.netfilter, &BTreeSet::new());
             return_routes::remove_all(&mut tables.route);
+            carry_over::remove_leftovers(&mut tables.route, &mut tables.netfilter);
             delete_all(&tables.nft, within);
             return;
         }
@@ -111,6 +123,7 @@ pub(crate) fn run(shared: &Arc<Shared>, netfilter: Netlink, route: Netlink, feat
         });
         if shared.tables.read(|o| o.retire_guard) {
             tables.guard.retire(&mut tables.netfilter);
+            carry_over::maintain_delivery(shared);
             shared.tables.change(|o| o.retire_guard = false);
         }
         match request.flatten() {
@@ -166,6 +179,7 @@ struct TablesThread {
     wanted: DesiredConfig,
     written: InstalledTables,
     guard: FlushGuard,
+    refusals: RefusalCounter,
     /// The node's own address, and when it was last listed.
     node_address: Option<(addresses::KernelAddress, Duration)>,
 }
@@ -211,6 +225,9 @@ impl TablesThread {
         if self.shared.fence.nftables() {
             self.write_fence(&plan, lost)?;
             self.fill(&plan, sets::of_fence(&plan, self.features))?;
+            // This precedes the interception table, with which the proxy would reset these connections.
+            lock(&self.shared.passed).retry(&self.shared, &mut self.netfilter);
+            carry_over::maintain_delivery(&self.shared);
         } else {
             self.write_source_filter(&plan, lost)?;
         }
@@ -224,9 +241,18 @@ impl TablesThread {
             }
             let guarded = intercepts.iter().map(|i| i.address).collect();
             self.guard.restrict(&mut self.netfilter, &guarded);
-            self.fill(&plan, sets::of_intercepts(&intercepts))?;
+            let refused = self.shared.tables.read(|o| o.refused.clone());
+            let mut contents = sets::of_intercepts(&intercepts);
+            contents.extend(refusals::contents(&refused));
+            self.fill(&plan, contents)?;
             self.guard.cover(&mut self.netfilter, &guarded);
             self.check_bridges(&plan);
+            // After a failed read, the next one includes these refusals.
+            if let Ok(count @ 1..) = self.refusals.take(&mut self.netfilter) {
+                self.shared
+                    .tables
+                    .change(|o| o.refused_connections += count);
+            }
         }
         self.shared.tables.change(|o| o.opened = direct);
         let routed = self.write_routes(&plan, &links);
@@ -379,6 +405,7 @@ impl TablesThread {
             self.nft.run(&text)?;
         }
         self.written.fence = text;
+        lock(&self.shared.passed).invalidate();
         // The steering rules of direct mode are lost with the table.
         self.shared.direct.change(|check| *check = true);
         self.record_objects();
@@ -479,7 +506,11 @@ impl TablesThread {
             .flat_map(|index| ruleset::fence_chains(*index, self.features))
             .map(|(chain, _)| chain)
             .collect();
-        let is_stale = |p: &&NftObject| p.family == NFPROTO_NETDEV && !wanted.contains(&p.chain);
+        let is_stale = |p: &&NftObject| {
+            p.family == NFPROTO_NETDEV
+                && !wanted.contains(&p.chain)
+                && !p.chain.starts_with(CHAIN_PREFIX)
+        };
         nft::delete_chains("netdev", self.written.objects.iter().filter(is_stale))
     }
 }

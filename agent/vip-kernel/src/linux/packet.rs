@@ -1,6 +1,6 @@
 //! Packet sockets that send and receive Ethernet frames, and the frame formats that they use.
 
-pub(crate) use ha_segment::{frames, tcp};
+pub(crate) use ha_vip::{frames, tcp};
 
 use std::io;
 use std::net::Ipv4Addr;

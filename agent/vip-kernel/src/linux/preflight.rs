@@ -13,7 +13,7 @@ use std::time::Duration;
 use ha_core::control::survivor::SegmentQuery;
 use ha_core::model::PortRange;
 use ha_core::routing::clientip::ClientIpProblem;
-use ha_segment::query::{LiveHost, QueryError};
+use ha_vip::query::{LiveHost, QueryError};
 
 use super::address::host::HostAddresses;
 use super::address::plan::{PlacedVip, VipPlan, place, without_ipv6};

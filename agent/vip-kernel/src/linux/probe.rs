@@ -1,4 +1,4 @@
-//! Runs the probes of `ha-segment` on packet sockets, and sends beacons.
+//! Runs the probes of `ha-vip` on packet sockets, and sends beacons.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -6,12 +6,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ha_core::control::history::SegmentProbe;
+use ha_core::control::revert_guard::SegmentProbe;
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
-use ha_segment::frames::{self, Mac};
-use ha_segment::probe::{self, NEIGHBOURS_MAX, Source, Target};
-use ha_segment::query::{Attachment, LiveHost, Querier, QueryBeacons, QueryError, Slots, Tables};
-use ha_segment::{FrameIo, Nic};
+use ha_vip::frames::{self, Mac};
+use ha_vip::probe::{self, NEIGHBOURS_MAX, Source, Target};
+use ha_vip::query::{Attachment, LiveHost, Querier, QueryBeacons, QueryError, Slots, Tables};
+use ha_vip::{FrameIo, Nic};
 
 use super::address::plan::{PlacedVip, VipPlan};
 use super::clock::boot_now;

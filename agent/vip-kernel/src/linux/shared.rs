@@ -3,16 +3,17 @@
 use ha_core::base::sync::lock;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::mpsc::Sender;
 
 use super::address::plan::VipPlan;
+use super::carry_over::{Delivery, PassedSets};
 use super::clock::boot_now;
 use super::fence::parking::Parking;
 use crate::types::{ActiveFence, VipEvent, VipSettings};
-use ha_segment::conflict::ConflictTracker;
+use ha_vip::conflict::ConflictTracker;
 
 /// Minimum interval between reports of the same failure.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
@@ -86,6 +87,9 @@ pub(crate) struct Shared {
     /// Set to have the rules of direct mode checked at once.
     pub(crate) direct: Mailbox<bool>,
     pub(crate) parking: Parking,
+    pub(crate) passed: Mutex<PassedSets>,
+    /// Set if the fence has the rules of a carry-over.
+    pub(crate) delivery: OnceLock<Mutex<Delivery>>,
     pub(crate) conflicts: Mutex<ConflictTracker>,
     pub(crate) plan: Mutex<Arc<VipPlan>>,
     /// The interfaces, as of their last change.
@@ -111,6 +115,8 @@ impl Shared {
             tables: Mailbox::default(),
             direct: Mailbox::default(),
             parking,
+            passed: Mutex::default(),
+            delivery: OnceLock::new(),
             conflicts: Mutex::default(),
             plan: Mutex::default(),
             links: Mailbox::default(),

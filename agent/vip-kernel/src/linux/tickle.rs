@@ -5,7 +5,7 @@ use super::address::plan::VipPlan;
 use super::clock::boot_now;
 use ha_core::base::time::Instant;
 use ha_core::control::tickle::ClientConnection;
-use ha_segment::tickle::packets;
+use ha_vip::tickle::packets;
 use socket2::{Protocol, SockAddr, Socket, Type};
 use std::io;
 use std::net::{IpAddr, SocketAddr, SocketAddrV6};

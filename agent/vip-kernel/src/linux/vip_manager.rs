@@ -2,9 +2,12 @@
 //!
 //! ```text
 //!   hold(until) --> open the data plane; then fence, add and announce the addresses
-//!   release ------> close the data plane; remove the addresses; then call `done`
+//!   release ------> pause or close the data plane; remove the addresses; then call `done`
 //!                   a handover first blocks new connections and drains sessions briefly
 //! ```
+
+mod carry_over;
+mod drain;
 
 use super::clock::boot_now;
 use super::kernel::Kernel;
@@ -14,18 +17,21 @@ use crate::types::{
     ActiveFence, AddressInUse, ConflictPolicy, DoneCallback, Intercept, Vip, VipError, VipEvent,
     VipSettings, format_mac,
 };
-use crate::{ReleaseReason, Traffic, VirtualIps};
+use crate::{CarryOverLink, ReleaseReason, Traffic, VirtualIps};
+use drain::HandoverDrain;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
-use ha_core::control::history::SegmentProbe;
+use ha_core::control::carry_over::PERMIT;
+use ha_core::control::revert_guard::SegmentProbe;
 use ha_core::control::survivor::{SegmentAnswer, SegmentQuery};
 use ha_core::control::tickle::ClientConnection;
 use ha_core::control::vip_probe::ClientPath;
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
-use ha_segment::conflict::ConflictTracker;
-use ha_segment::gateway::GatewayStatus;
-use ha_segment::probe::{CONFIG_PROBE, VIP_PROBE};
-use ha_segment::query::{QueryBeacons, QueryError};
+use ha_core::routing::refusal::RefusedPorts;
+use ha_vip::conflict::ConflictTracker;
+use ha_vip::gateway::GatewayStatus;
+use ha_vip::probe::{CONFIG_PROBE, VIP_PROBE};
+use ha_vip::query::{QueryBeacons, QueryError};
 use std::net::IpAddr;
 use std::sync::mpsc;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -34,14 +40,6 @@ use tokio::sync::mpsc::Sender;
 
 /// Interval between checks of whether an obstacle has cleared.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
-/// How long sessions may continue before a handover: one round trip and a short response.
-const DRAIN_MAX: Duration = Duration::from_millis(10);
-/// Minimum drain time, which lets half-open connections complete.
-const DRAIN_MIN: Duration = Duration::from_millis(2);
-/// How long to wait for the remaining sessions to be reset.
-const RESET_TIMEOUT: Duration = Duration::from_millis(20);
-/// Interval between checks of the session count.
-const POLL_INTERVAL: Duration = Duration::from_micros(500);
 /// Maximum number of queued requests. Each configuration replaces the previous one.
 const QUEUE_MAX: usize = 64;
 
@@ -84,6 +82,8 @@ struct State {
     generation: u64,
     /// Whether the latest of these was a hold.
     held: bool,
+    /// The proxy's sessions continue after a move.
+    is_finishing: bool,
 }
 
 /// State of the conflict probe that precedes the cluster's first use of the VIPs.
@@ -223,55 +223,6 @@ impl Worker {
     }
 }
 
-/// Ends the open sessions before the VIPs move to another node.
-///
-/// ```text
-///   block new connections --> drain (2 to 10 ms) --> reset the rest --> close fence, remove VIPs
-/// ```
-///
-/// Without the reset, a client that the fence cut off would wait for a reply that never comes.
-struct HandoverDrain {
-    traffic: Arc<dyn Traffic>,
-    kernel: Arc<Kernel>,
-    state: Arc<Mutex<State>>,
-    generation: u64,
-}
-
-impl HandoverDrain {
-    fn run(self, done: DoneCallback) {
-        std::thread::sleep(DRAIN_MIN);
-        self.wait_for_no_session(DRAIN_MAX - DRAIN_MIN);
-        let state = lock(&self.state);
-        let is_current = state.generation == self.generation;
-        if is_current {
-            self.traffic.close();
-        }
-        drop(state);
-        if is_current {
-            self.wait_for_no_session(RESET_TIMEOUT);
-            // The last socket closes just after the session count drops.
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        let state = lock(&self.state);
-        if state.generation == self.generation {
-            return self.kernel.release_for_handover(done);
-        }
-        tracing::info!("handover superseded by a later request");
-        // After another release, `done` completes with that release. After a hold, it is never
-        // called.
-        if !state.held {
-            self.kernel.release(done);
-        }
-    }
-
-    fn wait_for_no_session(&self, limit: Duration) {
-        let end = boot_now() + limit;
-        while self.traffic.sessions() > 0 && boot_now() < end {
-            std::thread::sleep(POLL_INTERVAL);
-        }
-    }
-}
-
 impl VirtualIps for VipManager {
     fn configure(&self, vips: Vec<Vip>, intercepts: Vec<Intercept>) {
         self.request(WorkerRequest::Configure(vips, intercepts));
@@ -300,6 +251,7 @@ impl VirtualIps for VipManager {
         if state.configured && state.probe != ProbeState::Pending {
             state.generation += 1;
             state.held = true;
+            state.is_finishing = false;
             self.traffic.open(until);
             self.kernel.hold(until.since_boot());
         }
@@ -308,7 +260,7 @@ impl VirtualIps for VipManager {
     fn release(&self, why: ReleaseReason, done: Box<dyn FnOnce() + Send>) {
         let mut state = lock(&self.state);
         state.generation += 1;
-        state.held = false;
+        let was_held = std::mem::take(&mut state.held);
         let generation = state.generation;
         let done: DoneCallback = Box::new(move |result| {
             match result {
@@ -320,9 +272,23 @@ impl VirtualIps for VipManager {
                 }
             }
         });
+        if why == ReleaseReason::Finish && state.is_finishing {
+            return self.kernel.release_for_handover(done);
+        }
+        state.is_finishing = false;
+        let finishes = why == ReleaseReason::Finish && was_held;
+        self.kernel.shared().parking.keep_forwarding(finishes);
+        if why == ReleaseReason::Paused {
+            self.traffic.pause();
+            return self.kernel.release_for_pause(done);
+        }
         if why == ReleaseReason::Ended {
             self.traffic.close();
             return self.kernel.release(done);
+        }
+        let finish_until = finishes.then(|| Instant::from(boot_now() + PERMIT));
+        if let Some(until) = finish_until {
+            self.kernel.finish_until(until.since_boot());
         }
         self.kernel.prepare_handover();
         let drain = HandoverDrain {
@@ -330,6 +296,7 @@ impl VirtualIps for VipManager {
             kernel: self.kernel.clone(),
             state: self.state.clone(),
             generation,
+            finish_until,
         };
         let started = std::thread::Builder::new()
             .name("ha-handover".to_owned())
@@ -367,6 +334,17 @@ impl VirtualIps for VipManager {
         let static_vip = self.kernel.static_vips().into_iter().find(|_| !state.held);
         let (found, remedy) = static_vip.map(|(address, taken)| taken.describe(address))?;
         Some(format!("{found}: {remedy}"))
+    }
+
+    fn refuse(&self, ports: RefusedPorts) {
+        self.kernel.shared().tables.change(|o| {
+            o.refused = ports;
+            o.check = true;
+        });
+    }
+
+    fn refused_connections(&self) -> u64 {
+        self.kernel.shared().tables.read(|o| o.refused_connections)
     }
 
     fn announce(&self) {
@@ -426,6 +404,11 @@ impl VirtualIps for VipManager {
 
     fn clientip_problem(&self) -> Option<ClientIpProblem> {
         self.kernel.clientip_problem()
+    }
+
+    fn carry_over(self: Arc<Self>) -> Option<Arc<dyn CarryOverLink>> {
+        self.kernel.shared().delivery.get()?;
+        Some(self)
     }
 
     fn direct(&self) -> Result<Arc<dyn crate::DirectKernel>, crate::DirectUnsupported> {

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::net::{TcpListener, UdpSocket};
 
-use ha_address::FenceMode;
+use ha_vip_kernel::FenceMode;
 
 use crate::datagrams::transparent;
 use crate::net::{Net, V4, V6, ip};
@@ -55,6 +55,7 @@ fn connect_error(net: &Net, address: &str, port: u16) -> Option<ErrorKind> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn tcp_is_served_while_bridge_filtering_is_turned_on_and_off() {
     let Some(net) = Net::parallel() else { return };
     let _owner = active_node_on_bridge(&net);
@@ -86,6 +87,7 @@ fn tcp_is_served_while_bridge_filtering_is_turned_on_and_off() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn each_datagram_reaches_the_proxy_once() {
     let Some(net) = Net::parallel() else { return };
     let _owner = active_node_on_bridge(&net);
@@ -103,6 +105,7 @@ fn each_datagram_reaches_the_proxy_once() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_host_firewall_still_applies_on_a_bridge() {
     let Some(net) = Net::parallel() else { return };
     let _owner = active_node_on_bridge(&net);
@@ -118,6 +121,7 @@ fn the_host_firewall_still_applies_on_a_bridge() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_node_that_cannot_serve_on_its_bridge_names_the_setting() {
     let Some(net) = Net::parallel() else { return };
     move_to_bridge(&net, "a", 1);

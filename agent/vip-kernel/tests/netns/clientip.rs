@@ -4,10 +4,10 @@
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 
-use ha_address::platform::remove_clientip_rules;
-use ha_address::{FenceMode, VipSettings};
 use ha_core::model::PortRange;
 use ha_core::routing::clientip::ClientIpConfig;
+use ha_vip_kernel::platform::remove_clientip_rules;
+use ha_vip_kernel::{FenceMode, VipSettings};
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use crate::bridge::move_to_bridge;
@@ -158,6 +158,7 @@ fn answer(mut stream: TcpStream) -> io::Result<()> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn servers_on_both_nodes_see_the_client_and_answer_it() {
     for family in families() {
         let Some(net) = Net::parallel() else { return };
@@ -186,6 +187,7 @@ fn servers_on_both_nodes_see_the_client_and_answer_it() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_node_without_the_lease_neither_forwards_replies_nor_answers() {
     for family in families() {
         let Some(net) = Net::parallel() else { return };
@@ -236,6 +238,7 @@ fn a_node_without_the_lease_neither_forwards_replies_nor_answers() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn sessions_outlive_the_servers_agent_and_cleanup_removes_all_rules() {
     for family in families() {
         let Some(net) = Net::parallel() else { return };
@@ -296,6 +299,7 @@ fn sessions_outlive_the_servers_agent_and_cleanup_removes_all_rules() {
 
 /// A direct and a proxied connection cannot share a source port towards one server.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_source_port_collision_keeps_the_first_connection_unless_it_is_stale() {
     let [family, _] = families();
     let Some(net) = Net::parallel() else { return };
@@ -328,6 +332,7 @@ fn a_source_port_collision_keeps_the_first_connection_unless_it_is_stale() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn servers_on_a_filtering_bridge_see_the_client() {
     for family in families() {
         let Some(net) = Net::parallel() else { return };
@@ -342,6 +347,7 @@ fn servers_on_a_filtering_bridge_see_the_client() {
 
 /// The table outlives the agent, and release 0.2.0 called its output chain `out`.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_upgrade_replaces_the_chain_of_0_2_0_and_keeps_sessions() {
     let [family, _] = families();
     let Some(net) = Net::parallel() else { return };
@@ -367,6 +373,7 @@ fn an_upgrade_replaces_the_chain_of_0_2_0_and_keeps_sessions() {
 
 /// systemd-networkd would delete the rules of 0.4.0, which have no protocol.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_upgrade_replaces_the_routing_rules_of_0_4_0_and_keeps_sessions() {
     for (family, ip) in families().into_iter().zip(["ip -4", "ip -6"]) {
         let Some(net) = Net::parallel() else { return };
@@ -396,6 +403,7 @@ fn an_upgrade_replaces_the_routing_rules_of_0_4_0_and_keeps_sessions() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_reply_without_a_return_route_waits_for_the_agent() {
     for (family, ip) in families().into_iter().zip(["ip -4", "ip -6"]) {
         let Some(net) = Net::parallel() else { return };

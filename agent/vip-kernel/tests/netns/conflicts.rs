@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use ha_address::platform::{boot_now, start};
-use ha_address::{ConflictPolicy, ReleaseReason, VipEvent, VipSettings, VirtualIps, format_mac};
 use ha_core::base::time::Instant;
+use ha_vip_kernel::platform::{boot_now, start};
+use ha_vip_kernel::{ConflictPolicy, ReleaseReason, VipEvent, VipSettings, VirtualIps, format_mac};
 use tokio::sync::mpsc::Receiver;
 
 use crate::net::{Net, V4, V6, ip};
@@ -60,6 +60,7 @@ fn claim(net: &Net, manager: &Arc<dyn VirtualIps>) {
 const THEIRS: &str = "02:00:00:00:77:bb";
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_standby_with_a_static_vip_is_ineligible_and_names_the_remedy() {
     let Some(net) = Net::parallel() else { return };
     let (manager, _events) = started(&net, VipSettings::new(ip("10.77.0.1")));
@@ -73,6 +74,7 @@ fn a_standby_with_a_static_vip_is_ineligible_and_names_the_remedy() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn conflicts_are_reported_with_the_mac_and_defended_in_both_families() {
     let Some(net) = Net::parallel() else { return };
     let (manager, mut events) = started(&net, VipSettings::new(ip("10.77.0.1")));
@@ -100,6 +102,7 @@ fn conflicts_are_reported_with_the_mac_and_defended_in_both_families() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_yielding_node_is_ineligible_until_the_conflict_ends() {
     let Some(net) = Net::parallel() else { return };
     let settings = VipSettings {
@@ -133,6 +136,7 @@ fn a_yielding_node_is_ineligible_until_the_conflict_ends() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_node_that_reaches_no_gateway_is_ineligible() {
     for gateway in ["10.77.0.2", "fd77::2"] {
         let Some(net) = Net::parallel() else { return };

@@ -5,8 +5,8 @@ use std::net::UdpSocket;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use ha_address::platform::boot_now;
-use ha_address::{FenceMode, Intercept};
+use ha_vip_kernel::platform::boot_now;
+use ha_vip_kernel::{FenceMode, Intercept};
 
 use crate::net::{Net, V4, V6, ip};
 use crate::probes::{Ask, Prober};
@@ -48,6 +48,7 @@ fn send(net: &Net, address: &'static str, port: u16) -> Result<usize, ErrorKind>
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn datagrams_for_configured_ports_reach_the_proxy_and_no_others_do() {
     for (v4, address, any) in [(true, V4, "0.0.0.0"), (false, V6, "::")] {
         let Some(net) = Net::parallel() else { return };
@@ -94,6 +95,7 @@ fn datagrams_for_configured_ports_reach_the_proxy_and_no_others_do() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn datagrams_from_and_to_the_vip_stop_with_the_lease() {
     let Some(net) = Net::new() else { return };
     for (v4, address, client) in [(true, V4, "10.77.0.3"), (false, V6, "fd77::3")] {
@@ -153,7 +155,7 @@ fn datagrams_from_and_to_the_vip_stop_with_the_lease() {
             "nothing is sent after the lease"
         );
         // This timestamp includes the reader's wake-up latency.
-        ha_testkit::assert_timing!(
+        ha_test_support::assert_timing!(
             Latency,
             last > renewed && last < renewed + LEASE + ms(20),
             "nothing is received after the lease"

@@ -4,8 +4,8 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
-use ha_address::VipSettings;
-use ha_address::platform::{DeadHostResponder, boot_now};
+use ha_vip_kernel::VipSettings;
+use ha_vip_kernel::platform::{DeadHostResponder, boot_now};
 
 use crate::net::{Net, ip};
 use crate::tools::{ms, wait_for};
@@ -56,6 +56,7 @@ fn comes_back(net: &Net) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_dead_host_refuses_connections_and_returns_without_a_conflict() {
     let Some(net) = Net::parallel() else { return };
     serve(&net);
@@ -80,7 +81,7 @@ fn a_dead_host_refuses_connections_and_returns_without_a_conflict() {
     wait_for("a refusal", ms(15_000), || is_refused(&net));
     let (refused, took) = call(&net);
     println!("with: {:?} after {took:?}", refused.err());
-    ha_testkit::assert_timing!(Latency, took < ms(500), "{took:?}");
+    ha_test_support::assert_timing!(Latency, took < ms(500), "{took:?}");
     let ended = echo(20_000).expect_err("its session is over");
     assert_eq!(ended.kind(), io::ErrorKind::ConnectionReset, "{ended}");
 
@@ -98,5 +99,5 @@ fn a_dead_host_refuses_connections_and_returns_without_a_conflict() {
     net.sh("b", "ping -q -c 1 -W 2 10.77.0.3");
     let (served, took) = call(&net);
     served.expect("the neighbour caches were corrected");
-    ha_testkit::assert_timing!(Latency, took < ms(1500), "{took:?}");
+    ha_test_support::assert_timing!(Latency, took < ms(1500), "{took:?}");
 }

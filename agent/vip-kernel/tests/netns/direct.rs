@@ -37,6 +37,7 @@ fn with_firewall(net: &Net) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn every_server_gets_streams_and_fragmented_datagrams_beside_a_proxied_port() {
     let Some(lab) = Lab::new() else { return };
     start_echo(&lab.net, "a");
@@ -103,6 +104,7 @@ fn members_are_served(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_search_finds_connections_after_their_buckets_have_moved() {
     let Some(lab) = Lab::new() else { return };
     connections_survive_moves(&lab);
@@ -110,6 +112,7 @@ fn the_search_finds_connections_after_their_buckets_have_moved() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_listener_on_the_vip_leaves_other_connections_alone() {
     let Some(lab) = Lab::new() else { return };
     for vip in VIPS {
@@ -119,6 +122,7 @@ fn a_listener_on_the_vip_leaves_other_connections_alone() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_search_works_without_early_demultiplexing() {
     let Some(lab) = Lab::new() else { return };
     for (node, _) in NODES {
@@ -128,6 +132,7 @@ fn the_search_works_without_early_demultiplexing() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn two_backends_share_a_vip_and_one_server_is_receive_only() {
     let Some(mut lab) = Lab::new() else { return };
     lab.agents.remove(&D);
@@ -164,12 +169,14 @@ fn two_backends_share_a_vip_and_one_server_is_receive_only() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn members_reach_every_server() {
     let Some(lab) = Lab::new() else { return };
     members_are_served(&lab);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_stateful_firewall_changes_nothing() {
     let Some(lab) = Lab::prepared(with_firewall) else {
         return;
@@ -180,6 +187,7 @@ fn a_stateful_firewall_changes_nothing() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn filtering_bridges_change_nothing() {
     let on_bridges = |net: &Net| {
         for (node, number) in NODES {
@@ -195,6 +203,7 @@ fn filtering_bridges_change_nothing() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn syn_cookies_complete_their_handshake() {
     let Some(lab) = Lab::prepared(with_firewall) else {
         return;
@@ -210,6 +219,7 @@ fn syn_cookies_complete_their_handshake() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_partial_search_resets_no_connection() {
     let Some(lab) = Lab::new() else { return };
     lab.send_to(D);
@@ -225,6 +235,7 @@ fn a_partial_search_resets_no_connection() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn servers_learn_the_path_mtu() {
     let Some(lab) = Lab::new() else { return };
     // Only the router knows that the link is narrow, so the client announces the full segment size.
@@ -262,6 +273,7 @@ fn servers_learn_the_path_mtu() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_node_without_an_agent_passes_the_probe() {
     let Some(mut lab) = Lab::new() else { return };
     lab.send_to(B);

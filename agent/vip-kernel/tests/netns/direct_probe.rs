@@ -2,11 +2,11 @@
 
 use std::net::TcpListener;
 
-use ha_address::platform::boot_now;
-use ha_address::platform::preflight::direct::{self, Placement};
-use ha_address::{FenceMode, VipEvent, VipSettings, format_mac};
 use ha_core::control::direct::DirectProbe;
 use ha_core::state::direct::Link;
+use ha_vip_kernel::platform::boot_now;
+use ha_vip_kernel::platform::preflight::direct::{self, Placement};
+use ha_vip_kernel::{FenceMode, VipEvent, VipSettings, format_mac};
 
 use crate::net::{Net, V4, V6, ip};
 use crate::tools::{LONG_LEASE, Owner, ms, sleep, vip, wait_for};
@@ -94,6 +94,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_correct_server_passes_and_keeps_no_half_open_connection() {
     let Some(mut site) = Site::start() else {
         return;
@@ -117,6 +118,7 @@ fn a_correct_server_passes_and_keeps_no_half_open_connection() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_server_without_the_vip_fails() {
     let Some(site) = Site::start() else { return };
     site.assert_fails(
@@ -142,6 +144,7 @@ fn a_server_without_the_vip_fails() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_server_that_answers_for_the_vip_fails_without_misleading_neighbours() {
     let Some(mut site) = Site::start() else {
         return;
@@ -175,12 +178,13 @@ fn a_server_that_answers_for_the_vip_fails_without_misleading_neighbours() {
         assert!(cached.contains(&owner), "{cached}");
     }
     // An announcement misleads clients, and remains a conflict.
-    let frame = ha_segment::frames::announcements(ip(V4), parse_mac(&server)).remove(0);
+    let frame = ha_vip::frames::announcements(ip(V4), parse_mac(&server)).remove(0);
     site.net.within("b", move || send(&frame));
     assert_eq!(site.conflicts(), 1);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_server_that_is_absent_or_behind_a_router_fails() {
     let Some(site) = Site::start() else { return };
     site.assert_fails(
@@ -240,6 +244,7 @@ fn a_server_that_is_absent_or_behind_a_router_fails() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_node_is_probed_at_its_reported_mac_address() {
     let Some(site) = Site::start() else { return };
     let mac = site.net.mac("b");
@@ -256,6 +261,7 @@ fn a_node_is_probed_at_its_reported_mac_address() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn this_kernel_meets_the_prerequisites() {
     let Some(net) = Net::parallel() else { return };
     net.within("a", || {

@@ -3,8 +3,8 @@
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpStream, UdpSocket};
 
-use ha_address::platform::{Kernel, boot_now};
-use ha_address::{ActiveFence, FenceMode, VipEvent, VipSettings};
+use ha_vip_kernel::platform::{Kernel, boot_now};
+use ha_vip_kernel::{ActiveFence, FenceMode, VipEvent, VipSettings};
 
 use crate::net::{Net, V4, V6, ip};
 use crate::probes::{Ask, Prober, ping_both, probe_all};
@@ -21,6 +21,7 @@ const ON_TIME: f64 = 241.0;
 const AT_THE_LATEST: f64 = ON_TIME + 24.0;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_stopped_or_killed_agent_answers_no_longer_than_its_lease() {
     let Some(net) = Net::new() else { return };
     let runs = runs(4, 10);
@@ -71,7 +72,7 @@ fn a_stopped_or_killed_agent_answers_no_longer_than_its_lease() {
             (runs, runs),
             "the addresses expired"
         );
-        ha_testkit::assert_timing!(
+        ha_test_support::assert_timing!(
             Latency,
             gone4.iter().chain(&gone6).all(|t| *t < 1350.0),
             "1 s lifetime, timer slack and polling delay"
@@ -81,6 +82,7 @@ fn a_stopped_or_killed_agent_answers_no_longer_than_its_lease() {
 
 /// The watchdog must beat the address lifetime, whose timer can be a quarter of a second late.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_watchdog_removes_the_addresses_of_a_stopped_or_killed_agent() {
     let Some(net) = Net::new() else { return };
     let runs = runs(4, 10);
@@ -109,7 +111,7 @@ fn the_watchdog_removes_the_addresses_of_a_stopped_or_killed_agent() {
             "{name}: addresses gone after the last renewal: {}",
             summary(&gone)
         );
-        ha_testkit::assert_timing!(
+        ha_test_support::assert_timing!(
             Latency,
             gone.iter().all(|t| *t < bound),
             "gone after {gone:?} ms, the bound is {bound}"
@@ -118,6 +120,7 @@ fn the_watchdog_removes_the_addresses_of_a_stopped_or_killed_agent() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_agent_that_wakes_from_a_long_stop_does_not_answer() {
     let Some(net) = Net::new() else { return };
     // Stop the agent at many points of its 50 ms loop. A renewal in flight must have no effect.
@@ -149,6 +152,7 @@ fn an_agent_that_wakes_from_a_long_stop_does_not_answer() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_open_connection_falls_silent_in_both_directions() {
     let Some(net) = Net::new() else { return };
     for (v4, address) in [(true, V4), (false, V6)] {
@@ -199,6 +203,7 @@ fn an_open_connection_falls_silent_in_both_directions() {
 
 /// A program that was paused just before a write or a close makes that call when it resumes.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn sockets_cannot_send_after_the_lifetime_fence_has_removed_their_address() {
     for (address, is_intercepted) in [(V4, true), (V6, true), (V6, false)] {
         let Some(net) = Net::parallel() else { return };
@@ -236,6 +241,7 @@ fn sockets_cannot_send_after_the_lifetime_fence_has_removed_their_address() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_expired_lease_is_not_sent() {
     let Some(net) = Net::new() else { return };
     let mut owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
@@ -250,6 +256,7 @@ fn an_expired_lease_is_not_sent() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn each_fence_works_alone() {
     let Some(net) = Net::new() else { return };
     let runs = runs(4, 10);
@@ -298,13 +305,14 @@ fn each_fence_works_alone() {
         );
         assert!(last.iter().all(|l| *l < bound), "{name}: {last:?}");
         last.sort_by(f64::total_cmp);
-        ha_testkit::assert_timing!(Latency, last[last.len() * 3 / 4] < most, "{name}");
+        ha_test_support::assert_timing!(Latency, last[last.len() * 3 / 4] < most, "{name}");
         let expected = if active == Nftables { runs as u32 } else { 0 };
         assert_eq!(stays, expected);
     }
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn without_nft_the_lifetime_fence_works_and_interception_fails() {
     let Some(net) = Net::new() else { return };
     for (fence, works) in [(FenceMode::Auto, true), (FenceMode::Nftables, false)] {
@@ -333,6 +341,7 @@ fn without_nft_the_lifetime_fence_works_and_interception_fails() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_busy_netfilter_never_extends_the_lease() {
     let Some(net) = Net::new() else { return };
     let vipd = Vipd::start(&net, "a", "auto", 240, &[V4]);
@@ -373,6 +382,7 @@ fn a_busy_netfilter_never_extends_the_lease() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_standby_is_silent_even_with_a_manually_added_vip() {
     let Some(net) = Net::new() else { return };
     let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);

@@ -3,9 +3,9 @@
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 
-use ha_address::platform::preflight;
-use ha_address::{FenceMode, VipSettings};
 use ha_core::model::PortRange;
+use ha_vip_kernel::platform::preflight;
+use ha_vip_kernel::{FenceMode, VipSettings};
 
 use crate::net::{Net, V4, V6, ip};
 use crate::probes::{Ask, Prober};
@@ -152,6 +152,7 @@ fn filtered(net: &Net) -> u64 {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn strict_rp_filter_is_reported_with_a_working_remedy() {
     let Some(net) = Net::parallel() else { return };
     // The default route uses a different interface from the VIP.
@@ -204,6 +205,7 @@ fn serve(listener: TcpListener, name: &'static str) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn firewall_rules_either_pass_clients_or_are_reported() {
     let Some(net) = Net::parallel() else { return };
     let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);

@@ -5,7 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::sync::mpsc::{Receiver, channel};
 
-use ha_address::FenceMode;
+use ha_vip_kernel::FenceMode;
 
 use crate::net::{Net, V4, V6, ip};
 use crate::probes::{Ask, Prober};
@@ -40,6 +40,7 @@ fn ask(net: &Net, from: &str, address: &str, port: u16) -> Result<String, std::i
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn ports_of_the_virtual_ip_reach_the_proxy_and_no_others_do() {
     for (address, node, any) in [(V4, "10.77.0.1", "0.0.0.0"), (V6, "fd77::1", "::")] {
         let Some(net) = Net::new() else { return };

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use ha_address::{FenceMode, Vip};
+use ha_vip_kernel::{FenceMode, Vip};
 
 use crate::bridge::move_to_bridge;
 use crate::net::{Net, V4, V6};
@@ -39,6 +39,7 @@ fn start_probes(net: &Net) -> [Prober; 2] {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_second_interface_on_the_same_segment_does_not_answer() {
     let Some(net) = Net::parallel() else { return };
     plug_in(&net, "a", "eth1");
@@ -64,6 +65,7 @@ fn a_second_interface_on_the_same_segment_does_not_answer() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_interface_that_appears_while_the_agent_is_stopped_does_not_answer() {
     let Some(net) = Net::parallel() else { return };
     let vipd = Vipd::start(&net, "a", "auto", 240, &[V4, V6]);
@@ -95,6 +97,7 @@ fn an_interface_that_appears_while_the_agent_is_stopped_does_not_answer() {
 
 /// A standby neither answers nor drops traffic that it only bridges.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_bridged_guest_of_a_standby_finds_the_owner() {
     let Some(net) = Net::parallel() else { return };
     let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
@@ -155,12 +158,14 @@ fn a_virtual_ip_works_on_a_bond() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_virtual_ip_works_on_a_bridge() {
     let create = "ip link add br7 type bridge && ip link set eth1 master br7";
     check_second_interface("br7", create, UNTAGGED_CLIENT);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_virtual_ip_works_on_a_macvlan() {
     let create = "ip link add mv7 link eth1 type macvlan mode bridge";
     check_second_interface("mv7", create, UNTAGGED_CLIENT);

@@ -1,13 +1,14 @@
 //! The life cycle of a VIP: acquire, repair, hand over and clean up.
 
-use ha_address::platform::{boot_now, cleanup};
-use ha_address::{FenceMode, VipEvent, VipSettings};
+use ha_vip_kernel::platform::{boot_now, cleanup};
+use ha_vip_kernel::{FenceMode, VipEvent, VipSettings};
 
 use crate::net::{Net, V4, V6, ip};
 use crate::probes::{Ask, Prober, ping_both};
 use crate::tools::{LEASE, Owner, Vipd, millis, ms, sleep, summary, tcp_intercept, wait_for};
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_claimed_address_answers_and_a_released_one_does_not() {
     let Some(net) = Net::new() else { return };
     let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
@@ -48,6 +49,7 @@ fn a_claimed_address_answers_and_a_released_one_does_not() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn clients_reach_the_new_owner_after_a_handover() {
     let Some(net) = Net::new() else { return };
     let a = Owner::start(&net, "a", FenceMode::Auto, LEASE);
@@ -76,7 +78,7 @@ fn clients_reach_the_new_owner_after_a_handover() {
         "handed over, claim to first ICMP answer: v6 {}",
         summary(&gaps[1])
     );
-    ha_testkit::assert_timing!(
+    ha_test_support::assert_timing!(
         Latency,
         gaps.iter().flatten().all(|g| *g < 100.0),
         "announced, so neighbours know at once"
@@ -84,6 +86,7 @@ fn clients_reach_the_new_owner_after_a_handover() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn deleted_addresses_and_tables_are_restored_within_a_second() {
     let Some(net) = Net::new() else { return };
     let mut owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
@@ -152,7 +155,7 @@ fn deleted_addresses_and_tables_are_restored_within_a_second() {
             probe.longest_gap(),
             probe.lost()
         );
-        ha_testkit::assert_timing!(Latency, probe.longest_gap() < ms(60));
+        ha_test_support::assert_timing!(Latency, probe.longest_gap() < ms(60));
     }
     // When the link goes down, the kernel deletes IPv6 addresses and does not restore them.
     net.sh("a", "ip link set eth0 down");
@@ -187,6 +190,7 @@ fn rules(net: &Net) -> String {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn leftovers_are_removed_at_start_and_by_cleanup() {
     let Some(net) = Net::new() else { return };
     for by_cleanup in [true, false] {
@@ -222,6 +226,7 @@ fn leftovers_are_removed_at_start_and_by_cleanup() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn conflicts_are_detected_before_and_after_acquiring() {
     let Some(net) = Net::new() else { return };
     let mut owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
@@ -263,6 +268,7 @@ fn conflicts_are_detected_before_and_after_acquiring() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_thousand_configurations_leave_no_gap() {
     let Some(net) = Net::new() else { return };
     let mut owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
@@ -324,12 +330,12 @@ fn a_thousand_configurations_leave_no_gap() {
             probe.longest_gap(),
             probe.lost()
         );
-        ha_testkit::assert_timing!(Stability, probe.lost() == 0);
+        ha_test_support::assert_timing!(Stability, probe.lost() == 0);
     }
     owner.release();
     let (rounds, slowest) = running.join().expect("ping pong");
     println!("connection: {rounds} round trips, slowest {slowest:.1} ms");
-    ha_testkit::assert_timing!(Latency, rounds > 1000 && slowest < 100.0);
+    ha_test_support::assert_timing!(Latency, rounds > 1000 && slowest < 100.0);
     let events = owner.take_events();
     assert!(
         !events.iter().any(|e| matches!(e, VipEvent::Failed { .. })),

@@ -3,8 +3,9 @@
 use std::io::{ErrorKind, Read as _};
 use std::net::{TcpListener, TcpStream};
 
-use ha_address::platform::cleanup;
-use ha_address::{FenceMode, VipSettings};
+use ha_core::routing::gate::PAUSE_MAX;
+use ha_vip_kernel::platform::cleanup;
+use ha_vip_kernel::{FenceMode, VipSettings};
 
 use crate::net::{Net, V4, V6, ip};
 use crate::probes::{Ask, Prober};
@@ -40,7 +41,8 @@ fn start_node(net: &Net, node: &str) -> Owner {
 }
 
 #[test]
-fn local_clients_are_aborted_when_the_lease_expires_or_is_released() {
+#[ignore = "end-to-end test: use tests/run"]
+fn local_clients_are_aborted_after_the_pause_or_at_a_release() {
     let Some(net) = Net::parallel() else { return };
     let owner = start_node(&net, "a");
     for release in [false, true] {
@@ -50,12 +52,15 @@ fn local_clients_are_aborted_when_the_lease_expires_or_is_released() {
         owner.renew(false);
         if release {
             owner.release();
+        } else {
+            std::thread::sleep(PAUSE_MAX);
         }
         clients.iter().for_each(assert_aborted);
     }
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn only_clients_of_the_removed_address_are_aborted() {
     let Some(net) = Net::parallel() else { return };
     let owner = start_node(&net, "a");
@@ -67,6 +72,7 @@ fn only_clients_of_the_removed_address_are_aborted() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_starting_standby_keeps_connections_to_the_active_node() {
     let Some(net) = Net::parallel() else { return };
     let active = start_node(&net, "b");
@@ -80,6 +86,7 @@ fn a_starting_standby_keeps_connections_to_the_active_node() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn local_clients_are_aborted_when_the_agent_is_frozen_or_killed() {
     for (fence, signal) in [
         ("warden", libc::SIGSTOP),

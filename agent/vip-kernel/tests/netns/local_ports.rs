@@ -3,8 +3,8 @@
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 
-use ha_address::platform::cleanup;
-use ha_address::{FenceMode, Intercept, LocalTraffic, VipSettings};
+use ha_vip_kernel::platform::cleanup;
+use ha_vip_kernel::{FenceMode, Intercept, LocalTraffic, VipSettings};
 
 use crate::net::{Net, V4, V6, ip};
 use crate::service::{PORT, connect, echo, intercepts, start_echo, wait_served};
@@ -83,6 +83,7 @@ impl Flows {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn only_listed_ports_reach_the_host_and_they_are_tracked() {
     let Some(net) = Net::parallel() else { return };
     // This firewall drops the local port unless connection tracking sees it.
@@ -117,6 +118,7 @@ fn only_listed_ports_reach_the_host_and_they_are_tracked() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_service_of_a_suspended_owner_is_silent_on_established_connections() {
     let Some(net) = Net::parallel() else { return };
     // The addresses have no lifetime and no warden removes them, so only the fence acts.
@@ -163,6 +165,7 @@ fn connections(net: &Net, port: u16) -> usize {
 
 /// An IPv6 socket that outlives the fence retransmits from the virtual IP.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn closed_and_unaccepted_sockets_of_a_service_do_not_outlive_the_fence() {
     for is_port_removed in [false, true] {
         let Some(net) = Net::parallel() else { return };
@@ -179,6 +182,7 @@ fn closed_and_unaccepted_sockets_of_a_service_do_not_outlive_the_fence() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_cleanup_after_a_crash_aborts_the_sockets_of_a_service() {
     for is_listed in [false, true] {
         let Some(net) = Net::parallel() else { return };
@@ -211,6 +215,7 @@ fn the_cleanup_after_a_crash_aborts_the_sockets_of_a_service() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_port_decides_which_sockets_are_aborted() {
     let Some(net) = Net::parallel() else { return };
     let _proxy = net.within("a", || {
@@ -238,6 +243,7 @@ fn the_port_decides_which_sockets_are_aborted() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_service_of_a_deposed_owner_is_silent_and_loses_its_connections() {
     let Some(net) = Net::parallel() else { return };
     let owner = Owner::start(&net, "a", FenceMode::Auto, LONG_LEASE);

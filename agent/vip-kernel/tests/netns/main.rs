@@ -23,6 +23,7 @@ mod direct;
 mod direct_probe;
 mod fence;
 mod firewall;
+mod handover;
 mod intercept;
 mod interfaces;
 mod lifecycle;

@@ -1,7 +1,7 @@
 //! Announcements correct wrong entries in neighbour caches.
 
-use ha_address::FenceMode;
-use ha_address::platform::boot_now;
+use ha_vip_kernel::FenceMode;
+use ha_vip_kernel::platform::boot_now;
 
 use crate::net::{Net, V4, V6};
 use crate::probes::{Ask, Prober, ping_both};
@@ -15,6 +15,7 @@ fn poison_cache(net: &Net, address: &str) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_wrong_neighbour_entry_is_corrected_within_2_5_s() {
     let Some(net) = Net::parallel() else { return };
     // Keep the client from revalidating the entry by itself.
@@ -58,6 +59,7 @@ fn a_wrong_neighbour_entry_is_corrected_within_2_5_s() {
 
 /// Each conflict follows an announcement, so the next scheduled one would be 1 to 2 s away.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_conflict_triggers_an_immediate_announcement() {
     let Some(net) = Net::new() else { return };
     let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
@@ -84,10 +86,11 @@ fn a_conflict_triggers_an_immediate_announcement() {
         wait_for("the answer", ms(5000), is_right)
     });
     took.sort();
-    ha_testkit::assert_timing!(Latency, took[1] < ms(500), "{took:?}");
+    ha_test_support::assert_timing!(Latency, took[1] < ms(500), "{took:?}");
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_new_mac_address_is_announced_immediately() {
     let Some(net) = Net::parallel() else { return };
     let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);
@@ -112,7 +115,7 @@ fn a_new_mac_address_is_announced_immediately() {
     }
     println!("found at a new hardware address after {}", summary(&took));
     took.sort_by(f64::total_cmp);
-    ha_testkit::assert_timing!(
+    ha_test_support::assert_timing!(
         Latency,
         took[took.len() / 2] < 200.0 && took[took.len() - 1] < 1000.0,
         "{took:?}"

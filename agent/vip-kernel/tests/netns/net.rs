@@ -1,6 +1,6 @@
 //! Four namespaces: a switch, the node `a`, another node `b`, a client `c`.
 
-use ha_testkit::turn::{Taken, Turn};
+use ha_test_support::turn::{Taken, Turn};
 use std::net::IpAddr;
 use std::os::fd::AsRawFd as _;
 use std::process::Command;
@@ -32,8 +32,8 @@ impl Net {
     }
 
     fn with(turn: Turn) -> Option<Net> {
-        if !ha_testkit::require_namespaces()
-            || !ha_testkit::require_programs(&["arping", "ping", "sysctl"])
+        if !ha_test_support::require_namespaces()
+            || !ha_test_support::require_programs(&["arping", "ping", "sysctl"])
         {
             return None;
         }

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ha_address::platform::{self, preflight};
-use ha_address::{Traffic, VipSettings, VirtualIps};
 use ha_core::base::time::Instant;
+use ha_vip_kernel::platform::{self, preflight};
+use ha_vip_kernel::{Traffic, VipSettings, VirtualIps};
 
 use crate::net::{Net, V4, V6, ip, sh};
 use crate::service::intercepts;
@@ -65,6 +65,7 @@ pub fn start_with(net: &Net, settings: VipSettings) -> Arc<dyn VirtualIps> {
 
 /// Covers the known differences only. For the full check, run this suite with nft 0.9.8 in `PATH`.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn rulesets_avoid_syntax_that_nft_0_9_8_rejects() {
     let Some(net) = Net::parallel() else { return };
     let nft = LimitedNft::rejecting(&net, "ha_[a-z]+ (in|out) |flags [a-z,]+ /|hook egress");
@@ -80,6 +81,7 @@ fn rulesets_avoid_syntax_that_nft_0_9_8_rejects() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_node_without_nft_names_the_missing_package() {
     let Some(net) = Net::parallel() else { return };
     let settings = VipSettings {

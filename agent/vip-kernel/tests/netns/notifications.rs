@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use ha_address::FenceMode;
-use ha_address::platform::boot_now;
+use ha_vip_kernel::FenceMode;
+use ha_vip_kernel::platform::boot_now;
 
 use crate::net::{Net, V4};
 use crate::probes::{Ask, Prober};
@@ -13,6 +13,7 @@ use crate::tools::{LEASE, Owner, ms, wait_for};
 const CHANGES: usize = 20_000;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_deleted_vip_is_restored_when_notifications_overflow() {
     let Some(net) = Net::parallel() else { return };
     let owner = Owner::start(&net, "a", FenceMode::Auto, LEASE);

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ha_address::FenceMode;
-use ha_address::platform::boot_now;
+use ha_vip_kernel::FenceMode;
+use ha_vip_kernel::platform::boot_now;
 use socket2::{Domain, Socket, Type};
 
 use crate::net::{Net, V4, V6, ip};
@@ -92,6 +92,7 @@ fn connect_always(
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_handover_fails_no_connect() {
     let Some(net) = Net::new() else { return };
     let [a, b] = two_nodes(&net);
@@ -137,11 +138,12 @@ fn a_handover_fails_no_connect() {
             } else {
                 plain[address] - 1
             };
-            ha_testkit::assert_timing!(
+            ha_test_support::assert_timing!(
                 Stability,
-                failed <= allowed && waited > 100,
+                failed <= allowed,
                 "{failed} failed, {allowed} at most"
             );
+            ha_test_support::assert_timing!(Coverage, waited > 100);
         }
     }
 }
@@ -162,6 +164,7 @@ fn fix_neighbours(net: &Net) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn syns_are_buffered_and_forwarded_only_within_the_time_limits() {
     let Some(net) = Net::new() else { return };
     let [a, b] = two_nodes(&net);
@@ -221,6 +224,7 @@ fn connects(net: &Net) -> [bool; 2] {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn forwarding_stops_on_reacquiring_and_at_shutdown() {
     let Some(net) = Net::new() else { return };
     let [a, b] = two_nodes(&net);
@@ -262,6 +266,7 @@ fn forwarding_stops_on_reacquiring_and_at_shutdown() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn at_most_512_syns_are_buffered() {
     let Some(net) = Net::new() else { return };
     let [a, b] = two_nodes(&net);

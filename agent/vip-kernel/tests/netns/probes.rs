@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use ha_address::platform::boot_now;
+use ha_vip_kernel::platform::boot_now;
 
 use crate::net::{Net, V4, V6, ip};
 use crate::tools::{ms, packet_socket, set_option, socket, wait_for};

@@ -3,7 +3,7 @@
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
-use ha_address::Intercept;
+use ha_vip_kernel::Intercept;
 
 use crate::net::{Net, ip};
 use crate::tools::{ms, sleep, transparent_listener, wait_for};

@@ -1,13 +1,14 @@
 //! VIPs that are already static addresses of a machine.
 
-use ha_address::platform::preflight;
-use ha_address::{AddressInUse, FenceMode, VipError, VipSettings};
+use ha_vip_kernel::platform::preflight;
+use ha_vip_kernel::{AddressInUse, FenceMode, VipError, VipSettings};
 
 use crate::net::{Net, V4, V6, ip};
 use crate::probes::{Ask, Prober, probe_all};
 use crate::tools::{LEASE, Owner, sleep, vip};
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_primary_address_is_never_fenced() {
     let Some(net) = Net::parallel() else { return };
     net.sh(
@@ -39,6 +40,7 @@ fn a_primary_address_is_never_fenced() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_address_left_by_keepalived_is_fenced_and_reported() {
     let Some(net) = Net::parallel() else { return };
     net.sh(
@@ -73,6 +75,7 @@ fn an_address_left_by_keepalived_is_fenced_and_reported() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn another_machine_that_has_the_address_is_found_before_it_is_configured() {
     let Some(net) = Net::parallel() else { return };
     net.sh(

@@ -1,6 +1,6 @@
 //! Virtual IPs in a subnet in which the node has no address of its own.
 
-use ha_address::{FenceMode, Vip};
+use ha_vip_kernel::{FenceMode, Vip};
 
 use crate::net::{Net, V4, V6};
 use crate::service::{intercepts, start_echo, wait_served};
@@ -28,6 +28,7 @@ fn policy_routing(net: &Net) -> String {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn clients_in_the_subnet_of_the_virtual_ip_are_served() {
     let Some(net) = Net::parallel() else { return };
     net.sh(
@@ -70,6 +71,7 @@ fn clients_in_the_subnet_of_the_virtual_ip_are_served() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn return_routes_exist_only_while_they_are_needed() {
     let Some(net) = Net::parallel() else { return };
     let before = policy_routing(&net);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ha_address::platform::boot_now;
+use ha_vip_kernel::platform::boot_now;
 
 use crate::net::Net;
 use crate::tools::{packet_socket, set_option, sleep};

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use ha_address::platform::{Kernel, boot_now};
-use ha_address::{DoneCallback, FenceMode, Intercept, Vip, VipEvent, VipSettings};
+use ha_vip_kernel::platform::{Kernel, boot_now};
+use ha_vip_kernel::{DoneCallback, FenceMode, Intercept, Vip, VipEvent, VipSettings};
 use socket2::{Domain, Socket, Type};
 use tokio::sync::mpsc::Receiver;
 
@@ -209,7 +209,7 @@ impl Vipd {
             .join("examples/vipd");
         assert!(
             program.exists(),
-            "{} is missing: cargo build -p ha-address --examples",
+            "{} is missing: cargo build -p ha-vip-kernel --examples",
             program.display()
         );
         let state = std::env::temp_dir().join(net.name("state"));

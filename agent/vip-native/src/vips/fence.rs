@@ -7,7 +7,7 @@ use crate::watchdog::Order;
 use ha_core::base::sync::lock;
 use ha_os::boot_now;
 use ha_os::process::{Priority, set_thread_priority};
-use ha_segment::VipEvent;
+use ha_vip::VipEvent;
 use std::time::Duration;
 
 /// The interval between steps while the node has a lease or an address.

@@ -3,8 +3,8 @@
 use super::state::State;
 use crate::stack::IpStack;
 use crate::watchdog::Watchdog;
-use ha_packet::sync::Alarm;
-use ha_segment::{Traffic, VipEvent, VipSettings};
+use ha_vip::{Traffic, VipEvent, VipSettings};
+use ha_vip_packet::sync::Alarm;
 use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc::Sender;
 

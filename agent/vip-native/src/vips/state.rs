@@ -4,8 +4,8 @@ use crate::owner::{Lease, Outcome};
 use crate::plan::Plan;
 use crate::stack::{Binding, Detection};
 use ha_core::base::time::Instant;
-use ha_segment::frames::Mac;
-use ha_segment::{Vip, format_mac};
+use ha_vip::frames::Mac;
+use ha_vip::{Vip, format_mac};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn disabled_announcements_are_only_a_warning() {
-        use ha_packet::host::AnnouncementsOff::{ArpRetryCount, DadTransmits};
+        use ha_vip_packet::host::AnnouncementsOff::{ArpRetryCount, DadTransmits};
         for (setting, remedy) in [
             (ArpRetryCount, "reg delete"),
             (DadTransmits, "-InterfaceIndex 7"),

@@ -4,7 +4,7 @@ use super::{COMMAND, Order};
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_os::boot_now;
-use ha_packet::sync::spawn;
+use ha_vip_packet::sync::spawn;
 use std::io::{self, Read as _, Write as _};
 use std::process::{Child, Stdio};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};

@@ -17,6 +17,11 @@ use std::sync::atomic::Ordering::Relaxed;
 const SEGMENTS_PER_ACK: u32 = 8;
 
 impl Flow {
+    /// The way by which the peer's last valid segment came.
+    pub(crate) const fn hop(&self) -> Hop {
+        self.hop
+    }
+
     pub(crate) fn receive(&mut self, hop: Hop, segment: &TcpRepr<'_>) {
         if self.ended {
             return;

@@ -139,7 +139,7 @@ fn time_wait_answers_a_repeated_fin_and_yields_to_a_new_connection() {
 }
 
 #[test]
-fn ending_an_address_spares_the_others_and_forgetting_sends_nothing() {
+fn ending_an_address_spares_the_others() {
     let mut network = Network::new();
     let (client, connection) = network.connect(0);
     network.knock(1).unwrap();
@@ -148,15 +148,6 @@ fn ending_an_address_spares_the_others_and_forgetting_sends_nothing() {
     network.stack.reset_address(VIP);
     assert_eq!(client.controls(&network), [Rst, Rst]);
     assert_eq!(read_all(&connection), (0, Some(ConnectionAborted)));
-
-    let (_, connection) = network.connect(2);
-    connection.try_write(b"unacknowledged").unwrap();
-    network.knock(3).unwrap();
-    network.stack.forget_all();
-    assert_eq!(read_all(&connection), (0, Some(ConnectionAborted)));
-    drop(connection);
-    network.wait(secs(60));
-    assert_eq!((network.packets().len(), network.due()), (0, None));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! IPv4 headers and the Internet checksum (RFC 791, RFC 1071).
 
-use ha_tcp::wire::Ipv4Packet;
+use ha_vip_packet_tcp::wire::Ipv4Packet;
 use std::net::Ipv4Addr;
 
 pub(crate) const ICMP: u8 = 1;

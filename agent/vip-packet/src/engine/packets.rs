@@ -1,7 +1,7 @@
 //! Builds outgoing UDP and ICMP packets, and fragments them to fit the path.
 
 use super::ipv4::{HEADER, Header, PAYLOAD_MAX, UDP};
-use ha_tcp::wire::UdpPacket;
+use ha_vip_packet_tcp::wire::UdpPacket;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;

@@ -3,8 +3,8 @@
 use super::ipv4::{HEADER, Header, ICMP, TCP, UDP, checksum, number};
 use super::packets::{Fragmenter, Message};
 use super::{Action, ETHERNET, Engine, Frame, IPV4, Mode, Service, Setup, icmp};
-use ha_segment::frames::{self, Mac};
-use ha_tcp::Hop;
+use ha_vip::frames::{self, Mac};
+use ha_vip_packet_tcp::Hop;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 

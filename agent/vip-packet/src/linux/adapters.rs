@@ -3,7 +3,7 @@
 use super::host;
 use crate::adapter::Adapter;
 use crate::error::DeviceError;
-use ha_segment::frames::Mac;
+use ha_vip::frames::Mac;
 use socket2::{Domain, Socket, Type};
 use std::ffi::CStr;
 use std::io::{self, Read as _};

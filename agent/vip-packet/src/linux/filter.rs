@@ -1,6 +1,6 @@
 //! The socket filter that keeps the host's other traffic in the kernel.
 
-use ha_segment::frames::BEACON_MARK;
+use ha_vip::frames::BEACON_MARK;
 use libc::{BPF_ABS, BPF_H, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_K, BPF_LD, BPF_RET, BPF_W};
 use socket2::SockFilter;
 use std::net::Ipv4Addr;

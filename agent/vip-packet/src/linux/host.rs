@@ -3,7 +3,7 @@
 //! A frame that a packet socket sends goes only to the wire. Clients on the VIP owner therefore get
 //! their packets through a raw socket, and their ARP replies as entries in the neighbour table.
 
-use ha_segment::frames::Mac;
+use ha_vip::frames::Mac;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};

@@ -5,7 +5,7 @@
 
 use crate::engine::ipv4::{HEADER, Header, TCP, number};
 use crate::engine::{ACK, ETHERNET, IPV4, SEGMENT, TCP_HEADER};
-use ha_tcp::wire::Ipv4Packet;
+use ha_vip_packet_tcp::wire::Ipv4Packet;
 
 /// The size of a `virtio_net_hdr`.
 const OFFLOAD: usize = 10;

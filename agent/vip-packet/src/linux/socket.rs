@@ -11,7 +11,7 @@ use crate::adapter::Adapter;
 use crate::device::{self, Batch, CAPTURE_BUFFER, READ_TIMEOUT, Sent};
 use crate::engine::{ETHERNET, Frame};
 use crate::error::{DeviceError, LinkFailure};
-use ha_segment::frames::{self, Mac};
+use ha_vip::frames::{self, Mac};
 use libc::{c_int, iovec, mmsghdr, sockaddr_ll};
 use socket2::{Domain, Socket, Type};
 use std::io::{self, IoSlice};

@@ -2,7 +2,7 @@
 
 use crate::engine::ipv4::{Header, ICMP, TCP, UDP};
 use crate::engine::{self, ETHERNET, IPV4};
-use ha_segment::frames::{self, Mac};
+use ha_vip::frames::{self, Mac};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

@@ -1,12 +1,12 @@
-//! Passes the connection attempts of a handover on to the new owner. See [`ha_segment::handover`].
+//! Passes the connection attempts of a handover on to the new owner. See [`ha_vip::handover`].
 
 use super::{Feed, Plane};
 use crate::engine::ETHERNET;
 use crate::engine::ipv4::{Header, checksum};
 use ha_core::base::time::Instant;
-use ha_segment::handover::{SendOutcome, SynForwarder};
-use ha_segment::{frames, tcp};
-use ha_tcp::Hop;
+use ha_vip::handover::{SendOutcome, SynForwarder};
+use ha_vip::{frames, tcp};
+use ha_vip_packet_tcp::Hop;
 use std::net::IpAddr;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -17,13 +17,21 @@ impl Plane {
         self.handover.store(began.map_or(0, |at| at.0), SeqCst);
     }
 
+    /// See [`SynForwarder::last_misdirected`]. Never blocks.
+    pub(crate) fn last_syn(&self) -> Option<Instant> {
+        Some(Instant(self.last_syn.load(SeqCst))).filter(|at| *at > Instant::ZERO)
+    }
+
     pub(super) fn forward_syns(&self, feed: &mut Feed, own: Hop, frame: &[u8], now: Duration) {
         let began = self.handover.load(SeqCst);
         if feed.handover != began {
             feed.handover = began;
             feed.syns = (began != 0).then(|| SynForwarder::new(Instant(began).since_boot()));
         }
-        feed.syns.take_if(|syns| syns.is_over(now));
+        feed.syns.take_if(|syns| {
+            syns.is_finishing = self.egress.fence.is_finishing();
+            syns.is_over(now)
+        });
         let Feed {
             engine,
             syns: Some(syns),
@@ -43,6 +51,10 @@ impl Plane {
             && !is_vip(syn.from)
         {
             syns.add(own.adapter.into(), syn, &with_header_checksum(frame), now);
+            self.last_syn.store(
+                syns.last_misdirected.map_or(0, |at| Instant::from(at).0),
+                SeqCst,
+            );
         }
         let links = self.egress.links();
         syns.forward(now, |index, frame| {

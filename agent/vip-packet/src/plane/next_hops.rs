@@ -10,10 +10,10 @@ use ha_core::base::network::Network;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::tickle::ClientConnection;
-use ha_segment::Vip;
-use ha_segment::frames::{self, AddressClaim};
-use ha_segment::tickle::{PACKETS, packets};
-use ha_tcp::{Hop, Wire as _};
+use ha_vip::Vip;
+use ha_vip::frames::{self, AddressClaim};
+use ha_vip::tickle::{PACKETS, packets};
+use ha_vip_packet_tcp::{Hop, Wire as _};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -89,7 +89,7 @@ impl Plane {
         waits.min()
     }
 
-    /// See [`VirtualIps::tickle`](ha_segment::VirtualIps::tickle). The TCP stack answers each
+    /// See [`VirtualIps::tickle`](ha_vip::VirtualIps::tickle). The TCP stack answers each
     /// client's reply with a reset.
     pub(crate) fn tickle(&self, vips: &[Vip], connections: &[ClientConnection]) -> usize {
         self.read_routes(vips);

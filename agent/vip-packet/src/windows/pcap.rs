@@ -12,7 +12,7 @@ use crate::error::{DeviceError, LinkFailure};
 use crate::npcap;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
-use ha_segment::frames::Mac;
+use ha_vip::frames::Mac;
 use std::ffi::{CString, c_int, c_void};
 use std::io;
 use std::net::Ipv4Addr;

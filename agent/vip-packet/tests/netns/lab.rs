@@ -3,8 +3,8 @@
 //! The nodes are `a` (10.77.0.1) and `b` (10.77.0.2), and the client is `c` (10.77.0.3).
 
 use ha_core::base::time::Instant;
-use ha_packet::{Clients, PacketVips};
-use ha_segment::{Intercept, ReleaseReason, Traffic, Vip, VipEvent, VipSettings, VirtualIps};
+use ha_vip::{Intercept, ReleaseReason, Traffic, Vip, VipEvent, VipSettings, VirtualIps};
+use ha_vip_packet::{Clients, PacketVips};
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Shutdown, TcpStream, UdpSocket};
 use std::os::fd::AsRawFd as _;
@@ -45,7 +45,9 @@ impl Lab {
     /// Returns `None` without root.
     pub fn new() -> Option<Lab> {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
-        if !ha_testkit::require_namespaces() || !ha_testkit::require_programs(&["ping", "sysctl"]) {
+        if !ha_test_support::require_namespaces()
+            || !ha_test_support::require_programs(&["ping", "sysctl"])
+        {
             return None;
         }
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);

@@ -1,8 +1,8 @@
 //! Where frames go, and what the hosts on the segment see of them.
 
 use crate::lab::{Lab, VIP, echo_datagram, echo_stream, ip, round_trip, wait_for};
-use ha_core::control::history::SegmentProbe;
-use ha_segment::{ReleaseReason, VirtualIps as _};
+use ha_core::control::revert_guard::SegmentProbe;
+use ha_vip::{ReleaseReason, VirtualIps as _};
 use std::time::Duration;
 
 fn add_switch_rule(lab: &Lab, rule: &str) {
@@ -11,6 +11,7 @@ fn add_switch_rule(lab: &Lab, rule: &str) {
 
 /// A Hyper-V team in Dynamic mode replaces the source of a guest's frames, but not its ARP data.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn replies_go_to_the_arp_address_of_a_client_or_router() {
     let Some(lab) = Lab::new() else { return };
     add_switch_rule(&lab, "iifname to-c ether saddr set 02:00:00:00:00:99");
@@ -31,6 +32,7 @@ fn replies_go_to_the_arp_address_of_a_client_or_router() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_client_without_arp_replies_is_served_at_its_source_mac() {
     let Some(lab) = Lab::new() else { return };
     add_switch_rule(&lab, "iifname to-c ether type arp drop");
@@ -44,6 +46,7 @@ fn a_client_without_arp_replies_is_served_at_its_source_mac() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_connection_attempt_during_a_handover_reaches_the_new_owner() {
     let Some(lab) = Lab::new() else { return };
     let (a, mut b) = (lab.owner("a"), lab.node("b", |_| {}));
@@ -69,7 +72,7 @@ fn a_connection_attempt_during_a_handover_reaches_the_new_owner() {
     b.acquire(Duration::from_secs(120));
     let gap = start.elapsed();
     let is_in_time = gap < Duration::from_millis(300);
-    ha_testkit::assert_timing!(Downtime, is_in_time, "{gap:?}");
+    ha_test_support::assert_timing!(Downtime, is_in_time, "{gap:?}");
     if !is_in_time {
         return;
     }
@@ -80,6 +83,7 @@ fn a_connection_attempt_during_a_handover_reaches_the_new_owner() {
 
 /// A starting Windows server takes a probe from 0.0.0.0 for an address conflict.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn members_and_gateways_are_asked_from_the_nodes_own_address() {
     let Some(lab) = Lab::new() else { return };
     add_switch_rule(

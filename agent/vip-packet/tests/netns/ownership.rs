@@ -1,9 +1,9 @@
 //! The lease, conflicts, probes and changes of the adapter.
 
 use crate::lab::{Lab, VIP, echo_stream, ip, round_trip, vip, wait_for};
-use ha_core::control::history::SegmentProbe;
+use ha_core::control::revert_guard::SegmentProbe;
 use ha_core::routing::clientip::ClientIpConfig;
-use ha_segment::{AddressInUse, ConflictPolicy, ReleaseReason, VipEvent, VirtualIps as _};
+use ha_vip::{AddressInUse, ConflictPolicy, ReleaseReason, VipEvent, VirtualIps as _};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ const LONG: Duration = Duration::from_secs(120);
 const MAC_B: [u8; 6] = [2, 0, 0, 0, 0, 2];
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn nothing_is_sent_before_or_after_the_lease() {
     let Some(lab) = Lab::new() else { return };
     let mut a = lab.node("a", |_| {});
@@ -26,15 +27,17 @@ fn nothing_is_sent_before_or_after_the_lease() {
     assert!(!lab.is_answered());
     assert_eq!(
         (a.vips.counters().sent, a.vips.tcp_counters().connections),
-        (sent, 0)
+        (sent, 1)
     );
     a.acquire(LONG);
-    let error = stream.read(&mut [0]).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::ConnectionReset);
+    let mut echo = [0];
+    stream.read_exact(&mut echo).unwrap();
+    assert_eq!(&echo, b"x");
     assert!(lab.is_answered());
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_release_resets_connections_and_the_announcement_moves_clients() {
     let Some(lab) = Lab::new() else { return };
     let mut nodes = [lab.owner("a"), lab.node("b", |_| {})];
@@ -60,6 +63,7 @@ fn a_release_resets_connections_and_the_announcement_moves_clients() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn probes_find_another_user_of_the_address_and_beacons_arrive() {
     let Some(lab) = Lab::new() else { return };
     let (mut a, mut b) = (lab.node("a", |_| {}), lab.node("b", |_| {}));
@@ -77,13 +81,13 @@ fn probes_find_another_user_of_the_address_and_beacons_arrive() {
     lab.within("a", watch).unwrap();
     assert_eq!(answers[0], MAC_B);
     let wanted = ["10.77.0.1", "10.77.0.2", "10.77.0.9"].map(vip);
-    let settings = ha_segment::VipSettings::new(ip("10.77.0.1"));
+    let settings = ha_vip::VipSettings::new(ip("10.77.0.1"));
     let expected = [
         (wanted[0].address, AddressInUse::Own),
         (wanted[1].address, AddressInUse::Other { mac: MAC_B }),
     ];
     assert_eq!(lab.within("a", || a.vips.find_conflicts(&wanted)), expected);
-    let facts = lab.within("a", || ha_packet::preflight(&settings, &wanted));
+    let facts = lab.within("a", || ha_vip_packet::preflight(&settings, &wanted));
     assert_eq!(facts.conflicts, expected);
     assert_eq!(
         (&*facts.adapters[0].name, facts.adapters[0].mtu),
@@ -103,6 +107,7 @@ fn probes_find_another_user_of_the_address_and_beacons_arrive() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_conflict_is_reported_and_resolved_by_the_policy() {
     let Some(lab) = Lab::new() else { return };
     let mut a = lab.owner("a");
@@ -114,6 +119,7 @@ fn a_conflict_is_reported_and_resolved_by_the_policy() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_port_that_does_not_forward_is_silent_and_loses_its_gateway() {
     let Some(lab) = Lab::new() else { return };
     let a = lab.node("a", |settings| settings.gateways = vec![ip("10.77.0.3")]);
@@ -126,6 +132,7 @@ fn a_port_that_does_not_forward_is_silent_and_loses_its_gateway() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn carrier_loss_a_new_mac_and_a_new_adapter_are_handled() {
     let Some(lab) = Lab::new() else { return };
     let mut a = lab.owner("a");
@@ -158,6 +165,7 @@ impl Drop for Owner {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_suspended_owner_answers_nothing_and_later_ignores_what_was_queued() {
     const LEASE: Duration = Duration::from_millis(700);
     // The test runs itself a second time, as an owner that renews its lease whenever it can.
@@ -172,7 +180,7 @@ fn a_suspended_owner_answers_nothing_and_later_ignores_what_was_queued() {
     let Some(lab) = Lab::new() else { return };
     let mut again = std::process::Command::new(std::env::current_exe().unwrap());
     again
-        .arg("a_suspended_owner")
+        .args(["--include-ignored", "a_suspended_owner"])
         .env("HA_PACKET_LAB", lab.id());
     let owner = Owner(again.stdout(std::process::Stdio::null()).spawn().unwrap());
     // SAFETY: the process is a child that has not been waited for.
@@ -191,6 +199,7 @@ fn a_suspended_owner_answers_nothing_and_later_ignores_what_was_queued() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_node_declines_what_it_cannot_serve() {
     let Some(lab) = Lab::new() else { return };
     let a = lab.node("a", |_| {});
@@ -226,6 +235,7 @@ fn the_node_declines_what_it_cannot_serve() {
 
 /// Windows does not pass a thread's priority on to the threads that it starts.
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_packet_threads_raise_their_own_priority() {
     let Some(lab) = Lab::new() else { return };
     let _a = lab.owner("a");

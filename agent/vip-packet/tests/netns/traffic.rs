@@ -20,6 +20,7 @@ fn use_every_service(lab: &Lab, client: &str) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn clients_are_served_with_and_without_offloads_beside_wildcard_listeners() {
     let Some(lab) = Lab::new() else { return };
     let _wildcards = lab.within("a", || {
@@ -34,6 +35,7 @@ fn clients_are_served_with_and_without_offloads_beside_wildcard_listeners() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_client_on_the_owner_is_served_and_follows_the_vip() {
     let Some(lab) = Lab::new() else { return };
     lab.sh("a", "sysctl -qw net.ipv4.conf.all.rp_filter=1");
@@ -41,7 +43,7 @@ fn a_client_on_the_owner_is_served_and_follows_the_vip() {
     lab.sh("a", "ip neigh flush all");
     use_every_service(&lab, "a");
     echo_stream(&lab.connect("b", VIP, 7).unwrap(), 1);
-    a.release(ha_segment::ReleaseReason::Handover);
+    a.release(ha_vip::ReleaseReason::Handover);
     let _b = lab.owner("b");
     lab.sh("switch", "ip link set to-b type bridge_slave hairpin on");
     use_every_service(&lab, "a");
@@ -49,6 +51,7 @@ fn a_client_on_the_owner_is_served_and_follows_the_vip() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_routed_client_behind_a_narrow_path_is_served() {
     let Some(lab) = Lab::new() else { return };
     let far = lab.name("far");
@@ -68,6 +71,7 @@ fn a_routed_client_behind_a_narrow_path_is_served() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_kernel_filters_out_other_traffic_and_bad_checksums_are_counted() {
     let Some(lab) = Lab::new() else { return };
     let a = lab.owner("a");
@@ -101,7 +105,7 @@ fn the_kernel_filters_out_other_traffic_and_bad_checksums_are_counted() {
     wire.set_read_timeout(Some(crate::lab::PATIENCE)).unwrap();
     for vlan in [10, 0] {
         let (mac, from) = ([2, 0, 0, 0, 0, 3], [10, 77, 1, vlan].into());
-        let request = ha_segment::frames::arp_request(mac, from, VIP.parse().unwrap());
+        let request = ha_vip::frames::arp_request(mac, from, VIP.parse().unwrap());
         let tagged = [&request[..12], &[0x81, 0, 0x60, vlan], &request[12..]].concat();
         wire.send_to(&tagged, &eth0).unwrap();
     }
@@ -113,6 +117,7 @@ fn the_kernel_filters_out_other_traffic_and_bad_checksums_are_counted() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_syn_flood_leaves_an_established_connection_working() {
     let Some(lab) = Lab::new() else { return };
     let a = lab.owner("a");
@@ -143,6 +148,7 @@ fn a_syn_flood_leaves_an_established_connection_working() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_listener_opens_a_further_port_until_it_is_dropped() {
     let Some(lab) = Lab::new() else { return };
     let a = lab.owner("a");
@@ -160,6 +166,7 @@ fn a_listener_opens_a_further_port_until_it_is_dropped() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn two_adapters_serve_vips_and_a_removal_resets_clients() {
     let Some(lab) = Lab::new() else { return };
     let (far, second) = (lab.name("far"), "10.79.0.100");

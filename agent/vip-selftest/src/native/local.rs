@@ -1,8 +1,8 @@
 //! The measurements that need no other machine.
 
 use super::spare::{Fault, LIFETIME, LIFETIME_SECONDS, Spare, WAIT_MAX, cannot};
-use ha_native::{AddressState, Detection, EXPIRY_DELAY_MAX};
 use ha_os::boot_now;
+use ha_vip_native::{AddressState, Detection, EXPIRY_DELAY_MAX};
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::time::Duration;

@@ -4,7 +4,7 @@ use super::local;
 use super::peer::{Peer, Request};
 use super::ping;
 use super::spare::{Fault, Spare, WAIT_MAX, cannot};
-use ha_native::{AddressState, Binding, Detection};
+use ha_vip_native::{AddressState, Binding, Detection};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 

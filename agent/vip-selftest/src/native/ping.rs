@@ -3,8 +3,8 @@
 
 use super::spare::{Fault, Spare, WAIT_MAX, cannot};
 use ha_os::boot_now;
-use ha_segment::echo;
-use ha_segment::frames::{AddressClaim, Mac};
+use ha_vip::echo;
+use ha_vip::frames::{AddressClaim, Mac};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};

@@ -1,17 +1,17 @@
-//! Adds, keeps and removes the spare address through `ha_native`.
+//! Adds, keeps and removes the spare address through `ha_vip_native`.
 
 use crate::server::{self, NoProxy};
 use ha_core::base::time::Instant;
 use ha_core::control::controller::ControllerSettings;
-use ha_native::watchdog::{Order, Watchdog};
-use ha_native::{
+use ha_os::boot_now;
+use ha_vip::frames::Mac;
+use ha_vip::{ReleaseReason, VirtualIps as _, format_mac};
+use ha_vip_native::watchdog::{Order, Watchdog};
+use ha_vip_native::{
     AddressEntry, AddressState, Detection, FAILOVER_TIMEOUT_MIN, IpStack, NativeVips, Placed,
     neighbours,
 };
-use ha_os::boot_now;
-use ha_packet::measure::Target;
-use ha_segment::frames::Mac;
-use ha_segment::{ReleaseReason, VirtualIps as _, format_mac};
+use ha_vip_packet::measure::Target;
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, mpsc};
@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 /// The lease and the address lifetime at the shortest failover timeout.
 const LEASE: Duration = ControllerSettings::lease_of(FAILOVER_TIMEOUT_MIN);
 pub(super) const LIFETIME_SECONDS: u32 = LIFETIME.as_secs() as u32;
-pub(super) const LIFETIME: Duration = ha_native::lifetime_of(LEASE);
+pub(super) const LIFETIME: Duration = ha_vip_native::lifetime_of(LEASE);
 /// The longest wait for one effect.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(15);
 /// The resolution of the measurements.
@@ -92,9 +92,10 @@ pub(super) struct Spare<'a> {
 impl<'a> Spare<'a> {
     /// Changes nothing and sends nothing.
     pub(super) fn open(target: &'a Target, stop: &'a CancellationToken) -> Result<Self, Fault> {
-        let stack = ha_native::system().map_err(cannot("use native mode"))?;
-        let mut plan = ha_native::preflight(&*stack, &target.settings(), &[server::vip(target)])
-            .map_err(cannot("list the adapters"))?;
+        let stack = ha_vip_native::system().map_err(cannot("use native mode"))?;
+        let mut plan =
+            ha_vip_native::preflight(&*stack, &target.settings(), &[server::vip(target)])
+                .map_err(cannot("list the adapters"))?;
         let placed = plan.placed.pop().filter(|_| plan.obstacles.is_empty());
         Ok(Spare {
             target,
@@ -299,7 +300,7 @@ impl<'a> Spare<'a> {
         loop {
             self.check_interruption()?;
             let now = boot_now();
-            if now >= self.renewed + ha_native::RENEWAL_GAIN {
+            if now >= self.renewed + ha_vip_native::RENEWAL_GAIN {
                 match (self.renewing, &self.agent) {
                     (Renewing::Lifetime, _) => self.renew(LIFETIME_SECONDS)?,
                     (Renewing::Lease, Some(agent)) => agent.hold(now + LEASE, false),

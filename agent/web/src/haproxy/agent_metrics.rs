@@ -250,7 +250,7 @@ pub(super) fn rejections(metrics: &mut Metrics<'_>, process: &pb::ProcessStats) 
         ),
         (
             "ha_agent_sessions_refused_total",
-            "New connections rejected because no frontend matched or the node had no lease.",
+            "New connections rejected because no server could take them, no frontend matched or the node had no lease.",
             process.refused,
         ),
         (
@@ -275,7 +275,7 @@ pub(super) fn rejections(metrics: &mut Metrics<'_>, process: &pb::ProcessStats) 
 mod tests {
     use super::super::metrics::Filter;
     use super::*;
-    use ha_testkit::generated::{assert_current, table};
+    use ha_test_support::generated::{assert_current, table};
 
     /// The output for a cluster that has a sample of every metric.
     fn every_metric() -> String {
@@ -474,10 +474,10 @@ mod tests {
 
     #[test]
     fn reachability_is_right_for_every_state() {
-        ha_testkit::states::check("nodes", "reachable", |row| {
+        ha_test_support::states::check("nodes", "reachable", |row| {
             let filter = Filter::default();
             let mut metrics = Metrics::new(&filter);
-            cluster(&mut metrics, &ha_testkit::cluster_of!(row["state"]));
+            cluster(&mut metrics, &ha_test_support::cluster_of!(row["state"]));
             metrics.finish().contains("node_reachable{node=\"\"} 1")
         });
     }

@@ -416,7 +416,7 @@ mod tests {
 
     #[test]
     fn the_label_is_right_for_every_state() {
-        ha_testkit::states::check("servers", "metric", |row| {
+        ha_test_support::states::check("servers", "metric", |row| {
             state_of(&Selection::default().of(&crate::haproxy::testing::reply_of(row))[0])
                 .to_owned()
         });

@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn the_status_is_right_for_every_state() {
-        ha_testkit::states::check("servers", "haproxy", |row| {
+        ha_test_support::states::check("servers", "haproxy", |row| {
             Selection::default().of(&crate::haproxy::testing::reply_of(row))[0]
                 .status
                 .clone()

@@ -169,8 +169,8 @@ pub(super) fn client(answers: Vec<(&'static str, Vec<u8>)>) -> (Client, Requests
     (Client::new(BoxCloneSyncService::new(service)), log)
 }
 
-/// The statistics of one checked server, in a state from `tests/kit/states`.
-pub(super) fn reply_of(row: &ha_testkit::states::Row) -> pb::StatsReply {
+/// The statistics of one checked server, in a state from `tests/support/states`.
+pub(super) fn reply_of(row: &ha_test_support::states::Row) -> pb::StatsReply {
     let mut reply = reply();
     reply.frontends.clear();
     reply.backends[0].servers = vec![pb::Stats {

@@ -4,10 +4,10 @@ use super::tools::{download, pieces};
 use crate::request::PageRequest;
 use crate::response::{self, HttpResponse};
 use crate::view::availability as view;
+use ha_admin_client::availability::{Report, Scope};
 use ha_config::month::Month;
 use ha_config::time_text::TimeZone;
 use ha_proto::control::StatusRequest;
-use ha_tools::availability::{Report, Scope};
 use http::StatusCode;
 use tonic::{Response, Status};
 

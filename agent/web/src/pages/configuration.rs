@@ -7,7 +7,7 @@ use crate::request::PageRequest;
 use crate::response::{self, HttpResponse, status_of};
 use crate::view;
 use crate::view::edit::{EditPage, Review, diff};
-use ha_edit::{changed_lines, diff_lines};
+use ha_config_edit::{changed_lines, diff_lines};
 use ha_proto::control::{ApplyRequest, ConfigVersion, RollbackRequest};
 use http::StatusCode;
 use tonic::{Code, Status};

@@ -12,7 +12,7 @@ use crate::response::{self, HttpResponse, status_of};
 use crate::view::edit::{EditPage, Review, applied};
 use crate::view::fields::FieldError;
 use crate::view::templates;
-use ha_edit::{
+use ha_config_edit::{
     EditError, EditForm, Edited, FILE, Input, Job, Members, Place, SECRET_FIELDS, Values,
 };
 use ha_proto::control::{

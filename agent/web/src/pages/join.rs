@@ -8,8 +8,8 @@ use crate::view::Frame;
 use crate::view::fields::{FieldError, Fields};
 use crate::view::join::{self as view, JoinForm};
 use ha_config::agent_file::is_name;
+use ha_config_profiles::{JoinCommand, Profile};
 use ha_core::base::text::printable;
-use ha_profile::{JoinCommand, Profile};
 use ha_proto::control::{CreateTokenRequest, StatusReply, StatusRequest, TokenInfo, TokensRequest};
 use ha_proto::{JoinProgress, JoinStage};
 use http::StatusCode;
@@ -133,7 +133,10 @@ async fn cluster(request: &PageRequest<'_>) -> Result<(StatusReply, Option<Profi
         .into_inner();
     let history = request.caller.config_history(status.config_version).await?;
     let mut versions = history.get_ref().versions.iter();
-    Ok((status, versions.find_map(|v| ha_profile::origin(&v.text))))
+    Ok((
+        status,
+        versions.find_map(|v| ha_config_profiles::origin(&v.text)),
+    ))
 }
 
 fn labels(form: &Form) -> Vec<&str> {

@@ -45,7 +45,7 @@ fn or_reason<T>(result: Result<T, Status>) -> Result<Result<T, String>, Status> 
 /// The agent writes the running timing into the text of the active version.
 async fn policies(request: &PageRequest<'_>, version: u64) -> Result<Policies, Status> {
     let text = configuration::stored(request, version).await?.text;
-    let file = offload(move || ha_config::parse_cluster(ha_edit::FILE, &text).ok()).await?;
+    let file = offload(move || ha_config::parse_cluster(ha_config_edit::FILE, &text).ok()).await?;
     let file = file.ok_or_else(|| {
         Status::failed_precondition(
             "The timing and the quorum policy cannot be read from the active configuration.",

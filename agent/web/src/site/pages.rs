@@ -3,7 +3,6 @@
 use super::error_response;
 use super::headers::{accepts_html, text};
 use crate::form::Form;
-use crate::history::{History, SAMPLE_INTERVAL};
 use crate::host::Host;
 use crate::live::{self, Subscriptions};
 use crate::request::{Caller, PageRequest};
@@ -11,6 +10,7 @@ use crate::response::{self, HttpResponse, status_of};
 use crate::routes::{Handler, Route};
 use crate::screen::{Screen, Source};
 use crate::snapshot::{self, events};
+use crate::traffic_samples::{History, SAMPLE_INTERVAL};
 use crate::view::{self, Frame};
 use ha_config::time_text::{self, TimeZone};
 use ha_core::base::sync::lock;

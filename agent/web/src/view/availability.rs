@@ -4,10 +4,10 @@ use super::fields::hidden;
 use super::strip::{anchor, bar, legend, tone};
 use super::{Frame, page, prose, time};
 use crate::form::encoded;
-use ha_proto::control::OutagePeriod;
-use ha_tools::availability::{
+use ha_admin_client::availability::{
     NO_HISTORY, PeriodKind, Report, Scope, ServiceReport, length, length_ms, months,
 };
+use ha_proto::control::OutagePeriod;
 use maud::{Markup, html};
 
 /// The headings of `ServiceReport::figures`.

@@ -5,9 +5,9 @@ use super::fields::{Fields, hidden};
 use super::tools::script;
 use super::{Frame, page, prose, time};
 use crate::form::Form;
+use ha_admin_client::drill::{COLUMNS, Drill, Outcome, Plan, Report, StoredReport, Verdict};
 use ha_core::control::drill::Fault;
 use ha_proto::control::StatusReply;
-use ha_tools::drill::{COLUMNS, Drill, Outcome, Plan, Report, StoredReport, Verdict};
 use maud::{Markup, html};
 
 /// A plan, and the state of the cluster for which it was made.

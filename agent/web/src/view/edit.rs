@@ -3,8 +3,8 @@
 use super::fields::{FieldError, Fields, hidden};
 use super::{Frame, page, prose};
 use crate::form::{Form, encoded};
+use ha_config_edit::{ChannelKind, EditForm, Field, Input, Job};
 use ha_core::state::trust::Access;
-use ha_edit::{ChannelKind, EditForm, Field, Input, Job};
 use ha_proto::control::ApplyReply;
 use maud::{Markup, html};
 
@@ -176,7 +176,7 @@ fn introduction(job: &Job) -> Markup {
     match job {
         Job::AddService { profile } => html! {
             p.quiet {
-                @if let Ok(profile) = ha_profile::find(profile) { (profile.about()) ". " }
+                @if let Ok(profile) = ha_config_profiles::find(profile) { (profile.about()) ". " }
                 a href="/edit/service" { "Choose another application" }
             }
         },

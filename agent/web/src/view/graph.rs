@@ -1,7 +1,7 @@
 //! The graphs of sessions and throughput. The axes are HTML, so their text does not scale.
 
 use super::grouped;
-use crate::history::{History, Point, Range, Subject};
+use crate::traffic_samples::{History, Point, Range, Subject};
 use ha_core::base::time::Instant;
 use ha_core::base::units::utc;
 use maud::{Markup, html};

@@ -78,7 +78,7 @@ const BUTTONS: [(&str, &str); 9] = [
     ),
     (
         "Move VIP",
-        "Makes another node the VIP owner, which can interrupt open connections.",
+        "Makes another node the VIP owner. It says first whether open connections continue.",
     ),
     (
         "Replace",

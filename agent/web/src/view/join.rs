@@ -4,7 +4,7 @@ use super::fields::{Fields, hidden};
 use super::states::server_badge;
 use super::{Frame, page};
 use crate::form::encoded;
-use ha_profile::{JoinCommand, Profile, Shell};
+use ha_config_profiles::{JoinCommand, Profile, Shell};
 use ha_proto::control::{ServerStatus, StatusReply};
 use ha_proto::{JoinProgress, JoinStage, NodeState};
 use maud::{Markup, html};

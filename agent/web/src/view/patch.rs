@@ -22,8 +22,10 @@ pub fn progress(frame: Frame<'_>, machine: &Machine<'_>, status: &StatusReply) -
         .servers
         .iter()
         .filter(|s| s.admin() == AdminMode::Drain);
+    let node = status.nodes.iter().find(|n| n.name == machine.name);
     let deadline = draining
         .map(|s| s.deadline_ms)
+        .chain(node.map(|n| n.deadline_ms))
         .chain(machine.application().map(|a| a.deadline_ms))
         .max()
         .filter(|at| *at > 0);

@@ -4,7 +4,7 @@ use super::scene::server_url;
 use super::states::Tone;
 use super::{prose, rebalance};
 use crate::form::encoded;
-use ha_core::control::outage::ConditionKind::{self, *};
+use ha_core::control::conditions::ConditionKind::{self, *};
 use ha_proto::control::{Problem, StatusReply};
 use maud::{Markup, html};
 

@@ -4,10 +4,10 @@ use super::edit::{allows, sentence};
 use super::scene::node_link;
 use super::{Frame, certificate, page, prose};
 use crate::form::encoded;
+use ha_config_edit::{SPLIT_BRAIN_RISK, policy_label, timing_label};
 use ha_core::base::time::format_duration;
 use ha_core::model::{OnQuorumLoss, TimingSettings};
 use ha_core::state::trust::Access;
-use ha_edit::{SPLIT_BRAIN_RISK, policy_label, timing_label};
 use ha_proto::control::{StatusReply, TimingProgress, WebUiStatusReply};
 use maud::{Markup, html};
 
@@ -139,7 +139,7 @@ fn remaining(progress: &TimingProgress, owner: &str) -> Markup {
                 p { "Restart the agent on these nodes, in this order. Each time, wait until the node has left the list." }
                 ol.steps { @for name in restarts { li {
                     (node_link(name))
-                    @if name.as_str() == owner { " owns the virtual IP, so its restart interrupts open connections." }
+                    @if name.as_str() == owner { " owns the virtual IP, so its restart can interrupt open connections. Patch it first to let them finish." }
                 } } }
                 p { "Run " code { "Restart-Service ha-agent" } " on Windows, or " code { "systemctl restart ha-agent" } " on Linux. Until then, a failover can take as long as with the slower timing." }
             }

@@ -274,20 +274,20 @@ mod tests {
 
     #[test]
     fn the_badge_is_right_for_every_state() {
-        ha_testkit::states::check("servers", "badge", |row| {
-            of_server(&Snapshot::default(), &ha_testkit::server_of!(row))
+        ha_test_support::states::check("servers", "badge", |row| {
+            of_server(&Snapshot::default(), &ha_test_support::server_of!(row))
                 .0
                 .1
         });
-        for row in ha_testkit::states::rows("servers") {
-            let mut server = ha_testkit::server_of!(row);
+        for row in ha_test_support::states::rows("servers") {
+            let mut server = ha_test_support::server_of!(row);
             server.status += ha_proto::STALE;
             assert_eq!(of_server(&Snapshot::default(), &server).0, UNKNOWN);
         }
-        ha_testkit::states::check("nodes", "badge", |row| {
+        ha_test_support::states::check("nodes", "badge", |row| {
             let status = StatusReply {
                 answered_by: "another".into(),
-                ..ha_testkit::cluster_of!(row["state"])
+                ..ha_test_support::cluster_of!(row["state"])
             };
             of_node(&status, &status.nodes[0]).1
         });

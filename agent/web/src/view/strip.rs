@@ -7,9 +7,9 @@ use super::graph::clock;
 use super::{age, prose, time};
 use crate::form::encoded;
 use crate::snapshot::{MINUTE_MS, OUTAGE_DAYS, Snapshot};
+use ha_admin_client::availability::{PeriodKind, length, length_ms, outages};
 use ha_core::base::text::printable;
 use ha_proto::control::{OutagePeriod, OutagesReply, ServiceOutages};
-use ha_tools::availability::{PeriodKind, length, length_ms, outages};
 use maud::{Markup, html};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -318,6 +318,6 @@ mod tests {
 
     #[test]
     fn the_row_is_right_for_every_state() {
-        ha_testkit::states::check("servers", "row", |row| class_of(&row["state"], false, 1));
+        ha_test_support::states::check("servers", "row", |row| class_of(&row["state"], false, 1));
     }
 }

@@ -8,7 +8,7 @@ pub fn tiles(frame: Frame<'_>) -> Markup {
     let main = html! {
         h1 { (frame.title) }
         p.lead { "Choose the application. Its template sets the ports, the health check and the sticky sessions." }
-        ul.templates { @for profile in ha_profile::all() {
+        ul.templates { @for profile in ha_config_profiles::all() {
             li { a.card href={ "/edit/service?profile=" (profile.name) } {
                 h2 { (profile.title()) }
                 p.quiet { (purpose(profile.about())) }

@@ -2,8 +2,8 @@
 
 use super::fields::{Fields, hidden};
 use super::{Frame, page};
+use ha_admin_client::drill::StoredReport;
 use ha_core::state::trust::Access;
-use ha_tools::drill::StoredReport;
 use maud::{Markup, html};
 
 /// `backup` has the errors of the backup form.

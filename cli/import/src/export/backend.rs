@@ -81,7 +81,7 @@ impl ExportContext<'_> {
         if !server.slowstart.is_zero() {
             let _ = write!(line, " slowstart {}", format_duration(server.slowstart));
         }
-        if backend.on_down == OnDown::Purge {
+        if backend.on_down != OnDown::Keep {
             line += " on-marked-down shutdown-sessions";
         }
         line += match (server.backup, backend.on_up) {
@@ -103,6 +103,15 @@ impl ExportContext<'_> {
         } = instance;
         if let Some(keys) = self.written.get(&(&backend.name, &server.name)) {
             differences.add_server_settings(&backend.name, name, keys);
+        }
+        let can_go_down =
+            backend.check.is_some() || server.check.is_some() || server.track.is_some();
+        if can_go_down
+            && backend.on_down == OnDown::Finish
+            && backend.balance != Balance::ActivePassive
+        {
+            let effect = "HAProxy also resets the jobs of a server that goes down";
+            differences.add(&format!("backend {}", backend.name), "on_down", effect);
         }
         let mut differs =
             |setting, effect: &str| differences.add_server(&backend.name, name, setting, effect);

@@ -154,6 +154,8 @@ impl<'a> Importer<'a> {
         }
         if service.keeps_sessions {
             keys.set("on_down", "keep");
+        } else {
+            keys.set("on_down", "purge");
         }
         for (number, (virtual_ip, port)) in listeners.into_iter().enumerate() {
             let own = match number {

@@ -48,7 +48,7 @@ fn imported(protocol: Protocol, number: usize, pcre: &str) -> Result<Case, Strin
 
 /// Fails with the difference that the export reports for the pattern.
 fn exported(protocol: Protocol, number: usize, pattern: &str) -> Result<Case, String> {
-    ha_check::check_pattern(pattern).map_err(|error| error.to_string())?;
+    ha_health_check::check_pattern(pattern).map_err(|error| error.to_string())?;
     let request = match protocol {
         Protocol::Http => format!("http = 80, path = '/{number}'"),
         Protocol::Tcp => {
@@ -106,6 +106,7 @@ fn assert_examples(convert: Convert, examples: &[(&str, &[u8], &[u8])]) {
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn imported_patterns_keep_the_meaning_of_pcre() {
     assert_examples(
         imported,
@@ -125,6 +126,7 @@ fn imported_patterns_keep_the_meaning_of_pcre() {
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn exported_patterns_keep_the_meaning_of_the_agent() {
     let long = format!("220 {} Büro ready", "x".repeat(12_000));
     assert_examples(
@@ -181,11 +183,13 @@ fn assert_generated(dialect: Dialect, convert: Convert) {
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn generated_patterns_agree_after_import() {
     assert_generated(Dialect::Pcre, imported);
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn generated_patterns_agree_after_export() {
     assert_generated(Dialect::Agent, exported);
 }
@@ -260,6 +264,7 @@ fn a_refusal_names_the_construct() {
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn each_method_announces_the_same_body_as_in_haproxy() {
     const REQUIRED: [&str; 3] = [
         "\r\ncontent-length: 0\r\n",

@@ -45,6 +45,7 @@ fn stated(exported: &ExportResult) -> String {
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn label_becomes_a_server_on_each_node() {
     let cluster = service("server = [{ name = 'relay', label = 'mail', port = 25 }]");
     let exported = round_trip(&cluster, &[relay(1), relay(2)]);
@@ -73,6 +74,7 @@ fn label_becomes_a_server_on_each_node() {
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn checks_that_haproxy_can_run_have_no_difference() {
     for (check, line) in [
         (
@@ -95,13 +97,17 @@ fn checks_that_haproxy_can_run_have_no_difference() {
         ("tcp = 1, send_proxy = 'v2'", "send-proxy-v2 check"),
         ("always = 'down'", " disabled"),
     ] {
-        let exported = round_trip(&service(&format!("check = {{ {check} }}\n{ONE}")), &[]);
+        let exported = round_trip(
+            &service(&format!("check = {{ {check} }}\non_down = 'purge'\n{ONE}")),
+            &[],
+        );
         assert!(exported.haproxy.contains(line), "{}", exported.haproxy);
         assert_eq!(stated(&exported), "");
     }
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn differences_name_the_server_and_what_haproxy_does() {
     let tracking = "server = [{ name = 'a', address = '10.0.0.11' }, { name = 'b', address = '10.0.0.12', track = 'pool/a' }]";
     for (cluster, expected) in [
@@ -149,6 +155,7 @@ fn differences_name_the_server_and_what_haproxy_does() {
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn pin_tests_the_server_that_runs_the_check() {
     let cluster = service(
         "check = { tcp = 25 }\npin = [{ clients = '10.1.2.3', server = 'b' }]\nserver = [{ name = 'a', address = '10.0.0.11' }, { name = 'b', address = '10.0.0.12', track = 'pool/a' }]",
@@ -161,6 +168,7 @@ fn pin_tests_the_server_that_runs_the_check() {
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn unusual_backends_round_trip() {
     let three = "server = [{ name = 'a', address = '10.0.0.11' }, { name = 'b', address = '2001:db8::12' }, { name = 'c', address = '10.0.0.13', track = 'pool/a' }]";
     for keys in [
@@ -177,6 +185,7 @@ fn unusual_backends_round_trip() {
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn edits_of_derived_lines_are_refused() {
     let cluster = service(
         "check = { tcp = 25 }\nserver = [{ name = 'a', address = '10.0.0.11' }, { name = 'b', address = '10.0.0.12', check = { http = 80 } }]",
@@ -205,6 +214,7 @@ fn limited(frontend: &str, persistence: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn tables_store_ipv6_clients_of_a_proxy() {
     let text = round_trip(&limited("accept_proxy = '10.0.0.5'", "mask = 24"), &[]).haproxy;
     assert_eq!(text.matches("stick-table type ipv6 ").count(), 2, "{text}");
@@ -214,6 +224,7 @@ fn tables_store_ipv6_clients_of_a_proxy() {
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn limit_table_takes_no_name_of_the_user() {
     round_trip(&limited("", "").replace("'pool'", "'in.limit'"), &[]);
     round_trip(&limited("", "table = 'in.limit'"), &[]);

@@ -7,8 +7,9 @@ use super::{
 use ha_import::InputFile;
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn complete_conversions_are_valid_for_haproxy_and_the_agent() {
-    let fixtures = files(&root().join("import/fixtures/whole"));
+    let fixtures = files(&root().join("cli/import/fixtures/whole"));
     assert!(fixtures.len() >= 25, "{} fixtures", fixtures.len());
     let haproxy = haproxy_is_installed();
     for (name, text) in &fixtures {
@@ -25,7 +26,7 @@ fn complete_conversions_are_valid_for_haproxy_and_the_agent() {
 
 #[test]
 fn only_marked_lines_are_refused_and_the_rest_is_valid() {
-    for (name, text) in files(&root().join("import/fixtures/partly")) {
+    for (name, text) in files(&root().join("cli/import/fixtures/partly")) {
         let found = import_haproxy(&name, &text);
         let mut lost: Vec<u32> = refused(&found)
             .iter()
@@ -50,7 +51,7 @@ fn only_marked_lines_are_refused_and_the_rest_is_valid() {
 #[test]
 fn the_white_papers_sample_is_explained() {
     let text =
-        std::fs::read_to_string(root().join("import/fixtures/whole/white-paper.cfg")).unwrap();
+        std::fs::read_to_string(root().join("cli/import/fixtures/whole/white-paper.cfg")).unwrap();
     let found = import_haproxy("haproxy.cfg", &text);
     let assert_finding = |line: &str, word: &str| {
         let number = text.lines().position(|l| l.trim() == line).unwrap() as u32 + 1;
@@ -74,7 +75,7 @@ fn the_white_papers_sample_is_explained() {
 
 #[test]
 fn keepalived_gives_the_addresses_on_which_haproxy_listens() {
-    let fixtures = files(&root().join("import/fixtures/keepalived"));
+    let fixtures = files(&root().join("cli/import/fixtures/keepalived"));
     for (name, text) in &fixtures {
         let found = imported(&[], &[InputFile { name, text }]);
         assert_eq!(refused(&found), [] as [&ha_import::Finding; 0], "{name}");

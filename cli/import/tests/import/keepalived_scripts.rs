@@ -8,8 +8,8 @@
 
 use super::keepalived::{actions, of};
 use super::{read, refused};
-use ha_check::{Action, CheckContext};
 use ha_core::model::check::CheckKind;
+use ha_health_check::{Action, CheckContext};
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::fs;
@@ -167,7 +167,7 @@ fn under_keepalived(cases: &[Case]) -> Vec<Observed> {
     // The PID namespace ends keepalived's child processes with it.
     let mut keepalived = Command::new("unshare")
         .args(["--pid", "--kill-child", "--mount-proc"])
-        .arg(ha_testkit::find_program("keepalived").unwrap())
+        .arg(ha_test_support::find_program("keepalived").unwrap())
         .args(["--dont-fork", "--log-console", "--no-syslog", "--vrrp"])
         .args(
             [("use-file", "conf"), ("pid", "pid"), ("vrrp_pid", "vrrp")]
@@ -247,10 +247,11 @@ fn serve(listener: &TcpListener) {
 }
 
 #[tokio::test]
+#[ignore = "needs root: use tests/run"]
 async fn scripts_run_as_under_keepalived() {
-    if !ha_testkit::require_namespaces()
-        || !ha_testkit::require_user_id(65_534)
-        || !ha_testkit::require_programs(&["keepalived", "curl", "ip"])
+    if !ha_test_support::require_namespaces()
+        || !ha_test_support::require_user_id(65_534)
+        || !ha_test_support::require_programs(&["keepalived", "curl", "ip"])
     {
         return;
     }
@@ -258,7 +259,7 @@ async fn scripts_run_as_under_keepalived() {
         let output = Command::new("unshare")
             .args(["--net", "--pid", "--kill-child", "--mount-proc"])
             .arg(std::env::current_exe().unwrap())
-            .args(["--exact", TEST])
+            .args(["--include-ignored", "--exact", TEST])
             .env(INSIDE, "1")
             .output()
             .unwrap();

@@ -1,4 +1,4 @@
-//! Checks import and export against the agent's parser and against HAProxy, using `import/fixtures`
+//! Checks import and export against the agent's parser and against HAProxy, using `cli/import/fixtures`
 //! and the examples in Debian's packages.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test that caused it")]
@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 /// The name and text of each file in a directory, sorted by name.
@@ -80,17 +80,12 @@ fn refused(imported: &ImportResult) -> Vec<&Finding> {
 
 /// Whether HAProxy is installed. CI requires it.
 fn haproxy_is_installed() -> bool {
-    let found = Command::new("haproxy").arg("-v").output().is_ok();
-
-    if !found {
-        ha_testkit::skip("needs haproxy (not installed)");
-    }
-    found
+    ha_test_support::require_programs(&["haproxy"])
 }
 
 /// Asserts that `haproxy -c` accepts the text.
 fn assert_haproxy_accepts(name: &str, text: &str) {
-    let mut child = Command::new("haproxy")
+    let mut child = Command::new(ha_test_support::find_program("haproxy").unwrap())
         .args(["-c", "-f", "/dev/stdin"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

@@ -253,7 +253,7 @@ fn on_marked_down_of_one_server_is_extended_with_a_note() {
         "server b 192.0.2.12:9100 check on-marked-down shutdown-sessions",
         "check backup",
     );
-    let found = assert_converted(&text, &["!on_down"]);
+    let found = assert_converted(&text, &["on_down = \"purge\""]);
     assert!(
         found
             .findings
@@ -338,7 +338,7 @@ fn no_further_word_is_overlooked() {
         "option httpchk",
     ];
     let mut tried = 0;
-    for (name, text) in super::files(&super::root().join("import/fixtures/whole")) {
+    for (name, text) in super::files(&super::root().join("cli/import/fixtures/whole")) {
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
         let mut is_proxy = false;
         for number in 0..lines.len() {

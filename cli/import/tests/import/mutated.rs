@@ -9,13 +9,16 @@ use rand::{RngExt as _, SeedableRng as _};
 
 /// The number of cases. `HA_READERS_CHANGES` overrides it; `HA_READERS_FROM` is the first seed.
 const CHANGES: u64 = 2000;
+/// The seeds that have failed in `.ci/full`. Every run repeats them.
+const FAILED_SEEDS: &[u64] = &[];
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
 fn fixtures() -> Vec<String> {
-    let directories = ["whole", "partly"].map(|d| files(&root().join("import/fixtures").join(d)));
+    let directories =
+        ["whole", "partly"].map(|d| files(&root().join("cli/import/fixtures").join(d)));
     directories
         .into_iter()
         .flatten()
@@ -58,7 +61,8 @@ fn mutated(fixtures: &[String], random: &mut SmallRng) -> String {
 fn output_is_valid_for_any_mutated_input() {
     let fixtures = fixtures();
     let from = number("HA_READERS_FROM").unwrap_or(0);
-    for seed in from..from + number("HA_READERS_CHANGES").unwrap_or(CHANGES) {
+    let seeds = from..from + number("HA_READERS_CHANGES").unwrap_or(CHANGES);
+    for seed in FAILED_SEEDS.iter().copied().chain(seeds) {
         let text = mutated(&fixtures, &mut SmallRng::seed_from_u64(seed));
         let found = import_haproxy("haproxy.cfg", &text);
         if let Err(problems) = parse_cluster("cluster.toml", &found.cluster) {
@@ -77,7 +81,7 @@ fn output_is_valid_for_any_mutated_input() {
 
 #[test]
 fn mutated_keepalived_file_is_valid_or_refused() {
-    let fixtures = files(&root().join("import/fixtures/keepalived"));
+    let fixtures = files(&root().join("cli/import/fixtures/keepalived"));
     let fixtures: Vec<String> = fixtures.into_iter().map(|(_, text)| text).collect();
     for seed in 0..number("HA_READERS_CHANGES").unwrap_or(CHANGES) / 5 {
         let text = &mutated(&fixtures, &mut SmallRng::seed_from_u64(seed));

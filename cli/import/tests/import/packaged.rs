@@ -14,11 +14,12 @@ fn found(directories: &[&str], is_one: fn(&str) -> bool) -> Vec<(String, String)
 }
 
 #[test]
+#[ignore = "needs the examples of haproxy and keepalived: use tests/run"]
 fn packaged_examples_have_no_unknown_keywords_and_import_as_valid() {
     let haproxy = found(&HAPROXY, |name| name.ends_with(".cfg"));
     let keepalived = found(&KEEPALIVED, |name| name.starts_with("keepalived.conf"));
     if haproxy.is_empty() && keepalived.is_empty() {
-        return ha_testkit::skip("needs the examples in the haproxy and keepalived packages");
+        return ha_test_support::skip("needs the examples in the haproxy and keepalived packages");
     }
     let mut whole = 0;
     let sets = [(&haproxy, true), (&keepalived, false)];

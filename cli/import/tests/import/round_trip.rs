@@ -62,9 +62,10 @@ fn direct_mode_is_reported_and_survives_the_round_trip() {
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn imported_fixtures_round_trip() {
     let haproxy = haproxy_is_installed();
-    for (name, text) in files(&root().join("import/fixtures/whole")) {
+    for (name, text) in files(&root().join("cli/import/fixtures/whole")) {
         let found = import_haproxy(&name, &text);
         assert_round_trip(&name, &found.cluster, haproxy);
     }
@@ -72,6 +73,7 @@ fn imported_fixtures_round_trip() {
 
 /// The manual's examples cover every key, including those with no HAProxy equivalent.
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn every_example_in_the_manual_round_trips() {
     let haproxy = haproxy_is_installed();
     let mut pages = files(&root().join("docs"));
@@ -124,6 +126,7 @@ address = "10.0.0.1"
 }
 
 #[test]
+#[ignore = "needs haproxy: use tests/run"]
 fn export_understands_aliases_and_compound_durations() {
     let haproxy = haproxy_is_installed();
     for cluster in [

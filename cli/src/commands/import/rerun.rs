@@ -1,6 +1,6 @@
 //! Writes the current command again, with more sections to skip, for pasting into a shell.
 
-use ha_profile::Shell;
+use ha_config_profiles::Shell;
 
 pub(super) fn with_skipped(names: &[String]) -> String {
     let given = std::env::args_os().map(|word| word.to_string_lossy().into_owned());

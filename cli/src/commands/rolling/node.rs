@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use ha_admin_client::health::is_healthy;
 use ha_core::base::units::millis;
 use ha_proto::ApplicationState;
 use ha_proto::control::{ServerStatus, SetStateRequest, StatusReply};
-use ha_tools::health::is_healthy;
 use serde::Serialize;
 
 use super::{Work, command, wait_for_leader};
@@ -17,7 +17,7 @@ use crate::commands::Context;
 use crate::commands::drain::{Drain, DrainParams, End, still_serving, uncounted_cut};
 use crate::commands::run::Run;
 use crate::commands::state::follow;
-use crate::commands::wait::{UNREACHABLE_TIMEOUT, retry_transient, wait};
+use crate::commands::wait::{UNREACHABLE_TIMEOUT, WaitError, retry_transient, wait};
 use crate::exit::{Exit, Failure};
 use crate::output::{Progress, note};
 use ha_os::process::StopSignal;
@@ -61,6 +61,7 @@ impl NodeStep<'_> {
         let application = before.application_on(node);
         self.drain(application.is_some()).await?;
         self.move_leader_away().await?;
+        self.finish_sessions().await?;
         let drained_ms = millis(began.elapsed());
 
         let began = clock::now();
@@ -207,6 +208,40 @@ impl NodeStep<'_> {
                 }
                 () = tokio::time::sleep(MOVE_RETRY_DELAY) => {}
             }
+        }
+    }
+
+    /// Waits for the sessions that pass through the node as a former VIP owner. They get a deadline of
+    /// their own, because they may have begun just before the move.
+    async fn finish_sessions(&mut self) -> Result<(), Failure> {
+        let limit = self.args.deadline;
+        let mut sessions = 0;
+        let node = self.node;
+        let mut progress = Progress::new(&self.ctx.out);
+        let look = |status: &StatusReply, _| {
+            let found = status.nodes.iter().find(|n| n.name == node);
+            sessions = found.map_or(0, |n| n.carried_sessions);
+            if sessions > 0 {
+                let line =
+                    format!("{node} is drained; sessions that still pass through it: {sessions}");
+                progress.show(&line, &line);
+            }
+            (sessions == 0 && !status.carried_sessions_pending).then_some(())
+        };
+        let end = wait(self.ctx, self.stop, limit, look).await;
+        progress.clear();
+        match end {
+            Err(WaitError::TimedOut(_)) if sessions > 0 => {
+                note(&format!(
+                    "{node}: sessions that still pass through it at the deadline: {sessions}"
+                ));
+                Ok(())
+            }
+            Ok(()) | Err(WaitError::TimedOut(_)) => Ok(()),
+            Err(why) => Err(why.failure(
+                &format!("{node} remains drained"),
+                &format!("run `ha-cli ready {node}` to return it to service"),
+            )),
         }
     }
 
@@ -381,17 +416,17 @@ mod tests {
 
     #[test]
     fn the_wait_for_a_node_ends_rightly_for_every_state() {
-        ha_testkit::states::check("nodes", "rolling", |row| {
-            is_back(&ha_testkit::cluster_of!(row["state"]), "", &[])
+        ha_test_support::states::check("nodes", "rolling", |row| {
+            is_back(&ha_test_support::cluster_of!(row["state"]), "", &[])
         });
-        let with_server = |row: &ha_testkit::states::Row| StatusReply {
-            servers: vec![ha_testkit::server_of!(row)],
-            ..ha_testkit::cluster_of!("follower")
+        let with_server = |row: &ha_test_support::states::Row| StatusReply {
+            servers: vec![ha_test_support::server_of!(row)],
+            ..ha_test_support::cluster_of!("follower")
         };
-        ha_testkit::states::check("servers", "rolling", |row| {
+        ha_test_support::states::check("servers", "rolling", |row| {
             is_back(&with_server(row), "", &["/".to_owned()])
         });
-        ha_testkit::states::check("servers", "serves", |row| {
+        ha_test_support::states::check("servers", "serves", |row| {
             !serving(&with_server(row), "").is_empty()
         });
     }

@@ -1,8 +1,8 @@
 //! Chooses the order of nodes in a rolling run and checks that it is safe to proceed.
 
+use ha_admin_client::health::is_healthy;
 use ha_proto::ApplicationState;
 use ha_proto::control::StatusReply;
-use ha_tools::health::is_healthy;
 
 use crate::exit::{Exit, Failure};
 

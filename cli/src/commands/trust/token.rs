@@ -3,9 +3,9 @@
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
+use ha_config_profiles::JoinCommand;
 use ha_core::base::units::{ago, millis, span};
 use ha_os::process::StopSignal;
-use ha_profile::JoinCommand;
 use ha_proto::{JoinProgress, JoinStage};
 
 use super::{print_message, with_hint};

@@ -1,7 +1,7 @@
 //! A cluster-wide action starts only after its commit, on one node at a time, and only once unless
 //! it is idempotent. Its result is kept as long as the process that ran it lives.
 
-use ha_core::control::incidents::ActionRun;
+use ha_core::control::action_runs::ActionRun;
 use ha_core::state::Facts;
 use ha_core::state::incidents::IncidentState;
 use std::collections::{BTreeMap, BTreeSet};

@@ -8,6 +8,78 @@ const ONE_OWNER: &[&str] = &["one holder", "epoch grows"];
 /// Each bug with the theme that exposes it and the invariants that must detect it.
 pub const ALL: &[Bug] = &[
     bug(
+        "down-cuts-jobs",
+        Planted::DownCutsJobs,
+        Theme::Site,
+        &["job"],
+    ),
+    bug(
+        "warm-up-cuts-jobs",
+        Planted::WarmUpCutsJobs,
+        Theme::Site,
+        &["job"],
+    ),
+    bug(
+        "move-cuts-jobs",
+        Planted::MoveCutsJobs,
+        Theme::Site,
+        &["job"],
+    ),
+    bug(
+        "edit-forgets-health",
+        Planted::EditForgetsHealth,
+        Theme::Site,
+        &["affinity", "availability"],
+    ),
+    bug(
+        "shortage-fails-checks",
+        Planted::ShortageFailsChecks,
+        Theme::Site,
+        &["affinity", "availability"],
+    ),
+    bug(
+        "handover-resets-jobs",
+        Planted::HandoverResetsJobs,
+        Theme::Site,
+        &["job"],
+    ),
+    bug(
+        "former-owner-accepts",
+        Planted::FormerOwnerAccepts,
+        Theme::Site,
+        &["former owner accepts"],
+    ),
+    bug(
+        "outlasts-element",
+        Planted::OutlastsElement,
+        Theme::Site,
+        &["former owner sends"],
+    ),
+    bug(
+        "pause-resets-jobs",
+        Planted::PauseResetsJobs,
+        Theme::Site,
+        &["job"],
+    ),
+    bug(
+        "accepts-without-server",
+        Planted::AcceptsWithoutServer,
+        Theme::Site,
+        &["job"],
+    ),
+    bug(
+        "job-does-not-wait",
+        Planted::JobDoesNotWait,
+        Theme::Site,
+        &["job"],
+    ),
+    bug(
+        "expires-while-connected",
+        Planted::ExpiresWhileConnected,
+        Theme::Site,
+        &["affinity"],
+    ),
+    bug(
         "probes-count-as-checks",
         Planted::ProbesCountAsChecks,
         Theme::Site,

@@ -4,12 +4,13 @@
 //! does better if the standby fails. The choices depend only on the seed, so that two voter
 //! policies meet the same faults.
 
-use super::Site;
 use super::calendar::{SiteEvent, reboot, until};
 use super::machines::Trouble;
+use super::{Site, cuts, now};
 use crate::cluster::scheduler::{self, world_ms};
 use ha_core::base::hash::mix;
 use ha_core::base::version::CURRENT;
+use std::time::Duration;
 
 /// How long an administrator takes to repair a machine that does not restart by itself.
 const REPAIRED_AFTER: u64 = 15 * 60_000;
@@ -41,12 +42,28 @@ pub(super) async fn play(site: &Site, event: SiteEvent) {
 }
 
 async fn reboot_cleanly(site: &Site, node: usize, off_for: u64) {
+    site.begin(node, Trouble::ShuttingDown);
     if let Some(agent) = site.universe.running(node).and_then(|r| r.node.upgrade()) {
-        let stop = scheduler::spawn_on(node, async move { agent.hand_over().await });
+        let began_at = now();
+        let stopping = agent.clone();
+        let stop = scheduler::spawn_on(node, async move {
+            let has_handed_over = agent.hand_over().await;
+            agent
+                .finish_jobs(Duration::from_millis(cuts::STOP_WAIT))
+                .await;
+            has_handed_over
+        });
         if matches!(stop.await, Ok(true)) {
             // The agent forwards new connections to its successor for this long.
             world_ms(300).await;
         }
+        cuts::on_clean_stop(site, node, began_at);
+        if stopping.consensus.carry_over().former_owner.is_finishing() {
+            scheduler::spawn_on(node, async move { stopping.stop_finishing().await })
+                .await
+                .ok();
+        }
     }
+    site.end(node, Trouble::ShuttingDown);
     reboot(site, node, off_for, 0).await;
 }

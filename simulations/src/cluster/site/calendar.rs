@@ -1,13 +1,15 @@
 //! The events of a site's year.
 
-use super::Site;
-use super::machines::Trouble;
+use super::cuts::LONGEST_FREEZE;
+use super::machines::{MISTYPED_PORT, QUICKEST_RESTART, Trouble};
+use super::{Site, coincidences};
 use crate::cluster::operator::within_patience;
 use crate::cluster::planted::Planted;
-use crate::cluster::scheduler::{self, WORLD, below, between, happens, world_ms};
+use crate::cluster::scheduler::{self, WORLD, world_ms};
 use crate::cluster::world::wall_of;
 use crate::cluster::{agent, trace};
-use ha_core::model::{AdminState, StickyPolicy};
+use ha_core::model::check::{CheckClose, CheckKind};
+use ha_core::model::{AdminState, ClusterConfig, StickyPolicy};
 use ha_core::state::command::{AdminChange, AdminTarget, Command};
 use ha_core::state::{Facts, placement};
 use std::time::Duration;
@@ -63,22 +65,49 @@ events! {
     CrashLoop "crash loop",
     FullDisk "full disk",
     ClockStep "clock step",
+    PaperOut "server that stops reading",
+    Hang "hung application",
+    AgentCrash "agent crash",
+    AgentCrashLoop "crash loop of an agent",
+    MistypedCheck "mistyped check",
+    NoSourcePorts "lack of source ports",
     AbsenceWithStop "absence and a clean reboot",
     AbsenceWithFreeze "absence and a freeze",
     AbsenceWithCrash "absence and a crash",
     AbsenceWithBreakdown "absence and a breakdown",
+    RestartWithAgent "restart of an application and its agent",
+    RebootBesideSurvivor "reboot beside a survivor",
+    FailureDuringWarmUp "failure during a warm-up",
+    StopOfAll "stop of every application",
 }
 
+/// The events from this index on are faults of a program or of its configuration.
+pub(super) const FIRST_OF_SOFTWARE: usize = SiteEvent::PaperOut as usize;
 /// The events from this index on need three nodes.
 pub(super) const FIRST_ABSENCE: usize = SiteEvent::AbsenceWithStop as usize;
+/// The events from this index on are coincidences, which only their recorded seeds play.
+pub(super) const FIRST_COINCIDENCE: usize = SiteEvent::RestartWithAgent as usize;
 
 pub(super) const PAIRS: Report = report!("two events");
 const DAY: i64 = 86_400_000;
-const SPANNING_TREE_DELAY: u64 = 30_000;
+pub(super) const SPANNING_TREE_DELAY: u64 = 30_000;
 /// Devices that stay connected would hold a drain for the default 30 minutes.
-const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
+pub(super) const DRAIN_DEADLINE: u64 = 5000;
 /// How many seconds an administrator waits for one step of a patch.
 const PATIENCE: u64 = 400;
+
+impl SiteEvent {
+    pub(super) fn may_overlap(self, other: SiteEvent) -> bool {
+        match (self, other) {
+            // Another fault could delay the rollback, and a wrong check then rightly stops the site.
+            (SiteEvent::MistypedCheck, _) | (_, SiteEvent::MistypedCheck) => false,
+            // One administrator does not patch twice at once, and a second lack of ports within an hour
+            // moves no VIP.
+            (SiteEvent::PatchDay | SiteEvent::NoSourcePorts, _) => self != other,
+            _ => true,
+        }
+    }
+}
 
 /// What a sweep must cover.
 pub fn must_happen() -> Vec<&'static str> {
@@ -86,6 +115,7 @@ pub fn must_happen() -> Vec<&'static str> {
         PAIRS.runs,
         "sessions",
         "machines patched",
+        "jobs carried over",
         "devices rebalanced",
         "claims without quorum",
     ]
@@ -93,14 +123,9 @@ pub fn must_happen() -> Vec<&'static str> {
 
 /// Returns when the events have ended and everything is repaired.
 pub(super) async fn play(site: &Site) {
-    let first = site.setup.event;
-    // One administrator does not patch twice at once.
-    let second = site.setup.second_event;
-    let second =
-        second.filter(|event| (first, *event) != (SiteEvent::PatchDay, SiteEvent::PatchDay));
-    tokio::join!(happen(site, first), async {
-        if let Some(second) = second {
-            world_ms(below(30_000)).await;
+    tokio::join!(happen(site, site.setup.event), async {
+        if let Some(second) = site.setup.second_event {
+            world_ms(site.between(0, 30_000)).await;
             happen(site, second).await;
         }
     });
@@ -108,18 +133,18 @@ pub(super) async fn play(site: &Site) {
 
 async fn happen(site: &Site, event: SiteEvent) {
     let size = site.universe.size();
-    let node = 1 + below(size as u64) as usize;
+    let node = 1 + site.between(0, size as u64) as usize;
     let in_turn = (0..size).map(|turn| 1 + (node + turn) % size);
-    let restart = between(
-        super::machines::QUICKEST_RESTART,
-        [2000, 10_000, 50_000][below(3) as usize],
+    let restart = site.between(
+        QUICKEST_RESTART,
+        [2000, 10_000, 50_000][site.between(0, 3) as usize],
     );
     match event {
         SiteEvent::Backup => {
             for node in in_turn {
-                site.suffer(node, Trouble::Frozen, between(1000, 10_000))
+                site.suffer(node, Trouble::Frozen, site.between(1000, LONGEST_FREEZE))
                     .await;
-                world_ms(between(5000, 15_000)).await;
+                world_ms(site.between(5000, 15_000)).await;
             }
         }
         SiteEvent::ApplicationRestart => {
@@ -131,8 +156,8 @@ async fn happen(site: &Site, event: SiteEvent) {
             let port = site.setup.checked_ports().take(2).last();
             let trouble = Trouble::PortClosed(port.expect("a profile checks a port"));
             let lasts = match site.universe.planted {
-                Planted::DivertsForOnePort => 1700,
-                Planted::MoveKeepsSessions => 8000,
+                Planted::DivertsForOnePort | Planted::WarmUpCutsJobs => 1700,
+                Planted::MoveKeepsSessions | Planted::MoveCutsJobs => 8000,
                 _ => restart,
             };
             site.suffer(node, trouble, lasts).await;
@@ -146,22 +171,22 @@ async fn happen(site: &Site, event: SiteEvent) {
                 }
             }
         }
-        SiteEvent::Reboot => reboot(site, node, between(8000, 50_000), 0).await,
+        SiteEvent::Reboot => reboot(site, node, site.between(8000, 50_000), 0).await,
         SiteEvent::SpanningTree => {
-            reboot(site, node, between(8000, 20_000), SPANNING_TREE_DELAY).await
+            reboot(site, node, site.between(8000, 20_000), SPANNING_TREE_DELAY).await
         }
         SiteEvent::PowerLoss => {
             on_all(site, |site, node| async move {
                 // The batteries do not last equally long.
-                world_ms(below(5000)).await;
-                reboot(&site, node, between(10_000, 60_000), 0).await;
+                world_ms(site.between(0, 5000)).await;
+                reboot(&site, node, site.between(10_000, 60_000), 0).await;
             })
             .await;
         }
         SiteEvent::SwitchReboot => {
-            let lasts = between(20_000, 50_000);
+            let lasts = site.between(20_000, 50_000);
             on_all(site, |site, node| async move {
-                site.suffer(node, Trouble::Unplugged, lasts + below(3000))
+                site.suffer(node, Trouble::Unplugged, lasts + site.between(0, 3000))
                     .await;
             })
             .await;
@@ -175,27 +200,64 @@ async fn happen(site: &Site, event: SiteEvent) {
             world_ms(59_700).await;
         }
         SiteEvent::DeadPort => {
-            site.suffer(node, Trouble::Unplugged, between(40_000, 70_000))
+            site.suffer(node, Trouble::Unplugged, site.between(40_000, 70_000))
                 .await
         }
         SiteEvent::CrashLoop => {
             for _ in 0..3 {
-                reboot(site, node, between(8000, 15_000), 0).await;
-                world_ms(between(1000, 15_000)).await;
+                reboot(site, node, site.between(8000, 15_000), 0).await;
+                world_ms(site.between(1000, 15_000)).await;
             }
         }
         SiteEvent::AbsenceWithStop
         | SiteEvent::AbsenceWithFreeze
         | SiteEvent::AbsenceWithCrash
         | SiteEvent::AbsenceWithBreakdown => super::absence::play(site, event).await,
+        SiteEvent::PaperOut => {
+            site.suffer(node, Trouble::Stalled, site.between(20_000, 70_000))
+                .await
+        }
+        SiteEvent::Hang => {
+            site.suffer(node, Trouble::Stalled, site.between(35_000, 60_000))
+                .await;
+            site.suffer(node, Trouble::ApplicationStopped, QUICKEST_RESTART)
+                .await;
+        }
+        SiteEvent::NoSourcePorts => site.suffer(node, Trouble::NoSourcePorts, 40_000).await,
+        SiteEvent::AgentCrash => site.suffer(node, Trouble::AgentCrashed, restart).await,
+        SiteEvent::AgentCrashLoop => {
+            for _ in 0..8 {
+                site.suffer(node, Trouble::AgentCrashed, agent::RESTART_AFTER)
+                    .await;
+                world_ms(site.between(1000, 5000)).await;
+            }
+        }
+        SiteEvent::MistypedCheck => {
+            if mistype_check(site).await.is_none() {
+                site.violate("liveness: the cluster accepts no change of a check".to_owned());
+            }
+        }
+        SiteEvent::RestartWithAgent => coincidences::restart_with_agent(site, node).await,
+        SiteEvent::RebootBesideSurvivor => coincidences::reboot_beside_survivor(site).await,
+        SiteEvent::FailureDuringWarmUp => coincidences::fail_during_warm_up(site, node).await,
+        SiteEvent::StopOfAll => {
+            on_all(site, |site, node| async move {
+                site.suffer(node, Trouble::ApplicationStopped, 45_000).await;
+            })
+            .await;
+        }
         SiteEvent::FullDisk => site.suffer(node, Trouble::FullDisk, 60_000).await,
         SiteEvent::ClockStep => {
-            let behind = if happens(700) { -55 * DAY } else { DAY / 24 };
+            let behind = if site.happens(700) {
+                -55 * DAY
+            } else {
+                DAY / 24
+            };
             trace::note(&format!(
                 "FAULT of node-{node}: its clock is {behind} ms behind"
             ));
             scheduler::set_wall_back(node, behind);
-            world_ms(between(5000, 20_000)).await;
+            world_ms(site.between(5000, 20_000)).await;
             scheduler::set_wall_back(node, 0);
         }
     }
@@ -213,12 +275,41 @@ where
 
 /// The application opens its ports together with the agent, or some seconds later.
 pub(super) async fn reboot(site: &Site, node: usize, off_for: u64, blocked_for: u64) {
-    let starts_in = if happens(300) { 0 } else { below(10_000) };
+    let starts_in = if site.happens(300) {
+        0
+    } else {
+        site.between(0, 10_000)
+    };
     tokio::join!(
         site.suffer(node, Trouble::Off, off_for),
         site.suffer(node, Trouble::Unplugged, off_for + blocked_for),
         site.suffer(node, Trouble::ApplicationStopped, off_for + starts_in),
     );
+}
+
+/// The administrator checks a wrong port, and rolls back before `fall` checks have failed.
+async fn mistype_check(site: &Site) -> Option<()> {
+    let mut mistyped = site.setup.config.clone();
+    let check = mistyped.backends[0].check.as_mut()?;
+    check.kind = CheckKind::Tcp {
+        port: Some(MISTYPED_PORT),
+        close: CheckClose::Rst,
+    };
+    if site.universe.planted == Planted::EditForgetsHealth {
+        // This has the effect of an edit that discards the earlier results.
+        check.fall = 1;
+    }
+    let configure = |config: &ClusterConfig| Command::Configure {
+        config: config.clone(),
+        text: site.setup.text.clone(),
+        expect: None,
+    };
+    submit(site, || configure(&mistyped)).await?;
+    trace::note("FAULT of the check: a wrong port");
+    world_ms(site.between(3000, 7000)).await;
+    submit(site, || configure(&site.setup.config)).await?;
+    trace::note("REPAIR of the check");
+    Some(())
 }
 
 /// Follows the steps of docs/maintenance.md.
@@ -228,7 +319,7 @@ async fn patch(site: &Site, node: usize) -> Option<()> {
     order(site, node, || AdminChange {
         state: AdminState::Drain,
         sticky: StickyPolicy::Move,
-        deadline: Some(wall_of(WORLD) + DRAIN_DEADLINE),
+        deadline: Some(wall_of(WORLD) + Duration::from_millis(DRAIN_DEADLINE)),
         then: Some(AdminState::Maintenance),
         ..AdminChange::default()
     })
@@ -239,8 +330,12 @@ async fn patch(site: &Site, node: usize) -> Option<()> {
     })
     .await?;
     world_ms(2000).await;
-    let blocked_for = if happens(400) { SPANNING_TREE_DELAY } else { 0 };
-    reboot(site, node, between(8000, 15_000), blocked_for).await;
+    let blocked_for = if site.happens(400) {
+        SPANNING_TREE_DELAY
+    } else {
+        0
+    };
+    reboot(site, node, site.between(8000, 15_000), blocked_for).await;
     until(site, |_| site.with(|m| !m.machines[node].is_cold())).await?;
     order(site, node, AdminChange::default).await?;
     site.end(node, Trouble::TakenOut);
@@ -254,20 +349,24 @@ async fn patch(site: &Site, node: usize) -> Option<()> {
     Some(())
 }
 
-/// Repeats a command until the cluster accepts it.
 async fn order(site: &Site, node: usize, change: impl Fn() -> AdminChange) -> Option<()> {
+    let command = || Command::SetAdmin {
+        target: AdminTarget::Node(site.universe.id_of(node)),
+        order: change(),
+        force: false,
+        expect: None,
+    };
+    submit(site, command).await
+}
+
+/// Repeats a command until the cluster accepts it.
+async fn submit(site: &Site, command: impl Fn() -> Command) -> Option<()> {
     for _ in 0..PATIENCE {
         // An only voter still leads behind a dead port, where the administrator cannot reach it.
         if let Some((at, leader)) = site.universe.leader()
             && site.with(|m| m.machines[at].is_connected())
         {
-            let command = Command::SetAdmin {
-                target: AdminTarget::Node(site.universe.id_of(node)),
-                order: change(),
-                force: false,
-                expect: None,
-            };
-            let mut stamped = agent::stamped(&leader, command);
+            let mut stamped = agent::stamped(&leader, command());
             stamped.at = wall_of(at);
             let proposal =
                 scheduler::spawn_on(at, async move { leader.consensus.propose(stamped).await });

@@ -1,65 +1,121 @@
 //! Printers and PCs. Each has some habits, and repeats a connection that has failed.
 
-use super::proxy::{self, Session};
-use super::{Site, TICK, judge, now};
-use crate::cluster::scheduler::{below, between, world_ms};
+use super::session::Session;
+use super::waits::{self, Target};
+use super::{Site, TICK, affinity, cuts, excuses, now, proxy};
+use crate::cluster::scheduler::world_ms;
+use crate::controllers::rng::Rng;
+use ha_core::base::hash::mix;
+use std::fmt;
 
-/// Round robin gives each of three servers one device of each kind.
-const DEVICES: usize = 9;
-/// How long a device waits for data on an open connection.
-const PATIENCE: u64 = 15_000;
-const RETRY_AFTER: u64 = 500;
+const KINDS: [&[Habit]; 6] = [
+    &[Habit::Polls],
+    &[Habit::Polls, Habit::StaysConnected],
+    &[Habit::Prints],
+    // Several users behind one address.
+    &[Habit::Polls, Habit::PrintsLong],
+    &[Habit::GivesUp, Habit::Holds],
+    &[Habit::Holds, Habit::OutwaitsExpiry],
+];
+pub(super) const RETRY_AFTER: u64 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Habit {
     Polls,
+    /// Polls, and aborts a connection that has had no answer for 3 s.
+    GivesUp,
+    /// Sends small requests on one connection.
     StaysConnected,
+    /// Holds an idle connection until it is reset.
+    Holds,
+    /// Connects less often than a sticky session expires, in the profiles where a run is that long.
+    OutwaitsExpiry,
     Prints,
+    /// Sends jobs that outlast the checks of a failing server.
+    PrintsLong,
     /// A new device, which connects once.
     Visits,
 }
 
-/// A device and one of its habits, which uses one connection at a time.
-pub(super) type Activity = (usize, Habit);
+impl Habit {
+    pub const fn is_job(self) -> bool {
+        matches!(self, Habit::Prints | Habit::PrintsLong)
+    }
 
-pub(super) fn start(site: &Site) {
-    let visited = site.clone();
-    site.spawn_routine(async move {
-        for device in DEVICES.. {
-            world_ms(between(5000, 15_000)).await;
-            visited.spawn_routine(live(visited.clone(), (device, Habit::Visits)));
-        }
-    });
-    for device in 0..DEVICES {
-        let habits: &[Habit] = match device / 3 {
-            0 => &[Habit::Polls],
-            1 => &[Habit::Polls, Habit::StaysConnected],
-            _ => &[Habit::Prints],
-        };
-        for habit in habits {
-            site.spawn_routine(live(site.clone(), (device, *habit)));
+    /// How long the device waits for an answer. Only `GivesUp` also aborts a connect.
+    pub const fn patience(self) -> u64 {
+        match self {
+            Habit::GivesUp => 3000,
+            Habit::StaysConnected => 15_000,
+            _ => u64::MAX,
         }
     }
 }
 
-async fn live(site: Site, activity @ (device, habit): Activity) {
+/// A device and one of its habits, which uses one connection at a time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Activity {
+    pub device: usize,
+    pub habit: Habit,
+}
+
+impl fmt::Display for Activity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "device {} ({:?})", self.device, self.habit)
+    }
+}
+
+pub(super) async fn start(site: Site) {
+    let begin = |device, habit| site.spawn_routine(live(site.clone(), Activity { device, habit }));
+    // Round robin gives each server one device of each kind.
+    let servers = site.universe.size();
+    let residents = KINDS.len() * servers;
+    for device in 0..residents {
+        for habit in KINDS[device / servers] {
+            begin(device, *habit);
+        }
+        world_ms(TICK).await;
+    }
+    let mut rng = Rng::new(site.setup.seed);
+    for device in residents.. {
+        world_ms(rng.within(5000, 15_000)).await;
+        begin(device, Habit::Visits);
+    }
+}
+
+async fn live(site: Site, activity: Activity) {
+    let Activity { device, habit } = activity;
+    let mut rng = Rng::new(mix(mix(site.setup.seed) ^ device as u64) ^ habit as u64);
     let ports = site.setup.ports();
-    world_ms((device % DEVICES) as u64 * TICK).await;
+    // A second choice at the same moment would take a turn of the round robin.
+    if KINDS
+        .get(device / site.universe.size())
+        .is_some_and(|habits| habits[0] != habit)
+    {
+        world_ms(TICK).await;
+    }
     loop {
-        let (port, backend) = ports[below(ports.len() as u64) as usize];
+        let (port, backend) = ports[rng.within(0, ports.len() as u64) as usize];
         let (lasts, pause) = match habit {
-            Habit::Polls | Habit::Visits => (0, between(500, 1500)),
-            Habit::StaysConnected => (u64::MAX, 0),
-            Habit::Prints => (between(1000, 6000), between(5000, 25_000)),
+            Habit::Polls | Habit::GivesUp | Habit::Visits => (0, rng.within(500, 1500)),
+            Habit::StaysConnected | Habit::Holds => (u64::MAX, 0),
+            Habit::OutwaitsExpiry => (0, site.setup.expire(backend) * 3 / 2),
+            Habit::Prints => (rng.within(1000, 6000), rng.within(5000, 25_000)),
+            Habit::PrintsLong => (rng.within(60_000, 120_000), rng.within(1000, 5000)),
         };
         loop {
-            site.with(|m| m.judge.on_waiting(activity));
-            if let Some(session) = proxy::open(&site, device, port, backend).await
-                && transfer(&site, activity, &session, lasts).await
-            {
-                break;
+            site.with(|m| m.waits.on_waiting(activity));
+            let outcome = match proxy::open(&site, activity, port, backend).await {
+                Ok(session) => transfer(&site, activity, session, lasts).await,
+                Err(failure) => Err(failure),
+            };
+            match outcome {
+                Ok(()) => break,
+                Err(Failure::Reset(reset)) => cuts::on_reset(&site, activity, reset),
+                Err(Failure::Unanswered) => {}
             }
-            site.with(|m| m.judge.on_failure());
+            site.with(|m| m.waits.on_waiting(activity));
+            site.with(|m| m.judge.failed_at = Some(now()));
             world_ms(RETRY_AFTER).await;
         }
         if habit == Habit::Visits {
@@ -69,27 +125,54 @@ async fn live(site: Site, activity @ (device, habit): Activity) {
     }
 }
 
-/// Returns whether the application has answered for `lasts` milliseconds in total.
-async fn transfer(site: &Site, activity: Activity, session: &Session, lasts: u64) -> bool {
-    if !judge::on_session(site, activity, session.route) {
-        return false;
+/// Why a device has to connect again.
+pub(super) enum Failure {
+    Reset(proxy::Reset),
+    /// The VIP is down, the application is not ready, or the device has given up.
+    Unanswered,
+}
+
+/// Succeeds when the application has answered for `lasts` milliseconds in total.
+async fn transfer(
+    site: &Site,
+    activity: Activity,
+    mut session: Session,
+    lasts: u64,
+) -> Result<(), Failure> {
+    let route = session.route;
+    affinity::on_session(site, route);
+    if site.setup.warmup(route.backend) > 0 && site.machine(route.node, |m| m.is_cold()) {
+        // The warm-up rule has just judged whether the device may be there.
+        site.with(|m| m.waits.excuse(activity, excuses::COLD_SERVER, now()));
+        return Err(Failure::Unanswered);
     }
-    let (mut done, mut answered_at) = (0, now());
-    while !session.is_reset() && now() < answered_at + PATIENCE {
-        if session.carries_data() {
-            site.with(|m| m.judge.on_served(activity));
+    let mut done = 0;
+    let mut answered_at = now();
+    while now() - answered_at < activity.habit.patience() {
+        if let Some(reset) = session.poll() {
+            return Err(Failure::Reset(reset));
+        }
+        let is_connected = session.is_connected();
+        if is_connected && !site.machine(route.node, |m| m.is_stalled()) {
+            site.with(|m| m.waits.on_served(activity));
             if done >= lasts {
-                return true;
+                return Ok(());
             }
-            (done, answered_at) = (done + TICK, now());
+            done += TICK;
+            answered_at = now();
+        } else if is_connected && activity.habit.is_job() {
+            // The job would wait for its server without the cluster too.
+            site.with(|m| m.waits.on_served(activity));
         } else {
-            site.with(|m| m.judge.on_waiting(activity));
+            site.with(|m| m.waits.on_waiting(activity));
+            let target = Target {
+                node: route.node,
+                port: route.port,
+                is_established: true,
+            };
+            waits::on_target(site, activity, target);
         }
         world_ms(TICK).await;
     }
-    if session.is_purged() {
-        judge::on_purge(site, session.route);
-    }
-    site.count(site.report().cut, (done > 0).into());
-    false
+    Err(Failure::Unanswered)
 }

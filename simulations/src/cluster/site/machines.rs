@@ -1,18 +1,26 @@
 //! The machines with their applications: what is wrong with each, and what a connection finds.
 
-use super::{Setup, Site, now};
+use super::affinity::SEEN_WITHIN;
+use super::bounds::Cause;
+use super::cuts::LONGEST_FREEZE;
+use super::{Setup, Site, now, proxy, waits};
 use crate::cluster::disk::DiskFault;
-use crate::cluster::scheduler::{self, between, world_ms};
+use crate::cluster::planted::Planted;
+use crate::cluster::scheduler::{self, world_ms};
 use crate::cluster::segment::Port;
 use crate::cluster::universe::Universe;
 use crate::cluster::{agent, trace};
 use ha_core::base::units::millis;
-use ha_core::model::check::{CheckResult, Probe};
+use ha_core::model::check::{CheckResult, CheckStatus, Probe, Shortage};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) const QUICKEST_RESTART: u64 = 700;
+/// No application listens on this port.
+pub(super) const MISTYPED_PORT: u16 = 455;
+/// The longest pause between two SYNs of one connect.
+const SYN_PAUSE: u64 = 2000;
 /// The machine's uptime when its agent starts.
 const BOOTS_IN: Duration = Duration::from_secs(20);
 
@@ -28,19 +36,62 @@ pub(super) enum Trouble {
     PortClosed(u16),
     /// An administrator has begun to take the machine out.
     TakenOut,
+    /// The agent hands over before a clean reboot.
+    ShuttingDown,
+    /// The machine and its application keep running.
+    AgentCrashed,
+    /// The application listens but does not read, and its listen queue is full. The machine still
+    /// acknowledges packets.
+    Stalled,
+    /// The machine can open no connection, but accepts them.
+    NoSourcePorts,
+}
+
+impl Trouble {
+    const fn affects_server(self) -> bool {
+        !matches!(
+            self,
+            Trouble::FullDisk
+                | Trouble::ShuttingDown
+                | Trouble::AgentCrashed
+                | Trouble::NoSourcePorts
+        )
+    }
+}
+
+/// A past or present trouble.
+pub(super) struct Episode {
+    pub trouble: Trouble,
+    began_at: u64,
+    ended_at: Option<u64>,
+}
+
+impl Episode {
+    pub fn length(&self) -> u64 {
+        self.ended_at.unwrap_or_else(now) - self.began_at
+    }
 }
 
 #[derive(Default)]
 pub(super) struct Machine {
     /// Overlapping events may add the same trouble twice.
-    troubles: Vec<Trouble>,
-    /// How many of them will be so short that they must cost no session.
+    episodes: Vec<Episode>,
+    /// How many present troubles will be so short that they must cost no session.
     pub brief_troubles: usize,
     /// When the machine last recovered from a trouble that clients can notice.
     pub recovered_at: Option<u64>,
     /// When the application last opened a port.
     pub restarted_at: Option<u64>,
     pub restarted_on_full_disk: bool,
+    pub restarted_without_agent: bool,
+    /// When the machine last ran without its agent.
+    pub agent_down_at: Option<u64>,
+    /// When it last owned the VIP as the only voter, and checked the servers, behind a dead port.
+    pub cut_off_owner_at: Option<u64>,
+    /// When the VIP owner must have noticed the last recovery, and how long that takes a new owner.
+    pub up_by: u64,
+    pub rises_in: u64,
+    /// When it last returned from maintenance or a stall, each of which begins a warm-up.
     pub returned_at: Option<u64>,
     pub booted_at: u64,
     thawed_at: u64,
@@ -49,7 +100,51 @@ pub(super) struct Machine {
 
 impl Machine {
     pub fn has(&self, trouble: Trouble) -> bool {
-        self.troubles.contains(&trouble)
+        self.present().any(|e| e.trouble == trouble)
+    }
+
+    fn present(&self) -> impl Iterator<Item = &Episode> {
+        self.episodes.iter().filter(|e| e.ended_at.is_none())
+    }
+
+    /// The troubles that had not ended before `since`.
+    pub fn troubles_since(&self, since: u64) -> impl Iterator<Item = &Episode> {
+        self.episodes
+            .iter()
+            .filter(move |e| e.ended_at.is_none_or(|at| at >= since))
+    }
+
+    /// The whole length of the silences among those troubles.
+    pub fn silence_since(&self, since: u64) -> u64 {
+        let is_silence = |e: &&Episode| matches!(e.trouble, Trouble::Frozen | Trouble::Unplugged);
+        self.troubles_since(since)
+            .filter(is_silence)
+            .map(Episode::length)
+            .sum()
+    }
+
+    /// When the server's latest fault began, unless connects have had the time to notice its end.
+    pub fn failed_at(&self) -> Option<u64> {
+        let faults = self.troubles_since(now() - SYN_PAUSE);
+        let faults =
+            faults.filter(|e| e.trouble.affects_server() && e.trouble != Trouble::TakenOut);
+        faults.map(|e| e.began_at).max()
+    }
+
+    pub fn await_checks(&mut self, rises_in: u64) {
+        if now() + rises_in > self.up_by {
+            self.up_by = now() + rises_in;
+            self.rises_in = rises_in;
+        }
+    }
+
+    /// Whether other nodes can hear its agent.
+    pub fn is_heard(&self) -> bool {
+        self.is_connected() && !self.has(Trouble::AgentCrashed)
+    }
+
+    pub fn is_stalled(&self) -> bool {
+        self.has(Trouble::Stalled)
     }
 
     pub fn is_connected(&self) -> bool {
@@ -57,7 +152,9 @@ impl Machine {
     }
 
     pub fn listens_on(&self, port: u16) -> bool {
-        !self.has(Trouble::ApplicationStopped) && !self.has(Trouble::PortClosed(port))
+        port != MISTYPED_PORT
+            && !self.has(Trouble::ApplicationStopped)
+            && !self.has(Trouble::PortClosed(port))
     }
 
     /// The application has opened its ports, but cannot serve yet.
@@ -67,7 +164,7 @@ impl Machine {
 
     /// A ready application that is in service can be reached.
     pub fn can_serve(&self) -> bool {
-        !self.is_cold() && self.troubles.iter().all(|t| *t == Trouble::FullDisk)
+        !self.is_cold() && !self.present().any(|e| e.trouble.affects_server())
     }
 }
 
@@ -102,45 +199,74 @@ impl Site {
 
     pub(super) fn begin(&self, node: usize, trouble: Trouble) {
         trace::note(&format!("FAULT of node-{node}: {trouble:?}"));
-        self.with(|m| {
-            m.machines[node].troubles.push(trouble);
-            m.judge.on_fault(trouble);
-        });
-        if trouble == Trouble::Off {
-            self.universe.lose_power(node);
+        let owner = proxy::owner(self);
+        let was_heard = self.machine(node, Machine::is_heard);
+        let episode = Episode {
+            trouble,
+            began_at: now(),
+            ended_at: None,
+        };
+        self.with(|m| m.machines[node].episodes.push(episode));
+        match trouble {
+            Trouble::Off => self.universe.lose_power(node),
+            Trouble::AgentCrashed => self.universe.kill(node),
+            _ => {}
         }
         self.apply(node);
+        if was_heard && !self.machine(node, Machine::is_heard) {
+            waits::on_agent_lost(self, node, owner);
+        }
     }
 
     pub(super) fn end(&self, node: usize, trouble: Trouble) {
         trace::note(&format!("REPAIR of node-{node}: {trouble:?}"));
         // A profile without a warm-up is for an application that serves once its ports are open.
-        let cold_for = self.setup.warmup(0) * between(5, 70) / 100;
+        let cold_for = self.setup.warmup(0) * self.between(5, 70) / 100;
+        let was_heard = self.machine(node, Machine::is_heard);
         let boots = self.with(|m| {
             let machine = &mut m.machines[node];
-            let place = machine.troubles.iter().position(|t| *t == trouble);
-            machine
-                .troubles
-                .remove(place.expect("the trouble has begun"));
+            let mut present = machine.episodes.iter_mut().filter(|e| e.ended_at.is_none());
+            let episode = present.find(|e| e.trouble == trouble);
+            episode.expect("the trouble has begun").ended_at = Some(now());
             match trouble {
-                Trouble::FullDisk => return false,
-                Trouble::TakenOut => machine.returned_at = Some(now()),
+                Trouble::FullDisk
+                | Trouble::ShuttingDown
+                | Trouble::AgentCrashed
+                | Trouble::NoSourcePorts => return false,
+                Trouble::TakenOut | Trouble::Stalled => machine.returned_at = Some(now()),
                 Trouble::ApplicationStopped | Trouble::PortClosed(_) => {
                     (machine.restarted_at, machine.ready_at) = (Some(now()), now() + cold_for);
                     machine.restarted_on_full_disk = machine.has(Trouble::FullDisk);
+                    machine.restarted_without_agent =
+                        machine.agent_down_at >= Some(now() - SEEN_WITHIN);
                 }
                 Trouble::Off => machine.booted_at = now(),
                 Trouble::Frozen => machine.thawed_at = now(),
                 Trouble::Unplugged => {}
+            }
+            // One freeze is too short for the checks to mark the server down.
+            let silence = machine.silence_since(now().saturating_sub(self.setup.time_to_fall()));
+            if trouble == Trouble::Frozen && silence <= LONGEST_FREEZE {
+                machine.await_checks(SYN_PAUSE);
+            } else {
+                machine.await_checks(self.setup.bound(Cause::Recovery));
             }
             machine.recovered_at = Some(now());
             trouble == Trouble::Off && !machine.has(Trouble::Off)
         });
         if boots {
             scheduler::set_uptime(node, BOOTS_IN);
+        }
+        let may_run = self.machine(node, |m| {
+            !m.has(Trouble::Off) && !m.has(Trouble::AgentCrashed)
+        });
+        if may_run && matches!(trouble, Trouble::Off | Trouble::AgentCrashed) {
             agent::start(&self.universe, node, false);
         }
         self.apply(node);
+        if !was_heard && self.machine(node, Machine::is_heard) {
+            waits::on_agent_back(self);
+        }
     }
 
     /// Makes the scheduler, the disk and the network follow a machine's troubles.
@@ -179,7 +305,12 @@ impl Site {
         world_ms(1).await;
         while now() < deadline {
             let listens = self.with(|m| port.is_none_or(|port| m.machines[to].listens_on(port)));
-            if self.reaches(from, to) && (listens || !self.setup.has_firewall) {
+            let is_dropped = if listens {
+                port.is_some() && self.machine(to, Machine::is_stalled)
+            } else {
+                self.setup.has_firewall
+            };
+            if self.reaches(from, to) && !is_dropped {
                 return Some(listens);
             }
             world_ms(pause.min(deadline - now())).await;
@@ -204,6 +335,13 @@ pub async fn probe(
         .node_with(probe.address)
         .expect("servers are nodes");
     let site = Site { universe, setup };
+    if site.machine(from, |m| m.has(Trouble::NoSourcePorts)) {
+        world_ms(1).await;
+        return match site.universe.planted {
+            Planted::ShortageFailsChecks => CheckResult::refused(),
+            _ => CheckResult::of(CheckStatus::NoSocket),
+        };
+    }
     for part in probe.kind.leaves() {
         match site.connect(from, to, part.port(), probe.within).await {
             Some(true) => {}
@@ -214,9 +352,19 @@ pub async fn probe(
     CheckResult::connected()
 }
 
+/// What a machine lacks for a new connection.
+pub fn shortage(universe: &Universe, node: usize) -> Option<Shortage> {
+    universe.site.as_ref()?;
+    let lacks_ports = universe.with(|s| s.site.machines[node].has(Trouble::NoSourcePorts));
+    (lacks_ports && universe.planted != Planted::ShortageFailsChecks)
+        .then_some(Shortage::PortsOrBuffers)
+}
+
 /// The checked ports that are open on a machine.
 pub fn listeners(universe: &Universe, node: usize) -> Option<Vec<SocketAddr>> {
-    let ports = universe.site.as_ref()?.checked_ports();
+    let setup = universe.site.as_ref()?;
+    let forwarded = setup.ports().into_iter().map(|(port, _)| port);
+    let ports = setup.checked_ports().chain(forwarded);
     let open = ports.filter(|port| universe.with(|s| s.site.machines[node].listens_on(*port)));
     Some(
         open.map(|port| (universe.address_of(node), port).into())

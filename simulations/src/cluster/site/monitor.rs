@@ -1,15 +1,17 @@
 //! Derives each node's status and critical alerts with the product's rules, as the API does.
 
-use super::{Site, judge, tamper};
+use super::{Site, tamper, truth};
 use crate::cluster::machine::Running;
 use crate::cluster::planted::Planted;
 use crate::cluster::scheduler::{self, world_ms};
 use crate::cluster::trace;
 use crate::cluster::world::{node_now, wall_of};
 use ha_core::base::time::{Instant, Timestamp};
+use ha_core::control::conditions::{
+    Change, Condition, ConditionKind, Observation, Tracker, Viewpoint,
+};
 use ha_core::control::controller::{Controller, RaftRole};
-use ha_core::control::history::Confirmation;
-use ha_core::control::outage::{Change, Condition, ConditionKind, Observation, Tracker, Viewpoint};
+use ha_core::control::revert_guard::Confirmation;
 use ha_core::model::Severity;
 use ha_core::routing::view::Routes;
 use ha_core::state::events::typed::TypedEvent;
@@ -52,7 +54,7 @@ async fn observe(site: Site, node: usize, running: Running) {
             found.retain(|c| c.severity != Severity::Warning);
         }
         if leads && found.iter().all(|c| c.severity < Severity::Warning) {
-            judge::on_status_ok(&site, node);
+            truth::on_status_ok(&site, node);
         }
         found.retain(|c| c.severity == Severity::Critical || c.kind == ConditionKind::QuorumLost);
         let facts = tamper::facts_for_alerts(site.universe.planted, running.consensus.facts());
@@ -63,9 +65,9 @@ async fn observe(site: Site, node: usize, running: Running) {
         for change in tracker.step(time, &facts, viewpoint, found) {
             match change {
                 Change::Record(TypedEvent::Condition(note)) if !note.has_ended => {
-                    judge::on_outage_alert(&site, &note.text)
+                    truth::on_outage_alert(&site, &note.text)
                 }
-                Change::Raise(_) => judge::on_quorum_alert(&site, node),
+                Change::Raise(_) => truth::on_quorum_alert(&site, node),
                 Change::Record(_) | Change::Resolve(_) => {}
             }
         }

@@ -1,15 +1,21 @@
 //! Executes the product's dispatch as the proxy does, and keeps the open sessions.
 
-use super::{Site, TICK, now, tamper};
+use super::devices::{Activity, Failure, Habit};
+use super::host::{Entry, Handover, Host, Verdict};
+use super::machines::Trouble;
+use super::session::Session;
+use super::waits::{self, Target};
+use super::{Site, TICK, affinity, cuts, former_owner, now, tamper};
 use crate::cluster::machine::Running;
 use crate::cluster::planted::Planted;
 use crate::cluster::scheduler::{self, world_ms};
-use crate::cluster::sessions::Carried;
 use crate::cluster::traffic::address_of;
 use crate::cluster::universe::VIP;
 use ha_core::base::id::ServerId;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::Event;
+use ha_core::control::tickle::ClientConnection;
 use ha_core::model::Protocol;
 use ha_core::routing::balance::{Loads, RoundRobinStates};
 use ha_core::routing::dispatch::{
@@ -19,16 +25,34 @@ use ha_core::routing::listeners::Listening;
 use ha_core::routing::view::{ServerView, View};
 use ha_core::routing::waiters::Queue;
 use ha_core::state::placement;
+use ha_node::environment::CarryOverHost as _;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// How long after a handover the former owner holds a SYN for its successor.
+const SYN_HELD_FOR: u64 = 500;
+
 #[derive(Default)]
 pub(super) struct Sessions {
     pub open: BTreeMap<u64, Route>,
+    last_port: u16,
     last_id: u64,
     turns: RoundRobinStates,
+}
+
+impl Sessions {
+    pub fn insert(&mut self, route: Route) -> u64 {
+        self.last_id += 1;
+        self.open.insert(self.last_id, route);
+        self.last_id
+    }
+
+    fn next_port(&mut self) -> u16 {
+        self.last_port = self.last_port.wrapping_add(1);
+        self.last_port
+    }
 }
 
 /// Where a session leads.
@@ -38,67 +62,173 @@ pub(super) struct Route {
     pub backend: usize,
     pub node: usize,
     pub opened_at: u64,
-    server: ServerId,
+    pub server: ServerId,
+    pub port: u16,
+    pub owner: usize,
+    pub is_job: bool,
+}
+
+/// Why a connection that the VIP had accepted was reset.
+#[derive(Clone, Copy)]
+pub(super) enum Reset {
+    LeaseEnded {
+        owner: usize,
+        handover: Option<Handover>,
+    },
+    /// The dispatch gave up.
+    NoServer {
+        accepted_at: u64,
+    },
+    /// The proxy ended it because of its server's state or its device's move.
+    ByProxy(Route),
+    ByServer,
 }
 
 /// A device's connection to the VIP owner.
 #[derive(Clone)]
-struct Accepted {
-    site: Site,
+pub(super) struct Accepted {
+    pub site: Site,
+    pub running: Running,
+    pub activity: Activity,
+    pub entry: Arc<Entry>,
     owner: usize,
-    running: Running,
-    closings: u64,
-    device: usize,
+    resets: u64,
     port: u16,
     backend: usize,
 }
 
-pub(super) struct Session {
-    pub route: Route,
-    id: u64,
-    accepted: Accepted,
-    _counted: Carried,
-}
-
-/// The node whose answer to an ARP request reaches the devices.
-fn owner(site: &Site) -> Option<usize> {
+/// The node whose agent the devices reach at the VIP.
+pub(super) fn owner(site: &Site) -> Option<usize> {
     site.universe.with(|s| {
-        let mut owners = s.segment.owners().into_iter();
-        owners.find(|node| s.site.machines[*node].is_connected())
+        s.segment.owners().into_iter().find(|node| {
+            // A kernel still answers for a moment after its agent has crashed.
+            let agent = s.nodes[*node].running.as_ref();
+            s.site.machines[*node].is_connected()
+                && agent.is_some_and(|a| !a.vip_control.gate.is_shut())
+        })
     })
 }
 
-pub(super) async fn open(site: &Site, device: usize, port: u16, backend: usize) -> Option<Session> {
-    let owner = owner(site)?;
-    let running = site.universe.running(owner)?;
+/// The node that answers a SYN. A former owner sees it first, as with an outdated ARP entry.
+async fn acceptor(site: &Site) -> Option<Arc<Host>> {
+    loop {
+        let mut is_held = false;
+        for node in site.nodes() {
+            if let Some(host) = site.host(node)
+                && let Some(handover) = host.handover()
+                && site.machine(node, |m| m.is_connected())
+            {
+                if host.owns_vip() {
+                    return Some(host);
+                }
+                is_held |= now() < handover.at + SYN_HELD_FOR;
+            }
+        }
+        match owner(site) {
+            Some(node) => return site.host(node),
+            None if is_held => world_ms(5).await,
+            None => return None,
+        }
+    }
+}
+
+pub(super) async fn open(
+    site: &Site,
+    activity: Activity,
+    port: u16,
+    backend: usize,
+) -> Result<Session, Failure> {
+    let host = acceptor(site).await.ok_or(Failure::Unanswered)?;
+    let owner = host.node;
+    let running = site.universe.running(owner).ok_or(Failure::Unanswered)?;
+    if lock(&running.vip_control.refused).contains((VIP, port).into()) {
+        return Err(Failure::Unanswered);
+    }
+    cuts::on_accepted(site, activity, port);
+    former_owner::on_accepted(site, activity, owner);
+    let client = SocketAddr::new(
+        address_of(activity.device),
+        site.with(|m| m.sessions.next_port()),
+    );
+    let connection = ClientConnection::new((VIP, port).into(), client);
     let accepted = Accepted {
+        entry: Arc::new(Entry::new(host, connection)),
         site: site.clone(),
         owner,
-        closings: running.vip_control.gate.closings(),
+        resets: running.vip_control.gate.resets(),
         running,
-        device,
+        activity,
         port,
         backend,
     };
+    let accepted_at = now();
     let mut dispatch = scheduler::spawn_on(owner, accepted.clone().dispatch());
-    while !accepted.is_reset() {
-        if let Ok(found) = tokio::time::timeout(Duration::from_millis(TICK), &mut dispatch).await {
-            return accepted.attach(found.ok()??);
+    let failure = loop {
+        let found = tokio::time::timeout(Duration::from_millis(TICK), &mut dispatch).await;
+        if let Some(reset) = accepted.poll() {
+            break Failure::Reset(reset);
         }
-    }
+        if let Ok(found) = found {
+            let session = found
+                .ok()
+                .flatten()
+                .and_then(|server| accepted.attach(server));
+            return session.ok_or(Failure::Reset(Reset::NoServer { accepted_at }));
+        }
+        if activity.habit == Habit::GivesUp && now() - accepted_at >= activity.habit.patience() {
+            break Failure::Unanswered;
+        }
+    };
     dispatch.abort();
-    None
+    Err(failure)
 }
 
 impl Accepted {
+    /// Shows the connection to the judge, and returns the reset that the loss of the VIP has caused.
+    pub fn poll(&self) -> Option<Reset> {
+        let host = &self.entry.host;
+        if self.is_reset() {
+            return Some(Reset::LeaseEnded {
+                owner: self.owner,
+                handover: host.handover(),
+            });
+        }
+        former_owner::check_sending(&self.site, host);
+        if host.gate.is_finishing() {
+            waits::on_former_owner(&self.site, self.activity, self.owner);
+        }
+        None
+    }
+
     fn is_reset(&self) -> bool {
         let gate = &self.running.vip_control.gate;
         !self.site.universe.is_started(self.owner)
-            || gate.closings() != self.closings
-            || !gate.is_open(Instant(scheduler::clock_of(self.owner)))
+            || gate.resets() != self.resets
+            || !gate.keeps_sessions(Instant(scheduler::clock_of(self.owner)))
+            // The next owner resets the client, by a tickle ACK or at its next packet.
+            || self.verdict() == Some(Verdict::Reset)
     }
 
-    fn view(&self) -> Arc<View> {
+    /// `None` unless the device's segments reach another node.
+    fn verdict(&self) -> Option<Verdict> {
+        if self.entry.host.owns_vip() {
+            return None;
+        }
+        let other = owner(&self.site).filter(|node| *node != self.owner)?;
+        Some(self.site.host(other)?.verdict(&self.entry))
+    }
+
+    /// Whether the VIP owner passes the segments on, and this former owner may answer them.
+    pub fn is_carried(&self) -> bool {
+        self.verdict() == Some(Verdict::Pass) && self.entry.host.sends_as_former_owner()
+    }
+
+    fn is_paused(&self) -> bool {
+        let host = &self.entry.host;
+        !host.gate.carries_sessions(host.clock())
+    }
+
+    pub fn view(&self) -> Arc<View> {
         tamper::view(self.site.universe.planted, &self.running)
     }
 
@@ -109,7 +239,7 @@ impl Accepted {
                 view: &view,
                 now: self.running.clock.expiry_time(),
                 turns: &mut m.sessions.turns,
-                loads: &mut OpenSessions(&m.sessions.open),
+                loads: &mut OpenSessions(self.entry.host.counted()),
                 pending: &*self.running.binder,
             };
             dispatch.step(result, &mut context)
@@ -117,10 +247,18 @@ impl Accepted {
     }
 
     async fn dispatch(self) -> Option<ServerId> {
-        let (client, local) = (address_of(self.device), SocketAddr::new(VIP, self.port));
+        let (client, local) = (
+            address_of(self.activity.device),
+            SocketAddr::new(VIP, self.port),
+        );
         let mut dispatch = Dispatch::new(Protocol::Tcp, client, local);
         let (binder, mut commit, mut result) = (&self.running.binder, None, StepResult::Arrived);
+        let mut gave_up_at = None;
         while !self.is_reset() {
+            if self.is_paused() {
+                world_ms(TICK).await;
+                continue;
+            }
             result = match self.step(&mut dispatch, result) {
                 Step::Bind {
                     key,
@@ -128,6 +266,10 @@ impl Accepted {
                     remembered,
                 } => {
                     let binding = binder.bind(key, proposal, remembered);
+                    if binding.entry.server != proposal.server {
+                        let node = self.site.universe.node_with(binding.entry.host)?;
+                        affinity::on_sent_back(&self.site, self.activity, node);
+                    }
                     commit = Some(binding.committed);
                     StepResult::Bound(binding.entry)
                 }
@@ -155,7 +297,10 @@ impl Accepted {
                 } => {
                     let node = self.site.universe.node_with(address.ip())?;
                     let result = self.connect(&dispatch, node, within, ask_agent).await;
-                    if !matches!(result, StepResult::Connected | StepResult::ServerChanged) {
+                    if !matches!(
+                        result,
+                        StepResult::Connected | StepResult::ServerChanged | StepResult::NoPortLeft
+                    ) {
                         self.running.driver.send(Event::ConnectFailed(server));
                     }
                     result
@@ -165,16 +310,22 @@ impl Accepted {
                     StepResult::Paused
                 }
                 Step::Forward(forward) => {
-                    let is_abandoned = |r: &Route| {
-                        r.device == self.device && dispatch.abandoned_servers().contains(&r.server)
-                    };
                     if self.site.universe.planted != Planted::MoveKeepsSessions {
-                        self.site
-                            .with(|m| m.sessions.open.retain(|_, route| !is_abandoned(route)));
+                        self.entry.host.leave(client, dispatch.abandoned_servers());
                     }
                     return Some(forward.server);
                 }
-                Step::GiveUp(_) => break,
+                Step::GiveUp(reason) => {
+                    if !self.activity.habit.is_job()
+                        || self.site.universe.planted == Planted::JobDoesNotWait
+                    {
+                        break;
+                    }
+                    let clock = Instant(scheduler::clock_of(self.owner));
+                    let waited = clock - *gave_up_at.get_or_insert(clock);
+                    scheduler::sleep(dispatch.start_over(reason, waited, &self.view())?).await;
+                    StepResult::Paused
+                }
             };
         }
         None
@@ -187,6 +338,18 @@ impl Accepted {
         within: Duration,
         ask: AskAgent,
     ) -> StepResult {
+        if self
+            .site
+            .machine(self.owner, |m| m.has(Trouble::NoSourcePorts))
+        {
+            return StepResult::NoPortLeft;
+        }
+        let target = Target {
+            node,
+            port: self.port,
+            is_established: false,
+        };
+        waits::on_target(&self.site, self.activity, target);
         let interruption = async {
             while dispatch.still_connects(&self.view()) {
                 world_ms(TICK).await;
@@ -235,75 +398,29 @@ impl Accepted {
     fn attach(self, server: ServerId) -> Option<Session> {
         let address = self.view().routes.server(server)?.1.address?;
         let route = Route {
-            device: self.device,
+            device: self.activity.device,
             backend: self.backend,
             node: self.site.universe.node_with(address)?,
             opened_at: now(),
             server,
+            port: self.port,
+            owner: self.owner,
+            is_job: self.activity.habit.is_job(),
         };
-        let id = self.site.with(|m| {
-            m.sessions.last_id += 1;
-            m.sessions.open.insert(m.sessions.last_id, route);
-            m.sessions.last_id
-        });
-        Some(Session {
-            route,
-            id,
-            _counted: Carried::begin(self.running.open.clone(), server),
-            accepted: self,
-        })
+        self.entry.update(|session| session.server = Some(server));
+        Some(Session::new(self, route))
     }
 }
 
-impl Session {
-    /// Whether the proxy or the server has reset the session.
-    pub fn is_reset(&self) -> bool {
-        let is_forgotten = self.accepted.site.with(|m| {
-            let machine = &m.machines[self.route.node];
-            !machine.listens_on(self.accepted.port) || machine.booted_at > self.route.opened_at
-        });
-        self.accepted.is_reset() || self.is_purged() || (is_forgotten && self.carries_data())
-    }
+struct OpenSessions(Vec<(IpAddr, ServerId)>);
 
-    /// Whether the proxy has ended the session because of its server.
-    pub fn is_purged(&self) -> bool {
-        let view = self.accepted.view();
-        view.routes
-            .server(self.route.server)
-            .is_none_or(|(_, s)| s.cut.is_some())
-            || !self
-                .accepted
-                .site
-                .with(|m| m.sessions.open.contains_key(&self.id))
-    }
-
-    pub fn carries_data(&self) -> bool {
-        let path = [self.accepted.owner, self.route.node];
-        self.accepted
-            .site
-            .with(|m| path.iter().all(|node| m.machines[*node].is_connected()))
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        self.accepted
-            .site
-            .with(|m| m.sessions.open.remove(&self.id));
-    }
-}
-
-struct OpenSessions<'a>(&'a BTreeMap<u64, Route>);
-
-impl Loads for OpenSessions<'_> {
+impl Loads for OpenSessions {
     fn sessions(&self, server: &ServerView) -> u32 {
-        self.0.values().filter(|r| r.server == server.id).count() as u32
+        self.0.iter().filter(|(_, id)| *id == server.id).count() as u32
     }
 
     fn has_session(&self, client: IpAddr, server: ServerId) -> bool {
-        self.0
-            .values()
-            .any(|r| r.server == server && address_of(r.device) == client)
+        self.0.contains(&(client, server))
     }
 
     fn random(&mut self) -> u64 {

@@ -2,7 +2,8 @@
 //!
 //! The checks use only what the devices see. Every profile gives its servers equal weights.
 
-use super::{Site, TICK, now, proxy};
+use super::devices::{Activity, Habit};
+use super::{Site, TICK, excuses, now, proxy};
 use crate::cluster::planted::Planted;
 use crate::cluster::scheduler::{self, WORLD, below, between, world_ms};
 use crate::cluster::traffic::address_of;
@@ -23,7 +24,6 @@ const CYCLE: u64 = 20_000;
 pub(super) struct Observed {
     /// The server of each device, and when its last connection there was open.
     devices: BTreeMap<usize, (usize, u64)>,
-    handover_at: Option<u64>,
 }
 
 fn never_pauses(device: usize) -> bool {
@@ -37,13 +37,17 @@ pub(super) async fn run(site: &Site) -> Option<()> {
         .filter_map(|node| site.universe.running(node))
         .any(|r| r.consensus.has_storage_failed() && *r.driver.survivor().borrow())
     {
-        site.count("runs that end with a survivor and are not rebalanced", 1);
+        site.violate_unless(
+            Some(excuses::FAILED_WRITE),
+            "rebalancing: the repaired cluster has no quorum".to_owned(),
+        );
         return None;
     }
     site.with(|m| std::mem::take(&mut m.routine))
         .iter()
         .for_each(|task| task.abort());
-    for device in site.with(|m| m.judge.dismiss_devices()) {
+    site.with(|m| m.waits = Default::default());
+    for device in site.with(|m| m.affinity.devices()) {
         scheduler::spawn_on(WORLD, live(site.clone(), device));
     }
     world_ms(2000).await;
@@ -54,7 +58,6 @@ pub(super) async fn run(site: &Site) -> Option<()> {
     }
     if below(3) == 0 {
         world_ms(below(2 * IDLE)).await;
-        site.with(|m| m.rebalancing.handover_at = Some(now()));
         let reason = HandoverReason::Operator("the plan".to_owned());
         site.universe
             .leader()?
@@ -73,7 +76,7 @@ pub(super) async fn run(site: &Site) -> Option<()> {
             .next()?
             .end
     };
-    let deadline = now() + site.setup.warmup(0) + site.setup.bound() + 2 * CYCLE;
+    let deadline = now() + site.setup.warmup(0) + site.setup.aftermath() + 2 * CYCLE;
     while end().is_none() && now() < deadline {
         world_ms(1000).await;
     }
@@ -102,6 +105,7 @@ async fn start(site: &Site) -> Option<bool> {
                 m.sessions
                     .open
                     .values()
+                    .filter(|r| r.owner == node)
                     .map(|r| address_of(r.device))
                     .collect()
             }),
@@ -166,11 +170,13 @@ async fn connect(site: &Site, device: usize, lasts: u64) {
     let ports = site.setup.ports();
     let (port, backend) = ports[below(ports.len() as u64) as usize];
     let fail = |what: &str| {
-        if !site.is_recent(site.with(|m| m.rebalancing.handover_at)) {
-            site.violate(format!("rebalancing: a job of device {device} was {what}"));
-        }
+        site.violate(format!("rebalancing: a job of device {device} was {what}"));
     };
-    let Some(session) = proxy::open(site, device, port, backend).await else {
+    let activity = Activity {
+        device,
+        habit: Habit::Prints,
+    };
+    let Ok(mut session) = proxy::open(site, activity, port, backend).await else {
         fail("refused");
         return world_ms(TICK).await;
     };
@@ -188,7 +194,7 @@ async fn connect(site: &Site, device: usize, lasts: u64) {
     }
     while now() < until {
         world_ms(5 * TICK).await;
-        if session.is_reset() {
+        if session.poll().is_some() {
             return fail("cut");
         }
         note();

@@ -1,6 +1,6 @@
 //! Draws a site from the seed: its profile, timing, quorum policy and events.
 
-use super::calendar::{EVENTS, FIRST_ABSENCE, SiteEvent};
+use super::calendar::{EVENTS, FIRST_ABSENCE, FIRST_COINCIDENCE, FIRST_OF_SOFTWARE, SiteEvent};
 use crate::cluster::Run;
 use ha_core::base::hash::mix;
 use ha_core::base::units::millis;
@@ -53,11 +53,28 @@ fn choose<T: Copy>(seed: u64, question: u64, answers: &[T]) -> T {
 impl Setup {
     pub fn of(run: &Run) -> Setup {
         let seed = run.seed;
-        let (events, absences) = EVENTS.split_at(FIRST_ABSENCE);
-        // The number of events shares no factor with that of the sizes.
-        let event = events[(seed % events.len() as u64) as usize];
-        let second_event = choose(seed, 2, &[None, Some(choose(seed, 3, events))]);
-        let (profile, event, second_event) = match super::tamper::scenario(run.planted) {
+        let routine = &EVENTS[..FIRST_OF_SOFTWARE];
+        let software = &EVENTS[FIRST_OF_SOFTWARE..FIRST_ABSENCE];
+        let absences = &EVENTS[FIRST_ABSENCE..FIRST_COINCIDENCE];
+        // With this question, the seeds in seeds.txt draw the routine events for which they are there.
+        let (event, other) = if choose(seed, 61, &[true, false, false]) {
+            (
+                choose(seed, 8, software),
+                choose(seed, 3, &EVENTS[..FIRST_ABSENCE]),
+            )
+        } else {
+            // The number of events shares no factor with that of the sizes.
+            (
+                routine[(seed % routine.len() as u64) as usize],
+                choose(seed, 3, routine),
+            )
+        };
+        let second_event =
+            choose(seed, 2, &[None, Some(other)]).filter(|other| event.may_overlap(*other));
+        let coincidence = super::coincidences::of(seed).filter(|_| run.nodes == 3);
+        let scenario =
+            super::tamper::scenario(run.planted).or(coincidence.map(|event| ("paragon", event)));
+        let (profile, event, second_event) = match scenario {
             Some((profile, event)) => (profile, event, None),
             None if run.nodes == 3 && mix(seed).is_multiple_of(ABSENCE_EVERY) => {
                 (choose(seed, 4, &PROFILES), choose(seed, 7, absences), None)
@@ -70,6 +87,7 @@ impl Setup {
             &format!("on_quorum_loss = {policy:?}\ntiming = {:?}", timing.word()),
             1,
         );
+        let text = super::tamper::profile(run.planted, text);
         let file = ha_config::parse_cluster(profile, &text).expect("a profile is valid");
         assert_eq!(file.config.on_quorum_loss.word(), policy);
         Setup {
@@ -88,7 +106,13 @@ impl Setup {
         self.config.on_quorum_loss == OnQuorumLoss::Serve
     }
 
-    fn checks(&self) -> impl Iterator<Item = &Check> {
+    /// Whether the vendor demands that a failed check ends every session. The judge does not read
+    /// `on_down`, so that it notices a profile that purges without need.
+    pub(super) fn demands_purge(&self) -> bool {
+        self.profile == "imagenow"
+    }
+
+    pub(super) fn checks(&self) -> impl Iterator<Item = &Check> {
         self.config.backends.iter().flat_map(|b| &b.check)
     }
 
@@ -119,22 +143,15 @@ impl Setup {
         millis(self.config.backends[backend].servers[0].warmup)
     }
 
-    /// How long a device may fail: the check time, the failover or the survivor's wait, and 2 s.
-    pub(super) fn bound(&self) -> u64 {
-        let check_time = |check: &Check| {
-            let to_fall = (check.inter + check.timeout) * check.fall.into();
-            to_fall.max(check.timeout + check.downinter * check.rise.into())
-        };
-        // An election may need a second round, and a survivor waits for several.
-        let timeouts = if self.has_survivors() { 12 } else { 3 };
-        let checks = self.checks().map(check_time).max().unwrap_or_default();
-        millis(checks + self.timing.failover_timeout() * timeouts) + 2000
+    pub(super) fn expire(&self, backend: usize) -> u64 {
+        let persistence = self.config.backends[backend].persistence.as_ref();
+        millis(persistence.expect("a profile has sticky sessions").expire)
     }
 }
 
 /// The profile with its defaults, and with its own examples for the required settings.
 fn profile_text(name: &str, nodes: usize) -> String {
-    let profile = ha_profile::find(name).expect("the profile exists");
+    let profile = ha_config_profiles::find(name).expect("the profile exists");
     let names = Vec::from_iter((1..=nodes).map(|node| format!("node-{node}"))).join(",");
     let required = profile
         .settings()
@@ -142,7 +159,7 @@ fn profile_text(name: &str, nodes: usize) -> String {
         .filter(|s| s.default.is_none());
     let given = required.map(|setting| {
         let value = match setting.kind {
-            ha_profile::SettingKind::Names => &names,
+            ha_config_profiles::SettingKind::Names => &names,
             _ => setting.example,
         };
         (setting.name.to_owned(), value.to_owned())

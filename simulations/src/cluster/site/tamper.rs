@@ -15,15 +15,34 @@ pub(super) const fn scenario(planted: Planted) -> Option<(&'static str, SiteEven
         Planted::ProbesCountAsChecks => ("paragon", SiteEvent::Backup),
         Planted::RestartUnreported => ("paragon", SiteEvent::ApplicationRestart),
         Planted::NoLastResort | Planted::StatusOmitsWarnings => ("paragon", SiteEvent::PowerLoss),
-        Planted::DivertsForOnePort | Planted::MoveKeepsSessions => {
+        Planted::DivertsForOnePort | Planted::MoveKeepsSessions | Planted::MoveCutsJobs => {
             ("windows-print", SiteEvent::ServiceRestart)
         }
         Planted::ExpiresByWallClock => ("windows-print", SiteEvent::ClockStep),
         Planted::PagesInMaintenance | Planted::MovesConnected => {
             ("windows-print", SiteEvent::PatchDay)
         }
+        Planted::DownCutsJobs => ("custom", SiteEvent::PaperOut),
+        Planted::WarmUpCutsJobs => ("paragon", SiteEvent::ServiceRestart),
+        Planted::EditForgetsHealth => ("windows-print", SiteEvent::MistypedCheck),
+        Planted::ExpiresWhileConnected => ("blueprint-tracker", SiteEvent::GatewayReboot),
+        Planted::ShortageFailsChecks => ("windows-print", SiteEvent::NoSourcePorts),
+        Planted::HandoverResetsJobs | Planted::FormerOwnerAccepts | Planted::OutlastsElement => {
+            ("custom", SiteEvent::PatchDay)
+        }
+        Planted::PauseResetsJobs => ("custom", SiteEvent::Backup),
+        Planted::AcceptsWithoutServer | Planted::JobDoesNotWait => ("custom", SiteEvent::StopOfAll),
         _ => return None,
     })
+}
+
+pub(super) fn profile(planted: Planted, text: String) -> String {
+    match planted {
+        Planted::DownCutsJobs | Planted::WarmUpCutsJobs | Planted::MoveCutsJobs => {
+            text.replace("\n[[backend]]\n", "\n[[backend]]\non_down = \"purge\"\n")
+        }
+        _ => text,
+    }
 }
 
 pub fn on_event(planted: Planted, event: &mut Event) {

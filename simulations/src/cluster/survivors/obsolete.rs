@@ -6,7 +6,7 @@ use crate::cluster::planted::Planted;
 use crate::cluster::scheduler::below;
 use crate::cluster::segment::Port;
 use crate::cluster::{configuration, membership, recover_alone};
-use ha_core::control::history::is_sole_voter;
+use ha_core::control::revert_guard::is_sole_voter;
 use ha_core::model::OnQuorumLoss;
 use ha_core::state::SurvivorPhase;
 use ha_core::state::command::Command;

@@ -55,7 +55,7 @@ fn replace_grant(universe: &Universe, me: usize) {
             (Call::Release, Instant(now)),
             (Call::Lease, Instant(now + 1)),
         ] {
-            if let Ok(body) = ha_record::encode_message(NEW.max, NEW, &Lease { term, sent }) {
+            if let Ok(body) = ha_format::encode_message(NEW.max, NEW, &Lease { term, sent }) {
                 voter.consensus.handle(from, call, &body).await.ok();
             }
         }

@@ -3,7 +3,8 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use ha_tests::bench::{median, option, refuse_unknown, rotated};
+use ha_bench::{median, rotated};
+use ha_tests::arguments::{option, refuse_unknown};
 use ha_tests::cluster::{Backend, Cluster, Config, Frontend, Timing, agent_program};
 use ha_tests::guard;
 use serde::Serialize;

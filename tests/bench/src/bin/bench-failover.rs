@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use ha_tests::bench::application::{self, Applications, Waits};
-use ha_tests::bench::faults::{Fault, Results, Series, series};
-use ha_tests::bench::{forwards_directly, is_enabled, option, refuse_unknown, survival, timing};
+use ha_bench::faults::{Fault, Results, Series, series};
+use ha_bench::{forwards_directly, is_enabled, survival, timing};
+use ha_tests::application::{self, Applications, Waits};
+use ha_tests::arguments::{option, refuse_unknown};
 use ha_tests::cluster::{Cluster, Config, Plan, Timing, agent_program};
 use ha_tests::peer::{self, Adverts, Peer, Tuning};
 use ha_tests::system::System;
@@ -15,6 +16,7 @@ use ha_tests::{guard, survivor, sys};
 const USAGE: &str = "usage: bench-failover [--runs N] [--timing lan|wan|fast] [--vip kernel|packet] [--only ours|theirs] \
 [--fault machine-lost|process-killed|process-stopped|graceful-move|application-stopped|application-stopped-port-silent|owner] [--output table|json]
                       [--exclusive yes|no] [--quorum yes|no]
+       bench-failover --connections N [--peer-runs N] [other options except --exclusive and --quorum]
        bench-failover --forward direct [--connections N] [--peer-runs N] [other options except --vip, --exclusive and --quorum]
 
 Needs root (network namespaces). The gap is the longest time between the starts of
@@ -26,6 +28,9 @@ With --quorum no, these faults hit one of two agents with on_quorum_loss = \"ser
 
 The application faults stop a sticky device's server, and the gap is the device's wait for another.
 Both systems then have the settings of the paragon profile.
+
+With --connections, that many connections through the proxy stay open during --runs planned moves,
+and the lost ones are counted. Theirs is then always keepalived + HAProxy.
 
 With --forward direct, 1000 connections (or --connections) stay open through --runs deaths of the
 VIP owner and as many planned moves. The deaths take the three kinds in turn. Theirs gets
@@ -49,20 +54,27 @@ fn main() -> ExitCode {
         ],
         USAGE,
     );
-    let is_direct = forwards_directly(
-        &["--vip", "--exclusive", "--quorum"],
-        &["--connections", "--peer-runs"],
-        USAGE,
-    );
+    let is_direct = forwards_directly(&["--vip"], USAGE);
+    let counts_connections = is_direct || option("--connections").is_some();
+    let foreign: &[&str] = if counts_connections {
+        &["--exclusive", "--quorum"]
+    } else {
+        &["--peer-runs"]
+    };
+    if let Some(name) = foreign.iter().find(|name| option(name).is_some()) {
+        eprintln!("{name} does not apply to this measurement\n{USAGE}");
+        return ExitCode::from(2);
+    }
     if !guard::ready(&["ip", "nft"]) {
         return ExitCode::from(3);
     }
     let runs = option("--runs").map_or(10, |text| text.parse().expect("--runs takes a number"));
     let is_packet = option("--vip").as_deref() == Some("packet");
+    let our_vip = if is_packet { "packet" } else { "kernel" };
     let timing = timing();
     let only = option("--only");
     let wanted = option("--fault");
-    let faults: Vec<_> = Fault::ALL
+    let mut faults: Vec<_> = Fault::ALL
         .into_iter()
         .filter(|fault| {
             wanted
@@ -86,8 +98,21 @@ fn main() -> ExitCode {
     } else {
         Adverts::Default
     };
-    if is_direct {
-        return measure_survival(timing, adverts, &faults, runs);
+    if counts_connections {
+        let config = if is_direct {
+            Config::direct(peer::PORT, &[1, 2, 3])
+        } else {
+            // A proxy's connections die with it.
+            faults.retain(|fault| *fault == Fault::GracefulMove);
+            Config::simple(peer::PORT, &[1, 2, 3])
+        };
+        let plan = Plan {
+            vip: our_vip,
+            ports: vec![peer::PORT],
+            config: Config { timing, ..config },
+            ..Plan::default()
+        };
+        return measure_survival(plan, adverts, &faults, runs);
     }
     let turn = match is_enabled("--exclusive") {
         true => Turn::Alone,
@@ -98,7 +123,7 @@ fn main() -> ExitCode {
     // The `vip` of ha-agent, or `None` for keepalived and HAProxy.
     let systems = [
         ("theirs", is_packet.then_some("kernel")),
-        ("ours", Some(if is_packet { "packet" } else { "kernel" })),
+        ("ours", Some(our_vip)),
     ];
     for (name, vip) in systems {
         if only.as_deref().is_some_and(|only| only != name) {
@@ -150,8 +175,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// `--forward direct`.
-fn measure_survival(timing: Timing, adverts: Adverts, faults: &[Fault], runs: usize) -> ExitCode {
+/// `--connections` and `--forward direct`.
+fn measure_survival(plan: Plan, adverts: Adverts, faults: &[Fault], runs: usize) -> ExitCode {
     let number = |name: &str, usual: usize| {
         let parse = |text: String| {
             text.parse()
@@ -165,7 +190,9 @@ fn measure_survival(timing: Timing, adverts: Adverts, faults: &[Fault], runs: us
     );
     // HAProxy's `maxconn` is 8000.
     if faults.is_empty() || runs == 0 || !(1..=5000).contains(&connections) {
-        eprintln!("name a known --fault, at least one run, and 1 to 5000 connections\n{USAGE}");
+        eprintln!(
+            "name a --fault that this mode survives, at least one run, and 1 to 5000 connections\n{USAGE}"
+        );
         return ExitCode::from(2);
     }
     sys::open_files_max(20_000).expect("the open file limit can be raised");
@@ -178,15 +205,7 @@ fn measure_survival(timing: Timing, adverts: Adverts, faults: &[Fault], runs: us
     };
     let (only, mut results) = (option("--only").unwrap_or_default(), BTreeMap::new());
     if only != "theirs" {
-        let config = Config {
-            timing,
-            ..Config::direct(peer::PORT, &[1, 2, 3])
-        };
-        let mut cluster = Cluster::start(Plan {
-            ports: vec![peer::PORT],
-            config,
-            ..Plan::default()
-        });
+        let mut cluster = Cluster::start(plan);
         results.insert("ours", measure(&mut cluster, runs));
     }
     match peer::available() {

@@ -3,11 +3,12 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use ha_tests::bench::usage::{Memory, Usage};
-use ha_tests::bench::{option, refuse_unknown, timing};
+use ha_bench::timing;
+use ha_tests::arguments::{option, refuse_unknown};
 use ha_tests::cluster::{Cluster, Plan, Timing, agent_program};
 use ha_tests::guard;
 use ha_tests::turn::Turn;
+use ha_tests::usage::{Memory, Usage};
 use serde::Serialize;
 
 const USAGE: &str = "usage: bench-idle [--rounds N] [--seconds N] [--settle N] [--timing lan|wan|fast] [--output table|json]

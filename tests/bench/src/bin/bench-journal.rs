@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use ha_tests::bench::load::{self, Work};
-use ha_tests::bench::proxies::{Carries, Proxy, SERVER_PORT, keep_journal};
-use ha_tests::bench::{echo, median, option, refuse_unknown};
+use ha_bench::load::{self, Work};
+use ha_bench::proxies::{Carries, Proxy, SERVER_PORT, keep_journal};
+use ha_bench::{echo, median};
+use ha_tests::arguments::{option, refuse_unknown};
 use ha_tests::netns::Topology;
 use ha_tests::turn::Turn;
 use ha_tests::{guard, sys};

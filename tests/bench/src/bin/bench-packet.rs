@@ -5,11 +5,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use ha_tests::bench::proxies::{Carries, Peer, SERVER_PORT};
-use ha_tests::bench::{echo, median, option, refuse_unknown, rotated, usage};
+use ha_bench::proxies::{Carries, Peer, SERVER_PORT};
+use ha_bench::{echo, median, rotated};
+use ha_tests::arguments::{option, refuse_unknown};
 use ha_tests::cluster::{Cluster, Config, Plan, Timing};
 use ha_tests::netns::Machine;
 use ha_tests::system::System as _;
+use ha_tests::usage;
 use ha_tests::wine::Adapter;
 use ha_tests::{guard, sys, wait};
 use serde::Serialize;

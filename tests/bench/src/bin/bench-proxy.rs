@@ -4,12 +4,11 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use ha_tests::bench::http::{self, Asks};
-use ha_tests::bench::load::{self, Work};
-use ha_tests::bench::proxies::{Carries, Peer, Proxy, SERVER_PORT};
-use ha_tests::bench::{
-    direct_speed, echo, forwards_directly, median, option, refuse_unknown, rotated,
-};
+use ha_bench::http::{self, Asks};
+use ha_bench::load::{self, Work};
+use ha_bench::proxies::{Carries, Peer, Proxy, SERVER_PORT};
+use ha_bench::{direct_speed, echo, forwards_directly, median, rotated};
+use ha_tests::arguments::{option, refuse_unknown};
 use ha_tests::netns::Topology;
 use ha_tests::turn::Turn;
 use ha_tests::{guard, sys};
@@ -92,7 +91,7 @@ fn main() -> ExitCode {
         ],
         USAGE,
     );
-    let is_direct = forwards_directly(&["--mode", "--only"], &[], USAGE);
+    let is_direct = forwards_directly(&["--mode", "--only"], USAGE);
     let http = match option("--mode").as_deref() {
         None | Some("tcp") => false,
         Some("http") => true,

@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use ha_tests::bench::proxies::{Carries, Proxy, SERVER_PORT};
-use ha_tests::bench::{echo, exchanges, median, option, refuse_unknown};
+use ha_bench::proxies::{Carries, Proxy, SERVER_PORT};
+use ha_bench::{echo, exchanges, median};
+use ha_tests::arguments::{option, refuse_unknown};
 use ha_tests::netns::Topology;
 use ha_tests::turn::Turn;
 use ha_tests::{guard, sys};

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::Result;
-use crate::bench::quantile;
+use ha_tests::figures::quantile;
 
 /// Evaluates a path, or the quotient or sum of two, round by round.
 pub fn samples(outputs: &Value, expression: &str) -> Result<Vec<f64>> {

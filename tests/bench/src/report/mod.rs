@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 /// The fewest samples of a published figure.
 pub const MIN_ROUNDS: usize = 5;
-pub const SAMPLES: &str = "tests/performance/samples.json";
-const PLAN: &str = "tests/performance/plan.toml";
+pub const SAMPLES: &str = "tests/bench/samples.json";
+const PLAN: &str = "tests/bench/plan.toml";
 
 pub type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -65,7 +65,7 @@ pub struct Setup {
 
 /// The root of the checkout.
 pub fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 pub fn read(path: &Path) -> Result<String> {

@@ -20,11 +20,12 @@ fn traffic(seeds: u64) -> Traffic {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn complete_streams_arrive_whole_and_cut_streams_end_in_an_error() {
     require_root!("haproxy");
     let proxied = Proxied::start("", "");
     let direct = proxied.server.local_addr().unwrap();
-    let haproxy = free_address(ha_testkit::loopback::own_address());
+    let haproxy = free_address(ha_test_support::loopback::own_address());
     let (command, data) = (
         Command::new(find_program("haproxy").unwrap()),
         proxied.site.data(),
@@ -40,12 +41,14 @@ fn complete_streams_arrive_whole_and_cut_streams_end_in_an_error() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn streams_in_packet_mode_arrive_whole_or_end_in_an_error() {
     require_root!("haproxy");
     in_packet_mode(0, 40);
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn lossy_streams_in_packet_mode_arrive_whole_or_fail() {
     require_root!("haproxy");
     in_packet_mode(3, 20);

@@ -181,7 +181,7 @@ fn round_trip(
 }
 
 /// A profile as `ha-agent setup --timing wan` installs it.
-fn installed(profile: ha_profile::Profile) -> String {
+fn installed(profile: ha_config_profiles::Profile) -> String {
     let values = profile.settings_by_label().into_iter().map(|setting| {
         let value = match setting.name {
             "virtual_ip" => format!("{VIP}/24"),
@@ -223,6 +223,7 @@ fn endpoints(config: &ClusterConfig, client_ports: &[u16]) -> BTreeSet<(u8, u16)
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn exported_profiles_behave_as_in_the_agent() {
     require_root!("haproxy", "openssl");
     let topology = Topology::new(2, 0, Turn::BesideOthers);
@@ -240,12 +241,12 @@ fn exported_profiles_behave_as_in_the_agent() {
             ],
         );
     }
-    let labels = ha_profile::all()
+    let labels = ha_config_profiles::all()
         .iter()
         .map(|p| p.default_labels()[0])
         .collect();
     let _nodes = [1, 2, 3].map(|number| start_node(ours, number, &labels));
-    for profile in ha_profile::all() {
+    for profile in ha_config_profiles::all() {
         let (name, text) = (profile.name, installed(*profile));
         let config = meaning(&text);
         let listeners = config
@@ -279,6 +280,7 @@ fn exported_profiles_behave_as_in_the_agent() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn exported_files_behave_as_in_the_agent() {
     require_root!("haproxy", "openssl");
     let topology = Topology::new(2, 0, Turn::BesideOthers);

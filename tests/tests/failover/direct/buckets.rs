@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use ha_tests::bench::streams::banners;
 use ha_tests::client::{GapClient, Pace, many};
 use ha_tests::cluster::{Cluster, Plan};
 use ha_tests::netns::Family;
 use ha_tests::scenario::SOON;
+use ha_tests::streams::banners;
 use ha_tests::system::System as _;
 use ha_tests::turn::Turn;
 use ha_tests::{assert_timing, wait};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ha_tests::bench::random_faults::{Fault, Series};
 use ha_tests::cluster::Plan;
 use ha_tests::netns::Family;
+use ha_tests::random_faults::{Fault, Series};
 use ha_tests::turn::Turn;
 
 use super::{is_full, plan, start};

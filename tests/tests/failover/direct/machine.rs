@@ -16,6 +16,7 @@ fn has_rules(machine: &Machine) -> bool {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn rules_survive_a_stop_but_not_cleanup_mode_change_or_removal() {
     require_root!();
     let mut cluster = start(plan(Family::Four));
@@ -68,6 +69,7 @@ fn rules_survive_a_stop_but_not_cleanup_mode_change_or_removal() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn preflight_finds_a_narrow_listener_and_an_unprepared_server() {
     require_root!();
     let (plan, topology) = (plan(Family::Four), Topology::new(1, 1, Turn::BesideOthers));

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use ha_tests::bench::streams::{banners, wait_for_servers};
 use ha_tests::client::many;
 use ha_tests::cluster::{Cluster, Config, DIRECT};
 use ha_tests::netns::{Family, Machine};
 use ha_tests::scenario::SOON;
+use ha_tests::streams::{banners, wait_for_servers};
 use ha_tests::system::System as _;
 use ha_tests::{require_root, wait};
 use serde_json::Value;
@@ -155,6 +155,7 @@ fn a_drain_waits_for_the_last_connection(cluster: &Cluster, node: u8) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_returning_server_takes_no_sticky_client_even_after_a_failover() {
     require_root!();
     let mut plan = plan(Family::Four);

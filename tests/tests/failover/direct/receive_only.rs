@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use ha_tests::bench::streams::Streams;
 use ha_tests::cluster::{Cluster, Plan, Server};
 use ha_tests::netns::Family;
 use ha_tests::scenario::SOON;
+use ha_tests::streams::Streams;
 use ha_tests::system::System as _;
 use ha_tests::wait;
 

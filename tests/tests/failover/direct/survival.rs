@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use ha_tests::bench::streams::{banners, wait_for_servers};
 use ha_tests::client::many;
 use ha_tests::cluster::{Cluster, agent_program};
 use ha_tests::datagrams::{UdpClient, UdpServer};
 use ha_tests::netns::Family;
 use ha_tests::scenario::SOON;
+use ha_tests::streams::{banners, wait_for_servers};
 use ha_tests::system::System as _;
 use ha_tests::{process, servers};
 

@@ -21,6 +21,7 @@ const SIZE: u64 = 32 << 20;
 const RATE: &str = "220mbit";
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn smb_and_cups_transfers_survive_the_loss_of_the_owner() {
     require_root!("smbd", "nmbd", "smbclient", "cupsd", "curl", "tc");
     let mut config = Config::direct(SMB, &SERVERS);

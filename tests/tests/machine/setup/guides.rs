@@ -1,7 +1,7 @@
 //! The installation commands of every application guide end with the status OK.
 
 use super::*;
-use ha_testkit::manual::section;
+use ha_test_support::manual::section;
 use ha_tests::process::own_program;
 
 const HTTP_OK: &str = r"answer HTTP/1.0 200 OK\r\nContent-Length: 0\r\n\r\n";
@@ -24,6 +24,7 @@ fn application(guide: &str, node: usize) -> (&'static [u16], &'static str, Strin
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn every_guide_ends_with_the_status_ok() {
     let dir = tempfile::tempdir().expect("a directory");
     let Some((nodes, _switch)) = boot_all(&dir, 3) else {

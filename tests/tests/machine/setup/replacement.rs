@@ -77,6 +77,7 @@ pub(super) fn a_removed_node_is_advised_to_rejoin(first: &Node, third: &Node) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn uninstalling_restores_the_applications_files() {
     let dir = tempfile::tempdir().expect("a directory");
     let Some((nodes, _switch)) = boot_all(&dir, 1) else {

@@ -1,5 +1,5 @@
 //! Follows `docs/getting-started.md` on three booted machines and in a browser, and takes the
-//! manual's screenshots. `tests/screenshots` runs it.
+//! manual's screenshots. `tests/scripts/screenshots` runs it.
 
 use super::*;
 use ha_tests::browser::Browser;

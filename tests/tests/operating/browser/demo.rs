@@ -77,6 +77,7 @@ fn a_server_is_patched(browser: &Browser) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_user_cuts_the_power_stops_a_spooler_patches_and_rebalances() {
     require_root!("script", "setpriv", "chromium", "chromedriver", "curl");
     let topology = Topology::new(0, 1, Turn::BesideOthers);

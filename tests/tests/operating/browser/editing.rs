@@ -18,6 +18,7 @@ const PASSWORD: &str = "pass word";
 const URL_TOKEN: &str = "hooks/S3CRET?sig=a%2Fb";
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_daily_changes_need_no_toml() {
     require_root!(
         "chromium",

@@ -24,6 +24,7 @@ fn dry_run(ui: &WebUi, cluster: &Cluster) -> (String, String) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_admin_adds_and_replaces_a_node() {
     require_root!("chromium", "chromedriver", "curl", "openssl");
     let mut cluster = Cluster::start(Plan {

@@ -115,20 +115,22 @@ impl WebUi {
         self.wait_for("h1", "Permission denied");
     }
 
-    /// Saves the page as `target/page/NAME-WIDTH.png` and `NAME-WIDTH-dark.png`. The checks of its
-    /// layout and accessibility are slow, so they run only at 390 px in dark and 1440 px in light.
+    /// Checks the page's layout and accessibility at 390 px in dark and at 1440 px in light. With
+    /// `HA_SCREENSHOTS=1`, also saves it as `target/page/NAME-WIDTH.png` and `NAME-WIDTH-dark.png`.
     #[track_caller]
     pub fn inspect(&self, name: &str) {
         assert!(!self.has("#hostile"), "{name}: text became markup");
-        let (light, dark) = (("light", ""), ("dark", "-dark"));
-        for (width, schemes) in [(390, [light, dark]), (1440, [dark, light])] {
-            self.look_as(width, 500, schemes[0].0);
+        for (width, colours) in [(390, "dark"), (1440, "light")] {
+            self.look_as(width, 500, colours);
             let height = self.run("return document.documentElement.scrollHeight");
             let height = height.as_u64().expect("pixels").min(3000) as u32;
-            for (colours, suffix) in schemes {
-                self.look_as(width, height, colours);
-                self.keep_picture(&format!("{name}-{width}{suffix}"));
+            if std::env::var_os("HA_SCREENSHOTS").is_some() {
+                for (colours, suffix) in [("light", ""), ("dark", "-dark")] {
+                    self.look_as(width, height, colours);
+                    self.keep_picture(&format!("{name}-{width}{suffix}"));
+                }
             }
+            self.look_as(width, height, colours);
             assert_eq!(
                 self.run(CUT_OFF),
                 json!([]),

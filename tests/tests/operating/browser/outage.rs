@@ -203,6 +203,7 @@ fn applications_stop(site: &mut Site) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_first_page_explains_each_outage_within_five_seconds() {
     require_root!("chromium", "chromedriver", "curl");
     let mut plan = super::services::plan();

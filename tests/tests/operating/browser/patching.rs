@@ -42,6 +42,7 @@ fn server_of(cluster: &Cluster, client: &str) -> String {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_vip_owner_is_patched_and_its_former_client_is_found() {
     require_root!("chromium", "chromedriver", "curl");
     let mut cluster = start();
@@ -75,6 +76,8 @@ fn the_vip_owner_is_patched_and_its_former_client_is_found() {
     ui.inspect("patch-confirm");
     let mut job = connect(&cluster);
     ui.submit(&[("reason", HOSTILE)]);
+    // The page's own address moves to another node while the job is open.
+    cluster.wait_for_other_owner(number, SOON);
     ui.wait_for("#progress", "is draining; open sessions: 1");
     job.ping().expect("an open job continues");
     ui.inspect("patch-draining");
@@ -82,7 +85,6 @@ fn the_vip_owner_is_patched_and_its_former_client_is_found() {
     let second = server_of(&cluster, &client);
     assert_ne!(second, first, "the sticky client moves");
     drop(job);
-    // The page's own address moves to another node.
     ui.wait_for("#progress", "is empty and can be patched");
     assert_ne!(cluster.wait_for_agreed_owner(SOON), number);
     ui.inspect("patch-empty");
@@ -150,6 +152,7 @@ backend = "c"
 "#;
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_commands_empty_every_server_of_a_machine() {
     require_root!();
     let cluster = start();
@@ -187,7 +190,8 @@ fn the_commands_empty_every_server_of_a_machine() {
     assert_eq!(states(), ["no check", "MAINT", "no check"]);
     run(&["ready", "node-3"]);
 
-    // The virtual IP stays while that server has a job.
+    // Where a move would reset it, the virtual IP stays while that server has a job.
+    cluster.reset_on_move();
     cluster.make_owner(1, SOON);
     let client = cluster.topology().client(1);
     let mut job = Session::open(client, cluster.address_on(9100), SOON).expect("a session");
@@ -214,6 +218,7 @@ fn the_commands_empty_every_server_of_a_machine() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_active_server_of_a_failover_only_cluster_is_patched() {
     require_root!("chromium", "chromedriver", "curl");
     let mut plan = Mode::Floating.plan(5022);

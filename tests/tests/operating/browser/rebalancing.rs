@@ -26,6 +26,7 @@ fn spread(cluster: &Cluster) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_patch_day_ends_with_an_even_spread_and_no_job_is_cut() {
     require_root!();
     let cluster = start();
@@ -88,6 +89,7 @@ fn a_patch_day_ends_with_an_even_spread_and_no_job_is_cut() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn an_operator_rebalances_after_return() {
     require_root!("chromium", "chromedriver", "curl");
     let cluster = start();

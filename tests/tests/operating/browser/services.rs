@@ -124,6 +124,7 @@ fn an_update_does_not_swallow_a_click(ui: &WebUi, cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_pages_follow_the_cluster_into_an_outage() {
     require_root!("chromium", "chromedriver", "curl");
     let mut cluster = Cluster::start(plan());

@@ -78,6 +78,7 @@ fn use_tunnel(ui: &mut WebUi, cluster: &Cluster) -> Process {
 }
 
 #[test]
+#[ignore = "too slow for CI: it runs a drill and a restore in a browser"]
 fn a_drill_outlives_its_agent_and_a_downloaded_backup_restores_the_cluster() {
     require_root!("chromium", "chromedriver", "curl");
     let mut cluster = Cluster::start(supervised(Plan::beside_others()));

@@ -11,6 +11,7 @@ use super::{HOSTILE, WebUi};
 const SIGN_OUT: &str = "form[action='/leave'] button";
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn users_sign_in_and_are_managed_through_a_failover_and_an_outage() {
     require_root!("chromium", "chromedriver", "curl");
     let mut cluster = Cluster::start(Plan::beside_others());

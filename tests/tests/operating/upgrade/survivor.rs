@@ -9,7 +9,7 @@ use ha_tests::survivor::{BOUND, plan};
 #[ignore = "too slow for CI: twelve faults take two minutes"]
 fn no_fault_gives_two_owners_during_an_upgrade_or_after_its_rollback() {
     require_root!();
-    let Some(release) = release_dir(super::LATEST_RELEASE) else {
+    let Some(release) = release_dir(&super::initial_release()) else {
         return;
     };
     let mut cluster = Cluster::start(Plan {

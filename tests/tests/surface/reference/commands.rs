@@ -1,6 +1,6 @@
 //! The tables of commands, from the help of both programs.
 
-use ha_testkit::generated::{assert_current, table};
+use ha_test_support::generated::{assert_current, table};
 
 use crate::run;
 

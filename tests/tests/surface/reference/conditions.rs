@@ -1,7 +1,7 @@
 //! The tables of conditions and events, from `ConditionKind` and `EVENT_NAMES`.
 
 use ha_core::state::events::filter::EVENT_NAMES;
-use ha_testkit::generated::{assert_current, table};
+use ha_test_support::generated::{assert_current, table};
 
 use super::declarations::{first_type, read_tree};
 use crate::sources::root;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use ha_config::{AgentConfig, parse_cluster};
-use ha_testkit::generated::{assert_current, table};
+use ha_test_support::generated::{assert_current, table};
 
 use super::declarations::{Member, first_type, read_tree};
 use crate::fixture;

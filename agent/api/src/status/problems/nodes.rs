@@ -3,11 +3,11 @@
 use super::{Grouping, highest, listed, paragraph, words};
 use crate::status::any_of;
 use crate::status::warnings::{recovery_warning, unjoined_warning};
-use ha_core::control::controller::ObstacleKind;
-use ha_core::control::outage::ConditionKind::{
+use ha_core::control::conditions::ConditionKind::{
     AdapterFault, Advisory, BackendDown, BackupFailed, DirectFailed, DiskFault, NodeDown,
     NodeIneligible, NodeStale, QuorumLost, RedundancyLost, ServerDown,
 };
+use ha_core::control::controller::ObstacleKind;
 use ha_core::control::vip_check::VipCheckState;
 use ha_core::model::Severity;
 use ha_core::state::failover_report::FailoverSubject;
@@ -46,9 +46,16 @@ impl Grouping<'_> {
         );
         if self.to_start.is_empty() {
             problem.cause.clone_from(&symptoms[0].text);
+            let own = self
+                .facts
+                .member_named(me)
+                .and_then(|member| self.snapshot.reports.get(&member.id));
             (problem.what, problem.next_step) = match self.snapshot.quorum_lost {
                 // The cause includes the remedy.
                 true => (format!("{me} has no quorum."), String::new()),
+                false if own.is_some_and(|own| own.lacks_sockets) => {
+                    (format!("{me} cannot open connections."), String::new())
+                }
                 false => (
                     format!("{me} gets no answer from a leader."),
                     "If this lasts, check the network between the nodes in both directions."

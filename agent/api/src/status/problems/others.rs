@@ -3,7 +3,7 @@
 use super::{Grouping, paragraph, severity, words};
 use crate::status::warnings::flapping_warning;
 use ha_core::base::time::Timestamp;
-use ha_core::control::outage::ConditionKind::{self, *};
+use ha_core::control::conditions::ConditionKind::{self, *};
 use ha_core::model::Severity;
 use ha_proto::control::{Condition, Problem};
 use std::collections::BTreeSet;
@@ -113,7 +113,17 @@ impl Grouping<'_> {
     /// Most of these kinds have many causes, so the condition's own text stays visible.
     fn explain(&self, kind: ConditionKind, condition: &Condition) -> Problem {
         let (subject, severity) = (&condition.subject, severity(&condition.severity));
+        let own = self.snapshot.reports.get(&self.snapshot.me);
+        let owns = self.snapshot.lease_until.is_some();
         let mut problem = match kind {
+            VipDown if owns && own.is_some_and(|own| own.lacks_sockets) => words(
+                format!(
+                    "{} cannot open connections.",
+                    self.facts.node_name(self.snapshot.me)
+                ),
+                "New connections to the virtual IP fail. Open ones continue.",
+                "Correct this fault, or move the virtual IP to another node.",
+            ),
             VipDown => words(
                 "No node is known to serve the virtual IP.",
                 "Clients cannot connect until a node does.",

@@ -2,8 +2,8 @@
 
 use super::checks::machine;
 use super::{Grouping, NAMES_MAX, highest, listed, paragraph, severity, words};
-use ha_core::control::outage::ConditionKind::{BackendDown, ServerDown};
-use ha_core::model::Severity;
+use ha_core::control::conditions::ConditionKind::{BackendDown, ServerDown};
+use ha_core::model::{OnDown, Severity};
 use ha_proto::control::{Condition, Problem, ServerStatus};
 use ha_proto::{ServerDetail, ServerMode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -311,10 +311,38 @@ impl<'a> Grouping<'a> {
         }
     }
 
+    /// Warns against a restart while failing servers have jobs, because a hung application looks
+    /// the same as a busy one.
+    fn waiting_jobs(&self, servers: &[&ServerStatus]) -> Option<String> {
+        let keeps_only_jobs = |server: &&&ServerStatus| {
+            let backend = self.place(server).map(|place| place.backend);
+            backend.is_some_and(|b| b.on_down != OnDown::Keep && b.down_for.is_zero())
+        };
+        let jobs = match servers
+            .iter()
+            .filter(keeps_only_jobs)
+            .map(|s| s.sessions)
+            .sum()
+        {
+            0 => return None,
+            1_u64 => "One job waits".to_owned(),
+            many => format!("{many} jobs wait"),
+        };
+        Some(format!(
+            "{jobs} there, because the application may only be busy. A restart cuts waiting jobs."
+        ))
+    }
+
     /// Returns what happened, and the next step.
     fn describe(&self, cause: Cause, servers: &[&ServerStatus]) -> (String, String) {
         let (state, next_step) = match cause {
-            Cause::Checks => return self.describe_failure(servers),
+            Cause::Checks => {
+                let (what, next_step) = self.describe_failure(servers);
+                return (
+                    paragraph([what].into_iter().chain(self.waiting_jobs(servers))),
+                    next_step,
+                );
+            }
             Cause::LastResort => (
                 "in use before the end of the warm-up",
                 "Leave the application running, and bring any other server back.",

@@ -4,7 +4,7 @@ use super::{Condition, ConditionKind, Observation, warning_unless};
 use crate::base::id::NodeId;
 use crate::base::time::Timestamp;
 use crate::base::units::ago;
-use crate::control::history::{Confirmation, SegmentProbe};
+use crate::control::revert_guard::{Confirmation, SegmentProbe};
 use crate::control::survivor::SegmentFault;
 use crate::model::{OnQuorumLoss, Severity};
 use crate::state::Facts;
@@ -44,6 +44,7 @@ impl Observation<'_> {
             text,
         )];
         if self.survivor == Some(self.me) {
+            found.extend(self.owner_without_sockets());
             found.extend(self.routes.backends.iter().filter_map(|b| self.backend(b)));
             found.extend(self.servers());
         }

@@ -185,7 +185,7 @@ impl Site {
             self.apply(self.state.facts.record(TypedEvent::Handover {
                 from: format!("node-{from}"),
                 to: format!("node-{to}"),
-                cause: reason.cause(),
+                cause: reason.cause(crate::base::version::CURRENT.max),
                 reason: reason.to_string(),
             }));
         }

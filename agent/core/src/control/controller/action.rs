@@ -43,7 +43,10 @@ pub enum Action {
         why: DropReason,
         /// A sequence number, so that the confirmation of an earlier drop cannot confirm this one.
         number: u64,
+        sessions: SessionFate,
     },
+    /// Reset the paused sessions, because another node owns the VIPs.
+    ResetSessions,
     /// Start an election with a pre-vote, because the leader is silent and it is this node's turn.
     Campaign,
     Transfer {
@@ -89,6 +92,16 @@ pub enum Action {
     },
     /// The overlay has changed, so rebuild the view.
     Refresh,
+}
+
+/// What becomes of the TCP sessions when this node releases the VIP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionFate {
+    Reset,
+    /// They wait, because this node may regain the VIP.
+    Pause,
+    /// They [continue](crate::control::carry_over) through the next owner.
+    Finish,
 }
 
 /// Why this node released the VIP.

@@ -11,6 +11,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::control::survivor::SegmentFault;
 use crate::model::AdminState;
+use crate::routing::refusal::RefusalEvidence;
 use std::collections::BTreeSet;
 
 /// The [`Inputs`], and what the controller has concluded from them. A context lasts for one call.
@@ -73,6 +74,20 @@ impl<'a> Context<'a> {
         members
             .filter(move |id| !silent.contains(id))
             .filter_map(move |id| Some((id, self.report_of(id)?)))
+    }
+
+    /// The last report of an unreachable node does not count, because nothing would withdraw it.
+    pub fn refusal_evidence(&self) -> RefusalEvidence {
+        let mut closed = self.own.closed_ports.clone();
+        for (node, report) in &self.term.reports {
+            if !self.silent.contains(node) && self.facts.members.contains_key(node) {
+                closed.extend(report.closed_ports.clone());
+            }
+        }
+        RefusalEvidence {
+            closed,
+            lacks_sockets: self.own.lacks_sockets,
+        }
     }
 
     /// Nodes that the leader cannot reach.

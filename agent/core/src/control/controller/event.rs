@@ -15,6 +15,7 @@ use crate::control::vip_probe::VipObservation;
 use crate::control::warm_up::Warmth;
 use crate::model::TimersReport;
 use crate::model::check::{CheckResult, HealthReason};
+use crate::routing::refusal::ClosedPorts;
 use crate::state::Facts;
 use crate::state::trust::Credentials;
 use serde::Serialize;
@@ -128,6 +129,14 @@ pub struct NodeReport {
     pub verdicts: BTreeMap<ServerId, SurvivorVerdict>,
     /// Its agent has begun a clean stop. False before record version 4.
     pub is_stopping: bool,
+    /// Its only obstacle is that it cannot open connections. The open ones still work. False before
+    /// record version 5.
+    pub lacks_sockets: bool,
+    /// The forwarded ports of its servers that have lost their listener. Empty before record version 5.
+    pub closed_ports: ClosedPorts,
+    /// Its `vip` mode can carry connections over a move, and its proxy and network work. False before
+    /// record version 5.
+    pub can_carry_over: bool,
 }
 
 /// A server's health, which a survivor cannot commit.
@@ -208,6 +217,14 @@ impl NodeReport {
         self.details = self.details.bounded();
         self.vip_probe = self.vip_probe.bounded();
         self.direct = self.direct.bounded();
+        let mut room = FIELD_MAX;
+        self.closed_ports.retain(|_, ports| {
+            let fits = (1..=room).contains(&ports.len());
+            if fits {
+                room -= ports.len();
+            }
+            fits
+        });
         while self.unheard.len() > FIELD_MAX {
             self.unheard.pop_last();
         }
@@ -281,8 +298,10 @@ pub enum Event {
     ConnectWorked(ServerId),
     /// This node's own report.
     Own(Arc<NodeReport>),
-    /// Sessions per server on this node.
+    /// Sessions per server, including those that former owners are finishing.
     Sessions(BTreeMap<ServerId, u32>),
+    /// The nodes that are finishing sessions from before a move. It precedes [`Event::Sessions`].
+    FormerOwners(BTreeSet<NodeId>),
     /// The connections to the local ports have just been counted. `None`: they are unknown.
     LocalConnections(Option<u32>),
     /// A request to transfer leadership.
@@ -313,6 +332,7 @@ impl Event {
             Event::ConnectWorked(_) => "connect worked",
             Event::Own(_) => "own report",
             Event::Sessions(_) => "sessions",
+            Event::FormerOwners(_) => "former owners",
             Event::LocalConnections(_) => "local connections",
             Event::MoveLeader { .. } => "leadership transfer",
         }

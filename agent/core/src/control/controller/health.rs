@@ -1,7 +1,7 @@
 //! Feeds check results and node reports to the health checks, and runs the servers' timers.
 
 pub mod age;
-pub mod availability;
+pub mod backend_downtime;
 pub mod batch;
 pub mod checks;
 pub mod hold_down;

@@ -21,6 +21,8 @@ pub(super) struct Inputs {
     pub local_connections: Option<u32>,
     /// Since when this node has been unable to write.
     pub disk_failed_at: Option<Instant>,
+    /// Since when a lack of sockets has been its only obstacle.
+    pub lacks_sockets_since: Option<Instant>,
 }
 
 impl Inputs {
@@ -32,6 +34,7 @@ impl Inputs {
             own: Arc::default(),
             local_connections: None,
             disk_failed_at: None,
+            lacks_sockets_since: None,
         }
     }
 
@@ -72,7 +75,7 @@ impl Inputs {
     }
 
     pub fn is_only_voter(&self) -> bool {
-        crate::control::history::is_sole_voter(&self.raft.voters, self.settings.me)
+        crate::control::revert_guard::is_sole_voter(&self.raft.voters, self.settings.me)
     }
 
     pub fn is_caught_up(&self, node: NodeId) -> bool {
@@ -88,6 +91,9 @@ impl Inputs {
         self.disk_failed_at = report
             .cannot_write
             .then(|| self.disk_failed_at.unwrap_or(now));
+        self.lacks_sockets_since = report
+            .lacks_sockets
+            .then(|| self.lacks_sockets_since.unwrap_or(now));
         self.own = report;
     }
 }

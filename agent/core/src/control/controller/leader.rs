@@ -51,7 +51,7 @@ impl Controller {
         self.survivor_phase
             .advance(&context_of!(self), now, actions);
         if self.term.handover.is_none() {
-            self.consider_handover(now, actions);
+            self.consider_handover(now, wall, actions);
             self.leadership
                 .voters
                 .settle_membership(&self.inputs, now, actions);
@@ -166,11 +166,14 @@ impl Controller {
             TypedEvent::Handover {
                 from: self.inputs.facts.node_name(self.inputs.settings.me),
                 to: self.inputs.facts.node_name(to),
-                cause: reason.cause(),
+                cause: reason.cause(self.inputs.facts.active_version),
                 reason: reason.to_string(),
             },
         )));
         self.leaders.on_handover(now, self.inputs.raft.term);
+        if matches!(reason, HandoverReason::Shortage(_)) {
+            self.leaders.on_shortage_handover(now);
+        }
         // The order is drop, release, transfer, even if this node does not own the VIP. With any
         // fence, the VIP is gone when the grants behind the lease expire.
         let beyond = self
@@ -183,7 +186,8 @@ impl Controller {
         let until = self.ownership.holding().map(|h| h.until);
         let until = until.or(granted.filter(|_| self.ownership.has_held()));
         let gone = until.map_or(now, |until| until + beyond);
-        self.ownership.hand_over(actions);
+        let carries_over = handover_policy::carries_over(&context_of!(self), to, &reason);
+        self.ownership.hand_over(carries_over, actions);
         self.term.grants.release();
         self.term.handover = Some(Handover::start(
             now,
@@ -226,11 +230,11 @@ impl Controller {
         }
     }
 
-    fn consider_handover(&mut self, now: Instant, actions: &mut Vec<Action>) {
+    fn consider_handover(&mut self, now: Instant, wall: Timestamp, actions: &mut Vec<Action>) {
         let reason = self
             .leadership
             .handover_policy
-            .decide(&context_of!(self), now);
+            .decide(&context_of!(self), now, wall);
         if let Some((to, reason)) = reason {
             self.start_handover(now, to, reason, actions);
         }

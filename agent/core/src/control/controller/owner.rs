@@ -41,7 +41,9 @@
 //! 5 | No quorum grants the lease. | the first successor, if it is ready | `handover_policy`
 //! 6 | A survivor serves, has the log and can write. | the survivor | `successor`
 //! 7 | The leader is a witness, is ineligible, or reaches no host. | the first successor, or else a better last resort | `handover_policy`
+//! 7 | The owner has run out of sockets, and no owner has moved for that within an hour. Until then it counts as eligible here. | the first successor | `shortage`
 //! 8 | The leader is in maintenance. | the first successor, unless it is also in maintenance | `handover_policy`
+//! 9 | The leader is draining for maintenance, and its connections would survive the move. | the drain successor | `handover_policy`
 //! 9 | The drain of a failover-only owner has expired. | the drain successor | `application`
 //! 9 | The leader was elected while warming up or drained. | the first successor, if that serves better | `application`
 //! 10 | Failback is due. | the preferred node | `handover_policy`
@@ -59,8 +61,9 @@
 //! 6. It has the longest log, and then the lowest ID.
 //!
 //! The drain successor is the first successor, if that is ready and would keep the VIP. A last resort
-//! is a server that is ineligible only because of a check of the VIP or a full disk. `vip_watch`
-//! leaves out nodes in maintenance, and ranks by its own attempts, then by criterion 2 and the ID.
+//! is a server that is ineligible only because of a check of the VIP, a full disk or a lack of
+//! sockets. `vip_watch` leaves out nodes in maintenance, and ranks by its own attempts, then by
+//! criterion 2 and the ID.
 //!
 //! # What prevents a handover
 //!
@@ -75,6 +78,8 @@ pub mod handover;
 pub mod handover_policy;
 pub mod leader_history;
 pub mod ownership;
+pub mod pause;
+pub mod shortage;
 pub mod successor;
 pub mod takeover;
 pub mod vip_watch;

@@ -4,13 +4,14 @@ use super::context::context_of;
 use super::event::SurvivorVerdict;
 use super::membership::{absence, voters};
 use super::owner::handover::Handover;
-use super::owner::{application, disks, successor, vip_watch};
+use super::owner::{application, disks, handover_policy, successor, vip_watch};
 use super::{
     BackendAvailability, CheckCounts, CheckSnapshot, Controller, FaultTolerance, LagPolicy,
     NodeReport, OwnerState, RaftStatus, TakeoverRefusal, VoterChangeRefusal, direct,
 };
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::Instant;
+use crate::control::carry_over::ResetCause;
 use crate::control::survivor::SegmentFault;
 use crate::control::vip_probe::{ProbeContext, VipVerdict};
 use crate::model::check::HealthReason;
@@ -70,6 +71,16 @@ impl Controller {
         }
         let (status, last) = self.health.checks().words(server)?;
         Some((status, last, self.health.checks().is_silent(server)))
+    }
+
+    /// A server that this VIP owner cannot check, although it can open other connections. On Linux,
+    /// the source ports run out separately for each destination.
+    pub fn starved_server(&self) -> Option<ServerId> {
+        let is_unexplained = self.holding().is_some() && !self.inputs.own.lacks_sockets;
+        self.health
+            .checks()
+            .starved_server()
+            .filter(|_| is_unexplained)
     }
 
     /// The expected end of a server's warm-up, if this node runs the checks.
@@ -252,6 +263,14 @@ impl Controller {
     /// The successor of a stopping leader.
     pub fn successor_at_shutdown(&self) -> Option<NodeId> {
         successor::at_shutdown(&context_of!(self))
+    }
+
+    /// On the leader, checks whether the proxy's connections would survive a planned move to `to`.
+    ///
+    /// # Errors
+    /// Why the move would reset them.
+    pub fn check_carry_over(&self, to: NodeId) -> Result<(), ResetCause> {
+        handover_policy::check_carry_over(&context_of!(self), to)
     }
 
     /// The best ready successor.

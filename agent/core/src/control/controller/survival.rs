@@ -251,12 +251,15 @@ impl Survival {
         !was_serving && self.is_serving()
     }
 
-    /// A full disk is no obstacle, because a survivor writes nothing.
+    /// A full disk is no obstacle, because a survivor writes nothing. A survivor that runs out of
+    /// sockets keeps the VIP for its open sessions.
     fn may_survive(&self, inputs: &Inputs, ownership: &Ownership) -> bool {
         inputs.facts.config.on_quorum_loss == OnQuorumLoss::Serve
             && self.superseded_at != Some(inputs.raft.committed)
             && ownership.is_claim_permitted()
-            && (inputs.own.eligible || inputs.own.obstacle == ObstacleKind::Disk)
+            && (inputs.own.eligible
+                || inputs.own.obstacle == ObstacleKind::Disk
+                || (inputs.own.lacks_sockets && self.is_serving()))
             && inputs.facts.members.contains_key(&inputs.settings.me)
     }
 
@@ -299,7 +302,7 @@ impl Survival {
             held_until: until,
             next_renewal: now + inputs.settings.lease_every,
         });
-        actions.push(Action::Hold { epoch, until });
+        ownership.hold_addresses(epoch, until, actions);
         if before.is_none() {
             self.yielded = None;
             ownership.note_held_as_survivor();
@@ -385,6 +388,9 @@ impl Survival {
         }
         if other.node == own.node || other.generation < own.generation {
             return;
+        }
+        if let BeaconKind::Role(SegmentRole::Owner | SegmentRole::Survivor) = other.kind {
+            ownership.on_other_owner(actions);
         }
         if other.kind == BeaconKind::Role(SegmentRole::Owner) {
             self.offer = LeadershipOffer::default();

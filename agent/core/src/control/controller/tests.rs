@@ -1,7 +1,9 @@
 //! Tests of when a node acquires, keeps and releases the VIP.
 mod application;
+mod carry_over;
 mod direct;
 mod handover;
+mod pause;
 mod possible_owners;
 mod safeguards;
 mod survivor;

@@ -10,7 +10,7 @@ use super::{ClockReading, NodeObservations};
 use crate::base::id::{Epoch, NodeId};
 use crate::base::time::{Instant, Timestamp};
 use crate::control::controller::DropReason;
-use crate::control::recorder::{Observation, ObservationKind};
+use crate::control::failover_report::recorder::{Observation, ObservationKind};
 use crate::state::Facts;
 use crate::state::failover_report::{Downtime, FailoverTimeline, LINES_MAX, TimelineEntry};
 use std::time::Duration;
@@ -39,6 +39,8 @@ pub struct OwnerChange<'a> {
     pub lease_every: Duration,
     /// The old owner's last known session count.
     pub sessions: Option<u32>,
+    /// The sessions that the old owner only passed on. Its count at the release includes them.
+    pub passed_on: u32,
 }
 
 /// An observation and its observer.
@@ -119,7 +121,7 @@ impl OwnerChange<'_> {
             ObservationKind::Releasing { sessions, .. }
                 if Some(s.by) == self.from && s.at <= end =>
             {
-                Some(sessions)
+                Some(sessions.saturating_sub(self.passed_on))
             }
             _ => None,
         });
@@ -270,6 +272,8 @@ impl OwnerChange<'_> {
             ObservationKind::AnsweredLast(n) if n == seen.by => return None,
             ObservationKind::AnsweredLast(n) => format!("received the last reply from {}", name(n)),
             ObservationKind::Releasing { why, sessions, to } => {
+                // A node that finishes its sessions reports none, however many it has.
+                let is_uncounted = why == DropReason::Handover && sessions == 0;
                 let why = match (why, to) {
                     (DropReason::Handover, Some(to)) => format!("to hand it over to {}", name(to)),
                     (DropReason::Handover, None) => "to hand it over".to_owned(),
@@ -285,9 +289,10 @@ impl OwnerChange<'_> {
                     false => "session",
                 };
                 let sessions = crate::base::units::count(sessions.into(), kind);
-                match self.facts.config.is_failover_only() {
-                    true => format!("released the VIP {why}"),
-                    false => format!("released the VIP, with {sessions}, {why}"),
+                if is_uncounted || self.facts.config.is_failover_only() {
+                    format!("released the VIP {why}")
+                } else {
+                    format!("released the VIP, with {sessions}, {why}")
                 }
             }
             ObservationKind::Gone => "stopped answering for the VIP".to_owned(),

@@ -1,4 +1,4 @@
-//! Records what a node observes during a failover, for [`failover_report`](super::failover_report).
+//! Records what a node observes during a failover, for [`failover_report`](super).
 //!
 //! ```text
 //!   Event, Action --> Recorder --Observation--> ObservationLog, VipMonitor --> other members
@@ -21,7 +21,9 @@ pub use vip_monitor::{PROBE_TIMEOUT, VipMonitor};
 
 use crate::base::id::{Epoch, NodeId, ServerId};
 use crate::base::time::Instant;
-use crate::control::controller::{Action, CheckPurpose, Controller, DropReason, Event, RaftRole};
+use crate::control::controller::{
+    Action, CheckPurpose, Controller, DropReason, Event, RaftRole, SessionFate,
+};
 use crate::control::survivor::{BeaconKind, SegmentRole, SegmentTiming};
 use crate::state::{Facts, HealthRecord};
 use first_failures::{FirstFailures, Observer};
@@ -105,7 +107,9 @@ impl Recorder {
                     CheckPurpose::Suspicion => Observer::SuspectProbes,
                     CheckPurpose::AgentCheck => return,
                 };
-                self.failing.on_probed(now, by, *server, result.passed());
+                if result.is_verdict() {
+                    self.failing.on_probed(now, by, *server, result.passed());
+                }
             }
             Event::Sessions(counts) => {
                 self.sessions = counts.values().fold(0, |sum, n| sum.saturating_add(*n));
@@ -234,16 +238,19 @@ impl Recorder {
 
     fn on_release(&mut self, now: Instant, actions: &[Action], to: Option<NodeId>) {
         let dropped = actions.iter().find_map(|action| match action {
-            Action::Drop { why, .. } => Some(*why),
+            Action::Drop { why, sessions, .. } => Some((*why, *sessions)),
             _ => None,
         });
-        let why = dropped.unwrap_or(DropReason::NotLeader);
+        let (why, fate) = dropped.unwrap_or((DropReason::NotLeader, SessionFate::Reset));
         if why != DropReason::Handover {
             for (node, at) in std::mem::take(&mut self.answered) {
                 self.note(at, ObservationKind::AnsweredLast(node));
             }
         }
-        let sessions = self.sessions;
+        let sessions = match fate {
+            SessionFate::Finish => 0,
+            SessionFate::Pause | SessionFate::Reset => self.sessions,
+        };
         self.note(now, ObservationKind::Releasing { why, sessions, to });
     }
 

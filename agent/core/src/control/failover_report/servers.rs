@@ -4,7 +4,7 @@ use super::{ClockReading, NodeObservations};
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::Timestamp;
 use crate::base::units::count;
-use crate::control::recorder::ObservationKind;
+use crate::control::failover_report::recorder::ObservationKind;
 use crate::state::failover_report::{FailoverTimeline, TimelineEntry};
 use crate::state::stick::StickTable;
 use crate::state::{Facts, placement};

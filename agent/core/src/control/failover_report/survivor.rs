@@ -6,7 +6,7 @@
 use super::ClockReading;
 use crate::base::id::{Epoch, NodeId};
 use crate::base::time::Instant;
-use crate::control::recorder::{Observation, ObservationKind};
+use crate::control::failover_report::recorder::{Observation, ObservationKind};
 use crate::control::survivor::SegmentTiming;
 use crate::state::Facts;
 use crate::state::failover_report::{
@@ -60,7 +60,8 @@ impl Takeovers {
         }
     }
 
-    /// Takes each observation of this node. `sessions_of` gives a member's last known count.
+    /// Takes each observation of this node. `sessions_of` gives another member's last known count. For
+    /// this node it gives 0 if its sessions have resumed, and otherwise nothing.
     pub fn on_seen(
         &mut self,
         seen: Observation,
@@ -95,7 +96,7 @@ impl Takeovers {
             let (within, sessions, text) = match owner == self.me {
                 true => (
                     Duration::ZERO,
-                    self.released_sessions,
+                    sessions_of(owner).or(self.released_sessions),
                     "stopped answering for the VIP".to_owned(),
                 ),
                 false => (

@@ -3,7 +3,7 @@
 use super::*;
 use crate::base::id::Epoch;
 use crate::control::controller::DropReason;
-use crate::control::recorder::ObservationKind;
+use crate::control::failover_report::recorder::ObservationKind;
 use crate::model::Frontend;
 use crate::state::command::Command;
 use crate::state::events::EventKind;
@@ -55,6 +55,7 @@ fn timeline_with(frontends: Vec<Frontend>, accounts: &[NodeObservations]) -> Fai
         lease: Duration::from_millis(240),
         lease_every: Duration::from_millis(48),
         sessions: Some(12),
+        passed_on: 0,
     };
     let now = ClockReading {
         boot: ms(3000),

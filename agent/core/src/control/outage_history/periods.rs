@@ -1,7 +1,7 @@
 //! Lists the periods in which a service was not known to be available.
 
 use crate::base::time::Timestamp;
-use crate::state::availability::{ServiceState, Timeline};
+use crate::state::outage_history::{ServiceState, Timeline};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Period {

@@ -2,15 +2,15 @@
 
 use crate::base::id::ServerId;
 use crate::base::time::Instant;
+use crate::control::conditions::direct_problem;
 use crate::control::controller::{BackendAvailability, Controller, ObstacleKind, RaftRole};
 use crate::control::failover_report::ClockReading;
-use crate::control::outage::direct_problem;
 use crate::control::vip_check::VipCheckState;
 use crate::control::vip_probe::VipVerdict;
 use crate::model::{Protocol, VirtualIp};
 use crate::routing::view::{ClientKind, FrontendView, Routes};
 use crate::state::Facts;
-use crate::state::availability::{Service, ServiceState};
+use crate::state::outage_history::{Service, ServiceState};
 use crate::state::overlay::Overlay;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -67,10 +67,12 @@ impl Sample {
         let obstacle = own
             .filter(|r| !r.eligible && !r.is_stopping)
             .map(|r| r.obstacle);
-        let is_stuck = matches!(
+        let has_no_successor = matches!(
             obstacle,
             Some(ObstacleKind::Other | ObstacleKind::Check(VipCheckState::Impaired))
         ) && !c.reachable_reports().any(|(_, r)| r.eligible);
+        // An owner without sockets may keep the VIP beside an eligible node.
+        let is_stuck = has_no_successor || own.is_some_and(|r| r.lacks_sockets);
         Sample {
             now,
             facts: c.facts().clone(),

@@ -3,7 +3,7 @@
 use super::*;
 use crate::model::Frontend;
 use crate::state::Facts;
-use crate::state::availability::RETENTION;
+use crate::state::outage_history::RETENTION;
 use ServiceState::{Available, NoServer, QuorumLost};
 use std::sync::Arc;
 

@@ -266,6 +266,10 @@ fn one_connection_holds_its_whole_network() {
     );
     spare_arrivals(&mut moves, &site.state.facts, &site.busy);
     assert_eq!(moves, []);
+    // A network that pauses is not always connected, so the rebalancing goes on waiting for it.
+    let busy = std::mem::take(&mut site.busy);
+    site.round_after(1);
+    site.busy = busy;
     site.round_after(24 * 3600);
     assert_eq!(site.end(), Some(RebalanceEnd::Expired));
 }
@@ -417,4 +421,14 @@ fn a_host_that_is_a_backup_in_only_one_backend_keeps_its_devices() {
         c.backends[1].servers[2].backup = true;
     });
     assert_eq!(site.rebalance(), [4, 4, 5]);
+}
+
+#[test]
+fn a_rebalancing_completes_beside_devices_that_are_always_connected() {
+    let mut site = Site::new([6, 0, 0], |_| {});
+    site.busy = (0..4).map(|number| device(1, number)).collect();
+    assert_eq!(site.rebalance(), [4, 1, 1]);
+    assert_eq!(site.end(), None);
+    site.round_after(30 * 60);
+    assert_eq!(site.end(), Some(RebalanceEnd::Complete));
 }

@@ -25,6 +25,9 @@ const FIRST_VERSION: RecordVersion = RecordVersion(2);
 const ROUND_INTERVAL: Duration = Duration::from_secs(3);
 /// The interval between rounds while a port fails.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The time that the owner gets to install this node's MAC address in its rules for direct mode.
+/// Until then it would take a probe for a client.
+const RULES_INSTALLED_AFTER: Duration = Duration::from_secs(2);
 /// Ports in a round, besides the one with full-size packets. Ten ports take three rounds.
 const PORTS_PER_ROUND: usize = 3;
 /// A port is reported once it has failed repeatedly for this long.
@@ -79,6 +82,8 @@ pub struct Schedule {
     owner: Option<(NodeId, Epoch)>,
     /// When this node learned of `owner`.
     owner_since: Instant,
+    /// When this node first found itself in the table of direct mode.
+    listed_since: Option<Instant>,
     /// The ports without a listener in the last two rounds, in native mode.
     closed: Option<[BTreeSet<SocketAddr>; 2]>,
     next_round: Instant,
@@ -145,6 +150,7 @@ impl Schedule {
             shares_segment,
             owner: None,
             owner_since: Instant::ZERO,
+            listed_since: None,
             closed: None,
             next_round: Instant::ZERO,
             began: Instant::ZERO,
@@ -175,6 +181,8 @@ impl Schedule {
         let mut faults = cx.left_failing.iter().map(|failure| failure.fault);
         self.may_have_routes = cx.gave_up && faults.all(ProbeFault::prevents_handshake);
         self.follow_owner(owner(facts), cx);
+        let is_listed = facts.direct.nodes.contains_key(&self.me);
+        self.listed_since = is_listed.then(|| self.listed_since.unwrap_or(now));
         let is_standby = self.owner.is_some_and(|(node, _)| node != self.me);
         let member = facts.members.get(&self.me);
         let Some(member) = member.filter(|_| self.is_enabled && is_standby) else {
@@ -189,6 +197,12 @@ impl Schedule {
         self.addresses
             .retain(|ip, _| all.iter().any(|target| target.at.ip() == *ip));
         if !cx.hears_owner {
+            return Vec::new();
+        }
+        let is_new = self
+            .listed_since
+            .is_some_and(|since| now < since + RULES_INSTALLED_AFTER);
+        if is_new && all.iter().any(|target| target.kind == PortKind::Direct) {
             return Vec::new();
         }
         self.round = self.round.wrapping_add(1);

@@ -226,13 +226,11 @@ impl CheckKind {
         }
     }
 
-    /// Returns a part that is cheap enough to run frequently, and its interval. If that part fails,
-    /// the whole check fails.
+    /// Returns a part that can run frequently because it opens no connection, and its interval. If
+    /// that part fails, the whole check fails.
     pub fn quick(&self) -> Option<(CheckKind, Duration)> {
-        const CONNECT_EVERY: Duration = Duration::from_secs(1);
         const ASK_EVERY: Duration = Duration::from_millis(250);
         match self.plain() {
-            CheckKind::Tcp { .. } => Some((self.clone(), CONNECT_EVERY)),
             CheckKind::Service { .. } => Some((self.clone(), ASK_EVERY)),
             CheckKind::All(parts) => {
                 let services = parts

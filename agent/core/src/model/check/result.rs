@@ -9,6 +9,8 @@ use std::time::Duration;
 pub enum CheckStatus {
     /// A local error prevented the check.
     SockErr,
+    /// This machine has no source port, buffer or descriptor left, which is no verdict on the server.
+    NoSocket,
     L4Ok,
     L4Con,
     /// The connection timed out.
@@ -40,7 +42,7 @@ pub enum CheckStatus {
 impl CheckStatus {
     pub const fn word(self) -> &'static str {
         match self {
-            CheckStatus::SockErr => "SOCKERR",
+            CheckStatus::SockErr | CheckStatus::NoSocket => "SOCKERR",
             CheckStatus::L4Ok => "L4OK",
             CheckStatus::L4Con => "L4CON",
             CheckStatus::L4Tout => "L4TOUT",
@@ -126,6 +128,11 @@ impl CheckResult {
 
     pub const fn passed(&self) -> bool {
         self.status.passes()
+    }
+
+    /// Whether the result says anything about the server.
+    pub const fn is_verdict(&self) -> bool {
+        !matches!(self.status, CheckStatus::NoSocket)
     }
 
     /// The status with its code: `L7STS/503`.

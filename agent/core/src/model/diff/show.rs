@@ -28,6 +28,7 @@ show! {
     String: |s| format!("{s:?}");
     bool: |b| b.to_string();
     OnQuorumLoss: |policy| policy.word().to_owned();
+    OnMove: |policy| policy.word().to_owned();
     u8: |n| n.to_string();
     u16: |n| n.to_string();
     u32: |n| n.to_string();

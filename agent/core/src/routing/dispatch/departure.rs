@@ -10,7 +10,8 @@ use crate::model::{OnDown, Protocol};
 use crate::routing::view::{BackendView, ServerView, View};
 
 impl Dispatch {
-    /// The servers on which the client's sessions must end, because this session has moved it.
+    /// The servers on which `on_down` applies to the client's sessions, because this session has
+    /// moved it.
     pub fn abandoned_servers(&self) -> &[ServerId] {
         &self.abandoned
     }
@@ -64,9 +65,10 @@ impl Dispatch {
     pub(super) fn abandon_bound_servers(&mut self, ctx: &DispatchContext<'_>) {
         let servers = self.bound_servers(ctx.view, ctx.now);
         let servers = servers.filter(|(backend, server)| {
-            backend.on_down == OnDown::Purge
-                && server.up
-                && (server.silent || self.failed.contains(&server.id))
+            let has_failed = server.up && (server.silent || self.failed.contains(&server.id));
+            // A job may outlast its server's downtime. Its session must still end afterwards, or
+            // the client would go on using two servers.
+            (backend.on_down != OnDown::Keep && has_failed) || backend.finishes_jobs_on(server)
         });
         self.abandoned = servers.map(|(_, server)| server.id).collect();
     }

@@ -15,7 +15,7 @@ use crate::routing::view::{ClientKind, ServerView, View};
 use std::time::Duration;
 
 /// Longest pause before the same server is tried again (HAProxy's turn-around).
-const TURN_AROUND: Duration = Duration::from_secs(1);
+pub(super) const TURN_AROUND: Duration = Duration::from_secs(1);
 
 /// Whether the session has left a server whose application is not listening.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +129,7 @@ impl Dispatch {
             return self.choose(ctx);
         }
         if self.retried >= retries {
+            self.again = Some(id);
             return Step::GiveUp(if no_port {
                 CloseReason::Resources
             } else {

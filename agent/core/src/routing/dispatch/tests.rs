@@ -1,6 +1,7 @@
 //! Tests of dispatch as scripts, with each result on the left and the next step on the right.
 
 mod groups;
+mod no_server;
 mod stopped;
 
 use super::*;

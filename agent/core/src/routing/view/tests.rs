@@ -75,6 +75,8 @@ fn maintenance_follows_on_down_and_a_finished_drain_always_ends_sessions() {
     let then_maintenance = || drained(Some(AdminState::Maintenance));
     for (on_down, commands, expected) in [
         (OnDown::Purge, maintenance(), Some(CutReason::Maintenance)),
+        (OnDown::Finish, maintenance(), Some(CutReason::Maintenance)),
+        (OnDown::Finish, drained(None), Some(CutReason::Drained)),
         (OnDown::Keep, maintenance(), None),
         (
             OnDown::Purge,

@@ -62,7 +62,7 @@ pub enum ConditionKind {
 }
 
 impl ConditionKind {
-    /// The kinds whose beginning and end the [`Tracker`](crate::control::outage::Tracker) announces.
+    /// The kinds whose beginning and end the [`Tracker`](crate::control::conditions::Tracker) announces.
     pub const TRACKED: [ConditionKind; 17] = [
         Self::QuorumLost,
         Self::VipDown,

@@ -160,7 +160,7 @@ impl<'a> Earlier<'a> {
                 self.handover = None;
                 // A node that only just became the leader hands over as part of a failover.
                 let by_owner = self.owner.is_none_or(|owner| owner == from);
-                if by_owner && cause != HandoverCause::Fault {
+                if by_owner && matches!(cause, HandoverCause::Requested | HandoverCause::Planned) {
                     self.handover = Some((event.at, to));
                 } else if by_owner {
                     let before = self.forced_at.replace(event.at);

@@ -47,6 +47,8 @@ pub enum HandoverCause {
     /// A stop, maintenance or a failback.
     Planned,
     Fault,
+    /// The owner could open no connection. Before record version 5, this is a `Fault`.
+    Shortage,
 }
 
 impl<S> TypedEvent<S> {

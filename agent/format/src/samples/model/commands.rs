@@ -329,7 +329,7 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
         };
         commands.push(("report-takeover", Command::ReportTakeover(takeover.into())));
     }
-    commands.extend(super::availability::command(at));
+    commands.extend(super::outage_history::command(at));
     commands.extend(super::rebalancing::commands(at));
     commands.extend(super::drills::command(at));
     let stamped = |n: usize, command| StampedCommand {

@@ -163,6 +163,7 @@ pub(super) fn typed(at: RecordVersion) -> Vec<TypedEvent> {
         ]
         .map(handover),
     );
+    all.extend((at.0 >= 5).then(|| handover(HandoverCause::Shortage)));
     let (node, channel, text) = ("node-1", "ops", "a text");
     all.extend([
         TypedEvent::Stall { node, text },

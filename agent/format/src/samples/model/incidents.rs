@@ -1,7 +1,7 @@
 //! Samples of triggers and incidents.
 
 use super::*;
-use ha_core::control::incidents::ActionReport;
+use ha_core::control::action_runs::ActionReport;
 use ha_core::state::incidents::{
     ActionOffer, Incident, IncidentCause, IncidentCommand, IncidentState, Incidents, ManualRun,
     RunGrant, RunOutcome, RunResult, RunTicket,

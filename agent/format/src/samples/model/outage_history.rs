@@ -1,7 +1,7 @@
 //! Samples of the outage history, which exists from version 4.
 
 use super::*;
-use ha_core::state::availability::{
+use ha_core::state::outage_history::{
     Evidence, FIRST_VERSION, Service, ServiceHistory, ServiceState, Span, Timeline,
 };
 

@@ -41,7 +41,7 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
         timing: Timing::Fast,
         drill_reports: super::drills::records(at).into(),
         timing_change: super::timing::change(at),
-        availability: super::availability::records(at).into(),
+        availability: super::outage_history::records(at).into(),
         rebalancings: super::rebalancing::records(at).into(),
         active_version: at,
         members: Arc::new(

@@ -3,7 +3,7 @@
 use super::*;
 use crate::consensus::types;
 use ha_core::base::version::CURRENT;
-use ha_record::{decode, decode_message};
+use ha_format::{decode, decode_message};
 use openraft_rt_tokio::TokioRuntime;
 use std::fmt::Debug;
 
@@ -13,7 +13,7 @@ fn both_ways<M: RecordConvert>(record: &str) -> usize
 where
     M::Record: PartialEq + Debug,
 {
-    let samples = ha_record::samples::all(CURRENT.max).unwrap();
+    let samples = ha_format::samples::all(CURRENT.max).unwrap();
     let of_that = samples.iter().filter(|s| s.record == record);
     of_that
         .map(|sample| {

@@ -140,7 +140,7 @@ async fn a_version_is_persisted_first_and_applied_only_if_supported() {
 async fn a_snapshot_of_a_newer_version_is_not_installed() {
     let mut state = ClusterState::default();
     Arc::make_mut(&mut state.facts).active_version = RecordVersion(2);
-    let data = ha_record::encode(RecordVersion(2), &state).unwrap();
+    let data = ha_format::encode(RecordVersion(2), &state).unwrap();
     let (store, versions) = (
         Arc::new(MemoryStore::default()),
         Versions::of(record_versions(1)),

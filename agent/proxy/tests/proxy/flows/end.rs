@@ -38,7 +38,7 @@ async fn only_idle_flows_time_out() {
     let last_sent = Instant::now();
     until("the other one ends too", || lab.proxy.counters().flows == 0).await;
     let late = Duration::from_secs(1);
-    ha_testkit::assert_timing!(
+    ha_test_support::assert_timing!(
         Latency,
         (SILENCE / 2..SILENCE + late).contains(&last_sent.elapsed()),
         "{:?}",
@@ -68,7 +68,7 @@ async fn without_the_lease_nothing_is_answered_and_no_flow_is_left() {
         }
         let late = last.saturating_since(end);
         // This thread may be delayed on a busy machine. The namespace tests use packet timestamps.
-        ha_testkit::assert_timing!(
+        ha_test_support::assert_timing!(
             Latency,
             late < Duration::from_millis(100),
             "{late:?} after the end"
@@ -104,7 +104,7 @@ async fn shutdown_ends_flows_and_is_quick() {
     asks(&client, "x").await;
     let begin = Instant::now();
     lab.proxy.shutdown();
-    ha_testkit::assert_timing!(Latency, begin.elapsed() < Duration::from_secs(1));
+    ha_test_support::assert_timing!(Latency, begin.elapsed() < Duration::from_secs(1));
     assert!(!is_receiving(front));
 }
 

@@ -107,7 +107,7 @@ async fn a_closed_port_redispatches_the_buffered_datagrams() {
     let client = sends_to(front).await;
     let began = Instant::now();
     assert_eq!(asks(&client, "hello").await, "bhello", "it was not lost");
-    ha_testkit::assert_timing!(
+    ha_test_support::assert_timing!(
         Latency,
         began.elapsed() < Duration::from_millis(500),
         "{:?}",

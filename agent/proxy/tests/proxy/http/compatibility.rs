@@ -13,6 +13,7 @@ fn words(value: Option<&str>) -> Vec<&str> {
 }
 
 #[tokio::test]
+#[ignore = "needs haproxy: use tests/run"]
 async fn every_printable_character_of_a_target_arrives_unchanged() {
     let (server, _) = echoing_paths().await;
     through_both(server, async |at| {
@@ -26,6 +27,7 @@ async fn every_printable_character_of_a_target_arrives_unchanged() {
 }
 
 #[tokio::test]
+#[ignore = "needs haproxy: use tests/run"]
 async fn unusual_requests_are_forwarded() {
     let (server, received) = echoing_paths().await;
     through_both(server, async |at| {
@@ -55,6 +57,7 @@ async fn unusual_requests_are_forwarded() {
 }
 
 #[tokio::test]
+#[ignore = "needs haproxy: use tests/run"]
 async fn unusual_responses_are_forwarded() {
     const RESPONSES: [&str; 6] = [
         "HTTP/1.1 200 OK\r\nX: a\r\n b\r\nContent-Length: 2\r\n\r\nok",
@@ -76,6 +79,7 @@ async fn unusual_responses_are_forwarded() {
 }
 
 #[tokio::test]
+#[ignore = "needs haproxy: use tests/run"]
 async fn a_chunked_body_is_forwarded_with_any_method() {
     let (server, received) = answering(|_| whole("200 OK", b"")).await;
     through_both(server, async |at| {
@@ -92,6 +96,7 @@ async fn a_chunked_body_is_forwarded_with_any_method() {
 }
 
 #[tokio::test]
+#[ignore = "needs haproxy: use tests/run"]
 async fn http_1_0_keep_alive_stays_on_one_server_connection() {
     let response = "HTTP/1.0 200 OK\r\nConnection: Keep-Alive\r\nContent-Length: 0\r\n\r\n";
     let (server, received) = answering(move |_| response.into()).await;
@@ -112,6 +117,7 @@ async fn http_1_0_keep_alive_stays_on_one_server_connection() {
 }
 
 #[tokio::test]
+#[ignore = "needs haproxy: use tests/run"]
 async fn upgrade_required_names_the_protocol() {
     let status = "426 Upgrade Required\r\nConnection: Upgrade\r\nUpgrade: TLS/1.2";
     let (server, _) = answering(move |_| whole(status, b"")).await;
@@ -156,6 +162,7 @@ async fn a_response_keeps_its_transfer_coding() {
 
 /// The server echoes the chunked body, so both directions see every possible split.
 #[tokio::test]
+#[ignore = "needs haproxy: use tests/run"]
 async fn chunks_and_trailers_survive_when_sent_byte_by_byte() {
     let server = handling(|mut reader| async move {
         reader.head().await?;

@@ -46,6 +46,7 @@ async fn early_server(status: &'static str) -> (SocketAddr, mpsc::Receiver<io::R
 
 /// NTLM authenticates the connection, so the second round must arrive on the same one.
 #[tokio::test]
+#[ignore = "needs haproxy: use tests/run"]
 async fn an_early_challenge_keeps_both_connections() {
     let server = handling(|mut reader| async move {
         let mut first = reader.head().await?.unwrap();

@@ -47,7 +47,7 @@ async fn slow_request_headers_time_out() {
     assert_eq!(used.try_hear(true).await, None);
     let waited = begun.elapsed();
     let bounds = Duration::from_millis(790)..Duration::from_millis(2500);
-    ha_testkit::assert_timing!(Latency, bounds.contains(&waited), "{waited:?}");
+    ha_test_support::assert_timing!(Latency, bounds.contains(&waited), "{waited:?}");
     // The timeout restarts after each response.
     let mut kept = Client::of(at).await;
     for _ in 0..4 {
@@ -132,7 +132,7 @@ async fn a_server_that_takes_too_long_is_a_gateway_timeout() {
     assert_eq!(answer.status, 504);
     let waited = begun.elapsed();
     let bounds = Duration::from_millis(690)..Duration::from_millis(2000);
-    ha_testkit::assert_timing!(Latency, bounds.contains(&waited), "{waited:?}");
+    ha_test_support::assert_timing!(Latency, bounds.contains(&waited), "{waited:?}");
     lab.wait_idle().await;
     assert_eq!(lab.server_counters(1).now, 0);
 }

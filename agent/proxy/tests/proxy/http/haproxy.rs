@@ -24,7 +24,7 @@ fn start(server: SocketAddr) -> (Haproxy, SocketAddr, tempfile::NamedTempFile) {
          timeout connect 10s\n timeout client 1m\n timeout server 1m\n server s {server}\n"
     );
     std::fs::write(&config, text).unwrap();
-    let child = Command::new(ha_testkit::find_program("haproxy").unwrap())
+    let child = Command::new(ha_test_support::find_program("haproxy").unwrap())
         .args(["-db", "-f"])
         .arg(config.path())
         .stdin(OwnedFd::from(listener))
@@ -35,7 +35,7 @@ fn start(server: SocketAddr) -> (Haproxy, SocketAddr, tempfile::NamedTempFile) {
 
 /// Calls `scenario` with the address of each proxy in front of `server`.
 pub async fn through_both(server: SocketAddr, scenario: impl AsyncFn(SocketAddr)) {
-    if ha_testkit::require_programs(&["haproxy"]) {
+    if ha_test_support::require_programs(&["haproxy"]) {
         eprintln!("through HAProxy");
         let (_running, at, _config) = start(server);
         scenario(at).await;

@@ -58,7 +58,7 @@ async fn a_missing_commit_times_out_after_200_ms_and_is_counted() {
     let mut client = connect(at[0]).await;
     assert_eq!(name_of(&mut client).await, 'a');
     let waited = begin.elapsed();
-    ha_testkit::assert_timing!(
+    ha_test_support::assert_timing!(
         Latency,
         waited >= Duration::from_millis(195) && waited < Duration::from_millis(400),
         "{waited:?}"
@@ -72,7 +72,7 @@ async fn async_mode_waits_for_nothing() {
     let (lab, at) = lab(BindingMode::Async, &[echo_server("a").await], false).await;
     let begin = Instant::now();
     assert_eq!(name_of(&mut connect(at[0]).await).await, 'a');
-    ha_testkit::assert_timing!(Latency, begin.elapsed() < Duration::from_millis(150));
+    ha_test_support::assert_timing!(Latency, begin.elapsed() < Duration::from_millis(150));
     assert_eq!(lab.proxy.counters().bindings_uncommitted, 0);
     assert_eq!(lab.binder.bound_servers().len(), 1);
 }

@@ -1,8 +1,9 @@
-//! No client is served without a lease, and every session ends with the lease.
+//! No client is served without a lease, and every session ends with the pause after it.
 
 use crate::lab::*;
 use ha_core::model::BindingMode;
 use ha_core::routing::dispatch::{PendingBindings, RecentBinding};
+use ha_core::routing::gate::PAUSE_MAX;
 use ha_core::routing::view::Routes;
 use ha_core::state::stick::{StickEntry, StickKey};
 use ha_proxy::{Clock, ListenMode, Proxy, ProxyEvent, ProxySettings, WatchedGate};
@@ -45,17 +46,17 @@ pub async fn sessions_end_even_if_the_gate_reopens_at_once() {
 }
 
 #[tokio::test]
-async fn lease_expiry_ends_sessions_without_a_notification() {
+async fn the_end_of_the_pause_resets_sessions_without_a_notification() {
     let (lab, front) = Lab::in_front_of(2, echo_server("a").await).await;
     let mut clients = sessions(front, 10).await;
     let end = boot() + Duration::from_millis(200);
-    lab.gate.open(end);
+    lab.gate.open((end.since_boot() - PAUSE_MAX).into());
     for client in &mut clients {
         expect_reset(client).await;
         assert!(boot() >= end, "not before its end");
     }
     let late = boot() - end;
-    ha_testkit::assert_timing!(
+    ha_test_support::assert_timing!(
         Latency,
         late < Duration::from_millis(100),
         "{late:?}: 10 ms and what a busy machine adds"
@@ -189,7 +190,7 @@ pub async fn shutdown_resets_sessions_and_is_quick() {
     let mut clients = sessions(front, 10).await;
     let begin = tokio::time::Instant::now();
     lab.proxy.shutdown();
-    ha_testkit::assert_timing!(Latency, begin.elapsed() < Duration::from_secs(1));
+    ha_test_support::assert_timing!(Latency, begin.elapsed() < Duration::from_secs(1));
     for client in &mut clients {
         expect_reset(client).await;
     }
@@ -197,11 +198,12 @@ pub async fn shutdown_resets_sessions_and_is_quick() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: use tests/run"]
 async fn transparent_listeners_answer_the_self_check_and_reset_other_connections() {
     let [port] = free_ports([127, 0, 0, 1].into()).await;
     let probe = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
     if let Err(e) = probe.set_ip_transparent_v4(true) {
-        ha_testkit::skip(&format!("needs CAP_NET_ADMIN for IP_TRANSPARENT: {e}"));
+        ha_test_support::skip(&format!("needs CAP_NET_ADMIN for IP_TRANSPARENT: {e}"));
         return;
     }
     let server_at = echo_server("a").await;

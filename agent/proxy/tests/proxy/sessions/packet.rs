@@ -5,6 +5,7 @@ use crate::packet_lab::{LEASE, in_packet_mode, run};
 use ha_core::base::network_map::AccessList;
 use ha_core::model::SendProxy;
 use ha_core::model::proxy_header::{self, ProxiedAddresses};
+use ha_core::routing::gate::PAUSE_MAX;
 use ha_proxy::SessionFilter;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -23,6 +24,7 @@ async fn session() -> (Lab, TcpStream, TcpStream) {
 }
 
 #[test]
+#[ignore = "needs root: use tests/run"]
 fn access_lists_apply_to_the_peer_or_to_its_proxy_header() {
     #[tokio::main(flavor = "current_thread")]
     async fn scenario() {
@@ -65,13 +67,16 @@ fn access_lists_apply_to_the_peer_or_to_its_proxy_header() {
 }
 
 #[test]
-fn an_expired_lease_resets_the_server_and_sends_the_client_nothing() {
+#[ignore = "needs root: use tests/run"]
+fn an_expired_lease_resets_the_server_after_the_pause_and_sends_the_client_nothing() {
     #[tokio::main(flavor = "current_thread")]
     async fn scenario() {
         LEASE.set(Duration::from_millis(1500));
         let (lab, mut client, mut server) = session().await;
         client.write_all(b"half a job").await.unwrap();
         in_time(server.read_exact(&mut [0; 10])).await;
+        let early = timeout(PAUSE_MAX - Duration::from_secs(1), server.read_u8()).await;
+        assert!(early.is_err(), "{early:?}");
         expect_reset(&mut server).await;
         lab.wait_idle().await;
         let heard = timeout(Duration::from_millis(200), client.read_u8()).await;
@@ -82,6 +87,7 @@ fn an_expired_lease_resets_the_server_and_sends_the_client_nothing() {
 }
 
 #[test]
+#[ignore = "needs root: use tests/run"]
 fn a_session_lasts_until_the_client_has_acknowledged_the_response() {
     #[tokio::main(flavor = "current_thread")]
     async fn scenario() {
@@ -105,6 +111,7 @@ fn a_session_lasts_until_the_client_has_acknowledged_the_response() {
 }
 
 #[test]
+#[ignore = "needs root: use tests/run"]
 fn a_job_arrives_whole_if_its_client_resets_a_status_message() {
     #[tokio::main(flavor = "current_thread")]
     async fn scenario() {
@@ -125,6 +132,7 @@ fn a_job_arrives_whole_if_its_client_resets_a_status_message() {
 }
 
 #[test]
+#[ignore = "needs root: use tests/run"]
 fn a_client_waits_in_the_agent_while_its_frontend_is_full() {
     #[tokio::main(flavor = "current_thread")]
     async fn scenario() {
@@ -141,6 +149,7 @@ fn a_client_waits_in_the_agent_while_its_frontend_is_full() {
 }
 
 #[test]
+#[ignore = "needs root: use tests/run"]
 fn another_service_listens_on_the_vip_until_its_listener_is_dropped() {
     #[tokio::main(flavor = "current_thread")]
     async fn scenario() {

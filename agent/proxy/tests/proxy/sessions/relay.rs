@@ -186,7 +186,7 @@ async fn an_idle_timeout_on_either_side_resets_the_session() {
         let silent = Instant::now();
         expect_reset(&mut client).await;
         let after = silent.elapsed();
-        ha_testkit::assert_timing!(
+        ha_test_support::assert_timing!(
             Latency,
             after > Duration::from_millis(200) && after < Duration::from_millis(900),
             "{after:?}"

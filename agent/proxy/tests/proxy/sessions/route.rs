@@ -25,7 +25,7 @@ async fn a_frontend_that_turns_direct_resets_its_sessions_and_accepts_no_more() 
 }
 
 #[tokio::test]
-async fn without_a_usable_server_the_client_is_reset_at_once() {
+async fn without_a_usable_server_a_silent_client_is_reset() {
     let at = echo_server("a").await;
     let mut down = server(1, at);
     down.up = false;
@@ -37,7 +37,10 @@ async fn without_a_usable_server_the_client_is_reset_at_once() {
         let (lab, at) = Lab::tcp(1, backend("b", servers)).await;
         let begin = Instant::now();
         expect_refused(at).await;
-        ha_testkit::assert_timing!(Latency, begin.elapsed() < Duration::from_millis(500));
+        // A client gets this long to begin a job, which would wait for a server.
+        let grace = Duration::from_secs(1);
+        let late = begin.elapsed().checked_sub(grace).expect("a whole second");
+        ha_test_support::assert_timing!(Latency, late < Duration::from_millis(500));
         lab.wait_idle().await;
     }
 }

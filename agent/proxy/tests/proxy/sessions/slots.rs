@@ -127,7 +127,7 @@ async fn queues_are_limited_by_timeout_and_maxqueue() {
     let mut second = connect(at).await;
     until("it waits for a", || queued(&lab) == (1, 0, 0)).await;
     expect_refused(at).await;
-    ha_testkit::assert_timing!(
+    ha_test_support::assert_timing!(
         Latency,
         begin.elapsed() < Duration::from_millis(400),
         "the third is not kept waiting"

@@ -1,6 +1,7 @@
 //! A member's probe is answered by the proxy. Every other connection is a client.
 
 use crate::lab::*;
+use ha_core::control::drill::{HOLD_BYTES, HOLD_REQUEST};
 use ha_core::control::vip_probe::{FULL_REQUEST, GREETING, PADDING, SMALL_REQUEST, SOURCE_PORTS};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -65,6 +66,26 @@ pub async fn a_probe_from_another_address_is_an_ordinary_client() {
     let mut client = send_from_probe_port(own_address(), at, SMALL_REQUEST).await;
     assert_eq!(name_of(&mut client).await, 'a');
     assert_eq!(receive(&mut client, 16).await, SMALL_REQUEST);
+}
+
+#[tokio::test]
+async fn a_held_probe_is_carried_over_until_the_gate_is_reset() {
+    let (lab, at, member) = with_member().await;
+    let mut held = send_from_probe_port(member, at, HOLD_REQUEST).await;
+    assert!(receive(&mut held, 32).await.starts_with(GREETING));
+    lab.gate.finish(boot() + Duration::from_secs(3600));
+    let bytes = vec![7; HOLD_BYTES];
+    held.write_all(&bytes).await.unwrap();
+    assert_eq!(receive(&mut held, HOLD_BYTES).await, bytes);
+    let listed = lab.proxy.carried_connections().into_iter();
+    let listed = Vec::from_iter(listed.map(|(c, session)| (c.vip, c.client, session)));
+    assert_eq!(listed, [(at, held.local_addr().unwrap(), None)]);
+
+    lab.gate.close();
+    lab.gate.open(boot() + Duration::from_secs(3600));
+    let read = in_time(async { Ok::<_, io::Error>(held.read_u8().await) }).await;
+    assert_eq!(read.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+    assert!(lab.proxy.carried_connections().is_empty());
 }
 
 /// After a move of the VIP, a probe's request and its reset go to the new owner.

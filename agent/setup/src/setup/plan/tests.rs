@@ -2,8 +2,8 @@
 
 use super::super::grants::{DROP_IN, POLKIT_RULE, words};
 use super::*;
+use ha_config_profiles::NodeTemplate;
 use ha_core::state::trust::Digest;
-use ha_profile::NodeTemplate;
 use ha_proto::control::{JoinHook, JoinPreview, Predecessor};
 use ha_trust::token::Token;
 
@@ -17,7 +17,7 @@ fn pairs(values: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 fn create(virtual_ip: &str) -> Membership {
-    let profile = ha_profile::find("dispatcher-suite").unwrap();
+    let profile = ha_config_profiles::find("dispatcher-suite").unwrap();
     let text = profile.write_by_label(&pairs(&[("virtual_ip", virtual_ip)]));
     Membership::Create {
         source: format!("profile dispatcher-suite, virtual_ip={virtual_ip}"),
@@ -318,8 +318,8 @@ fn rsc_is_disabled_before_the_node_starts_or_on_a_running_node() {
 
 #[test]
 fn every_profile_works_with_all_its_labels() {
-    for profile in ha_profile::all() {
-        let examples = |settings: Vec<ha_profile::Setting>| {
+    for profile in ha_config_profiles::all() {
+        let examples = |settings: Vec<ha_config_profiles::Setting>| {
             pairs(
                 &settings
                     .iter()

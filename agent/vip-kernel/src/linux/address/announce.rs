@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use super::plan::PlacedVip;
 use crate::linux::netlink::links::Link;
 use crate::linux::packet::PacketSocket;
-use ha_segment::frames::{announcements, gateway_request};
+use ha_vip::frames::{announcements, gateway_request};
 
 /// Announces one address. Does nothing on an interface without a MAC address or without carrier.
 /// The announcement is repeated when the link comes up.

@@ -5,7 +5,6 @@
 
 pub(super) mod arp;
 pub(super) mod rules;
-pub(super) mod ufw;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,12 +13,12 @@ use std::net::IpAddr;
 use ha_core::model::{PortRange, Protocol};
 use ha_core::routing::direct::DirectPlan;
 
-use super::family::{FAMILIES, Family};
 use super::ports::DirectPorts;
 use super::site::Site;
 use crate::linux::netlink::Netlink;
 use crate::linux::netlink::addresses::{ip, with_bytes};
 use crate::linux::nftables::elements::{self, NFPROTO_ARP};
+use crate::linux::nftables::family::{FAMILIES, Family};
 use crate::linux::nftables::nft::{self, Nft, NftObject};
 use crate::linux::nftables::sets::{self, Element, SetContents, SetName, of_address, of_ports};
 use crate::types::VipError;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ha_core::base::network::Network;
 use ha_core::state::direct::{Link, Mac};
-use ha_segment::InstallError;
+use ha_vip::InstallError;
 
 use crate::linux::address::plan::VipPlan;
 use crate::linux::netlink::addresses::{self, KernelAddress};

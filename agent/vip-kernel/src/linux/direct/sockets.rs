@@ -104,9 +104,7 @@ fn connection(socket: TcpSocket<'_>) -> Option<DirectConnection> {
         count.saturating_sub(u64::from(socket.state & states_with_fin != 0))
     };
     let is_probe = socket.state == SYN_RECV && SOURCE_PORTS.contains(&socket.peer.port());
-    let is_agents = !socket.has_owner || socket.user == rustix::process::geteuid().as_raw();
-    let is_proxied = socket.is_transparent() && is_agents;
-    (!only_waits(&socket) && !is_probe && !is_proxied).then(|| DirectConnection {
+    (!only_waits(&socket) && !is_probe && !socket.is_proxied()).then(|| DirectConnection {
         cookie: socket.cookie,
         client: socket.peer,
         local: socket.local,

@@ -23,11 +23,11 @@ use std::time::Duration;
 use ha_core::base::id::ServerId;
 use ha_core::routing::direct::{BUCKETS, DirectPlan, SeenClient, StickyChange};
 
-use super::family::{FAMILIES, Family};
 use super::site::Site;
 use crate::linux::netlink::Netlink;
 use crate::linux::netlink::addresses::ip;
 use crate::linux::nftables::elements::NFPROTO_NETDEV;
+use crate::linux::nftables::family::{FAMILIES, Family};
 use crate::linux::nftables::nft::{self, Nft, NftObject};
 use crate::linux::nftables::ruleset::{FENCE, STEERING};
 use crate::types::VipError;

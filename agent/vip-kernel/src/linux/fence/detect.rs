@@ -37,7 +37,13 @@ fn try_nftables(settings: &VipSettings) -> Result<Features, VipError> {
         .collect();
     let loopback = BTreeMap::from([(1, "lo".to_owned())]);
     let mut last = VipError::Nft("not tried".to_owned());
-    for features in Features::TRIES {
+    let both = |features| {
+        [true, false].map(|carry_over| Features {
+            carry_over,
+            ..features
+        })
+    };
+    for features in Features::TRIES.into_iter().flat_map(both) {
         let script = format!(
             "{}{}",
             fence_sets(features),
@@ -45,6 +51,9 @@ fn try_nftables(settings: &VipSettings) -> Result<Features, VipError> {
         );
         match nft.check(&script) {
             Ok(()) => {
+                if !features.carry_over {
+                    tracing::warn!(error = %last, "this kernel cannot pass packets to a former VIP owner, so a planned move resets the open connections");
+                }
                 nft.run(&fence_sets(features))?;
                 let mut elements =
                     ElementSocket::open(features).map_err(VipError::kernel("open nfnetlink"))?;

@@ -1,5 +1,5 @@
 //! The `ha-parking` thread, which forwards SYNs from the old VIP owner to the new one in a
-//! handover. [`ha_segment::handover`] has the rules.
+//! handover. [`ha_vip::handover`] has the rules.
 
 use ha_core::base::sync::lock;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,16 +11,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use ha_segment::handover::{MAX_BUFFERED, SendOutcome, SynForwarder};
+use ha_vip::handover::{MAX_BUFFERED, SendOutcome, SynForwarder};
 
 use crate::linux::address::plan::VipPlan;
 use crate::linux::clock::boot_now;
+use crate::linux::direct::marker::{FINAL, FIRST};
 use crate::linux::packet::frames::Mac;
 use crate::linux::packet::tcp::read_syn;
 use crate::linux::packet::{LONGEST_SYN, PacketFilter, PacketSocket, wait_readable};
 use crate::linux::shared::Shared;
 
 const IDLE: Duration = Duration::from_secs(1);
+/// Positions in a frame.
+const IPV4_TTL: usize = 14 + 8;
+const IPV6_HOP_LIMIT: usize = 14 + 7;
 
 /// The mailbox of this thread. Callers never block on it.
 pub(crate) struct Parking {
@@ -34,6 +38,8 @@ struct ParkingRequests {
     /// Cleared to end the handover that began last.
     live: Option<Arc<AtomicBool>>,
     claims: BTreeMap<IpAddr, Mac>,
+    is_finishing: bool,
+    last_syn: Option<Duration>,
 }
 
 impl Parking {
@@ -51,15 +57,24 @@ impl Parking {
         ))
     }
 
-    /// Starts capturing. Call it just before the fence closes. A SYN that arrives in between is
-    /// both answered and forwarded, which breaks only a connection that the handover would cut
-    /// anyway.
-    pub(crate) fn begin(&self, plan: Arc<VipPlan>) -> io::Result<()> {
+    /// Starts capturing, and calls `block` to stop the kernel's answers. A SYN that arrives in between
+    /// may have been answered. If its connection is to continue, it is not forwarded, because a second
+    /// SYN-ACK would break that connection.
+    pub(crate) fn begin(&self, plan: Arc<VipPlan>, block: impl FnOnce()) -> io::Result<()> {
         let indexes: BTreeSet<u32> = plan.placed.iter().map(|p| p.index).collect();
         let tap = |index| {
             PacketSocket::open(PacketFilter::Syns(index), None).map(|socket| (index, socket))
         };
-        let taps = indexes.into_iter().map(tap).collect::<io::Result<_>>()?;
+        let taps: BTreeMap<_, _> = indexes.into_iter().map(tap).collect::<io::Result<_>>()?;
+        let is_finishing = self.lock().is_finishing;
+        block();
+        for tap in taps.values().filter(|_| is_finishing) {
+            for _ in 0..MAX_BUFFERED {
+                if tap.receive(&mut [0; LONGEST_SYN]).is_err() {
+                    break;
+                }
+            }
+        }
         let live = Arc::new(AtomicBool::new(true));
         let handover = Handover {
             live: live.clone(),
@@ -69,13 +84,23 @@ impl Parking {
         };
         self.end();
         // This drops any handover that has not started yet, which is rare and takes milliseconds.
-        *self.lock() = ParkingRequests {
-            begin: Some(handover),
-            live: Some(live),
-            claims: BTreeMap::new(),
-        };
+        let mut requests = self.lock();
+        requests.begin = Some(handover);
+        requests.live = Some(live);
+        requests.claims.clear();
+        drop(requests);
         self.wake();
         Ok(())
+    }
+
+    /// Sets whether the node is finishing its connections, which prolongs the forwarding.
+    pub(crate) fn keep_forwarding(&self, is_finishing: bool) {
+        self.lock().is_finishing = is_finishing;
+    }
+
+    /// See [`SynForwarder::last_misdirected`].
+    pub(crate) fn last_syn(&self) -> Option<Duration> {
+        self.lock().last_syn
     }
 
     /// Stops forwarding. At most one frame that is already being sent follows.
@@ -121,7 +146,9 @@ pub(crate) fn run(shared: &Arc<Shared>, mut waker: UnixStream) {
         let Some(handover) = &mut current else {
             continue;
         };
+        handover.syns.is_finishing = shared.parking.lock().is_finishing;
         handover.step(claims);
+        shared.parking.lock().last_syn = handover.syns.last_misdirected;
         if handover.is_over() {
             tracing::info!(
                 received = handover.syns.received,
@@ -188,7 +215,13 @@ impl Handover {
                 };
                 let Some(syn) = read_syn(frame) else { continue };
                 let ours = self.plan.find(syn.to).is_some_and(|p| p.index == *index);
-                if ours && self.plan.find(syn.from).is_none() {
+                // In direct mode, an owner steers SYNs to this node's server, which answers them.
+                let ttl = frame[if syn.to.is_ipv4() {
+                    IPV4_TTL
+                } else {
+                    IPV6_HOP_LIMIT
+                }];
+                if ours && !(FIRST..=FINAL).contains(&ttl) && self.plan.find(syn.from).is_none() {
                     self.syns.add(*index, syn, frame, boot_now());
                 }
             }

@@ -110,6 +110,12 @@ impl<'a> TcpSocket<'a> {
         options.is_some_and(|options| options & TRANSPARENT != 0)
     }
 
+    /// Whether the socket belongs to this agent's proxy, or waits to be accepted by it.
+    pub(crate) fn is_proxied(&self) -> bool {
+        let is_agents = !self.has_owner || self.user == rustix::process::geteuid().as_raw();
+        self.is_transparent() && is_agents
+    }
+
     fn attribute(&self, wanted: u16) -> Option<&'a [u8]> {
         attributes(self.attributes).find_map(|(kind, value)| (kind == wanted).then_some(value))
     }

@@ -14,6 +14,7 @@
 //! Older kernels ignore that, so the element is deleted and added in one transaction. A packet that
 //! is looked up in that microsecond may miss both elements and be dropped.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -104,6 +105,34 @@ impl ElementSocket {
     /// Deletes unexpired elements. Fails with `NotFound` if one has expired.
     pub(crate) fn delete_unexpired(&mut self, members: &[IpAddr]) -> io::Result<()> {
         self.send(members, &[], &[ElementOp::Delete])
+    }
+
+    /// Sets the timeout of the elements in the sets `{name}4` and `{name}6`, or removes them.
+    pub(crate) fn expire_in(
+        &mut self,
+        name: &str,
+        families: &[u8],
+        members: &BTreeSet<IpAddr>,
+        ttl: Option<Duration>,
+    ) -> io::Result<()> {
+        if members.is_empty() {
+            return Ok(());
+        }
+        let steps = match ttl {
+            Some(ttl) if self.features.in_place => vec![ElementOp::Add(ttl)],
+            Some(ttl) => vec![ElementOp::Add(ttl), ElementOp::Delete, ElementOp::Add(ttl)],
+            None => vec![ElementOp::Add(MIN_TTL), ElementOp::Delete],
+        };
+        batch(&mut self.netlink, |out, next| {
+            for (version, ipv4) in [(4, true), (6, false)] {
+                let keys = || members.iter().filter(|m| m.is_ipv4() == ipv4);
+                for family in families.iter().filter(|_| keys().next().is_some()) {
+                    for step in &steps {
+                        step.write(out, next(), *family, &format!("{name}{version}"), keys());
+                    }
+                }
+            }
+        })
     }
 
     /// Blocks new connections to these addresses for 200 ms, or lifts the block.

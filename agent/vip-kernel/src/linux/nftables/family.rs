@@ -5,29 +5,29 @@ use std::net::IpAddr;
 use crate::linux::nftables::elements::{NFPROTO_IPV4, NFPROTO_IPV6};
 
 /// Matches a TCP packet that opens a connection.
-pub(super) const OPENS: &str = "tcp flags & (syn | ack) == syn";
+pub(crate) const OPENS: &str = "tcp flags & (syn | ack) == syn";
 /// Matches any other TCP packet.
-pub(super) const CONTINUES: &str = "tcp flags & (syn | ack) != syn";
+pub(crate) const CONTINUES: &str = "tcp flags & (syn | ack) != syn";
 
-pub(super) struct Family {
-    pub(super) ipv4: bool,
-    pub(super) number: u8,
+pub(crate) struct Family {
+    pub(crate) ipv4: bool,
+    pub(crate) number: u8,
     /// The name of the table family and of the header.
-    pub(super) ip: &'static str,
-    pub(super) address_type: &'static str,
-    pub(super) ttl: &'static str,
-    pub(super) loopback: &'static str,
-    pub(super) lease: &'static str,
-    pub(super) icmp: &'static str,
-    pub(super) icmp_errors: &'static str,
-    pub(super) ether_type: u16,
+    pub(crate) ip: &'static str,
+    pub(crate) address_type: &'static str,
+    pub(crate) ttl: &'static str,
+    pub(crate) loopback: &'static str,
+    pub(crate) lease: &'static str,
+    pub(crate) icmp: &'static str,
+    pub(crate) icmp_errors: &'static str,
+    pub(crate) ether_type: u16,
     fragment_id: &'static str,
-    pub(super) more_fragments: &'static str,
+    pub(crate) more_fragments: &'static str,
     /// Matches a fragment that has no ports.
-    pub(super) later_fragment: &'static str,
+    pub(crate) later_fragment: &'static str,
 }
 
-pub(super) const FAMILIES: [Family; 2] = [
+pub(crate) const FAMILIES: [Family; 2] = [
     Family {
         ipv4: true,
         number: NFPROTO_IPV4,
@@ -61,23 +61,23 @@ pub(super) const FAMILIES: [Family; 2] = [
 ];
 
 impl Family {
-    pub(super) fn of(address: IpAddr) -> &'static Family {
+    pub(crate) fn of(address: IpAddr) -> &'static Family {
         &FAMILIES[usize::from(address.is_ipv6())]
     }
 
-    pub(super) fn has(&self, address: IpAddr) -> bool {
+    pub(crate) fn has(&self, address: IpAddr) -> bool {
         address.is_ipv4() == self.ipv4
     }
 
     /// The statement that sets the mark to a hash of a fragment's identification. nft 0.9.8 crashes
     /// on a set whose key has that field itself.
-    pub(super) fn mark_fragment(&self) -> String {
+    pub(crate) fn mark_fragment(&self) -> String {
         let id = self.fragment_id;
         format!("meta mark set jhash {id} mod 0x7fffffff seed 0x1")
     }
 
     /// The expression for the leading `prefix` bits of the source address.
-    pub(super) fn client(&self, prefix: u8) -> String {
+    pub(crate) fn client(&self, prefix: u8) -> String {
         let all = match self.ipv4 {
             true => IpAddr::from([u8::MAX; 4]),
             false => IpAddr::from([u8::MAX; 16]),

@@ -15,7 +15,8 @@
 //! - `ip ha_intercept` and `ip6 ha_intercept`: see [`reinjection`].
 //!
 //! The fence lets through the IP packets that [direct mode](crate::linux::direct) has marked for a
-//! server on this node. It makes no exception for ARP or neighbour discovery.
+//! server on this node, and those of a [carry-over](crate::linux::carry_over).
+//! It makes no exception for ARP or neighbour discovery.
 //!
 //! The kernel's time for a packet grows with the expressions that it evaluates. Chains therefore
 //! accept common packets early, and rules test the mark or a header field before a set.
@@ -28,9 +29,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use ha_core::control::vip_probe::SOURCE_PORTS;
+
 use super::clients::{self, ClientIs};
 use super::flush_guard::FlushGuardSpec;
-use super::sets::{local_set, ports_set};
+use super::sets::{local_set, ports_set, refused_set};
+use crate::linux::carry_over::rules::{self as carry_over, OWN_CLIENT_MARK};
 use crate::linux::direct::marker::{FINAL, FIRST, SERVED};
 use crate::types::Intercept;
 
@@ -40,6 +44,8 @@ pub(crate) const FENCE: &str = "ha_fence";
 pub(crate) const STEERING: &str = "direct_";
 /// Name of the interception table.
 pub(crate) const INTERCEPT: &str = "ha_intercept";
+/// Name of its counter of the SYNs that no server could take.
+pub(crate) const REFUSALS: &str = "refusals";
 /// Matches the first packet of a TCP connection.
 pub(crate) const SYN: &str = "tcp flags & (fin | syn | rst | ack) == syn";
 /// Input priority of the interception table. The host's firewall runs earlier, so it sees each
@@ -69,6 +75,8 @@ pub(crate) struct Features {
     pub(crate) targets: bool,
     /// An element's timeout can be reset without deleting it (Linux 6.12).
     pub(crate) in_place: bool,
+    /// The rules of a carry-over, which need the modules `nft_fwd_netdev` and `nft_socket`.
+    pub(crate) carry_over: bool,
 }
 
 /// A set of lease elements.
@@ -92,6 +100,7 @@ impl Features {
             egress,
             targets,
             in_place: false,
+            carry_over: false,
         }
     }
 
@@ -127,22 +136,30 @@ pub(crate) fn fence_sets(features: Features) -> String {
     let guard = "set guard { type ipv4_addr; flags timeout; timeout 1s; }\n";
     let parked = "set parked4 { type ipv4_addr; flags timeout; timeout 200ms; }\n\
                   set parked6 { type ipv6_addr; flags timeout; timeout 200ms; }\n";
+    let carried = if features.carry_over {
+        carry_over::sets()
+    } else {
+        String::new()
+    };
     format!(
         "table netdev {FENCE} {{\n{sets4}{sets6}{targets}{guard}}}\n\
          table inet {FENCE} {{\n{sets4}{sets6}{targets}{parked}}}\n\
-         table arp {FENCE} {{\n{sets4}}}\n"
+         table arp {FENCE} {{\n{sets4}}}\n{carried}"
     )
 }
 
 /// Creates the fence's chains and rules for these interfaces. The sets must exist.
 pub(crate) fn fence_rules(interfaces: &BTreeMap<u32, String>, features: Features) -> String {
     let mut text = String::new();
+    if features.carry_over {
+        carry_over::chains(&mut text);
+    }
     for (index, name) in interfaces {
         for (chain, hook) in fence_chains(*index, features) {
             let base = format!("type filter hook {hook} device \"{name}\" priority -500");
             let mut rules = Chain::open(&mut text, "netdev", FENCE, &chain, &base);
             let side = if hook == "ingress" { "daddr" } else { "saddr" };
-            drop_packets(&mut rules, side, hook);
+            drop_packets(&mut rules, side, hook, features);
             drop_arp(&mut rules, side);
             drop_discovery(&mut rules, side, features);
         }
@@ -157,7 +174,7 @@ pub(crate) fn fence_rules(interfaces: &BTreeMap<u32, String>, features: Features
             "meta mark {SERVED:#x} arp {side} ip @lease4 meta mark set 0"
         ));
         let mut rules = Chain::open(&mut text, "inet", FENCE, hook, &base);
-        drop_packets(&mut rules, side, hook);
+        drop_packets(&mut rules, side, hook, features);
         drop_discovery(&mut rules, side, features);
     }
     text
@@ -170,9 +187,18 @@ fn served_tcp() -> String {
 
 /// Drops packets to (`daddr`) or from (`saddr`) a VIP without a lease, and parked SYNs. No IPv4
 /// packet reaches the rules that follow.
-fn drop_packets(rules: &mut Chain<'_>, side: &str, hook: &str) {
+fn drop_packets(rules: &mut Chain<'_>, side: &str, hook: &str, features: Features) {
     if hook != "ingress" {
         rules.add(&format!("{} accept", served_tcp()));
+    }
+    let mut verdict = "drop".to_owned();
+    if features.carry_over {
+        verdict = carry_over::without_lease(side);
+        match hook {
+            "ingress" => rules.add(carry_over::PASS_ON),
+            "output" => rules.add(carry_over::WITHHOLD),
+            _ => {}
+        }
     }
     let not_served = format!("meta mark != {SERVED:#x}");
     for (ip, version, ttl) in [("ip", 4, "ttl"), ("ip6", 6, "hoplimit")] {
@@ -183,8 +209,8 @@ fn drop_packets(rules: &mut Chain<'_>, side: &str, hook: &str) {
         let no_lease = format!("{ip} {side} != @lease{version}");
         // A forwarded packet gets its mark after ingress, and without one the input hook drops it.
         rules.add(&match hook {
-            "ingress" => format!("{ip} {ttl} != {FIRST}-{FINAL} {no_lease} {is_vip} drop"),
-            _ => format!("{is_vip} {no_lease} {not_served} drop"),
+            "ingress" => format!("{ip} {ttl} != {FIRST}-{FINAL} {no_lease} {is_vip} {verdict}"),
+            _ => format!("{is_vip} {no_lease} {not_served} {verdict}"),
         });
         if version == 4 {
             rules.add(match hook {
@@ -246,7 +272,7 @@ pub(crate) fn targets(intercepts: &[Intercept]) -> Targets {
 
 /// Creates the interception table for `now`, and deletes the sets that only `before` needed.
 pub(crate) fn intercept(before: &Targets, now: &Targets) -> String {
-    let mut text = format!("add table inet {INTERCEPT}\n");
+    let mut text = format!("add table inet {INTERCEPT}\nadd counter inet {INTERCEPT} {REFUSALS}\n");
     let mut set = |name: &str, kind: &str| {
         // Writing to a String cannot fail.
         let _ = writeln!(text, "add set inet {INTERCEPT} {name} {{ {kind} }}");
@@ -258,8 +284,9 @@ pub(crate) fn intercept(before: &Targets, now: &Targets) -> String {
         for (name, declaration) in clients::declarations(ipv4) {
             set(&name, &declaration);
         }
+        let kind = format!("type {address} . inet_service; flags interval;");
+        set(&refused_set(ipv4), &kind);
         for protocol in PROTOCOLS {
-            let kind = format!("type {address} . inet_service; flags interval;");
             set(&local_set(protocol, ipv4), &kind);
         }
     }
@@ -322,6 +349,13 @@ pub(crate) fn intercept(before: &Targets, now: &Targets) -> String {
     accept_local(&mut rules, "iif lo ", "saddr");
     for (ipv4, ip, guarded) in [(true, "ip", "guarded4"), (false, "ip6", "guarded6")] {
         let to = format!("{ip} daddr @{guarded}");
+        // The VIP probe tests the path to the proxy, which works without a server.
+        rules.add(&format!(
+            "{SYN} {ip} daddr . tcp dport @{} tcp sport != {}-{} counter name {REFUSALS} reject with tcp reset",
+            refused_set(ipv4),
+            SOURCE_PORTS.start,
+            SOURCE_PORTS.end - 1
+        ));
         // Only the proxy's sockets are transparent. A packet that matched another application's
         // wildcard socket (0.0.0.0:5022) is therefore rejected, even if the proxy is gone.
         for protocol in PROTOCOLS {
@@ -376,9 +410,12 @@ pub(crate) fn reinjection(targets: &Targets) -> String {
     let base = format!("type filter hook input priority {}", GUARD_PRIORITY + 1);
     for (ipv4, family, loopback) in [(true, "ip", "127.0.0.1"), (false, "ip6", "::1")] {
         if targets.iter().any(|target| target.0 == ipv4) {
-            Chain::open(&mut text, family, INTERCEPT, "reinject", &base).add(&format!(
-                "meta mark {REINJECT_MARK} meta mark set 0 dup to {loopback} device lo drop"
-            ));
+            let reinject = format!("meta mark set 0 dup to {loopback} device lo drop");
+            Chain::open(&mut text, family, INTERCEPT, "reinject", &base)
+                .add(&format!("meta mark {REINJECT_MARK} {reinject}"));
+            let base = "type filter hook prerouting priority raw";
+            Chain::open(&mut text, family, INTERCEPT, "own_client", base)
+                .add(&format!("meta mark {OWN_CLIENT_MARK:#x} {reinject}"));
         }
     }
     text
@@ -436,8 +473,20 @@ fn untracked(text: &mut String) {
         for side in matches {
             let local = only(side);
             let owned = if hook == "prerouting" { IS_LOCAL } else { "" };
-            rules.add(&format!("{local}ip {side} @guarded4 {owned} notrack"));
-            rules.add(&format!("{local}ip6 {side} @guarded6 {owned} notrack"));
+            rules.add(&format!(
+                "{local}ip {side} @guarded4 {owned} notrack accept"
+            ));
+            rules.add(&format!(
+                "{local}ip6 {side} @guarded6 {owned} notrack accept"
+            ));
+        }
+        if hook == "prerouting" {
+            // A former owner has the sockets, but not the address.
+            for guarded in ["ip daddr @guarded4", "ip6 daddr @guarded6"] {
+                rules.add(&format!(
+                    "{guarded} meta l4proto tcp socket transparent 1 notrack"
+                ));
+            }
         }
     }
 }
@@ -454,7 +503,7 @@ fn record_clients(rules: &mut Chain<'_>) {
     }
 }
 
-/// A base chain that is created if missing, flushed and refilled in one transaction.
+/// A chain that is created if missing, flushed and refilled in one transaction.
 pub(crate) struct Chain<'a> {
     text: &'a mut String,
     name: String,
@@ -468,10 +517,25 @@ impl<'a> Chain<'a> {
         chain: &str,
         base: &str,
     ) -> Self {
+        Self::declare(
+            text,
+            family,
+            table,
+            chain,
+            &format!("{{ {base}; policy accept; }}"),
+        )
+    }
+
+    /// Opens a chain without a hook.
+    pub(crate) fn regular(text: &'a mut String, family: &str, table: &str, chain: &str) -> Self {
+        Self::declare(text, family, table, chain, "")
+    }
+
+    fn declare(text: &'a mut String, family: &str, table: &str, chain: &str, hook: &str) -> Self {
         let name = format!("{family} {table} {chain}");
         // Writing to a String cannot fail.
         let _ = writeln!(text, "add table {family} {table}");
-        let _ = writeln!(text, "add chain {name} {{ {base}; policy accept; }}");
+        let _ = writeln!(text, "add chain {name} {hook}");
         let _ = writeln!(text, "flush chain {name}");
         Self { text, name }
     }

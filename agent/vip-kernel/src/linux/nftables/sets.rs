@@ -61,6 +61,11 @@ pub(crate) fn local_set(protocol: &str, ipv4: bool) -> String {
     format!("local_{protocol}{}", if ipv4 { 4 } else { 6 })
 }
 
+/// The name of the set with the TCP ports that refuse new connections.
+pub(crate) fn refused_set(ipv4: bool) -> String {
+    format!("refused{}", if ipv4 { 4 } else { 6 })
+}
+
 /// A set of a fence table with the plan's addresses of one IP version.
 pub(crate) fn of_vips(
     plan: &VipPlan,

@@ -1,12 +1,11 @@
-//! Exempts the packets for this node's servers from ufw's check for a local address.
+//! Exempts the packets for a standby's own sockets from ufw's check for a local address.
 //!
 //! Before it applies the administrator's rules, ufw drops new IPv4 connections to any address that
-//! has no local route. The virtual IP has none on a standby (see [`crate::linux::direct::routes`]).
+//! has no local route. The virtual IP has none on a standby, which may still have connections.
 //! One rule exempts the marked packets from that test. It opens no port.
 
 use std::io;
 
-use crate::linux::direct::marker::SERVED;
 use crate::linux::netlink::message::{Message, Messages, attributes, text};
 use crate::linux::netlink::{NLM_F_REQUEST, Netlink};
 use crate::linux::nftables::elements::{self, NFPROTO_IPV4};
@@ -18,15 +17,20 @@ use crate::linux::nftables::rule::{
 const HEAD: [u8; 4] = [NFPROTO_IPV4, 0, 0, 0];
 const TABLE: &str = "filter";
 const CHAIN: &str = "ufw-not-local";
-const COMMENT: &str = "ha-agent direct mode";
 
-/// Adds the rule if it `is_needed` and ufw is active, and otherwise removes it.
-pub(in crate::linux::direct) fn apply(netfilter: &mut Netlink, is_needed: bool) -> io::Result<()> {
+/// Adds the rule if it `is_needed` and ufw is active, and otherwise removes it. Its comment is
+/// `purpose`, which also identifies it.
+pub(crate) fn apply(
+    netfilter: &mut Netlink,
+    mark: u32,
+    purpose: &str,
+    is_needed: bool,
+) -> io::Result<()> {
     let name_chain = |out: &mut Messages| {
         out.put_str(RULE_TABLE, TABLE);
         out.put_str(RULE_CHAIN, CHAIN);
     };
-    let comment = rule::comment(COMMENT);
+    let comment = rule::comment(purpose);
     let read = |message: Message<'_>| {
         let payload = message.payload.get(4..)?;
         let get = |wanted| attributes(payload).find_map(|(k, v)| (k == wanted).then_some(v));
@@ -41,11 +45,11 @@ pub(in crate::linux::direct) fn apply(netfilter: &mut Netlink, is_needed: bool) 
         (true, true) => elements::batch(netfilter, |out, next| {
             let expressions = [
                 Expression::Load(Meta::Mark),
-                Expression::Equals(&SERVED.to_ne_bytes()),
+                Expression::Equals(&mark.to_ne_bytes()),
                 Expression::Then(Verdict::Return),
             ];
             let chain = (NFPROTO_IPV4, TABLE, CHAIN);
-            rule::insert(out, next(), chain, &expressions, COMMENT);
+            rule::insert(out, next(), chain, &expressions, purpose);
         }),
         (false, false) => elements::batch(netfilter, |out, next| {
             for (_, handle) in &ours {

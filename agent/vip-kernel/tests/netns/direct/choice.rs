@@ -29,6 +29,7 @@ fn with_persistence(backend: &mut BackendPlan) {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_kernel_computes_the_same_bucket_as_the_core() {
     let Some(lab) = Lab::new() else { return };
     let hosts = (10..90).step_by(4);
@@ -53,6 +54,7 @@ fn the_kernel_computes_the_same_bucket_as_the_core() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_longest_pin_wins_and_access_lists_refuse_only_new_connections() {
     let Some(lab) = Lab::new() else { return };
     let pin = |wide, narrow| {
@@ -98,6 +100,7 @@ fn the_longest_pin_wins_and_access_lists_refuse_only_new_connections() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn records_and_sticky_sessions_override_the_bucket() {
     let Some(lab) = Lab::new() else { return };
     let assert_seen = |server| {
@@ -145,6 +148,7 @@ fn records_and_sticky_sessions_override_the_bucket() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn many_sticky_sessions_are_loaded_and_restored() {
     let Some(lab) = Lab::new() else { return };
     lab.send_to(A);
@@ -176,9 +180,9 @@ fn many_sticky_sessions_are_loaded_and_restored() {
     plan.backends[0].listeners[0].ports.pop();
     lab.install_on(A, plan, Vec::new());
     lab.net.within("a", || {
-        let settings = ha_address::VipSettings::new(ip("10.77.0.1"));
-        ha_address::platform::preflight::direct::kernel(&settings, &[ip(V4)]).unwrap();
-        ha_address::platform::preflight::firewall_problems(&settings, &[], &[]).unwrap();
+        let settings = ha_vip_kernel::VipSettings::new(ip("10.77.0.1"));
+        ha_vip_kernel::platform::preflight::direct::kernel(&settings, &[ip(V4)]).unwrap();
+        ha_vip_kernel::platform::preflight::firewall_problems(&settings, &[], &[]).unwrap();
     });
     super::lifecycle::break_and_wait(&lab, A, "nft flush ruleset");
     lab.connect("c", D);

@@ -6,13 +6,13 @@ use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::Command;
 use std::sync::Arc;
 
-use ha_address::{DirectKernel, FenceMode};
 use ha_core::base::id::ServerId;
 use ha_core::model::{PortRange, Protocol};
 use ha_core::routing::direct::{
     BUCKETS, BackendPlan, DirectListener, DirectPlan, LocalServer, StickyChange, Target,
 };
 use ha_core::state::direct::Link;
+use ha_vip_kernel::{DirectKernel, FenceMode};
 use socket2::{Domain, MsgHdr, SockRef, Socket, Type};
 
 use crate::net::{Net, V4, V6, ip, sh};

@@ -3,9 +3,9 @@
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 
-use ha_address::platform::{cleanup, remove_direct_rules};
-use ha_address::{Vip, VipSettings};
 use ha_core::routing::direct::DirectPlan;
+use ha_vip_kernel::platform::{cleanup, remove_direct_rules};
+use ha_vip_kernel::{Vip, VipSettings};
 
 use super::lab::{A, B, D, DIRECT, Lab, NODES, Node, VIPS, assert_alive};
 use crate::net::{V4, V6, ip};
@@ -46,6 +46,7 @@ fn answers_client(lab: &Lab, node: Node, vip: &'static str) -> bool {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn connections_survive_a_handover_and_restarts() {
     let Some(mut lab) = Lab::new() else { return };
     let mut clients = Vec::new();
@@ -74,6 +75,7 @@ fn connections_survive_a_handover_and_restarts() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_server_outside_the_subnet_of_the_vip_keeps_its_return_route() {
     let Some(mut lab) = Lab::new() else { return };
     let no_subnet = "ip addr del 10.77.0.2/24 dev eth0 && ip addr add 10.77.0.2/32 dev eth0 && \
@@ -92,6 +94,7 @@ fn a_server_outside_the_subnet_of_the_vip_keeps_its_return_route() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_node_without_the_lease_neither_steers_nor_answers() {
     let Some(mut lab) = Lab::new() else { return };
     lab.send_to(B);
@@ -119,6 +122,7 @@ fn a_node_without_the_lease_neither_steers_nor_answers() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_server_answers_no_arp_after_loopback_has_been_down() {
     let Some(mut lab) = Lab::new() else { return };
     lab.send_to(B);
@@ -162,6 +166,7 @@ fn a_server_answers_no_arp_after_loopback_has_been_down() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_packet_that_a_former_member_returns_is_not_steered_again() {
     let Some(lab) = Lab::new() else { return };
     lab.send_to(B);
@@ -173,6 +178,7 @@ fn a_packet_that_a_former_member_returns_is_not_steered_again() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_thread_sleeps_while_no_frontend_is_direct() {
     let Some(lab) = Lab::new() else { return };
     lab.install_on(B, DirectPlan::default(), Vec::new());
@@ -189,6 +195,7 @@ fn the_thread_sleeps_while_no_frontend_is_direct() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn lost_rules_routes_and_addresses_are_restored() {
     let Some(mut lab) = Lab::new() else { return };
     lab.send_to(B);
@@ -216,6 +223,7 @@ fn lost_rules_routes_and_addresses_are_restored() {
 }
 
 #[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn removal_resets_the_connections_and_leaves_nothing() {
     let Some(mut lab) = Lab::new() else { return };
     let clean = NODES.map(|node| state(&lab, node));

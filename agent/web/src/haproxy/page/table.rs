@@ -386,7 +386,7 @@ mod tests {
 
     #[test]
     fn the_class_is_right_for_every_state() {
-        ha_testkit::states::check("servers", "page", |row| {
+        ha_test_support::states::check("servers", "page", |row| {
             class(
                 &crate::haproxy::rows::Selection::default()
                     .of(&crate::haproxy::testing::reply_of(row))[0],

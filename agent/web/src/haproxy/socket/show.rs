@@ -248,7 +248,7 @@ mod tests {
 
     #[test]
     fn the_numbers_are_right_for_every_state() {
-        ha_testkit::states::check("servers", "socket", |row| {
+        ha_test_support::states::check("servers", "socket", |row| {
             let text = servers_state(&crate::haproxy::testing::reply_of(row), None).unwrap();
             text.split_once("10.0.0.1 ").unwrap().1[..3].to_owned()
         });

@@ -3,9 +3,9 @@
 
 use crate::form::Form;
 use crate::request::PageRequest;
+use ha_config_edit::{PROXY_PASSWORD, SECRET_FIELDS};
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
-use ha_edit::{PROXY_PASSWORD, SECRET_FIELDS};
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;

@@ -3,7 +3,7 @@
 
 use crate::form::Form;
 use crate::view::fields::{FieldError, LIST_SEPARATOR, TICKED};
-use ha_edit::{BLANK_PROFILE, ChannelKind, EditForm, Field, Input, Job, Setting};
+use ha_config_edit::{BLANK_PROFILE, ChannelKind, EditForm, Field, Input, Job, Setting};
 use tonic::Status;
 
 /// The job of `/edit/OBJECT?QUERY`.

@@ -1,11 +1,11 @@
-//! Makes the requests of `ha-tools` through the in-process client.
+//! Makes the requests of `ha-admin-client` through the in-process client.
 
 use crate::{Client, snapshot};
+use ha_admin_client::drill::{self, LOCK_PURPOSE, REQUEST_TIMEOUT, RESULT_TIMEOUT};
+use ha_admin_client::{CallError, bundle};
 use ha_core::base::units::millis;
 use ha_proto::control as pb;
 use ha_proto::{AGAIN, CUT_OFF, HINT};
-use ha_tools::drill::{self, LOCK_PURPOSE, REQUEST_TIMEOUT, RESULT_TIMEOUT};
-use ha_tools::{CallError, bundle};
 use std::time::Duration;
 use tonic::{Code, Response, Status};
 

@@ -13,13 +13,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use futures_util::{Stream, stream};
-use ha_core::control::drill::Fault;
-use ha_core::control::outage::ConditionKind;
-use ha_proto::control::{Condition, DrillReportsRequest, DrillSurveyRequest, StatusReply};
-use ha_tools::drill::{
+use ha_admin_client::drill::{
     Cluster as _, Drill, LOCK_RENEWAL, LOCK_TTL, Plan, REQUEST_TIMEOUT, Refusal, StoredReport,
     check_cluster,
 };
+use ha_core::control::conditions::ConditionKind;
+use ha_core::control::drill::Fault;
+use ha_proto::control::{Condition, DrillReportsRequest, DrillSurveyRequest, StatusReply};
 use http::StatusCode;
 use maud::Markup;
 use std::time::Duration;

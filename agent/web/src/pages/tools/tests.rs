@@ -5,8 +5,8 @@ use crate::form::Form;
 use crate::host::Host;
 use crate::request::Caller;
 use crate::testing::{MockAgent, cluster};
+use ha_admin_client::drill::{Drill, Plan};
 use ha_proto::control::{DrillNode, DrillSurveyReply};
-use ha_tools::drill::{Drill, Plan};
 use std::sync::Arc;
 use std::time::Duration;
 

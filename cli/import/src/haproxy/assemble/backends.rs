@@ -274,9 +274,8 @@ impl<'a> Assembler<'a, '_> {
     /// Converts the options that HAProxy sets per server and `cluster.toml` sets per backend.
     fn shared_server_options(&mut self, p: &Proxy<'a>, keys: &mut Table) {
         let servers: &[&Server] = &p.servers.iter().collect::<Vec<_>>();
-        if !self.for_all(servers, "on-marked-down") {
-            keys.set("on_down", "keep");
-        }
+        let purges = self.for_all(servers, "on-marked-down");
+        keys.set("on_down", if purges { "purge" } else { "keep" });
         self.backups(p, keys);
         let maxqueue = self.uniform(
             servers,

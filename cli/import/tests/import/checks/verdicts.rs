@@ -2,8 +2,8 @@
 
 #![allow(clippy::disallowed_methods, reason = "HAProxy runs in real time")]
 
-use ha_check::{CheckContext, probe};
 use ha_core::model::check::{CheckKind, CheckStatus};
+use ha_health_check::{CheckContext, probe};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Child, Command};
@@ -106,7 +106,7 @@ async fn haproxy_verdicts(cases: &[Case], ports: &[u16]) -> Vec<bool> {
     }
     std::fs::write(&file, text).unwrap();
     let output = std::fs::File::create(&log).unwrap();
-    let child = Command::new("haproxy")
+    let child = Command::new(ha_test_support::find_program("haproxy").unwrap())
         .args(["-db", "-f"])
         .arg(file)
         .stderr(output)

@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use ha_tests::bench::report::{self, MIN_ROUNDS, Measured, Plan, Result, Section, pages};
-use ha_tests::bench::{option, refuse_unknown};
+use ha_bench::report::{self, MIN_ROUNDS, Measured, Plan, Result, Section, pages};
+use ha_tests::arguments::{option, refuse_unknown};
 use ha_tests::guard;
 use programs::Programs;
 use serde::Serialize;
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 const USAGE: &str = "usage: bench-report [--only SECTION,...|none] [--rounds N] [--haproxy PATH] [--smoke DIR] [--output table|json]
 
 Needs root, haproxy, keepalived and an idle machine. Builds the packaged programs unless HA_BIN_DIR is
-set, runs the sections of tests/performance/plan.toml, and rewrites README.md and docs/dev/performance.md.
+set, runs the sections of tests/bench/plan.toml, and rewrites README.md and docs/dev/performance.md.
 A failed section keeps its previous figures, and the exit code is then 1.
 
 --only none  renders the stored samples and measures nothing

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use ha_tests::bench::proxies::Peer;
-use ha_tests::bench::report::{Result, Setup, read};
+use ha_bench::proxies::Peer;
+use ha_bench::report::{Result, Setup, read};
 use ha_tests::cluster::cargo_build;
 use ha_tests::guard::find_program;
 use serde_json::Value;
@@ -43,7 +43,8 @@ impl Programs {
                 profile,
                 "-p",
                 "ha-tests",
-                "--features=bench",
+                "-p",
+                "ha-bench",
                 "--bins",
             ]);
         }

@@ -5,9 +5,9 @@ use std::os::unix::net::UnixStream;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-use ha_tests::bench::usage::Usage;
 use ha_tests::cluster::Cluster;
 use ha_tests::system::System as _;
+use ha_tests::usage::Usage;
 use ha_tests::wait;
 use serde::Serialize;
 

@@ -10,14 +10,15 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use ha_tests::bench::crowd::{self, Crowd};
-use ha_tests::bench::iterations::slowest_iterations;
-use ha_tests::bench::usage::resident;
-use ha_tests::bench::{echo, is_enabled, option, refuse_unknown};
+use ha_bench::crowd::{self, Crowd};
+use ha_bench::iterations::slowest_iterations;
+use ha_bench::{echo, is_enabled};
+use ha_tests::arguments::{option, refuse_unknown};
 use ha_tests::client::GapClient;
 use ha_tests::cluster::{Cluster, Config, Plan, Timing, agent_program};
 use ha_tests::netns::VIP4;
 use ha_tests::system::System as _;
+use ha_tests::usage::resident;
 use ha_tests::{guard, sys, wait};
 use report::{Report, print_table};
 

@@ -1,7 +1,7 @@
 //! The results of the scale benchmark and their limits.
 
 use crate::changes::LeaseLoad;
-use ha_tests::bench::iterations::SlowestIterations;
+use ha_bench::iterations::SlowestIterations;
 use serde::Serialize;
 
 #[derive(Serialize)]

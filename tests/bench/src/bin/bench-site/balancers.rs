@@ -65,7 +65,6 @@ pub fn create(
     config.backends[0].settings = format!(
         r#"balance = "roundrobin"
 persistence = {{ by = "client-ip", expire = "30m", table = "devices" }}
-on_down = "purge"
 default_server = {{ warmup = "{}s" }}
 [backend.check]
 all = [{{ tcp = {CONTROLLER_PORT}, close = "rst" }}, {{ tcp = {PORT}, close = "rst" }}]

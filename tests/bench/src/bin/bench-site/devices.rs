@@ -1,4 +1,4 @@
-//! Each server has one device that polls, one that stays connected and one that is idle.
+//! Each server has one device that polls, one that also stays connected and prints, and one that is idle.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -15,6 +15,8 @@ pub const INTERVAL: Duration = Duration::from_millis(250);
 /// A gap between replies up to this long is jitter, and does not count as downtime.
 pub const NORMAL_GAP: Duration = Duration::from_millis(500);
 const SLOW_INTERVAL: Duration = Duration::from_secs(3);
+/// The bytes that a job sends in each interval.
+const PAGE: usize = 1000;
 const PATIENCE: Duration = Duration::from_secs(15);
 /// Service is steady after this long without a gap above `MAX_GAP`.
 const STEADY: Duration = Duration::from_secs(5);
@@ -27,6 +29,8 @@ pub struct Impact {
     /// The mean of the active devices' total downtimes.
     pub mean_downtime_ms: f64,
     pub cut_jobs: usize,
+    /// Resets of the connections that carry only small requests.
+    pub reconnects: usize,
     pub moved_devices: usize,
 }
 
@@ -36,6 +40,7 @@ struct Record {
     steady_for: Duration,
     downtime: Duration,
     cut_jobs: usize,
+    reconnects: usize,
     has_moved: bool,
 }
 
@@ -99,15 +104,31 @@ fn poll(device: Weak<Device>, interval: Duration) {
 }
 
 fn stay_connected(device: Weak<Device>) {
+    let mut held: Option<Session> = None;
+    while let Some(device) = device.upgrade() {
+        if held.take_if(|session| session.ping().is_err()).is_some() {
+            device.record().reconnects += 1;
+        }
+        held = held.or_else(|| device.route.open(HTTP_PORT).ok());
+        if let Some(session) = &held {
+            device.note_reply(session);
+        }
+        sleep(INTERVAL);
+    }
+}
+
+/// Sends a job that outlasts the event, and begins another one if it is cut.
+fn print(device: Weak<Device>) {
+    let page = "x".repeat(PAGE);
     let mut job: Option<Session> = None;
     while let Some(device) = device.upgrade() {
-        if job.take_if(|session| session.ping().is_err()).is_some() {
+        if job
+            .take_if(|session| session.echo(&page).is_err())
+            .is_some()
+        {
             device.record().cut_jobs += 1;
         }
         job = job.or_else(|| device.route.open(HTTP_PORT).ok());
-        if let Some(session) = &job {
-            device.note_reply(session);
-        }
         sleep(INTERVAL);
     }
 }
@@ -157,7 +178,9 @@ impl Devices {
                 }
                 1 => {
                     spawn(move || poll(for_polls, SLOW_INTERVAL));
-                    spawn(move || stay_connected(for_job));
+                    let for_session = for_job.clone();
+                    spawn(move || stay_connected(for_session));
+                    spawn(move || print(for_job));
                     devices.active.push(device);
                 }
                 2 => devices.idle.push(device),
@@ -168,6 +191,7 @@ impl Devices {
         for mut record in devices.all().map(|device| device.record()) {
             assert!(!record.has_moved, "a device moved before the event");
             (record.downtime, record.cut_jobs) = (Duration::ZERO, 0);
+            record.reconnects = 0;
         }
         devices
     }
@@ -186,6 +210,7 @@ impl Devices {
             downtime_ms: self.all().map(downtime).fold(0.0, f64::max),
             mean_downtime_ms: total / self.active.len() as f64,
             cut_jobs: self.all().map(|device| device.record().cut_jobs).sum(),
+            reconnects: self.all().map(|device| device.record().reconnects).sum(),
             moved_devices: self.all().filter(|d| d.record().has_moved).count(),
         }
     }

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ha_tests::bench::{option, refuse_unknown};
+use ha_tests::arguments::{option, refuse_unknown};
 use ha_tests::cluster::{Timing, agent_program, cli_program};
 use ha_tests::{guard, process, sys};
 use serde_json::json;
@@ -174,7 +174,7 @@ fn print_table(rows: &[(&str, &[Cell])], warmup: Duration) {
         println!("{event:<19}{figures} | {}", losses(row).join(", "));
     }
     println!(
-        "downtime: total time without service of the worst device: the sum of its gaps between replies above {NORMAL_GAP:?}, each less the normal {INTERVAL:?} (within {TOLERANCE_MS} ms is a tie); mean: the same, averaged over the active devices; cut: long sessions that were reset or timed out; moved: devices, of 3 per server running at the start, that another server answered"
+        "downtime: total time without service of the worst device: the sum of its gaps between replies above {NORMAL_GAP:?}, each less the normal {INTERVAL:?} (within {TOLERANCE_MS} ms is a tie); mean: the same, averaged over the active devices; cut: jobs that were reset or timed out; moved: devices, of 3 per server running at the start, that another server answered"
     );
     println!("ha-agent: on_quorum_loss = \"serve\", warmup = \"{warmup:?}\"");
 }

@@ -7,7 +7,7 @@ mod workload;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use ha_tests::bench::{option, refuse_unknown};
+use ha_tests::arguments::{option, refuse_unknown};
 use ha_tests::guard;
 use report::{Report, Round};
 use resources::Monitor;

@@ -84,7 +84,7 @@ struct Trend {
 impl Trend {
     fn of(measure: &Measure, rounds: &[Round]) -> Trend {
         let values = Vec::from_iter(rounds.iter().map(|round| round.highest(measure)));
-        let [middle, last] = later_thirds(&values).map(ha_tests::bench::median);
+        let [middle, last] = later_thirds(&values).map(ha_bench::median);
         let limit = middle + measure.tolerance;
         Trend {
             measure: measure.name,

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use ha_tests::bench::{crowd, echo};
+use ha_bench::{crowd, echo};
 use ha_tests::cluster::{Backend, Cluster, Config, Frontend, Plan, Server};
 use ha_tests::system::System as _;
 use ha_tests::{sys, wait};

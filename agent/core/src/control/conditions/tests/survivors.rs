@@ -1,7 +1,7 @@
 //! Conditions and alerts with `on_quorum_loss = "serve"`.
 
 use super::*;
-use crate::control::history::SegmentProbe;
+use crate::control::revert_guard::SegmentProbe;
 use crate::control::survivor::{SegmentFault, SegmentTiming};
 use crate::model::OnQuorumLoss;
 use crate::state::events::typed::FIRST_VERSION;

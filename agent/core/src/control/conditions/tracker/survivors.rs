@@ -2,7 +2,7 @@
 
 use super::{CLEAR_AFTER, Change, Tracker, Viewpoint, beginning, eased_text, end, end_text};
 use crate::base::time::Instant;
-use crate::control::outage::ConditionKind;
+use crate::control::conditions::ConditionKind;
 use crate::control::survivor::SegmentTiming;
 use crate::model::Severity;
 use crate::state::Facts;

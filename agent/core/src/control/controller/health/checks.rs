@@ -37,6 +37,10 @@ const SHOWN_MAX: usize = 80;
 #[derive(Debug, Default)]
 pub struct Checks {
     watched: BTreeMap<ServerId, CheckedServer>,
+    /// The servers that have no check. One that gets a check may already have clients.
+    unchecked: BTreeSet<ServerId>,
+    /// The servers whose last two checks this node could not run.
+    starved: BTreeSet<ServerId>,
     /// With many servers, no check starts before this time. See [`scan_pause`].
     next_scan: Option<Instant>,
     counts: Arc<BTreeMap<ServerId, CheckCounts>>,
@@ -78,7 +82,8 @@ impl Checks {
         self.follows_checks = true;
     }
 
-    /// Adapts to added, changed and removed servers.
+    /// Adapts to added, changed and removed servers. An edited check keeps its server's state, so
+    /// that a mistake in it needs `fall` failures.
     pub fn follow(&mut self, facts: &Facts, learned: &HealthTimes, now: Instant) {
         let mut wanted = BTreeSet::new();
         for (i, (place, check)) in checked(facts).enumerate() {
@@ -92,15 +97,45 @@ impl Checks {
                 continue;
             }
             let first = now + START_SPREAD * (i % 32) as u32;
-            let mut new = checked_server(facts, &place, check, first);
+            let before = self.watched.remove(&place.id);
+            let before = before.filter(|before| before.on == place.node_id());
+            let known = match (&before, facts.health.get(&place.id)) {
+                (Some(before), _) => Some(KnownHealth {
+                    up: before.up,
+                    warms: before.warms,
+                }),
+                (None, Some(stored)) => Some(KnownHealth {
+                    up: stored.up,
+                    warms: stored.warms,
+                }),
+                (None, None) if self.unchecked.contains(&place.id) => Some(KnownHealth {
+                    up: true,
+                    warms: false,
+                }),
+                (None, None) => None,
+            };
+            let mut new = checked_server(&place, check, known, first);
             if new.warms {
                 // Part of the warm-up passed under the previous VIP owner.
                 let left = new.warmup.saturating_sub(learned.age(now, place.id));
                 new.warm_at = Some(now + left);
             }
+            if let Some(before) = before {
+                // The last verdict may not be committed yet.
+                new.proposal = before.proposal;
+                new.changed_at = before.changed_at;
+                new.follows_maintenance = before.follows_maintenance;
+                if new.warmup == before.warmup {
+                    new.warm_at = before.warm_at;
+                }
+            }
             self.watched.insert(place.id, new);
         }
         self.watched.retain(|id, _| wanted.contains(id));
+        self.starved
+            .retain(|id| wanted.contains(id) && !facts.in_maintenance(*id));
+        let all = facts.server_ids.values().copied();
+        self.unchecked = all.filter(|id| !wanted.contains(id)).collect();
     }
 
     /// Updates the warm-up of servers that have entered or left maintenance.
@@ -158,6 +193,15 @@ impl Checks {
         facts: &Facts,
     ) -> Option<HealthChange> {
         let watched = self.watched.get_mut(&server)?;
+        if !result.is_verdict() {
+            watched.here.postpone(now);
+            if watched.skipped.replace(result).is_some() {
+                self.starved.insert(server);
+            }
+            return None;
+        }
+        watched.skipped = None;
+        self.starved.remove(&server);
         if !result.passed() && !watched.here.health().is_fully_down() {
             note_failure(&mut self.counts, server);
         }
@@ -336,7 +380,8 @@ impl Checks {
     /// The status and last check result, in HAProxy's format.
     pub fn words(&self, server: ServerId) -> Option<(String, String)> {
         let watched = self.watched.get(&server)?;
-        let last = watched.here.last().map(ToString::to_string);
+        let last = watched.skipped.as_ref().or(watched.here.last());
+        let last = last.map(ToString::to_string);
         let last = last.unwrap_or_else(|| "INI".to_owned());
         let last: String = last.chars().take(SHOWN_MAX).collect();
         Some(match &watched.node {
@@ -348,6 +393,12 @@ impl Checks {
             ),
             _ => (watched.here.health().to_string(), last),
         })
+    }
+
+    /// A server that this node cannot check, for a lack of sockets.
+    pub fn starved_server(&self) -> Option<ServerId> {
+        let is_skipped = |id: &ServerId| self.watched.get(id).is_some_and(|w| w.skipped.is_some());
+        self.starved.iter().copied().find(is_skipped)
     }
 
     /// The result of the latest check, if it failed.
@@ -454,6 +505,8 @@ struct CheckedServer {
     /// The probes from this node, which run only if `scheduled` is set.
     here: CheckRun,
     scheduled: bool,
+    /// Why this node could not run the latest check.
+    skipped: Option<CheckResult>,
     node: NodeVerdict,
     /// The server's node. If the server moves, all earlier results are discarded.
     on: Option<NodeId>,
@@ -637,13 +690,19 @@ impl CheckedServer {
     }
 }
 
+/// The verdict from which a server's checks start.
+#[derive(Clone, Copy)]
+struct KnownHealth {
+    up: bool,
+    warms: bool,
+}
+
 fn checked_server(
-    facts: &Facts,
     place: &Placement<'_>,
     check: &Check,
+    known: Option<KnownHealth>,
     first: Instant,
 ) -> CheckedServer {
-    let known = facts.health.get(&place.id);
     // A server that is warming up passes its checks.
     let passes = known.map(|h| h.up || h.warms);
     let seed = u64::from(place.id.0);
@@ -654,6 +713,7 @@ fn checked_server(
     CheckedServer {
         here: CheckRun::new(check, passes_here, init, first, seed),
         scheduled,
+        skipped: None,
         on: place.node_id(),
         node: match passes {
             // A server that only its node checks keeps its state until that node reports.

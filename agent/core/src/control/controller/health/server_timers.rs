@@ -172,7 +172,7 @@ struct LostServers {
 
 /// Whether the backend delays `on_down`.
 const fn has_grace_period(backend: &Backend) -> bool {
-    !backend.down_for.is_zero() && matches!(backend.on_down, OnDown::Purge)
+    !backend.down_for.is_zero() && !matches!(backend.on_down, OnDown::Keep)
 }
 
 impl LostServers {

@@ -12,7 +12,7 @@ use crate::model::AdminState;
 use crate::state::command::{AdminTarget, Command, DrainEnd};
 use crate::state::direct::DirectHost;
 use crate::state::{AdminRecord, Facts, placement};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Minimum length of a drain, so that sessions being opened at its start are counted.
@@ -23,6 +23,7 @@ const DRAIN_MIN: Duration = Duration::from_secs(1);
 pub struct Drains {
     next_scan: Instant,
     sessions: Option<BTreeMap<ServerId, u32>>,
+    former_owners: BTreeSet<NodeId>,
     proposed: BTreeMap<String, Proposal>,
 }
 
@@ -40,6 +41,10 @@ impl Drains {
     /// Records the local proxy's sessions per server.
     pub fn on_sessions(&mut self, counts: BTreeMap<ServerId, u32>) {
         self.sessions = Some(counts);
+    }
+
+    pub fn on_former_owners(&mut self, nodes: BTreeSet<NodeId>) {
+        self.former_owners = nodes;
     }
 
     /// Proposes the end of each drain that has ended. A server whose `direct` connections are
@@ -87,7 +92,10 @@ impl Drains {
             if owner.is_some_and(|owner| !owner.must_leave) {
                 continue;
             }
-            let is_empty = owner.is_none_or(|owner| owner.is_idle)
+            let is_finishing = record.precedes_maintenance()
+                && matches!(target, AdminTarget::Node(node) if self.former_owners.contains(&node));
+            let is_empty = !is_finishing
+                && owner.is_none_or(|owner| owner.is_idle)
                 && servers.iter().all(|id: &ServerId| {
                     sessions.get(id).is_none_or(|n| *n == 0)
                         && direct.get(id).is_none_or(|n| *n == Some(0))

@@ -11,6 +11,7 @@
 
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use crate::base::version::RecordVersion;
 use crate::control::controller::Action;
 use crate::control::lease::{Lease, VoterSets};
 use crate::model::AdminState;
@@ -36,6 +37,8 @@ pub enum HandoverReason {
     Shutdown,
     /// This node cannot own the VIP, for the given reason.
     NotEligible(String),
+    /// This node cannot open connections, for the given reason.
+    Shortage(String),
     /// This node is a witness.
     Witness,
     /// A user put this node into maintenance.
@@ -47,6 +50,8 @@ pub enum HandoverReason {
     Drained,
     /// This node was elected during its warm-up.
     Warming,
+    /// This node is draining, and maintenance follows.
+    Patch,
     /// The target serves without quorum.
     Survivor,
     /// The preferred node is back.
@@ -60,15 +65,18 @@ pub enum HandoverReason {
 }
 
 impl HandoverReason {
-    pub const fn cause(&self) -> HandoverCause {
+    pub const fn cause(&self, active: RecordVersion) -> HandoverCause {
         match self {
             Self::Operator(_) => HandoverCause::Requested,
             Self::Shutdown
             | Self::Administrative { .. }
             | Self::Drained
             | Self::Warming
+            | Self::Patch
             | Self::Failback => HandoverCause::Planned,
+            Self::Shortage(_) if active.0 >= 5 => HandoverCause::Shortage,
             Self::NotEligible(_)
+            | Self::Shortage(_)
             | Self::Survivor
             | Self::Witness
             | Self::LogStuck
@@ -83,7 +91,9 @@ impl fmt::Display for HandoverReason {
         match self {
             HandoverReason::Operator(who) => write!(f, "requested by {who}"),
             HandoverReason::Shutdown => f.write_str("the agent is stopping"),
-            HandoverReason::NotEligible(why) => write!(f, "this node cannot own the VIP: {why}"),
+            HandoverReason::NotEligible(why) | HandoverReason::Shortage(why) => {
+                write!(f, "this node cannot own the VIP: {why}")
+            }
             HandoverReason::Witness => f.write_str("a witness cannot own the VIP"),
             HandoverReason::Administrative { who, node } => write!(
                 f,
@@ -93,6 +103,7 @@ impl fmt::Display for HandoverReason {
             ),
             HandoverReason::Unreachable(fault) => f.write_str(fault),
             HandoverReason::Drained => f.write_str("this node is drained"),
+            HandoverReason::Patch => f.write_str("this node is draining for maintenance"),
             HandoverReason::Warming => f.write_str("this node is still warming up"),
             HandoverReason::Survivor => {
                 f.write_str("that node took the VIP while there was no quorum")

@@ -1,17 +1,20 @@
 //! Decides when a leader hands over without a user's request. The [parent module](super) states
 //! the order of precedence.
 
-use super::{application, successor};
+use super::{application, shortage, successor};
 use crate::base::id::NodeId;
-use crate::base::time::Instant;
-use crate::control::controller::HandoverReason;
+use crate::base::time::{Instant, Timestamp};
+use crate::control::carry_over::{self, ResetCause};
 use crate::control::controller::context::Context;
+use crate::control::controller::{HandoverReason, ObstacleKind};
 use crate::control::survivor::SegmentFault;
 use crate::model::{AdminState, Failback, Role};
 use std::time::Duration;
 
 /// A new leader waits this long before it fails back to the preferred node.
 const FAILBACK_DELAY: Duration = Duration::from_secs(2);
+/// A browser that has begun a patch through the VIP gets its page before the VIP moves.
+const PATCH_DELAY: Duration = Duration::from_millis(500);
 /// How long a leader that is cut off waits before it tries a node that reaches no gateway either.
 const BLIND_HANDOVER_AFTER: Duration = Duration::from_secs(10);
 
@@ -26,6 +29,7 @@ impl HandoverPolicy {
         &mut self,
         cx: &Context<'_>,
         now: Instant,
+        wall: Timestamp,
     ) -> Option<(Option<NodeId>, HandoverReason)> {
         let settled = now.saturating_since(cx.led_since) > cx.settings.failover_timeout * 2;
         if log_is_stuck(cx, now) {
@@ -49,9 +53,15 @@ impl HandoverPolicy {
             HandoverReason::Witness
         } else if !cx.own.eligible
             && (settled || cx.ownership.holding().is_none_or(|h| h.last_resort))
+            && !shortage::delays_handover(cx, now, wall)
         {
             // A leader that has never been able to serve only prolongs the outage by waiting.
-            HandoverReason::NotEligible(cx.own.why_not.clone())
+            let why = cx.own.why_not.clone();
+            if shortage::began_as_leader(cx).is_some() {
+                HandoverReason::Shortage(why)
+            } else {
+                HandoverReason::NotEligible(why)
+            }
         } else if is_worse_connected_than_successor(cx, now) {
             HandoverReason::NotEligible(SegmentFault::NoHost.to_string())
         } else if let Some(order) = cx
@@ -60,17 +70,18 @@ impl HandoverPolicy {
             .get(&cx.settings.me)
             .filter(|a| a.state == AdminState::Maintenance)
         {
-            // A drained node can still forward, and moving the VIP would reset the sessions of all
-            // servers. Moving it to another node in maintenance gains nothing.
+            // Moving the VIP to another node in maintenance gains nothing.
             let to = successor::fallback(cx)
                 .filter(|to| cx.facts.admin_of(*to) < AdminState::Maintenance);
             let (who, node) = (order.by.clone(), cx.facts.node_name(cx.settings.me));
             return to.map(|to| (Some(to), HandoverReason::Administrative { who, node }));
+        } else if let Some(to) = patch_successor(cx, wall) {
+            return Some((Some(to), HandoverReason::Patch));
         } else if let Some((to, reason)) = application::handover(cx, now) {
             return Some((Some(to), reason));
         } else {
             return self
-                .failback(cx, now)
+                .failback(cx, now, wall)
                 .map(|to| (Some(to), HandoverReason::Failback));
         };
         let to = match successor::fallback(cx) {
@@ -80,7 +91,7 @@ impl HandoverPolicy {
         to.map(|to| (Some(to), wanted))
     }
 
-    fn failback(&mut self, cx: &Context<'_>, now: Instant) -> Option<NodeId> {
+    fn failback(&mut self, cx: &Context<'_>, now: Instant, wall: Timestamp) -> Option<NodeId> {
         let Failback::Auto { prefer, hold_down } = &cx.facts.config.failback else {
             return None;
         };
@@ -90,6 +101,8 @@ impl HandoverPolicy {
             || cx.is_warming(preferred)
             || crate::control::drill::is_running(&cx.facts)
             || !successor::all(cx).any(|n| n == preferred && cx.facts.may_lead(n))
+            // After a relapse, the VIP could not leave that node again.
+            || shortage::recent_owners(cx, wall).any(|name| name == prefer)
         {
             self.preferred_since = None;
             return None;
@@ -99,6 +112,47 @@ impl HandoverPolicy {
             && now.saturating_since(cx.led_since) > FAILBACK_DELAY)
             .then_some(preferred)
     }
+}
+
+/// Whether this node finishes its connections after a handover. If its network or its proxy may be
+/// the reason, the clients are better off with a reset.
+pub fn carries_over(cx: &Context<'_>, to: NodeId, reason: &HandoverReason) -> bool {
+    let has_working_path = match reason {
+        HandoverReason::Operator(_)
+        | HandoverReason::Shutdown
+        | HandoverReason::Shortage(_)
+        | HandoverReason::Administrative { .. }
+        | HandoverReason::Drained
+        | HandoverReason::Warming
+        | HandoverReason::Patch
+        | HandoverReason::Failback
+        | HandoverReason::LogStuck => true,
+        HandoverReason::NotEligible(_) => cx.own.obstacle == ObstacleKind::Disk,
+        HandoverReason::Witness
+        | HandoverReason::Survivor
+        | HandoverReason::NoLeaseQuorum
+        | HandoverReason::Unreachable(_) => false,
+    };
+    has_working_path && check_carry_over(cx, to).is_ok()
+}
+
+pub fn check_carry_over(cx: &Context<'_>, to: NodeId) -> Result<(), ResetCause> {
+    carry_over::check_cluster(&cx.facts)?;
+    let are_able = cx.own.can_carry_over && cx.report_of(to).is_some_and(|r| r.can_carry_over);
+    are_able.then_some(()).ok_or(ResetCause::Node)
+}
+
+/// The node that gets the VIP at the start of a drain for maintenance. Where the move would reset
+/// the connections, the VIP stays until the drain has ended.
+fn patch_successor(cx: &Context<'_>, wall: Timestamp) -> Option<NodeId> {
+    let drain = cx.facts.node_admin.get(&cx.settings.me)?;
+    if !drain.precedes_maintenance()
+        || !carry_over::may_move_first(&cx.facts.config)
+        || wall < drain.since + PATCH_DELAY
+    {
+        return None;
+    }
+    application::drain_successor(cx).filter(|to| carries_over(cx, *to, &HandoverReason::Patch))
 }
 
 /// Whether the log has stalled for so long that another leader should try. An owner without a

@@ -9,6 +9,7 @@ pub struct LeaderHistory {
     /// The leader that last released the VIP, and its term, until a lease is granted again.
     released_by: Option<(NodeId, u64)>,
     last_handover: Option<(Instant, u64)>,
+    last_shortage_handover: Option<Instant>,
 }
 
 impl LeaderHistory {
@@ -20,6 +21,15 @@ impl LeaderHistory {
     /// When this node last began a handover or learned of one, and the term that it ended.
     pub const fn last_handover(&self) -> Option<(Instant, u64)> {
         self.last_handover
+    }
+
+    /// When this node last began a handover because it could open no connection.
+    pub const fn last_shortage_handover(&self) -> Option<Instant> {
+        self.last_shortage_handover
+    }
+
+    pub const fn on_shortage_handover(&mut self, now: Instant) {
+        self.last_shortage_handover = Some(now);
     }
 
     pub fn has_released(&self, leader: NodeId, term: u64) -> bool {

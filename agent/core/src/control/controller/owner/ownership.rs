@@ -1,5 +1,6 @@
 //! Records whether this node owns the VIP under a lease, and numbers the drops of the VIP.
 
+use super::pause::SessionPause;
 use crate::base::id::Epoch;
 use crate::base::time::Instant;
 use crate::control::controller::inputs::Inputs;
@@ -25,6 +26,7 @@ pub struct Ownership {
     has_survived: bool,
     claim_permitted: bool,
     drops: u64,
+    pause: SessionPause,
 }
 
 impl Ownership {
@@ -35,6 +37,7 @@ impl Ownership {
             has_survived: false,
             claim_permitted: true,
             drops: 0,
+            pause: SessionPause::new(),
         }
     }
 
@@ -66,7 +69,10 @@ impl Ownership {
     }
 
     /// Drops the VIP even if this node does not own it, because a handover waits for the drop.
-    pub fn hand_over(&mut self, actions: &mut Vec<Action>) {
+    pub fn hand_over(&mut self, carries_over: bool, actions: &mut Vec<Action>) {
+        if carries_over {
+            self.pause.carry_over();
+        }
         self.holding = None;
         self.drop_addresses(DropReason::Handover, actions);
     }
@@ -86,7 +92,23 @@ impl Ownership {
         actions.push(Action::Drop {
             why,
             number: self.drops,
+            sessions: self.pause.on_drop(why),
         });
+    }
+
+    pub fn hold_addresses(&mut self, epoch: Epoch, until: Instant, actions: &mut Vec<Action>) {
+        self.pause.on_hold(until);
+        actions.push(Action::Hold { epoch, until });
+    }
+
+    pub fn on_step(&mut self, now: Instant) {
+        self.pause.on_step(now);
+    }
+
+    pub fn on_other_owner(&mut self, actions: &mut Vec<Action>) {
+        if self.pause.on_other_owner() {
+            actions.push(Action::ResetSessions);
+        }
     }
 
     /// Acquires the VIP or extends its lease. Returns whether the ownership is new in `epoch`.
@@ -103,7 +125,7 @@ impl Ownership {
         {
             if until > held.until {
                 held.until = until;
-                actions.push(Action::Hold { epoch, until });
+                self.hold_addresses(epoch, until, actions);
             }
             return false;
         }
@@ -115,7 +137,7 @@ impl Ownership {
             last_resort: !inputs.own.eligible,
         });
         self.has_held = true;
-        actions.push(Action::Hold { epoch, until });
+        self.hold_addresses(epoch, until, actions);
         true
     }
 }

@@ -63,9 +63,11 @@ pub fn at_shutdown(cx: &Context<'_>) -> Option<NodeId> {
 fn best_failing(cx: &Context<'_>, worst: VipCheckState) -> Option<NodeId> {
     let ranked = electable_servers(cx).filter_map(|n| {
         let report = cx.term.reports.get(&n)?;
-        // A disk that seems full may still take a vote.
-        let disk = (report.obstacle == ObstacleKind::Disk).then_some(VipCheckState::Impaired);
-        let state = report.vip_check().or(disk)?;
+        // A disk that seems full may still take a vote, and so may a node without sockets.
+        let is_impaired = report.obstacle == ObstacleKind::Disk || report.lacks_sockets;
+        let state = report
+            .vip_check()
+            .or(is_impaired.then_some(VipCheckState::Impaired))?;
         (state <= worst).then(|| (state, cx.facts.admin_of(n), n))
     });
     ranked.min().map(|(_, _, node)| node)

@@ -1,6 +1,6 @@
 //! The conditions under which a leader with a lease may own the VIP.
 
-use super::successor;
+use super::{shortage, successor};
 use crate::base::time::Instant;
 use crate::control::controller::context::Context;
 use crate::control::controller::inputs::Inputs;
@@ -30,6 +30,8 @@ pub fn may_own_vip(cx: &Context<'_>) -> bool {
         && (cx.ownership.holding().is_some() || !awaits_direct_table(cx))
         && (cx.own.eligible
             || cx.answers_for_vip()
+            // A lapse of the lease must not cause the handover that `shortage` delays.
+            || shortage::began_as_leader(cx).is_some()
             || successor::fallback(cx).is_none()
             || cx.lacks_write_quorum())
 }

@@ -10,6 +10,7 @@
 //! | Leader pause or handover | `a_returning_voter_ends_the_pause_early` | `with_every_link_down_the_vip_is_down_until_a_quorum_returns` |
 //! | Voter demotion | `a_voter_that_another_voter_reaches_keeps_its_vote` | `voters_change_only_to_raise_fault_tolerance` |
 //! | Ineligible owner | `a_false_obstacle_moves_the_vip_only_to_an_eligible_node`, `down_after_three_misses_and_up_after_two_replies` | `with_obstacles_everywhere_the_leader_keeps_or_takes_the_vip` |
+//! | Owner without sockets | `a_brief_lack_of_sockets_moves_nothing` | `a_lack_of_sockets_everywhere_keeps_the_vip_and_the_servers`, `a_lack_of_sockets_that_follows_the_vip_moves_it_once_an_hour` |
 //! | Address conflict | `conflicts_are_reported_once_a_second_and_yielded_to_for_10_s` | `with_obstacles_everywhere_the_leader_keeps_or_takes_the_vip` |
 //! | VIP check | `the_first_result_decides_and_later_ones_count_by_rise_and_fall` | `when_the_check_fails_everywhere_only_a_required_check_releases_the_vip` |
 //! | VIP probe | `clients_outweigh_standbys_that_reach_no_port`, `a_users_move_overrides_known_failures_but_not_new_ones` | `the_vip_returns_to_the_first_owner_once` |
@@ -36,8 +37,9 @@
 
 use super::*;
 use crate::base::id::ServerId;
-use crate::model::check::{CheckKind, CheckResult};
+use crate::model::check::{CheckKind, CheckResult, CheckStatus};
 use crate::model::{Backend, ClusterConfig, Failback};
+use crate::state::events::typed::{HandoverCause, TypedEvent};
 use crate::testing::{backend, check, config, configure, server};
 
 fn healthy() -> Arc<NodeReport> {
@@ -350,5 +352,90 @@ fn when_every_server_fails_the_vip_stays_and_checks_bring_them_back() {
         assert_keeps_vip(&mut node, 10_000, &[healthy(), healthy()]);
         check_all(&mut node, 2, &CheckResult::connected());
         assert_eq!(servers_up(&node), 3, "observed: {is_observed}");
+    }
+}
+
+fn without_sockets() -> Arc<NodeReport> {
+    Arc::new(NodeReport {
+        lacks_sockets: true,
+        ..NodeReport::default()
+    })
+}
+
+/// Records that node 2 has just handed over for a lack of sockets.
+fn record_shortage(node: &mut Node) {
+    node.applied(Command::Record(TypedEvent::Handover {
+        from: "node-2".into(),
+        to: "node-1".into(),
+        cause: HandoverCause::Shortage,
+        reason: String::new(),
+    }));
+}
+
+#[test]
+fn a_brief_lack_of_sockets_moves_nothing() {
+    let others = [without_sockets(), healthy()];
+    let mut node = owner(healthy(), &others);
+    for own in [without_sockets(), healthy(), without_sockets()] {
+        node.feed(Event::Own(own));
+        assert_keeps_vip(&mut node, 6000, &others);
+    }
+    run(&mut node, 2000, &others);
+    assert_eq!(node.c.handing_over_to(), Some(n(3)));
+}
+
+#[test]
+fn a_lack_of_sockets_everywhere_keeps_the_vip_and_the_servers() {
+    let mut node = owner_with_servers();
+    run(&mut node, 1000, &[healthy(), healthy()]);
+    node.feed(Event::Own(without_sockets()));
+    assert_keeps_vip(&mut node, 2000, &[healthy(), healthy()]);
+    check_all(&mut node, 5, &CheckResult::of(CheckStatus::NoSocket));
+    assert_keeps_vip(&mut node, 20_000, &[without_sockets(), without_sockets()]);
+    assert_eq!(servers_up(&node), 3);
+}
+
+#[test]
+fn a_lack_of_sockets_that_follows_the_vip_moves_it_once_an_hour() {
+    let others = [healthy(), healthy()];
+    let mut node = owner(without_sockets(), &others);
+    record_shortage(&mut node);
+    assert_eq!(dropped(&node.wait(250)), Some(DropReason::LeaseRanOut));
+    run(&mut node, 500, &others);
+    assert_keeps_vip(&mut node, 3_590_000, &others);
+    run(&mut node, 11_000, &others);
+    assert!(node.c.handing_over_to().is_some());
+}
+
+#[test]
+fn maintenance_moves_the_vip_from_a_node_without_sockets_but_not_to_one() {
+    let others = [without_sockets(), without_sockets()];
+    let mut node = owner(without_sockets(), &others);
+    record_shortage(&mut node);
+    node.maintain(&[1]);
+    assert_keeps_vip(&mut node, 10_000, &others);
+    run(&mut node, 500, &[without_sockets(), healthy()]);
+    assert_eq!(node.c.handing_over_to(), Some(n(3)));
+}
+
+#[test]
+fn no_failback_to_a_node_that_has_just_run_out_of_sockets() {
+    let mut node = owner_with_failback();
+    record_shortage(&mut node);
+    assert_keeps_vip(&mut node, 20_000, &[healthy(), healthy()]);
+}
+
+#[test]
+fn checks_that_lack_a_socket_twice_are_reported_until_one_runs() {
+    let mut node = owner_with_servers();
+    run(&mut node, 1000, &[healthy(), healthy()]);
+    let skipped = CheckResult::of(CheckStatus::NoSocket);
+    for (result, is_reported) in [
+        (&skipped, false),
+        (&skipped, true),
+        (&CheckResult::connected(), false),
+    ] {
+        check_all(&mut node, 1, result);
+        assert_eq!(node.c.starved_server().is_some(), is_reported);
     }
 }

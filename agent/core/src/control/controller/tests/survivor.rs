@@ -169,3 +169,17 @@ fn a_leader_records_no_health_while_a_survivor_serves() {
         assert_eq!(actions.iter().any(is_health), expected);
     }
 }
+
+#[test]
+fn a_node_without_sockets_stays_a_survivor_but_does_not_become_one() {
+    let mut node = serving_node();
+    for (lacks_sockets, serves) in [(true, false), (false, true), (true, true)] {
+        node.feed(Event::Own(Arc::new(NodeReport {
+            eligible: !lacks_sockets,
+            lacks_sockets,
+            ..NodeReport::default()
+        })));
+        assert_eq!(dropped(&run(&mut node, 15_000, None)), None);
+        assert_eq!(node.c.serving_without_quorum().is_some(), serves);
+    }
+}

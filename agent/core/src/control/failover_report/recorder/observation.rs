@@ -44,7 +44,7 @@ pub enum ObservationKind {
     /// This node began to release the VIP.
     Releasing {
         why: DropReason,
-        /// Open sessions at that moment.
+        /// Open sessions at that moment, or 0 if the node finishes them.
         sessions: u32,
         /// The target of the handover.
         to: Option<NodeId>,

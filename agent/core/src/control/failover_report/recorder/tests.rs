@@ -142,6 +142,30 @@ fn owner_without_quorum_records_the_last_replies() {
 }
 
 #[test]
+fn sessions_that_the_owner_finishes_are_not_lost() {
+    for (fate, lost) in [(SessionFate::Finish, 0), (SessionFate::Reset, 3)] {
+        let mut recorder = Recorder::new(FAILOVER_TIMEOUT);
+        recorder.on_event(Instant::ZERO, &Event::Sessions([(ServerId(1), 3)].into()));
+        let why = DropReason::Handover;
+        let action = Action::Drop {
+            why,
+            number: 1,
+            sessions: fate,
+        };
+        recorder.on_release(Instant::ZERO, &[action], None);
+        let noted = Vec::from_iter(recorder.take().into_iter().map(|seen| seen.kind));
+        assert_eq!(
+            noted,
+            [ObservationKind::Releasing {
+                why,
+                sessions: lost,
+                to: None
+            }]
+        );
+    }
+}
+
+#[test]
 fn handover_records_target_and_completion() {
     let mut seen = Seen::new();
     seen.leads(0, 2, 5).answered(10, 5);

@@ -1,9 +1,9 @@
 //! Tests of urgent alerts, of the ends of conditions, and of messages that cannot be delivered.
 
 use super::*;
+use crate::control::conditions::ConditionKind;
 use crate::control::notify::channel::{GIVE_UP_AFTER, LOGIN_PAUSE};
 use crate::control::notify::deferred::DEFERRED_MAX;
-use crate::control::outage::ConditionKind;
 use crate::state::events::condition::ConditionNote;
 use crate::state::trust::TrustCommand;
 use crate::testing::vip_owner;

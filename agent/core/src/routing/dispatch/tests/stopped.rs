@@ -39,7 +39,11 @@ fn silence(backend: &mut BackendView) {
 
 #[test]
 fn a_client_leaves_a_stopped_application_whole() {
-    for (on_down, ended) in [(OnDown::Purge, vec![ServerId(1)]), (OnDown::Keep, vec![])] {
+    for (on_down, ended) in [
+        (OnDown::Finish, vec![ServerId(1)]),
+        (OnDown::Purge, vec![ServerId(1)]),
+        (OnDown::Keep, vec![]),
+    ] {
         let mut script = connecting(sticky(|b| b.on_down = on_down));
         script.next(H::NotListening);
         assert_eq!(expect_move(script), ended);

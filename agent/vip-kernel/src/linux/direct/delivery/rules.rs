@@ -28,11 +28,11 @@ use ha_core::control::vip_probe::SOURCE_PORTS;
 
 use super::TABLE;
 use crate::linux::direct::GUARD;
-use crate::linux::direct::family::{CONTINUES, Family, OPENS};
 use crate::linux::direct::marker::{
     ASKED, ASKED_RETURNED, FINAL, FIRST, FIRST_RETURNED, OWN, PROXIED, REFUSED, SEARCHING, SERVED,
 };
 use crate::linux::nftables::clients::{self, ClientIs};
+use crate::linux::nftables::family::{CONTINUES, Family, OPENS};
 use crate::linux::nftables::ruleset::LOOPED_PRIORITY;
 
 /// Before the fence, which looks at the mark.

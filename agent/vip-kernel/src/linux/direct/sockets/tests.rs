@@ -127,6 +127,7 @@ fn a_handshake_is_listed() {
 }
 
 #[test]
+#[ignore = "needs root: use tests/run"]
 fn a_reset_ends_only_the_connection_with_the_cookie() {
     if !require_net_admin() {
         return;
@@ -191,6 +192,7 @@ fn a_listener_must_cover_all_addresses_of_the_family() {
 
 /// Prints the cost of a dump. With `HA_FULL=1` it needs a limit of 10,100 open files.
 #[test]
+#[ignore = "needs root: use tests/run"]
 fn many_connections_are_listed_and_reset() {
     if !require_net_admin() {
         return;
@@ -222,16 +224,16 @@ fn many_connections_are_listed_and_reset() {
 
 /// Root in a rootless container may create namespaces, but has no privilege on the host's network.
 fn require_net_admin() -> bool {
-    if !ha_testkit::require_namespaces() {
+    if !ha_test_support::require_namespaces() {
         return false;
     }
-    let nft = ha_testkit::find_program("nft").unwrap();
+    let nft = ha_test_support::find_program("nft").unwrap();
     let listing = std::process::Command::new(nft)
         .args(["list", "tables"])
         .output();
     let is_permitted = listing.unwrap().status.success();
     if !is_permitted {
-        ha_testkit::skip("needs CAP_NET_ADMIN");
+        ha_test_support::skip("needs CAP_NET_ADMIN");
     }
     is_permitted
 }

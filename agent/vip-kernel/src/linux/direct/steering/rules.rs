@@ -29,7 +29,6 @@ use ha_core::routing::direct::{
 use ha_core::state::direct::{Destination, Mac};
 
 use super::batch::{Elements, Value};
-use crate::linux::direct::family::{CONTINUES, FAMILIES, Family};
 use crate::linux::direct::marker::{
     ASKED, ASKED_RETURNED, FINAL, FIRST, FIRST_RETURNED, OWN, PROBE, PROXIED, REFUSED, SEARCHING,
     SERVED,
@@ -37,6 +36,7 @@ use crate::linux::direct::marker::{
 use crate::linux::direct::ports::ranges;
 use crate::linux::direct::site::{LOOPBACK, OtherAdapter, Segment, Site};
 use crate::linux::netlink::addresses::with_bytes;
+use crate::linux::nftables::family::{CONTINUES, FAMILIES, Family};
 use crate::linux::nftables::ruleset::STEERING;
 
 /// The values of the mark that name no server.

@@ -146,6 +146,35 @@ fn a_lost_verdict_is_proposed_again_without_new_results() {
 }
 
 #[test]
+fn an_edited_or_added_check_needs_fall_failures() {
+    for first in [Some(Check::of(CheckKind::Icmp)), None] {
+        let edited = on_a_node(tcp(SeenBy::Both), |_| {});
+        let mut facts = Facts::clone(&edited);
+        Arc::make_mut(&mut facts.config).backends[0].check = first;
+        let (mut checks, id) = taken_over(&facts);
+        checks.on_checked(at(2), id, CheckResult::connected(), &facts);
+        checks.follow(&edited, &HealthTimes::default(), at(3));
+        let changes = [3, 5, 7].map(|second| {
+            let change = checks.on_checked(at(second), id, CheckResult::refused(), &edited);
+            change.map(|change| change.up)
+        });
+        assert_eq!(changes, [None, None, Some(false)]);
+    }
+}
+
+#[test]
+fn an_edit_keeps_a_verdict_that_is_not_committed_yet() {
+    let facts = on_a_node(Check::of(CheckKind::Icmp), |_| {});
+    let (mut checks, id) = taken_over(&facts);
+    checks.on_checked(at(2), id, CheckResult::refused(), &facts);
+    let edited = on_a_node(tcp(SeenBy::Both), |_| {});
+    checks.follow(&edited, &HealthTimes::default(), at(3));
+    assert!(!checks.up_by_server()[&id]);
+    let repeated = checks.on_checked(at(9), id, CheckResult::refused(), &edited);
+    assert!(repeated.is_some_and(|change| !change.up));
+}
+
+#[test]
 fn lost_verdicts_share_one_log_entry() {
     let mut config = config(vec![backend("b", (1..=3).map(server).collect())]);
     config.backends[0].check = Some(tcp(SeenBy::Owner));

@@ -1,0 +1,143 @@
+//! Carries TCP connections over a planned move of the VIP: the former owner finishes them.
+//!
+//! ```text
+//!   client --segment--> VIP owner --by MAC address--> former owner --reply--> client
+//!
+//!   former owner: Finishing --CarriedList--> Ledger of every other server
+//!                           <--ListReply---  "I own the VIP", and orders for single sessions
+//! ```
+//!
+//! Every list is complete, and every server gets it. Any node that gains the VIP can therefore pass
+//! the connections on, and a lost message needs no repair.
+
+mod finishing;
+mod ledger;
+mod progress;
+#[cfg(test)]
+mod tests;
+
+pub use finishing::{FinishEnd, Finishing};
+pub use ledger::{Ledger, PassedConnection, PassedConnections};
+pub use progress::{Observation, Progress, ProgressWatch};
+
+use crate::base::id::ServerId;
+use crate::base::time::Timestamp;
+use crate::base::version::RecordVersion;
+use crate::control::tickle::ClientConnection;
+use crate::model::{ClusterConfig, LocalPorts, OnMove};
+use crate::state::Facts;
+use crate::state::direct::Mac;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+/// The first record version whose agents exchange lists.
+pub const SINCE: RecordVersion = RecordVersion(5);
+/// The most connections that one move carries over. Jobs come first.
+pub const CARRIED_MAX: usize = 20_000;
+/// How long a former owner may send after it has last heard an owner.
+pub const PERMIT: Duration = Duration::from_secs(2);
+/// How long the next owner withholds its resets while it lacks the former owner's list.
+pub const LIST_WAIT: Duration = Duration::from_secs(1);
+/// How long connections continue after a move, unless the node is draining for maintenance.
+pub const FINISH_MAX: Duration = Duration::from_secs(3600);
+
+/// The time between two lists. A long list is sent less often, which limits its cost.
+pub fn list_interval(connections: usize) -> Duration {
+    Duration::from_millis(250) + Duration::from_micros(20) * connections.min(CARRIED_MAX) as u32
+}
+
+/// Why a planned move resets the open connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ResetCause {
+    /// No frontend uses the proxy.
+    NoProxy,
+    /// The configuration has `on_move = "reset"`.
+    TurnedOff,
+    /// The cluster writes a record version before [`SINCE`].
+    OlderRelease,
+    /// The `vip` mode, the kernel or a fault of one of the two nodes prevents it.
+    Node,
+}
+
+/// Checks what the whole cluster needs in order to carry connections over.
+///
+/// # Errors
+/// The first condition that is not met.
+pub fn check_cluster(facts: &Facts) -> Result<(), ResetCause> {
+    if facts.config.frontends.iter().all(|f| f.is_direct()) {
+        Err(ResetCause::NoProxy)
+    } else if facts.config.on_move == OnMove::Reset {
+        Err(ResetCause::TurnedOff)
+    } else if facts.active_version < SINCE {
+        Err(ResetCause::OlderRelease)
+    } else {
+        Ok(())
+    }
+}
+
+/// Whether a patch may move the VIPs before its drain. The move ends the connections to local ports,
+/// and `on_loss` may stop the local server.
+pub fn may_move_first(config: &ClusterConfig) -> bool {
+    let mut vips = config.virtual_ips.iter().map(|vip| &vip.floating);
+    vips.all(|vip| vip.local_ports == LocalPorts::None && vip.on_loss.is_none())
+}
+
+/// What the VIP owner needs to know in order to count a session of a former owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CarriedSession {
+    /// The client's address, from the PROXY header if there is one.
+    pub client: SocketAddr,
+    pub server: Option<ServerId>,
+    /// The session has a slot of `server`, or waits for one. An idle HTTP session does neither.
+    pub uses_slot: bool,
+    /// The session is [delivering](Progress::Delivering).
+    pub is_job: bool,
+    pub started: Timestamp,
+    pub bytes_in: u64,
+    pub bytes_out: u64,
+}
+
+/// A connection has no session during its handshake and its close, or if it is a drill's probe.
+pub type Connections = BTreeMap<ClientConnection, Option<CarriedSession>>;
+
+/// What a node's TCP stack has after the node has stopped accepting.
+#[derive(Clone, Debug, Default)]
+pub struct Remainder {
+    /// The node's MAC address on the segment of each VIP.
+    pub macs: BTreeMap<IpAddr, Mac>,
+    pub connections: Vec<ClientConnection>,
+}
+
+/// All connections that a former owner is finishing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CarriedList {
+    /// The term of the sender's last handover.
+    pub term: u64,
+    /// Orders the lists of one term.
+    pub sequence: u64,
+    /// False once the sender has regained the VIP. Its next handover then needs another list.
+    pub has_released: bool,
+    pub macs: BTreeMap<IpAddr, Mac>,
+    pub connections: Connections,
+}
+
+/// The reply to a [`CarriedList`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ListReply {
+    /// The responder answers for the VIPs, as the owner or as a survivor.
+    pub is_owner: bool,
+    pub orders: BTreeMap<ClientConnection, SessionOrder>,
+}
+
+/// What the VIP owner has decided about a session of a former owner. A later variant overrides an
+/// earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SessionOrder {
+    /// The client has moved to another server, so `on_down` applies.
+    Leave,
+    /// The state of the server ends its sessions, as maintenance and a deadline do.
+    Expire,
+    /// A user has closed the session.
+    Kill,
+}

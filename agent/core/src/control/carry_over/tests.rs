@@ -1,0 +1,378 @@
+//! Tests of the lists, and of the end of a carry-over.
+
+use super::*;
+use crate::model::{AdminState, Floating, VirtualIp};
+use crate::routing::jobs::BULK_BYTES;
+use crate::state::AdminRecord;
+use crate::state::command::DrainEnd;
+use crate::testing::{at_ms, frontend, node};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 100));
+const MAC: Mac = [2, 0, 0, 0, 0, 1];
+const HOUR_MS: u64 = 3_600_000;
+
+fn facts() -> Facts {
+    let mut facts = Facts {
+        active_version: SINCE,
+        ..Facts::default()
+    };
+    let config = Arc::make_mut(&mut facts.config);
+    config.frontends = vec![frontend("f", "b", 9100)];
+    config.virtual_ips = vec![VirtualIp {
+        name: "v".to_owned(),
+        address: VIP,
+        prefix: 24,
+        floating: Floating::default(),
+    }];
+    facts
+}
+
+fn facts_with(admin: AdminRecord) -> Facts {
+    Facts {
+        node_admin: [(node(1), admin)].into(),
+        ..facts()
+    }
+}
+
+fn connection(port: u16) -> ClientConnection {
+    ClientConnection {
+        vip: (VIP, 9100).into(),
+        client: ([10, 0, 0, 7], port).into(),
+    }
+}
+
+fn sessions(ports: impl IntoIterator<Item = u16>, is_job: bool) -> Connections {
+    let session = |client| CarriedSession {
+        client,
+        server: Some(ServerId(1)),
+        uses_slot: true,
+        is_job,
+        started: Timestamp(1),
+        bytes_in: 0,
+        bytes_out: 0,
+    };
+    ports
+        .into_iter()
+        .map(connection)
+        .map(|c| (c, Some(session(c.client))))
+        .collect()
+}
+
+fn ports<T>(listed: &BTreeMap<ClientConnection, T>) -> Vec<u16> {
+    listed.keys().map(|c| c.client.port()).collect()
+}
+
+/// Node 1 after a move at time 0. `in_stack` are the connections of its TCP stack.
+fn moved(in_stack: &[ClientConnection], open: &Connections) -> Finishing {
+    let remainder = Remainder {
+        macs: [(VIP, MAC)].into(),
+        connections: in_stack.to_vec(),
+    };
+    Finishing::new(at_ms(0), &facts(), remainder, open)
+}
+
+/// The decision at `ms` about one session, while an owner answers.
+fn end_at(ms: u64, facts: &Facts, is_job: bool) -> Option<FinishEnd> {
+    let open = sessions([1], is_job);
+    let mut finishing = moved(&[], &open);
+    finishing.on_owner(node(2), at_ms(ms));
+    finishing.list(at_ms(ms), &open);
+    finishing.end(at_ms(ms), facts, node(1), None)
+}
+
+#[test]
+fn a_cluster_needs_a_proxy_the_setting_and_the_version() {
+    let mut facts = facts();
+    assert_eq!(check_cluster(&facts), Ok(()));
+    facts.active_version = RecordVersion(4);
+    assert_eq!(check_cluster(&facts), Err(ResetCause::OlderRelease));
+    Arc::make_mut(&mut facts.config).on_move = OnMove::Reset;
+    assert_eq!(check_cluster(&facts), Err(ResetCause::TurnedOff));
+    Arc::make_mut(&mut facts.config).frontends.clear();
+    assert_eq!(check_cluster(&facts), Err(ResetCause::NoProxy));
+}
+
+#[test]
+fn a_list_has_only_proxied_connections_and_shrinks_until_it_is_done() {
+    let local = ClientConnection {
+        vip: (VIP, 22).into(),
+        ..connection(4)
+    };
+    let mut finishing = moved(&[connection(2), local], &sessions([1], true));
+    let open = sessions([1, 3], true);
+    assert_eq!(ports(&finishing.list(at_ms(999), &open)), [1, 2]);
+    assert_eq!(ports(&finishing.list(at_ms(1000), &open)), [1]);
+    assert!(finishing.has_jobs());
+    let none = Connections::new();
+    for (ms, end) in [(1999, None), (2000, Some(FinishEnd::Done))] {
+        finishing.list(at_ms(ms), &none);
+        assert!(!finishing.has_jobs());
+        assert_eq!(finishing.end(at_ms(ms), &facts(), node(1), None), end);
+    }
+}
+
+#[test]
+fn jobs_come_first_at_the_connection_limit() {
+    let mut open = sessions(1..=CARRIED_MAX as u16, false);
+    open.extend(sessions([60_000], true));
+    let listed = moved(&[connection(0)], &open).list(at_ms(0), &open);
+    assert_eq!(listed.len(), CARRIED_MAX);
+    assert!(listed.contains_key(&connection(60_000)));
+    assert!(!listed.contains_key(&connection(0)));
+}
+
+#[test]
+fn only_a_patch_outlasts_the_hour() {
+    let limit = Some(FinishEnd::TimeLimit);
+    assert_eq!(end_at(HOUR_MS - 1, &facts(), true), None);
+    assert_eq!(end_at(HOUR_MS, &facts(), true), limit);
+    let later = Some(Timestamp(2 * HOUR_MS));
+    let patch = Some(AdminState::Maintenance);
+    for (then, deadline, end) in [
+        (patch, later, None),
+        (patch, None, None),
+        (None, later, limit),
+    ] {
+        let facts = facts_with(AdminRecord {
+            state: AdminState::Drain,
+            then,
+            deadline,
+            ..AdminRecord::default()
+        });
+        assert_eq!(end_at(HOUR_MS, &facts, true), end, "{then:?} {deadline:?}");
+    }
+}
+
+#[test]
+fn maintenance_keeps_only_jobs_and_a_deadline_keeps_nothing() {
+    for (ms, ended, is_job, end) in [
+        (999, None, false, None),
+        (1000, None, false, Some(FinishEnd::Maintenance)),
+        (1000, None, true, None),
+        (0, Some(DrainEnd::Deadline), true, Some(FinishEnd::Deadline)),
+    ] {
+        let facts = facts_with(AdminRecord {
+            state: AdminState::Maintenance,
+            ended,
+            ..AdminRecord::default()
+        });
+        assert_eq!(end_at(ms, &facts, is_job), end, "{ms} ms, job: {is_job}");
+    }
+}
+
+#[test]
+fn the_setting_ends_a_running_carry_over() {
+    let mut facts = facts();
+    Arc::make_mut(&mut facts.config).on_move = OnMove::Reset;
+    assert_eq!(end_at(0, &facts, true), Some(FinishEnd::TurnedOff));
+}
+
+#[test]
+fn without_an_owner_the_connections_end_after_the_pause() {
+    let mut finishing = moved(&[], &sessions([1], true));
+    assert_eq!(finishing.on_owner(node(2), at_ms(1000)), at_ms(3000));
+    assert_eq!(finishing.on_owner(node(2), at_ms(500)), at_ms(3000));
+    for (ms, end) in [(17_999, None), (18_000, Some(FinishEnd::NoOwner))] {
+        assert_eq!(finishing.end(at_ms(ms), &facts(), node(1), None), end);
+    }
+}
+
+#[test]
+fn the_network_gets_three_seconds_to_find_each_owner() {
+    let after_syn =
+        |finishing: &Finishing, ms| finishing.end(at_ms(ms), &facts(), node(1), Some(at_ms(ms)));
+    let mut finishing = moved(&[], &sessions([1], true));
+    assert_eq!(after_syn(&finishing, 4000), None, "no owner yet");
+    // The last case is an owner that returns after an outage.
+    for (owner, since) in [(2, 4000), (3, 7500), (3, 15_000)] {
+        finishing.on_owner(node(owner), at_ms(since));
+        finishing.on_owner(node(owner), at_ms(since + 2000));
+        assert_eq!(after_syn(&finishing, since + 3000), None);
+        assert_eq!(
+            after_syn(&finishing, since + 3001),
+            Some(FinishEnd::Misdirected)
+        );
+    }
+}
+
+fn list(term: u64, sequence: u64, ports: &[u16]) -> CarriedList {
+    CarriedList {
+        term,
+        sequence,
+        has_released: true,
+        macs: [(VIP, MAC)].into(),
+        connections: sessions(ports.iter().copied(), true),
+    }
+}
+
+#[test]
+fn an_overtaken_list_is_ignored() {
+    let mut ledger = Ledger::default();
+    for (term, sequence, port, passed) in [(5, 2, 1, 1), (5, 1, 2, 1), (4, 9, 3, 1), (6, 1, 4, 4)] {
+        ledger.receive(at_ms(0), node(1), list(term, sequence, &[port]));
+        assert_eq!(ports(&ledger.passed(&Connections::new())), [passed]);
+    }
+}
+
+#[test]
+fn each_handover_needs_its_own_list() {
+    let mut ledger = Ledger::default();
+    ledger.receive(at_ms(0), node(1), list(5, 1, &[]));
+    assert!(ledger.has_list(node(1), 5));
+    assert!(!ledger.has_list(node(1), 6));
+    assert!(!ledger.has_list(node(2), 5));
+    let regained = CarriedList {
+        has_released: false,
+        ..list(5, 2, &[])
+    };
+    ledger.receive(at_ms(0), node(1), regained);
+    assert!(!ledger.has_list(node(1), 5));
+}
+
+#[test]
+fn a_reused_port_belongs_to_the_latest_owner() {
+    for (earlier, later) in [(node(1), node(2)), (node(2), node(1))] {
+        let mut ledger = Ledger::default();
+        ledger.receive(at_ms(0), later, list(6, 1, &[2, 3]));
+        ledger.receive(at_ms(0), earlier, list(5, 1, &[1, 2, 3]));
+        let passed = ledger.passed(&sessions([3], false));
+        assert_eq!(ports(&passed), [1, 2]);
+        assert_eq!(passed[&connection(1)].node, earlier);
+        assert_eq!(passed[&connection(2)].node, later);
+    }
+}
+
+#[test]
+fn a_silent_former_owner_is_forgotten_but_not_for_a_freeze_of_this_node() {
+    for (timeout_ms, forgotten_at) in [(300, 2000), (5000, 5000)] {
+        let timeout = Duration::from_millis(timeout_ms);
+        let mut ledger = Ledger::default();
+        ledger.receive(at_ms(0), node(1), list(5, 1, &[1]));
+        ledger.expire(at_ms(HOUR_MS), timeout, true);
+        assert!(!ledger.is_empty());
+        ledger.receive(at_ms(HOUR_MS), node(1), list(5, 2, &[1]));
+        for ms in (0..=forgotten_at).step_by(250) {
+            ledger.expire(at_ms(HOUR_MS + ms), timeout, true);
+            assert_eq!(ledger.is_empty(), ms == forgotten_at, "{ms} ms");
+        }
+    }
+}
+
+#[test]
+fn the_strongest_order_is_repeated_until_its_session_ends() {
+    let mut ledger = Ledger::default();
+    ledger.receive(at_ms(0), node(1), list(5, 1, &[1, 2]));
+    for order in [
+        SessionOrder::Leave,
+        SessionOrder::Kill,
+        SessionOrder::Expire,
+    ] {
+        ledger.order(connection(1), order);
+    }
+    ledger.order(connection(3), SessionOrder::Kill);
+    for sequence in [2, 3] {
+        let orders = ledger.receive(at_ms(0), node(1), list(5, sequence, &[1, 2]));
+        assert_eq!(
+            orders,
+            BTreeMap::from([(connection(1), SessionOrder::Kill)])
+        );
+    }
+    let mut reused = list(7, 4, &[1]);
+    for session in reused.connections.values_mut().flatten() {
+        session.started = Timestamp(2);
+    }
+    assert!(ledger.receive(at_ms(0), node(1), reused).is_empty());
+}
+
+fn quiet() -> Observation {
+    Observation {
+        age: Duration::from_secs(60),
+        ..Observation::default()
+    }
+}
+
+#[test]
+fn each_sign_of_a_job_counts_as_delivering() {
+    let review = |change: fn(&mut Observation)| {
+        let mut seen = quiet();
+        change(&mut seen);
+        ProgressWatch::new(at_ms(0), 0).review(at_ms(0), seen)
+    };
+    let jobs = [
+        review(|seen| seen.age = Duration::from_millis(999)),
+        review(|seen| seen.is_bulk = true),
+        review(|seen| seen.has_client_closed = true),
+        review(|seen| seen.queued_bytes = BULK_BYTES),
+        review(|seen| seen.unanswered_for = Some(Duration::from_secs(9))),
+    ];
+    assert_eq!(jobs, [Progress::Delivering; 5]);
+    let others = [
+        review(|seen| seen.age = Duration::from_secs(1)),
+        review(|seen| seen.queued_bytes = BULK_BYTES - 1),
+        review(|seen| seen.unanswered_for = Some(Duration::from_secs(10))),
+    ];
+    assert_eq!(others, [Progress::Idle; 3]);
+}
+
+#[test]
+fn a_download_after_the_move_is_a_job_for_ten_seconds() {
+    let bulk = u64::from(BULK_BYTES);
+    let mut watch = ProgressWatch::new(at_ms(0), bulk);
+    for (ms, downloaded, progress) in [
+        (0, 2 * bulk - 1, Progress::Idle),
+        (1000, 2 * bulk, Progress::Delivering),
+        (10_999, 2 * bulk, Progress::Delivering),
+        (11_000, 2 * bulk, Progress::Idle),
+    ] {
+        let seen = Observation {
+            downloaded,
+            ..quiet()
+        };
+        assert_eq!(watch.review(at_ms(ms), seen), progress, "{ms} ms");
+    }
+}
+
+#[test]
+fn a_client_stalls_after_owing_an_acknowledgement_for_16_seconds() {
+    let mut watch = ProgressWatch::new(at_ms(0), 0);
+    assert_eq!(watch.review(at_ms(60_000), quiet()), Progress::Idle);
+    let mut silent = Observation {
+        client_silent_for: Duration::from_secs(75),
+        ..quiet()
+    };
+    assert_eq!(watch.review(at_ms(75_999), silent), Progress::Idle);
+    assert_eq!(watch.review(at_ms(76_000), silent), Progress::Stalled);
+    silent.has_client_closed = true;
+    assert_eq!(watch.review(at_ms(76_000), silent), Progress::Delivering);
+}
+
+#[test]
+fn a_node_without_the_vip_keeps_a_list_for_the_whole_pause() {
+    let mut ledger = Ledger::default();
+    ledger.receive(at_ms(0), node(1), list(5, 1, &[1]));
+    for ms in (0..=17_000).step_by(250) {
+        // The lease outlasts the start of the outage, and returns briefly.
+        let owns_vip = ms < 1500 || (9000..10_500).contains(&ms);
+        ledger.expire(at_ms(ms), Duration::from_millis(1600), owns_vip);
+        assert_eq!(ledger.is_empty(), ms == 17_000, "{ms} ms");
+    }
+}
+
+#[test]
+fn a_slow_server_has_time_to_confirm_a_job() {
+    let mut watch = ProgressWatch::new(at_ms(0), 0);
+    for (ms, queued_bytes, expected) in [
+        (0, 100_000, Progress::Delivering),
+        (29_999, 0, Progress::Delivering),
+        (30_000, 0, Progress::Idle),
+    ] {
+        let seen = Observation {
+            age: Duration::from_secs(600),
+            queued_bytes,
+            ..Observation::default()
+        };
+        assert_eq!(watch.review(at_ms(ms), seen), expected, "{ms} ms");
+    }
+}

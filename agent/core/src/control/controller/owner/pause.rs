@@ -1,0 +1,85 @@
+//! Decides whether the sessions outlast a loss of the VIP.
+//!
+//! A node that loses its lease often regains it, as after a snapshot. Its sessions therefore pause
+//! until it learns of another owner. The [gate](crate::routing::gate) limits the length of the pause.
+
+use crate::base::time::Instant;
+use crate::control::controller::{DropReason, SessionFate};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sessions {
+    None,
+    Running {
+        until: Instant,
+    },
+    /// The lease has expired, and the VIP has not been dropped yet.
+    Lapsed,
+    Paused,
+    /// The next owner passes their packets on.
+    Finishing,
+}
+
+#[derive(Debug)]
+pub struct SessionPause {
+    sessions: Sessions,
+    /// Another node has been seen to own the VIP since this node's last renewal.
+    has_successor: bool,
+}
+
+impl SessionPause {
+    pub const fn new() -> Self {
+        SessionPause {
+            sessions: Sessions::None,
+            has_successor: false,
+        }
+    }
+
+    pub fn on_step(&mut self, now: Instant) {
+        if matches!(self.sessions, Sessions::Running { until } if until <= now) {
+            self.sessions = Sessions::Lapsed;
+        }
+    }
+
+    pub const fn on_hold(&mut self, until: Instant) {
+        self.sessions = Sessions::Running { until };
+        self.has_successor = false;
+    }
+
+    /// Lets running sessions continue after the next drop.
+    pub const fn carry_over(&mut self) {
+        if matches!(self.sessions, Sessions::Running { .. }) {
+            self.sessions = Sessions::Finishing;
+        }
+    }
+
+    pub const fn on_drop(&mut self, why: DropReason) -> SessionFate {
+        let may_resume = match self.sessions {
+            // A former owner can win an election and hand over again without taking the VIP.
+            Sessions::Finishing => return SessionFate::Finish,
+            Sessions::None => false,
+            Sessions::Running { .. } => {
+                matches!(why, DropReason::LeaseRanOut | DropReason::NotLeader)
+            }
+            // No reset could pass the fence. A leader without quorum also steps down by a handover,
+            // and may then serve as a survivor.
+            Sessions::Lapsed | Sessions::Paused => true,
+        };
+        if may_resume && !self.has_successor {
+            self.sessions = Sessions::Paused;
+            SessionFate::Pause
+        } else {
+            self.sessions = Sessions::None;
+            SessionFate::Reset
+        }
+    }
+
+    /// Returns whether paused sessions must be reset.
+    pub fn on_other_owner(&mut self) -> bool {
+        self.has_successor = true;
+        let was_paused = self.sessions == Sessions::Paused;
+        if was_paused {
+            self.sessions = Sessions::None;
+        }
+        was_paused
+    }
+}

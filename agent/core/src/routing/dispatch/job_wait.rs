@@ -1,0 +1,77 @@
+//! Keeps a job that has found no server, and dispatches it again until one returns.
+//!
+//! The VIP has acknowledged the job's bytes, so its client may count it as printed in spite of a
+//! reset. A client that only awaits a reply does see the error, and HTTP mode answers with 503.
+
+use super::retry::{Diversion, TURN_AROUND};
+use super::{Dispatch, Phase};
+use crate::model::{Mode, Protocol};
+use crate::routing::close::CloseReason;
+use crate::routing::jobs::BULK_BYTES;
+use crate::routing::view::View;
+use std::time::Duration;
+
+/// How long a job waits after its retries.
+const JOB_WAIT: Duration = Duration::from_secs(60);
+/// The time that a client gets for its first bytes, and again for more bytes after its retries.
+pub const JOB_SHOWS_WITHIN: Duration = Duration::from_secs(1);
+/// The interval at which the upload is measured meanwhile.
+pub const NEXT_BYTES_WITHIN: Duration = Duration::from_millis(250);
+
+/// What a client without a server has sent.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Upload {
+    pub bytes: u32,
+    pub is_finished: bool,
+    /// More has arrived within [`NEXT_BYTES_WITHIN`].
+    pub is_growing: bool,
+}
+
+impl Upload {
+    pub const fn is_job(self) -> bool {
+        self.bytes >= BULK_BYTES || (self.bytes > 0 && (self.is_finished || self.is_growing))
+    }
+}
+
+impl Dispatch {
+    /// Prepares another round after [`super::Step::GiveUp`], unless the session must end. `waited`
+    /// counts from the end of the first round.
+    ///
+    /// If the upload is a job, the caller releases its slot, sleeps for the returned time and
+    /// reports [`super::StepResult::Paused`].
+    pub fn start_over(
+        &mut self,
+        reason: CloseReason,
+        waited: Duration,
+        view: &View,
+    ) -> Option<Duration> {
+        let route = self.route.as_ref()?;
+        let is_raw = self.protocol == Protocol::Tcp && route.mode == Mode::Tcp;
+        let lacks_server = match reason {
+            CloseReason::NoServer | CloseReason::ConnectFailed | CloseReason::Resources => true,
+            // The jobs of an outage all reach the queue of the returning server at once.
+            CloseReason::QueueFull | CloseReason::QueueTimeout => waited >= TURN_AROUND,
+            _ => false,
+        };
+        if !is_raw || !lacks_server || route.backend.retries == 0 || waited >= JOB_WAIT {
+            return None;
+        }
+        if route.backend.redispatch {
+            // The same choices would fail again, so the servers that were not tried come first.
+            match self.again.take() {
+                Some(last) if self.has_alternative(last, view) => self.failed.push(last),
+                _ => {
+                    self.failed.clear();
+                    self.set_aside = None;
+                }
+            }
+        } else {
+            self.failed.clear();
+        }
+        self.full.clear();
+        self.retried = 0;
+        self.diversion = Diversion::Untried;
+        self.phase = Phase::Pausing;
+        Some(TURN_AROUND)
+    }
+}

@@ -1,0 +1,32 @@
+//! The messages between a former VIP owner and the other servers. They exist from version 5.
+
+use crate::RecordError;
+use crate::bytes::{Decoder, Encoder};
+use crate::form::Codec;
+use ha_core::base::id::ServerId;
+use ha_core::base::time::Timestamp;
+use ha_core::control::carry_over::{
+    CarriedList, CarriedSession, Connections, ListReply, SessionOrder,
+};
+use ha_core::control::tickle::ClientConnection;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+structs! {
+    CarriedList { term: u64, sequence: u64, has_released: bool, macs: BTreeMap<IpAddr, [u8; 6]>, connections: Connections }
+    ClientConnection { vip: SocketAddr, client: SocketAddr }
+    CarriedSession {
+        client: SocketAddr,
+        server: Option<ServerId>,
+        uses_slot: bool,
+        is_job: bool,
+        started: Timestamp,
+        bytes_in: u64,
+        bytes_out: u64,
+    }
+    ListReply { is_owner: bool, orders: BTreeMap<ClientConnection, SessionOrder> }
+}
+
+enums! {
+    SessionOrder { 0 => Leave, 1 => Expire, 2 => Kill }
+}

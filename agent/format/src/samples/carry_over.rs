@@ -1,0 +1,64 @@
+//! Samples of the messages between a former VIP owner and the other servers.
+
+use super::{Samples, model};
+use crate::RecordError;
+use ha_core::base::id::ServerId;
+use ha_core::control::carry_over::{CarriedList, CarriedSession, ListReply, SINCE, SessionOrder};
+use ha_core::control::tickle::ClientConnection;
+use std::net::{IpAddr, Ipv6Addr};
+
+/// Both are encoded as plain records, without the sender's versions.
+pub(super) fn lists(samples: &mut Samples) -> Result<(), RecordError> {
+    if samples.at < SINCE {
+        return Ok(());
+    }
+    let vip4 = IpAddr::from([10, 0, 0, 100]);
+    let vip6 = IpAddr::V6(Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 100));
+    let over_ipv4 = |port: u16| ClientConnection {
+        vip: (vip4, 9100).into(),
+        client: ([10, 0, 0, 7], port).into(),
+    };
+    let over_ipv6 = ClientConnection {
+        vip: (vip6, 631).into(),
+        client: (Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 7), 50_000).into(),
+    };
+    let job = CarriedSession {
+        client: ([192, 0, 2, 7], 40_000).into(),
+        server: Some(ServerId(2)),
+        uses_slot: true,
+        is_job: true,
+        started: model::NOW,
+        bytes_in: 5_000_000,
+        bytes_out: 300,
+    };
+    let unrouted = CarriedSession {
+        server: None,
+        uses_slot: false,
+        ..job
+    };
+    let list = CarriedList {
+        term: 7,
+        sequence: 300,
+        has_released: true,
+        macs: [(vip4, [2, 0, 0, 0, 0, 1]), (vip6, [2, 0, 0, 0, 0, 2])].into(),
+        connections: [
+            (over_ipv4(50_000), Some(job)),
+            (over_ipv4(50_001), None),
+            (over_ipv6, Some(unrouted)),
+        ]
+        .into(),
+    };
+    samples.record("carried-list", "connections", list)?;
+    samples.record("carried-list", "empty", CarriedList::default())?;
+    let reply = ListReply {
+        is_owner: true,
+        orders: [
+            (over_ipv4(50_000), SessionOrder::Leave),
+            (over_ipv4(50_001), SessionOrder::Expire),
+            (over_ipv6, SessionOrder::Kill),
+        ]
+        .into(),
+    };
+    samples.record("list-reply", "owner", reply)?;
+    samples.record("list-reply", "standby", ListReply::default())
+}

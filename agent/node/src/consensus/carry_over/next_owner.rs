@@ -1,0 +1,211 @@
+//! Receives the lists of former VIP owners, and keeps this node ready to pass their packets on.
+
+use super::{CarryOverHost, blocking};
+use crate::consensus::Consensus;
+use crate::consensus::types::Runtime;
+use crate::environment::Environment;
+use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
+use ha_core::base::time::{Instant, Timestamp};
+use ha_core::base::version::CURRENT;
+use ha_core::control::carry_over::{
+    CARRIED_MAX, CarriedList, LIST_WAIT, Ledger, ListReply, PassedConnections, SINCE, SessionOrder,
+};
+use ha_core::control::tickle::ClientConnection;
+use ha_core::model::Protocol;
+use ha_core::routing::sticky_use::StickyUse;
+use ha_core::routing::view::View;
+use ha_core::state::stick::{StickEntry, StickKey};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+
+/// How often the deadlines are checked while no list arrives.
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(350);
+
+/// Replicates a use of a sticky session.
+type Refresh = dyn Fn(StickKey, StickEntry) + Send + Sync;
+
+#[derive(Default)]
+pub struct NextOwner {
+    host: OnceLock<Arc<dyn CarryOverHost>>,
+    ledger: Mutex<Ledger>,
+    /// The lease thread takes this lock and the next, so nobody keeps them long.
+    awaited: Mutex<Option<AwaitedList>>,
+    installed: Mutex<Installed>,
+    changed: Notify,
+    /// The connections that have left the lists.
+    departed: Mutex<Vec<ClientConnection>>,
+    has_departed: Notify,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct AwaitedList {
+    node: NodeId,
+    term: u64,
+    until: Instant,
+}
+
+#[derive(Default)]
+struct Installed {
+    passed: Arc<PassedConnections>,
+    sessions_by_node: BTreeMap<NodeId, u32>,
+}
+
+impl NextOwner {
+    /// The connections that former owners are finishing.
+    pub fn passed(&self) -> Arc<PassedConnections> {
+        lock(&self.installed).passed.clone()
+    }
+
+    /// The number of sessions of each former owner that has any.
+    pub fn sessions_by_node(&self) -> BTreeMap<NodeId, u32> {
+        lock(&self.installed).sessions_by_node.clone()
+    }
+
+    /// Whether the counts still lack the sessions of a node that has just handed over. That lasts
+    /// for about [`LIST_WAIT`] at most.
+    pub fn awaits_list(&self) -> bool {
+        lock(&self.awaited).is_some()
+    }
+
+    /// Has the former owner reset a session, within a second.
+    pub fn kill(&self, connection: ClientConnection) {
+        lock(&self.ledger).order(connection, SessionOrder::Kill);
+    }
+
+    /// Waits for connections that are no longer passed on. Their clients may have got no reset.
+    /// Only one task may wait, and it may cancel the wait.
+    pub async fn departures(&self) -> Vec<ClientConnection> {
+        self.has_departed.notified().await;
+        std::mem::take(&mut lock(&self.departed))
+    }
+
+    pub(crate) fn attach(&self, host: Arc<dyn CarryOverHost>) {
+        self.host.get_or_init(|| host);
+    }
+
+    pub(crate) fn has_host(&self) -> bool {
+        self.host.get().is_some()
+    }
+
+    /// Call before a `Release` is answered, and so before this node can gain the VIPs.
+    pub(crate) fn on_release(&self, now: Instant, node: NodeId, term: u64) {
+        let Some(host) = self.host.get() else { return };
+        let until = now + LIST_WAIT;
+        let mut awaited = lock(&self.awaited);
+        *awaited = Some(AwaitedList { node, term, until });
+        host.withhold_resets(Some(until));
+        self.changed.notify_one();
+    }
+
+    /// Handles [`Call::CarryOver`](crate::environment::Call::CarryOver).
+    pub(crate) fn receive(&self, now: Instant, from: NodeId, body: &[u8]) -> io::Result<Vec<u8>> {
+        let list: CarriedList = ha_format::decode(CURRENT, body)?;
+        if list.connections.len() > CARRIED_MAX {
+            let why = format!("the list has more than {CARRIED_MAX} connections");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+        }
+        let mut reply = ListReply::default();
+        if let Some(host) = self.host.get() {
+            reply.is_owner = host.owns_vip();
+            reply.orders = lock(&self.ledger).receive(now, from, list);
+            self.changed.notify_one();
+        }
+        Ok(ha_format::encode(SINCE, &reply)?)
+    }
+
+    /// Runs until the process exits.
+    pub(crate) async fn run<R: Runtime>(
+        consensus: Consensus<R>,
+        env: Environment,
+        refresh: Arc<Refresh>,
+        view: watch::Receiver<Arc<View>>,
+        initial_timeout: Duration,
+    ) {
+        let this = &consensus.carry_over().next_owner;
+        loop {
+            let is_busy = this.awaits_list() || !lock(&this.ledger).is_empty();
+            tokio::select! {
+                biased;
+                () = this.changed.notified() => {}
+                () = env.clock.sleep(EXPIRY_INTERVAL), if is_busy => {}
+            }
+            let now = env.clock.now();
+            let timing = consensus.facts().timing_settings(initial_timeout);
+            let owns_vip = this.host.get().is_some_and(|host| host.owns_vip());
+            lock(&this.ledger).expire(now, timing.failover_timeout, owns_vip);
+            let shared = consensus.carry_over().clone();
+            let refresh = refresh.clone();
+            let view = view.borrow().clone();
+            let wall = env.clock.expiry_time();
+            let work = move || {
+                let this = &shared.next_owner;
+                let Some(host) = this.host.get() else { return };
+                this.install(&**host, now, &view);
+                if owns_vip {
+                    this.supervise(&*refresh, &view, wall);
+                }
+            };
+            if blocking(&env, work).await.is_none() {
+                return;
+            }
+        }
+    }
+
+    fn install(&self, host: &dyn CarryOverHost, now: Instant, view: &View) {
+        let own = host.connections();
+        let awaited = *lock(&self.awaited);
+        let ledger = lock(&self.ledger);
+        let passed = Arc::new(ledger.passed(&own));
+        let completed =
+            awaited.filter(|list| now >= list.until || ledger.has_list(list.node, list.term));
+        drop(ledger);
+        for connection in host.pass_on(&passed, &view.routes) {
+            lock(&self.ledger).order(connection, SessionOrder::Leave);
+        }
+        self.publish(passed);
+        // Another `Release` may have arrived meanwhile.
+        let mut awaited = lock(&self.awaited);
+        if completed.is_some() && *awaited == completed {
+            *awaited = None;
+            host.withhold_resets(None);
+        }
+    }
+
+    fn publish(&self, passed: Arc<PassedConnections>) {
+        let mut sessions_by_node = BTreeMap::new();
+        for connection in passed.values().filter(|c| c.session.is_some()) {
+            *sessions_by_node.entry(connection.node).or_default() += 1;
+        }
+        let before = self.passed();
+        *lock(&self.installed) = Installed {
+            passed: passed.clone(),
+            sessions_by_node,
+        };
+        let mut departed = lock(&self.departed);
+        departed.extend(before.keys().filter(|c| !passed.contains_key(c)));
+        departed.truncate(CARRIED_MAX);
+        if !departed.is_empty() {
+            self.has_departed.notify_one();
+        }
+    }
+
+    /// Applies deadlines and keeps the sticky sessions alive, as the proxy does for its own sessions.
+    fn supervise(&self, refresh: &Refresh, view: &View, wall: Timestamp) {
+        for (connection, passed) in self.passed().iter() {
+            if passed.has_expired(&view.routes) {
+                lock(&self.ledger).order(*connection, SessionOrder::Expire);
+            }
+            let used = passed.session.and_then(|session| {
+                let frontend = view.routes.frontend_at(Protocol::Tcp, connection.vip)?;
+                StickyUse::of(view, frontend, session.client.ip(), session.server?, wall)?.refresh
+            });
+            if let Some((key, entry)) = used {
+                refresh(key, entry);
+            }
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! Checks the server of each session: a device stays on a usable one, and avoids one that warms up.
+
+use super::calendar::SiteEvent;
+use super::devices::Activity;
+use super::excuses::{self, Excuse};
+use super::machines::{Machine, Trouble};
+use super::proxy::Route;
+use super::{Site, TICK, now};
+use crate::cluster::trace;
+use ha_core::base::units::millis;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The time that an agent has to see a restart and to report it.
+pub(super) const SEEN_WITHIN: u64 = 2000;
+/// An order reaches a former owner with the reply to its second list from now.
+const ORDERED_WITHIN: u64 = 600;
+
+#[derive(Default)]
+pub(super) struct Affinity {
+    /// The latest session of each device in each backend.
+    last: BTreeMap<(usize, usize), Route>,
+    /// How each device last left each node.
+    departures: BTreeMap<(usize, usize), Departure>,
+    /// The devices whose present sticky session had to be stored while a disk was full.
+    unstored: BTreeSet<usize>,
+    /// The silent node that a device's sticky session still names, although the device left it.
+    held_by: BTreeMap<usize, usize>,
+}
+
+/// The first session that led a device elsewhere. Its other backends show the move only later.
+#[derive(Clone, Copy)]
+struct Departure {
+    backend: usize,
+    excuse: Option<Excuse>,
+}
+
+impl Affinity {
+    /// All devices that have had a session.
+    pub fn devices(&self) -> BTreeSet<usize> {
+        self.last.keys().map(|(device, _)| *device).collect()
+    }
+
+    fn latest(&self, device: usize) -> Option<Route> {
+        let routes = self.last.range((device, 0)..(device + 1, 0));
+        routes
+            .map(|(_, route)| *route)
+            .max_by_key(|route| route.opened_at)
+    }
+
+    fn departure(&self, from: Route) -> Option<Departure> {
+        self.departures.get(&(from.device, from.node)).copied()
+    }
+}
+
+pub(super) fn on_session(site: &Site, route: Route) {
+    site.count("sessions", 1);
+    // The backends of a profile share one stick table.
+    let latest = site.with(|m| m.affinity.latest(route.device));
+    let is_new = latest.is_none_or(|latest| latest.node != route.node);
+    if let Some(left) = latest.filter(|_| is_new) {
+        let departure = Departure {
+            backend: route.backend,
+            excuse: excuse_for_move(site, route),
+        };
+        site.with(|m| {
+            m.affinity
+                .departures
+                .insert((left.device, left.node), departure)
+        });
+        site.with(|m| m.affinity.unstored.remove(&route.device));
+    }
+    let before = site.with(|m| m.affinity.last.insert((route.device, route.backend), route));
+    if let Some(before) = before.filter(|before| before.node != route.node) {
+        check_move(site, before, route.node);
+    }
+    let expires_soon = site.setup.expire(route.backend) <= 120_000;
+    let is_disk_full = site.with(|m| m.judge.disk_full_at >= Some(now() - SEEN_WITHIN));
+    if (is_new || expires_soon) && is_disk_full {
+        site.with(|m| m.affinity.unstored.insert(route.device));
+    }
+    if site.setup.warmup(route.backend) > 0 {
+        check_warm_up(site, route, is_new);
+    }
+}
+
+/// A sticky session that waits for its commit has overruled the choice of another server.
+pub(super) fn on_sent_back(site: &Site, activity: Activity, node: usize) {
+    site.with(|m| {
+        // An only voter waits for a second copy of each entry while the other node is silent.
+        let commits_slowly = m.judge.has_only_voter() || m.judge.disk_full_at >= Some(now() - TICK);
+        if commits_slowly && !m.machines[node].is_connected() {
+            m.affinity.held_by.insert(activity.device, node);
+            let until = now() + millis(site.setup.config.backends[0].connect_timeout);
+            m.waits.excuse(activity, excuses::PENDING_BINDING, until);
+        }
+    });
+}
+
+fn excuse_for_move(site: &Site, to: Route) -> Option<Excuse> {
+    if site.with(|m| m.affinity.held_by.get(&to.device) == Some(&to.node)) {
+        site.with(|m| m.affinity.held_by.remove(&to.device));
+        Some(excuses::PENDING_BINDING)
+    } else if site.is_recent(site.with(|m| m.judge.clock_trusted_at)) {
+        Some(excuses::CLOCK_AFTER_BOOT)
+    } else if site.with(|m| m.affinity.unstored.contains(&to.device)) {
+        Some(excuses::UNSTORED_MOVE)
+    } else {
+        site.was_cut_off_owner(to.node)
+            .then_some(excuses::OWNER_CUT_OFF)
+    }
+}
+
+fn check_move(site: &Site, from: Route, to: usize) {
+    let what = format!(
+        "device {} moved from node-{} to node-{to}",
+        from.device, from.node
+    );
+    trace::note(&what);
+    site.count(site.report().moved, 1);
+    // `check_splits` notices an expiry under an open connection.
+    let has_expired = now() - from.opened_at >= site.setup.expire(from.backend);
+    // A session in another backend of the table may have moved the device long ago.
+    let since = if site.setup.config.backends.len() > 1 {
+        from.opened_at
+    } else {
+        now()
+    };
+    // A short freeze fails no check, so only a device that connects during it has a reason to move.
+    let was_idle = site.setup.second_event.is_none()
+        && site.setup.event == SiteEvent::Backup
+        && site.machine(from.node, |m| {
+            m.can_serve() && m.recovered_at < Some(since - SEEN_WITHIN)
+        });
+    if has_expired || !(was_idle || site.is_usable_since(from.node, since)) {
+        return;
+    }
+    site.violate_unless(
+        site.with(|m| m.affinity.departure(from)?.excuse),
+        format!("affinity: {what}, although its server was usable"),
+    );
+}
+
+/// Only a job may stay behind when its device moves.
+pub(super) fn check_splits(site: &Site) {
+    let splits = site.with(|m| {
+        let split = |open: &Route| {
+            let last = m.affinity.last.get(&(open.device, open.backend))?;
+            let departure = m.affinity.departure(*open)?;
+            let is_carried = open.owner != last.owner;
+            let ordered_at = last.opened_at + if is_carried { ORDERED_WITHIN } else { 0 };
+            // A session notices its reset at its next tick.
+            let is_split = last.node != open.node && now() > ordered_at + 2 * TICK;
+            let machine = &m.machines[open.node];
+            let is_in_use = machine.is_connected()
+                && (!is_carried || m.machines[open.owner].is_connected())
+                && !machine.has(Trouble::TakenOut);
+            (is_split && is_in_use && !open.is_job).then_some((*open, last.node, departure))
+        };
+        Vec::from_iter(m.sessions.open.values().filter_map(split))
+    });
+    for (open, other, departure) in splits {
+        let is_kept = departure.backend != open.backend;
+        site.violate_unless(
+            departure.excuse.or(is_kept.then_some(excuses::SPLIT_KEPT)),
+            format!(
+                "affinity: device {} uses node-{} and node-{other}",
+                open.device, open.node
+            ),
+        );
+    }
+}
+
+fn check_warm_up(site: &Site, route: Route, is_new: bool) {
+    let Some(restarted_at) = site.machine(route.node, |m| m.restarted_at) else {
+        return;
+    };
+    let age = now() - restarted_at;
+    let warms = (SEEN_WITHIN..site.setup.warmup(route.backend) - SEEN_WITHIN).contains(&age);
+    let could_report = site.machine(route.node, |m| m.recovered_at < Some(now() - SEEN_WITHIN));
+    // A server that was once the only one keeps its devices.
+    let since = if is_new { now() } else { restarted_at };
+    let has_choice = site.nodes().any(|other| site.is_usable_since(other, since));
+    if !(warms && could_report && has_choice) {
+        return;
+    }
+    site.violate_unless(
+        excuse_for_warm_up(site, route, since),
+        format!(
+            "warm-up: device {} reached node-{} {age} ms after its restart",
+            route.device, route.node
+        ),
+    );
+}
+
+/// `since` is the earliest time at which the device can have got the restarted server.
+fn excuse_for_warm_up(site: &Site, route: Route, since: u64) -> Option<Excuse> {
+    let just_now = Some(now() - SEEN_WITHIN);
+    let (was_cut_off, is_unheard) = site.with(|m| {
+        let machine = &m.machines[route.node];
+        let was_cut_off = machine
+            .cut_off_owner_at
+            .is_some_and(|at| since <= at + site.setup.aftermath());
+        let is_beside_survivor = route.owner != route.node && m.judge.survivor_at >= just_now;
+        (
+            was_cut_off,
+            is_beside_survivor || machine.agent_down_at >= just_now,
+        )
+    });
+    if was_cut_off {
+        Some(excuses::OWNER_CUT_OFF)
+    } else if is_unheard {
+        Some(excuses::UNREPORTED_RESTART)
+    } else {
+        site.machine(route.node, unknown_restart)
+    }
+}
+
+/// Why the machine's agent does not know of its application's last restart.
+pub(super) fn unknown_restart(machine: &Machine) -> Option<Excuse> {
+    if machine.restarted_without_agent {
+        return Some(excuses::MISSED_RESTART);
+    }
+    let has_forgotten = machine.restarted_on_full_disk && !machine.has(Trouble::FullDisk);
+    has_forgotten.then_some(excuses::UNSTORED_MOVE)
+}

@@ -1,0 +1,78 @@
+//! How long each kind of event may keep a device waiting.
+//!
+//! The figures are those of the README and the manual. Only the times of the checks come from the
+//! profile. The others are literal, so that a slower product fails the judge.
+
+use super::Setup;
+use ha_core::base::units::millis;
+use ha_core::model::{Check, Timing};
+
+/// Added once to each wait: the device's pause before a retry, and a second for the manual's "about".
+/// It is the whole bound of an event that is no [`Cause`], such as a planned move.
+pub(super) const MARGIN: u64 = super::devices::RETRY_AFTER + 1000;
+
+/// A reason for which a device may wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cause {
+    /// The VIP owner has failed, and the others have a quorum.
+    Failover,
+    /// A node must first listen for another owner, because there is or was no quorum.
+    Takeover,
+    /// The VIP owner can open no connection.
+    Shortage,
+    /// The machine of the device's server is silent, and the device has no session there.
+    SilentServer,
+    /// The same, and the device has a session there.
+    SilentServerInUse,
+    /// The former owner that has the device's connection is silent.
+    SilentFormerOwner,
+    /// The port is closed, and no agent reports that the whole application has stopped.
+    ClosedPort,
+    /// The application listens, but neither accepts nor reads.
+    StalledApplication,
+    /// The only servers that can serve have just returned.
+    Recovery,
+}
+
+impl Setup {
+    pub(super) fn bound(&self, cause: Cause) -> u64 {
+        let by_timing = |lan, wan| if self.timing == Timing::Lan { lan } else { wan };
+        match cause {
+            // docs/how-it-works.md, "Timing".
+            Cause::Failover => by_timing(300, 2000),
+            Cause::Takeover => by_timing(3000, 6000),
+            // docs/troubleshooting.md, "A node cannot open connections".
+            Cause::Shortage => 10_000,
+            // docs/load-balancing.md, "A frozen or dead machine": the next figures, without the
+            // connect timeout.
+            Cause::SilentServer => by_timing(1000, 3000),
+            // README.md, "Performance".
+            Cause::SilentServerInUse => by_timing(6000, 8000),
+            // The VIP owner then forgets it, and resets its clients.
+            Cause::SilentFormerOwner => 2000,
+            // docs/load-balancing.md, "Retries": three, 1 s or one connect timeout apart.
+            Cause::ClosedPort if self.has_firewall => 15_000,
+            Cause::ClosedPort => 3000,
+            // docs/load-balancing.md, "Health checks".
+            Cause::StalledApplication => self.time_to_fall(),
+            Cause::Recovery => self.time_to_rise(),
+        }
+    }
+
+    /// How long the checks take to mark a server down: 30 s in most profiles.
+    pub(super) fn time_to_fall(&self) -> u64 {
+        let time = |check: &Check| millis((check.inter + check.timeout) * check.fall.into());
+        self.checks().map(time).max().unwrap_or_default()
+    }
+
+    /// How long they take to mark it up: 15 s in most profiles.
+    fn time_to_rise(&self) -> u64 {
+        let time = |check: &Check| millis(check.timeout + check.downinter * check.rise.into());
+        self.checks().map(time).max().unwrap_or_default()
+    }
+
+    /// For how long an event can still change verdicts and alerts. This is no bound on a wait.
+    pub(super) fn aftermath(&self) -> u64 {
+        self.time_to_fall().max(self.time_to_rise()) + self.bound(Cause::Takeover) + MARGIN
+    }
+}

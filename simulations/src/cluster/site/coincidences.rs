@@ -1,0 +1,50 @@
+//! Pairs of faults whose timing a sweep meets too rarely. Each has seeds that play it on purpose.
+
+use super::calendar::{SPANNING_TREE_DELAY, SiteEvent, reboot};
+use super::machines::{QUICKEST_RESTART, Trouble};
+use super::{Site, TICK, now};
+use crate::cluster::scheduler::world_ms;
+
+/// The event of such a seed. It needs three nodes and a profile with a warm-up.
+pub(super) const fn of(seed: u64) -> Option<SiteEvent> {
+    match seed {
+        14_001_635 => Some(SiteEvent::RestartWithAgent),
+        32_000_245 => Some(SiteEvent::RebootBesideSurvivor),
+        32_000_250 => Some(SiteEvent::FailureDuringWarmUp),
+        33_000_000..33_000_100 => Some(SiteEvent::StopOfAll),
+        _ => None,
+    }
+}
+
+/// The application restarts just when a failed write restarts its agent.
+pub(super) async fn restart_with_agent(site: &Site, node: usize) {
+    tokio::join!(site.suffer(node, Trouble::FullDisk, 60_000), async {
+        // A former owner restarts only after the repair, and after its last job.
+        let deadline = now() + 180_000;
+        while site.universe.is_started(node) && now() < deadline {
+            world_ms(TICK).await;
+        }
+        site.suffer(node, Trouble::ApplicationStopped, QUICKEST_RESTART)
+            .await;
+    });
+}
+
+/// Both standbys reboot. One is back before its checks fail, and its agent starts late.
+pub(super) async fn reboot_beside_survivor(site: &Site) {
+    let standbys = Vec::from_iter(site.nodes().filter(|n| site.universe.owner() != Some(*n)));
+    tokio::join!(
+        reboot(site, standbys[0], 15_000, SPANNING_TREE_DELAY),
+        site.suffer(standbys[1], Trouble::Off, 8000),
+        site.suffer(standbys[1], Trouble::ApplicationStopped, 8000),
+        site.suffer(standbys[1], Trouble::AgentCrashed, 40_000),
+    );
+}
+
+/// The only warm server loses power while the others are ready, but still warm up.
+pub(super) async fn fail_during_warm_up(site: &Site, node: usize) {
+    for other in site.nodes().filter(|other| *other != node) {
+        site.suffer(other, Trouble::ApplicationStopped, 2000).await;
+    }
+    world_ms(site.setup.warmup(0) * 3 / 4).await;
+    reboot(site, node, 40_000, 0).await;
+}

@@ -1,0 +1,213 @@
+//! Checks that the cluster cuts no job that would have arrived, and no session of a healthy server.
+
+use super::bounds::{Cause, MARGIN};
+use super::calendar::DRAIN_DEADLINE;
+use super::devices::Activity;
+use super::host::Handover;
+use super::machines::{Machine, Trouble};
+use super::proxy::{self, Reset, Route};
+use super::{Site, TICK, excuses, judge, now};
+use crate::cluster::scheduler::{clock_of, wall_behind, world_ms};
+use ha_core::base::time::Instant;
+use ha_core::base::units::millis;
+
+/// A machine that is silent for longer may be taken for dead.
+pub(super) const LONGEST_FREEZE: u64 = 10_000;
+/// An owner that regains the VIP within this time must have kept its sessions.
+const LONGEST_PAUSE: u64 = 15_000;
+/// An accepted job waits this long for a server.
+const JOB_WAIT: u64 = 60_000;
+/// A clean stop waits this long for the jobs.
+pub(super) const STOP_WAIT: u64 = 60_000;
+
+pub(super) fn on_reset(site: &Site, activity: Activity, reset: Reset) {
+    let is_job = activity.habit.is_job();
+    site.count(site.report().cut, is_job.into());
+    match reset {
+        Reset::ByProxy(route) if is_job => check_purged_job(site, activity, route),
+        Reset::ByProxy(route) => check_purged_session(site, route),
+        Reset::LeaseEnded { owner, handover } if is_job => {
+            check_lost_lease(site, activity, owner, handover)
+        }
+        Reset::NoServer { accepted_at } if is_job => check_dropped_job(site, activity, accepted_at),
+        // A server resets a session only after its application or its machine has failed.
+        Reset::ByServer | Reset::LeaseEnded { .. } | Reset::NoServer { .. } => {}
+    }
+}
+
+/// The nodes whose verdicts can end a session in the proxy of `node`. They differ after a move.
+fn deciders(site: &Site, node: usize) -> impl Iterator<Item = usize> {
+    std::iter::once(node).chain(site.universe.owner())
+}
+
+fn check_purged_job(site: &Site, activity: Activity, route: Route) {
+    let is_lost = site.machine(route.node, |m| {
+        m.troubles_since(route.opened_at).any(|e| match e.trouble {
+            Trouble::Off | Trouble::ApplicationStopped => true,
+            Trouble::PortClosed(port) => port == route.port,
+            // The nodes' clocks are some milliseconds ahead of the administrator's.
+            Trouble::TakenOut => e.length() + TICK >= DRAIN_DEADLINE,
+            _ => false,
+        })
+    });
+    // A check that began during the silence can fail after it.
+    let since = route
+        .opened_at
+        .max(now().saturating_sub(site.setup.time_to_fall()));
+    let seems_dead = |node| site.machine(node, |m| m.silence_since(since) > LONGEST_FREEZE);
+    if is_lost || seems_dead(route.node) || deciders(site, route.owner).any(seems_dead) {
+        return;
+    }
+    if site.setup.demands_purge() {
+        return check_purged_session(site, route);
+    }
+    let is_drained = site.machine(route.node, |m| m.has(Trouble::TakenOut));
+    let is_early = is_drained && deciders(site, route.owner).any(|node| wall_behind(node) < 0);
+    site.violate_unless(
+        is_early.then_some(excuses::EARLY_DEADLINE),
+        format!(
+            "job: the proxy cut a job of {activity}, which node-{} would have taken",
+            route.node
+        ),
+    );
+}
+
+/// A machine keeps its sessions while it has no trouble, or only a brief one.
+fn check_purged_session(site: &Site, route: Route) {
+    let since = now().saturating_sub(site.setup.aftermath() + site.setup.warmup(0));
+    let is_brief = site.machine(route.node, |m| {
+        let is_alone = site.setup.second_event.is_none() || m.troubles_since(since).count() == 1;
+        m.brief_troubles > 0 && is_alone
+    });
+    if !is_brief && !site.is_usable_since(route.node, now()) {
+        return;
+    }
+    let was_cut_off = deciders(site, route.owner).any(|node| site.was_cut_off_owner(node));
+    site.violate_unless(
+        was_cut_off.then_some(excuses::OWNER_CUT_OFF),
+        format!(
+            "affinity: device {} lost a session, although node-{} had at most a brief fault",
+            route.device, route.node
+        ),
+    );
+}
+
+fn check_lost_lease(site: &Site, activity: Activity, owner: usize, handover: Option<Handover>) {
+    // The lease outlasts its last renewal, and a short silence may already have begun an election.
+    let lost_at = site.with(|m| m.waits.last_answer_of(owner));
+    let since = lost_at.saturating_sub(site.setup.bound(Cause::Failover) + MARGIN);
+    let had = |troubles: &[Trouble]| {
+        site.machine(owner, |m| {
+            m.troubles_since(since)
+                .any(|e| troubles.contains(&e.trouble))
+        })
+    };
+    if had(&[Trouble::Off, Trouble::AgentCrashed]) {
+        return;
+    }
+    let what = format!("job: node-{owner} gave up the VIP and cut a job of {activity}");
+    if let Some(handover) = handover.filter(|handover| handover.element.is_some()) {
+        return check_carried_job(site, owner, handover, what);
+    }
+    if had(&[Trouble::FullDisk]) {
+        // Without a quorum that can write, the owner has no successor, and its agent has to restart.
+        if site.is_recent(site.with(|m| m.judge.quorum_lost_at)) {
+            return;
+        }
+        if handover.is_none() && !had(&[Trouble::Frozen, Trouble::Unplugged]) {
+            return site.violate_unless(Some(excuses::FAILED_HANDOVER), what);
+        }
+    }
+    let lost_quorum = site.with(|m| m.judge.quorum_lost_at >= Some(since));
+    let must_stop = lost_quorum && !site.setup.has_survivors();
+    if must_stop || had(&[Trouble::Frozen, Trouble::Unplugged]) {
+        return site.spawn_routine(check_next_owner(site.clone(), owner, lost_at, what));
+    }
+    let was_survivor = site.with(|m| m.judge.survivor_at >= Some(since));
+    let is_deposed = was_survivor && judge::has_quorum(site);
+    site.violate_unless(is_deposed.then_some(excuses::DEPOSED_SURVIVOR), what);
+}
+
+/// A former owner that has not failed may lose a job only at one of the manual's limits.
+fn check_carried_job(site: &Site, former: usize, handover: Handover, what: String) {
+    let drained_for = site.machine(former, |m| {
+        let drain = m
+            .troubles_since(now())
+            .find(|e| e.trouble == Trouble::TakenOut);
+        drain.map(|e| e.length())
+    });
+    let is_due = drained_for.is_some_and(|time| time + TICK >= DRAIN_DEADLINE);
+    let was_silent = site.machine(former, |m| m.silence_since(now() - MARGIN) > 0);
+    // The rule on waits judges whether the VIP could have had an owner meanwhile.
+    let age = |at: Instant| millis(Instant(clock_of(former)) - at);
+    let has_asked = age(handover.asked_at) < LONGEST_PAUSE;
+    let had_no_owner = has_asked && age(handover.heard_at) >= LONGEST_PAUSE;
+    let has_waited = site.machine(former, |m| {
+        m.troubles_since(now())
+            .any(|e| e.trouble == Trouble::ShuttingDown && e.length() + MARGIN >= STOP_WAIT)
+    });
+    if is_due || has_waited || was_silent || had_no_owner {
+        return;
+    }
+    let is_early =
+        drained_for.is_some() && deciders(site, former).any(|node| wall_behind(node) < 0);
+    site.violate_unless(is_early.then_some(excuses::EARLY_DEADLINE), what);
+}
+
+/// The machine is about to go off, which would excuse the loss of any job.
+pub(super) fn on_clean_stop(site: &Site, node: usize, began_at: u64) {
+    let is_finishing = site.host(node).is_some_and(|host| host.gate.is_finishing());
+    let has_job = site.with(|m| {
+        m.sessions
+            .open
+            .values()
+            .any(|r| r.owner == node && r.is_job)
+    });
+    // The node's clock may be fast.
+    if is_finishing && has_job && now() + MARGIN < began_at + STOP_WAIT {
+        site.violate(format!(
+            "job: node-{node} stopped before its jobs had ended"
+        ));
+    }
+}
+
+/// Every silence in the calendar is longer than the lease. So the job is rightly lost, unless the
+/// same node regains the VIP within the pause.
+async fn check_next_owner(site: Site, former: usize, lost_at: u64, what: String) {
+    // The nodes' clocks drift, and the judge looks only once in each tick.
+    while now() + MARGIN < lost_at + LONGEST_PAUSE {
+        world_ms(TICK).await;
+        match proxy::owner(&site) {
+            Some(owner) if owner == former => {
+                return site.violate(what);
+            }
+            Some(_) => return,
+            None => {}
+        }
+    }
+}
+
+/// A device that is refused keeps its job, but one that is accepted and reset may not. So the VIP must
+/// refuse once the checks have had their time to fail on every server.
+pub(super) fn on_accepted(site: &Site, activity: Activity, port: u16) {
+    let moved_at = site.with(|m| m.waits.moved_at());
+    let is_known_dead = |m: &Machine| {
+        let has_fallen = |at: u64| now() > at.max(moved_at) + site.setup.time_to_fall() + MARGIN;
+        !m.listens_on(port) && m.failed_at().is_some_and(has_fallen)
+    };
+    if site.nodes().all(|node| site.machine(node, is_known_dead)) {
+        site.violate(format!(
+            "job: the VIP accepted {activity} although no server listens"
+        ));
+    }
+}
+
+/// The rule on waits judges whether a server could have taken the job meanwhile.
+fn check_dropped_job(site: &Site, activity: Activity, accepted_at: u64) {
+    // The owner's clock may be fast.
+    if now() + MARGIN < accepted_at + JOB_WAIT {
+        site.violate(format!(
+            "job: the VIP accepted a job of {activity} and gave it to no server"
+        ));
+    }
+}

@@ -1,0 +1,64 @@
+//! What the judge counts instead of reporting it. docs/dev/testing.md explains each entry.
+//!
+//! A known fault is a defect of the product. Delete its entry with the fix, and the compiler
+//! then names the rule that tolerated it. An exception is a limit of the design.
+
+use super::Site;
+use crate::cluster::trace;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Excuse {
+    /// The name of the counter of runs that needed it.
+    pub name: &'static str,
+    /// The largest share of a sweep's runs that may need it.
+    pub percent: u64,
+}
+
+impl Excuse {
+    /// How many of `runs` may need it, with about three standard deviations for chance.
+    pub const fn limit(self, runs: u64) -> u64 {
+        let expected = runs * self.percent / 100;
+        expected + 3 * (expected + 1).isqrt()
+    }
+}
+
+macro_rules! excuses {
+    ($($excuse:ident $percent:literal $name:literal,)*) => {
+        $(pub(super) const $excuse: Excuse = Excuse { name: $name, percent: $percent };)*
+        pub const EXCUSES: &[Excuse] = &[$($excuse),*];
+    };
+}
+
+excuses! {
+    FAILED_HANDOVER 3 "KNOWN FAULT: a failed write turns a handover into an election and cuts jobs",
+    EARLY_DEADLINE 1 "KNOWN FAULT: a clock that steps ahead ends a drain early",
+    DEPOSED_SURVIVOR 1 "KNOWN FAULT: a survivor drops the VIP when quorum returns",
+    OPEN_CONNECTION 22 "KNOWN FAULT: a connection to a silent machine waits for the checks",
+    IMPATIENT_DEVICE 22 "KNOWN FAULT: a device that gives up early waits for the checks",
+    PENDING_BINDING 1 "KNOWN FAULT: an uncommitted sticky session holds a device on a silent server",
+    WARMING_SPARE 1 "KNOWN FAULT: a failed server keeps a warming one out",
+    CRASHED_OWNER 1 "KNOWN FAULT: a survivor takes longer after a crashed agent than after a power loss",
+    RETURNING_NODE 4 "KNOWN FAULT: a returning node restarts the wait for a survivor",
+    UNREPORTED_RESTART 1 "KNOWN FAULT: a restarted server gets devices before its agent reports",
+    MISSED_RESTART 1 "KNOWN FAULT: a restarting agent misses a restart of its application",
+    FAILED_WRITE 1 "KNOWN FAULT: a survivor does not vote again after a failed write",
+    LATE_STATUS 10 "KNOWN FAULT: the status is OK until the checks fail",
+    COLD_SERVER 3 "exception: a device stays on a warming server",
+    SPLIT_KEPT 1 "exception: a session outlasts its device's move by another backend",
+    CLOCK_AFTER_BOOT 1 "exception: a clock steps soon after a boot",
+    OWNER_CUT_OFF 1 "exception: a cut-off only voter moves devices",
+    UNSTORED_MOVE 1 "exception: a full disk loses a sticky session or a warm-up",
+}
+
+impl Site {
+    /// Counts the run once for each excuse, and reports a violation if there is none.
+    pub(super) fn violate_unless(&self, excuse: Option<Excuse>, what: String) {
+        let Some(excuse) = excuse else {
+            return self.violate(what);
+        };
+        if self.with(|m| m.excuses.insert(excuse)) {
+            trace::note(&format!("{}: {what}", excuse.name));
+            self.count(excuse.name, 1);
+        }
+    }
+}

@@ -1,0 +1,283 @@
+//! What one agent's proxy and kernel keep in order to carry connections over a planned move.
+
+use super::now;
+use crate::cluster::planted::Planted;
+use crate::cluster::scheduler;
+use crate::cluster::trace;
+use crate::cluster::universe::VIP;
+use crate::cluster::world::wall_of;
+use ha_core::base::id::ServerId;
+use ha_core::base::sync::lock;
+use ha_core::base::time::Instant;
+use ha_core::control::carry_over::{
+    CarriedSession, Connections, FINISH_MAX, PERMIT, PassedConnections, Remainder, SessionOrder,
+};
+use ha_core::control::tickle::ClientConnection;
+use ha_core::routing::gate::Gate;
+use ha_core::routing::view::Routes;
+use ha_core::state::direct::Mac;
+use ha_node::environment::CarryOverHost;
+use ha_node::environment::ReleaseReason;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+
+pub struct Host {
+    pub(super) node: usize,
+    pub(super) gate: Arc<Gate>,
+    planted: Planted,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    own: BTreeMap<ClientConnection, CarriedSession>,
+    orders: BTreeMap<ClientConnection, SessionOrder>,
+    passed: PassedConnections,
+    /// The passed connections whose client has moved since the last `pass_on`.
+    left: Vec<ClientConnection>,
+    withhold_until: Option<Instant>,
+    handover: Option<Handover>,
+}
+
+/// A handover after which the node has not regained the VIP. Each `Instant` is on its own clock.
+#[derive(Clone, Copy)]
+pub(super) struct Handover {
+    pub at: u64,
+    /// When the kernel's element for the open connections expires. `None`: they were reset.
+    pub element: Option<Instant>,
+    /// When the network last brought a reply from a true VIP owner. Only the judge reads it.
+    pub heard_at: Instant,
+    /// When the agent last sent a list. Only the judge reads it.
+    pub asked_at: Instant,
+}
+
+/// What a VIP owner does with a segment of another node's connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Pass,
+    Drop,
+    Reset,
+}
+
+impl Host {
+    pub fn new(node: usize, gate: Arc<Gate>, planted: Planted) -> Arc<Host> {
+        Arc::new(Host {
+            node,
+            gate,
+            planted,
+            state: Mutex::default(),
+        })
+    }
+
+    pub fn on_hold(&self) {
+        lock(&self.state).handover = None;
+    }
+
+    /// Ends the lease, and resets the open connections or lets them finish.
+    pub fn hand_over(&self, why: ReleaseReason) {
+        if self.gate.is_shut() {
+            return self.gate.close();
+        }
+        lock(&self.state).handover = Some(Handover {
+            at: now(),
+            element: None,
+            heard_at: self.clock(),
+            asked_at: self.clock(),
+        });
+        if why == ReleaseReason::Finish && self.planted != Planted::HandoverResetsJobs {
+            trace::note(&format!("node-{} finishes its connections", self.node));
+            self.finish(self.clock() + PERMIT);
+        } else {
+            self.gate.close();
+        }
+    }
+
+    fn finish(&self, mut until: Instant) {
+        if self.planted == Planted::OutlastsElement {
+            until = self.clock() + FINISH_MAX;
+        }
+        if let Some(handover) = &mut lock(&self.state).handover {
+            handover.element = Some(until);
+        }
+        if self.planted == Planted::FormerOwnerAccepts {
+            self.gate.open(until);
+        } else {
+            self.gate.finish(until);
+        }
+    }
+
+    /// The server of each session that a former owner is finishing.
+    pub fn passed_servers(&self) -> Vec<ServerId> {
+        let state = lock(&self.state);
+        Vec::from_iter(state.passed.values().filter_map(|c| c.session?.server))
+    }
+
+    /// The client and the server of each session that this proxy counts.
+    pub(super) fn counted(&self) -> Vec<(IpAddr, ServerId)> {
+        let state = lock(&self.state);
+        let passed = state.passed.values().filter_map(|c| c.session);
+        let all = state.own.values().copied().chain(passed);
+        Vec::from_iter(all.filter_map(|s| Some((s.client.ip(), s.server?))))
+    }
+
+    /// Records that this proxy has moved a client away from `servers`.
+    pub(super) fn leave(&self, client: IpAddr, servers: &[ServerId]) {
+        let is_left = |s: CarriedSession| {
+            s.client.ip() == client && s.server.is_some_and(|id| servers.contains(&id))
+        };
+        let state = &mut *lock(&self.state);
+        for (connection, session) in &state.own {
+            if is_left(*session) {
+                state
+                    .orders
+                    .entry(*connection)
+                    .or_insert(SessionOrder::Leave);
+            }
+        }
+        for (connection, passed) in &state.passed {
+            if passed.session.is_some_and(is_left) {
+                state.left.push(*connection);
+            }
+        }
+    }
+
+    pub(super) fn verdict(&self, entry: &Entry) -> Verdict {
+        let state = lock(&self.state);
+        let passed = state.passed.get(&entry.connection);
+        if passed.is_some_and(|to| to.mac == entry.host.mac()) {
+            Verdict::Pass
+        } else if state.withhold_until > Some(self.clock()) {
+            Verdict::Drop
+        } else {
+            Verdict::Reset
+        }
+    }
+
+    pub(super) fn handover(&self) -> Option<Handover> {
+        lock(&self.state).handover
+    }
+
+    /// Whether both the proxy and the kernel let the connections from before a move send.
+    pub(super) fn sends_as_former_owner(&self) -> bool {
+        let element = self.handover().and_then(|handover| handover.element);
+        element > Some(self.clock()) && self.gate.carries_sessions(self.clock())
+    }
+
+    pub(super) fn on_list_sent(&self) {
+        if let Some(handover) = &mut lock(&self.state).handover {
+            handover.asked_at = self.clock();
+        }
+    }
+
+    pub(super) fn on_owner_heard(&self) {
+        if let Some(handover) = &mut lock(&self.state).handover {
+            handover.heard_at = self.clock();
+        }
+    }
+
+    pub(super) fn clock(&self) -> Instant {
+        Instant(scheduler::clock_of(self.node))
+    }
+
+    const fn mac(&self) -> Mac {
+        [2, 0, 0, 0, 0, self.node as u8]
+    }
+}
+
+impl CarryOverHost for Host {
+    fn owns_vip(&self) -> bool {
+        self.gate.is_open(self.clock())
+    }
+
+    fn connections(&self) -> Connections {
+        let state = lock(&self.state);
+        state.own.iter().map(|(c, s)| (*c, Some(*s))).collect()
+    }
+
+    fn remainder(&self) -> Option<Remainder> {
+        self.gate.is_finishing().then(|| Remainder {
+            macs: [(VIP, self.mac())].into(),
+            connections: self.connections().into_keys().collect(),
+        })
+    }
+
+    fn prolong(&self, until: Instant) {
+        if self.gate.is_finishing() {
+            self.finish(until);
+        }
+    }
+
+    /// The devices follow every announcement.
+    fn last_syn(&self) -> Option<Instant> {
+        None
+    }
+
+    fn obey(&self, orders: &BTreeMap<ClientConnection, SessionOrder>, _: &Routes) {
+        let mut state = lock(&self.state);
+        for (&connection, &order) in orders {
+            if state.own.contains_key(&connection) {
+                let known = state.orders.entry(connection).or_insert(order);
+                *known = order.max(*known);
+            }
+        }
+    }
+
+    fn reset_remainder(&self) {
+        if self.gate.is_finishing() {
+            trace::note(&format!("node-{} stops finishing", self.node));
+            self.gate.close();
+        }
+    }
+
+    fn withhold_resets(&self, until: Option<Instant>) {
+        lock(&self.state).withhold_until = until;
+    }
+
+    fn pass_on(&self, passed: &PassedConnections, _: &Routes) -> Vec<ClientConnection> {
+        let mut state = lock(&self.state);
+        state.passed.clone_from(passed);
+        std::mem::take(&mut state.left)
+    }
+}
+
+/// Keeps a connection in its proxy's table, from the accept until this is dropped.
+pub(super) struct Entry {
+    pub host: Arc<Host>,
+    connection: ClientConnection,
+}
+
+impl Entry {
+    pub fn new(host: Arc<Host>, connection: ClientConnection) -> Entry {
+        let session = CarriedSession {
+            client: connection.client,
+            server: None,
+            uses_slot: true,
+            // The proxy takes every session for a job until it has reviewed it.
+            is_job: true,
+            started: wall_of(host.node),
+            bytes_in: 0,
+            bytes_out: 0,
+        };
+        lock(&host.state).own.insert(connection, session);
+        Entry { host, connection }
+    }
+
+    pub fn update(&self, change: impl FnOnce(&mut CarriedSession)) {
+        if let Some(session) = lock(&self.host.state).own.get_mut(&self.connection) {
+            change(session);
+        }
+    }
+
+    pub fn order(&self) -> Option<SessionOrder> {
+        lock(&self.host.state).orders.get(&self.connection).copied()
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        let mut state = lock(&self.host.state);
+        state.own.remove(&self.connection);
+        state.orders.remove(&self.connection);
+    }
+}

@@ -1,0 +1,208 @@
+//! An established session, to which the model applies the product's rules as the proxy does.
+
+use super::devices::Habit;
+use super::machines::Trouble;
+use super::now;
+use super::proxy::{Accepted, Reset, Route};
+use crate::cluster::planted::Planted;
+use crate::cluster::scheduler;
+use crate::cluster::sessions::Carried;
+use crate::cluster::traffic::address_of;
+use crate::cluster::universe::VIP;
+use ha_core::base::time::Instant;
+use ha_core::control::carry_over::{Observation, Progress, ProgressWatch, SessionOrder};
+use ha_core::model::{OnDown, Protocol};
+use ha_core::routing::jobs::{Evidence, JobWatch, REVIEW_EVERY, UploadMeter};
+use ha_core::routing::sticky_use::StickyUse;
+use ha_core::routing::view::View;
+use ha_node::environment::CarryOverHost as _;
+use std::time::Duration;
+
+/// The bytes that a job sends in each tick, and that the proxy holds while its server takes none.
+const JOB_BYTES: u32 = 64 * 1024;
+/// The same for a device that sends small requests.
+const REQUEST_BYTES: u32 = 10;
+
+pub(super) struct Session {
+    pub route: Route,
+    id: u64,
+    accepted: Accepted,
+    meter: UploadMeter,
+    /// Set while `on_down = "finish"` applies, with the time of the next review.
+    watch: Option<(JobWatch, Instant)>,
+    /// Set while the session runs after a move.
+    progress: Option<ProgressWatch>,
+    was_carried: bool,
+    acknowledged_at: u64,
+    refresh_at: Instant,
+    _counted: Carried,
+}
+
+impl Session {
+    pub fn new(accepted: Accepted, route: Route) -> Session {
+        Session {
+            route,
+            id: accepted.site.with(|m| m.sessions.insert(route)),
+            meter: UploadMeter::default(),
+            watch: None,
+            progress: None,
+            was_carried: false,
+            acknowledged_at: now(),
+            refresh_at: Instant::ZERO,
+            _counted: Carried::begin(accepted.running.open.clone(), route.server),
+            accepted,
+        }
+    }
+
+    /// Whether packets pass between the device and the server's machine.
+    pub fn is_connected(&self) -> bool {
+        let path = [self.route.owner, self.route.node];
+        (self.accepted.entry.host.owns_vip() || self.accepted.is_carried())
+            && self
+                .accepted
+                .site
+                .with(|m| path.iter().all(|node| m.machines[*node].is_connected()))
+    }
+
+    /// Lets the device send for one tick, and returns the reset that has ended the session, if any.
+    pub fn poll(&mut self) -> Option<Reset> {
+        let route = self.route;
+        if let Some(reset) = self.accepted.poll() {
+            return Some(reset);
+        }
+        let is_forgotten = self.accepted.site.machine(route.node, |m| {
+            let closes = [Trouble::ApplicationStopped, Trouble::PortClosed(route.port)];
+            m.troubles_since(route.opened_at + 1)
+                .any(|e| closes.contains(&e.trouble))
+        });
+        if is_forgotten && self.is_connected() {
+            return Some(Reset::ByServer);
+        }
+        if scheduler::is_paused(route.owner) {
+            return None;
+        }
+        let clock = Instant(scheduler::clock_of(route.owner));
+        let view = self.accepted.view();
+        let seen = self.send(clock);
+        if !self.continues(clock, &view, seen) {
+            return Some(Reset::ByProxy(route));
+        }
+        self.review_progress(clock, seen);
+        self.refresh_sticky_session(clock, &view);
+        None
+    }
+
+    /// Returns what the proxy's sockets show afterwards.
+    fn send(&mut self, clock: Instant) -> Evidence {
+        let bytes = match self.accepted.activity.habit {
+            Habit::Holds => 0,
+            habit if habit.is_job() => JOB_BYTES,
+            _ => REQUEST_BYTES,
+        };
+        let site = &self.accepted.site;
+        let is_reached = site.reaches(self.route.owner, self.route.node);
+        let is_stalled = site.machine(self.route.node, |m| m.is_stalled());
+        if is_reached {
+            self.acknowledged_at = now();
+        }
+        if self.is_connected() && !is_stalled {
+            self.meter.record(clock, bytes.into());
+            self.accepted
+                .entry
+                .update(|session| session.bytes_in += u64::from(bytes));
+            if !self.was_carried && self.accepted.is_carried() {
+                self.was_carried = true;
+                site.count("jobs carried over", self.route.is_job.into());
+            }
+        }
+        // A small request fits into the receive buffer of an application that does not read.
+        let is_window_closed = is_reached && is_stalled && self.route.is_job;
+        Evidence {
+            is_bulk: self.meter.is_bulk(clock),
+            held_bytes: if is_window_closed || !is_reached {
+                bytes
+            } else {
+                0
+            },
+            is_window_closed,
+            silent_for: Duration::from_millis(now() - self.acknowledged_at),
+            ..Evidence::default()
+        }
+    }
+
+    /// Decides whether a former owner lists the session as a job.
+    fn review_progress(&mut self, clock: Instant, seen: Evidence) {
+        let entry = &self.accepted.entry;
+        if !entry.host.sends_as_former_owner() {
+            self.progress = None;
+            return entry.update(|session| session.is_job = true);
+        }
+        let observation = Observation {
+            age: Duration::from_millis(now() - self.route.opened_at),
+            is_bulk: seen.is_bulk,
+            queued_bytes: seen.held_bytes,
+            ..Observation::default()
+        };
+        let watch = self.progress.get_or_insert(ProgressWatch::new(clock, 0));
+        let is_job = watch.review(clock, observation) != Progress::Idle;
+        entry.update(|session| session.is_job = is_job);
+    }
+
+    /// Applies `on_down`, maintenance and the end of a drain.
+    fn continues(&mut self, clock: Instant, view: &View, mut seen: Evidence) -> bool {
+        let Some((backend, server)) = view.routes.server(self.route.server) else {
+            return false;
+        };
+        seen.is_server_down = backend.finishes_jobs_on(server);
+        let has_moved = match self.accepted.entry.order() {
+            Some(SessionOrder::Expire | SessionOrder::Kill) => return false,
+            Some(SessionOrder::Leave) => true,
+            None => false,
+        };
+        let is_cut = server.cut.is_some() && !seen.is_server_down;
+        if is_cut || (has_moved && backend.on_down == OnDown::Purge) {
+            return false;
+        }
+        if !has_moved && !seen.is_server_down {
+            self.watch = None;
+            return true;
+        }
+        let (watch, due) = self.watch.get_or_insert((JobWatch::new(clock), clock));
+        if clock < *due {
+            return true;
+        }
+        *due = clock + REVIEW_EVERY;
+        watch.continues(clock, seen)
+    }
+
+    fn refresh_sticky_session(&mut self, clock: Instant, view: &View) -> Option<()> {
+        let planted = self.accepted.site.universe.planted;
+        if clock < self.refresh_at || planted == Planted::ExpiresWhileConnected {
+            return None;
+        }
+        let running = &self.accepted.running;
+        let frontend = view
+            .routes
+            .frontend_at(Protocol::Tcp, (VIP, self.route.port).into())?;
+        let client = address_of(self.route.device);
+        let wall = running.clock.expiry_time();
+        let used = StickyUse::of(view, frontend, client, self.route.server, wall)?;
+        self.refresh_at = clock + used.next_in;
+        let (key, entry) = used
+            .refresh
+            .filter(|_| self.accepted.entry.host.owns_vip())?;
+        let binder = running.binder.clone();
+        scheduler::spawn_on(self.route.owner, async move {
+            binder.refresh(key, entry);
+        });
+        Some(())
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.accepted.site.with(|m| {
+            m.sessions.open.remove(&self.id);
+        });
+    }
+}

@@ -1,0 +1,349 @@
+//! Checks availability: no device waits for longer than the faults that touch it allow.
+//!
+//! A fault of the VIP owner touches all devices. A fault of a server touches a device when that
+//! device's connection leads there, and restarts its bound only once.
+
+use super::bounds::{Cause, MARGIN};
+use super::devices::{Activity, Habit};
+use super::excuses::{self, Excuse};
+use super::machines::{Machine, Trouble};
+use super::{Site, judge, now, proxy};
+use ha_core::base::units::millis;
+use ha_core::routing::jobs::REVIEW_EVERY;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Default)]
+pub(super) struct Waits {
+    open: BTreeMap<Activity, Wait>,
+    /// What applies to every device.
+    common: Allowance,
+    /// The bound of each device's last poll that met more than one fault.
+    polls: BTreeMap<usize, (u64, Cause)>,
+    /// The latest node that the devices could reach at the VIP.
+    owner: Option<usize>,
+    /// When the devices could last reach each node at the VIP.
+    answered_at: BTreeMap<usize, u64>,
+    is_vip_up: bool,
+    owner_lacks_ports: bool,
+    /// When the VIP last moved or had no owner that could run checks.
+    moved_at: u64,
+}
+
+#[derive(Default)]
+struct Wait {
+    since: u64,
+    /// The server to which the device's connection leads now.
+    target: Option<Target>,
+    /// The faults of servers that have already restarted the bound, with their node and start.
+    met: BTreeSet<(usize, Cause, Option<u64>)>,
+    allowance: Allowance,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Target {
+    pub node: usize,
+    pub port: u16,
+    pub is_established: bool,
+}
+
+/// Until when a device may wait.
+#[derive(Default)]
+struct Allowance {
+    promised: Option<(u64, Cause)>,
+    excused: BTreeMap<Excuse, u64>,
+}
+
+impl Allowance {
+    fn allow(&mut self, cause: Cause, until: u64) {
+        self.promised = self.promised.max(Some((until, cause)));
+    }
+}
+
+impl Waits {
+    pub fn on_waiting(&mut self, activity: Activity) {
+        self.open.entry(activity).or_insert_with(|| Wait {
+            since: now(),
+            ..Wait::default()
+        });
+    }
+
+    pub fn on_served(&mut self, activity: Activity) {
+        self.open.remove(&activity);
+    }
+
+    pub fn excuse(&mut self, activity: Activity, excuse: Excuse, until: u64) {
+        if let Some(wait) = self.open.get_mut(&activity) {
+            wait.allowance.excused.insert(excuse, until);
+        }
+    }
+
+    /// The length of the longest current wait.
+    pub fn longest(&self) -> u64 {
+        let waits = self.open.values().map(|wait| now() - wait.since);
+        waits.max().unwrap_or(0)
+    }
+
+    pub fn last_answer_of(&self, node: usize) -> u64 {
+        self.answered_at.get(&node).copied().unwrap_or_else(now)
+    }
+
+    pub const fn moved_at(&self) -> u64 {
+        self.moved_at
+    }
+}
+
+/// The agent of `node` has just fallen silent. `owner` had the VIP until then.
+pub(super) fn on_agent_lost(site: &Site, node: usize, owner: Option<usize>) {
+    let touches_all = match owner {
+        Some(owner) => owner == node,
+        // Any node may have been about to take over, except the one whose failure began the outage.
+        None => site.with(|m| m.waits.owner != Some(node)),
+    };
+    if !touches_all {
+        return;
+    }
+    if owner.is_some() && judge::has_quorum(site) {
+        allow_all(site, Cause::Failover);
+    } else {
+        allow_all(site, Cause::Takeover);
+        // The kernel of a crashed agent answers the survivor's probes until the lease ends.
+        let is_answered = owner.is_some() && site.machine(node, Machine::is_connected);
+        if is_answered && site.setup.has_survivors() {
+            let wait = site.setup.bound(Cause::Failover) + site.setup.bound(Cause::Takeover);
+            excuse_all(site, excuses::CRASHED_OWNER, now() + wait);
+        }
+    }
+}
+
+/// An agent can be heard again.
+pub(super) fn on_agent_back(site: &Site) {
+    let since = now().saturating_sub(site.setup.bound(Cause::Takeover));
+    let lost_quorum = site.with(|m| m.judge.quorum_lost_at >= Some(since));
+    if lost_quorum && site.setup.has_survivors() && proxy::owner(site).is_none() {
+        let until = now() + site.setup.bound(Cause::Failover) + site.setup.bound(Cause::Takeover);
+        excuse_all(site, excuses::RETURNING_NODE, until);
+    }
+}
+
+fn allow_all(site: &Site, cause: Cause) {
+    let until = now() + site.setup.bound(cause);
+    site.with(|m| m.waits.common.allow(cause, until));
+}
+
+fn excuse_all(site: &Site, excuse: Excuse, until: u64) {
+    site.with(|m| m.waits.common.excused.insert(excuse, until));
+}
+
+/// The connection of a waiting device leads to `target`.
+pub(super) fn on_target(site: &Site, activity: Activity, target: Target) {
+    let cause = cause_at(site, activity.device, target);
+    site.with(|m| {
+        let Some(wait) = m.waits.open.get_mut(&activity) else {
+            return;
+        };
+        wait.target = Some(target);
+        let failed_at = m.machines[target.node].failed_at();
+        let Some(cause) = cause.filter(|cause| wait.met.insert((target.node, *cause, failed_at)))
+        else {
+            return;
+        };
+        let is_second_fault = wait.met.len() > 1;
+        if cause == Cause::SilentServerInUse {
+            // The end of the device's other session is no new fault.
+            wait.met
+                .insert((target.node, Cause::SilentServer, failed_at));
+        }
+        wait.allowance.allow(cause, now() + site.setup.bound(cause));
+        if activity.habit == Habit::Polls && is_second_fault {
+            m.waits.polls.extend(
+                wait.allowance
+                    .promised
+                    .map(|promised| (activity.device, promised)),
+            );
+        }
+        let excuse = match (cause, activity.habit) {
+            (Cause::SilentServerInUse | Cause::ClosedPort, Habit::GivesUp) => {
+                excuses::IMPATIENT_DEVICE
+            }
+            (Cause::SilentServerInUse, Habit::Holds | Habit::Prints | Habit::PrintsLong)
+                if target.is_established =>
+            {
+                excuses::OPEN_CONNECTION
+            }
+            _ => return,
+        };
+        let mut until = now() + site.setup.time_to_fall();
+        if activity.habit.is_job() {
+            // The proxy takes a second look before it gives up a job.
+            until += millis(REVIEW_EVERY);
+        }
+        wait.allowance.excused.insert(excuse, until);
+    });
+}
+
+/// The connection of a waiting device leads through the former owner `node`.
+pub(super) fn on_former_owner(site: &Site, activity: Activity, node: usize) {
+    let cause = Cause::SilentFormerOwner;
+    site.with(|m| {
+        let machine = &m.machines[node];
+        if !machine.is_connected()
+            && let Some(wait) = m.waits.open.get_mut(&activity)
+            && wait.met.insert((node, cause, machine.failed_at()))
+        {
+            wait.allowance.allow(cause, now() + site.setup.bound(cause));
+        }
+    });
+}
+
+fn cause_at(site: &Site, device: usize, target: Target) -> Option<Cause> {
+    let has_agent = site.universe.is_started(target.node);
+    site.with(|m| {
+        let machine = &m.machines[target.node];
+        if !machine.is_connected() {
+            let mut open = m.sessions.open.values();
+            if open.any(|route| route.device == device && route.node == target.node) {
+                Some(Cause::SilentServerInUse)
+            } else {
+                Some(Cause::SilentServer)
+            }
+        } else if machine.has(Trouble::ApplicationStopped) && has_agent {
+            // Its agent reports that, and the device moves at once.
+            None
+        } else if !machine.listens_on(target.port) {
+            Some(Cause::ClosedPort)
+        } else {
+            machine.is_stalled().then_some(Cause::StalledApplication)
+        }
+    })
+}
+
+/// Runs at every tick.
+pub(super) fn check(site: &Site, has_quorum: bool) {
+    follow_owner(site, has_quorum);
+    follow_shortage(site, has_quorum);
+    follow_servers(site);
+    let waiting = site.with(|m| Vec::from_iter(m.waits.open.iter().map(|(a, w)| (*a, w.target))));
+    for (activity, target) in waiting {
+        if let Some(target) = target {
+            on_target(site, activity, target);
+        }
+        check_deadline(site, activity);
+    }
+}
+
+/// An owner that has not failed has given up the VIP.
+fn on_vip_released(site: &Site) {
+    let failover = site.setup.bound(Cause::Failover);
+    let since = now() - failover - MARGIN;
+    let has_full_disk = |m: &Machine| {
+        m.troubles_since(since)
+            .any(|e| e.trouble == Trouble::FullDisk)
+    };
+    if site.with(|m| m.judge.survivor_at >= Some(since)) && judge::has_quorum(site) {
+        excuse_all(site, excuses::DEPOSED_SURVIVOR, now() + failover);
+    } else if site.with(|m| m.judge.quorum_lost_at >= Some(since)) {
+        allow_all(site, Cause::Takeover);
+    } else if site.nodes().any(|node| site.machine(node, has_full_disk)) {
+        excuse_all(site, excuses::FAILED_HANDOVER, now() + failover);
+    }
+}
+
+fn follow_owner(site: &Site, has_quorum: bool) {
+    let owner = proxy::owner(site);
+    site.with(|m| m.waits.answered_at.extend(owner.map(|node| (node, now()))));
+    let was_up = site.with(|m| std::mem::replace(&mut m.waits.is_vip_up, owner.is_some()));
+    let former = site
+        .with(|m| m.waits.owner)
+        .filter(|_| was_up && owner.is_none());
+    if former.is_some_and(|node| site.machine(node, Machine::is_heard)) {
+        on_vip_released(site);
+    }
+    let is_candidate = |m: &Machine| m.is_heard() && !m.has(Trouble::NoSourcePorts);
+    let has_candidate = site.nodes().any(|node| site.machine(node, is_candidate));
+    let may_have_owner = has_quorum || (site.setup.has_survivors() && has_candidate);
+    if owner.is_none() && !may_have_owner {
+        allow_all(site, Cause::Takeover);
+        site.with(|m| m.waits.owner = None);
+    }
+    site.with(|m| {
+        if owner.is_some() && owner == m.waits.owner && !m.waits.owner_lacks_ports {
+            return;
+        }
+        m.waits.owner = owner.or(m.waits.owner);
+        m.waits.moved_at = now();
+        // The next owner has to find out about each server for itself.
+        for wait in m.waits.open.values_mut() {
+            wait.met.clear();
+            wait.target.take_if(|_| owner.is_none());
+        }
+        for machine in m.machines.iter_mut().filter(|m| now() < m.up_by) {
+            machine.up_by = now() + machine.rises_in;
+        }
+    });
+}
+
+/// The bound runs while another node could take the VIP.
+fn follow_shortage(site: &Site, has_quorum: bool) {
+    let lacks_ports = |node| site.machine(node, |m| m.has(Trouble::NoSourcePorts));
+    if !proxy::owner(site).is_some_and(lacks_ports) {
+        return site.with(|m| m.waits.owner_lacks_ports = false);
+    }
+    let is_fit = |m: &Machine| m.is_heard() && !m.has(Trouble::FullDisk);
+    let has_successor = site
+        .nodes()
+        .any(|node| !lacks_ports(node) && site.machine(node, is_fit));
+    let is_new = site.with(|m| !std::mem::replace(&mut m.waits.owner_lacks_ports, true));
+    if is_new || !has_successor || !has_quorum {
+        allow_all(site, Cause::Shortage);
+    }
+}
+
+fn follow_servers(site: &Site) {
+    // The checks of a returning server start over while the VIP has no owner. If they counted then,
+    // the return of the VIP would have no bound.
+    let has_server = site
+        .nodes()
+        .any(|node| site.machine(node, Machine::can_serve));
+    if has_server && proxy::owner(site).is_none() {
+        return;
+    }
+    let is_up = |m: &Machine| m.can_serve() && now() >= m.up_by;
+    if !site.nodes().any(|node| site.machine(node, is_up)) {
+        return site.with(|m| m.waits.common.allow(Cause::Recovery, now()));
+    }
+    if site.nodes().any(|node| site.is_in_service(node, now())) {
+        return;
+    }
+    let failures = site.nodes().map(|n| site.machine(n, Machine::failed_at));
+    if let Some(failed_at) = failures.max().flatten() {
+        let checked_from = failed_at.max(site.with(|m| m.waits.moved_at));
+        let until = checked_from + site.setup.time_to_fall();
+        excuse_all(site, excuses::WARMING_SPARE, until.min(now()));
+    }
+}
+
+fn check_deadline(site: &Site, activity: Activity) {
+    let finding = site.with(|m| {
+        let wait = &m.waits.open[&activity];
+        let mut promised = wait.allowance.promised.max(m.waits.common.promised);
+        if activity.habit == Habit::StaysConnected {
+            // Its connection ends when its poll has moved it, which a second fault can delay.
+            promised = promised.max(m.waits.polls.get(&activity.device).copied());
+        }
+        let promised = promised.filter(|(until, _)| *until > wait.since);
+        if now() <= promised.map_or(wait.since, |(until, _)| until) + MARGIN {
+            return None;
+        }
+        let mut excused = wait.allowance.excused.iter().chain(&m.waits.common.excused);
+        let excuse = excused.find(|(_, until)| now() <= **until + MARGIN);
+        let reason = promised.map_or("although no fault touches it".to_owned(), |(_, cause)| {
+            format!("beyond the bound of {cause:?}")
+        });
+        let waited = now() - wait.since;
+        let what = format!("availability: {activity} has waited for {waited} ms, {reason}");
+        Some((excuse.map(|(excuse, _)| *excuse), what))
+    });
+    if let Some((excuse, what)) = finding {
+        site.violate_unless(excuse, what);
+    }
+}

@@ -1,0 +1,39 @@
+//! The seeds that show the known faults of a site's routine.
+
+use ha_simulations::cluster::plan::Theme;
+use ha_simulations::cluster::{Run, run};
+use ha_simulations::sweep::replay;
+
+/// The faults that the fixed sweep meets rarely or never.
+const KNOWN_FAULTS: [(u64, &str); 5] = [
+    (
+        232,
+        "a failed write turns a handover into an election and cuts jobs",
+    ),
+    (1039, "a clock that steps ahead ends a drain early"),
+    (
+        14_001_635,
+        "a restarting agent misses a restart of its application",
+    ),
+    (
+        32_000_245,
+        "a restarted server gets devices before its agent reports",
+    ),
+    (32_000_250, "a failed server keeps a warming one out"),
+];
+
+/// A mark that outlasted its fault would hide the fault's return.
+#[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
+fn each_seed_shows_its_known_fault_and_no_violation() {
+    for (seed, fault) in KNOWN_FAULTS {
+        let site = Run::themed(seed, 60_000, Theme::Site);
+        let replay = replay(&site);
+        let outcome = run(site);
+        assert_eq!(outcome.violation, None, "replay: {replay}");
+        assert!(
+            outcome.counts.get(&format!("KNOWN FAULT: {fault}")) > 0,
+            "seed {seed} no longer shows that {fault}; if that is fixed, delete it from site/excuses.rs and move the seed to seeds.txt; replay: {replay}"
+        );
+    }
+}

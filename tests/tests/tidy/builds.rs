@@ -1,0 +1,35 @@
+//! Checks what Cargo puts into the programs.
+
+use ha_test_support::cargo;
+
+use super::none;
+
+/// Each crate of the packaged programs, as a line with its source and its features.
+fn packaged_crates() -> String {
+    let mut tree = cargo::command("tree");
+    tree.args(["--locked", "--package=ha-agent", "--package=ha-cli"]);
+    tree.args(["--edges=normal", "--prefix=none", "--format={p} {f}"]);
+    let output = tree.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn the_packages_get_no_test_feature() {
+    let crates = packaged_crates();
+    assert!(crates.contains("\nha-node "), "{crates}");
+    let is_for_tests = |word| ["samples", "test-util", "testing"].contains(&word);
+    let lines = crates.lines();
+    let tainted = lines.filter(|line| line.split([' ', ',']).any(is_for_tests));
+    let complaint = |line| format!("{line}: enable this feature only in [dev-dependencies]");
+    none(tainted.map(complaint).collect());
+}
+
+/// Cargo only warns if a new version of openraft no longer uses the patch.
+#[test]
+fn the_packages_get_the_stub_of_base2histogram() {
+    let crates = packaged_crates();
+    let mut lines = crates.lines();
+    let line = lines.find(|line| line.starts_with("base2histogram "));
+    assert!(line.unwrap().contains("stub-base2histogram"), "{line:?}");
+}
