@@ -2,7 +2,9 @@
 # Runs the steps of the scripts in this directory, and prints their results as a table.
 
 logs=$(mktemp -d)
-export HA_TEST_FAILURES=$logs/failures HA_TEST_TIMES=$logs/test-times
+# A script that is a step of another adds to the lists of that one.
+export HA_TEST_FAILURES=${HA_TEST_FAILURES:-$logs/failures}
+export HA_TEST_TIMES=${HA_TEST_TIMES:-$logs/test-times}
 # The result of a step in a lane shows at once, so that a run that is cut short says what was left.
 exec 4>&1
 lanes=()
@@ -55,7 +57,7 @@ finish() {
     local times=${CARGO_TARGET_DIR:-target}/test-times.txt
     if [ -s "$HA_TEST_TIMES" ]; then
         sort -rn "$HA_TEST_TIMES" >"$times"
-        printf '\n== the slowest tests; %s has the time of each\n%s\n' "$times" "$(head -n 15 "$times")"
+        printf '\n== the slowest tests; %s lists every test that nextest ran\n%s\n' "$times" "$(head -n 15 "$times")"
     fi
     [ ! -s "$HA_TEST_FAILURES" ] || printf '\n== failed tests\n%s\n' "$(cat "$HA_TEST_FAILURES")"
     printf '\n== results after %d s; the hypervisor withheld %d s of processor time\n' \
@@ -73,9 +75,14 @@ check_scripts() {
 # A separate directory keeps the lints from blocking the builds of the tests.
 lint() { CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/lints "$@"; }
 
-# The summary names a failed sweep, because its seeds may be fresh and the log may be cut.
+# The summary names a failed sweep, because the log may be cut.
 simulate() {
     "${CARGO_TARGET_DIR:-target}/debug/ha-simulations" "$@" && return
     echo "ha-simulations $*" >>"$HA_TEST_FAILURES"
     return 1
 }
+
+# The tests that compare a generated file with its source. They rewrite it if HA_UPDATE_DOCS is 1.
+# The gate finds them only in the test programs that `tests/run --gate` builds.
+# shellcheck disable=SC2034
+GENERATED='test(the_reference_describes) | test(the_pages_show_the_stored_samples)'

@@ -33,7 +33,7 @@ jobs:
       # In a privileged container, the host's AppArmor profiles attach to programs by path, and deny
       # them the tests' directories. These copies come first on PATH, and match no profile.
       - run: cp /usr/sbin/rsyslogd /usr/bin/tcpdump /usr/local/sbin
-      - run: .ci/evidence check 'The lints and tests pass' .ci/run
+      - run: .ci/evidence check 'The lints and tests pass' .ci/run --all
       # This check needs the internet, and a new advisory can fail it without any change.
       - run: .ci/evidence check 'No dependency has an advisory' cargo deny check advisories
         if: ${{ !cancelled() }}

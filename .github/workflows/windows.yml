@@ -34,7 +34,7 @@ jobs:
       - id: adapter
         if: ${{ !cancelled() }}
         continue-on-error: ${{ github.ref_type == 'tag' }}
-        run: .ci/evidence check 'The IP Helper tests have an adapter' powershell -NoProfile -NonInteractive -File tests/private-adapter.ps1
+        run: .ci/evidence check 'The IP Helper tests have an adapter' powershell -NoProfile -NonInteractive -File tests/windows/private-adapter.ps1
       - name: Start the capture
         if: ${{ !cancelled() }}
         continue-on-error: true
@@ -61,14 +61,14 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # tests/upgrade-msis reads the installer sources of 0.3.0.
+          # tests/windows/upgrade-msis reads the installer sources of 0.3.0.
           fetch-depth: 0
           persist-credentials: false
       - run: git config --system --add safe.directory "$PWD"
       - run: apt-get update && apt-get install -y dpkg-dev python3 rpm unzip
       - run: .ci/evidence check 'The Windows toolchain installs' packaging/windows/toolchain
       - run: .ci/evidence check 'The packages build' packaging/release target/packages
-      - run: .ci/evidence check 'The upgrade packages build' tests/upgrade-msis target/packages
+      - run: .ci/evidence check 'The upgrade packages build' tests/windows/upgrade-msis target/packages
       - uses: actions/upload-artifact@v4
         with:
           name: packages
@@ -97,7 +97,7 @@ jobs:
         with:
           name: packages
           path: packages
-      - run: .ci/evidence check 'The MSI installs, upgrades and uninstalls' tests/msi packages
+      - run: .ci/evidence check 'The MSI installs, upgrades and uninstalls' tests/windows/msi packages
       - if: always()
         uses: ./.github/actions/evidence
         with:
@@ -126,7 +126,7 @@ jobs:
       - run: unzip packages/ha-agent-*-x64.zip -d ~
       - id: adapter
         shell: powershell
-        run: ./tests/private-adapter.ps1
+        run: ./tests/windows/private-adapter.ps1
       - name: Start the capture
         if: ${{ !cancelled() }}
         continue-on-error: true
@@ -134,9 +134,9 @@ jobs:
         run: |
           . ./tests/windows/machine.ps1
           Start-Capture native-mode
-      - run: .ci/evidence check 'The self-test finds no fault' tests/native-mode ~/ha-agent selftest
+      - run: .ci/evidence check 'The self-test finds no fault' tests/windows/native-mode ~/ha-agent selftest
       - if: ${{ !cancelled() && steps.adapter.outcome == 'success' }}
-        run: .ci/evidence check 'A killed, suspended or stopped agent loses the VIP' tests/native-mode ~/ha-agent cluster
+        run: .ci/evidence check 'A killed, suspended or stopped agent loses the VIP' tests/windows/native-mode ~/ha-agent cluster
       - if: always()
         uses: ./.github/actions/evidence
         with:
@@ -162,7 +162,7 @@ jobs:
           name: packages
           path: packages
       - shell: powershell
-        run: ./tests/private-adapter.ps1
+        run: ./tests/windows/private-adapter.ps1
       - shell: powershell
         timeout-minutes: 35
         run: ./tests/windows/first-day.ps1
