@@ -57,7 +57,7 @@ pub(crate) struct LocalChecks {
     unchecked: BTreeSet<ServerId>,
     in_flight: FuturesUnordered<Boxed<LocalProbe>>,
     pub(crate) vips: VipProbes,
-    restarts: Restarts,
+    pub(crate) restarts: Restarts,
     ports: PortWatch,
     socket_test: Sampler<Option<Shortage>>,
     shortage: ShortageWatch,

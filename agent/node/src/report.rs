@@ -21,7 +21,7 @@ use ha_core::base::time::format_duration;
 use ha_core::base::version::VersionRange;
 use ha_core::control::controller::{Controller, Event, NodeReport, SurvivorVerdict};
 use ha_core::control::failover_report::recorder::ObservationKind;
-use ha_core::control::survivor::SegmentFault;
+use ha_core::control::survivor::{PathFaults, SegmentFault};
 use ha_core::control::vip_check::{
     self, ApplicationPhase, CheckObstacle, NEVER_OWNS_VIP, ObstacleKind,
 };
@@ -76,6 +76,7 @@ pub(crate) struct SelfCheckResult {
     /// in `servers`.
     vip_check: (Option<CheckObstacle>, ApplicationPhase),
     segment_fault: Option<SegmentFault>,
+    paths: PathFaults,
     verdicts: BTreeMap<ServerId, SurvivorVerdict>,
 }
 
@@ -158,7 +159,10 @@ impl<R: Runtime> Reporter<R> {
             }
             if round.is_multiple_of(SELF_CHECK_EVERY) {
                 found.fault = self.self_check.data_plane().await;
-                (found.segment_fault, found.verdicts) = self.survival().await.unwrap_or_default();
+                (found.segment_fault, found.paths, found.verdicts) =
+                    self.survival().await.unwrap_or_default();
+                servers.restarts.hears_survivor =
+                    servers.restarts.is_watching() && self.hears_survivor().await;
             }
             self.begin_due(&mut servers);
             (found.servers, found.vip_check) = (servers.health(), self.vip_check(&servers));
@@ -197,14 +201,27 @@ impl<R: Runtime> Reporter<R> {
 
     async fn survival(
         &self,
-    ) -> Option<(Option<SegmentFault>, BTreeMap<ServerId, SurvivorVerdict>)> {
+    ) -> Option<(
+        Option<SegmentFault>,
+        PathFaults,
+        BTreeMap<ServerId, SurvivorVerdict>,
+    )> {
         if !self.consensus.facts().survivors_possible() {
             return None;
         }
         let now = self.env.clock.now();
         self.driver
-            .ask(move |c| (c.segment_fault(now), c.survivor_verdicts()))
+            .ask(move |c| (c.segment_fault(now), c.path_faults(), c.survivor_verdicts()))
             .await
+    }
+
+    async fn hears_survivor(&self) -> bool {
+        if !self.consensus.facts().survivors_possible() {
+            return false;
+        }
+        let now = self.env.clock.now();
+        let survivor = self.driver.ask(move |c| c.heard_survivor(now)).await;
+        survivor.flatten().is_some()
     }
 
     async fn is_needed_without_log(&self) -> bool {
@@ -293,6 +310,7 @@ impl<R: Runtime> Reporter<R> {
             closed_ports: found.servers.closed_ports.clone(),
             is_stopping: stage == Lifecycle::Leaving,
             segment_fault: found.segment_fault,
+            paths: found.paths,
             verdicts: found.verdicts.clone(),
             timers: Some(timers),
             fence: self.env.addresses.fence(),

@@ -18,6 +18,8 @@ const STARTS_WITHIN: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(crate) struct Restarts {
+    /// Another node serves without quorum, and may have seen the local servers down.
+    pub(crate) hears_survivor: bool,
     started: Option<Instant>,
     watches: BTreeMap<ServerId, RestartWatch>,
 }
@@ -46,9 +48,10 @@ impl Restarts {
                 watch.on_listeners(&checked, &open);
             }
             let forced = facts.adjusted.get(&id).and_then(|a| a.forced.as_ref());
+            let is_passing = passes(id) || passes_for_owner_alone(facts, &place);
             let state = LocalState {
-                passes: passes(id) && !facts.in_maintenance(id),
-                is_up_in_cluster: facts.is_up(id),
+                passes: is_passing && !facts.in_maintenance(id),
+                is_up_in_cluster: facts.is_up(id) && !self.hears_survivor,
                 is_forced_up: forced.is_some_and(|forced| forced.up),
             };
             watch.update(now, warmup, state);
@@ -66,6 +69,16 @@ impl Restarts {
             .filter_map(|(id, watch)| Some((*id, watch.warmth()?)))
             .collect()
     }
+}
+
+/// Whether only the VIP owner's check counts, and passes. Such an application may refuse its own
+/// machine, so its warm-up must not wait for this node's check.
+fn passes_for_owner_alone(facts: &Facts, place: &Placement<'_>) -> bool {
+    let is_ignored = place
+        .check()
+        .is_some_and(|check| !check.seen_by.counts(ProbeOrigin::Node));
+    let warms = facts.health.get(&place.id).is_some_and(|h| h.warms);
+    is_ignored && (warms || facts.is_up(place.id))
 }
 
 /// The TCP ports of a server's check, and those that are open at its address.

@@ -9,7 +9,8 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A new agent believes the replicated health after this time, by which it has caught up.
+/// A new agent believes the replicated health once it has lasted this long. By then the agent has
+/// caught up, or has heard a survivor.
 const CATCHES_UP_IN: Duration = Duration::from_secs(3);
 
 /// A node's report on a local server that has a `warmup`.
@@ -24,8 +25,9 @@ pub enum Warmth {
 /// One look at a local server.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalState {
-    /// Its own agent's check finds it up, and it is not in maintenance.
+    /// It passes its check, and is not in maintenance.
     pub passes: bool,
+    /// False beside a survivor, whose verdicts are not in the log.
     pub is_up_in_cluster: bool,
     pub is_forced_up: bool,
 }
@@ -35,6 +37,7 @@ pub struct LocalState {
 pub struct RestartWatch {
     warmth: Option<Warmth>,
     passes_since: Option<Instant>,
+    up_in_cluster_since: Option<Instant>,
     has_failed: bool,
     /// The checked ports that had no listener at the last look.
     closed_ports: BTreeSet<u16>,
@@ -70,10 +73,10 @@ impl RestartWatch {
             return;
         }
         let passes_for = now.saturating_since(*self.passes_since.get_or_insert(now));
-        let was_warm_before = self.warmth.is_none()
-            && !self.has_failed
-            && state.is_up_in_cluster
-            && passes_for >= CATCHES_UP_IN;
+        self.up_in_cluster_since
+            .take_if(|_| !state.is_up_in_cluster);
+        let up_for = now.saturating_since(*self.up_in_cluster_since.get_or_insert(now));
+        let was_warm_before = self.warmth.is_none() && !self.has_failed && up_for >= CATCHES_UP_IN;
         if passes_for >= warmup || state.is_forced_up || was_warm_before {
             self.warmth = Some(Warmth::Warm);
         }
@@ -95,6 +98,7 @@ mod tests {
             (99, "pppp", Some(Warm)),
             (99, "cccc", Some(Warm)),
             (99, "dddd", None),
+            (99, "pddpp", None),
             (99, "ppppcp", Some(Restarted)),
             (99, "cpppppp", Some(Restarted)),
             (99, "cppppppp", Some(Warm)),

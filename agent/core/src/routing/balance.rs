@@ -197,8 +197,8 @@ fn hashed(backend: &BackendView, info: ClientInfo, from: &[usize]) -> Option<usi
     hash::best(point, drawers)
 }
 
-/// Prefers servers that are not suspect, and among equals active servers over the first backup
-/// server.
+/// Prefers servers that are not suspect, then those that cannot be cold, and among equals active
+/// servers over the first backup server.
 fn preferred(backend: &BackendView, all: Vec<usize>) -> Vec<usize> {
     let of = |keep: &dyn Fn(&ServerView) -> bool| -> Vec<usize> {
         all.iter()
@@ -206,7 +206,9 @@ fn preferred(backend: &BackendView, all: Vec<usize>) -> Vec<usize> {
             .filter(|i| keep(&backend.servers[*i]))
             .collect()
     };
-    let steps: [&dyn Fn(&ServerView) -> bool; 4] = [
+    let steps: [&dyn Fn(&ServerView) -> bool; 6] = [
+        &|s| !s.backup && !s.suspect && !s.may_be_cold,
+        &|s| s.backup && !s.suspect && !s.may_be_cold,
         &|s| !s.backup && !s.suspect,
         &|s| s.backup && !s.suspect,
         &|s| !s.backup,

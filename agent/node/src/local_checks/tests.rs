@@ -3,7 +3,10 @@
 use super::*;
 use ha_core::base::time::Timestamp;
 use ha_core::model::check::CheckClose;
-use ha_core::model::{Backend, Check, ClusterConfig, Frontend, Member, PortRange, Role, Server};
+use ha_core::model::{
+    Backend, Check, ClusterConfig, Frontend, Member, PortRange, Role, SeenBy, Server,
+};
+use ha_core::state::HealthRecord;
 use std::sync::Mutex;
 
 struct Tokio(tokio::time::Instant);
@@ -324,4 +327,53 @@ fn a_port_of_a_range_is_watched_once_it_has_listened_for_ten_minutes() {
         Vec::from_iter(ports.closed().into_values().flatten())
     });
     assert_eq!(closed, [&[][..], &[], &[], &[9101]]);
+}
+
+/// One server with a warm-up of 20 s.
+fn with_warm_up(port: u16, seen_by: SeenBy) -> (Facts, NodeId) {
+    let check = Check {
+        seen_by,
+        ..tcp(SECOND)
+    };
+    let (mut facts, me) = facts(&[port], &check);
+    facts.active_version.0 = 4;
+    Arc::make_mut(&mut facts.config).backends[0].servers[0].warmup = 20 * SECOND;
+    (facts, me)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_warm_up_does_not_wait_for_a_check_that_does_not_count() {
+    let server = ServerId(3);
+    for (seen_by, warms, expected) in [
+        (SeenBy::Owner, true, Warmth::Warm),
+        (SeenBy::Owner, false, Warmth::Restarted),
+        (SeenBy::Both, true, Warmth::Restarted),
+    ] {
+        let (mut facts, me) = with_warm_up(3, seen_by);
+        let health = HealthRecord {
+            up: false,
+            warms,
+            since: Timestamp(0),
+            why: HealthReason::from_text("checked"),
+        };
+        Arc::make_mut(&mut facts.health).insert(server, health);
+        let mut local = probing(&Arc::default());
+        watch(&mut local, &facts, me, 19 * SECOND).await;
+        assert_eq!(local.health().warmth[&server], Warmth::Restarted);
+        watch(&mut local, &facts, me, 2 * SECOND).await;
+        assert_eq!(local.health().warmth[&server], expected, "{seen_by:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn beside_a_survivor_an_old_log_does_not_end_a_warm_up() {
+    let (facts, me) = with_warm_up(10, SeenBy::Both);
+    let mut local = probing(&Arc::default());
+    // The agent starts too long after the boot to conclude a restart from it.
+    tokio::time::sleep(60 * SECOND).await;
+    for (hears_survivor, expected) in [(true, None), (false, Some(&Warmth::Warm))] {
+        local.restarts.hears_survivor = hears_survivor;
+        watch(&mut local, &facts, me, 5 * SECOND).await;
+        assert_eq!(local.health().warmth.get(&ServerId(10)), expected);
+    }
 }

@@ -41,6 +41,10 @@ pub(in crate::routing) fn server(id: u32, weight: u16) -> ServerView {
         up: true,
         suspect: false,
         silent: false,
+        overdue: false,
+        overdue_ports: [].into(),
+        dead: false,
+        may_be_cold: false,
         cut: None,
         substitute: None,
         reclaimed: false,
@@ -305,6 +309,18 @@ fn workers_begin_their_turns_at_different_servers() {
     };
     let chosen: Vec<Pick> = (0..4).map(first).collect();
     assert_eq!(chosen, [0, 1, 2, 3].map(Pick::Balanced));
+}
+
+#[test]
+fn a_server_that_may_be_cold_gets_new_clients_only_if_it_must() {
+    let mut b = weighted(Balance::First, &[1, 1]);
+    b.servers[0].may_be_cold = true;
+    let loads = &mut FakeLoads::default();
+    assert_eq!(unbound(&b, loads), Pick::Balanced(1));
+    assert_eq!(one(&b, &bound_to(1), loads, &[]), Pick::Sticky(0));
+    assert_eq!(one(&b, &bound_to(2), loads, &[1]), Pick::Balanced(0));
+    b.servers[1].suspect = true;
+    assert_eq!(unbound(&b, loads), Pick::Balanced(0));
 }
 
 #[test]

@@ -353,6 +353,10 @@ impl Checks {
         }
     }
 
+    pub fn is_up(&self, server: ServerId) -> bool {
+        self.watched.get(&server).is_some_and(|w| w.up)
+    }
+
     /// Whether each checked server is up.
     pub fn up_by_server(&self) -> BTreeMap<ServerId, bool> {
         self.watched.iter().map(|(id, w)| (*id, w.up)).collect()
