@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use ha_core::base::units::millis;
+use ha_core::control::conditions::ConditionKind;
 use ha_os::process::StopSignal;
 use ha_proto::control::{SetStateRequest, StatusReply};
-use ha_proto::{Machine, MachinePhase};
+use ha_proto::{Machine, MachinePhase, NodeState};
 use serde_json::json;
 
 use super::stale::{mark_in_memory, note_if_in_memory};
@@ -89,6 +90,7 @@ pub(super) async fn empty(ctx: &mut Context, args: PatchArgs) -> Result<Exit, Fa
 pub(super) async fn put_back(ctx: &mut Context, args: ReturnArgs) -> Result<Exit, Failure> {
     let status = ctx.cluster.status().await?;
     let machine = find(&status, &args.target)?;
+    refuse_if_cut_off(&status, &machine.name)?;
     let (mut warmup_ms, mut in_memory) = (0, false);
     for request in machine.return_requests() {
         let reply = state::set(ctx, request).await?;
@@ -108,6 +110,47 @@ pub(super) async fn put_back(ctx: &mut Context, args: ReturnArgs) -> Result<Exit
     )?;
     super::rebalance::offer(ctx, &after)?;
     Ok(Exit::Done)
+}
+
+/// An only voter keeps its quorum when it loses the network. It would accept the change, which
+/// neither the machine nor a survivor would learn.
+fn is_cut_off(status: &StatusReply) -> bool {
+    let mut others = status.nodes.iter().filter(|n| n.name != status.answered_by);
+    status.nodes.len() > 1
+        && others.all(|n| n.state() == NodeState::Unreachable)
+        && has_condition(status, ConditionKind::VipDown)
+}
+
+fn has_condition(status: &StatusReply, kind: ConditionKind) -> bool {
+    status.conditions.iter().any(|c| c.kind == kind.word())
+}
+
+fn cut_off_failure(exit: Exit, status: &StatusReply) -> Failure {
+    let node = &status.answered_by;
+    let message =
+        format!("{node} is cut off: it reaches no other node and does not serve the virtual IP");
+    Failure::new(exit, message).remedy("run `ha-cli return` on the node that serves the clients, or `ha-cli status` to see the cause")
+}
+
+fn refuse_if_cut_off(status: &StatusReply, machine: &str) -> Result<(), Failure> {
+    // The last node's own maintenance may be the reason why the VIP is down.
+    let may_restore_vip =
+        machine == status.answered_by && !has_condition(status, ConditionKind::SegmentFault);
+    if is_cut_off(status) && !may_restore_vip {
+        return Err(cut_off_failure(Exit::Refused, status));
+    }
+    Ok(())
+}
+
+/// Ends the wait on a node that was cut off after it had accepted the change.
+fn from_connected_owner(status: StatusReply) -> Result<StatusReply, Failure> {
+    // A failover-only cluster has no VIP until the awaited application has started.
+    let awaits_application =
+        status.failover_only && !has_condition(&status, ConditionKind::SegmentFault);
+    if is_cut_off(&status) && !awaits_application {
+        return Err(cut_off_failure(Exit::Unreachable, &status));
+    }
+    from_owner(status)
 }
 
 fn find<'a>(status: &'a StatusReply, target: &str) -> Result<Machine<'a>, Failure> {
@@ -141,7 +184,7 @@ async fn follow(
         None => Some(status.clone()),
     };
     let source = match pending {
-        [MachinePhase::Returning] => from_owner,
+        [MachinePhase::Returning] => from_connected_owner,
         _ => from_leader,
     };
     let end = wait_on(ctx, &mut stop, limit, source, check).await;
@@ -166,4 +209,40 @@ fn report(
     let servers: Vec<String> = machine.servers.iter().map(|s| s.path()).collect();
     let result = json!({ "machine": machine.name, "result": goal, "servers": servers });
     ctx.out.json(&mark_in_memory(result, in_memory))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ha_proto::control::{Condition, NodeStatus};
+
+    #[test]
+    fn a_cut_off_only_voter_says_so() {
+        let node = |name: &str, state: &str| NodeStatus {
+            name: name.into(),
+            state: state.into(),
+            ..NodeStatus::default()
+        };
+        let condition = |kind: &str| Condition {
+            kind: kind.into(),
+            ..Condition::default()
+        };
+        for (other, conditions, machine, is_refused, ends_wait) in [
+            ("unreachable", "vip-down", "b", true, true),
+            ("unreachable", "vip-down", "a", false, true),
+            ("unreachable", "vip-down segment-fault", "a", true, true),
+            ("unreachable", "node-down", "b", false, false),
+            ("learner", "vip-down", "b", false, false),
+        ] {
+            let status = StatusReply {
+                answered_by: "a".into(),
+                leader: "a".into(),
+                nodes: vec![node("a", "leader"), node("b", other)],
+                conditions: conditions.split(' ').map(condition).collect(),
+                ..StatusReply::default()
+            };
+            assert_eq!(refuse_if_cut_off(&status, machine).is_err(), is_refused);
+            assert_eq!(from_connected_owner(status).is_err(), ends_wait);
+        }
+    }
 }
