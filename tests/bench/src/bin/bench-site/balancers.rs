@@ -23,6 +23,11 @@ pub trait Balancer: System {
     /// Starts a node after a boot, without waiting.
     fn launch(&mut self, node: u8);
 
+    /// Starts a node's processes after their crash, without waiting.
+    fn relaunch(&mut self, node: u8) {
+        self.launch(node);
+    }
+
     /// Drains a node, moves the VIP away from it and puts it in maintenance.
     fn take_out(&mut self, node: u8, timeout: Duration);
 
@@ -99,6 +104,10 @@ impl Balancer for Cluster {
 
     fn launch(&mut self, node: u8) {
         self.start_agent_after_boot(node);
+    }
+
+    fn relaunch(&mut self, node: u8) {
+        self.start_agent(node);
     }
 
     fn take_out(&mut self, node: u8, timeout: Duration) {

@@ -1,5 +1,6 @@
-//! Each server has one device that polls, one that also stays connected and prints, and one that is idle.
+//! The devices of a site and what an event costs them. Each server has one device of each kind in use.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::{sleep, spawn};
@@ -18,9 +19,42 @@ const SLOW_INTERVAL: Duration = Duration::from_secs(3);
 /// The bytes that a job sends in each interval.
 const PAGE: usize = 1000;
 const PATIENCE: Duration = Duration::from_secs(15);
+const SHORT_PATIENCE: Duration = Duration::from_secs(3);
+/// Outlasts the checks, so that only a reset ends a wait sooner.
+const LONG_PATIENCE: Duration = Duration::from_secs(45);
 /// Service is steady after this long without a gap above `MAX_GAP`.
 const STEADY: Duration = Duration::from_secs(5);
 const MAX_GAP: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    /// Opens short connections, which overlap.
+    Polling,
+    /// Polls slowly, stays connected and prints.
+    Busy,
+    /// Holds a connection, and opens one more at a time.
+    Connecting,
+    /// The same, but it gives a new connection up before the connect timeout.
+    Impatient,
+    /// Has one connection for small requests, and waits until that ends.
+    Holding,
+    /// Has one connection with a job, and waits until that ends.
+    Printing,
+    /// Connects only before and after the event.
+    Idle,
+}
+
+pub const ROUTINE: &[Kind] = &[Kind::Polling, Kind::Busy, Kind::Idle];
+/// A busy device is left out: its polls move it, which hides the waits of its other connections.
+pub const EVERY_KIND: &[Kind] = &[
+    Kind::Polling,
+    Kind::Connecting,
+    Kind::Impatient,
+    Kind::Holding,
+    Kind::Printing,
+    Kind::Idle,
+];
 
 #[derive(Serialize)]
 pub struct Impact {
@@ -28,6 +62,8 @@ pub struct Impact {
     pub downtime_ms: f64,
     /// The mean of the active devices' total downtimes.
     pub mean_downtime_ms: f64,
+    /// The total downtime of the worst device of each kind.
+    pub downtime_ms_by_kind: BTreeMap<Kind, f64>,
     pub cut_jobs: usize,
     /// Resets of the connections that carry only small requests.
     pub reconnects: usize,
@@ -53,19 +89,49 @@ struct Route {
 
 impl Route {
     fn open(&self, port: u16) -> Result<Session, String> {
+        self.open_with(port, PATIENCE)
+    }
+
+    fn open_with(&self, port: u16, patience: Duration) -> Result<Session, String> {
         let connect = || connect_from(self.source, SocketAddr::new(self.vip, port));
         let stream = sys::in_netns(&self.namespace, connect).ok().flatten();
-        Session::over(stream.ok_or("cannot connect")?, PATIENCE).map_err(|error| error.to_string())
+        Session::over(stream.ok_or("cannot connect")?, patience).map_err(|error| error.to_string())
     }
 }
 
 struct Device {
+    kind: Kind,
     route: Route,
     first_server: String,
     record: Mutex<Record>,
 }
 
 impl Device {
+    fn start(self: &Arc<Device>) {
+        let activities: &[fn(Weak<Device>)] = match self.kind {
+            Kind::Polling => &[|device| poll(device, INTERVAL)],
+            Kind::Busy => &[|device| poll(device, SLOW_INTERVAL), stay_connected, print],
+            Kind::Connecting => &[|device| connect(device, PATIENCE), stay_connected],
+            Kind::Impatient => &[|device| connect(device, SHORT_PATIENCE), stay_connected],
+            Kind::Holding => &[stay_connected],
+            Kind::Printing => &[print],
+            Kind::Idle => &[],
+        };
+        for &activity in activities {
+            let device = Arc::downgrade(self);
+            spawn(move || activity(device));
+        }
+    }
+
+    fn open_lasting(&self) -> Option<Session> {
+        let patience = if self.kind == Kind::Busy {
+            PATIENCE
+        } else {
+            LONG_PATIENCE
+        };
+        self.route.open_with(HTTP_PORT, patience).ok()
+    }
+
     fn record(&self) -> MutexGuard<'_, Record> {
         self.record.lock().expect("no device thread panics")
     }
@@ -103,14 +169,24 @@ fn poll(device: Weak<Device>, interval: Duration) {
     }
 }
 
+fn connect(device: Weak<Device>, patience: Duration) {
+    while let Some(device) = device.upgrade() {
+        if let Ok(session) = device.route.open_with(PORT, patience) {
+            device.note_reply(&session);
+        }
+        sleep(INTERVAL);
+    }
+}
+
 fn stay_connected(device: Weak<Device>) {
     let mut held: Option<Session> = None;
     while let Some(device) = device.upgrade() {
         if held.take_if(|session| session.ping().is_err()).is_some() {
             device.record().reconnects += 1;
         }
-        held = held.or_else(|| device.route.open(HTTP_PORT).ok());
-        if let Some(session) = &held {
+        held = held.or_else(|| device.open_lasting());
+        // The other kinds are measured by their new connections.
+        if let (Some(session), Kind::Busy | Kind::Holding) = (&held, device.kind) {
             device.note_reply(session);
         }
         sleep(INTERVAL);
@@ -128,7 +204,10 @@ fn print(device: Weak<Device>) {
         {
             device.record().cut_jobs += 1;
         }
-        job = job.or_else(|| device.route.open(HTTP_PORT).ok());
+        job = job.or_else(|| device.open_lasting());
+        if let (Some(session), Kind::Printing) = (&job, device.kind) {
+            device.note_reply(session);
+        }
         sleep(INTERVAL);
     }
 }
@@ -143,7 +222,7 @@ pub struct Devices {
 impl Devices {
     /// Returns when the service is steady. The devices are behind the gateway, or on the nodes'
     /// segment if there is a second client machine.
-    pub fn start(topology: &Topology, vip: IpAddr, timeout: Duration) -> Devices {
+    pub fn start(topology: &Topology, vip: IpAddr, kinds: &[Kind], timeout: Duration) -> Devices {
         let (client, network, mut hosts) = match topology.clients() {
             [_, local] => {
                 local.sh("ip route add local 10.77.0.128/26 dev lo");
@@ -153,8 +232,8 @@ impl Devices {
         };
         let servers = topology.nodes().iter().filter(|node| node.is_on()).count();
         let mut devices = Devices::default();
-        while devices.all().count() < 3 * servers {
-            let host = hosts.next().expect("each server gets three devices");
+        while devices.all().count() < kinds.len() * servers {
+            let host = hosts.next().expect("each server gets its devices");
             let route = Route {
                 namespace: client.namespace().into(),
                 source: IpAddr::from([10, network, 0, host]),
@@ -165,26 +244,20 @@ impl Devices {
                 .all()
                 .filter(|d| d.first_server == first_server)
                 .count();
+            let Some(&kind) = kinds.get(earlier) else {
+                continue;
+            };
             let device = Arc::new(Device {
+                kind,
                 route,
                 first_server,
                 record: Mutex::default(),
             });
-            let (for_polls, for_job) = (Arc::downgrade(&device), Arc::downgrade(&device));
-            match earlier {
-                0 => {
-                    spawn(move || poll(for_polls, INTERVAL));
-                    devices.active.push(device);
-                }
-                1 => {
-                    spawn(move || poll(for_polls, SLOW_INTERVAL));
-                    let for_session = for_job.clone();
-                    spawn(move || stay_connected(for_session));
-                    spawn(move || print(for_job));
-                    devices.active.push(device);
-                }
-                2 => devices.idle.push(device),
-                _ => {}
+            device.start();
+            if kind == Kind::Idle {
+                devices.idle.push(device);
+            } else {
+                devices.active.push(device);
             }
         }
         devices.wait_until_steady(timeout);
@@ -206,7 +279,13 @@ impl Devices {
         }
         let downtime = |device: &Arc<Device>| device.record().downtime.as_secs_f64() * 1e3;
         let total: f64 = self.active.iter().map(downtime).sum();
+        let mut downtime_ms_by_kind = BTreeMap::new();
+        for device in self.all() {
+            let worst = downtime_ms_by_kind.entry(device.kind).or_insert(0.0);
+            *worst = downtime(device).max(*worst);
+        }
         Impact {
+            downtime_ms_by_kind,
             downtime_ms: self.all().map(downtime).fold(0.0, f64::max),
             mean_downtime_ms: total / self.active.len() as f64,
             cut_jobs: self.all().map(|device| device.record().cut_jobs).sum(),

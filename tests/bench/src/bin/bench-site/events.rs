@@ -10,7 +10,7 @@ use ha_tests::process::Process;
 use ha_tests::servers;
 
 use crate::balancers::Balancer;
-use crate::devices::{Devices, Impact};
+use crate::devices::{Devices, EVERY_KIND, Impact, ROUTINE};
 use crate::faults::{self, Disk};
 
 const NODES: [u8; 3] = [1, 2, 3];
@@ -23,8 +23,10 @@ const SHORT_OUTAGE: Duration = Duration::from_secs(8);
 const LONG_OUTAGE: Duration = Duration::from_secs(25);
 const SETTLE: Duration = Duration::from_secs(10);
 
-/// The events whose names start with this have two servers. The others have three.
+/// The events whose names contain this have two servers. The others have three.
 const PAIR: &str = "pair-";
+/// The events whose names start with this have every kind of device.
+pub const KINDS: &str = "kinds-";
 
 // These events need their own setup.
 const FULL_DISK: &str = "full-disk";
@@ -37,7 +39,7 @@ const PAIR_GATEWAY: &str = "pair-gateway-reboot";
 /// Returns after the last fault or repair.
 pub type Event = fn(&mut Site);
 
-pub const EVENTS: [(&str, Event); 24] = [
+pub const EVENTS: [(&str, Event); 32] = [
     ("backup", |site| {
         for node in NODES.into_iter().filter(|&node| node != site.owner) {
             site.freeze(node, FREEZE);
@@ -133,13 +135,40 @@ pub const EVENTS: [(&str, Event); 24] = [
     }),
     (PAIR_FULL_DISK, fill_disk),
     (PAIR_GATEWAY, reboot_gateway),
+    ("kinds-standby-off", |site| site.lose(site.standby())),
+    ("kinds-pair-owner-off", |site| site.lose(site.owner)),
+    ("kinds-pair-standby-warms", |site| {
+        site.begin_warm_up(site.standby());
+        site.lose(site.owner);
+    }),
+    ("kinds-pair-owner-warms", |site| {
+        site.begin_warm_up(site.owner);
+        site.lose(site.standby());
+    }),
+    ("kinds-pair-freeze-4s", |site| {
+        site.freeze(site.owner, FREEZE)
+    }),
+    ("kinds-pair-freeze-5s", |site| {
+        site.freeze(site.owner, Duration::from_secs(5))
+    }),
+    ("kinds-pair-freeze-10s", |site| {
+        site.freeze(site.owner, Duration::from_secs(10))
+    }),
+    ("kinds-pair-agent-crashes", |site| {
+        for _ in 0..8 {
+            site.balancer.kill_process(site.owner);
+            sleep(Duration::from_secs(1));
+            site.balancer.relaunch(site.owner);
+            sleep(Duration::from_millis(3500));
+        }
+    }),
 ];
 
 /// The numbers of nodes and of client machines that an event needs.
 pub fn machines(name: &str) -> (u8, u8) {
     match name {
         PAIR_GATEWAY => (2, 2),
-        _ if name.starts_with(PAIR) => (2, 1),
+        _ if name.contains(PAIR) => (2, 1),
         _ => (3, 1),
     }
 }
@@ -198,7 +227,12 @@ pub fn measure(balancer: Box<dyn Balancer>, name: &str, event: Event, timeout: D
         _ => {}
     }
     let vip = site.balancer.address().ip();
-    let devices = Devices::start(site.balancer.topology(), vip, timeout);
+    let kinds = if name.starts_with(KINDS) {
+        EVERY_KIND
+    } else {
+        ROUTINE
+    };
+    let devices = Devices::start(site.balancer.topology(), vip, kinds, timeout);
     site.owner = site.balancer.wait_for_owner(timeout);
     event(&mut site);
     devices.finish(timeout)
@@ -239,6 +273,12 @@ impl Site {
         }
         sleep(outage);
         self.start_services(node, ports);
+    }
+
+    /// Restarts the checked service that no device uses, which costs no downtime.
+    fn begin_warm_up(&mut self, node: u8) {
+        self.restart_services(node, &[CONTROLLER_PORT], Duration::from_millis(1500));
+        sleep(SETTLE);
     }
 
     fn power_off(&mut self, node: u8) {

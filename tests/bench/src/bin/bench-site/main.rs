@@ -14,8 +14,8 @@ use ha_tests::cluster::{Timing, agent_program, cli_program};
 use ha_tests::{guard, process, sys};
 use serde_json::json;
 
-use devices::{INTERVAL, Impact, NORMAL_GAP};
-use events::{EVENTS, Event};
+use devices::{EVERY_KIND, INTERVAL, Impact, NORMAL_GAP};
+use events::{EVENTS, Event, KINDS};
 
 const USAGE: &str = "usage: bench-site [--only EVENT[,EVENT...]] [--jobs N] [--warmup 20s|2m|...] [--output table|json]
 
@@ -23,7 +23,8 @@ Needs root (network namespaces), keepalived and HAProxy. Each event runs once on
 fresh machines, with --jobs runs at a time (default 3). --warmup (default 2m) applies to ha-agent;
 HAProxy has no such setting. clock-step needs libfaketime. The exit code is 1 if a run fails.
 
-The pair-* events have two servers, and the others three. --only also takes a prefix, as in 'pair-*'.";
+The events with pair- in their name have two servers, and the others three. The kinds-* events have
+every kind of device. --only also takes a prefix, as in 'kinds-*'.";
 
 /// The reference system is last.
 const SYSTEMS: [(&str, Option<Timing>); 3] = [
@@ -122,7 +123,7 @@ fn run(events: &[(&'static str, Event)], jobs: usize, warmup: Duration) -> Vec<C
                 formatted.or(literal).unwrap_or_default()
             });
             eprintln!(
-                "{label:<28}{}  after {:.0?}",
+                "{label:<32}{}  after {:.0?}",
                 columns(&cell),
                 began.elapsed()
             );
@@ -168,15 +169,34 @@ fn print_table(rows: &[(&str, &[Cell])], warmup: Duration) {
     let titles = ["ha-agent lan", "ha-agent wan", "keepalived + HAProxy"];
     let titles = titles.map(|title| format!(" | {title:<26}")).concat();
     let headings = " | downtime    mean cut moved".repeat(SYSTEMS.len());
-    println!("{:<19}{titles} |\n{:<19}{headings} | we lose", "", "event");
+    println!("{:<24}{titles} |\n{:<24}{headings} | we lose", "", "event");
     for &(event, row) in rows {
         let figures: String = row.iter().map(columns).collect();
-        println!("{event:<19}{figures} | {}", losses(row).join(", "));
+        println!("{event:<24}{figures} | {}", losses(row).join(", "));
+        if event.starts_with(KINDS) {
+            print_kinds(row);
+        }
     }
     println!(
-        "downtime: total time without service of the worst device: the sum of its gaps between replies above {NORMAL_GAP:?}, each less the normal {INTERVAL:?} (within {TOLERANCE_MS} ms is a tie); mean: the same, averaged over the active devices; cut: jobs that were reset or timed out; moved: devices, of 3 per server running at the start, that another server answered"
+        "downtime: total time without service of the worst device: the sum of its gaps between replies above {NORMAL_GAP:?}, each less the normal {INTERVAL:?} (within {TOLERANCE_MS} ms is a tie); mean: the same, averaged over the active devices; cut: jobs that were reset or timed out; moved: devices, of 3 (kinds-*: 6) per server running at the start, that another server answered"
     );
     println!("ha-agent: on_quorum_loss = \"serve\", warmup = \"{warmup:?}\"");
+}
+
+fn print_kinds(row: &[Cell]) {
+    for kind in EVERY_KIND {
+        let column = |cell: &Cell| match cell {
+            Ok(impact) => format!(
+                " | {:>6.1} {:<19}",
+                impact.downtime_ms_by_kind[kind] / 1e3,
+                "s"
+            ),
+            Err(_) => columns(cell),
+        };
+        let figures: String = row.iter().map(column).collect();
+        let name = format!("{kind:?}").to_lowercase();
+        println!("  {name:<22}{figures} |");
+    }
 }
 
 fn print_json(rows: &[(&str, &[Cell])]) {
