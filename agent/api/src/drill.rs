@@ -21,7 +21,7 @@ use ha_core::base::id::{Epoch, NodeId};
 use ha_core::base::units::millis;
 use ha_core::base::version::RecordVersion;
 use ha_core::control::controller::{NodeReport, TakeoverRefusal};
-use ha_core::control::drill::{Fault, initial_owner};
+use ha_core::control::drill::{Fault, initial_owner, survivor_takeover};
 use ha_core::model::Member;
 use ha_core::state::events::typed::TypedEvent;
 use ha_node::environment::Boxed;
@@ -65,8 +65,10 @@ pub struct Drills {
     cx: Arc<Context>,
     host: OnceLock<Arc<dyn DrillHost>>,
     members: Members,
-    /// The epoch of the last step that began here. The lock keeps steps from overlapping.
-    last_step: Mutex<Option<u64>>,
+    /// The drill and the epoch of the last step that began here. A sole voter keeps its epoch if
+    /// no survivor takes over, so the next drill can have the same. The lock keeps steps from
+    /// overlapping.
+    last_step: Mutex<Option<(String, u64)>>,
 }
 
 impl Drills {
@@ -124,6 +126,7 @@ impl Drills {
             owner: epoch.map(|_| cx.member.name.clone()).unwrap_or_default(),
             epoch: epoch.unwrap_or_default(),
             failover_timeout_ms: millis(cx.consensus.grant_length()),
+            survivor_takeover_ms: self.survivor_takeover().map_or(0, millis),
         })
     }
 
@@ -143,7 +146,8 @@ impl Drills {
             started: true,
             observations: Vec::new(),
         };
-        if *last_step == Some(r.epoch) {
+        let this_step = Some((r.drill.clone(), r.epoch));
+        if *last_step == this_step {
             return Ok(started);
         }
         self.check_redundancy(r.epoch).await?;
@@ -204,7 +208,7 @@ impl Drills {
             Fault::Suspend => host.suspend(Epoch(r.epoch), length),
             Fault::Kill => host.kill(),
         }
-        *last_step = Some(r.epoch);
+        *last_step = this_step;
         Ok(started)
     }
 
@@ -351,6 +355,11 @@ impl Drills {
         applies.await == Some(true)
     }
 
+    fn survivor_takeover(&self) -> Option<Duration> {
+        let consensus = &self.cx.consensus;
+        survivor_takeover(&consensus.facts(), consensus.grant_length())
+    }
+
     async fn owned_epoch(&self) -> Option<u64> {
         let epoch = self.cx.driver.ask(|c| c.holding().map(|h| h.epoch.0));
         epoch.await.flatten()
@@ -438,8 +447,9 @@ impl Drills {
             .fault_tolerance
             .as_ref()
             .is_some_and(|e| e.deaths == e.without_quorum)
+            && self.survivor_takeover().is_none()
         {
-            format!("losing {me} would cost the quorum, which a drill needs")
+            format!("losing {me} would cost the quorum")
         } else if status.successor.is_none() {
             format!("no node is ready to take the VIP over from {me}")
         } else {

@@ -11,7 +11,7 @@ use ha_core::base::id::Epoch;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
 use ha_core::base::units::millis;
-use ha_core::control::drill::suspension;
+use ha_core::control::drill::{survivor_takeover, suspension};
 use ha_core::control::vip_probe::{PortKind, ProbeTarget, VipObservation, ports, source};
 use ha_node::environment::Boxed;
 use ha_os::{fault, service, wall_now};
@@ -124,7 +124,8 @@ impl DrillHost for Host {
         Box::pin(async move {
             let restart = if quick { Ok(()) } else { check_restart().await };
             let failover_timeout = self.cx.consensus.grant_length();
-            let length = suspension(failover_timeout, service::watchdog_timeout());
+            let takeover = survivor_takeover(&self.cx.consensus.facts(), failover_timeout);
+            let length = suspension(failover_timeout, takeover, service::watchdog_timeout());
             let (resumed_epoch, suspension_error) = lock(&self.resumed).clone();
             pb::DrillNode {
                 started_ms: self.started.0,
@@ -190,6 +191,8 @@ impl DrillHost for Host {
 
     fn suspend(self: Arc<Self>, epoch: Epoch, length: Duration) {
         tracing::warn!(?length, "failover drill: suspending this agent");
+        // An earlier drill may have suspended this agent in the same epoch.
+        *lock(&self.resumed) = Default::default();
         tokio::task::spawn_blocking(move || {
             std::thread::sleep(FAULT_DELAY);
             let error = run_helper(length).err().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `ha-cli drill` on three nodes: complete, interrupted, abandoned, refused and under systemd.
+//! `ha-cli drill`: complete, interrupted, abandoned, refused, on two servers and under systemd.
 
 use std::time::Duration;
 
@@ -102,6 +102,28 @@ fn a_drill_passes_in_packet_mode() {
     complete_and_interrupted(Plan {
         vip: "packet",
         ..Plan::default()
+    });
+}
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn a_drill_on_two_servers_tests_the_survivor() {
+    require_root!();
+    let mut cluster = Cluster::start(ha_tests::survivor::plan(2, "kernel"));
+    let initial = cluster.wait_for_agreed_owner(SOON);
+    wait::until("the plan", Duration::from_secs(60), || {
+        let plan = cluster.cli_at(initial, &["drill"], SOON).stderr;
+        let has_downtime = plan.contains("the VIP is down for about");
+        has_downtime.then_some(()).ok_or(plan)
+    });
+    let node = format!("node-{initial}");
+    let words = ["--node", &node, "--step", "suspend"];
+    let (code, printed) = Drill::start(&cluster, initial, "table", &words).finish(&mut cluster);
+    assert!(printed.contains("without quorum: 1 of 1"), "{printed}");
+    assert_eq!(code, Some(0), "{printed}");
+    assert_eq!(cluster.wait_for_agreed_owner(SOON), initial);
+    wait::until("the status to be OK", SOON, || {
+        cluster.cli(&["status", "--check"])
     });
 }
 

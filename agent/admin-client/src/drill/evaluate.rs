@@ -2,8 +2,8 @@
 
 use ha_core::control::drill::Fault;
 use ha_proto::control::{
-    DrillCheck, DrillObservation, DrillPort, DrillResultReply, DrillRun, DrillTimeline,
-    DrillTransfer,
+    DrillCheck, DrillObservation, DrillPort, DrillResultReply, DrillRun, DrillSurvivor,
+    DrillTimeline, DrillTransfer,
 };
 use serde::{Deserialize, Serialize};
 
@@ -39,6 +39,8 @@ pub struct StepReport {
     pub transfer_summary: Option<String>,
     /// Whether a connection from before a handover still worked after it. `None` if none was tested.
     pub connection_survived: Option<bool>,
+    /// Whether the standby took over without quorum. `None` if the step did not test that.
+    pub survivor_took_over: Option<bool>,
     #[serde(skip_deserializing)]
     pub ports: Vec<DrillPort>,
     #[serde(skip_deserializing)]
@@ -70,6 +72,7 @@ impl StepReport {
             ports_summary: None,
             transfer_summary: None,
             connection_survived: None,
+            survivor_took_over: None,
             ports: Vec::new(),
             transfer: None,
             observations: Vec::new(),
@@ -123,7 +126,9 @@ impl StepReport {
             .double_answers
             .as_ref()
             .is_some_and(|all| !all.is_empty());
-        is_double || (self.result == Verdict::Failed && self.new_owner.is_none())
+        is_double
+            || self.survivor_took_over == Some(false)
+            || (self.result == Verdict::Failed && self.new_owner.is_none())
     }
 }
 
@@ -199,7 +204,13 @@ pub(super) fn evaluate(step: &Step, result: &DrillResultReply) -> StepReport {
         owner,
         &result.check.clone().unwrap_or_default(),
     );
-    if !has_moved && step.fault == Fault::Kill && report.result == Verdict::Passed {
+    let standby = observations
+        .iter()
+        .find_map(|seen| Some((seen.node.as_str(), seen.survivor.as_ref()?)))
+        .filter(|(node, _)| *node != step.node && step.fault != Fault::Handover);
+    if let Some((standby, survivor)) = standby {
+        judge_survivor(&mut report, owner, standby, survivor);
+    } else if !has_moved && step.fault == Fault::Kill && report.result == Verdict::Passed {
         report.result = Verdict::Skipped;
         let why = "the restarted agent won the VIP back, so the step shows no failover";
         report.reasons.push(why.to_owned());
@@ -211,6 +222,50 @@ pub(super) fn evaluate(step: &Step, result: &DrillResultReply) -> StepReport {
     report
 }
 
+/// Judges a suspension or a kill on two servers.
+fn judge_survivor(report: &mut StepReport, owner: &str, standby: &str, seen: &DrillSurvivor) {
+    let node = report.node.clone();
+    // A restart can be quicker than a survivor's wait, so either server may end that outage.
+    if report.step == Fault::Kill && !seen.served && seen.fault.is_empty() {
+        return report.notes.push(format!(
+            "the killed agent of {node} was back before {standby} could take over without quorum; the step `suspend` tests that"
+        ));
+    }
+    report.survivor_took_over = Some(seen.served);
+    if !seen.served {
+        let cause = match seen.fault.as_str() {
+            "" => {
+                "it has found no fault. Check its log and its load, and whether the switch uses ARP suppression"
+            }
+            fault => fault,
+        };
+        report.fail(format!(
+            "{standby} did not take over without quorum, so losing {node} would cause an outage: repair the cause, or add a witness"
+        ));
+        report.fail(format!("likely cause on {standby}: {cause}"));
+    } else if owner != standby {
+        report.fail(format!(
+            "{standby} took over, but lost the VIP when {node} returned: see `ha-cli failovers`"
+        ));
+    }
+}
+
+/// The downtime if the only observer is the new owner and cannot connect to its own VIP, as can
+/// happen on Windows. It lasts from the former owner's last answer until the observer took the VIP.
+fn gap_until_takeover(
+    owner: &str,
+    tcp: &DrillTimeline,
+    observations: &[DrillObservation],
+) -> Option<u64> {
+    let last_answer = tcp.runs.last().filter(|run| run.from != owner)?;
+    let arp = timelines(observations, "arp");
+    let takeover = arp
+        .iter()
+        .filter_map(|(_, timeline)| timeline.runs.last())
+        .find(|run| run.from == owner)?;
+    Some(takeover.first_ms.saturating_sub(last_answer.last_ms))
+}
+
 fn judge_downtime(report: &mut StepReport, owner: &str, observations: &[DrillObservation]) {
     let mut watched = timelines(observations, "tcp");
     // The new owner's own connections do not cross the network.
@@ -219,6 +274,14 @@ fn judge_downtime(report: &mut StepReport, owner: &str, observations: &[DrillObs
         .any(|(observer, t)| *observer != owner && !t.runs.is_empty())
     {
         watched.retain(|(observer, _)| *observer != owner);
+    }
+    if let [(observer, tcp)] = watched[..]
+        && observer == owner
+        && let Some(gap) = gap_until_takeover(owner, tcp, observations)
+    {
+        // On a local port, a survivor's own answers count for the recorded owner.
+        report.downtime_ms = Some(gap.max(tcp.longest_gap_ms));
+        return;
     }
     for (observer, timeline) in &watched {
         let address = &timeline.address;
@@ -348,6 +411,7 @@ fn transfer_problem(transfer: &DrillTransfer, owner: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ha_core::control::survivor::SegmentFault;
     use ha_proto::control::DrillHeldConnection;
 
     /// Each character of `runs` is a machine. A capital letter is a run with a gratuitous ARP.
@@ -563,6 +627,65 @@ mod tests {
             evaluate(&step("b", Fault::Suspend), &result).result,
             Verdict::Failed
         );
+    }
+
+    /// A fault of a on two servers, after which `owner` has the VIP.
+    fn two_servers(fault: Fault, owner: &str, served: bool, cause: &str) -> StepReport {
+        let mut result = clean();
+        result.owner = owner.to_owned();
+        let check = result.check.as_mut().unwrap();
+        check.ports[0].answered_by = owner.to_owned();
+        check.transfer.as_mut().unwrap().answered_by = owner.to_owned();
+        result.observations.pop();
+        let seen = &mut result.observations[0];
+        seen.survivor = Some(DrillSurvivor {
+            served,
+            fault: cause.to_owned(),
+        });
+        if owner == "a" {
+            seen.timelines = vec![timeline("arp", "x", 0), timeline("tcp", "a", 12_000)];
+        }
+        evaluate(&step("a", fault), &result)
+    }
+
+    #[test]
+    fn a_survivor_must_take_over_unless_a_restart_is_quicker() {
+        for (fault, owner, served, cause, verdict, took_over) in [
+            (Fault::Handover, "b", false, "", Verdict::Passed, None),
+            (Fault::Suspend, "b", true, "", Verdict::Passed, Some(true)),
+            (Fault::Suspend, "a", true, "", Verdict::Failed, Some(true)),
+            (Fault::Suspend, "b", false, "", Verdict::Failed, Some(false)),
+            (Fault::Kill, "b", true, "", Verdict::Passed, Some(true)),
+            (Fault::Kill, "a", false, "", Verdict::Passed, None),
+            (Fault::Kill, "a", false, "x", Verdict::Failed, Some(false)),
+        ] {
+            let report = two_servers(fault, owner, served, cause);
+            assert_eq!(report.result, verdict, "{report:?}");
+            assert_eq!(report.survivor_took_over, took_over, "{report:?}");
+        }
+    }
+
+    #[test]
+    fn a_survivor_that_does_not_take_over_ends_the_drill_with_the_cause() {
+        let cause = SegmentFault::ForeignAnswer.to_string();
+        let mut report = two_servers(Fault::Suspend, "a", false, &cause);
+        report.condense();
+        assert!(report.ends_the_drill());
+        assert_eq!(report.downtime_ms, Some(12_000));
+        assert!(report.reasons[1].contains("ARP suppression"), "{report:?}");
+    }
+
+    #[test]
+    fn an_only_observer_that_cannot_reach_its_own_vip_measures_until_its_takeover() {
+        let report = judged(|r| {
+            r.observations.pop();
+            let timelines = &mut r.observations[0].timelines;
+            timelines[0].runs[1].first_ms = 6500;
+            timelines[1] = timeline("tcp", "a", 25);
+            timelines[1].runs[0].last_ms = 400;
+        });
+        assert_eq!(report.result, Verdict::Passed);
+        assert_eq!(report.downtime_ms, Some(6100));
     }
 
     #[test]

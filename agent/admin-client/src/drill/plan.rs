@@ -1,7 +1,8 @@
 //! Decides whether a drill may run, which steps it has, and in which order.
 
 use ha_core::base::units::{count, span};
-use ha_core::control::drill::Fault;
+use ha_core::control::conditions::ConditionKind;
+use ha_core::control::drill::{Fault, SURVIVOR_FIRST_VERSION};
 use ha_proto::AdminMode;
 use ha_proto::control::{DrillNode, DrillSurveyReply, StatusReply};
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,9 @@ pub struct Plan {
     pub excluded: Vec<String>,
     failover_timeout_ms: u64,
     suspension_ms: u64,
+    /// The expected downtime after a fault if the standby takes over as a survivor, or 0.
+    #[serde(default)]
+    pub(super) survivor_takeover_ms: u64,
     /// One of the owners is in native mode.
     #[serde(default)]
     pub(super) is_native: bool,
@@ -104,8 +108,10 @@ pub(super) fn health_problem(status: &StatusReply) -> Option<String> {
     }
     // These kinds do not affect a failover.
     let unrelated = ["backup-failed", "notify-failed", "mesh", "same"];
-    let mut faults = status.conditions.iter().filter(|c| c.severity != "notice");
-    if let Some(condition) = faults.find(|c| !unrelated.contains(&c.kind.as_str())) {
+    let faults = status.conditions.iter().filter(|c| c.severity != "notice");
+    let faults = faults.filter(|c| !unrelated.contains(&c.kind.as_str()));
+    // A fault of the segment comes first, because it explains the lack of redundancy.
+    if let Some(condition) = faults.min_by_key(|c| c.kind != ConditionKind::SegmentFault.word()) {
         return Some(condition.text.clone());
     }
     for node in &status.nodes {
@@ -127,7 +133,17 @@ pub(super) fn health_problem(status: &StatusReply) -> Option<String> {
         .endures
         .as_ref()
         .is_some_and(|t| t.deaths == t.without_quorum);
-    loses_quorum.then(|| "losing one node can cost the quorum, and a drill does not test survivors: add a third node or a witness".to_owned())
+    if !loses_quorum {
+        return None;
+    }
+    if status.nodes.len() > 2 {
+        return Some("losing one node can cost the quorum".to_owned());
+    }
+    let is_too_old = status.active_version < SURVIVOR_FIRST_VERSION.0;
+    is_too_old.then(|| {
+        "a drill on two servers needs a release after 0.5.0 on both: complete the upgrade"
+            .to_owned()
+    })
 }
 
 /// The paths of the servers that accept no clients.
@@ -175,11 +191,19 @@ impl Plan {
         let first = owners.iter().position(|n| n.name == survey.owner);
         owners.rotate_left(first.ok_or_else(|| refused("no node owns the VIP".to_owned()))?);
         if owners.len() < 2 {
-            return Err(refused(format!("only {} can own the VIP", survey.owner)));
+            let mut reasons = vec![format!("only {} can own the VIP", survey.owner)];
+            reasons.extend(others.iter().map(|n| n.cannot_own.clone()));
+            return Err(refused(reasons.join("; ")));
         }
         let chosen = owners
             .iter()
             .filter(|n| named.is_empty() || named.contains(&n.name));
+        let mut faults = faults.to_vec();
+        // A restarted agent can give its leadership to a standby that cannot claim the VIP, and
+        // that outage has no limit. A suspension finds such a standby first, and ends by itself.
+        if survey.survivor_takeover_ms > 0 && faults.contains(&Fault::Kill) {
+            faults.push(Fault::Suspend);
+        }
         let mut steps = Vec::new();
         for node in chosen {
             let faults = Fault::ALL
@@ -216,6 +240,7 @@ impl Plan {
             steps,
             excluded: others.iter().map(|n| n.cannot_own.clone()).collect(),
             failover_timeout_ms: survey.failover_timeout_ms,
+            survivor_takeover_ms: survey.survivor_takeover_ms,
         })
     }
 
@@ -301,11 +326,26 @@ impl Plan {
                 self.initial_owner
             ),
             format!(
-                "After each suspension and kill, new connections wait for the failover timeout of {} and an election. Notification channels send the usual alerts, marked as a drill.",
-                span(self.failover_timeout_ms)
+                "{} Notification channels send the usual alerts, marked as a drill.",
+                self.expected_downtime()
             ),
         ]);
         lines
+    }
+
+    fn expected_downtime(&self) -> String {
+        if self.survivor_takeover_ms == 0 {
+            return format!(
+                "After each suspension and kill, new connections wait for the failover timeout of {} and an election.",
+                span(self.failover_timeout_ms)
+            );
+        }
+        let expected = self.survivor_takeover_ms.div_ceil(1000);
+        // A returning owner probes the segment first, for about as long as a survivor.
+        let longest = (self.suspension_ms + self.survivor_takeover_ms).div_ceil(1000);
+        format!(
+            "After each suspension and kill, the VIP is down for about {expected} s, until the other server takes over without quorum. If the network prevents that, the VIP is down for about {longest} s, until its owner is back, and the drill stops."
+        )
     }
 }
 
@@ -319,6 +359,9 @@ fn obstacle(survey: &DrillSurveyReply, node: &DrillNode, fault: Fault) -> Option
     let why = match fault {
         Fault::Handover => "",
         Fault::Suspend => &node.cannot_suspend,
+        Fault::Kill if survey.survivor_takeover_ms > 0 && !node.cannot_suspend.is_empty() => {
+            "on two servers, the step `suspend` must pass first"
+        }
         Fault::Kill => &node.cannot_kill,
     };
     (!why.is_empty()).then(|| why.to_owned())
@@ -490,6 +533,56 @@ pub(super) mod tests {
         for (index, fault) in faults.into_iter().enumerate() {
             assert!(problem(fault).is_some(), "fault {index}");
         }
+    }
+
+    #[test]
+    fn only_two_upgraded_servers_may_lose_their_quorum() {
+        let mut status = healthy();
+        status.endures.as_mut().unwrap().without_quorum = 1;
+        status.active_version = 5;
+        assert!(health_problem(&status).unwrap().contains("cost the quorum"));
+        status.nodes.pop();
+        assert_eq!(health_problem(&status), None);
+        status.active_version = 4;
+        assert!(health_problem(&status).unwrap().contains("after 0.5.0"));
+    }
+
+    #[test]
+    fn the_plan_states_the_downtime_with_and_without_a_survivor() {
+        let mut survey = survey();
+        survey.nodes.pop();
+        survey.nodes[0].suspension_ms = 7000;
+        survey.survivor_takeover_ms = 6000;
+        let plan = Plan::new(&survey, &[], &[]).unwrap();
+        let text = plan.effects(&healthy()).join("\n");
+        for part in ["about 6 s", "about 13 s"] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_names_a_fault_of_the_segment_before_its_effects() {
+        let cause = ConditionKind::SegmentFault.word();
+        let mut status = healthy();
+        status
+            .conditions
+            .extend(["no-redundancy", cause].map(|kind| Condition {
+                kind: kind.to_owned(),
+                text: kind.to_owned(),
+                ..Condition::default()
+            }));
+        assert_eq!(health_problem(&status).unwrap(), cause);
+    }
+
+    #[test]
+    fn on_two_servers_a_kill_needs_a_suspension_first() {
+        let mut survey = survey();
+        survey.nodes.pop();
+        survey.survivor_takeover_ms = 6000;
+        survey.nodes[0].cannot_suspend = "watchdog".to_owned();
+        let plan = Plan::new(&survey, &[], &[Fault::Kill]).unwrap();
+        let steps = Vec::from_iter(plan.possible_steps().map(|s| (s.node.as_str(), s.fault)));
+        assert_eq!(steps, [("b", Fault::Suspend), ("b", Fault::Kill)]);
     }
 
     #[test]

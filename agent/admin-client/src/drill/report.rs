@@ -88,6 +88,14 @@ impl Report {
         }
         let notes: BTreeSet<&String> = self.steps.iter().flat_map(|s| &s.notes).collect();
         lines.extend(notes.iter().map(|note| format!("note: {note}")));
+        let survivors = Vec::from_iter(self.steps.iter().filter_map(|s| s.survivor_took_over));
+        if !survivors.is_empty() {
+            lines.push(format!(
+                "Faults after which the other server took over without quorum: {} of {}.",
+                survivors.iter().filter(|took_over| **took_over).count(),
+                survivors.len()
+            ));
+        }
         let held = Vec::from_iter(self.steps.iter().filter_map(|s| s.connection_survived));
         if !held.is_empty() {
             lines.push(format!(
@@ -140,6 +148,9 @@ impl StepReport {
     pub fn summary(&self) -> String {
         let detail = match (self.reasons.first(), &self.new_owner, self.downtime_ms) {
             (Some(reason), ..) => format!(": {reason}"),
+            (None, Some(owner), Some(ms)) if *owner == self.node => {
+                format!(": {owner} took the VIP back, downtime {ms} ms")
+            }
             (None, Some(owner), Some(ms)) => format!(": {owner} took over, downtime {ms} ms"),
             _ => String::new(),
         };

@@ -247,7 +247,11 @@ impl Drill {
     }
 
     fn conclude(&mut self, report: StepReport) -> Phase {
-        if !report.ends_the_drill() {
+        // On two servers, only a passed suspension shows that a kill is safe.
+        let is_unproven = self.plan.survivor_takeover_ms > 0
+            && report.step == Fault::Suspend
+            && report.result != Verdict::Passed;
+        if !is_unproven && !report.ends_the_drill() {
             return Phase::Recover(Box::new(report));
         }
         self.done.push(report);

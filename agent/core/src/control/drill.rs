@@ -19,6 +19,9 @@
 //! ```
 
 use crate::base::time::{Instant, Timestamp};
+use crate::base::version::RecordVersion;
+use crate::control::survivor::SegmentTiming;
+use crate::model::OnQuorumLoss;
 use crate::state::Facts;
 use std::time::Duration;
 
@@ -35,11 +38,15 @@ pub const TRANSFER_BYTES: usize = 4 << 20;
 pub const TRANSFER_CHUNK: usize = 64 << 10;
 /// Allows for a link of 5 Mbit/s.
 pub const TRANSFER_TIMEOUT: Duration = Duration::from_secs(15);
-/// The longest suspension, which is that for the longest failover timeout.
-pub const SUSPENSION_MAX: Duration = Duration::from_secs(20);
+/// The longest suspension, which is that for a survivor with the longest failover timeout.
+pub const SUSPENSION_MAX: Duration = Duration::from_secs(22);
+/// The first record version whose agents all test a survivor.
+pub const SURVIVOR_FIRST_VERSION: RecordVersion = RecordVersion(5);
 
 /// A suspension outlasts the failover timeout by at least this, which covers the election.
 const ELECTION_MARGIN: Duration = Duration::from_millis(1500);
+/// The same for a survivor's takeover, whose first and last rounds can each be late.
+const SURVIVOR_MARGIN: Duration = Duration::from_secs(1);
 /// The watchdog may have been reset a second before the suspension, and is reset late after it.
 const WATCHDOG_MARGIN: Duration = Duration::from_secs(3);
 /// How long after the expiry of its lock the leader tries to restore an abandoned drill's owner.
@@ -93,6 +100,20 @@ pub fn is_running(facts: &Facts) -> bool {
     lock.is_some_and(|lock| initial_owner(&lock.owner).is_some())
 }
 
+/// How long the standby needs to take over as a survivor, if the drill tests that. A larger cluster
+/// needs a survivor only while it is degraded, and then no step may run.
+pub fn survivor_takeover(facts: &Facts, failover_timeout: Duration) -> Option<Duration> {
+    let is_tested = facts.members.len() == 2
+        && facts.config.on_quorum_loss == OnQuorumLoss::Serve
+        && facts.active_version >= SURVIVOR_FIRST_VERSION;
+    is_tested.then(|| takeover_time(failover_timeout))
+}
+
+fn takeover_time(failover_timeout: Duration) -> Duration {
+    let timing = SegmentTiming::at_version(failover_timeout, SURVIVOR_FIRST_VERSION);
+    timing.silence + timing.survivor_wait
+}
+
 /// What the leader does about a drill whose lock has expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cleanup<'a> {
@@ -130,10 +151,19 @@ pub struct WatchdogTooShort {
 /// The watchdog would fire before another node has taken over.
 pub fn suspension(
     failover_timeout: Duration,
+    survivor_takeover: Option<Duration>,
     watchdog: Option<Duration>,
 ) -> Result<Duration, WatchdogTooShort> {
-    let shortest = failover_timeout + ELECTION_MARGIN;
-    let wanted = shortest.max(failover_timeout * 2).min(SUSPENSION_MAX);
+    let shortest = match survivor_takeover {
+        Some(takeover) => takeover + SURVIVOR_MARGIN,
+        None => failover_timeout + ELECTION_MARGIN,
+    };
+    let wanted = match survivor_takeover {
+        // If the survivor fails, clients wait for the whole suspension.
+        Some(_) => shortest + SURVIVOR_MARGIN,
+        None => shortest.max(failover_timeout * 2),
+    };
+    let wanted = wanted.min(SUSPENSION_MAX);
     match watchdog {
         Some(watchdog) if watchdog < shortest + WATCHDOG_MARGIN => {
             Err(WatchdogTooShort { watchdog, shortest })
@@ -233,12 +263,25 @@ mod tests {
     #[test]
     fn a_suspension_outlasts_the_failover_but_not_the_watchdog() {
         let packaged = Some(ms(10_000));
-        assert_eq!(suspension(ms(300), packaged), Ok(ms(1800)));
-        assert_eq!(suspension(ms(2000), packaged), Ok(ms(4000)));
-        assert_eq!(suspension(ms(5000), packaged), Ok(ms(7000)));
-        assert_eq!(suspension(ms(10_000), None), Ok(SUSPENSION_MAX));
-        let refusal = suspension(ms(6000), packaged).unwrap_err().to_string();
+        assert_eq!(suspension(ms(300), None, packaged), Ok(ms(1800)));
+        assert_eq!(suspension(ms(2000), None, packaged), Ok(ms(4000)));
+        assert_eq!(suspension(ms(5000), None, packaged), Ok(ms(7000)));
+        assert_eq!(suspension(ms(10_000), None, None), Ok(ms(20_000)));
+        let refusal = suspension(ms(6000), None, packaged)
+            .unwrap_err()
+            .to_string();
         assert!(refusal.contains("WatchdogSec"), "{refusal}");
+    }
+
+    #[test]
+    fn a_suspension_outlasts_the_takeover_of_a_survivor() {
+        let packaged = Some(ms(10_000));
+        for (timeout, watchdog) in [(300, packaged), (2000, packaged), (10_000, None)] {
+            let takeover = takeover_time(ms(timeout));
+            let length = suspension(ms(timeout), Some(takeover), watchdog).unwrap();
+            assert!(length >= takeover + SURVIVOR_MARGIN, "{timeout}");
+        }
+        assert!(suspension(ms(3000), Some(takeover_time(ms(3000))), packaged).is_err());
     }
 
     #[test]

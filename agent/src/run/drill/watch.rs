@@ -43,6 +43,7 @@ pub(super) struct Watch {
     /// By protocol and address.
     timelines: Mutex<BTreeMap<(&'static str, IpAddr), Timeline>>,
     errors: Mutex<Vec<String>>,
+    survivor: Mutex<Option<pb::DrillSurvivor>>,
     /// Locked while the connection is open, so that a reader waits for its result.
     held: Arc<tokio::sync::Mutex<Option<pb::DrillHeldConnection>>>,
 }
@@ -64,6 +65,7 @@ impl Watch {
             is_stopped: AtomicBool::new(false),
             timelines: Mutex::default(),
             errors: Mutex::default(),
+            survivor: Mutex::default(),
             held: Arc::default(),
         });
         match target {
@@ -75,6 +77,10 @@ impl Watch {
             Err(why) => lock(&watch.errors).push(format!("TCP is not observed: {why}")),
         }
         let facts = cx.consensus.facts();
+        if drill::survivor_takeover(&facts, cx.consensus.grant_length()).is_some() {
+            let following = watch.clone().follow_survival();
+            cx.env.tasks.spawn("drill-survivor", Box::pin(following));
+        }
         for vip in facts.config.virtual_ips.iter().take(ADDRESSES_MAX) {
             let (watch, addresses, address) = (watch.clone(), addresses.clone(), vip.address);
             tokio::task::spawn_blocking(move || watch.ask_repeatedly(&*addresses, address));
@@ -179,7 +185,30 @@ impl Watch {
             timelines: timelines.collect(),
             arp_sampled: self.is_native,
             held: None,
+            survivor: lock(&self.survivor).clone(),
         }
+    }
+
+    /// Notes whether this node serves without quorum, and why not. The controller forgets both when
+    /// the former owner returns, which is before the observation is collected.
+    async fn follow_survival(self: Arc<Self>) {
+        let mut seen = pb::DrillSurvivor::default();
+        let survivor = self.cx.driver.survivor();
+        while self.is_active() {
+            // A survivor can be elected between two polls, so any change counts.
+            seen.served |= survivor.has_changed().unwrap_or(false);
+            let now = self.cx.env.clock.now();
+            let fault = self.cx.driver.ask(move |c| c.segment_fault(now)).await;
+            if let Some(fault) = fault.flatten() {
+                seen.fault = fault.to_string();
+            }
+            *lock(&self.survivor) = Some(seen.clone());
+            tokio::time::sleep(CONNECT_INTERVAL).await;
+        }
+    }
+
+    fn is_survivor(&self) -> bool {
+        *self.cx.driver.survivor().borrow()
     }
 
     /// Starts connections at a fixed rate, so that an unanswered one does not delay the next.
@@ -217,7 +246,8 @@ impl Watch {
     fn ask_repeatedly(&self, addresses: &dyn VirtualIps, address: IpAddr) {
         let mut owned = false;
         let mut report = |answers: &[ArpAnswer]| {
-            let (now, owns) = (boot_now(), self.has_taken_over());
+            let now = boot_now();
+            let owns = self.is_survivor() || self.has_taken_over();
             self.update("arp", address, |timeline| {
                 for answer in answers {
                     timeline.record(&format_mac(answer.mac), now, now, answer.is_announcement);
