@@ -12,7 +12,7 @@ use ha_core::control::direct::DirectReport;
 use ha_core::control::hooks::{HookReport, NodeDetails};
 use ha_core::control::lease::{Lease, LeaseRefusal};
 use ha_core::control::mesh::{BrokenPath, CrossCheckReport, DigestReport, MeshReport};
-use ha_core::control::survivor::SegmentFault;
+use ha_core::control::survivor::{PathFaults, SegmentFault};
 use ha_core::control::vip_check::{ApplicationPhase, VipCheckState};
 use ha_core::control::vip_probe::{
     ClientPath, NativeObservation, ProbeFailure, ProbeFault, VipObservation,
@@ -92,7 +92,9 @@ structs! {
         [5] lacks_sockets: bool = false,
         [5] closed_ports: BTreeMap<ServerId, BTreeSet<u16>> = BTreeMap::new(),
         [5] can_carry_over: bool = false,
+        [5] paths: PathFaults = PathFaults::default(),
     }
+    PathFaults { has_arp_cache: bool, has_lost_relay: bool }
     NodeDetails { node_labels: NodeLabels, hooks: BTreeMap<String, HookReport>, runs: ActionReport, cross_checks: CrossCheckReport }
     CrossCheckReport { meshes: BTreeMap<String, MeshReport>, copies: BTreeMap<String, DigestReport> }
     MeshReport { reached: BTreeSet<NodeId>, broken: Vec<BrokenPath> }

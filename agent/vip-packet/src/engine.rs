@@ -183,7 +183,10 @@ impl Engine {
                     at: now.saturating_sub(delay),
                 });
             }
-            return Ok(());
+            // A marked request needs its reply, like any other.
+            if frames::read_arp_request(&bytes).is_none_or(|r| r.about.is_unspecified()) {
+                return Ok(());
+            }
         }
         if mode == Mode::Standby || is_group(from) {
             return Ok(());

@@ -19,6 +19,10 @@ const ICMPV6: u8 = 58;
 const ADVERTISEMENT: u8 = 136;
 const SOURCE_LINK_ADDRESS: u8 = 1;
 const TARGET_LINK_ADDRESS: u8 = 2;
+/// A neighbour discovery option for experiments (RFC 4727), which hosts skip.
+const EXPERIMENT: u8 = 253;
+/// Where [`BEACON_MARK`] is in the IPv6 form of a [`marked_request`].
+pub const SOLICITATION_MARK_AT: usize = 88;
 
 /// A host's statement that `address` is at `mac`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +99,24 @@ pub fn beacon(mac: Mac, payload: &[u8]) -> Vec<u8> {
     [&probe, BEACON_MAGIC, &[payload.len() as u8], payload].concat()
 }
 
+/// An ordinary request for `about` that also carries a beacon's `payload`. There is none if the
+/// addresses differ in their family.
+pub fn marked_request(from: AddressClaim, about: IpAddr, payload: &[u8]) -> Option<Vec<u8>> {
+    let mark = [BEACON_MAGIC, &[payload.len() as u8], payload].concat();
+    match (from.address, about) {
+        (IpAddr::V4(own), IpAddr::V4(about)) => {
+            Some([arp_request(from.mac, own, about), mark].concat())
+        }
+        (IpAddr::V6(own), IpAddr::V6(about)) => {
+            let units = (2 + mark.len()).div_ceil(8);
+            let mut option = [vec![EXPERIMENT, units as u8], mark].concat();
+            option.resize(units * 8, 0);
+            Some(solicitation_with(from.mac, own, about, &option))
+        }
+        _ => None,
+    }
+}
+
 /// A beacon in a UDP datagram, which the router at `to.mac` forwards to `to.address`. There is none
 /// if the addresses differ in their family.
 pub fn relayed_beacon(from: AddressClaim, to: AddressClaim, payload: &[u8]) -> Option<Vec<u8>> {
@@ -116,7 +138,7 @@ pub fn relayed_beacon(from: AddressClaim, to: AddressClaim, payload: &[u8]) -> O
     Some(frame[..length].to_vec())
 }
 
-/// The payload of a [`beacon`] or a [`relayed_beacon`].
+/// The payload of a [`beacon`], a [`marked_request`] or a [`relayed_beacon`].
 pub fn read_beacon(frame: &[u8]) -> Option<&[u8]> {
     const UDP: u8 = 17;
     let has_port = |at: usize| frame.get(at..at + 2) == Some(&RELAY_PORT.to_be_bytes()[..]);
@@ -124,6 +146,7 @@ pub fn read_beacon(frame: &[u8]) -> Option<&[u8]> {
         [0x08, 0x06, ..] => 42,
         [0x08, 0x00, 0x45, .., UDP] if has_port(36) => 42,
         [0x86, 0xdd, .., UDP, _, _, _] if has_port(56) => 62,
+        [0x86, 0xdd, .., ICMPV6, _, _, _] => SOLICITATION_MARK_AT,
         _ => return None,
     };
     let (length, rest) = frame
@@ -230,6 +253,10 @@ fn solicitation(target: Ipv6Addr, mac: Mac) -> Vec<u8> {
 
 /// Builds a neighbour solicitation for `target` from the host with `mac` and `from`.
 pub fn solicitation_from(mac: Mac, from: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> {
+    solicitation_with(mac, from, target, &[])
+}
+
+fn solicitation_with(mac: Mac, from: Ipv6Addr, target: Ipv6Addr, option: &[u8]) -> Vec<u8> {
     let [.., a, b, c] = target.octets();
     let group = Ipv6Addr::from([0xff, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0xff, a, b, c]);
     let mut body = target.octets().to_vec();
@@ -237,6 +264,7 @@ pub fn solicitation_from(mac: Mac, from: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> 
         body.extend([SOURCE_LINK_ADDRESS, 1]);
         body.extend(mac);
     }
+    body.extend(option);
     let kind = Icmpv6Type::NeighborSolicitation;
     discovery([0x33, 0x33, 0xff, a, b, c], mac, from, group, kind, &body)
 }

@@ -3,14 +3,16 @@
 //!
 //! A switch with ARP inspection shuts a port that sends more than 15 ARP frames a second. A node has
 //! up to four rounds a second, each with a beacon, a request to one host and a frame about the VIP.
-//! That leaves three frames a second to search for another host.
+//! That leaves three frames a second to search for another host, or to test the paths to the owner.
 
 mod beacon_test;
+mod path_test;
 mod segment;
 #[cfg(test)]
 mod tests;
 
 pub use beacon_test::{BeaconPaths, RELAY_REPLY, RELAY_REQUEST};
+pub use path_test::PathResponder;
 pub use segment::Tables;
 
 use crate::frames::{self, AddressClaim, Mac};
@@ -56,6 +58,8 @@ pub struct LiveHost {
     pub is_gateway: bool,
     /// Only a query about the VIP tests them.
     pub beacons: Option<BeaconPaths>,
+    /// A switch answers for the VIP from its cache. The test needs beacons that pass.
+    pub has_arp_cache: bool,
 }
 
 /// What a query needs from the holder of the cluster's key.
@@ -107,7 +111,7 @@ struct Search {
 }
 
 impl Querier {
-    /// Blocks for about `query.within` at most.
+    /// Blocks for about `query.within` at most, and as long again for [`QueryTopic::Paths`].
     pub fn query(
         &mut self,
         at: &Attachment<'_>,
@@ -156,7 +160,15 @@ impl Querier {
                 io.send(nic, &frame).ok();
             }
         }
-        let answer = self.search.run(io, &segment)?;
+        let mut answer = self.search.run(io, &segment)?;
+        if query.topic == QueryTopic::Paths
+            && answer.is_live
+            && (0..path_test::FRAMES_MAX).all(|_| self.search.may_search(io.now()))
+        {
+            // The host has answered, whatever becomes of the test.
+            answer.paths =
+                path_test::run(io, &segment, self.search.gateway, query.within).unwrap_or_default();
+        }
         self.gateway_answers = match self.asks_gateway() {
             true => self.gateway_answers.saturating_add(answer.is_live.into()),
             false => 0,
@@ -198,8 +210,15 @@ impl Querier {
             member_macs: &[],
         };
         let test = || beacon_test::run(at.io, &segment, querier.search.gateway);
+        let beacons = (query.topic == QueryTopic::Vip).then(test).transpose()?;
+        let beacons_pass = matches!(
+            beacons,
+            Some(BeaconPaths::DirectOnly | BeaconPaths::DirectAndRelayed)
+        );
         Ok(Some(LiveHost {
-            beacons: (query.topic == QueryTopic::Vip).then(test).transpose()?,
+            beacons,
+            has_arp_cache: beacons_pass
+                && path_test::finds_cache(at.io, &segment, querier.search.gateway)?,
             address: host.address,
             is_gateway: querier.tables.gateways.contains(&host.address),
         }))

@@ -291,7 +291,7 @@ pub fn table() -> Vec<EntryPoint> {
                 "a_deleted_vip_is_restored_when_notifications_overflow",
             ),
         ),
-row("beacons, in ARP frames or on UDP port 7400","packet","anyone who can reach the node; the host's firewall does not apply","25 a second per source and 200 in all; one reply a second to a relay test, which needs no key".to_owned(),"dropped",("agent/vip/src/beacons.rs","a_flood_from_one_machine_leaves_room_for_the_others")),
+row("beacons, in ARP frames or on UDP port 7400","packet","anyone who can reach the node; the host's firewall does not apply","25 a second per source and 200 in all; three replies a second to network tests, which need no key".to_owned(),"dropped",("agent/vip/src/beacons.rs","a_flood_from_one_machine_leaves_room_for_the_others")),
         row(
             "ARP and neighbour discovery, to detect IP address conflicts",
             "packet",

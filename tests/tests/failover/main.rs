@@ -1,6 +1,7 @@
 //! Failover tests: node and network faults, planned moves and floods.
 
 mod application;
+mod arp_suppression;
 mod availability;
 mod both_families;
 mod busy_api;

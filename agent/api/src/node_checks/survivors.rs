@@ -50,7 +50,7 @@ pub(super) fn require_beacons(
                     let found = format!(
                         "it receives no beacons from {missed} on the segment of the current virtual IPs"
                     );
-                    let remedy = "connect the nodes to one VLAN, and exempt their switch ports from port isolation and ARP inspection; apply a change of the virtual IPs first";
+                    let remedy = "connect the nodes to one VLAN, and exempt their switch ports from port isolation, ARP inspection and ARP suppression; apply a change of the virtual IPs first";
                     findings.push(failure(found, remedy));
                 }
             }

@@ -117,6 +117,7 @@ impl Observation<'_> {
         found.extend(self.nodes_ineligible());
         found.extend(self.redundancy());
         found.extend(self.segment_faults());
+        found.extend(self.lost_relay());
         found.extend(self.stop_pending());
         found.extend(self.hooks());
         found.extend(self.direct_servers());

@@ -7,10 +7,12 @@
 mod arbiter;
 mod beacon;
 mod faults;
+mod paths;
 
 pub(crate) use arbiter::{Arbiter, Reaction};
 pub use beacon::{BeaconKind, SegmentRole, VipBeacon};
 pub use faults::SegmentFault;
+pub use paths::{ARP_SUPPRESSION_REMEDY, PathFaults, PathTest};
 
 use crate::base::time::Instant;
 use crate::base::version::RecordVersion;
@@ -24,6 +26,8 @@ pub enum QueryTopic {
     Hosts,
     /// Whether another machine answers for a VIP.
     Vip,
+    /// How frames travel to the VIP owner. See [`PathTest`].
+    Paths,
 }
 
 /// A query of the VIPs' segment.
@@ -48,6 +52,8 @@ pub struct SegmentAnswer {
     pub is_live: bool,
     /// Another machine answered for a VIP, or announced one.
     pub vip_answered: bool,
+    /// Only for [`QueryTopic::Paths`].
+    pub paths: Option<PathTest>,
 }
 
 /// Identifies the round to which an answer belongs.

@@ -20,7 +20,7 @@ use ha_core::control::controller::SurvivorVerdict;
 use ha_core::control::controller::{NodeReport, Stalls};
 use ha_core::control::hooks::NodeDetails;
 use ha_core::control::lease::{Lease, LeaseRefusal};
-use ha_core::control::survivor::SegmentFault;
+use ha_core::control::survivor::{PathFaults, SegmentFault};
 use ha_core::control::vip_check::{ApplicationPhase, VipCheckState};
 use ha_core::control::vip_probe::{
     ClientPath, NativeObservation, ProbeFailure, ProbeFault, VipObservation,
@@ -299,6 +299,10 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
             false => ApplicationPhase::Normal,
         },
         timers: model::timing::report(samples.at),
+        paths: PathFaults {
+            has_arp_cache: samples.at >= RecordVersion(5),
+            has_lost_relay: false,
+        },
         segment_fault: is_typed.then_some(SegmentFault::NoBeacon),
         eligible: true,
         why_not: "its proxy".to_owned(),

@@ -10,7 +10,7 @@ use ha_os::process::{Priority, set_thread_priority};
 use ha_trust::store::TrustStore;
 use ha_vip::VirtualIps;
 use ha_vip::frames::Mac;
-use ha_vip::query::{QueryBeacons, RELAY_REPLY, RELAY_REQUEST};
+use ha_vip::query::{PathResponder, QueryBeacons, RELAY_REPLY, RELAY_REQUEST};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -37,6 +37,7 @@ pub struct Beacons {
     heard: Mutex<BTreeMap<Mac, (Instant, NodeId)>>,
     next_reply: Mutex<Instant>,
     next_relay_reply: Mutex<Instant>,
+    path_tests: Mutex<PathResponder>,
     gateway_relays: AtomicBool,
 }
 
@@ -67,6 +68,7 @@ impl Beacons {
             heard: Mutex::default(),
             next_reply: Mutex::new(Instant(0)),
             next_relay_reply: Mutex::new(Instant(0)),
+            path_tests: Mutex::default(),
             gateway_relays: AtomicBool::new(false),
         })
     }
@@ -99,6 +101,9 @@ impl Beacons {
         if payload == RELAY_REQUEST && *lock(&self.next_relay_reply) <= at {
             *lock(&self.next_relay_reply) = at + RELAY_REPLY_INTERVAL;
             self.enqueue(RELAY_REPLY.to_vec());
+        }
+        if let Some(receipt) = lock(&self.path_tests).receive(payload, at.since_boot()) {
+            self.enqueue(receipt);
         }
         let beacon = SegmentBeacon::open(&self.trust.live().keyring.seal, payload)?;
         let node = match beacon {

@@ -2,7 +2,7 @@
 
 use super::{CheckOutcome, Finding, PreflightContext, PreflightStage, Verdict, finding};
 use ha_config::{AgentConfig, VipMode};
-use ha_core::control::survivor::{QueryTopic, SegmentQuery};
+use ha_core::control::survivor::{ARP_SUPPRESSION_REMEDY, QueryTopic, SegmentQuery};
 use ha_node_host::platform;
 use ha_node_host::vip;
 use ha_node_transport::segment_hosts::SegmentHosts;
@@ -65,7 +65,7 @@ pub fn before_join(config: &AgentConfig, hosts: &SegmentHosts) -> Result<(), Unf
     Ok(())
 }
 
-/// Blocks for up to a second, or four with the beacon test. `None`: this node owns no VIP.
+/// Blocks for up to a second, or eight with the tests of a join. `None`: this node owns no VIP.
 fn probe(
     config: &AgentConfig,
     hosts: &SegmentHosts,
@@ -104,7 +104,13 @@ fn probe(
             format!(
                 "{first} answers, but no beacons pass between its owner and this machine, which {SETTING} needs"
             ),
-            "exempt the nodes' switch ports from port isolation and ARP inspection",
+            "exempt the nodes' switch ports from port isolation, ARP inspection and ARP suppression, or set on_quorum_loss = \"stop\" and use a witness or a third server",
+        ),
+        Ok(Some(host)) if host.has_arp_cache => CheckOutcome::warning(
+            format!(
+                "a switch answers for {first} from its cache (ARP suppression), so this machine could not take over without quorum"
+            ),
+            ARP_SUPPRESSION_REMEDY,
         ),
         Ok(Some(host)) if host.is_gateway && host.beacons == Some(BeaconPaths::Unknown) => {
             CheckOutcome::warning(

@@ -276,18 +276,17 @@ fn only_relayed_beacons(socket: &Socket) -> io::Result<()> {
 
 /// Accepts only beacons and ICMPv6 type 136, so that the reader does not receive all IPv6 traffic.
 fn only_advertisements(socket: &Socket) -> io::Result<()> {
+    let word = libc::BPF_LD | libc::BPF_W | libc::BPF_ABS;
     socket.attach_filter(&[
-        op(
-            libc::BPF_LD | libc::BPF_W | libc::BPF_ABS,
-            0,
-            0,
-            14 + 40 + 8,
-        ),
-        op(EQUAL, 4, 0, frames::BEACON_MARK),
+        op(word, 0, 0, 14 + 40 + 8),
+        op(EQUAL, 6, 0, frames::BEACON_MARK),
         op(LOAD_BYTE, 0, 0, 14 + 6),
-        op(EQUAL, 0, 3, 58),
+        op(EQUAL, 0, 5, 58),
         op(LOAD_BYTE, 0, 0, 14 + 40),
-        op(EQUAL, 0, 1, 136),
+        op(EQUAL, 2, 0, 136),
+        // This load comes last, because it rejects a shorter frame.
+        op(word, 0, 0, frames::SOLICITATION_MARK_AT as u32),
+        op(EQUAL, 0, 1, frames::BEACON_MARK),
         op(libc::BPF_RET | libc::BPF_K, 0, 0, 256),
         op(libc::BPF_RET | libc::BPF_K, 0, 0, 0),
     ])

@@ -112,14 +112,18 @@ impl Segment<'_> {
             .collect()
     }
 
-    /// Builds a request for `host`, which is unicast if its `mac` is given. A probe from 0.0.0.0 is
-    /// the last resort, because a host that is starting takes it for an address conflict.
+    /// The sender of a request for `host`. A probe from 0.0.0.0 is the last resort, because a host
+    /// that is starting takes it for an address conflict.
+    pub(super) fn sender_for(&self, host: IpAddr) -> Option<IpAddr> {
+        self.source_for(host).or_else(|| match host {
+            IpAddr::V4(_) => Some([0; 4].into()),
+            IpAddr::V6(_) => self.source_for([0xfe80, 0, 0, 0, 0, 0, 0, 0].into()),
+        })
+    }
+
+    /// Builds a request for `host`, which is unicast if its `mac` is given.
     pub(super) fn request(&self, host: IpAddr, mac: Option<Mac>) -> Option<Vec<u8>> {
-        let link_local = || self.source_for([0xfe80, 0, 0, 0, 0, 0, 0, 0].into());
-        let from = match host {
-            IpAddr::V4(_) => self.source_for(host).unwrap_or([0; 4].into()),
-            IpAddr::V6(_) => self.source_for(host).or_else(link_local)?,
-        };
+        let from = self.sender_for(host)?;
         let mut frame = frames::gateway_request(from, self.nic.mac, host)?;
         // A solicitation goes to a multicast group that few other hosts have joined.
         if let Some(mac) = mac.filter(|_| host.is_ipv4()) {

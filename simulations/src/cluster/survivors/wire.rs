@@ -29,9 +29,10 @@ pub async fn query(universe: Arc<Universe>, me: usize, query: SegmentQuery) -> S
         SegmentAnswer {
             is_live: (has_host || (has_member && query.members_count)) && arrives(s),
             vip_answered: query.topic == QueryTopic::Vip && has_owner && arrives(s),
+            paths: None,
         }
     });
-    if !answer.is_live || query.topic != QueryTopic::Hosts {
+    if !answer.is_live || query.topic == QueryTopic::Vip {
         scheduler::sleep(query.within).await;
     }
     answer

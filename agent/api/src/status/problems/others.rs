@@ -171,7 +171,7 @@ impl Grouping<'_> {
             SegmentFault => words(
                 format!("{subject} has a fault on the network of the virtual IP."),
                 "It may be unable to serve without quorum.",
-                format!("Check the network connection of {subject}."),
+                format!("Check the network connection and the switch of {subject}."),
             ),
             AdapterFault => words(
                 format!("{subject} has a network adapter fault."),

@@ -5,7 +5,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Timestamp;
 use crate::base::units::ago;
 use crate::control::revert_guard::{Confirmation, SegmentProbe};
-use crate::control::survivor::SegmentFault;
+use crate::control::survivor::{ARP_SUPPRESSION_REMEDY, SegmentFault};
 use crate::model::{OnQuorumLoss, Severity};
 use crate::state::Facts;
 use std::cmp::Reverse;
@@ -94,9 +94,29 @@ impl Observation<'_> {
         Some(format!("{}: {fault}", self.facts.node_name(node)))
     }
 
+    fn arp_suppression(&self, node: NodeId) -> Option<String> {
+        let name = self.facts.node_name(node);
+        self.reports.get(&node)?.paths.has_arp_cache.then(|| {
+            format!("{name} cannot take over without quorum, because a switch answers for the VIP from its cache (ARP suppression): {ARP_SUPPRESSION_REMEDY}")
+        })
+    }
+
+    pub(super) fn lost_relay(&self) -> Option<Condition> {
+        let (node, _) = self
+            .heard()
+            .find(|(_, report)| report.paths.has_lost_relay)?;
+        Some(Condition::advisory(format!(
+            "the gateway no longer relays the beacons of {}, so two nodes would own the VIP if a switch isolated their ports: let the gateway forward UDP port 7400 within the subnet",
+            self.facts.node_name(node)
+        )))
+    }
+
     pub(super) fn segment_faults(&self) -> impl Iterator<Item = Condition> {
         self.heard().filter_map(|(node, _)| {
-            let (text, name) = (self.segment_fault(node)?, self.facts.node_name(node));
+            let text = self
+                .segment_fault(node)
+                .or_else(|| self.arp_suppression(node))?;
+            let name = self.facts.node_name(node);
             let severity = warning_unless(self.in_maintenance(node));
             Some(Condition::new(
                 ConditionKind::SegmentFault,

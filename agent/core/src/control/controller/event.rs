@@ -8,7 +8,7 @@ use crate::base::version::VersionRange;
 use crate::control::direct::{DirectProbeResult, DirectReport};
 use crate::control::hooks::NodeDetails;
 use crate::control::lease::{Lease, LeaseRefusal, VoterSets};
-use crate::control::survivor::SegmentFault;
+use crate::control::survivor::{PathFaults, SegmentFault};
 use crate::control::survivor::{Round, SegmentAnswer, VipBeacon};
 use crate::control::vip_check::ApplicationPhase;
 use crate::control::vip_probe::VipObservation;
@@ -120,6 +120,8 @@ pub struct NodeReport {
     pub timers: Option<TimersReport>,
     /// Why it cannot rely on the segment of the VIPs, while survivors are possible.
     pub segment_fault: Option<SegmentFault>,
+    /// What its tests as a standby have found. Empty before record version 5.
+    pub paths: PathFaults,
     /// Why it drops frames in packet mode, or empty.
     pub adapter: String,
     pub application: ApplicationPhase,
@@ -296,6 +298,11 @@ pub enum Event {
     ConnectFailed(ServerId),
     /// Client traffic connected to a server again.
     ConnectWorked(ServerId),
+    /// A session received a packet from a server whose probes fail.
+    ServerHeard {
+        server: ServerId,
+        at: Instant,
+    },
     /// This node's own report.
     Own(Arc<NodeReport>),
     /// Sessions per server, including those that former owners are finishing.
@@ -330,6 +337,7 @@ impl Event {
             Event::DirectProbed { .. } => "direct probe",
             Event::ConnectFailed(_) => "connect failed",
             Event::ConnectWorked(_) => "connect worked",
+            Event::ServerHeard { .. } => "server heard",
             Event::Own(_) => "own report",
             Event::Sessions(_) => "sessions",
             Event::FormerOwners(_) => "former owners",

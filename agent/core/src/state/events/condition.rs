@@ -43,7 +43,7 @@ pub enum ConditionKind {
     /// A notification channel cannot deliver. The other channels report it.
     ChannelFailed,
     /// With `on_quorum_loss = "serve"`, a node hears no gateway or no beacons on the VIPs' segment,
-    /// or finds another machine answering for a VIP.
+    /// finds another machine answering for a VIP, or detects ARP suppression.
     SegmentFault,
     /// Some member may not know yet that `on_quorum_loss` was changed to `"stop"`.
     StopPending,

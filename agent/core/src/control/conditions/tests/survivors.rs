@@ -198,3 +198,12 @@ fn an_unconfirmed_leader_that_may_claim_names_the_real_cause() {
     let text = site.text(ConditionKind::VipDown).unwrap();
     assert!(text.ends_with(&SegmentFault::NoHost.to_string()), "{text}");
 }
+
+#[test]
+fn a_lost_relay_is_an_advisory_and_arp_suppression_sends_an_alert() {
+    let mut site = serving_site();
+    site.reports.get_mut(&node(2)).unwrap().paths.has_lost_relay = true;
+    assert_eq!(site.found(), [("advisory", Warning)]);
+    site.reports.get_mut(&node(2)).unwrap().paths.has_arp_cache = true;
+    assert_eq!(site.run(20), ["8 segment-fault warning"]);
+}

@@ -84,6 +84,10 @@ pub fn limit_to_owners(
 /// Raises the tolerance, because any of the `owners` with a working segment can serve alone.
 fn count_survivors(cx: &Context<'_>, tolerance: &mut FaultTolerance, owners: &[NodeId]) {
     let reports = owners.iter().filter_map(|node| cx.report_of(*node));
+    // The owner cannot test for a cache, so one report stands for all nodes.
+    if reports.clone().any(|r| r.paths.has_arp_cache) {
+        return;
+    }
     let survivors = reports.filter(|r| r.segment_fault.is_none()).count();
     if survivors > tolerance.deaths + 1 {
         tolerance.without_quorum = survivors - 1 - tolerance.deaths;

@@ -124,3 +124,16 @@ fn survivors_raise_the_fault_tolerance() {
     let no_gateway = Some(crate::control::survivor::SegmentFault::NoHost);
     assert_eq!(tolerance(&[], &[1, 2], no_gateway), (0, 0, set(&[1, 2])));
 }
+
+#[test]
+fn no_survivor_counts_behind_arp_suppression() {
+    for (live, deaths) in [(&[1, 2][..], 0), (&[1, 2, 3], 1)] {
+        let (mut node, _) = lead(NEVER_OWNS_VIP, &[], live, 1000);
+        let config = &mut Arc::make_mut(&mut node.c.inputs.facts).config;
+        Arc::make_mut(config).on_quorum_loss = crate::model::OnQuorumLoss::Serve;
+        let report = Arc::make_mut(node.c.term.reports.get_mut(&n(2)).unwrap());
+        report.paths.has_arp_cache = true;
+        let found = node.c.fault_tolerance(at(node.now)).unwrap();
+        assert_eq!((found.deaths, found.without_quorum), (deaths, 0));
+    }
+}
