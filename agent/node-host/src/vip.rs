@@ -356,6 +356,10 @@ impl Addresses for VipManager {
         self.addresses.configure(vips, intercepts.collect());
     }
 
+    fn is_unplugged(&self) -> bool {
+        self.addresses.is_unplugged()
+    }
+
     fn cannot_serve(&self, config: &ClusterConfig) -> Option<String> {
         match self.mode {
             VipMode::Kernel => None,

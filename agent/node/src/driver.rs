@@ -196,6 +196,8 @@ impl<R: Runtime> Driver<R> {
         let history = self.consensus.history();
         self.controller.permit_claim(history.may_claim());
         self.controller
+            .set_unplugged(self.env.addresses.is_unplugged());
+        self.controller
             .confirm_log(history.confirmation() == Confirmation::Confirmed);
         let was_survivor = self.controller.serving_without_quorum().is_some();
         let actions = self.controller.step(now, self.env.clock.wall(), event);

@@ -239,6 +239,10 @@ pub trait Addresses: Send + Sync + 'static {
     fn expect_survivors(&self, _: bool) {}
     /// Describes the fence that enforces the lease independently of the agent.
     fn fence(&self) -> String;
+    /// Whether every interface with a VIP lacks its carrier. Must not block.
+    fn is_unplugged(&self) -> bool {
+        false
+    }
     /// Why this node's `vip` mode cannot serve the configuration, with the remedy.
     fn cannot_serve(&self, _: &ClusterConfig) -> Option<String> {
         None

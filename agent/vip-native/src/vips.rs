@@ -181,6 +181,13 @@ impl VirtualIps for NativeVips {
         "agent, watchdog, address lifetime (vip = \"native\", experimental)".to_owned()
     }
 
+    fn is_unplugged(&self) -> bool {
+        let plan = lock(&self.shared.state).plan.clone();
+        plan.is_some_and(|plan| {
+            !plan.placed.is_empty() && plan.placed.iter().all(|vip| !vip.adapter.carrier)
+        })
+    }
+
     fn obstacle(&self) -> Option<String> {
         let obstacle = lock(&self.shared.state).obstacle(boot_now());
         obstacle

@@ -35,6 +35,8 @@ pub(crate) struct Status {
     pub(crate) is_configured: bool,
     /// These adapters are also open.
     pub(crate) is_open: bool,
+    /// None of them has a carrier.
+    pub(crate) is_unplugged: bool,
     pub(crate) first_use: FirstUse,
     pub(crate) obstacle: Option<String>,
     pub(crate) adapter_fault: Option<String>,
@@ -108,9 +110,11 @@ impl Monitor {
         self.report_carriers(&plan, &adapters);
         let is_configured = is_wanted && plan.is_complete;
         let is_open = is_configured && failure.is_none();
+        let has_carrier = self.carriers.values().any(|up| *up);
         let first_use = {
             let mut status = lock(status);
             (status.is_configured, status.is_open) = (is_configured, is_open);
+            status.is_unplugged = !self.carriers.is_empty() && !has_carrier;
             status.first_use
         };
         let mut obstacle = failure.or(plan.obstacles.into_iter().next());

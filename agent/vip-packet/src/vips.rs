@@ -235,6 +235,10 @@ impl VirtualIps for PacketVips {
         "agent (vip = \"packet\": the lease is checked before each frame)".to_owned()
     }
 
+    fn is_unplugged(&self) -> bool {
+        lock(&self.status).is_unplugged
+    }
+
     fn obstacle(&self) -> Option<String> {
         let obstacle = lock(&self.status).obstacle.clone();
         let clientip = "packet mode does not support source = \"clientip\": remove that setting, or let a Linux node in kernel mode own the virtual IPs";

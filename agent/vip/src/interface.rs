@@ -95,6 +95,10 @@ pub trait VirtualIps: Send + Sync + 'static {
     fn fence(&self) -> String;
     /// Returns the reason why this node is not eligible to own the VIPs, if any.
     fn obstacle(&self) -> Option<String>;
+    /// Whether every interface with a VIP lacks its carrier. Must not block.
+    fn is_unplugged(&self) -> bool {
+        false
+    }
     /// Sets the servers that see client addresses, and the nodes that connect to them.
     fn configure_clientip(&self, wanted: ClientIpConfig);
     /// Returns what prevents `source = "clientip"` on this machine, if anything.

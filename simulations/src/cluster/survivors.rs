@@ -21,6 +21,7 @@ use super::scheduler::{self, WORLD};
 use super::universe::Universe;
 use super::{trace, vm_copies};
 use ha_core::base::hash::mix;
+use ha_core::base::version::RecordVersion;
 use site::Site;
 use std::sync::Arc;
 
@@ -40,6 +41,7 @@ type Checked<T = ()> = Result<T, String>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scenario {
     Orders,
+    Absence,
     Storm,
     Failover,
     Candidates,
@@ -68,7 +70,7 @@ const SCENARIOS: [Scenario; 16] = {
         Leaving,
         Removal,
         Recovery,
-        Orders,
+        Absence,
         Storm,
         Split,
         Storm,
@@ -86,15 +88,31 @@ pub struct Setup {
     pub changes_voters: bool,
     /// The node whose controller keeps the waits of record version 3.
     misses_activation: Option<usize>,
+    /// One bit for each node whose controller keeps the rules of record version 4.
+    older_nodes: u8,
 }
 
 impl Setup {
+    /// The record version whose rules the node follows, unless that is the current one.
+    fn older_version_of(self, node: usize) -> Option<RecordVersion> {
+        if self.misses_activation == Some(node) {
+            return Some(RecordVersion(3));
+        }
+        (self.older_nodes & (1 << node) != 0).then_some(RecordVersion(4))
+    }
+
     pub fn of(run: &super::Run) -> Setup {
         let usual = SCENARIOS[(run.seed % SCENARIOS.len() as u64) as usize];
         let scenario = tamper::scenario(run.planted).unwrap_or(usual);
         let drawn = mix(run.seed ^ 0x7375_7276);
+        let ages = mix(drawn ^ 5);
         Setup {
             scenario,
+            older_nodes: if ages.is_multiple_of(3) {
+                (ages >> 8) as u8
+            } else {
+                0
+            },
             misses_activation: Some(mix(drawn) as usize % 8)
                 .filter(|_| run.failover_timeout > super::FAILOVER_TIMEOUT),
             shares_network: !drawn.is_multiple_of(3),
@@ -121,6 +139,7 @@ async fn play(site: &mut Site<'_>, scenario: Scenario) -> Checked {
     site.pass(2000).await?;
     match scenario {
         Scenario::Orders => failures::orders(site).await,
+        Scenario::Absence => failures::absence(site).await,
         Scenario::Storm => failures::storm(site).await,
         Scenario::Failover => failures::failover(site).await,
         Scenario::Candidates => rivals::candidates(site).await,

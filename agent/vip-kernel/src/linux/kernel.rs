@@ -317,6 +317,11 @@ impl Kernel {
             .map_err(VipError::kernel("probe for an address conflict"))
     }
 
+    /// Whether no interface with a virtual IP has a carrier.
+    pub fn is_unplugged(&self) -> bool {
+        self.shared.is_unplugged.load(Ordering::Relaxed)
+    }
+
     /// Whether every interface that carries a virtual IP is up and has its carrier.
     pub fn carrier(&self) -> bool {
         self.shared.carrier.load(Ordering::Relaxed)

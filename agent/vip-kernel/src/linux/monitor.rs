@@ -86,6 +86,8 @@ pub(crate) fn update_carrier(shared: &Shared, interfaces: &BTreeMap<u32, String>
 fn set_carrier(shared: &Shared, interfaces: &BTreeMap<u32, String>, links: &[Link]) {
     let has = |index: &u32| links.iter().any(|l| l.index == *index && l.carrier);
     let up = !interfaces.is_empty() && interfaces.keys().all(has);
+    let is_unplugged = !interfaces.is_empty() && !interfaces.keys().any(has);
+    shared.is_unplugged.store(is_unplugged, Ordering::Relaxed);
     shared.carrier.store(up, Ordering::Relaxed);
 }
 

@@ -95,6 +95,7 @@ pub(crate) struct Shared {
     /// The interfaces, as of their last change.
     pub(crate) links: Mailbox<Arc<[super::netlink::links::Link]>>,
     pub(crate) carrier: AtomicBool,
+    pub(crate) is_unplugged: AtomicBool,
     pub(crate) stopping: AtomicBool,
     events: Sender<VipEvent>,
     reported: Mutex<BTreeMap<String, Duration>>,
@@ -121,6 +122,7 @@ impl Shared {
             plan: Mutex::default(),
             links: Mailbox::default(),
             carrier: AtomicBool::new(false),
+            is_unplugged: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             events,
             reported: Mutex::default(),

@@ -308,6 +308,10 @@ impl VirtualIps for VipManager {
         }
     }
 
+    fn is_unplugged(&self) -> bool {
+        self.kernel.is_unplugged()
+    }
+
     fn obstacle(&self) -> Option<String> {
         if !self.kernel.carrier() {
             return Some(

@@ -159,7 +159,9 @@ fn deleted_addresses_and_tables_are_restored_within_a_second() {
     }
     // When the link goes down, the kernel deletes IPv6 addresses and does not restore them.
     net.sh("a", "ip link set eth0 down");
-    wait_for("carrier is lost", ms(1000), || !owner.kernel.carrier());
+    wait_for("carrier is lost", ms(1000), || {
+        !owner.kernel.carrier() && owner.kernel.is_unplugged()
+    });
     net.sh("a", "ip link set eth0 up");
     let start = boot_now();
     for probe in &probes {
@@ -169,7 +171,7 @@ fn deleted_addresses_and_tables_are_restored_within_a_second() {
         "link up, answers again after {:.1} ms",
         millis(start, boot_now())
     );
-    assert!(owner.kernel.carrier());
+    assert!(owner.kernel.carrier() && !owner.kernel.is_unplugged());
     let events = owner.take_events();
     assert!(
         events.contains(&VipEvent::Carrier {

@@ -1,12 +1,17 @@
 //! Scenarios in which nodes fail and return, and no overlap is allowed.
 
 use super::Checked;
-use super::site::{Fault, Site, any_of, ensure};
+use super::site::{Fault, Site, any_of, ensure, now};
+use crate::cluster::FAILOVER_TIMEOUT;
 use crate::cluster::network::LOSS;
 use crate::cluster::planted::Planted;
-use crate::cluster::scheduler::{below, between};
+use crate::cluster::scheduler::{below, between, world_ms};
 use crate::cluster::segment::Port;
+use ha_core::base::units::millis;
+use ha_core::base::version::CURRENT;
 use ha_core::control::controller::{Event, HandoverReason};
+use ha_core::control::survivor::SegmentTiming;
+use std::time::Duration;
 
 const FAULTS: [Fault; 6] = [
     Fault::PowerLoss,
@@ -29,6 +34,42 @@ pub(super) async fn orders(site: &mut Site<'_>) -> Checked {
         }
     }
     Ok(())
+}
+
+/// The owner of the last two servers returns during the other's wait, and does not prolong it.
+pub(super) async fn absence(site: &mut Site<'_>) -> Checked {
+    orders(site).await?;
+    site.repair_all();
+    let (leader, _) = site.leader().await?;
+    let pair = [leader, site.any_server_but(leader)];
+    site.pass(1000).await?;
+    for node in site.nodes().into_iter().filter(|node| !pair.contains(node)) {
+        site.set(node, Some(Fault::PowerLoss));
+    }
+    site.pass(5000).await?;
+
+    let timeout = Duration::from_millis(site.scaled(FAILOVER_TIMEOUT));
+    let timing = SegmentTiming::at_version(timeout, CURRENT.max);
+    let owner = site.owner().await?;
+    let failed_at = now();
+    site.set(owner, Some(any_of(&FAULTS[..3])));
+    world_ms(between(
+        millis(timing.lease),
+        millis(timing.silence + timing.survivor_wait),
+    ))
+    .await;
+    site.set(owner, None);
+    site.owner().await?;
+
+    let outage = now() - failed_at;
+    // This theme has no warden, so the owner's kernel answers until its lease ends.
+    let bound = timing.silence.max(timeout) + timing.survivor_wait + timing.round * 2;
+    let is_mixed = pair
+        .iter()
+        .any(|node| site.setup.older_version_of(*node).is_some());
+    ensure(is_mixed || outage <= millis(bound), || {
+        format!("liveness: the return of node-{owner} prolonged the outage to {outage} ms")
+    })
 }
 
 /// Faults, repairs and handovers interrupt each other, with packet loss and a failing gateway.

@@ -36,8 +36,10 @@ pub(super) async fn candidates(site: &mut Site<'_>) -> Checked {
     )
     .await?;
     site.longest_outage = 0;
-    let old_leader = site.universe.leader().filter(|(node, _)| *node == second);
-    let old_term = old_leader.map(|(_, leader)| leader.consensus.raft_status().term);
+    let leads_old_term = site
+        .universe
+        .leader()
+        .is_some_and(|(node, _)| node == second);
     let is_pair = site.nodes().len() == 2;
     let stays_blocked = !is_pair && below(2) == 0;
     for node in site.nodes() {
@@ -52,22 +54,10 @@ pub(super) async fn candidates(site: &mut Site<'_>) -> Checked {
         .raft_status()
         .votes_throughout(site.universe.id_of(second));
     let is_electable = !stays_blocked && (is_pair || votes);
-    ensure(
-        owner == second || !is_electable || old_term.is_some(),
-        || format!("handover: node-{owner} took the VIP from the survivor node-{second}"),
-    )?;
-    let mut gap = site.longest_outage;
-    // A survivor that still leads an old term can regain its lease just before a newer term deposes
-    // it. It then drops the VIP for one election.
-    if gap > HANDOVER_WITHIN
-        && old_term.is_some_and(|term| term < leader.consensus.raft_status().term)
-    {
-        site.universe.with(|s| {
-            s.counts
-                .add("KNOWN FAULT: a deposed survivor dropped the VIP")
-        });
-        gap = gap.saturating_sub(site.scaled(2 * crate::cluster::FAILOVER_TIMEOUT));
-    }
+    ensure(owner == second || !is_electable || leads_old_term, || {
+        format!("handover: node-{owner} took the VIP from the survivor node-{second}")
+    })?;
+    let gap = site.longest_outage;
     ensure(gap <= HANDOVER_WITHIN, || {
         format!("handover: the VIP was silent for {gap} ms")
     })

@@ -287,6 +287,6 @@ pub(super) fn any_of<T: Copy>(choices: &[T]) -> T {
     choices[below(choices.len() as u64) as usize]
 }
 
-fn now() -> u64 {
+pub(super) fn now() -> u64 {
     world_now() / 1_000_000
 }

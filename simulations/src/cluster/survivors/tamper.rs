@@ -1,9 +1,8 @@
-//! The planted bugs of survivors and a missed activation, which alter a controller's events.
+//! The planted bugs of survivors and the rules of older releases, which alter a controller's events.
 
 use super::Scenario;
 use crate::cluster::planted::Planted;
 use crate::cluster::universe::Universe;
-use ha_core::base::version::RecordVersion;
 use ha_core::control::controller::Event;
 use ha_core::control::survivor::BeaconKind::{Removed, Role};
 use ha_core::control::survivor::SegmentRole::{Candidate, Owner, Ready, Standby, Survivor};
@@ -31,12 +30,13 @@ pub(super) fn scenario(planted: Planted) -> Option<Scenario> {
 pub fn on_event(universe: &Universe, me: usize, event: &mut Event) {
     let holds = || universe.with(|s| s.segment.owners().contains(&me));
     match event {
-        Event::Applied(facts)
-            if universe
+        Event::Applied(facts) => {
+            if let Some(version) = universe
                 .survivors
-                .is_some_and(|setup| setup.misses_activation == Some(me)) =>
-        {
-            Arc::make_mut(facts).active_version = RecordVersion(3);
+                .and_then(|setup| setup.older_version_of(me))
+            {
+                Arc::make_mut(facts).active_version = version;
+            }
         }
         Event::SegmentAnswered { answer, .. } => match universe.planted {
             Planted::RenewsOnSilence => answer.is_live |= holds(),

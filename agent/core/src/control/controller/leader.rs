@@ -12,6 +12,11 @@ use crate::state::events::typed::TypedEvent;
 use std::time::Duration;
 
 impl Controller {
+    /// Sets whether every interface with a VIP lacks its carrier. Takes effect at the next step.
+    pub const fn set_unplugged(&mut self, is_unplugged: bool) {
+        self.ownership.set_unplugged(is_unplugged);
+    }
+
     /// Runs the part of a step that applies only to the leader.
     pub(super) fn lead(&mut self, now: Instant, wall: Timestamp, actions: &mut Vec<Action>) {
         if context_of!(self).lacks_write_quorum() {
@@ -308,12 +313,17 @@ impl Controller {
         let Some(until) = self.survival.limit_to_segment(
             &self.inputs,
             &self.ownership,
+            &self.term.grants,
             now,
             until,
             self.leadership.led_since,
         ) else {
             return self.ownership.release(DropReason::LeaseRanOut, actions);
         };
+        // This comes after the segment's refusal, by which a leader finds out that it is cut off.
+        if self.ownership.is_unplugged() && self.ownership.holding().is_none() && !was_survivor {
+            return;
+        }
         if was_survivor {
             self.health.propose_differences(&self.inputs, now, actions);
         }

@@ -21,6 +21,7 @@
 //! A check of the VIP bars it, is pending, or fails while a better node may exist. | `takeover`
 //! It won the election while warming up or out of service, and a better node may exist. | `application`
 //! Survivors are possible, and one may be answering for the VIP, or no host answers. | `survival`
+//! No interface with a VIP has a carrier. | `leader`
 //!
 //! # Why the leader hands over
 //!

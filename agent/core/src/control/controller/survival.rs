@@ -1,6 +1,7 @@
 //! Serves as a survivor while the [`Arbiter`] permits it, and exchanges the beacons.
 
 mod offer;
+mod old_term;
 pub mod phase;
 
 use super::inputs::Inputs;
@@ -9,21 +10,26 @@ use super::{Action, DropReason};
 use crate::base::id::{Epoch, NodeId};
 use crate::base::network::Network;
 use crate::base::time::Instant;
+use crate::base::version::RecordVersion;
+use crate::control::lease::LeaseGrants;
 use crate::control::lineage::StaleReason;
 use crate::control::survivor::{
-    Arbiter, BeaconKind, Reaction, Round, SegmentAnswer, SegmentFault, SegmentQuery, SegmentRole,
-    SegmentTiming, VipBeacon,
+    Arbiter, BeaconKind, PathFaults, Reaction, Round, SegmentAnswer, SegmentFault, SegmentQuery,
+    SegmentRole, SegmentTiming, VipBeacon,
 };
 use crate::control::vip_check::ObstacleKind;
 use crate::model::{OnQuorumLoss, Role};
 use crate::state::placement;
 use offer::LeadershipOffer;
+use old_term::RegainedLease;
 use std::time::Duration;
 
 /// The servers that a query may use as signs of life.
 const SERVERS_MAX: usize = 32;
 /// The least time between two replies to beacons, however many arrive.
 const REPLY_GAP: Duration = Duration::from_millis(50);
+/// The first record version in which every member lets a candidate finish its wait.
+const PRESERVES_WAITS_FROM: RecordVersion = RecordVersion(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Survival {
@@ -32,6 +38,7 @@ pub(super) struct Survival {
     serving: Option<Serving>,
     yielded: Option<Yielded>,
     offer: LeadershipOffer,
+    regained: RegainedLease,
     /// When this node last changed from a survivor to an owner with quorum.
     elected_at: Option<Instant>,
     is_unconfirmed: bool,
@@ -142,6 +149,11 @@ impl Survival {
             && !is_only_server(inputs)
     }
 
+    pub fn path_faults(&self) -> PathFaults {
+        let faults = self.arbiter.as_ref().map(|arbiter| arbiter.paths.faults());
+        faults.unwrap_or_default()
+    }
+
     pub fn segment_fault(&self, now: Instant) -> Option<SegmentFault> {
         self.arbiter.as_ref()?.fault(now)
     }
@@ -170,6 +182,10 @@ impl Survival {
         } else {
             self.arbiter =
                 timing.map(|timing| Arbiter::new(now, timing, ownership.holding().is_some()));
+        }
+        if let Some(arbiter) = &mut self.arbiter {
+            let is_active = inputs.facts.active_version >= PRESERVES_WAITS_FROM;
+            arbiter.preserve_waits(now, is_active && !is_only_server(inputs));
         }
     }
 
@@ -200,10 +216,20 @@ impl Survival {
         &mut self,
         inputs: &Inputs,
         ownership: &Ownership,
+        grants: &LeaseGrants,
         now: Instant,
         until: Instant,
         led_since: Instant,
     ) -> Option<Instant> {
+        if self
+            .serving
+            .is_some_and(|serving| led_since < serving.since)
+        {
+            self.regained.extend(now, until);
+            if !self.regained.is_settled(inputs, grants, now) {
+                return None;
+            }
+        }
         if let Some(serving) = &mut self.serving
             && until < serving.held_until
         {
@@ -402,6 +428,8 @@ impl Survival {
             ownership.permit_claim(false);
             return actions.push(Action::Fence(reason));
         }
+        // After a pause, the role is still that of an owner whose lease has run out.
+        let has_lease = ownership.holding().is_some_and(|held| now < held.until);
         let arbiter = self.arbiter.as_mut();
         match arbiter.map(|arbiter| arbiter.on_beacon(now, &own, &other, on_segment)) {
             Some(Reaction::Yield) => self.yield_to(ownership, now, other, actions),
@@ -409,7 +437,7 @@ impl Survival {
                 self.next_announcement = now + REPLY_GAP;
                 actions.push(Action::Announce);
             }
-            Some(Reaction::Reply) => self.reply(now, own, actions),
+            Some(Reaction::Reply) if has_lease => self.reply(now, own, actions),
             // The first release may have been lost.
             _ if other.kind == BeaconKind::Role(SegmentRole::Ready) => {
                 if let Some(release) = self.release_beacon(inputs, now) {
@@ -506,17 +534,23 @@ impl Survival {
     }
 
     fn beacon(&self, inputs: &Inputs, kind: BeaconKind, stamp: Instant) -> VipBeacon {
+        let arbiter = self.arbiter.as_ref();
         VipBeacon {
             node: inputs.settings.me,
             kind,
             generation: inputs.facts.generation(),
             log: match kind {
                 BeaconKind::Role(SegmentRole::Ready | SegmentRole::Owner) => inputs.raft.last_log,
+                BeaconKind::Role(SegmentRole::Candidate) => {
+                    arbiter.map_or(inputs.raft.committed, Arbiter::announced_log)
+                }
                 _ => inputs.raft.committed,
             },
             is_confirmed: !self.is_unconfirmed,
             offers_leadership: kind == BeaconKind::Role(SegmentRole::Ready)
                 && self.offers_leadership(inputs, stamp),
+            expects_to_claim: kind == BeaconKind::Role(SegmentRole::Candidate)
+                && arbiter.is_some_and(|arbiter| arbiter.expects_to_claim(stamp)),
             stamp,
         }
     }

@@ -6,17 +6,20 @@
 //!      +--leader with a lease--> Ready --recent owner, release or leader's wait--> Owner
 //! ```
 
+mod deference;
 #[cfg(test)]
 mod tests;
 
 use super::SegmentRole::{Candidate, Owner, Ready, Standby, Survivor};
 use super::faults::FaultTracker;
+use super::paths::PathMonitor;
 use super::{
     BeaconKind, QueryTopic, Round, SegmentAnswer, SegmentFault, SegmentRole, SegmentTiming,
     VipBeacon, is_within,
 };
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use deference::Deference;
 use std::time::Duration;
 
 /// How often a node in a healthy cluster checks that it could become a survivor.
@@ -62,7 +65,10 @@ pub(crate) struct Arbiter {
     wait_from: Instant,
     /// The log position that the present wait announces.
     log: u64,
-    log_since: Instant,
+    /// Whether the last round in this role had a beacon.
+    is_announcing: bool,
+    /// Whether a running wait, of this node or another, outlasts an election and the return of a node.
+    preserves_waits: bool,
     /// No other node can be a survivor before this time, so a leader need not probe.
     exclusive_until: Instant,
     /// The end of this node's segment lease as a survivor.
@@ -72,13 +78,16 @@ pub(crate) struct Arbiter {
     /// When a node, this one included, was last known to answer for the VIPs.
     owner_at: Option<Instant>,
     survivor: Option<(NodeId, Instant)>,
-    candidate_at: Option<Instant>,
+    deference: Deference,
     faults: FaultTracker,
+    pub(crate) paths: PathMonitor,
 }
 
 impl Arbiter {
     /// `owns`: the node has the VIPs already, from before survivors were possible.
     pub(crate) fn new(now: Instant, timing: SegmentTiming, owns: bool) -> Self {
+        let mut deference = Deference::default();
+        deference.on_absence(now, timing);
         Arbiter {
             timing,
             role: Standby,
@@ -97,14 +106,16 @@ impl Arbiter {
             quiet: None,
             wait_from: now,
             log: 0,
-            log_since: now,
+            is_announcing: false,
+            preserves_waits: false,
             exclusive_until: if owns { now + timing.lease } else { now },
             survives_until: now,
             refused_at: None,
             owner_at: None,
             survivor: None,
-            candidate_at: None,
+            deference,
             faults: FaultTracker::default(),
+            paths: PathMonitor::default(),
         }
     }
 
@@ -112,10 +123,33 @@ impl Arbiter {
         self.role
     }
 
+    /// The log position by which this node ranks as a candidate.
+    pub(crate) const fn announced_log(&self) -> u64 {
+        self.log
+    }
+
+    /// Whether other nodes gain by letting this node finish its wait.
+    pub(crate) fn expects_to_claim(&self, now: Instant) -> bool {
+        let is_blocked = self.paths.faults().has_arp_cache
+            || self.fault(now) == Some(SegmentFault::ForeignAnswer);
+        self.preserves_waits && self.role == Candidate && !is_blocked
+    }
+
+    pub(crate) fn preserve_waits(&mut self, now: Instant, preserves: bool) {
+        if self.preserves_waits && !preserves && self.role == Ready {
+            // The only server counts its time in this role as announced.
+            self.role_since = now;
+            self.next_round = now;
+        }
+        self.preserves_waits = preserves;
+    }
+
     /// Notices a pause of this process. Call it before each event.
     pub(crate) fn on_step(&mut self, now: Instant) {
         if now > self.last_step + self.timing.round * 2 {
             self.buffered_until = now + self.timing.round;
+            self.deference.on_absence(now, self.timing);
+            self.is_announcing &= self.is_wait_running(now);
         }
         self.last_step = now;
     }
@@ -125,32 +159,29 @@ impl Arbiter {
         let hears_owner = is_within(now, self.owner_at, self.timing.silence);
         // A lease that flaps must not restart the leader's wait.
         let is_refused = leads && is_within(now, self.refused_at, self.timing.lease / 2);
-        if is_refused && !self.defers_to_candidate(now) {
-            Ready
-        } else if may_survive && !hears_owner && !self.defers_to_candidate(now) {
+        let may_be_candidate = may_survive && !hears_owner;
+        // An elected candidate finishes its wait instead of beginning the leader's.
+        let keeps_wait =
+            self.preserves_waits && self.role == Candidate && self.is_wait_running(now);
+        if may_be_candidate && (keeps_wait || !is_refused) {
             Candidate
+        } else if is_refused {
+            Ready
         } else {
             Standby
         }
     }
 
-    /// Whether a candidate's wait began during a pause of this node, and ends sooner than a new one.
-    /// A beacon from this node would restart it, and so prolong the outage.
-    fn defers_to_candidate(&self, now: Instant) -> bool {
-        let timing = self.timing;
-        let is_due_sooner = self.owner_at.is_some_and(|at| {
-            let (start, wait) = (at + timing.silence, timing.survivor_wait);
-            // A new log entry restarts that wait too.
-            (self.log_since..self.buffered_until).contains(&start)
-                && start + wait < now + timing.leader_wait
-                && now < start + wait + timing.round * 3
-        });
-        let may_have_candidate =
-            now < self.buffered_until || is_within(now, self.candidate_at, timing.gap_max());
-        !matches!(self.role, Ready | Candidate)
-            && now >= self.exclusive_until
-            && is_due_sooner
-            && may_have_candidate
+    /// Until when this node withholds its first beacon, which could restart a candidate's wait.
+    fn defers_until(&self, now: Instant) -> Option<Instant> {
+        let must_wait =
+            self.role == Candidate || (self.role == Ready && now >= self.exclusive_until);
+        let has_survivor = self.blocking_survivor(now).is_some();
+        if !self.preserves_waits || !must_wait || self.is_announcing || has_survivor {
+            return None;
+        }
+        let until = self.deference.silent_until(now, self.role, self.timing);
+        (now < until).then_some(until)
     }
 
     /// A new role starts a round at once.
@@ -159,15 +190,19 @@ impl Arbiter {
             self.owner_at = Some(now);
             self.faults.on_owner_heard(now, true, self.timing);
         }
-        // A rival that outranked the shorter log has not been waiting for this node.
-        if std::mem::replace(&mut self.log, log) != log {
-            self.log_since = now;
+        // A rival that outranked the shorter log has not been waiting for this node. A candidate
+        // must therefore either keep its rank or begin again.
+        let stays_candidate = role == Candidate && self.role == Candidate;
+        let keeps_rank = self.preserves_waits && stays_candidate && self.is_announcing;
+        if log != self.log && !keeps_rank {
+            self.log = log;
             if role == Candidate {
                 self.restart_wait(now);
             }
         }
         if role != self.role {
             (self.role, self.role_since, self.next_round) = (role, now, now);
+            self.is_announcing = false;
             self.restart_wait(now);
         }
     }
@@ -192,14 +227,20 @@ impl Arbiter {
         if is_idle_round {
             self.next_idle_round = now + IDLE_INTERVAL;
         }
+        let defers_until = self.defers_until(now);
+        if let Some(until) = defers_until {
+            self.next_round = self.next_round.min(until);
+        }
         let is_fresh = |at| is_within(now, at, self.timing.gap_max());
         // A node that cannot claim must not make the others wait.
         let announces = match self.role {
             Standby => misses_members,
+            Candidate | Ready if defers_until.is_some() => false,
             Candidate => is_fresh(self.host_at),
             Ready => is_fresh(self.live_at),
             Survivor | Owner => true,
         };
+        self.is_announcing = announces;
         let has_grants = is_within(now, self.granted_at, self.timing.lease / 4)
             && is_within(now, Some(self.announced_at), self.timing.round * 3 / 2);
         if self.role == Owner {
@@ -213,6 +254,7 @@ impl Arbiter {
         let topic = match self.role {
             Candidate | Ready if announces => Some(QueryTopic::Vip),
             Owner if has_grants && !is_idle_round && !is_relayed => None,
+            Standby if !misses_members && self.paths.is_due(now) => Some(QueryTopic::Paths),
             _ => Some(QueryTopic::Hosts),
         };
         Some(Round {
@@ -234,11 +276,17 @@ impl Arbiter {
     }
 
     pub(crate) fn on_answer(&mut self, now: Instant, round: Round, answer: SegmentAnswer) {
+        self.paths.on_answer(round, answer.paths);
         self.faults.on_answer(now, round, answer, self.timing);
         if answer.vip_answered {
             self.restart_wait(now);
         }
         if !answer.is_live {
+            if !is_within(now, self.live_at, self.timing.gap_max()) {
+                // The link may return at any time before the next round.
+                self.deference
+                    .on_absence(round.sent + self.timing.round, self.timing);
+            }
             return;
         }
         let sent = round.sent;
@@ -253,6 +301,7 @@ impl Arbiter {
             return;
         }
         match round.announced {
+            None if self.defers_until(now).is_some() => {}
             None => self.next_round = now,
             Some(Survivor) if now < self.survives_until => {
                 self.survives_until = self.survives_until.max(self.lease_from(sent));
@@ -288,8 +337,8 @@ impl Arbiter {
             self.faults
                 .on_owner_heard(now, on_segment.is_some(), self.timing);
         }
-        if role == Candidate {
-            self.candidate_at = Some(now);
+        if role == Candidate && other.expects_to_claim {
+            self.deference.on_candidate(now, self.timing);
         }
         match (self.role, role) {
             // This is safe, because only a release or a silent VIP lets the leader claim.
@@ -342,6 +391,8 @@ impl Arbiter {
 
     /// Until when a leader with a quorum of grants may answer. A refusal makes the node `Ready`.
     pub(crate) fn permit_leader(&mut self, now: Instant) -> Option<Instant> {
+        // An elected candidate claims like a survivor that is elected at once.
+        self.finish_survivor_wait(now);
         let has_waited = self.role == Ready && self.has_waited(now, self.timing.leader_wait);
         if has_waited {
             self.announced_at = self.announced_at.max(self.answered_beacon_at);
@@ -372,10 +423,7 @@ impl Arbiter {
 
     /// Until when this node may answer without a quorum.
     pub(crate) fn permit_survivor(&mut self, now: Instant) -> Option<Instant> {
-        if self.role == Candidate && self.has_waited(now, self.timing.survivor_wait) {
-            self.announced_at = self.quiet?.1;
-            self.survives_until = self.announced_at + self.timing.lease;
-        }
+        self.finish_survivor_wait(now);
         (now < self.survives_until).then_some(self.survives_until)
     }
 
@@ -427,6 +475,20 @@ impl Arbiter {
 
     const fn restart_wait(&mut self, now: Instant) {
         (self.quiet, self.wait_from) = (None, now);
+    }
+
+    fn finish_survivor_wait(&mut self, now: Instant) {
+        if let Some((_, last)) = self.quiet
+            && self.role == Candidate
+            && self.has_waited(now, self.timing.survivor_wait)
+        {
+            self.announced_at = last;
+            self.survives_until = last + self.timing.lease;
+        }
+    }
+
+    fn is_wait_running(&self, now: Instant) -> bool {
+        is_within(now, self.quiet.map(|(_, last)| last), self.timing.gap_max())
     }
 
     fn has_waited(&self, now: Instant, wait: Duration) -> bool {

@@ -34,7 +34,7 @@ pub struct VipBeacon {
     pub node: NodeId,
     pub kind: BeaconKind,
     pub generation: u64,
-    /// The end of a leader's log, or another node's commit index.
+    /// The end of a leader's log, or another node's commit index. A candidate may repeat an earlier one.
     pub log: u64,
     /// False for a sole voter whose log no member has confirmed since it started.
     pub is_confirmed: bool,
@@ -43,6 +43,9 @@ pub struct VipBeacon {
     /// A ready leader asks a survivor to keep serving, because it hopes to hand the leadership over.
     /// Release 0.4.0 neither sends nor reads this.
     pub offers_leadership: bool,
+    /// A candidate asks returning nodes to let it finish its wait. Release 0.5.0 neither sends nor
+    /// reads this.
+    pub expects_to_claim: bool,
 }
 
 impl VipBeacon {
@@ -79,7 +82,7 @@ impl VipBeacon {
             &self.generation.to_be_bytes(),
             &self.log.to_be_bytes(),
             &self.stamp.0.to_be_bytes(),
-            &[self.offers_leadership.into()],
+            &[self.offers_leadership.into(), self.expects_to_claim.into()],
         ];
         fields.concat()
     }
@@ -106,6 +109,7 @@ impl VipBeacon {
             is_confirmed: is_confirmed == 1,
             stamp: Instant(number(50)?),
             offers_leadership: bytes.get(58) == Some(&1),
+            expects_to_claim: bytes.get(59) == Some(&1),
         })
     }
 }
@@ -132,6 +136,7 @@ mod tests {
                 is_confirmed: number % 2 == 0,
                 stamp: Instant(4),
                 offers_leadership: true,
+                expects_to_claim: true,
             };
             let bytes = beacon.to_bytes();
             assert_eq!(
@@ -140,7 +145,7 @@ mod tests {
             );
             assert_eq!(VipBeacon::from_bytes(&bytes), Some(beacon));
             let released = VipBeacon::from_bytes(&bytes[..58]).unwrap();
-            assert!(!released.offers_leadership);
+            assert!(!released.offers_leadership && !released.expects_to_claim);
             assert!((0..58).all(|end| VipBeacon::from_bytes(&bytes[..end]).is_none()));
         }
     }

@@ -25,6 +25,7 @@ pub struct Ownership {
     has_held: bool,
     has_survived: bool,
     claim_permitted: bool,
+    is_unplugged: bool,
     drops: u64,
     pause: SessionPause,
 }
@@ -36,6 +37,7 @@ impl Ownership {
             has_held: false,
             has_survived: false,
             claim_permitted: true,
+            is_unplugged: false,
             drops: 0,
             pause: SessionPause::new(),
         }
@@ -52,6 +54,15 @@ impl Ownership {
 
     pub const fn is_claim_permitted(&self) -> bool {
         self.claim_permitted
+    }
+
+    /// Whether no client could reach this node, so that it is not even a last resort.
+    pub const fn is_unplugged(&self) -> bool {
+        self.is_unplugged
+    }
+
+    pub const fn set_unplugged(&mut self, is_unplugged: bool) {
+        self.is_unplugged = is_unplugged;
     }
 
     /// The number of the latest [`Action::Drop`].

@@ -41,6 +41,7 @@ fn beacon(kind: BeaconKind, stamp: Instant) -> Event {
         is_confirmed: true,
         stamp,
         offers_leadership: false,
+        expects_to_claim: false,
     };
     Event::Beacon {
         beacon,
@@ -62,6 +63,7 @@ fn run(node: &mut Node, ms: u64, mut survivor: Option<Arc<NodeReport>>) -> Vec<A
                     let answer = SegmentAnswer {
                         is_live: true,
                         vip_answered: survivor.is_some(),
+                        paths: None,
                     };
                     actions.extend(node.feed(Event::SegmentAnswered { round, answer }));
                 }
@@ -181,5 +183,77 @@ fn a_node_without_sockets_stays_a_survivor_but_does_not_become_one() {
         })));
         assert_eq!(dropped(&run(&mut node, 15_000, None)), None);
         assert_eq!(node.c.serving_without_quorum().is_some(), serves);
+    }
+}
+
+#[test]
+fn an_owner_that_wakes_without_a_lease_does_not_answer_as_the_owner() {
+    for rival in [SegmentRole::Candidate, SegmentRole::Survivor] {
+        let mut node = serving_node();
+        lead(&mut node, 10);
+        run(&mut node, 15_000, None);
+        assert!(node.c.holding().is_some());
+        node.now += 5000;
+        for action in node.feed(beacon(BeaconKind::Role(rival), at(0))) {
+            if let Action::SendBeacon { beacon, .. } = action {
+                assert_ne!(beacon.kind, BeaconKind::Role(SegmentRole::Owner));
+            }
+        }
+    }
+}
+
+/// Runs for `ms` on a live segment, with lease grants from these voters only.
+fn run_with_grants(node: &mut Node, ms: u64, voters: &[u8]) {
+    for _ in 0..ms / 50 {
+        let mut actions = node.wait(50);
+        while let Some(action) = actions.pop() {
+            match action {
+                Action::QuerySegment { round, .. } => {
+                    let answer = SegmentAnswer {
+                        is_live: true,
+                        ..SegmentAnswer::default()
+                    };
+                    actions.extend(node.feed(Event::SegmentAnswered { round, answer }));
+                }
+                Action::SendLease { lease, .. } => {
+                    actions.extend(voters.iter().flat_map(|from| node.answer(*from, lease)));
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+#[test]
+fn a_survivor_that_regains_the_lease_of_an_old_term_keeps_the_vip_if_it_is_deposed() {
+    for is_deposed in [true, false] {
+        let mut node = serving_node();
+        lead(&mut node, 10);
+        run_with_grants(&mut node, 10_000, &[1]);
+        assert!(node.c.serving_without_quorum().is_some());
+        while node.c.term.grants.heard(n(2)).is_none() {
+            assert!(node.now < 20_000, "the leader requests no lease");
+            run_with_grants(&mut node, 50, &[1, 2]);
+        }
+        run_with_grants(&mut node, 300, &[1, 2]);
+        if is_deposed {
+            let actions = node.feed(Event::Raft(Node::news(RaftRole::Follower, 6, 5)));
+            assert_eq!(dropped(&actions), None);
+        }
+        run_with_grants(&mut node, 5000, &[1, 2]);
+        assert_eq!(node.c.serving_without_quorum().is_some(), is_deposed);
+        assert_eq!(node.c.holding().is_none(), is_deposed);
+    }
+}
+
+#[test]
+fn a_leader_without_a_carrier_keeps_the_vip_but_does_not_take_it() {
+    for mut node in [Node::new(Role::Server), serving_node()] {
+        lead(&mut node, 10);
+        for (is_unplugged, owns) in [(true, false), (false, true), (true, true)] {
+            node.c.set_unplugged(is_unplugged);
+            run(&mut node, 15_000, None);
+            assert_eq!(node.c.holding().is_some(), owns);
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::base::version::RecordVersion;
+use crate::control::survivor::PathTest;
 use crate::testing::{at_ms, node};
 
 const ROUND: u64 = 300;
@@ -36,6 +37,7 @@ impl Driven {
             SegmentAnswer {
                 is_live: true,
                 vip_answered: false,
+                paths: None,
             },
         );
         self.arbiter.permit_survivor(now).is_some()
@@ -51,6 +53,7 @@ fn beacon(from: u8, role: SegmentRole) -> VipBeacon {
         is_confirmed: true,
         stamp: at_ms(0),
         offers_leadership: false,
+        expects_to_claim: role == Candidate,
     }
 }
 
@@ -111,19 +114,92 @@ fn a_takeover_without_a_probe_ends_in_time_even_if_its_first_beacon_is_lost() {
     assert_eq!(arbiter.permit_leader(at_ms(13_700)), Some(at_ms(15_500)));
 }
 
+/// Runs the round that is due on a live segment. Returns whether it sent a beacon.
+fn announces(arbiter: &mut Arbiter, now: Instant) -> bool {
+    let Some(round) = arbiter.begin_round(now, false) else {
+        return false;
+    };
+    let answer = SegmentAnswer {
+        is_live: true,
+        ..SegmentAnswer::default()
+    };
+    arbiter.on_answer(now, round, answer);
+    round.announced.is_some()
+}
+
 #[test]
-fn a_leader_that_wakes_late_lets_a_candidate_finish_its_wait() {
-    for (ms, rival, log, role) in [
-        (15_000, Candidate, 0, Standby),
-        (15_000, Candidate, 1, Ready),
-        (15_000, Standby, 0, Ready),
-        (18_000, Candidate, 0, Ready),
+fn a_node_that_wakes_is_silent_while_a_candidate_may_still_claim() {
+    for (case, heard_until, expects_to_claim, expected) in [
+        ("no candidate", 0, true, 15_625),
+        ("a blocked candidate", 30_000, false, 15_625),
+        ("a candidate that fails", 17_400, true, 18_400),
+        ("an overdue candidate", 30_000, true, 22_400),
     ] {
-        let (mut arbiter, now) = (standby(), at_ms(ms));
-        arbiter.on_step(at_ms(ms - 600));
-        arbiter.set_role(now, Standby, log);
-        arbiter.on_beacon(now, &beacon(2, Standby), &beacon(3, rival), Some(now));
-        assert_eq!(arbiter.permit_leader(now), None);
-        assert_eq!(arbiter.waiting_role(now, true, true), role);
+        for role in [Ready, Candidate] {
+            let mut arbiter = standby();
+            arbiter.preserve_waits(at_ms(10_000), true);
+            let rival = VipBeacon {
+                expects_to_claim,
+                ..beacon(3, Candidate)
+            };
+            let first_beacon = (15_000..30_000).step_by(25).find(|ms| {
+                let now = at_ms(*ms);
+                arbiter.on_step(now);
+                arbiter.set_role(now, role, 1);
+                if ms % 500 == 400 && *ms <= heard_until {
+                    arbiter.on_beacon(now, &beacon(2, role), &rival, Some(now));
+                }
+                announces(&mut arbiter, now)
+            });
+            assert_eq!(first_beacon, Some(expected), "{case}, {role:?}");
+        }
+    }
+}
+
+#[test]
+fn a_candidate_keeps_its_wait_and_its_rank_through_new_entries_and_its_election() {
+    let mut arbiter = standby();
+    arbiter.preserve_waits(at_ms(10_000), true);
+    let claimed = (11_000..30_000).step_by(25).find(|ms| {
+        let now = at_ms(*ms);
+        let leads = *ms >= 14_500;
+        let role = arbiter.waiting_role(now, leads, true);
+        arbiter.set_role(now, role, ms / 1000);
+        announces(&mut arbiter, now);
+        leads && arbiter.permit_leader(now).is_some()
+    });
+    assert_eq!(claimed, Some(16_025));
+    assert_eq!(arbiter.announced_log(), 11);
+}
+
+#[test]
+fn a_candidate_that_cannot_claim_asks_for_no_silence() {
+    for (is_cached, vip_answered) in [(false, false), (true, false), (false, true)] {
+        let mut arbiter = standby();
+        arbiter.preserve_waits(at_ms(10_000), true);
+        arbiter.set_role(at_ms(11_000), Candidate, 1);
+        for now in (11_000..=15_000).step_by(500).map(at_ms) {
+            let round = Round {
+                topic: Some(QueryTopic::Paths),
+                ..arbiter.begin_round(now, true).unwrap()
+            };
+            let paths = Some(PathTest {
+                is_cached,
+                is_relayed: true,
+            });
+            arbiter.on_answer(
+                now,
+                round,
+                SegmentAnswer {
+                    is_live: true,
+                    vip_answered,
+                    paths,
+                },
+            );
+        }
+        assert_eq!(
+            arbiter.expects_to_claim(at_ms(15_000)),
+            !is_cached && !vip_answered
+        );
     }
 }

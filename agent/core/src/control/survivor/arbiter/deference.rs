@@ -1,0 +1,59 @@
+//! Keeps a node from restarting the wait of a candidate that is ahead of it.
+//!
+//! Only announced rounds count towards a wait, so a node that withholds its beacons cannot claim.
+//! No rule in this file therefore matters for safety.
+
+use crate::base::time::Instant;
+use crate::control::survivor::{SegmentRole, SegmentTiming};
+
+#[derive(Debug, Default)]
+pub(super) struct Deference {
+    listens_until: Instant,
+    rival: Option<Rival>,
+}
+
+/// An unbroken series of beacons from candidates that expect to claim.
+#[derive(Clone, Copy, Debug)]
+struct Rival {
+    first_heard: Instant,
+    last_heard: Instant,
+}
+
+impl Deference {
+    /// This node may have missed every beacon before `until`.
+    pub(super) fn on_absence(&mut self, until: Instant, timing: SegmentTiming) {
+        // The quarter allows for a late beacon.
+        self.listens_until = self.listens_until.max(until + timing.round * 5 / 4);
+    }
+
+    pub(super) fn on_candidate(&mut self, now: Instant, timing: SegmentTiming) {
+        let known = self.current_rival(now, timing);
+        self.rival = Some(Rival {
+            first_heard: known.map_or(now, |rival| rival.first_heard),
+            last_heard: now,
+        });
+    }
+
+    /// Until when a candidate or a ready leader should send no beacon. The time may have passed.
+    pub(super) fn silent_until(
+        &self,
+        now: Instant,
+        role: SegmentRole,
+        timing: SegmentTiming,
+    ) -> Instant {
+        let Some(rival) = self.current_rival(now, timing) else {
+            return self.listens_until;
+        };
+        // Candidates that saw the same failure begin together, and their rank decides.
+        if role == SegmentRole::Candidate && rival.first_heard >= self.listens_until {
+            return self.listens_until;
+        }
+        let overdue_at = rival.first_heard + timing.survivor_wait + timing.silence * 2;
+        overdue_at.min(rival.last_heard + timing.silence)
+    }
+
+    fn current_rival(&self, now: Instant, timing: SegmentTiming) -> Option<Rival> {
+        self.rival
+            .filter(|rival| now < rival.last_heard + timing.silence)
+    }
+}
