@@ -13,7 +13,7 @@ pub struct DrillArgs {
     /// Take the VIP only from this node; repeatable [default: every node that can own it]
     #[arg(long, value_name = "NODE", value_delimiter = ',', value_parser = ha_core::base::list::item)]
     pub node: Vec<String>,
-    /// Run only this step: handover, suspend or kill; repeatable [default: all three]
+    /// Run only this step: handover, suspend or kill (on two servers, kill includes suspend); repeatable [default: all three]
     #[arg(long, value_name = "STEP", value_parser = parse_step)]
     pub step: Vec<Fault>,
     /// How long the cluster may take to become healthy again after a step

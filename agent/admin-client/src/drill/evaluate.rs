@@ -228,7 +228,7 @@ fn judge_survivor(report: &mut StepReport, owner: &str, standby: &str, seen: &Dr
     // A restart can be quicker than a survivor's wait, so either server may end that outage.
     if report.step == Fault::Kill && !seen.served && seen.fault.is_empty() {
         return report.notes.push(format!(
-            "the killed agent of {node} was back before {standby} could take over without quorum; the step `suspend` tests that"
+            "{standby} did not serve without quorum before the killed agent of {node} was back; the step `suspend` tests that"
         ));
     }
     report.survivor_took_over = Some(seen.served);

@@ -141,7 +141,7 @@ pub(super) fn health_problem(status: &StatusReply) -> Option<String> {
     }
     let is_too_old = status.active_version < SURVIVOR_FIRST_VERSION.0;
     is_too_old.then(|| {
-        "a drill on two servers needs a release after 0.5.0 on both: complete the upgrade"
+        "a drill on two servers needs a release after 0.5.0 on both: upgrade them, and wait until `ha-cli status` shows that the upgrade is complete"
             .to_owned()
     })
 }
