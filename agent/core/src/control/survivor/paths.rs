@@ -1,7 +1,7 @@
 //! When a standby tests its paths to the VIP owner, and which faults the results show.
 //!
-//! The faults only warn. A candidate must take even a cached reply for an owner's, because the cache
-//! also answers for the hosts that renew the lease of an owner that is cut off.
+//! The faults never permit a claim. A candidate must take even a cached reply for an owner's, because
+//! the cache also answers for the hosts that renew the lease of an owner that is cut off.
 
 use super::{Round, SegmentRole};
 use crate::base::time::Instant;
@@ -67,8 +67,11 @@ impl PathMonitor {
     }
 
     pub(super) fn on_answer(&mut self, round: Round, test: Option<PathTest>) {
-        if let Some(SegmentRole::Owner | SegmentRole::Survivor) = round.announced {
-            // An owner runs no tests, so it would never notice a repair.
+        if let Some(SegmentRole::Owner | SegmentRole::Survivor) = round.announced
+            && round.sent >= self.next_test + TEST_INTERVAL
+        {
+            // An owner runs no tests, so it would never notice a repair. It keeps its faults only
+            // until the new standby has had time to find them.
             *self = PathMonitor {
                 has_relayed: self.has_relayed,
                 ..PathMonitor::default()
@@ -99,11 +102,12 @@ mod tests {
     use super::*;
 
     /// Each letter is a round: relayed, not relayed, cached, unanswered, or as the owner.
+    /// The rounds are 30 s apart.
     fn after(rounds: &str) -> PathMonitor {
         let mut monitor = PathMonitor::default();
-        for letter in rounds.chars() {
+        for (number, letter) in (0u32..).zip(rounds.chars()) {
             let round = Round {
-                sent: Instant::ZERO,
+                sent: Instant::ZERO + TEST_INTERVAL * number,
                 announced: (letter == 'o').then_some(SegmentRole::Owner),
                 is_relayed: false,
                 members_count: false,
@@ -125,10 +129,11 @@ mod tests {
             ("cuccuuu", true, false),
             ("cccrr", true, false),
             ("cccrrr", false, false),
-            ("ccco", false, false),
+            ("ccco", true, false),
+            ("cccoo", false, false),
             ("nnnn", false, false),
             ("rnnuuu", false, false),
-            ("ronnn", false, true),
+            ("roonnn", false, true),
             ("rnnnrrr", false, false),
         ] {
             let expected = PathFaults {
@@ -143,7 +148,7 @@ mod tests {
     fn only_a_settled_result_postpones_the_next_test() {
         for (rounds, is_due) in [("u", true), ("cc", true), ("ccc", false), ("r", false)] {
             assert_eq!(after(rounds).is_due(Instant::ZERO), is_due, "{rounds}");
-            assert!(after(rounds).is_due(Instant::ZERO + TEST_INTERVAL));
+            assert!(after(rounds).is_due(Instant::ZERO + TEST_INTERVAL * 3));
         }
     }
 }
