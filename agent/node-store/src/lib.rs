@@ -21,6 +21,7 @@ mod error;
 mod lock;
 mod monitor;
 mod reclaim;
+pub mod reserve;
 mod snapshot;
 mod trial;
 pub mod version_file;
@@ -154,6 +155,8 @@ impl SledStore {
                 Err(error @ OpenError::Damaged { .. }) => return Err(error),
                 Err(error) => tracing::warn!(%error, "cannot check a copy of the Raft log first"),
             }
+            // This comes last, so that other programs have little time to take the space.
+            reserve::make_room(dir);
         }
         let (db, tree, writes) = recover(dir, &sled_dir, mark.durable_point)?;
         let file = open_to_sync(&sled_dir.join("db")).map_err(io_error)?;

@@ -1,6 +1,7 @@
 //! Copies the log, so that sled can recover the copy first. Its recovery overwrites everything after
 //! a damaged record, and the original may be the last copy of the cluster's data.
 
+use super::reserve;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,6 +27,11 @@ impl TrialCopy {
         }
         let copy = TrialCopy(dir.join(format!("{PREFIX}{}", std::process::id())));
         copy_tree(sled_dir, &copy.0)?;
+        reserve::make_room(dir);
+        // sled may never close a log after a failed write.
+        if reserve::shortfall(dir) > 0 {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         Ok(copy)
     }
 }

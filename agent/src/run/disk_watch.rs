@@ -1,9 +1,9 @@
 //! Watches the data directory: its free space, the Raft log's flushes, and the files that the next
-//! start needs. A thread of its own does the reading, because the disk may hang.
+//! start needs. A thread of its own does the I/O, because the disk may hang.
 
 use ha_core::base::sync::lock;
 use ha_node::environment::DiskHealth;
-use ha_node_store::StoreMonitor;
+use ha_node_store::{StoreMonitor, reserve};
 use ha_os::fs::free_space;
 use ha_setup_bootstrap::identity::Identity;
 use ha_trust::store::TrustStore;
@@ -18,6 +18,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const FILES_EVERY: u32 = 10;
 /// The snapshot, which can be large, is verified once in this many intervals.
 const SNAPSHOT_EVERY: u32 = 3600;
+/// A failed write of the reserve is repeated after this many intervals.
+const RESERVE_RETRY_AFTER: u32 = 3600;
 const MB: u64 = 1 << 20;
 /// Less free space is a warning, which lasts until a quarter more is free.
 const LOW: u64 = 256 * MB;
@@ -128,6 +130,7 @@ impl DiskWatch {
 
 fn run(watch: &Weak<DiskWatch>) {
     let mut found = Found::default();
+    let mut fills_reserve_from = 0;
     for round in 1u32.. {
         let Some(watch) = watch.upgrade() else { return };
         let limit = if found.low.is_some() {
@@ -144,6 +147,17 @@ fn run(watch: &Weak<DiskWatch>) {
         watch
             .has_passed_trial
             .store(watch.passes_trial(found.low), Relaxed);
+        let has_room = found
+            .low
+            .is_none_or(|free| free >= ENOUGH_TO_RESTART + reserve::SIZE);
+        if round >= fills_reserve_from
+            && has_room
+            && let Err(error) = reserve::fill(&watch.dir)
+        {
+            // Under a quota, each attempt briefly takes the Raft log's last space.
+            fills_reserve_from = round + RESERVE_RETRY_AFTER;
+            tracing::warn!(%error, "cannot write the reserve file; the agent may not start on a full disk");
+        }
         drop(watch);
         std::thread::sleep(INTERVAL);
     }

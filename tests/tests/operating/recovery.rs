@@ -80,7 +80,8 @@ pub(crate) fn something_of_everything(cluster: &Cluster) -> ((String, u64), Stri
 fn looks(cluster: &Cluster, node: u8) -> BTreeMap<String, u64> {
     let entries = std::fs::read_dir(cluster.data(node)).expect("its data");
     let all = entries.map(|e| e.expect("an entry"));
-    // A running agent saves its counters at any time.
+    // A running agent saves its counters and fills its reserve at any time.
+    let all = all.filter(|e| e.file_name() != "reserve");
     let all = all.filter(|e| !e.file_name().to_string_lossy().starts_with("counters"));
     let plain = all.filter(|e| e.file_type().is_ok_and(|t| t.is_file()));
     plain
