@@ -36,9 +36,9 @@ const FILE_MAX: u64 = 10 << 20;
 const ROTATION: Rotation = Rotation::BestEffort(4);
 
 /// The filter if `HA_LOG` is not set. Libraries warn once per bad connection, which would let any
-/// client flood the log; the listener counts and reports those failures itself.
-const DEFAULT_FILTER: &str =
-    "info,openraft=error,sled=warn,h2=error,hyper=error,rustls=error,rustls_platform_verifier=off";
+/// client flood the log; the listener counts and reports those failures itself. After a failed
+/// write, `raft_inner` would log each message for the stopped Raft, with all its entries.
+const DEFAULT_FILTER: &str = "info,openraft=error,openraft::raft::raft_inner=off,sled=warn,h2=error,hyper=error,rustls=error,rustls_platform_verifier=off";
 
 /// The sending side of the queue. Cheap to clone.
 #[derive(Clone)]

@@ -236,6 +236,8 @@ impl PeerChannels {
 
     /// Logs a peer's failure once, and its recovery. Timeouts are reported elsewhere.
     fn log_reachability(&self, peer: &CallTarget, refused: Option<&Status>) {
+        // The peer has answered, and declines only this kind of call.
+        let refused = refused.filter(|status| status.code() != Code::Aborted);
         // Fast path: no peer is failing.
         if refused.is_none() && !self.any_errors.load(Ordering::Relaxed) {
             return;

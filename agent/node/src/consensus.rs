@@ -397,7 +397,10 @@ impl<R: Runtime> Consensus<R> {
     /// Starts an election. It always begins with a pre-vote, so that it cannot depose a healthy
     /// leader.
     pub async fn campaign(&self) {
-        if let Err(e) = self.raft.trigger().elect(true).await {
+        // A failed log has been reported, and a survivor keeps trying for as long as it serves.
+        if let Err(e) = self.raft.trigger().elect(true).await
+            && !self.has_storage_failed()
+        {
             tracing::warn!(error = %e, "failed to start an election");
         }
     }

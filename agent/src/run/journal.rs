@@ -12,13 +12,14 @@ use ha_api::journal::{LocalJournal, SessionOutput};
 use ha_config::LogConfig;
 use ha_connection_history::{Journal, RESERVE, SessionLog};
 use ha_core::base::id::NodeId;
-use ha_core::base::time::Timestamp;
+use ha_core::base::time::{Instant, Timestamp};
 use ha_core::routing::journal::JournalEntry;
 use ha_core::routing::session_log::LogLine;
 use ha_core::state::{Erasure, Facts};
 use ha_os::clock::{is_expiry_confirmed, local_offset};
-use ha_os::expiry_now;
+use ha_os::fs::free_space;
 use ha_os::process::lower_thread_priority;
+use ha_os::{boot_now, expiry_now};
 use ha_proxy::{OutboxReader, SessionFeeds};
 use std::io;
 use std::path::Path;
@@ -32,6 +33,8 @@ use std::time::Duration;
 const EVERY: Duration = Duration::from_secs(1);
 /// Delay after a disk error.
 const AGAIN: Duration = Duration::from_secs(1);
+/// Without a successful write, an error is reported for at least this long.
+const ERROR_LASTS: Duration = Duration::from_secs(10);
 /// Delay before an erasure, so that queued entries of those clients are included.
 const SETTLES: Duration = Duration::from_secs(1);
 /// How long shutdown waits for both threads.
@@ -125,7 +128,7 @@ impl SessionLogWriter {
 struct JournalWriter {
     /// `None` until it has been opened.
     journal: Option<Journal>,
-    failed: Option<Timestamp>,
+    failed: Option<Instant>,
     /// Since when an erasure has been pending.
     erases: Option<Timestamp>,
     local: Arc<LocalJournal>,
@@ -156,13 +159,13 @@ impl JournalWriter {
             let now = expiry_now();
             feed.take(|entries| self.write(&facts, entries, now));
             let tidied = self.with_journal(&facts, |journal| journal.maintain(now));
-            self.note(now, 0, tidied);
+            self.note(0, tidied);
             if is_known {
                 self.erase(&facts, &mut feed, now);
             }
             if last {
                 let synced = self.with_journal(&facts, Journal::sync);
-                return self.note(now, 0, synced);
+                return self.note(0, synced);
             }
             feed.wait(EVERY);
         }
@@ -171,13 +174,13 @@ impl JournalWriter {
     fn write(&mut self, facts: &Facts, entries: &[JournalEntry], now: Timestamp) {
         if self
             .failed
-            .is_some_and(|at| now.saturating_since(at) < AGAIN)
+            .is_some_and(|at| boot_now().saturating_since(at) < AGAIN)
         {
             let lost = entries.len() as u64;
             return self.local.note_lost(SessionOutput::Journal, lost);
         }
         let written = self.with_journal(facts, |journal| journal.write(entries, now));
-        self.note(now, entries.len() as u64, written);
+        self.note(entries.len() as u64, written);
     }
 
     fn with_journal(
@@ -200,19 +203,28 @@ impl JournalWriter {
     }
 
     /// Records the result of a write. `at_stake` entries are lost if it failed.
-    fn note(&mut self, now: Timestamp, at_stake: u64, done: io::Result<()>) {
+    fn note(&mut self, at_stake: u64, done: io::Result<()>) {
         match done {
             Ok(()) => {
-                if self.failed.take().is_some() {
+                // Housekeeping also succeeds on a full disk, so it does not prove a recovery.
+                let has_recovered = at_stake > 0 || self.is_error_outdated();
+                if has_recovered && self.failed.take().is_some() {
                     self.local.note(SessionOutput::Journal, 0, None);
                 }
             }
             Err(error) => {
-                self.failed = Some(now);
+                self.failed = Some(boot_now());
                 let why = format!("{}: {error}", self.local.dir.display());
                 self.local.note(SessionOutput::Journal, at_stake, Some(why));
             }
         }
+    }
+
+    /// A node that has handed over the VIP has nothing to write, but its warning must end too.
+    fn is_error_outdated(&self) -> bool {
+        let is_old = |at| boot_now().saturating_since(at) >= ERROR_LASTS;
+        self.failed.is_some_and(is_old)
+            && !free_space(&self.local.dir).is_ok_and(|free| free < RESERVE)
     }
 
     /// Applies pending erasures. New sessions are still written in the meantime.
@@ -258,7 +270,7 @@ impl JournalWriter {
             });
             local.note_lost(SessionOutput::Journal, lost);
             let is_done = erased.is_ok();
-            self.note(now, 0, erased);
+            self.note(0, erased);
             // Retry later, without reporting the erasure as complete.
             if !is_done {
                 return;

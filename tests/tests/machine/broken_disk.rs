@@ -10,7 +10,7 @@ use ha_tests::cluster::{Cluster, Config, Mode, Plan, Timing};
 use ha_tests::process::must;
 use ha_tests::scenario::{SOON, Watched};
 use ha_tests::system::System;
-use ha_tests::{disk, require_root, wait};
+use ha_tests::{disk, require_root, survivor, wait};
 
 use crate::files::copy;
 
@@ -130,6 +130,7 @@ fn every_disk_fills(mode: Mode) {
             .contains("cannot write the Raft log")
     );
     warns_of(&cluster, cluster.other_than(owner), &["is full"]);
+    assert!(!cluster.agent_log(owner).contains("failed to send RaftMsg"));
 
     disks.iter().for_each(Mount::empty);
     wait::until("changes to work again", 4 * SOON, || {
@@ -144,6 +145,49 @@ fn every_disk_fills(mode: Mode) {
     let version = cluster.cli_json(&["status"]).expect("status")["config_version"].as_u64();
     assert!(version >= Some(acknowledged), "{version:?}");
     observer.finish().assert_single_owner();
+}
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn the_last_server_starts_twice_on_a_full_disk() {
+    require_root!("mount", "umount");
+    let mut cluster = Cluster::machines_only(Plan {
+        nodes: 1,
+        first_members: 1,
+        as_service: false,
+        ports: vec![5022],
+        config: Config::simple(5022, &[1]),
+        ..Plan::beside_others()
+    });
+    cluster.start_server(1);
+    std::fs::create_dir(cluster.data(1)).expect("a directory");
+    let disk = Mount::over(&cluster.data(1), "size=48m,mode=700");
+    cluster.init(1);
+    let wait_for_reserve = || {
+        wait::until("a complete reserve", SOON, || {
+            let file = std::fs::metadata(disk.0.join("reserve")).map_err(|e| e.to_string())?;
+            (file.len() == 6 << 20)
+                .then_some(())
+                .ok_or(format!("{file:?}"))
+        })
+    };
+    wait_for_reserve();
+    cluster.wait_for_all_serving();
+    for _ in 0..2 {
+        cluster.stop_agent(1);
+        disk.fill();
+        cluster.start_agent(1);
+        drop(survivor::client(&cluster, 1));
+    }
+    warns_of(
+        &cluster,
+        1,
+        &["is full", "cannot write the connection history"],
+    );
+    let log = cluster.agent_log(1);
+    assert!(!log.contains("being written again"), "{log}");
+    disk.empty();
+    wait_for_reserve();
 }
 
 #[test]

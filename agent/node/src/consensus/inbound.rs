@@ -36,13 +36,13 @@ impl<R: Runtime> Consensus<R> {
                 self.history.admit_leader(&request.vote)?;
                 self.clamp_commit(&mut request);
                 let result = self.raft.append_entries(request).await;
-                self.encode_reply(from, &result.map_err(io::Error::other)?)
+                self.encode_reply(from, &result.map_err(declined)?)
             }
             Call::TransferLeader => {
                 let result = self
                     .raft
                     .handle_transfer_leader(self.decode_request(from, call, body)?);
-                self.encode_reply(from, &result.await.map_err(io::Error::other)?)
+                self.encode_reply(from, &result.await.map_err(declined)?)
             }
             Call::PreVote => self.handle_vote(from, Ballot::PreVote, body).await,
             Call::Vote => self.handle_vote(from, Ballot::Vote, body).await,
@@ -63,7 +63,7 @@ impl<R: Runtime> Consensus<R> {
                 }
                 let snapshot = Snapshot::<R> { meta, snapshot };
                 let result = self.raft.install_full_snapshot(vote, snapshot).await;
-                self.encode_reply(from, &result.map_err(io::Error::other)?)
+                self.encode_reply(from, &result.map_err(declined)?)
             }
             Call::Lease => {
                 let lease: Lease = self.versions.decode_from(from, body)?;
@@ -171,18 +171,23 @@ impl<R: Runtime> Consensus<R> {
         }
         if ballot == Ballot::PreVote {
             let result = self.raft.pre_vote(request).await;
-            return self.encode_reply(from, &result.map_err(io::Error::other)?);
+            return self.encode_reply(from, &result.map_err(declined)?);
         }
         // The pending vote must be cleared on every path, including when this future is dropped.
         let mut note = VoteNote {
             grant: self.grant.clone(),
             answered: 0,
         };
-        let response = self.raft.vote(request).await.map_err(io::Error::other)?;
+        let response = self.raft.vote(request).await.map_err(declined)?;
         note.answered = response.vote.leader_id.term;
         drop(note);
         self.encode_reply(from, &response)
     }
+}
+
+/// A node whose Raft has stopped still grants leases, so its peers must not log it as unreachable.
+fn declined(error: impl Display) -> io::Error {
+    io::Error::new(io::ErrorKind::WouldBlock, error.to_string())
 }
 
 struct VoteNote {
