@@ -66,6 +66,7 @@ impl Context {
             running,
             out_of_date,
             fenced: self.fenced_members(),
+            has_own_log_failed: self.consensus.has_storage_failed(),
         };
         *last = Some((self.env.clock.now(), survey.clone()));
         survey

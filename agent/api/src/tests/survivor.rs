@@ -72,3 +72,41 @@ async fn a_survivor_dates_the_changes_that_it_cannot_commit() {
         downtime_s = row.downtime_s;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_status_names_the_restart_that_lets_a_survivor_vote_again() {
+    fail_survivors_write_after(0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_status_names_that_restart_if_the_survivor_has_elected_a_leader() {
+    fail_survivors_write_after(1).await;
+}
+
+async fn fail_survivors_write_after(writes: u32) {
+    let site = SITE.replace(r#"voter_timeout = "10s""#, r#"on_quorum_loss = "serve""#);
+    let mut cluster = TestCluster::start(3, &site).await;
+    sleep(Duration::from_secs(60)).await;
+    // Node 2 gets the longer log, so that only it can be elected.
+    cluster.kill(3).await;
+    cluster.token(1, ha_core::model::Role::Server).await;
+    cluster.kill(1).await;
+    cluster.kill(2).await;
+    cluster.start_agent(3).await;
+    cluster.wait_for_status(3, |s| s.survivor == "node-3").await;
+    cluster.limit_writes(3, Some(writes));
+    cluster.start_agent(2).await;
+    sleep(Duration::from_secs(30)).await;
+    cluster.limit_writes(3, None);
+    for node in [2, 3] {
+        let problems = cluster.status(node).await.problems;
+        let step = "restart the agent on node-3";
+        let names_step = |p: &pb::Problem| p.cause.contains(step) || p.next_step.contains(step);
+        assert!(problems.iter().any(names_step), "{problems:?}");
+    }
+    assert_eq!(cluster.owners(), [3]);
+    cluster.kill(3).await;
+    cluster.start_agent(3).await;
+    let has_quorum = |s: &pb::StatusReply| s.cut_off.is_empty() && !s.holder.is_empty();
+    cluster.wait_for_status(3, has_quorum).await;
+}

@@ -18,6 +18,8 @@ pub struct Survey {
     pub fenced: BTreeSet<NodeId>,
     /// The nodes with which TLS fails, because one side finds a certificate expired or not yet valid.
     pub out_of_date: BTreeSet<NodeId>,
+    /// The asking node's Raft log has failed, so it casts no vote until its agent restarts.
+    pub has_own_log_failed: bool,
 }
 
 impl Survey {
@@ -94,6 +96,10 @@ pub fn advise(
         _ if !survey.out_of_date.is_disjoint(&stopped) => format!(
             "{this} reaches {}, but a certificate seems expired or not yet valid. Correct the clock of the machine that has the wrong date; if all clocks are right, see `ha-agent rejoin --help`",
             names(&survey.out_of_date)
+        ),
+        // A restart interrupts a survivor, so it is advised only once it would restore quorum.
+        (_, 0) if survey.has_own_log_failed && voters.contains(&me) => format!(
+            "{this} cannot vote, because a write to its Raft log has failed. Free space on its disk or repair it, and then restart the agent on {this}, which resets its connections"
         ),
         (1, 0) if voters.contains(&me) => {
             format!("{this} is the only voter and is not ready. Check its agent's log")

@@ -46,16 +46,26 @@ impl Grouping<'_> {
         );
         if self.to_start.is_empty() {
             problem.cause.clone_from(&symptoms[0].text);
-            let own = self
-                .facts
-                .member_named(me)
-                .and_then(|member| self.snapshot.reports.get(&member.id));
+            let report_of = |name: &str| {
+                self.snapshot
+                    .reports
+                    .get(&self.facts.member_named(name)?.id)
+            };
+            let own = report_of(me);
+            let survivor = &status.survivor;
             (problem.what, problem.next_step) = match self.snapshot.quorum_lost {
                 // The cause includes the remedy.
                 true => (format!("{me} has no quorum."), String::new()),
                 false if own.is_some_and(|own| own.lacks_sockets) => {
                     (format!("{me} cannot open connections."), String::new())
                 }
+                // The survivor still grants the lease, but the leader can commit nothing.
+                false if report_of(survivor).is_some_and(|report| report.cannot_write) => (
+                    format!("{survivor} cannot write its Raft log."),
+                    format!(
+                        "Free space on its disk or repair it. If this lasts, restart the agent on {survivor}, which resets its connections."
+                    ),
+                ),
                 false => (
                     format!("{me} gets no answer from a leader."),
                     "If this lasts, check the network between the nodes in both directions."
