@@ -13,6 +13,9 @@
 //! 2. the kernel rejects a renewal that arrives after the element has expired;
 //! 3. a claim, which the kernel cannot reject in that way, lasts only 20 ms;
 //! 4. a transaction that took longer than the margin is corrected immediately.
+//!
+//! The kernel's tick can still expire an element late, so each transaction also sets a
+//! [deadline](super::nftables::deadline).
 
 pub(crate) mod detect;
 mod expiring;
@@ -250,13 +253,15 @@ impl FenceThread {
             return Renewal::Sent;
         };
         let all: Vec<IpAddr> = members.iter().copied().collect();
+        // A packet that has passed the fence still needs time to leave.
+        let deadline = until.saturating_sub(MARGIN);
         let (mut margin, mut too_long) = (MARGIN, None);
         for _ in 0..TRIES {
             let missing: Vec<IpAddr> = members.difference(&self.alive).copied().collect();
             if until.saturating_sub(boot_now() + margin) < MIN_TTL {
                 break;
             }
-            match elements.claim(&missing, MIN_TTL) {
+            match elements.claim(&missing, MIN_TTL, deadline) {
                 Ok(()) => self.alive.extend(missing),
                 Err(e) if e.kind() == io::ErrorKind::NotFound => return Renewal::TableLost,
                 Err(e) => return Renewal::Failed(e),
@@ -266,7 +271,7 @@ impl FenceThread {
             if ttl < MIN_TTL {
                 break;
             }
-            match elements.renew(&all, ttl) {
+            match elements.renew(&all, ttl, deadline) {
                 Ok(()) => {
                     let took = boot_now().saturating_sub(before);
                     // No transaction is sent for an empty list.

@@ -27,7 +27,7 @@ const NLMSG_DONE: u16 = 3;
 
 /// The kernel sends dumps in pieces of at most 32 KiB.
 const BUFFER: usize = 64 * 1024;
-const DUMP_TRIES: usize = 4;
+const DUMP_TRIES: usize = 8;
 
 /// A socket that handles one request at a time.
 pub(crate) struct Netlink {
@@ -137,8 +137,9 @@ impl Netlink {
         Err(io::ErrorKind::Interrupted.into())
     }
 
-    /// Dumps nftables objects. Each lease renewal marks a long dump as interrupted although these
-    /// objects are unchanged, so two equal dumps in a row also count.
+    /// Dumps nftables objects until two dumps in a row are equal. The kernel's mark for an interrupted
+    /// dump is no guide: each lease renewal sets it, and a renewal in progress can shift the rules
+    /// between two parts of a dump without setting it.
     pub(crate) fn dump_steady<T: PartialEq>(
         &mut self,
         kind: u16,
@@ -148,8 +149,8 @@ impl Netlink {
     ) -> io::Result<Vec<T>> {
         let mut before = None;
         for _ in 0..DUMP_TRIES {
-            let (found, is_interrupted) = self.query(NLM_F_DUMP, kind, head, &fill, &read)?;
-            if !is_interrupted || before.as_ref() == Some(&found) {
+            let (found, _) = self.query(NLM_F_DUMP, kind, head, &fill, &read)?;
+            if before.as_ref() == Some(&found) {
                 return Ok(found);
             }
             before = Some(found);

@@ -12,6 +12,7 @@
 
 pub(crate) mod bridge;
 pub(crate) mod clients;
+pub(crate) mod deadline;
 pub(crate) mod elements;
 pub(crate) mod family;
 pub(crate) mod flush_guard;
@@ -509,6 +510,7 @@ impl TablesThread {
         let is_stale = |p: &&NftObject| {
             p.family == NFPROTO_NETDEV
                 && !wanted.contains(&p.chain)
+                && p.chain != deadline::DEADLINE
                 && !p.chain.starts_with(CHAIN_PREFIX)
         };
         nft::delete_chains("netdev", self.written.objects.iter().filter(is_stale))

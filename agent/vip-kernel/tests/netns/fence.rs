@@ -13,12 +13,81 @@ use crate::tools::{
     wait_for,
 };
 
-/// The usual end of the answers, in milliseconds after the renewal of a 240 ms lease.
-const ON_TIME: f64 = 241.0;
-/// The kernel expires elements by its tick. If a hypervisor stalls the processor that advances the
-/// tick, another takes over after five more (`MAX_STALLED_JIFFIES`), which is 24 ms at 250 Hz. No
-/// other node can own the VIP before 300 ms.
-const AT_THE_LATEST: f64 = ON_TIME + 24.0;
+/// The end of the answers, in milliseconds after the renewal of a 240 ms lease.
+const AT_THE_LATEST: f64 = 241.0;
+const FAMILIES: [&str; 3] = ["arp", "inet", "netdev"];
+
+/// Elements that are added by hand stand for elements that a lagging tick has not expired.
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn elements_that_outlast_the_lease_do_not_open_the_fence() {
+    let Some(net) = Net::new() else { return };
+    let vipd = Vipd::start(&net, "a", "nftables", 240, &[V4, V6]);
+    let probes = probe_all(&net);
+    for probe in &probes {
+        probe.wait_answer();
+    }
+    vipd.signal(libc::SIGSTOP);
+    sleep(400);
+    for family in FAMILIES {
+        let add = format!("nft add element {family} ha_fence");
+        net.sh("a", &format!("{add} lease4 {{ {V4} timeout 1m }}"));
+        if family != "arp" {
+            net.sh("a", &format!("{add} lease6 {{ {V6} timeout 1m }}"));
+        }
+    }
+    sleep(200);
+    for probe in &probes {
+        let last = millis(vipd.renewed(), probe.last());
+        assert!(last < AT_THE_LATEST, "answered after {last} ms");
+    }
+    let since = boot_now();
+    replace_deadline(&net, "return");
+    wait_for("answers without the deadline", ms(3000), || {
+        probes[2].last() > since
+    });
+}
+
+/// After a step of the wall clock, the rule drops every packet or none. All namespaces share that
+/// clock, so the test replaces the rule instead, which also changes its handle.
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn a_wrong_deadline_costs_one_renewal_and_extends_no_lease() {
+    let Some(net) = Net::new() else { return };
+    let mut owner = Owner::start(&net, "a", FenceMode::Nftables, LEASE);
+    owner.configure(&[V4], vec![]);
+    owner.kernel.hold(boot_now() + ms(30_000));
+    let probe = Prober::start(&net, "c", Ask::Icmp, V4);
+    probe.wait_answer();
+    replace_deadline(&net, "drop");
+    wait_for("silence", ms(3000), || probe.is_silent_for(ms(100)));
+    let since = boot_now();
+    owner.kernel.hold(since + ms(30_000));
+    wait_for("answers", ms(3000), || probe.last() > since);
+    // The tables are checked once a second.
+    sleep(1200);
+    let is_restored = |event: &VipEvent| matches!(event, VipEvent::Restored { .. });
+    assert!(!owner.take_events().iter().any(is_restored));
+    drop(owner);
+
+    let vipd = Vipd::start(&net, "a", "nftables", 240, &[V4]);
+    let since = boot_now();
+    wait_for("answers", ms(3000), || probe.last() > since);
+    vipd.signal(libc::SIGSTOP);
+    replace_deadline(&net, "return");
+    sleep(600);
+    assert!(net.has_address("a", V4));
+    // Only the tick ends this lease, and another node may own the VIP after 300 ms.
+    assert!(millis(vipd.renewed(), probe.last()) < 300.0);
+}
+
+fn replace_deadline(net: &Net, verdict: &str) {
+    let commands = FAMILIES.map(|family| {
+        let chain = format!("{family} ha_fence deadline");
+        format!("flush chain {chain}; add rule {chain} {verdict}")
+    });
+    net.sh("a", &format!("nft \"{}\"", commands.join("; ")));
+}
 
 #[test]
 #[ignore = "end-to-end test: use tests/run"]
@@ -63,8 +132,7 @@ fn a_stopped_or_killed_agent_answers_no_longer_than_its_lease() {
             println!("{name}: address gone after the last renewal: {family} {times}");
         }
         for last in [&icmp4, &icmp6, &arp4] {
-            let late = last.iter().filter(|ms| **ms >= ON_TIME).count();
-            let is_fenced = last.iter().all(|ms| *ms < AT_THE_LATEST) && late <= runs / 2;
+            let is_fenced = last.iter().all(|ms| *ms < AT_THE_LATEST);
             assert!(is_fenced, "answered {last:?} ms after the last renewal");
         }
         assert_eq!(
@@ -267,7 +335,7 @@ fn each_fence_works_alone() {
             FenceMode::Nftables,
             Nftables,
             240,
-            ON_TIME,
+            AT_THE_LATEST,
             AT_THE_LATEST,
         ),
         // The kernel checks lifetimes up to a quarter of a second late, at most once a second, and

@@ -187,6 +187,8 @@ fn rules(net: &Net) -> String {
     let listed = net.sh("a", "nft -s list ruleset");
     let mut lines: Vec<&str> = listed.lines().filter(|l| !l.contains("expires")).collect();
     lines.retain(|l| !l.contains("elements =") && !l.trim().starts_with("fd77"));
+    // Each renewal replaces this rule.
+    lines.retain(|l| !l.contains("end of the lease"));
     lines.sort_unstable();
     lines.join("\n")
 }

@@ -73,7 +73,9 @@ fn kernel_state(machine: &Machine) -> BTreeSet<String> {
     let text = machine.sh(script);
     // The VIP's lifetime counts down.
     let line = |line: &str| line.split(" expires ").next().unwrap().to_owned();
-    text.lines().map(line).collect()
+    // Each renewal replaces this rule.
+    let is_lasting = |line: &&str| !line.contains("end of the lease");
+    text.lines().filter(is_lasting).map(line).collect()
 }
 
 fn list(value: &Value) -> &[Value] {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use crate::linux::nftables::elements::{ElementSocket, MIN_TTL};
 use crate::linux::nftables::nft::Nft;
@@ -59,7 +60,12 @@ fn try_nftables(settings: &VipSettings) -> Result<Features, VipError> {
                     ElementSocket::open(features).map_err(VipError::kernel("open nfnetlink"))?;
                 let in_place = try_elements(&mut elements, &members)
                     .map_err(VipError::kernel("test the nftables lease elements"))?;
+                let deadline = elements.set_deadline(Duration::ZERO);
+                if let Err(error) = &deadline {
+                    tracing::warn!(%error, "nftables cannot read the clock on this kernel, so the fence can close a few ticks late");
+                }
                 return Ok(Features {
+                    deadline: deadline.is_ok(),
                     in_place,
                     ..features
                 });
@@ -73,8 +79,8 @@ fn try_nftables(settings: &VipSettings) -> Result<Features, VipError> {
 /// Exercises the element operations. Returns whether in-place renewal works.
 fn try_elements(elements: &mut ElementSocket, members: &[IpAddr]) -> io::Result<bool> {
     // The renewal fails if the elements expire first, as they would on a busy machine.
-    elements.claim(members, MIN_TTL * 500)?;
-    elements.renew(members, MIN_TTL)?;
+    elements.claim(members, MIN_TTL * 500, Duration::ZERO)?;
+    elements.renew(members, MIN_TTL, Duration::ZERO)?;
     // This is the operation that `renew` uses for in-place renewal.
     elements.prolong(members, MIN_TTL * 10)?;
     std::thread::sleep(MIN_TTL * 2);

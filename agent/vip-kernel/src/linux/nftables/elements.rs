@@ -1,7 +1,8 @@
 //! Updates nftables set elements over netlink, including the lease elements of the fence.
 //!
 //! A lease element allows this node to answer for an address until the element expires. One
-//! transaction covers all VIPs in all sets, so they expire together.
+//! transaction covers all VIPs in all sets, so they expire together. A claim or renewal also sets the
+//! [`deadline`].
 //!
 //! - *claim*: add, delete, add. This works whether or not the element exists.
 //! - *renew*: delete and add the guard, an element that no rule uses, and reset the other timeouts.
@@ -19,6 +20,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
+use super::deadline;
 use super::ruleset::{FENCE, Features};
 use super::sets::{self, Element, SetChange, SetName};
 use crate::linux::netlink::addresses::with_bytes;
@@ -77,34 +79,57 @@ impl ElementSocket {
     }
 
     /// Sets the timeout of the elements, creating them if necessary.
-    pub(crate) fn claim(&mut self, members: &[IpAddr], ttl: Duration) -> io::Result<()> {
+    pub(crate) fn claim(
+        &mut self,
+        members: &[IpAddr],
+        ttl: Duration,
+        until: Duration,
+    ) -> io::Result<()> {
         let steps = [ElementOp::Add(ttl), ElementOp::Delete, ElementOp::Add(ttl)];
-        self.send(members, &steps, &steps)
+        self.send(members, &steps, &steps, Some(until))
     }
 
     /// Resets the timeout of unexpired elements. Fails with `NotFound` if they or the table are
     /// gone.
-    pub(crate) fn renew(&mut self, members: &[IpAddr], ttl: Duration) -> io::Result<()> {
+    pub(crate) fn renew(
+        &mut self,
+        members: &[IpAddr],
+        ttl: Duration,
+        until: Duration,
+    ) -> io::Result<()> {
         let replace = [ElementOp::Delete, ElementOp::Add(ttl)];
-        match self.features.in_place {
-            true => self.send(members, &replace, &[ElementOp::Add(ttl)]),
-            false => self.send(members, &replace, &replace),
+        if self.features.in_place {
+            self.send(members, &replace, &[ElementOp::Add(ttl)], Some(until))
+        } else {
+            self.send(members, &replace, &replace, Some(until))
         }
+    }
+
+    /// Sets only the deadline. Used to detect support for it.
+    pub(crate) fn set_deadline(&mut self, until: Duration) -> io::Result<()> {
+        batch(&mut self.netlink, |out, next| {
+            deadline::write(out, next, until)
+        })
     }
 
     /// Removes the elements. Fails with `NotFound` if the tables are gone.
     pub(crate) fn remove(&mut self, members: &[IpAddr]) -> io::Result<()> {
-        self.send(members, &[], &[ElementOp::Add(MIN_TTL), ElementOp::Delete])
+        self.send(
+            members,
+            &[],
+            &[ElementOp::Add(MIN_TTL), ElementOp::Delete],
+            None,
+        )
     }
 
     /// Adds existing elements again. Used only to detect support for in-place renewal.
     pub(crate) fn prolong(&mut self, members: &[IpAddr], ttl: Duration) -> io::Result<()> {
-        self.send(members, &[], &[ElementOp::Add(ttl)])
+        self.send(members, &[], &[ElementOp::Add(ttl)], None)
     }
 
     /// Deletes unexpired elements. Fails with `NotFound` if one has expired.
     pub(crate) fn delete_unexpired(&mut self, members: &[IpAddr]) -> io::Result<()> {
-        self.send(members, &[], &[ElementOp::Delete])
+        self.send(members, &[], &[ElementOp::Delete], None)
     }
 
     /// Sets the timeout of the elements in the sets `{name}4` and `{name}6`, or removes them.
@@ -155,12 +180,17 @@ impl ElementSocket {
         members: &[IpAddr],
         guard_steps: &[ElementOp],
         member_steps: &[ElementOp],
+        until: Option<Duration>,
     ) -> io::Result<()> {
         if members.is_empty() {
             return Ok(());
         }
+        let until = until.filter(|_| self.features.deadline);
         let sets = self.features.lease_sets();
         batch(&mut self.netlink, |out, next| {
+            if let Some(until) = until {
+                deadline::write(out, next, until);
+            }
             for step in guard_steps {
                 step.write(
                     out,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
+use super::deadline::DEADLINE;
 use super::elements::{
     NFPROTO_ARP, NFPROTO_INET, NFPROTO_IPV4, NFPROTO_IPV6, NFPROTO_NETDEV, SUBSYSTEM,
 };
@@ -170,7 +171,9 @@ pub(crate) fn objects_of(
 ) -> io::Result<Vec<NftObject>> {
     let mut all = Vec::new();
     for &(family, table) in tables {
-        let read = |message: Message<'_>| object(family, message).filter(|p| p.table == table);
+        // Each renewal replaces the rule with the deadline.
+        let is_wanted = |p: &NftObject| p.table == table && !(p.is_rule && p.chain == DEADLINE);
+        let read = |message: Message<'_>| object(family, message).filter(is_wanted);
         let head = [family, 0, 0, 0];
         all.extend(netlink.dump_steady(GETCHAIN, &head, |_| {}, read)?);
         all.extend(netlink.dump_steady(

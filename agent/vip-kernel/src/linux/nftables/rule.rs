@@ -21,6 +21,8 @@ pub(crate) enum Meta {
     Priority = 2,
     Mark = 3,
     Family = 15,
+    /// The wall clock in nanoseconds.
+    Time = 30,
 }
 
 #[derive(Clone, Copy)]
@@ -38,6 +40,9 @@ pub(crate) enum Expression<'a> {
         offset: u32,
         length: u32,
     },
+    /// Prepares a number of 64 bits for `AtLeast`, which compares byte by byte.
+    ToBigEndian64,
+    AtLeast(&'a [u8]),
     Equals(&'a [u8]),
     Differs(&'a [u8]),
     IsIn(&'a str),
@@ -75,6 +80,14 @@ pub(crate) fn insert(
     out.end();
 }
 
+/// Writes the message that deletes all rules of a chain (family, table, name).
+pub(crate) fn flush(out: &mut Messages, sequence: u32, (family, table, chain): (u8, &str, &str)) {
+    out.begin(DELRULE, NLM_F_REQUEST, sequence, &[family, 0, 0, 0]);
+    out.put_str(RULE_TABLE, table);
+    out.put_str(RULE_CHAIN, chain);
+    out.end();
+}
+
 /// Appends numbers as the attributes 1, 2, 3 and so on.
 pub(crate) fn put_numbers(out: &mut Messages, numbers: &[u32]) {
     for (kind, number) in (1..).zip(numbers) {
@@ -87,7 +100,8 @@ impl Expression<'_> {
         match self {
             Self::Load(_) => "meta",
             Self::LoadHeader { .. } => "payload",
-            Self::Equals(_) | Self::Differs(_) => "cmp",
+            Self::ToBigEndian64 => "byteorder",
+            Self::Equals(_) | Self::Differs(_) | Self::AtLeast(_) => "cmp",
             Self::IsIn(_) => "lookup",
             Self::Then(_) => "immediate",
         }
@@ -96,6 +110,8 @@ impl Expression<'_> {
     /// The attributes are numbered as in `linux/netfilter/nf_tables.h`.
     fn write(self, out: &mut Messages) {
         const NETWORK_HEADER: u32 = 1;
+        const HOST_TO_NETWORK: u32 = 1;
+        const GREATER_OR_EQUAL: u32 = 5;
         match self {
             Self::Load(key) => put_numbers(out, &[REGISTER, key as u32]),
             Self::LoadHeader { offset, length } => {
@@ -104,6 +120,11 @@ impl Expression<'_> {
             Self::Equals(value) | Self::Differs(value) => {
                 let operator = u32::from(matches!(self, Self::Differs(_)));
                 put_numbers(out, &[REGISTER, operator]);
+                elements::key(out, 3, value);
+            }
+            Self::ToBigEndian64 => put_numbers(out, &[REGISTER, REGISTER, HOST_TO_NETWORK, 8, 8]),
+            Self::AtLeast(value) => {
+                put_numbers(out, &[REGISTER, GREATER_OR_EQUAL]);
                 elements::key(out, 3, value);
             }
             Self::IsIn(set) => {

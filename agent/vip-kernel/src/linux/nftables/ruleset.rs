@@ -32,6 +32,7 @@ use std::fmt::Write as _;
 use ha_core::control::vip_probe::SOURCE_PORTS;
 
 use super::clients::{self, ClientIs};
+use super::deadline::DEADLINE;
 use super::flush_guard::FlushGuardSpec;
 use super::sets::{local_set, ports_set, refused_set};
 use crate::linux::carry_over::rules::{self as carry_over, OWN_CLIENT_MARK};
@@ -75,6 +76,8 @@ pub(crate) struct Features {
     pub(crate) targets: bool,
     /// An element's timeout can be reset without deleting it (Linux 6.12).
     pub(crate) in_place: bool,
+    /// A rule can read the clock (Linux 5.4). Otherwise the chain [`DEADLINE`] stays empty.
+    pub(crate) deadline: bool,
     /// The rules of a carry-over, which need the modules `nft_fwd_netdev` and `nft_socket`.
     pub(crate) carry_over: bool,
 }
@@ -100,6 +103,7 @@ impl Features {
             egress,
             targets,
             in_place: false,
+            deadline: false,
             carry_over: false,
         }
     }
@@ -120,7 +124,8 @@ impl Features {
     }
 }
 
-/// Creates the fence tables and their sets, without rules. Existing ones are unchanged.
+/// Creates the fence tables with what a renewal changes: their sets, and the chain [`DEADLINE`].
+/// Existing ones are unchanged.
 pub(crate) fn fence_sets(features: Features) -> String {
     // The default timeout of the sets applies to elements that someone adds manually.
     let sets4 = "set vip4 { type ipv4_addr; }\n\
@@ -136,15 +141,16 @@ pub(crate) fn fence_sets(features: Features) -> String {
     let guard = "set guard { type ipv4_addr; flags timeout; timeout 1s; }\n";
     let parked = "set parked4 { type ipv4_addr; flags timeout; timeout 200ms; }\n\
                   set parked6 { type ipv6_addr; flags timeout; timeout 200ms; }\n";
+    let deadline = format!("chain {DEADLINE} {{\n}}\n");
     let carried = if features.carry_over {
         carry_over::sets()
     } else {
         String::new()
     };
     format!(
-        "table netdev {FENCE} {{\n{sets4}{sets6}{targets}{guard}}}\n\
-         table inet {FENCE} {{\n{sets4}{sets6}{targets}{parked}}}\n\
-         table arp {FENCE} {{\n{sets4}}}\n{carried}"
+        "table netdev {FENCE} {{\n{sets4}{sets6}{targets}{guard}{deadline}}}\n\
+         table inet {FENCE} {{\n{sets4}{sets6}{targets}{parked}{deadline}}}\n\
+         table arp {FENCE} {{\n{sets4}{deadline}}}\n{carried}"
     )
 }
 
@@ -207,11 +213,18 @@ fn drop_packets(rules: &mut Chain<'_>, side: &str, hook: &str, features: Feature
         }
         let is_vip = format!("{ip} {side} @vip{version}");
         let no_lease = format!("{ip} {side} != @lease{version}");
-        // A forwarded packet gets its mark after ingress, and without one the input hook drops it.
-        rules.add(&match hook {
-            "ingress" => format!("{ip} {ttl} != {FIRST}-{FINAL} {no_lease} {is_vip} {verdict}"),
-            _ => format!("{is_vip} {no_lease} {not_served} {verdict}"),
-        });
+        let has_lease = format!("{ip} {side} @lease{version}");
+        // Only IPv6 returns, for the rules of neighbour discovery.
+        let enter = if version == 4 { "goto" } else { "jump" };
+        if hook == "ingress" {
+            // A forwarded packet gets its mark after ingress, and without one the input hook drops it.
+            let not_forwarded = format!("{ip} {ttl} != {FIRST}-{FINAL}");
+            rules.add(&format!("{not_forwarded} {has_lease} {enter} {DEADLINE}"));
+            rules.add(&format!("{not_forwarded} {is_vip} {no_lease} {verdict}"));
+        } else {
+            rules.add(&format!("{has_lease} {not_served} {enter} {DEADLINE}"));
+            rules.add(&format!("{is_vip} {no_lease} {not_served} {verdict}"));
+        }
         if version == 4 {
             rules.add(match hook {
                 "ingress" | "egress" => "meta protocol ip accept",
@@ -231,6 +244,7 @@ fn drop_arp(rules: &mut Chain<'_>, side: &str) {
     rules.add(&format!(
         "{request}arp {side} ip @vip4 arp {side} ip != @lease4 drop"
     ));
+    rules.add(&format!("{request}arp {side} ip @lease4 jump {DEADLINE}"));
 }
 
 /// Does the same for neighbour discovery, whose target address follows the ICMPv6 header.
@@ -243,6 +257,9 @@ fn drop_discovery(rules: &mut Chain<'_>, side: &str, features: Features) {
     if features.targets {
         rules.add(&format!(
             "icmpv6 type {kind} @th,64,128 @vip_target6 @th,64,128 != @target6 drop"
+        ));
+        rules.add(&format!(
+            "icmpv6 type {kind} @th,64,128 @target6 jump {DEADLINE}"
         ));
     }
 }
