@@ -11,6 +11,8 @@ use ha_vip_packet_tcp::wire::Ipv4Packet;
 const OFFLOAD: usize = 10;
 /// The headers of a frame without IP or TCP options.
 const HEADERS: usize = SEGMENT + TCP_HEADER;
+/// Hyper-V's adapter takes only 62,780 bytes, and older kernels pass a larger packet to it unchecked.
+const SIZE_MAX: usize = 60 * 1024;
 const TCP_CHECKSUM: usize = 16;
 const PSH: u8 = 0x08;
 /// `VIRTIO_NET_HDR_F_NEEDS_CSUM` and `VIRTIO_NET_HDR_GSO_TCPV4`.
@@ -37,7 +39,7 @@ impl<'a> LargeSend<'a> {
             && frames[count - 1][SEGMENT + 13] == ACK
             && let Some(next) = frames.get(count)
             && let Some(data) = payload(next).filter(|data| data.len() <= size)
-            && HEADERS + total + data.len() <= usize::from(u16::MAX)
+            && HEADERS + total + data.len() <= SIZE_MAX
             && continues(first, total, next)
         {
             (count, total) = (count + 1, total + data.len());
@@ -125,7 +127,7 @@ mod tests {
             assert_eq!(joined(&frames), count, "{segments:?}");
         }
         let full = Vec::from_iter((0..64).map(|number| frame(number * 1460, 1460, ACK)));
-        assert_eq!(joined(&full), 44);
+        assert_eq!(joined(&full), 42);
     }
 
     #[test]
