@@ -3,6 +3,7 @@
 use super::ConnectionInfo;
 use super::admission::SlotGrant;
 use super::connection_limits::SlotGuard;
+use super::read_budget::ReadBudget;
 use ha_os::ipc;
 use ha_trust::tls::ServerStream;
 use socket2::SockRef;
@@ -62,7 +63,7 @@ impl AcceptedStream {
             total_requests: 0,
         });
         Ok(AcceptedStream {
-            io: Io::Tls(Box::new(stream)),
+            io: Io::Tls(Box::new(stream), ReadBudget::default()),
             info,
             slot: Some(slot),
             deadline,
@@ -114,7 +115,7 @@ fn timed_out(why: &str) -> io::Error {
 }
 
 enum Io {
-    Tls(Box<ServerStream>),
+    Tls(Box<ServerStream>, ReadBudget),
     Local(ipc::Stream),
 }
 
@@ -135,7 +136,7 @@ impl AsyncRead for AcceptedStream {
             return Poll::Ready(Err(error));
         }
         match &mut self.io {
-            Io::Tls(s) => Pin::new(s).poll_read(cx, buf),
+            Io::Tls(s, budget) => budget.poll_read(s, cx, buf),
             Io::Local(s) => Pin::new(s).poll_read(cx, buf),
         }
     }
@@ -152,19 +153,19 @@ impl AsyncWrite for AcceptedStream {
             return Poll::Ready(Err(error));
         }
         match &mut self.io {
-            Io::Tls(s) => Pin::new(s).poll_write(cx, buf),
+            Io::Tls(s, _) => Pin::new(s).poll_write(cx, buf),
             Io::Local(s) => Pin::new(s).poll_write(cx, buf),
         }
     }
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.io {
-            Io::Tls(s) => Pin::new(s).poll_flush(cx),
+            Io::Tls(s, _) => Pin::new(s).poll_flush(cx),
             Io::Local(s) => Pin::new(s).poll_flush(cx),
         }
     }
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.io {
-            Io::Tls(s) => Pin::new(s).poll_shutdown(cx),
+            Io::Tls(s, _) => Pin::new(s).poll_shutdown(cx),
             Io::Local(s) => Pin::new(s).poll_shutdown(cx),
         }
     }

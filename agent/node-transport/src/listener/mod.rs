@@ -14,6 +14,7 @@ mod admission;
 mod connection;
 mod connection_limits;
 mod local;
+mod read_budget;
 
 pub use admission::{
     ANONYMOUS_CONNECTIONS, ANONYMOUS_HANDSHAKES_MAX, AUTHENTICATED_CONNECTIONS, FAILURES_MAX,
