@@ -61,6 +61,8 @@ struct PendingBinding {
     /// A later use that `entry` does not cover, and the sessions that wait for it. It is proposed
     /// after `entry`, because the stick table ignores a refresh that differs from its own binding.
     refresh: Option<(StickEntry, Vec<oneshot::Sender<()>>)>,
+    /// The binding that replaces `entry`, whose server is silent. It is proposed after `entry` too.
+    successor: Option<(StickEntry, Vec<oneshot::Sender<()>>)>,
 }
 
 impl Pending {
@@ -97,6 +99,7 @@ impl Pending {
                 waiters,
                 committed_at: None,
                 refresh: None,
+                successor: None,
             },
         );
         self.queue.push_back(key);
@@ -190,6 +193,11 @@ impl LogBinder {
         let mut pending = self.lock();
         let now = (self.now)();
         for (key, _) in batch {
+            let known = pending.by_key.get_mut(key);
+            if let Some((entry, waiters)) = known.and_then(|w| w.successor.take()) {
+                pending.queue(key.clone(), entry, waiters);
+                continue;
+            }
             if !committed {
                 pending.by_key.remove(key);
                 continue;
@@ -223,14 +231,16 @@ impl LogBinder {
     /// Binds a client that has no binding or whose server is unusable. Never blocks.
     ///
     /// The result is `proposal`, unless a binding for the same key is pending or was committed too
-    /// recently to be in the published view. That binding then wins.
+    /// recently to be in the published view. That binding then wins, except as `remembered` says.
     pub fn bind(&self, key: StickKey, proposal: StickEntry, remembered: RecentBinding) -> Binding {
         let (sender, committed) = oneshot::channel();
         let mut pending = self.lock();
         pending.expire_committed((self.now)());
         // A binding that expired while it waited for a quorum is void, even if just committed.
         let is_void = |w: &PendingBinding| {
-            remembered == RecentBinding::Replace || !w.entry.is_alive(proposal.used_at)
+            remembered == RecentBinding::Replace
+                || remembered == RecentBinding::Leave(w.entry.server)
+                || !w.entry.is_alive(proposal.used_at)
         };
         let known = pending.by_key.get(&key);
         if known.is_some_and(|w| w.committed_at.is_some() && is_void(w)) {
@@ -238,6 +248,25 @@ impl LogBinder {
         }
         let mut entry = proposal;
         if let Some(waiting) = pending.by_key.get_mut(&key) {
+            let newest = waiting
+                .successor
+                .as_ref()
+                .map_or(waiting.entry, |(next, _)| *next);
+            if remembered == RecentBinding::Leave(newest.server) {
+                waiting.successor = Some((proposal, Vec::new()));
+            }
+            if let Some((next, waiters)) = &mut waiting.successor {
+                if next.wants_refresh(proposal.used_at) {
+                    // It has not been proposed yet, so it can simply begin later.
+                    next.bound_at = proposal.used_at;
+                    next.used_at = proposal.used_at;
+                }
+                waiters.push(sender);
+                return Binding {
+                    entry: *next,
+                    committed,
+                };
+            }
             entry = waiting.entry;
             if !entry.wants_refresh(proposal.used_at) {
                 if waiting.committed_at.is_some() {
@@ -384,6 +413,25 @@ mod tests {
             ServerId(2),
             "a pending binding takes precedence"
         );
+    }
+
+    #[test]
+    fn a_client_leaves_a_silent_server_while_its_binding_is_pending() {
+        for commits in [true, false] {
+            let binder = LogBinder::new(|| Instant(0));
+            binder.bind(key(1), entry(1), RecentBinding::Reuse);
+            let slow = binder.next_batch();
+            let leave = RecentBinding::Leave(ServerId(1));
+            let mut moved = binder.bind(key(1), entry(2), leave);
+            assert_eq!(binder.bind(key(1), entry(3), leave).entry, entry(2));
+            assert_eq!(binder.refresh(key(1), entry(1)).entry, entry(2));
+            binder.complete_batch(&slow, commits);
+            assert!(binder.is_under_way(&key(1)) && moved.committed.try_recv().is_err());
+            let batch = binder.next_batch();
+            assert_eq!(batch, [(key(1), entry(2))]);
+            binder.complete_batch(&batch, true);
+            assert_eq!(moved.committed.try_recv(), Ok(()));
+        }
     }
 
     #[test]

@@ -52,7 +52,7 @@ fn cut_servers(table: &Table, counted: &CountedView) {
     });
 }
 
-/// Has each session judged by its own evidence, for as long as its server is down.
+/// Has each session judged by its own evidence, for as long as its server is down or seems dead.
 fn watch_jobs(table: &Table, routes: &Routes, before: &Routes) {
     let finishing = |routes: &Routes| {
         let backends = routes.backends.iter();

@@ -36,6 +36,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
 use timers::{IdleTimers, Sockets};
 use tokio::task::AbortHandle;
 
@@ -333,6 +334,19 @@ impl SessionEntry {
             next.min(self.spread()).max(1),
             self.history.is_progress_due(first, now),
         ))
+    }
+
+    /// The time since the last packet of the server, if that is known.
+    pub(super) fn server_heard_ago(&self, now: u32) -> Option<Duration> {
+        if self.protocol != Protocol::Tcp {
+            return None;
+        }
+        let link = self.link();
+        let by_kernel = link.as_ref()?.sockets.socket(Side::Server)?.heard_ago();
+        // Otherwise the client's bytes or its close may have restarted the idle timer.
+        let has_sent_last =
+            self.bytes.last_sender() == Side::Server && !self.timers.is_half_closed(Side::Server);
+        by_kernel.or_else(|| has_sent_last.then(|| self.timers.idle_for(Side::Server, now)))
     }
 
     /// A per-session interval, so that sessions that start together are not always checked

@@ -17,6 +17,8 @@ pub enum ProxyEvent {
     ConnectFailed { server: ServerId },
     /// A connect succeeded after one or more failures.
     ConnectWorked { server: ServerId },
+    /// A session received a packet from a silent server. Each worker sends at most one a second.
+    ServerHeard { server: ServerId, at: Instant },
     /// New connections are being reset for lack of capacity. Sent at most once a second.
     Shedding {
         /// Resets since the last such event.

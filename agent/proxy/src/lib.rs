@@ -53,6 +53,7 @@ mod resources;
 mod run;
 mod settings;
 mod shared;
+mod signs;
 mod stats;
 mod sweep;
 mod table;

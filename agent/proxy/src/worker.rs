@@ -11,6 +11,7 @@ use super::stats::{CountedView, FrontendStats, ServerStats};
 use super::sweep::Sweep;
 use super::table::Table;
 use crate::platform::splice::Pipes;
+use crate::signs::SignSearch;
 use crate::tcp::stream::Accepted;
 use ha_core::base::hash::mix;
 use ha_core::base::id::ServerId;
@@ -381,6 +382,7 @@ impl Worker {
         // Registering a timer earlier than all others wakes the runtime with a system call. Right after
         // a tick, each connect's timers would do that. This timer is always earlier, and never expires.
         let mut earliest = pin!(tokio::time::sleep(IDLE_TICK));
+        let mut signs = SignSearch::default();
         loop {
             self.update_coarse();
             shared.note_tick(self.index);
@@ -395,6 +397,7 @@ impl Worker {
             let check = |entry: &SessionEntry| self.check_session(entry, counted.view(), now);
             self.sweep.turn(&self.table, self.coarse(), now, &check);
             drop(counted);
+            signs.run(self, &self.table, now);
             self.journal.settle(self.coarse(), busy);
             self.log.settle(self.coarse(), busy);
             shared.events().settle();

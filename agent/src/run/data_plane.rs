@@ -67,6 +67,9 @@ pub async fn handle_proxy_events(mut news: mpsc::Receiver<ProxyEvent>, driver: D
         match event {
             ProxyEvent::ConnectFailed { server } => driver.send(Event::ConnectFailed(server)),
             ProxyEvent::ConnectWorked { server } => driver.send(Event::ConnectWorked(server)),
+            ProxyEvent::ServerHeard { server, at } => {
+                driver.send(Event::ServerHeard { server, at })
+            }
             other => tracing::warn!(event = ?other, "proxy event"),
         }
     }

@@ -5,7 +5,7 @@ use ha_simulations::cluster::{Run, run};
 use ha_simulations::sweep::replay;
 
 /// The faults that the fixed sweep meets rarely or never.
-const KNOWN_FAULTS: [(u64, &str); 5] = [
+const KNOWN_FAULTS: [(u64, &str); 3] = [
     (
         232,
         "a failed write turns a handover into an election and cuts jobs",
@@ -15,11 +15,6 @@ const KNOWN_FAULTS: [(u64, &str); 5] = [
         14_001_635,
         "a restarting agent misses a restart of its application",
     ),
-    (
-        32_000_245,
-        "a restarted server gets devices before its agent reports",
-    ),
-    (32_000_250, "a failed server keeps a warming one out"),
 ];
 
 /// A mark that outlasted its fault would hide the fault's return.

@@ -19,6 +19,7 @@ const FALL: u32 = 3;
 /// More failed checks than fit into a test.
 const NEVER_DOWN: u32 = 100;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const FAILOVER_TIMEOUT: Duration = Duration::from_millis(300);
 /// The interval between a client's messages.
 const PACE: Duration = Duration::from_millis(5);
 /// Ten failover timeouts. A node is suspect after two.
@@ -108,13 +109,15 @@ fn a_client_with_a_session_leaves_a_dead_follower_after_one_connect_timeout() {
     let kept = session(&cluster);
     let server = kept.server.clone();
     let reset = await_reset(kept);
+    // The deadline counts from the first unanswered renewal, which may precede the failure.
+    let earliest = Instant::now() + CONNECT_TIMEOUT - FAILOVER_TIMEOUT;
     cluster.kill_machine(node_of(&server));
     let began = Instant::now();
     assert_ne!(session(&cluster).server, server);
     let moved = Instant::now();
     for at in [moved, reset.join().expect("a reset")] {
         let took = at.saturating_duration_since(began);
-        assert!(took >= CONNECT_TIMEOUT, "{took:?}");
+        assert!(at >= earliest, "{took:?}");
         ha_tests::assert_timing!(Latency, took <= CONNECT_TIMEOUT + AT_ONCE, "{took:?}");
     }
     cluster.wait_for_server(&server, "UP");

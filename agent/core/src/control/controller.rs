@@ -57,6 +57,7 @@ use health::ServerHealth;
 use health::backend_downtime::AvailabilityTracker;
 pub use health::backend_downtime::BackendAvailability;
 pub use health::checks::{CheckCounts, CheckSnapshot};
+use health::deadlines::Deadlines;
 use health::suspicion::Suspicion;
 use inputs::Inputs;
 use leadership::Leadership;
@@ -94,6 +95,7 @@ pub struct Controller {
     health: ServerHealth,
     availability: AvailabilityTracker,
     suspicion: Suspicion,
+    deadlines: Deadlines,
     /// The suspect servers in the last published routes.
     suspects: BTreeSet<ServerId>,
     /// The earliest time to update `suspects` while the same nodes are unreachable.
@@ -123,6 +125,7 @@ impl Controller {
             health: ServerHealth::default(),
             availability: AvailabilityTracker::default(),
             suspicion: Suspicion::default(),
+            deadlines: Deadlines::default(),
             suspects: BTreeSet::new(),
             next_suspects: now,
             early: BTreeMap::new(),
@@ -141,9 +144,10 @@ impl Controller {
         let mut actions = Vec::new();
         self.survival.on_step(now);
         self.ownership.on_step(now);
+        self.deadlines.observe(&context_of!(self), now, &event);
         let is_routine_renewal = self.is_routine_renewal(&event);
         match event {
-            Event::Tick => {}
+            Event::Tick | Event::ServerHeard { .. } => {}
             Event::Raft(status) => self.on_raft(now, status, &mut actions),
             Event::Applied(facts) => self.on_applied(now, facts, &mut actions),
             Event::LeaseAnswered {
@@ -514,6 +518,12 @@ impl Controller {
         let suspects = self.suspicion.suspects(&self.inputs.facts, &self.silent);
         if suspects != self.suspects {
             self.suspects = suspects;
+            actions.push(Action::Refresh);
+        }
+        if self
+            .deadlines
+            .update(&context_of!(self), now, &self.refusal_evidence.closed)
+        {
             actions.push(Action::Refresh);
         }
         if let Some(before) = &before {

@@ -28,6 +28,7 @@ mod retry;
 mod step;
 
 pub use job_wait::{JOB_SHOWS_WITHIN, NEXT_BYTES_WITHIN, Upload};
+pub(crate) use retry::TURN_AROUND;
 pub use step::{
     AskAgent, BindingState, COMMIT_WAIT, DispatchContext, Forward, PendingBindings, QueueRequest,
     RecentBinding, Step, StepResult,
@@ -82,7 +83,8 @@ pub struct Dispatch {
     is_connected: bool,
     /// The server to which the client's binding led at the last choice.
     followed: Option<ServerId>,
-    has_noticed_silence: bool,
+    /// The longest silence of a server that has made the session choose again.
+    noticed: departure::Silence,
     abandoned: Vec<ServerId>,
 }
 
@@ -126,7 +128,7 @@ impl Dispatch {
             moves: false,
             is_connected: false,
             followed: None,
-            has_noticed_silence: false,
+            noticed: departure::Silence::None,
             abandoned: Vec::new(),
         }
     }
@@ -163,7 +165,9 @@ impl Dispatch {
             (Phase::QueuedForAny, H::ServerChanged) => self.choose(ctx),
             (Phase::Queued(i) | Phase::Connecting(i), H::ServerChanged) => {
                 let current = self.server(i).and_then(|s| ctx.view.routes.server(s.id));
-                self.has_noticed_silence |= current.is_some_and(|(_, s)| s.silent);
+                if let Some((_, server)) = current {
+                    self.notice_silence(server);
+                }
                 self.choose(ctx)
             }
             (Phase::Queued(_) | Phase::QueuedForAny, H::QueueTimeout) => {
@@ -558,6 +562,17 @@ impl Dispatch {
     /// Follows the binding that was returned if its server is usable, and otherwise binds again.
     fn bound(&mut self, i: usize, round: u8, entry: StickEntry, ctx: &DispatchContext<'_>) -> Step {
         self.asked = Some(entry.server);
+        if round + 1 < BIND_ROUNDS
+            && let Some((key, proposal)) = self.proposal(i, ctx.now)
+            && self.leaves_pending(i, &entry, ctx)
+        {
+            self.phase = Phase::Binding(i, round + 1);
+            return Step::Bind {
+                key,
+                proposal,
+                remembered: RecentBinding::Leave(entry.server),
+            };
+        }
         let by_id = |s: &ServerView| s.id == entry.server;
         let by_host = |s: &ServerView| s.address == Some(entry.host);
         // The same order as in a binding lookup.

@@ -49,7 +49,7 @@ impl UploadMeter {
 /// What the proxy knows about one session.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Evidence {
-    /// The server is down or warms up. Otherwise only the client has moved.
+    /// The server is down, warms up or seems dead. Otherwise only the client has moved.
     pub is_server_down: bool,
     /// See [`UploadMeter::is_bulk`].
     pub is_bulk: bool,

@@ -120,6 +120,14 @@ pub struct ServerView {
     pub suspect: bool,
     /// It is suspect and has failed a quick probe, so a sticky client may leave it.
     pub silent: bool,
+    /// It is past its deadline. If it is `silent`, even a client with a session leaves it.
+    pub overdue: bool,
+    /// Its ports that have been closed for so long that a sticky client does not retry them.
+    pub overdue_ports: BTreeSet<u16>,
+    /// Its machine has been silent for longer than a freeze, so its TCP sessions are judged.
+    pub dead: bool,
+    /// Its machine may have restarted unreported, so new clients prefer other servers.
+    pub may_be_cold: bool,
     /// Set if its sessions must end now, except as [`BackendView::finishes_jobs_on`] says.
     pub cut: Option<CutReason>,
     /// Set if it is the substitute for another server.
@@ -413,7 +421,11 @@ impl BackendView {
 
     /// Whether [`super::jobs`] decides the end of each TCP session of this server.
     pub fn finishes_jobs_on(&self, server: &ServerView) -> bool {
-        self.on_down == OnDown::Finish && server.cut == Some(CutReason::Down)
+        match server.cut {
+            Some(cut) => self.on_down == OnDown::Finish && cut == CutReason::Down,
+            // No check has failed it yet, so even `"purge"` spares a job that is still acknowledged.
+            None => server.dead,
+        }
     }
 
     /// The client's stick table key. `None` without persistence.
@@ -558,6 +570,12 @@ fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> BackendView {
                 up,
                 suspect: overlay.suspects.contains(&id),
                 silent: overlay.silent.contains(&id),
+                overdue: overlay.overdue.servers.contains(&id),
+                overdue_ports: overlay.overdue.ports.get(&id).cloned().unwrap_or_default(),
+                dead: overlay.overdue.dead.contains(&id),
+                // A hash without sticky sessions cannot tell new clients from the server's own.
+                may_be_cold: overlay.may_be_cold.contains(&id)
+                    && (b.persistence.is_some() || !b.balance.is_by_hash()),
                 cut,
                 substitute: None,
                 reclaimed: false,
@@ -566,6 +584,15 @@ fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> BackendView {
         .collect();
     link_substitutes(b, &mut servers);
     reclaim(b.on_up, &mut servers);
+    // A reset gains nothing while the clients have nowhere to go, and the machine may yet resume.
+    if servers.iter().any(|s| s.dead)
+        && !servers
+            .iter()
+            .any(|s| !s.silent && s.accepts(ClientKind::New))
+        && !facts.config.groups.iter().any(|g| g.has(&b.name))
+    {
+        servers.iter_mut().for_each(|s| s.dead = false);
+    }
     let table = b
         .persistence
         .as_ref()
@@ -704,7 +731,8 @@ fn reclaim(on_up: OnUp, servers: &mut [ServerView]) {
     if on_up == OnUp::Keep {
         return;
     }
-    let serves = |s: &ServerView| !s.backup && s.accepts(ClientKind::New) && !s.suspect;
+    let serves =
+        |s: &ServerView| !s.backup && s.accepts(ClientKind::New) && !s.suspect && !s.may_be_cold;
     // A substitute only replaces its primary and does not count as an active server for the others.
     let active = servers.iter().any(|s| s.substitute.is_none() && serves(s));
     for server in servers.iter_mut() {

@@ -12,6 +12,9 @@ pub struct Overlay {
     pub suspects: BTreeSet<ServerId>,
     /// The suspects whose quick probe has failed.
     pub silent: BTreeSet<ServerId>,
+    pub overdue: Overdue,
+    /// The servers whose machine may have restarted without a report from its agent.
+    pub may_be_cold: BTreeSet<ServerId>,
     /// The leader's check results, which may be newer than the replicated ones.
     pub health: BTreeMap<ServerId, bool>,
     /// The servers that `health` has as down only because they are warming up.
@@ -24,6 +27,17 @@ pub struct Overlay {
     pub lost: BTreeSet<ServerId>,
     /// For each group, the members in their `hold_down` period.
     pub held_back: BTreeMap<String, BTreeSet<String>>,
+}
+
+/// What has been failing for so long that clients no longer wait for it, whatever the checks say.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Overdue {
+    /// The servers whose machine is silent, or which have a closed port and a failing check.
+    pub servers: BTreeSet<ServerId>,
+    /// The ports that have no listener.
+    pub ports: BTreeMap<ServerId, BTreeSet<u16>>,
+    /// The servers whose machine has been silent for long enough to end their sessions.
+    pub dead: BTreeSet<ServerId>,
 }
 
 /// Which clients a warming server accepts.

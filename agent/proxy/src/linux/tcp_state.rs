@@ -79,6 +79,13 @@ pub(crate) fn silent_for(socket: SocketHandle) -> Option<Duration> {
     (unacknowledged(socket) > 0).then_some(Duration::ZERO)
 }
 
+/// The time since the peer's last data or acknowledgement.
+pub(crate) fn heard_ago(socket: SocketHandle) -> Option<Duration> {
+    let info = tcp_info(socket)?;
+    let ago = info.tcpi_last_ack_recv.min(info.tcpi_last_data_recv);
+    Some(Duration::from_millis(ago.into()))
+}
+
 /// After a read has returned 0: whether the peer really sent a FIN.
 ///
 /// The kernel reports a reset once. If a write has consumed that error, the next read returns 0

@@ -70,6 +70,14 @@ impl StreamHandle {
         }
     }
 
+    /// The time since the peer's last packet, if the kernel reports it.
+    pub(crate) fn heard_ago(&self) -> Option<Duration> {
+        match self {
+            StreamHandle::Kernel(socket) => tcp_state::heard_ago(*socket),
+            StreamHandle::Packet(_) => None,
+        }
+    }
+
     /// Enables keepalive probes after an idle time of `every`. Zero has no effect.
     pub(crate) fn keep_alive(&self, every: Duration) {
         match self {

@@ -100,6 +100,11 @@ pub(crate) const fn silent_for(_: SocketHandle) -> Option<Duration> {
     None
 }
 
+/// Always `None`, as for [`silent_for`].
+pub(crate) const fn heard_ago(_: SocketHandle) -> Option<Duration> {
+    None
+}
+
 /// After a read has returned 0: whether the peer really sent a FIN.
 pub(crate) fn received_fin(socket: SocketHandle) -> bool {
     !is_aborted(socket)

@@ -1,13 +1,11 @@
 //! Checks the server of each session: a device stays on a usable one, and avoids one that warms up.
 
 use super::calendar::SiteEvent;
-use super::devices::Activity;
 use super::excuses::{self, Excuse};
 use super::machines::{Machine, Trouble};
 use super::proxy::Route;
 use super::{Site, TICK, now};
 use crate::cluster::trace;
-use ha_core::base::units::millis;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time that an agent has to see a restart and to report it.
@@ -23,8 +21,6 @@ pub(super) struct Affinity {
     departures: BTreeMap<(usize, usize), Departure>,
     /// The devices whose present sticky session had to be stored while a disk was full.
     unstored: BTreeSet<usize>,
-    /// The silent node that a device's sticky session still names, although the device left it.
-    held_by: BTreeMap<usize, usize>,
 }
 
 /// The first session that led a device elsewhere. Its other backends show the move only later.
@@ -83,24 +79,8 @@ pub(super) fn on_session(site: &Site, route: Route) {
     }
 }
 
-/// A sticky session that waits for its commit has overruled the choice of another server.
-pub(super) fn on_sent_back(site: &Site, activity: Activity, node: usize) {
-    site.with(|m| {
-        // An only voter waits for a second copy of each entry while the other node is silent.
-        let commits_slowly = m.judge.has_only_voter() || m.judge.disk_full_at >= Some(now() - TICK);
-        if commits_slowly && !m.machines[node].is_connected() {
-            m.affinity.held_by.insert(activity.device, node);
-            let until = now() + millis(site.setup.config.backends[0].connect_timeout);
-            m.waits.excuse(activity, excuses::PENDING_BINDING, until);
-        }
-    });
-}
-
 fn excuse_for_move(site: &Site, to: Route) -> Option<Excuse> {
-    if site.with(|m| m.affinity.held_by.get(&to.device) == Some(&to.node)) {
-        site.with(|m| m.affinity.held_by.remove(&to.device));
-        Some(excuses::PENDING_BINDING)
-    } else if site.is_recent(site.with(|m| m.judge.clock_trusted_at)) {
+    if site.is_recent(site.with(|m| m.judge.clock_trusted_at)) {
         Some(excuses::CLOCK_AFTER_BOOT)
     } else if site.with(|m| m.affinity.unstored.contains(&to.device)) {
         Some(excuses::UNSTORED_MOVE)
@@ -183,6 +163,15 @@ fn check_warm_up(site: &Site, route: Route, is_new: bool) {
     if !(warms && could_report && has_choice) {
         return;
     }
+    let just_now = Some(now() - SEEN_WITHIN);
+    let is_unheard = site.with(|m| {
+        let is_beside_survivor = route.owner != route.node && m.judge.survivor_at >= just_now;
+        is_beside_survivor || m.machines[route.node].agent_down_at >= just_now
+    });
+    // Without a report, a reboot looks like a freeze, after which a server keeps its devices.
+    if is_unheard && !is_new {
+        return;
+    }
     site.violate_unless(
         excuse_for_warm_up(site, route, since),
         format!(
@@ -194,25 +183,18 @@ fn check_warm_up(site: &Site, route: Route, is_new: bool) {
 
 /// `since` is the earliest time at which the device can have got the restarted server.
 fn excuse_for_warm_up(site: &Site, route: Route, since: u64) -> Option<Excuse> {
-    let just_now = Some(now() - SEEN_WITHIN);
-    let (was_cut_off, is_unheard) = site.with(|m| {
-        let machine = &m.machines[route.node];
+    site.machine(route.node, |machine| {
         let was_cut_off = machine
             .cut_off_owner_at
             .is_some_and(|at| since <= at + site.setup.aftermath());
-        let is_beside_survivor = route.owner != route.node && m.judge.survivor_at >= just_now;
-        (
-            was_cut_off,
-            is_beside_survivor || machine.agent_down_at >= just_now,
-        )
-    });
-    if was_cut_off {
-        Some(excuses::OWNER_CUT_OFF)
-    } else if is_unheard {
-        Some(excuses::UNREPORTED_RESTART)
-    } else {
-        site.machine(route.node, unknown_restart)
-    }
+        if was_cut_off {
+            return Some(excuses::OWNER_CUT_OFF);
+        }
+        // The VIP owner has seen the silence before a boot, so it needs no agent for that.
+        let has_booted =
+            machine.booted_at > 0 && machine.restarted_at <= Some(machine.booted_at + 10_000);
+        unknown_restart(machine).filter(|excuse| !has_booted || *excuse != excuses::MISSED_RESTART)
+    })
 }
 
 /// Why the machine's agent does not know of its application's last restart.

@@ -24,10 +24,16 @@ pub(super) enum Cause {
     SilentServer,
     /// The same, and the device has a session there.
     SilentServerInUse,
+    /// The same, and the device only waits on an open connection.
+    SilentConnection,
+    /// A server has failed, and every other one that is ready may still be warming up.
+    WarmingSpare,
     /// The former owner that has the device's connection is silent.
     SilentFormerOwner,
     /// The port is closed, and no agent reports that the whole application has stopped.
     ClosedPort,
+    /// The same, and the device gives up before the last retry.
+    ClosedPortDeadline,
     /// The application listens, but neither accepts nor reads.
     StalledApplication,
     /// The only servers that can serve have just returned.
@@ -43,16 +49,19 @@ impl Setup {
             Cause::Takeover => by_timing(3000, 6000),
             // docs/troubleshooting.md, "A node cannot open connections".
             Cause::Shortage => 10_000,
-            // docs/load-balancing.md, "A frozen or dead machine": the next figures, without the
-            // connect timeout.
+            // docs/load-balancing.md, "A frozen or dead machine".
             Cause::SilentServer => by_timing(1000, 3000),
-            // README.md, "Performance".
-            Cause::SilentServerInUse => by_timing(6000, 8000),
+            Cause::SilentServerInUse | Cause::WarmingSpare => 5000,
+            // 12 s, and a second review of a job.
+            Cause::SilentConnection => 13_000,
             // The VIP owner then forgets it, and resets its clients.
             Cause::SilentFormerOwner => 2000,
             // docs/load-balancing.md, "Retries": three, 1 s or one connect timeout apart.
             Cause::ClosedPort if self.has_firewall => 15_000,
             Cause::ClosedPort => 3000,
+            // The port's deadline, and the rest of the attempt that began before it.
+            Cause::ClosedPortDeadline if self.has_firewall => 8000,
+            Cause::ClosedPortDeadline => 6000,
             // docs/load-balancing.md, "Health checks".
             Cause::StalledApplication => self.time_to_fall(),
             Cause::Recovery => self.time_to_rise(),

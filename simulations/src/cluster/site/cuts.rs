@@ -6,7 +6,7 @@ use super::devices::Activity;
 use super::host::Handover;
 use super::machines::{Machine, Trouble};
 use super::proxy::{self, Reset, Route};
-use super::{Site, TICK, excuses, judge, now};
+use super::{Site, TICK, excuses, now};
 use crate::cluster::scheduler::{clock_of, wall_behind, world_ms};
 use ha_core::base::time::Instant;
 use ha_core::base::units::millis;
@@ -123,9 +123,7 @@ fn check_lost_lease(site: &Site, activity: Activity, owner: usize, handover: Opt
     if must_stop || had(&[Trouble::Frozen, Trouble::Unplugged]) {
         return site.spawn_routine(check_next_owner(site.clone(), owner, lost_at, what));
     }
-    let was_survivor = site.with(|m| m.judge.survivor_at >= Some(since));
-    let is_deposed = was_survivor && judge::has_quorum(site);
-    site.violate_unless(is_deposed.then_some(excuses::DEPOSED_SURVIVOR), what);
+    site.violate(what);
 }
 
 /// A former owner that has not failed may lose a job only at one of the manual's limits.

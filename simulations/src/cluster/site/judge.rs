@@ -29,10 +29,6 @@ pub(super) struct Judge {
 }
 
 impl Judge {
-    pub fn has_only_voter(&self) -> bool {
-        self.voters.iter().all(|set| set.len() == 1)
-    }
-
     fn has_majority(&self, counts: impl Fn(usize) -> bool) -> bool {
         let mut sets = self.voters.iter();
         sets.all(|set| 2 * set.iter().filter(|node| counts(**node)).count() > set.len())
@@ -147,10 +143,6 @@ fn observe_cluster(site: &Site, has_quorum: bool) {
 /// An agent also exits by itself, after a failed write.
 fn observe_agents(site: &Site) {
     for node in site.nodes().filter(|node| !site.universe.is_started(*node)) {
-        if site.machine(node, Machine::is_heard) {
-            // The service manager is about to start it again.
-            waits::on_agent_back(site);
-        }
         site.with(|m| {
             let machine = &mut m.machines[node];
             if !machine.has(Trouble::Off) {

@@ -209,7 +209,11 @@ impl Site {
         self.with(|m| m.machines[node].episodes.push(episode));
         match trouble {
             Trouble::Off => self.universe.lose_power(node),
-            Trouble::AgentCrashed => self.universe.kill(node),
+            Trouble::AgentCrashed => {
+                self.universe.kill(node);
+                // The warden removes the address at once. The other themes show safety without it.
+                self.universe.give_up(node);
+            }
             _ => {}
         }
         self.apply(node);
@@ -222,7 +226,6 @@ impl Site {
         trace::note(&format!("REPAIR of node-{node}: {trouble:?}"));
         // A profile without a warm-up is for an application that serves once its ports are open.
         let cold_for = self.setup.warmup(0) * self.between(5, 70) / 100;
-        let was_heard = self.machine(node, Machine::is_heard);
         let boots = self.with(|m| {
             let machine = &mut m.machines[node];
             let mut present = machine.episodes.iter_mut().filter(|e| e.ended_at.is_none());
@@ -264,9 +267,6 @@ impl Site {
             agent::start(&self.universe, node, false);
         }
         self.apply(node);
-        if !was_heard && self.machine(node, Machine::is_heard) {
-            waits::on_agent_back(self);
-        }
     }
 
     /// Makes the scheduler, the disk and the network follow a machine's troubles.

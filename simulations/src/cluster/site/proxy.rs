@@ -5,7 +5,7 @@ use super::host::{Entry, Handover, Host, Verdict};
 use super::machines::Trouble;
 use super::session::Session;
 use super::waits::{self, Target};
-use super::{Site, TICK, affinity, cuts, former_owner, now, tamper};
+use super::{Site, TICK, cuts, former_owner, now, tamper};
 use crate::cluster::machine::Running;
 use crate::cluster::planted::Planted;
 use crate::cluster::scheduler::{self, world_ms};
@@ -266,10 +266,6 @@ impl Accepted {
                     remembered,
                 } => {
                     let binding = binder.bind(key, proposal, remembered);
-                    if binding.entry.server != proposal.server {
-                        let node = self.site.universe.node_with(binding.entry.host)?;
-                        affinity::on_sent_back(&self.site, self.activity, node);
-                    }
                     commit = Some(binding.committed);
                     StepResult::Bound(binding.entry)
                 }

@@ -3,7 +3,8 @@
 //! The checks use only what the devices see. Every profile gives its servers equal weights.
 
 use super::devices::{Activity, Habit};
-use super::{Site, TICK, excuses, now, proxy};
+use super::machines::Trouble;
+use super::{Site, TICK, now, proxy};
 use crate::cluster::planted::Planted;
 use crate::cluster::scheduler::{self, WORLD, below, between, world_ms};
 use crate::cluster::traffic::address_of;
@@ -31,17 +32,16 @@ fn never_pauses(device: usize) -> bool {
 }
 
 pub(super) async fn run(site: &Site) -> Option<()> {
-    // A survivor whose disk was full votes again only after a user has restarted its agent.
-    if site
-        .nodes()
-        .filter_map(|node| site.universe.running(node))
-        .any(|r| r.consensus.has_storage_failed() && *r.driver.survivor().borrow())
-    {
-        site.violate_unless(
-            Some(excuses::FAILED_WRITE),
-            "rebalancing: the repaired cluster has no quorum".to_owned(),
-        );
-        return None;
+    // The status tells the administrator to restart a survivor whose write has failed.
+    for node in site.nodes() {
+        let needs_restart = site
+            .universe
+            .running(node)
+            .is_some_and(|r| r.consensus.has_storage_failed() && r.is_survivor());
+        if needs_restart {
+            site.suffer(node, Trouble::AgentCrashed, 1000).await;
+            world_ms(site.setup.aftermath()).await;
+        }
     }
     site.with(|m| std::mem::take(&mut m.routine))
         .iter()

@@ -11,6 +11,7 @@ use crate::cluster::traffic::address_of;
 use crate::cluster::universe::VIP;
 use ha_core::base::time::Instant;
 use ha_core::control::carry_over::{Observation, Progress, ProgressWatch, SessionOrder};
+use ha_core::control::controller::Event;
 use ha_core::model::{OnDown, Protocol};
 use ha_core::routing::jobs::{Evidence, JobWatch, REVIEW_EVERY, UploadMeter};
 use ha_core::routing::sticky_use::StickyUse;
@@ -33,6 +34,7 @@ pub(super) struct Session {
     /// Set while the session runs after a move.
     progress: Option<ProgressWatch>,
     was_carried: bool,
+    was_server_down: bool,
     acknowledged_at: u64,
     refresh_at: Instant,
     _counted: Carried,
@@ -47,6 +49,7 @@ impl Session {
             watch: None,
             progress: None,
             was_carried: false,
+            was_server_down: false,
             acknowledged_at: now(),
             refresh_at: Instant::ZERO,
             _counted: Carried::begin(accepted.running.open.clone(), route.server),
@@ -84,6 +87,7 @@ impl Session {
         let clock = Instant(scheduler::clock_of(route.owner));
         let view = self.accepted.view();
         let seen = self.send(clock);
+        self.report_sign(clock, &view, seen);
         if !self.continues(clock, &view, seen) {
             return Some(Reset::ByProxy(route));
         }
@@ -130,6 +134,18 @@ impl Session {
         }
     }
 
+    /// An idle connection and a closed window cause too few packets to count.
+    fn report_sign(&self, clock: Instant, view: &View, seen: Evidence) {
+        let server = self.route.server;
+        let is_acknowledged = self.accepted.activity.habit != Habit::Holds && seen.held_bytes == 0;
+        if is_acknowledged && view.routes.server(server).is_some_and(|(_, s)| s.silent) {
+            self.accepted
+                .running
+                .driver
+                .send(Event::ServerHeard { server, at: clock });
+        }
+    }
+
     /// Decides whether a former owner lists the session as a job.
     fn review_progress(&mut self, clock: Instant, seen: Evidence) {
         let entry = &self.accepted.entry;
@@ -168,7 +184,9 @@ impl Session {
             return true;
         }
         let (watch, due) = self.watch.get_or_insert((JobWatch::new(clock), clock));
-        if clock < *due {
+        // The proxy reviews a session at once when its server's state changes.
+        let was_down = std::mem::replace(&mut self.was_server_down, seen.is_server_down);
+        if clock < *due && was_down == seen.is_server_down {
             return true;
         }
         *due = clock + REVIEW_EVERY;

@@ -8,8 +8,6 @@ use super::devices::{Activity, Habit};
 use super::excuses::{self, Excuse};
 use super::machines::{Machine, Trouble};
 use super::{Site, judge, now, proxy};
-use ha_core::base::units::millis;
-use ha_core::routing::jobs::REVIEW_EVERY;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
@@ -106,22 +104,6 @@ pub(super) fn on_agent_lost(site: &Site, node: usize, owner: Option<usize>) {
         allow_all(site, Cause::Failover);
     } else {
         allow_all(site, Cause::Takeover);
-        // The kernel of a crashed agent answers the survivor's probes until the lease ends.
-        let is_answered = owner.is_some() && site.machine(node, Machine::is_connected);
-        if is_answered && site.setup.has_survivors() {
-            let wait = site.setup.bound(Cause::Failover) + site.setup.bound(Cause::Takeover);
-            excuse_all(site, excuses::CRASHED_OWNER, now() + wait);
-        }
-    }
-}
-
-/// An agent can be heard again.
-pub(super) fn on_agent_back(site: &Site) {
-    let since = now().saturating_sub(site.setup.bound(Cause::Takeover));
-    let lost_quorum = site.with(|m| m.judge.quorum_lost_at >= Some(since));
-    if lost_quorum && site.setup.has_survivors() && proxy::owner(site).is_none() {
-        let until = now() + site.setup.bound(Cause::Failover) + site.setup.bound(Cause::Takeover);
-        excuse_all(site, excuses::RETURNING_NODE, until);
     }
 }
 
@@ -136,7 +118,7 @@ fn excuse_all(site: &Site, excuse: Excuse, until: u64) {
 
 /// The connection of a waiting device leads to `target`.
 pub(super) fn on_target(site: &Site, activity: Activity, target: Target) {
-    let cause = cause_at(site, activity.device, target);
+    let cause = cause_at(site, activity, target);
     site.with(|m| {
         let Some(wait) = m.waits.open.get_mut(&activity) else {
             return;
@@ -148,12 +130,18 @@ pub(super) fn on_target(site: &Site, activity: Activity, target: Target) {
             return;
         };
         let is_second_fault = wait.met.len() > 1;
-        if cause == Cause::SilentServerInUse {
+        if matches!(cause, Cause::SilentServerInUse | Cause::SilentConnection) {
             // The end of the device's other session is no new fault.
             wait.met
                 .insert((target.node, Cause::SilentServer, failed_at));
         }
-        wait.allowance.allow(cause, now() + site.setup.bound(cause));
+        let mut until = now() + site.setup.bound(cause);
+        if let (Cause::SilentServerInUse, Some(failed_at)) = (cause, failed_at) {
+            // The deadline belongs to the server, so a late connection does not begin it again.
+            let deadline = failed_at.max(m.waits.moved_at) + site.setup.bound(cause);
+            until = deadline.max(now() + site.setup.bound(Cause::SilentServer));
+        }
+        wait.allowance.allow(cause, until);
         if activity.habit == Habit::Polls && is_second_fault {
             m.waits.polls.extend(
                 wait.allowance
@@ -161,23 +149,6 @@ pub(super) fn on_target(site: &Site, activity: Activity, target: Target) {
                     .map(|promised| (activity.device, promised)),
             );
         }
-        let excuse = match (cause, activity.habit) {
-            (Cause::SilentServerInUse | Cause::ClosedPort, Habit::GivesUp) => {
-                excuses::IMPATIENT_DEVICE
-            }
-            (Cause::SilentServerInUse, Habit::Holds | Habit::Prints | Habit::PrintsLong)
-                if target.is_established =>
-            {
-                excuses::OPEN_CONNECTION
-            }
-            _ => return,
-        };
-        let mut until = now() + site.setup.time_to_fall();
-        if activity.habit.is_job() {
-            // The proxy takes a second look before it gives up a job.
-            until += millis(REVIEW_EVERY);
-        }
-        wait.allowance.excused.insert(excuse, until);
     });
 }
 
@@ -195,13 +166,16 @@ pub(super) fn on_former_owner(site: &Site, activity: Activity, node: usize) {
     });
 }
 
-fn cause_at(site: &Site, device: usize, target: Target) -> Option<Cause> {
+fn cause_at(site: &Site, activity: Activity, target: Target) -> Option<Cause> {
+    let Activity { device, habit } = activity;
     let has_agent = site.universe.is_started(target.node);
     site.with(|m| {
         let machine = &m.machines[target.node];
         if !machine.is_connected() {
             let mut open = m.sessions.open.values();
-            if open.any(|route| route.device == device && route.node == target.node) {
+            if target.is_established && (habit.is_job() || habit == Habit::Holds) {
+                Some(Cause::SilentConnection)
+            } else if open.any(|route| route.device == device && route.node == target.node) {
                 Some(Cause::SilentServerInUse)
             } else {
                 Some(Cause::SilentServer)
@@ -210,7 +184,11 @@ fn cause_at(site: &Site, device: usize, target: Target) -> Option<Cause> {
             // Its agent reports that, and the device moves at once.
             None
         } else if !machine.listens_on(target.port) {
-            Some(Cause::ClosedPort)
+            if habit == Habit::GivesUp {
+                Some(Cause::ClosedPortDeadline)
+            } else {
+                Some(Cause::ClosedPort)
+            }
         } else {
             machine.is_stalled().then_some(Cause::StalledApplication)
         }
@@ -239,9 +217,11 @@ fn on_vip_released(site: &Site) {
         m.troubles_since(since)
             .any(|e| e.trouble == Trouble::FullDisk)
     };
+    // A survivor has no reason to release the VIP when quorum returns.
     if site.with(|m| m.judge.survivor_at >= Some(since)) && judge::has_quorum(site) {
-        excuse_all(site, excuses::DEPOSED_SURVIVOR, now() + failover);
-    } else if site.with(|m| m.judge.quorum_lost_at >= Some(since)) {
+        return;
+    }
+    if site.with(|m| m.judge.quorum_lost_at >= Some(since)) {
         allow_all(site, Cause::Takeover);
     } else if site.nodes().any(|node| site.machine(node, has_full_disk)) {
         excuse_all(site, excuses::FAILED_HANDOVER, now() + failover);
@@ -317,8 +297,16 @@ fn follow_servers(site: &Site) {
     let failures = site.nodes().map(|n| site.machine(n, Machine::failed_at));
     if let Some(failed_at) = failures.max().flatten() {
         let checked_from = failed_at.max(site.with(|m| m.waits.moved_at));
-        let until = checked_from + site.setup.time_to_fall();
-        excuse_all(site, excuses::WARMING_SPARE, until.min(now()));
+        let is_stalled = site
+            .nodes()
+            .any(|node| site.machine(node, Machine::is_stalled));
+        let cause = if is_stalled {
+            Cause::StalledApplication
+        } else {
+            Cause::WarmingSpare
+        };
+        let until = checked_from + site.setup.bound(cause);
+        site.with(|m| m.waits.common.allow(cause, until.min(now())));
     }
 }
 

@@ -12,7 +12,7 @@ use super::{
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::Instant;
 use crate::control::carry_over::ResetCause;
-use crate::control::survivor::SegmentFault;
+use crate::control::survivor::{PathFaults, SegmentFault};
 use crate::control::vip_probe::{ProbeContext, VipVerdict};
 use crate::model::check::HealthReason;
 use crate::state::Facts;
@@ -55,6 +55,7 @@ impl Controller {
         Overlay {
             silent: self.suspicion.silent(&suspects),
             suspects,
+            overdue: self.deadlines.overdue().clone(),
             early: self.early.clone(),
             ..health
         }
@@ -307,6 +308,11 @@ impl Controller {
     /// The other node that serves as a survivor, if this node hears one.
     pub fn heard_survivor(&self, now: Instant) -> Option<NodeId> {
         self.survival.heard_survivor(now)
+    }
+
+    /// What this standby's tests of the network have found.
+    pub fn path_faults(&self) -> PathFaults {
+        self.survival.path_faults()
     }
 
     /// What keeps, or would keep, this node from serving as a survivor.

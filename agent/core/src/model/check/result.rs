@@ -78,6 +78,8 @@ pub struct CheckResult {
     pub took: Duration,
     /// The result is authoritative rather than a sample, so one failure marks the server down.
     pub certain: bool,
+    /// The connection was refused. [`CheckStatus::L4Con`] alone may also mean an unreachable host.
+    pub is_refusal: bool,
 }
 
 /// The number of characters kept, because a server's response may be long.
@@ -91,6 +93,7 @@ impl CheckResult {
             text: String::new(),
             took: Duration::ZERO,
             certain: false,
+            is_refusal: false,
         }
     }
 
@@ -99,7 +102,9 @@ impl CheckResult {
     }
 
     pub const fn refused() -> CheckResult {
-        CheckResult::of(CheckStatus::L4Con)
+        let mut result = CheckResult::of(CheckStatus::L4Con);
+        result.is_refusal = true;
+        result
     }
 
     pub const fn timed_out() -> CheckResult {

@@ -1,13 +1,31 @@
 //! Decides when a sticky client leaves a server that is still up, and which sessions it loses.
 //!
 //! A silent machine is usually frozen, and only sometimes dead. A client with an open session there
-//! has something to lose, so it waits for one connect timeout. Any other client moves at once.
+//! has something to lose, so it waits until the server's deadline. Any other client moves at once.
 
 use super::{Dispatch, DispatchContext};
 use crate::base::id::ServerId;
 use crate::base::time::Timestamp;
 use crate::model::{OnDown, Protocol};
 use crate::routing::view::{BackendView, ServerView, View};
+use crate::state::stick::StickEntry;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Silence {
+    None,
+    Brief,
+    Overdue,
+}
+
+impl Silence {
+    const fn of(server: &ServerView) -> Silence {
+        match (server.silent, server.overdue) {
+            (false, _) => Silence::None,
+            (true, false) => Silence::Brief,
+            (true, true) => Silence::Overdue,
+        }
+    }
+}
 
 impl Dispatch {
     /// The servers on which `on_down` applies to the client's sessions, because this session has
@@ -36,14 +54,68 @@ impl Dispatch {
         }
         if own.silent && self.has_alternative(own.id, ctx.view) {
             let mut servers = self.bound_servers(ctx.view, ctx.now);
-            if !servers.any(|(_, s)| ctx.loads.has_session(self.client, s.id)) {
+            if own.overdue || !servers.any(|(_, s)| ctx.loads.has_session(self.client, s.id)) {
                 self.failed.push(own.id);
                 self.again.take_if(|again| *again == own.id);
                 return None;
             }
-            self.has_noticed_silence = true;
+            self.notice_silence(own);
         }
         Some(own.id)
+    }
+
+    /// Decides by the same rule whether the client leaves the server of a `pending` binding for
+    /// server `i`. The commit of that binding may be waiting for the silent machine itself.
+    pub(super) fn leaves_pending(
+        &mut self,
+        i: usize,
+        pending: &StickEntry,
+        ctx: &DispatchContext<'_>,
+    ) -> bool {
+        let Some((here, next)) = self.backend().zip(self.server(i)) else {
+            return false;
+        };
+        if self.protocol != Protocol::Tcp
+            || next.suspect
+            || here.bound_as_id(i) == Some(pending.server)
+        {
+            return false;
+        }
+        let backends = ctx
+            .view
+            .routes
+            .backends
+            .iter()
+            .filter(|b| b.table == here.table);
+        let named = Vec::from_iter(backends.filter_map(|b| {
+            // A substitute takes the clients of a silent server without a new binding.
+            let place = b.in_place_of(b.named_by(pending)?, |j| {
+                b.servers[j].substitute.is_none() || b.servers[j].up
+            })?;
+            Some((b, &b.servers[place]))
+        }));
+        let has_waited = named
+            .iter()
+            .any(|(_, s)| s.overdue || self.failed.contains(&s.id));
+        let has_session = || {
+            named
+                .iter()
+                .any(|(_, s)| ctx.loads.has_session(self.client, s.id))
+        };
+        let is_silent = !named.is_empty() && named.iter().all(|(_, s)| s.silent);
+        if !is_silent || (!has_waited && has_session()) {
+            return false;
+        }
+        for (backend, server) in named {
+            if backend.on_down != OnDown::Keep && !self.abandoned.contains(&server.id) {
+                self.abandoned.push(server.id);
+            }
+        }
+        true
+    }
+
+    pub(super) fn notice_silence(&mut self, server: &ServerView) {
+        self.noticed = self.noticed.max(Silence::of(server));
     }
 
     /// Whether another session has moved the client while this one was waiting for `server`.
@@ -54,10 +126,10 @@ impl Dispatch {
                 .is_some_and(|own| Some(own.id) != server)
     }
 
-    /// Whether a queued or connecting session should choose again. It does so only once, because a
-    /// pending binding may send it back.
+    /// Whether a queued or connecting session should choose again. It does so only once for each
+    /// stage of the silence, because a pending binding may send it back.
     pub(super) fn has_fallen_silent(&self, server: &ServerView, view: &View) -> bool {
-        server.silent && !self.has_noticed_silence && self.has_alternative(server.id, view)
+        Silence::of(server) > self.noticed && self.has_alternative(server.id, view)
     }
 
     /// Notes the sessions that a move of the binding ends. A healthy server of another backend keeps

@@ -15,7 +15,7 @@ use crate::routing::view::{ClientKind, ServerView, View};
 use std::time::Duration;
 
 /// Longest pause before the same server is tried again (HAProxy's turn-around).
-pub(super) const TURN_AROUND: Duration = Duration::from_secs(1);
+pub(crate) const TURN_AROUND: Duration = Duration::from_secs(1);
 
 /// Whether the session has left a server whose application is not listening.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +40,10 @@ impl Dispatch {
         current.is_some_and(|(_, server)| {
             // A down server that keeps its sessions is better than no server.
             let is_best = server.up || !self.has_alternative(server.id, view);
+            // After a freeze, a new connect is seconds faster than the next retransmission of the SYN.
+            let has_resumed = !server.silent && self.server(i).is_some_and(|chosen| chosen.silent);
             is_best
+                && !has_resumed
                 && !self.has_fallen_silent(server, view)
                 && server.cut.is_none()
                 && !self.is_superseded(i, view)
@@ -59,11 +62,22 @@ impl Dispatch {
             Diversion::From { .. } => true,
             Diversion::Undone => false,
         };
-        match (may_leave, self.belongs) {
+        match (may_leave, self.belongs && !self.is_port_overdue(server)) {
             (false, _) => AskAgent::Never,
             (true, false) => AskAgent::IfSlow,
             (true, true) => AskAgent::IfSlowOrRefused,
         }
+    }
+
+    /// Whether the port has been closed for longer than the retries last. A client that gives up
+    /// early would otherwise begin them again with each connection, and never move.
+    fn is_port_overdue(&self, server: ServerId) -> bool {
+        let mut servers = self.backend().into_iter().flat_map(|b| &b.servers);
+        servers.any(|s| {
+            s.id == server
+                && s.overdue_ports
+                    .contains(&s.port.unwrap_or(self.local.port()))
+        })
     }
 
     /// Whether a healthy server other than `current` could take the session.
@@ -136,11 +150,13 @@ impl Dispatch {
                 CloseReason::ConnectFailed
             });
         }
+        let is_overdue =
+            !no_port && self.is_port_overdue(id) && self.ask_agent(id, ctx.view) != AskAgent::Never;
         self.retried += 1;
         self.full.clear();
         self.slot = None;
         let serves = found.is_some_and(|(_, s)| s.accepts(ClientKind::Bound));
-        let is_stopped = how == StepResult::NotListening;
+        let is_stopped = how == StepResult::NotListening || is_overdue;
         let is_closed = by_udp || is_stopped;
         let leaves = self.retried == retries || !self.belongs || !serves || no_port || is_closed;
         if redispatch && leaves && others {

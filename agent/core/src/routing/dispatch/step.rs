@@ -86,6 +86,8 @@ pub enum RecentBinding {
     Reuse,
     /// Replace it with the proposal.
     Replace,
+    /// Replace it only if it names this silent server, and then even if it is still pending.
+    Leave(ServerId),
 }
 
 /// A request for a slot.

@@ -170,6 +170,9 @@ fn short(step: &Step) -> String {
             ..
         } => match remembered {
             RecentBinding::Reuse => format!("bind {}", proposal.server.0),
+            RecentBinding::Leave(left) => {
+                format!("bind {} instead of {}", proposal.server.0, left.0)
+            }
             RecentBinding::Replace => format!("bind again {}", proposal.server.0),
         },
         Step::Refresh(_, entry) => format!("refresh {}", entry.server.0),

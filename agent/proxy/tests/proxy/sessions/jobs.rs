@@ -32,6 +32,20 @@ pub async fn a_down_server_keeps_its_jobs_and_loses_its_other_sessions() {
 }
 
 #[tokio::test]
+async fn a_server_that_seems_dead_is_heard_and_keeps_the_job_that_it_acknowledges() {
+    let mut site = Site::start().await;
+    let mut idle = site.open(b"").await;
+    let job = site.open(&JOB).await;
+    site.lab.change(|_, b| b.servers[0].silent = true);
+    let is_sign = |e: &ha_proxy::ProxyEvent| matches!(e, ha_proxy::ProxyEvent::ServerHeard { .. });
+    site.lab.event("the server is heard", is_sign).await;
+    site.lab.change(|_, b| b.servers[0].dead = true);
+    expect_reset(&mut idle.client).await;
+    sleep(REVIEWS).await;
+    job.expect_delivered(&JOB).await;
+}
+
+#[tokio::test]
 pub async fn maintenance_ends_a_job_on_a_down_server() {
     let site = Site::start().await;
     let mut idle = site.open(b"").await;

@@ -34,13 +34,20 @@ pub fn update(facts: &Facts, mut overlay: Overlay) -> BTreeMap<ServerId, EarlySe
         early: kept.map(|id| (id, EarlyService::StickyClients)).collect(),
         ..overlay.clone()
     };
+    // A server that is past its deadline serves nobody, although its checks have yet to fail.
+    let overdue = &overlay.overdue.servers;
+    next.health.extend(overdue.iter().map(|id| (*id, false)));
     let routes = Routes::from_facts(facts, &next);
     for (view, backend) in routes.backends.iter().zip(&facts.config.backends) {
         if view.places(|_| false).is_empty()
             && facts.routes_each_client(backend)
             && !spills_over(facts, &routes, &view.name)
         {
-            let needed = view.servers.iter().map(|s| s.id).filter(only_warms);
+            let needed = view
+                .servers
+                .iter()
+                .map(|s| s.id)
+                .filter(|id| only_warms(id) && !overdue.contains(id));
             next.early
                 .extend(needed.map(|id| (id, EarlyService::AllClients)));
         }
@@ -56,8 +63,8 @@ mod tests {
     use crate::testing::*;
     use std::sync::Arc;
 
-    /// The state of the first server after each step, in which every server is (u)p, (w)arming or
-    /// (d)own. The third server is in another backend.
+    /// The state of the first server after each step, in which every server is (u)p, (w)arming,
+    /// (o)verdue or (d)own. The third server is in another backend.
     fn states(version: u32, change: fn(&mut ClusterConfig), steps: &str) -> Vec<String> {
         let mut config = config(vec![
             backend("a", vec![server(1), server(2)]),
@@ -74,7 +81,13 @@ mod tests {
         let mut overlay = Overlay::default();
         let step = |step: &str| {
             let servers = || (1..).map(ServerId).zip(step.chars());
-            overlay.health = servers().map(|(id, state)| (id, state == 'u')).collect();
+            overlay.health = servers()
+                .map(|(id, state)| (id, matches!(state, 'u' | 'o')))
+                .collect();
+            overlay.overdue.servers = servers()
+                .filter(|(_, state)| *state == 'o')
+                .map(|(id, _)| id)
+                .collect();
             overlay.warming = servers()
                 .filter(|(_, state)| *state == 'w')
                 .map(|(id, _)| id)
@@ -100,6 +113,14 @@ mod tests {
                 "DOWN",
                 "UP"
             ]
+        );
+    }
+
+    #[test]
+    fn an_overdue_server_does_not_keep_a_warming_one_out() {
+        assert_eq!(
+            states(4, |_| (), "wuu wou wuu"),
+            ["DOWN", "UP (warmup)", "DRAIN (warmup)"]
         );
     }
 

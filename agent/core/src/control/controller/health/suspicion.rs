@@ -31,6 +31,7 @@ const SILENT_AFTER: u8 = 3;
 #[derive(Debug, Default)]
 pub struct Suspicion {
     heard_leader: Option<(NodeId, Instant)>,
+    watched: BTreeSet<NodeId>,
     probed: BTreeMap<ServerId, Instant>,
     answered: BTreeMap<ServerId, Instant>,
     /// The time of the last result, and how many more failures make the server silent.
@@ -89,12 +90,26 @@ impl Suspicion {
             .map_or(1, |(_, left)| *left)
     }
 
+    /// The nodes whose servers are being probed.
+    pub const fn watched(&self) -> &BTreeSet<NodeId> {
+        &self.watched
+    }
+
+    /// See [`Suspicion::forget_failures`].
+    pub const fn counts_from(&self) -> Instant {
+        self.counts_from
+    }
+
+    pub fn is_silent(&self, server: ServerId) -> bool {
+        self.failures_left(server) == 0
+    }
+
     /// The `suspects` that have failed their probes.
     pub fn silent(&self, suspects: &BTreeSet<ServerId>) -> BTreeSet<ServerId> {
         suspects
             .iter()
             .copied()
-            .filter(|id| self.failures_left(*id) == 0)
+            .filter(|id| self.is_silent(*id))
             .collect()
     }
 
@@ -117,7 +132,8 @@ impl Suspicion {
             .heard_leader
             .filter(falls_silent)
             .map(|(heard, _)| heard);
-        if unreachable.is_empty() && old_leader.is_none() {
+        self.watched = unreachable.iter().chain(&old_leader).copied().collect();
+        if self.watched.is_empty() {
             self.probed.clear();
             self.unsure_of_port.clear();
             return;
@@ -126,8 +142,7 @@ impl Suspicion {
             return;
         }
         self.next_scan = now + scan_pause(facts.server_ids.len()) * 2;
-        let silent = unreachable.iter().chain(&old_leader).copied();
-        for place in placement::on_nodes(facts, silent) {
+        for place in placement::on_nodes(facts, self.watched.iter().copied()) {
             let id = place.id;
             if self
                 .probed
@@ -180,7 +195,7 @@ impl Suspicion {
     }
 }
 
-fn probe_timeout(failover_timeout: Duration) -> Duration {
+pub(super) fn probe_timeout(failover_timeout: Duration) -> Duration {
     PROBE_TIMEOUT.max(failover_timeout / 4)
 }
 

@@ -24,6 +24,7 @@
 //! | Fencing | `a_sole_voter_must_have_every_committed_entry` | `of_any_two_diverged_nodes_exactly_one_is_fenced` |
 //! | Exit as obsolete | `a_quorum_ignores_the_recovery_of_a_node_that_it_removed` | `a_removed_node_stops_and_cannot_recover`, `detects_removal_and_rival_recoveries` |
 //! | Server down | `sporadic_failures_of_checks_and_connects_take_no_server_out`, `agent_check_is_proposed_only_when_changed`, `a_tracking_server_follows_the_tracked_server` | `when_every_server_fails_the_vip_stays_and_checks_bring_them_back`, `when_nothing_is_usable_the_client_gets_a_reset_at_once` |
+//! | Silent machine | `any_sign_of_the_machine_ends_its_silence` | `the_time_in_which_this_node_cannot_probe_is_no_silence` |
 //! | Suspect server | `answering_server_with_a_stopped_agent_stays_up` | `a_suspect_server_is_better_than_none` |
 //! | DNS | `unusable_addresses_are_rejected` | `name_keeps_its_last_address_when_resolution_fails` |
 //! | Direct server out | `a_firewalled_server_loses_new_clients_and_keeps_its_connections`, `never_reached_servers_are_reported_and_keep_their_clients` | `a_fault_takes_a_server_out_unless_every_server_has_one` |

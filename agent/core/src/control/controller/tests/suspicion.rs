@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::base::id::ServerId;
-use crate::model::check::{CheckClose, CheckKind, CheckResult};
-use crate::model::{Backend, Balance, Check};
+use crate::model::check::{CheckClose, CheckKind, CheckResult, CheckStatus};
+use crate::model::{Backend, Balance, Check, OnDown};
+use crate::routing::view::Routes;
 use crate::state::command::HealthChange;
 use crate::testing::{apply_at, backend, check, config, configure, server};
 
@@ -196,4 +197,96 @@ fn the_quick_probe_scales_with_the_failover_timeout() {
     assert!(
         matches!(&actions[..], [Action::Probe { probe, .. }] if probe.within.as_millis() == 500)
     );
+}
+
+/// Whether node 3's server is overdue, and whether it is dead, after `ms` more without an answer.
+fn deadlines_after(node: &mut Node, ms: u64) -> (bool, bool) {
+    silent(node, ms, CheckResult::timed_out());
+    let overdue = node.c.overlay().overdue;
+    (
+        overdue.servers.contains(&SERVER),
+        overdue.dead.contains(&SERVER),
+    )
+}
+
+#[test]
+fn a_silent_machine_is_overdue_after_5_seconds_and_dead_after_12() {
+    let mut node = holding(Some(readme_check()));
+    assert_eq!(deadlines_after(&mut node, 4700), (false, false));
+    assert_eq!(deadlines_after(&mut node, 800), (true, false));
+    // The kernel's "host unreachable" is no answer.
+    silent(&mut node, 6000, CheckResult::of(CheckStatus::L4Con));
+    assert_eq!(deadlines_after(&mut node, 200), (true, false));
+    assert_eq!(deadlines_after(&mut node, 800), (true, true));
+}
+
+#[test]
+fn any_sign_of_the_machine_ends_its_silence() {
+    let checked = |purpose, result| Event::Checked {
+        server: SERVER,
+        purpose,
+        result,
+    };
+    for sign in 0..4 {
+        let mut node = holding(Some(readme_check()));
+        assert_eq!(deadlines_after(&mut node, 10_000), (true, false));
+        let event = match sign {
+            0 => checked(CheckPurpose::Suspicion, CheckResult::connected()),
+            1 => checked(CheckPurpose::Suspicion, CheckResult::refused()),
+            2 => checked(CheckPurpose::Scheduled, CheckResult::connected()),
+            _ => Event::ServerHeard {
+                server: SERVER,
+                at: at(node.now),
+            },
+        };
+        node.feed(event);
+        assert_eq!(deadlines_after(&mut node, 4500), (false, false), "{sign}");
+    }
+}
+
+#[test]
+fn the_time_in_which_this_node_cannot_probe_is_no_silence() {
+    for is_paused in [true, false] {
+        let mut node = holding(Some(readme_check()));
+        deadlines_after(&mut node, 2000);
+        if is_paused {
+            node.wait(20_000);
+        } else {
+            silent(&mut node, 20_000, CheckResult::of(CheckStatus::NoSocket));
+        }
+        assert_eq!(deadlines_after(&mut node, 2000), (false, false));
+    }
+}
+
+#[test]
+fn the_reset_respects_keep_and_down_for() {
+    for (on_down, is_reset) in [(OnDown::Keep, false), (OnDown::Finish, true)] {
+        let mut node = holding(Some(readme_check()));
+        let mut config = (*node.c.facts().config).clone();
+        config.backends[0].on_down = on_down;
+        config.backends[0].down_for = Duration::from_secs(5);
+        node.applied(configure(config));
+        assert_eq!(deadlines_after(&mut node, 16_000), (true, false));
+        assert_eq!(deadlines_after(&mut node, 2000), (true, is_reset));
+    }
+}
+
+#[test]
+fn a_probe_of_a_guessed_port_resets_nothing() {
+    assert_eq!(deadlines_after(&mut holding(None), 13_000), (true, false));
+}
+
+#[test]
+fn the_last_usable_server_keeps_its_sessions() {
+    let mut node = holding(Some(readme_check()));
+    deadlines_after(&mut node, 13_000);
+    for are_others_up in [true, false] {
+        let mut overlay = node.c.overlay();
+        overlay
+            .health
+            .extend([1, 2].map(|id| (ServerId(id), are_others_up)));
+        let routes = Routes::from_facts(node.c.facts(), &overlay);
+        let (backend, server) = routes.server(SERVER).unwrap();
+        assert_eq!(backend.finishes_jobs_on(server), are_others_up);
+    }
 }

@@ -76,8 +76,9 @@ fn a_client_with_a_session_waits_one_connect_timeout_for_a_silent_server() {
     };
     let mut thawed = waiting();
     thawed.view = sticky(|_| ());
+    assert!(!thawed.dispatch.still_connects(&thawed.view));
     assert_eq!(
-        thawed.play(&[H::ConnectTimedOut, SLOT, H::Connected])[2],
+        thawed.play(&[H::ServerChanged, SLOT, H::Connected])[2],
         "forward 1 AsBefore"
     );
     assert_eq!(thawed.dispatch.abandoned_servers(), []);
@@ -201,4 +202,52 @@ fn a_retry_elsewhere_yields_to_the_clients_recovered_server() {
     let mut script = connecting(sticky(|b| (b.redispatch, b.servers[0].up) = (false, false)));
     script.view = sticky(|b| b.redispatch = false);
     assert_eq!(script.next(H::ConnectTimedOut), "wait 1");
+}
+
+#[test]
+fn no_client_waits_beyond_the_deadline_of_a_silent_server() {
+    let overdue = sticky(|b| {
+        silence(b);
+        b.servers[0].overdue = true;
+    });
+    let with_session = |view| Script {
+        sessions: 1,
+        ..Script::in_view(view)
+    };
+    let mut waiting = with_session(sticky(silence));
+    waiting.play(&[H::Arrived, SLOT]);
+    waiting.view = overdue.clone();
+    assert!(!waiting.dispatch.still_connects(&waiting.view));
+    waiting.next(H::ServerChanged);
+    assert_eq!(expect_move(waiting), [ServerId(1)]);
+
+    let mut late = with_session(overdue);
+    late.next(H::Arrived);
+    assert_eq!(expect_move(late), [ServerId(1)]);
+}
+
+#[test]
+fn only_an_overdue_port_is_left_without_retries() {
+    for (port, step) in [(5022, "wait 2"), (5012, "pause 1s")] {
+        let mut script = connecting(sticky(|b| b.servers[0].overdue_ports = [port].into()));
+        assert_eq!(script.next(H::ConnectFailed), step);
+    }
+}
+
+#[test]
+fn a_pending_binding_holds_a_client_no_longer_than_a_committed_one() {
+    for (sessions, overdue, step) in [
+        (0, false, "bind 2 instead of 1"),
+        (1, false, "wait 1"),
+        (1, true, "bind 2 instead of 1"),
+    ] {
+        let mut backend = backend();
+        silence(&mut backend);
+        backend.servers[0].overdue = overdue;
+        let mut script = Script {
+            sessions,
+            ..Script::in_view(view(backend, None))
+        };
+        assert_eq!(script.play(&[H::Arrived, bound(1)]), ["bind 2", step]);
+    }
 }
