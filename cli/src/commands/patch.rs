@@ -118,11 +118,11 @@ fn is_cut_off(status: &StatusReply) -> bool {
     let mut others = status.nodes.iter().filter(|n| n.name != status.answered_by);
     status.nodes.len() > 1
         && others.all(|n| n.state() == NodeState::Unreachable)
-        && has_condition(status, ConditionKind::VipDown)
-}
-
-fn has_condition(status: &StatusReply, kind: ConditionKind) -> bool {
-    status.conditions.iter().any(|c| c.kind == kind.word())
+        && status.holder.is_empty()
+        && status
+            .conditions
+            .iter()
+            .any(|c| c.kind == ConditionKind::VipDown.word())
 }
 
 fn cut_off_failure(exit: Exit, status: &StatusReply) -> Failure {
@@ -134,9 +134,7 @@ fn cut_off_failure(exit: Exit, status: &StatusReply) -> Failure {
 
 fn refuse_if_cut_off(status: &StatusReply, machine: &str) -> Result<(), Failure> {
     // The last node's own maintenance may be the reason why the VIP is down.
-    let may_restore_vip =
-        machine == status.answered_by && !has_condition(status, ConditionKind::SegmentFault);
-    if is_cut_off(status) && !may_restore_vip {
+    if is_cut_off(status) && machine != status.answered_by {
         return Err(cut_off_failure(Exit::Refused, status));
     }
     Ok(())
@@ -145,9 +143,7 @@ fn refuse_if_cut_off(status: &StatusReply, machine: &str) -> Result<(), Failure>
 /// Ends the wait on a node that was cut off after it had accepted the change.
 fn from_connected_owner(status: StatusReply) -> Result<StatusReply, Failure> {
     // A failover-only cluster has no VIP until the awaited application has started.
-    let awaits_application =
-        status.failover_only && !has_condition(&status, ConditionKind::SegmentFault);
-    if is_cut_off(&status) && !awaits_application {
+    if is_cut_off(&status) && !status.failover_only {
         return Err(cut_off_failure(Exit::Unreachable, &status));
     }
     from_owner(status)
@@ -230,7 +226,7 @@ mod tests {
         for (other, conditions, machine, is_refused, ends_wait) in [
             ("unreachable", "vip-down", "b", true, true),
             ("unreachable", "vip-down", "a", false, true),
-            ("unreachable", "vip-down segment-fault", "a", true, true),
+            ("unreachable", "vip-down segment-fault", "a", false, true),
             ("unreachable", "node-down", "b", false, false),
             ("learner", "vip-down", "b", false, false),
         ] {

@@ -208,7 +208,7 @@ fn preferred(backend: &BackendView, all: Vec<usize>) -> Vec<usize> {
     };
     let steps: [&dyn Fn(&ServerView) -> bool; 6] = [
         &|s| !s.backup && !s.suspect && !s.may_be_cold,
-        &|s| s.backup && !s.suspect && !s.may_be_cold,
+        &|s| s.backup && !s.suspect && !s.may_be_cold && !s.reclaimed,
         &|s| !s.backup && !s.suspect,
         &|s| s.backup && !s.suspect,
         &|s| !s.backup,

@@ -172,7 +172,8 @@ impl ServerHealth {
         actions: &mut Vec<Action>,
     ) {
         let place = placement::of(&cx.facts, server);
-        if !result.passed() && place.is_some_and(|p| self.note_possible_restart(cx, now, &p)) {
+        let is_silent = !result.passed() && cx.suspicion.is_silent(server);
+        if is_silent && place.is_some_and(|p| self.note_possible_restart(cx, now, &p)) {
             actions.push(Action::Refresh);
         }
         let counts = place.is_some_and(|p| {

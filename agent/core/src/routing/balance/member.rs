@@ -31,6 +31,8 @@ enum Availability {
     Healthy,
     /// In its hold-down period.
     HeldBack,
+    /// Its servers may have restarted unreported.
+    MayBeCold,
     /// Only suspect servers are available.
     Suspect,
     None,
@@ -68,6 +70,7 @@ pub fn member(
         match (places.is_empty(), member.held_back) {
             (true, _) => Availability::None,
             _ if places.iter().all(|s| backend.servers[*s].suspect) => Availability::Suspect,
+            _ if places.iter().all(|s| backend.servers[*s].may_be_cold) => Availability::MayBeCold,
             (false, true) => Availability::HeldBack,
             (false, false) => Availability::Healthy,
         }

@@ -40,7 +40,12 @@ impl<'a> Balancer<'a> {
             for (i, (s, now)) in backend.servers.iter().zip(&backend_now.servers).enumerate() {
                 let readiness = if !s.accepts(ClientKind::New) {
                     Readiness::Out
-                } else if !now.up || now.suspect || now.share < s.share || is_held_back {
+                } else if !now.up
+                    || now.suspect
+                    || now.may_be_cold
+                    || now.share < s.share
+                    || is_held_back
+                {
                     Readiness::Awaited
                 } else {
                     Readiness::Ready
