@@ -239,7 +239,10 @@ fn follow_owner(site: &Site, has_quorum: bool) {
         on_vip_released(site);
     }
     let is_candidate = |m: &Machine| m.is_heard() && !m.has(Trouble::NoSourcePorts);
-    let has_candidate = site.nodes().any(|node| site.machine(node, is_candidate));
+    // An agent also exits by itself, after a failed write.
+    let has_candidate = site
+        .nodes()
+        .any(|node| site.universe.is_started(node) && site.machine(node, is_candidate));
     let may_have_owner = has_quorum || (site.setup.has_survivors() && has_candidate);
     if owner.is_none() && !may_have_owner {
         allow_all(site, Cause::Takeover);
