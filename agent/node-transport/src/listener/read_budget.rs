@@ -50,6 +50,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[expect(clippy::disallowed_methods, reason = "the task stands for the lease")]
     async fn another_task_runs_while_a_connection_has_a_backlog() {
         let other = tokio::spawn(async {});
         let mut backlog = &[0; 8 * BYTES_PER_TURN][..];
