@@ -122,7 +122,9 @@ impl Deadlines {
     pub fn update(&mut self, cx: &Context<'_>, now: Instant, closed: &ClosedPorts) -> bool {
         self.follow_machines(cx, now);
         let before = std::mem::take(&mut self.overdue);
-        if cx.runs_checks() {
+        // A leader without the VIP may be cut off itself. Its verdict would let a warming server keep
+        // its sticky clients afterwards.
+        if cx.runs_checks() && cx.answers_for_vip() {
             self.judge_machines(cx);
         }
         self.judge_ports(cx, now, closed);
