@@ -396,8 +396,8 @@ impl Worker {
             let counted = self.counted_view();
             let check = |entry: &SessionEntry| self.check_session(entry, counted.view(), now);
             self.sweep.turn(&self.table, self.coarse(), now, &check);
+            signs.run(self.shared(), &counted, &self.table, self.coarse(), now);
             drop(counted);
-            signs.run(self, &self.table, now);
             self.journal.settle(self.coarse(), busy);
             self.log.settle(self.coarse(), busy);
             shared.events().settle();
