@@ -510,7 +510,6 @@ impl TablesThread {
         let is_stale = |p: &&NftObject| {
             p.family == NFPROTO_NETDEV
                 && !wanted.contains(&p.chain)
-                && p.chain != deadline::DEADLINE
                 && !p.chain.starts_with(CHAIN_PREFIX)
         };
         nft::delete_chains("netdev", self.written.objects.iter().filter(is_stale))

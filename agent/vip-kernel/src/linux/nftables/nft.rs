@@ -171,8 +171,9 @@ pub(crate) fn objects_of(
 ) -> io::Result<Vec<NftObject>> {
     let mut all = Vec::new();
     for &(family, table) in tables {
-        // Each renewal replaces the rule with the deadline.
-        let is_wanted = |p: &NftObject| p.table == table && !(p.is_rule && p.chain == DEADLINE);
+        // The chain of the deadline exists before the others, and each renewal replaces its rule.
+        // Nobody can delete it without the rules that lead there.
+        let is_wanted = |p: &NftObject| p.table == table && p.chain != DEADLINE;
         let read = |message: Message<'_>| object(family, message).filter(is_wanted);
         let head = [family, 0, 0, 0];
         all.extend(netlink.dump_steady(GETCHAIN, &head, |_| {}, read)?);
