@@ -128,30 +128,37 @@ impl Features {
 /// Existing ones are unchanged.
 pub(crate) fn fence_sets(features: Features) -> String {
     // The default timeout of the sets applies to elements that someone adds manually.
-    let sets4 = "set vip4 { type ipv4_addr; }\n\
-                 set lease4 { type ipv4_addr; flags timeout; timeout 1s; }\n";
-    let sets6 = "set vip6 { type ipv6_addr; }\n\
-                 set lease6 { type ipv6_addr; flags timeout; timeout 1s; }\n";
+    let sets4 = "vip4 { type ipv4_addr; }\n\
+                 lease4 { type ipv4_addr; flags timeout; timeout 1s; }\n";
+    let sets6 = "vip6 { type ipv6_addr; }\n\
+                 lease6 { type ipv6_addr; flags timeout; timeout 1s; }\n";
     let targets = if features.targets {
-        "set vip_target6 { typeof @th,64,128; }\n\
-         set target6 { typeof @th,64,128; flags timeout; timeout 1s; }\n"
+        "vip_target6 { typeof @th,64,128; }\n\
+         target6 { typeof @th,64,128; flags timeout; timeout 1s; }\n"
     } else {
         ""
     };
-    let guard = "set guard { type ipv4_addr; flags timeout; timeout 1s; }\n";
-    let parked = "set parked4 { type ipv4_addr; flags timeout; timeout 200ms; }\n\
-                  set parked6 { type ipv6_addr; flags timeout; timeout 200ms; }\n";
-    let deadline = format!("chain {DEADLINE} {{\n}}\n");
-    let carried = if features.carry_over {
-        carry_over::sets()
-    } else {
-        String::new()
-    };
-    format!(
-        "table netdev {FENCE} {{\n{sets4}{sets6}{targets}{guard}{deadline}}}\n\
-         table inet {FENCE} {{\n{sets4}{sets6}{targets}{parked}{deadline}}}\n\
-         table arp {FENCE} {{\n{sets4}{deadline}}}\n{carried}"
-    )
+    let guard = "guard { type ipv4_addr; flags timeout; timeout 1s; }\n";
+    let parked = "parked4 { type ipv4_addr; flags timeout; timeout 200ms; }\n\
+                  parked6 { type ipv6_addr; flags timeout; timeout 200ms; }\n";
+    let mut text = String::new();
+    for (family, sets) in [
+        ("netdev", format!("{sets4}{sets6}{targets}{guard}")),
+        ("inet", format!("{sets4}{sets6}{targets}{parked}")),
+        ("arp", sets4.to_owned()),
+    ] {
+        // nft 0.9.8 can crash on a script that mixes `table { … }` blocks with `add` commands.
+        // Writing to a String cannot fail.
+        let _ = writeln!(text, "add table {family} {FENCE}");
+        let _ = writeln!(text, "add chain {family} {FENCE} {DEADLINE}");
+        for set in sets.lines() {
+            let _ = writeln!(text, "add set {family} {FENCE} {set}");
+        }
+    }
+    if features.carry_over {
+        text.push_str(&carry_over::sets());
+    }
+    text
 }
 
 /// Creates the fence's chains and rules for these interfaces. The sets must exist.
