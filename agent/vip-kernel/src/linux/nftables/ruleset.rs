@@ -248,10 +248,11 @@ fn drop_arp(rules: &mut Chain<'_>, side: &str) {
     } else {
         ""
     };
+    // In the other order, an element that expires between the two rules would bypass both.
+    rules.add(&format!("{request}arp {side} ip @lease4 jump {DEADLINE}"));
     rules.add(&format!(
         "{request}arp {side} ip @vip4 arp {side} ip != @lease4 drop"
     ));
-    rules.add(&format!("{request}arp {side} ip @lease4 jump {DEADLINE}"));
 }
 
 /// Does the same for neighbour discovery, whose target address follows the ICMPv6 header.
@@ -263,10 +264,10 @@ fn drop_discovery(rules: &mut Chain<'_>, side: &str, features: Features) {
     };
     if features.targets {
         rules.add(&format!(
-            "icmpv6 type {kind} @th,64,128 @vip_target6 @th,64,128 != @target6 drop"
+            "icmpv6 type {kind} @th,64,128 @target6 jump {DEADLINE}"
         ));
         rules.add(&format!(
-            "icmpv6 type {kind} @th,64,128 @target6 jump {DEADLINE}"
+            "icmpv6 type {kind} @th,64,128 @vip_target6 @th,64,128 != @target6 drop"
         ));
     }
 }
