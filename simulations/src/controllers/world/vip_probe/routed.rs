@@ -173,6 +173,18 @@ fn a_lost_route_moves_the_vip_once_after_the_grace_period() {
 }
 
 #[test]
+fn a_vip_that_becomes_routed_stays_while_the_network_lacks_the_route() {
+    let mut site = Site::routed(0, 3, false, &|_, _, _| false);
+    let facts = Arc::make_mut(&mut site.world.state.facts);
+    let vip = &mut Arc::make_mut(&mut facts.config).virtual_ips[0];
+    vip.routing.routed = true;
+    site.publish();
+    site.run(GRACE * 3, &|_, _, _| true);
+    assert!(site.is_critical());
+    assert_eq!(site.moves(), 0);
+}
+
+#[test]
 fn a_wrong_mtu_on_the_new_owner_does_not_blame_the_route() {
     let mut site = Site::routed(0, 2, true, &|_, _, _| false);
     site.fault = ProbeFault::LargePackets;

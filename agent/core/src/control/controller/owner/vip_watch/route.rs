@@ -5,7 +5,8 @@
 //!       `-------------------------`--a probe passes or a client connects--`--> followed
 //! ```
 //!
-//! Nothing here moves the VIP, because the next owner would depend on the same network.
+//! A route that does not follow moves no VIP, because the next owner would depend on the same
+//! network. A route that has worked and is then lost may be this owner's fault, and allows one move.
 
 use crate::base::id::{Epoch, NodeId};
 use crate::base::time::Instant;
@@ -28,6 +29,8 @@ pub struct RouteWatch {
 struct Route {
     /// The VIP has `routed = true`.
     is_declared: bool,
+    /// When this owner first saw `routed = true`.
+    declared_at: Instant,
     is_probably_routed: bool,
     /// Some standby fails, whether or not it has ever reached the VIP.
     has_failures: bool,
@@ -96,6 +99,11 @@ impl Route {
             self.waiting = waiting;
         }
 
+        if vip.is_routed() && !self.is_declared {
+            self.declared_at = now;
+        }
+        // The network needs as long to learn a new routed VIP as to follow a move.
+        let since = since.max(self.declared_at);
         let grace = vip.follow_within();
         self.is_grace_over = now >= since + grace;
         self.is_declared = vip.is_routed();
