@@ -223,8 +223,7 @@ impl<S> ServerHold<S> {
             began: attempt.began,
             has_worked,
         };
-        let counted = worker.counted_view();
-        let is_single = || connects::is_single(&counted.view().routes, entry.local());
+        let is_single = || connects::is_single(&worker.counted_view().view().routes, entry.local());
         if stats.note_connect(worker.now(), &connect, is_single) {
             worker
                 .shared()

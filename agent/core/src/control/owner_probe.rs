@@ -1,6 +1,7 @@
 //! Tracks whether an outer balancer polls this node's [owner probe](crate::model::OwnerProbe).
 
 use crate::base::time::Instant;
+use crate::control::vip_segment::route_delay_max;
 use crate::model::ClusterConfig;
 use serde::Serialize;
 use std::net::IpAddr;
@@ -36,10 +37,7 @@ pub enum Polling {
 
 /// The longest time between two polls. A slower balancer could not follow a move in time.
 pub fn silence_limit(config: &ClusterConfig) -> Duration {
-    let routed = config.virtual_ips.iter().filter(|vip| vip.is_routed());
-    routed
-        .map(|vip| vip.follow_within())
-        .fold(SILENCE_MIN, Duration::max)
+    route_delay_max(config).max(SILENCE_MIN)
 }
 
 /// The latest polls of one port.

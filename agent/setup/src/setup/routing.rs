@@ -7,6 +7,7 @@ use super::terminal::Terminal;
 use super::web::networks;
 use ha_config::{VipMode, parse_cluster};
 use ha_core::base::network::Network;
+use ha_core::control::vip_segment::has_address_in;
 use ha_core::model::{OWNER_PROBE_PORT, Role, VirtualIp};
 use ha_node_host::local_address;
 
@@ -83,10 +84,7 @@ fn probe_lines(options: &Options, allow: &[Network]) -> Vec<String> {
 fn is_elsewhere(vip: &VirtualIp) -> bool {
     let subnet = Network::of(vip.address, vip.prefix);
     // When setup is repeated, the machine may have the VIP itself.
-    local_address::all().is_ok_and(|all| {
-        !all.iter()
-            .any(|own| *own != vip.address && subnet.contains(*own))
-    })
+    local_address::all().is_ok_and(|all| !has_address_in(&all, std::slice::from_ref(vip), subnet))
 }
 
 /// Says that setup cannot do the network's part.
