@@ -58,6 +58,8 @@ pub enum Input {
     List(Vec<(String, String)>),
     /// `1` or empty.
     Flag,
+    /// The text of a PEM file.
+    Certificates,
     /// Write-only. An empty value keeps the stored one.
     Secret,
 }
@@ -163,7 +165,7 @@ impl Field {
     fn problem(&self, text: &str) -> Option<String> {
         if text.is_empty() {
             self.is_required.then(|| "a value is required".to_owned())
-        } else if text == self.value {
+        } else if text == self.value || self.input == Input::Certificates {
             None
         } else if text.len() > SECRET_MAX || text.contains(is_control) {
             Some(format!(

@@ -13,6 +13,7 @@
 mod channel;
 mod check;
 mod comments;
+mod directory;
 mod draft;
 mod form;
 mod lines;
@@ -28,6 +29,7 @@ mod template;
 mod tree;
 
 pub use channel::{ChannelKind, NewSecret, PROXY_PASSWORD, SECRET_FIELDS};
+pub use directory::GroupSids;
 pub use draft::Members;
 pub use form::{EditError, EditForm, Field, Input, Place, Values};
 pub use lines::{changed_lines, diff_lines};
@@ -37,6 +39,7 @@ pub use template::BLANK_PROFILE;
 use draft::Draft;
 use form::Filled;
 use ha_config::parse_cluster;
+use ha_core::model::directory::Directory;
 use tree::FreeComments;
 
 /// The file's name in messages.
@@ -82,6 +85,8 @@ pub struct Edited {
     /// begin the lines that add, remove and change something.
     pub summary: Vec<String>,
     pub secrets: Vec<NewSecret>,
+    /// The directory of the new text, for a test sign-in.
+    pub directory: Option<Box<Directory>>,
     notes: Vec<String>,
 }
 
@@ -151,6 +156,7 @@ impl Job {
             lines,
             summary,
             secrets,
+            directory: parsed.config.directory,
             notes: [form.notes, draft.notes].concat(),
         })
     }
@@ -222,6 +228,29 @@ impl Job {
         }
         Ok(Vec::new())
     }
+}
+
+/// Validates the input for [`Setting::Directory`] before any password is sent. Returns the settings
+/// to test, without mappings, and the group names that the test must look up.
+///
+/// # Errors
+/// The input or the resulting configuration is invalid.
+pub fn plan_directory_test(
+    text: &str,
+    members: &Members,
+    values: &Values,
+) -> Result<(Directory, Vec<String>), Vec<EditError>> {
+    let draft = open(text, members).map_err(|error| vec![error])?;
+    let form = directory::form(&draft);
+    let placeholders = directory::placeholders(&draft, &form.fill(values)?);
+    let names = placeholders.keys().cloned().collect();
+    let edited =
+        Job::ChangeSetting(Setting::Directory(placeholders)).edit(text, members, values, 0)?;
+    let mut settings = edited
+        .directory
+        .ok_or_else(|| vec![Place::Field("domain").error("a value is required")])?;
+    settings.groups.clear();
+    Ok((*settings, names))
 }
 
 fn open<'a>(text: &str, members: &'a Members) -> Result<Draft<'a>, EditError> {

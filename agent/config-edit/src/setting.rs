@@ -1,5 +1,6 @@
-//! Changes a setting of the whole cluster: timing, quorum policy, virtual IP or owner probe.
+//! Changes a setting of the whole cluster, such as its timing or a virtual IP.
 
+use crate::directory::{self, GroupSids};
 use crate::draft::Draft;
 use crate::form::{EditForm, Field, Filled, Input, Place, Result};
 use crate::{owner_probe, tree};
@@ -17,6 +18,8 @@ pub enum Setting {
     QuorumPolicy,
     VirtualIp(String),
     OwnerProbe,
+    Directory(GroupSids),
+    NoDirectory,
 }
 
 /// The machines for which a timing is meant.
@@ -42,11 +45,17 @@ impl Setting {
             Setting::QuorumPolicy => Ok(policy_form(draft)),
             Setting::VirtualIp(name) => virtual_ip_form(draft, name),
             Setting::OwnerProbe => Ok(owner_probe::form(draft)),
+            Setting::Directory(_) => Ok(directory::form(draft)),
+            Setting::NoDirectory => Ok(EditForm::new(
+                "Turn off the sign-in with Active Directory".to_owned(),
+                Vec::new(),
+            )),
         }
     }
 
     pub(crate) fn change(&self, draft: &mut Draft, input: &Filled) -> Result<()> {
         match self {
+            Setting::NoDirectory => directory::remove(draft),
             _ if !input.has_changes() => {}
             Setting::Timing => change_timing(draft, input)?,
             Setting::QuorumPolicy => {
@@ -61,6 +70,7 @@ impl Setting {
             }
             Setting::VirtualIp(name) => change_virtual_ip(draft, name, input)?,
             Setting::OwnerProbe => owner_probe::change(draft, input)?,
+            Setting::Directory(found) => directory::change(draft, input, found)?,
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 //! a label, an edit adds a table for each of the others.
 
 use crate::form::{EditForm, Field, Filled, Input, words};
-use crate::{Job, channel, ports};
+use crate::{Job, Setting, channel, ports};
 use ha_core::model::secrets::without_query;
 use ha_core::model::{ClusterConfig, PortRange};
 
@@ -35,6 +35,9 @@ pub fn of(
             lines.extend(fields.filter_map(|f| setting(f, input)));
         }
         Job::RemoveServer { backend, name } => lines.push(format!("- server {backend}/{name}")),
+        Job::ChangeSetting(Setting::NoDirectory) => {
+            lines.push("- the sign-in with Active Directory".to_owned())
+        }
         Job::RemoveChannel(name) => lines.push(format!("- alert channel {name}")),
         Job::ChangeService(_) | Job::AddPorts(_) | Job::RemovePorts(_) => {
             let others = fields.filter(|f| f.name != "ports");
@@ -129,6 +132,7 @@ fn entered(field: &Field, input: &Filled) -> String {
 fn shown(field: &Field, value: &str) -> String {
     match &field.input {
         Input::Secret => "hidden".to_owned(),
+        Input::Certificates if !value.is_empty() => "the uploaded file".to_owned(),
         Input::Flag if value.is_empty() => "no".to_owned(),
         Input::Flag => "yes".to_owned(),
         Input::Choice(options) => {

@@ -35,8 +35,12 @@ impl Form {
 
     /// Sets a field, for example to its initial value.
     pub fn set(&mut self, name: &str, value: impl Into<String>) {
-        self.0.retain(|(n, _)| n != name);
+        self.remove(name);
         self.0.push((name.to_owned(), value.into()));
+    }
+
+    pub fn remove(&mut self, name: &str) {
+        self.0.retain(|(n, _)| n != name);
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::Client;
 use futures_util::future::BoxFuture;
 use ha_core::base::time::{Instant, Timestamp};
+use ha_core::model::directory::{Directory, Sid};
 use ha_core::state::request::RequestId;
 use ha_core::state::trust::Access;
 use std::fmt;
@@ -20,6 +21,8 @@ pub struct WebUser {
     pub access: Access,
     /// Whether this is an account of the node's operating system, and not a user of the cluster.
     pub is_local: bool,
+    /// Whether the user signed in with a domain account.
+    pub is_directory: bool,
     pub has_sign_in_password: bool,
     /// Checks that the credential has not been revoked or replaced, and has not expired.
     pub is_valid: Arc<dyn Fn() -> bool + Send + Sync>,
@@ -39,6 +42,35 @@ impl fmt::Debug for WebUser {
     }
 }
 
+/// A sign-in with directory settings that are not saved yet. It begins no session.
+pub struct DirectoryTest {
+    /// Has no mappings.
+    pub settings: Directory,
+    pub name: String,
+    pub password: String,
+    /// The group names to look up.
+    pub groups: Vec<String>,
+}
+
+#[derive(Debug)]
+pub struct DirectoryTestResult {
+    /// The name that the directory has confirmed.
+    pub account: String,
+    pub member_of: Vec<Sid>,
+    /// The SID of each group name, in the order of the request.
+    pub groups: Vec<Option<Sid>>,
+    /// The controllers that failed before one answered, each with its reason.
+    pub skipped: Vec<String>,
+}
+
+#[derive(Debug)]
+pub enum DirectoryTestError {
+    /// No controller is usable, and one has an untrusted certificate. The text has each reason.
+    Untrusted(String),
+    /// `Unauthenticated` means that the account was refused.
+    Other(tonic::Status),
+}
+
 /// The services that the agent provides to the web UI.
 pub trait Host: Send + Sync + 'static {
     /// Verifies the password and begins a session. `session` is the digest of its secret.
@@ -49,6 +81,15 @@ pub trait Host: Send + Sync + 'static {
         name: &'a str,
         password: &'a str,
     ) -> BoxFuture<'a, Result<(), tonic::Status>>;
+    /// Returns the domain whose accounts can sign in.
+    fn directory_domain(&self) -> Option<String>;
+    /// Tests directory settings for an admin. A refusal counts as a failed sign-in.
+    fn test_directory<'a>(
+        &'a self,
+        from: Option<IpAddr>,
+        user: &'a WebUser,
+        test: DirectoryTest,
+    ) -> BoxFuture<'a, Result<DirectoryTestResult, DirectoryTestError>>;
     /// Returns the user of an open session, if `from` may still sign in.
     fn session(&self, session: [u8; 32], from: IpAddr) -> Option<WebUser>;
     /// Ends a session, if it is open. Returns `false` if other nodes may still accept it.

@@ -42,7 +42,9 @@ mod view;
 
 pub use connections::{CONNECTIONS_MAX, ConnectionCounts};
 pub use ha_admin_client::bundle::this_agent;
-pub use host::{ClientFactory, Host, WebUser};
+pub use host::{
+    ClientFactory, DirectoryTest, DirectoryTestError, DirectoryTestResult, Host, WebUser,
+};
 pub use response::{Body, HttpResponse};
 pub use server::{
     BODY_MAX, ByteStream, HEADERS_MAX, Listener, ListenerOptions, READ_TIMEOUT, TlsHandshake,

@@ -20,7 +20,6 @@ use crate::routes::{Handler, Route, RouteError, find};
 use crate::sign_in::{SignIn, SignInError};
 use crate::view::{self, Frame};
 use bytes::Bytes;
-use entry::sign_in_failed;
 use headers::{accepts_html, basic, cookie, has_unqualified_host, is_same_origin};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
@@ -248,7 +247,7 @@ impl Site {
                 return entered
                     .inspect(|_| mark_authenticated(head))
                     .map(reads)
-                    .map_err(|error| Box::new(sign_in_failed(head, open, error)));
+                    .map_err(|error| Box::new(self.sign_in_failed(head, open, error)));
             }
         }
         if anonymous && has_unqualified_host(head) {
@@ -257,7 +256,11 @@ impl Site {
                 ..reads(self.host.anonymous_user())
             });
         }
-        Err(Box::new(sign_in_failed(head, open, SignInError::Invalid)))
+        Err(Box::new(self.sign_in_failed(
+            head,
+            open,
+            SignInError::Invalid,
+        )))
     }
 }
 

@@ -1,7 +1,7 @@
 //! A mock agent for tests, which answers from a fixed status and enforces roles.
 
 use crate::Client;
-use crate::host::{Host, WebUser};
+use crate::host::{DirectoryTest, DirectoryTestError, DirectoryTestResult, Host, WebUser};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use ha_core::base::time::{Instant, Timestamp};
@@ -224,6 +224,7 @@ impl MockAgent {
             name: name.to_owned(),
             access,
             is_local: false,
+            is_directory: false,
             has_sign_in_password: false,
             is_valid: Arc::new(move || !revoked.lock().unwrap().contains(&user)),
             connect: Arc::new(asks),
@@ -395,6 +396,17 @@ impl Host for MockAgent {
         _: &'a str,
     ) -> BoxFuture<'a, Result<(), tonic::Status>> {
         Box::pin(async { Err(tonic::Status::unauthenticated("unknown user")) })
+    }
+    fn directory_domain(&self) -> Option<String> {
+        None
+    }
+    fn test_directory<'a>(
+        &'a self,
+        _: Option<IpAddr>,
+        _: &'a WebUser,
+        _: DirectoryTest,
+    ) -> BoxFuture<'a, Result<DirectoryTestResult, DirectoryTestError>> {
+        Box::pin(async { Err(DirectoryTestError::Untrusted("dc1: unknown issuer".into())) })
     }
     fn session(&self, _: [u8; 32], _: IpAddr) -> Option<WebUser> {
         None

@@ -13,6 +13,7 @@ mod configuration;
 mod confirm;
 mod counters;
 mod details;
+pub mod directory;
 pub mod drill;
 pub mod edit;
 mod events;

@@ -85,6 +85,8 @@ fn inputs(job: &Job) -> &'static [&'static str] {
         Job::ChangeSetting(Setting::VirtualIp(_)) => &["address=10.0.0.101", "routed=1"],
         // The probe needs a routed virtual IP, which excludes the quorum policy above.
         Job::ChangeSetting(Setting::OwnerProbe) => &[],
+        // The module `directory` tests these.
+        Job::ChangeSetting(Setting::Directory(_) | Setting::NoDirectory) => &[],
         Job::RemoveService(_) | Job::RemoveChannel(_) => &[],
     }
 }

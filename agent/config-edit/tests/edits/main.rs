@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod comments;
+mod directory;
 mod examples;
 mod random;
 

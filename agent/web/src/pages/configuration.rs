@@ -113,6 +113,7 @@ async fn review(
         reply: &reply,
         summary: &[],
         lines: &lines,
+        test: None,
         has_form: false,
     };
     Ok(response::page(

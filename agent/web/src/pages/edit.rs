@@ -1,5 +1,6 @@
 //! Edits the configuration in three steps: a form, a review of the difference, and `Apply`.
 
+mod directory;
 mod held;
 mod state;
 
@@ -9,16 +10,19 @@ use crate::live::is_access_denied;
 use crate::offload::offload;
 use crate::request::PageRequest;
 use crate::response::{self, HttpResponse, status_of};
+use crate::view::directory::{TEST_PASSWORD, test_result};
 use crate::view::edit::{EditPage, Review, applied};
 use crate::view::fields::FieldError;
 use crate::view::templates;
 use ha_config_edit::{
-    EditError, EditForm, Edited, FILE, Input, Job, Members, Place, SECRET_FIELDS, Values,
+    EditError, EditForm, Edited, FILE, Input, Job, Members, Place, SECRET_FIELDS, Setting, Values,
+    plan_directory_test,
 };
 use ha_proto::control::{
     ApplyReply, ApplyRequest, ConfigVersion, RemoveSecretRequest, SetSecretRequest, StatusRequest,
 };
 use http::StatusCode;
+use maud::Markup;
 use std::sync::Arc;
 use tonic::{Code, Status};
 
@@ -83,6 +87,17 @@ struct Base {
     form: EditForm,
 }
 
+enum Failure {
+    Input(Vec<EditError>),
+    Request(Status),
+}
+
+impl From<Vec<EditError>> for Failure {
+    fn from(errors: Vec<EditError>) -> Failure {
+        Failure::Input(errors)
+    }
+}
+
 struct Edit<'a> {
     request: &'a PageRequest<'a>,
     job: Job,
@@ -91,7 +106,9 @@ struct Edit<'a> {
 }
 
 impl<'a> Edit<'a> {
-    fn new(request: &'a PageRequest<'a>, state: Form) -> Result<Self, Status> {
+    fn new(request: &'a PageRequest<'a>, mut state: Form) -> Result<Self, Status> {
+        // A domain password serves one request, and is neither held nor sent back.
+        state.remove(TEST_PASSWORD);
         let job = state::job(&request.parts[0], &Form::read(state.get("target")))?;
         Ok(Edit {
             request,
@@ -237,28 +254,58 @@ impl<'a> Edit<'a> {
         }
     }
 
+    async fn edit(&self, base: &Arc<Base>) -> Result<Edited, Failure> {
+        let [a, b, c, d, ..] = self.request.host.digest(self.state.get("id").as_bytes());
+        let random = u32::from_be_bytes([a, b, c, d]);
+        let values = self.values(&base.form)?;
+        let job = self.job.clone();
+        let from = base.clone();
+        let edit = move || job.edit(&from.active.text, &from.members, &values, random);
+        Ok(offload(edit).await.map_err(Failure::Request)??)
+    }
+
+    /// Runs the test sign-in before a review, and requires its success before an Apply.
+    async fn edit_directory(
+        &mut self,
+        base: &Arc<Base>,
+    ) -> Result<(Edited, Option<Markup>), Failure> {
+        directory::clean_ca(&mut self.state)?;
+        let mut result = None;
+        if !self.is_confirmed() {
+            let values = self.values(&base.form)?;
+            let from = base.clone();
+            let plan = move || plan_directory_test(&from.active.text, &from.members, &values);
+            let (settings, groups) = offload(plan).await.map_err(Failure::Request)??;
+            result = Some(directory::test(self.request, &mut self.state, settings, groups).await?);
+        }
+        self.job = Job::ChangeSetting(Setting::Directory(directory::found_sids(&self.state)));
+        let edited = self.edit(base).await?;
+        let Some(result) = result else {
+            directory::require_tested(self.request, &edited)?;
+            return Ok((edited, None));
+        };
+        let success = directory::accept(self.request, &mut self.state, &edited, &result)?;
+        Ok((edited, Some(test_result(&success, &result.skipped))))
+    }
+
     /// Makes the edit, and shows its review or, once that is confirmed, applies it.
     async fn proceed(&mut self, base: Arc<Base>) -> Result<HttpResponse, Status> {
         if !self.is_confirmed() {
             self.state.set("id", self.request.new_id()?);
         }
-        let [a, b, c, d, ..] = self.request.host.digest(self.state.get("id").as_bytes());
-        let (job, from, values) = (self.job.clone(), base.clone(), self.values(&base.form));
         // A concurrent Apply of the same review forgets the secret when it succeeds.
-        if values.is_err() && self.is_applied(&base).await? {
+        if self.values(&base.form).is_err() && self.is_applied(&base).await? {
             return Ok(self.done());
         }
-        let edit = move || {
-            job.edit(
-                &from.active.text,
-                &from.members,
-                &values?,
-                u32::from_be_bytes([a, b, c, d]),
-            )
+        let outcome = if matches!(self.job, Job::ChangeSetting(Setting::Directory(_))) {
+            self.edit_directory(&base).await
+        } else {
+            self.edit(&base).await.map(|edited| (edited, None))
         };
-        let edited = match offload(edit).await? {
-            Ok(edited) => edited,
-            Err(errors) => return Ok(self.invalid(&base, errors)),
+        let (edited, test) = match outcome {
+            Ok(outcome) => outcome,
+            Err(Failure::Input(errors)) => return Ok(self.invalid(&base, errors)),
+            Err(Failure::Request(error)) => return Err(error),
         };
         let reply = match self.send(&base, &edited).await {
             Err(error) if error.code() == Code::FailedPrecondition => {
@@ -292,6 +339,7 @@ impl<'a> Edit<'a> {
             },
             summary: &edited.summary,
             lines: &edited.lines,
+            test,
             has_form: !base.form.fields.is_empty(),
         };
         Ok(response::page(StatusCode::OK, self.page().review(&review)))

@@ -55,5 +55,6 @@ async fn policies(request: &PageRequest<'_>, version: u64) -> Result<Policies, S
         timing: TimingSettings::from(Timing::default()).with(file.timing, file.failover_timeout),
         on_quorum_loss: file.config.on_quorum_loss,
         owner_probe: file.config.owner_probe,
+        directory: file.config.directory,
     })
 }

@@ -121,8 +121,12 @@ fn validate(request: &PageRequest<'_>, job: Job) -> Vec<FieldError> {
             "role",
             "You cannot give up your own admin role. Another admin can change it.",
         )),
+        // The request would remove a local user, whose name never has a domain.
+        Job::SignOut if !form.get("name").contains('@') => {
+            Some(("", "This is not a domain account."))
+        }
         Job::Password if is_own => Some(("", "Change your own password on your account page.")),
-        Job::Remove if is_own => Some((
+        Job::Remove | Job::SignOut if is_own => Some((
             "",
             "You cannot remove yourself. Another admin can remove you.",
         )),
@@ -141,7 +145,7 @@ async fn execute(request: &PageRequest<'_>, job: Job, form: &mut Form) -> Result
     }
     let (form, mut client) = (&*form, request.caller.client());
     let (name, asked) = (form.get("name").to_owned(), Some(request.asked()?));
-    if job == Job::Remove {
+    if matches!(job, Job::Remove | Job::SignOut) {
         let remove = RemoveUserRequest {
             name,
             asked,

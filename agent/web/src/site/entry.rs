@@ -32,13 +32,14 @@ impl Site {
             Ingress::Port { from, tls, .. } => (from, tls),
             Ingress::Tunnel { .. } => return response::see_other(next),
         };
+        let has_directory = self.has_directory();
         if head.method != Method::POST {
             let note = match (values.get("changed"), values.get("pending")) {
                 ("", "") => "",
                 ("", _) => SIGN_OUT_PENDING,
                 _ => "The change was saved. Sign in again.",
             };
-            return empty_form(StatusCode::OK, next, note);
+            return empty_form(StatusCode::OK, next, note, has_directory);
         }
         // Another site could otherwise sign this browser in as a user of its choice.
         if !is_same_origin(head) {
@@ -61,6 +62,7 @@ impl Site {
             }
             Err(error) => {
                 let message = match error.code() {
+                    Code::Unauthenticated if has_directory => view::sign_in::DIRECTORY_REFUSAL,
                     Code::Unauthenticated => {
                         "Wrong user name or password. Both are case-sensitive."
                     }
@@ -69,7 +71,7 @@ impl Site {
                 let errors = &[FieldError::new("", message)];
                 response::page(
                     status_of(&error),
-                    view::sign_in::form(Fields { values, errors }, next, ""),
+                    view::sign_in::form(Fields { values, errors }, next, "", has_directory),
                 )
             }
         }
@@ -87,7 +89,7 @@ impl Site {
         };
         let session = match self.sign_in.enter(from, link) {
             Ok(session) => session,
-            Err(error) => return sign_in_failed(head, false, error),
+            Err(error) => return self.sign_in_failed(head, false, error),
         };
         // Not a redirect: after a cross-site link, the browser would omit the `SameSite` cookie.
         let page = view::notice(
@@ -120,66 +122,79 @@ impl Site {
         let tls = matches!(way, Ingress::Port { tls: true, .. });
         with_cookie(response::see_other(next), head, tls, None)
     }
-}
 
-/// Builds the response to a failed authentication: the form for browsers, a challenge for other
-/// clients. An `open` connection gets no form, because the password would be sent in clear text.
-pub(super) fn sign_in_failed(head: &Parts, open: bool, error: SignInError) -> HttpResponse {
-    let is_link = head.uri.path().starts_with("/enter/");
-    let (status, note) = match error {
-        SignInError::RateLimited => (
-            StatusCode::TOO_MANY_REQUESTS,
-            Some("Too many failed sign-in attempts from your address. Try again in a minute."),
-        ),
-        SignInError::Invalid if is_link || head.headers.contains_key(AUTHORIZATION) => (
-            StatusCode::UNAUTHORIZED,
-            Some("The link, password or session is invalid or has expired."),
-        ),
-        SignInError::Invalid => (
-            StatusCode::UNAUTHORIZED,
-            cookie(head).map(|_| "Your session has ended. Sign in again."),
-        ),
-    };
-    if !accepts_html(head) {
-        let refused = response::text(status, note.unwrap_or("Authentication is required."));
-        // A challenge would open the browser's password prompt over a page whose session has ended.
-        let is_page_script = head
-            .headers
-            .get("sec-fetch-site")
-            .is_some_and(|site| site == "same-origin");
-        return match status == StatusCode::UNAUTHORIZED && !is_page_script {
-            true => response::with_challenge(refused),
-            false => refused,
+    fn has_directory(&self) -> bool {
+        self.host.directory_domain().is_some()
+    }
+
+    /// Builds the response to a failed authentication: the form for browsers, a challenge for other
+    /// clients. An `open` connection gets no form, because it would expose the password.
+    pub(super) fn sign_in_failed(
+        &self,
+        head: &Parts,
+        open: bool,
+        error: SignInError,
+    ) -> HttpResponse {
+        let is_link = head.uri.path().starts_with("/enter/");
+        let (status, note) = match error {
+            SignInError::RateLimited => (
+                StatusCode::TOO_MANY_REQUESTS,
+                Some("Too many failed sign-in attempts from your address. Try again in a minute."),
+            ),
+            SignInError::Invalid if is_link || head.headers.contains_key(AUTHORIZATION) => (
+                StatusCode::UNAUTHORIZED,
+                Some("The link, password or session is invalid or has expired."),
+            ),
+            SignInError::Invalid => (
+                StatusCode::UNAUTHORIZED,
+                cookie(head).map(|_| "Your session has ended. Sign in again."),
+            ),
         };
-    }
-    if open {
-        return error_response(
-            head,
+        if !accepts_html(head) {
+            let refused = response::text(status, note.unwrap_or("Authentication is required."));
+            // A challenge would open the browser's password prompt over a page whose session has ended.
+            let is_page_script = head
+                .headers
+                .get("sec-fetch-site")
+                .is_some_and(|site| site == "same-origin");
+            return match status == StatusCode::UNAUTHORIZED && !is_page_script {
+                true => response::with_challenge(refused),
+                false => refused,
+            };
+        }
+        if open {
+            return error_response(
+                head,
+                status,
+                Frame {
+                    title: "HTTPS required",
+                    ..Frame::default()
+                },
+                HTTPS_REQUIRED,
+            );
+        }
+        let asked = head
+            .uri
+            .path_and_query()
+            .filter(|_| head.method == Method::GET && !is_link);
+        empty_form(
             status,
-            Frame {
-                title: "HTTPS required",
-                ..Frame::default()
-            },
-            HTTPS_REQUIRED,
-        );
+            asked.map_or("/", |asked| asked.as_str()),
+            note.unwrap_or_default(),
+            self.has_directory(),
+        )
     }
-    let asked = head
-        .uri
-        .path_and_query()
-        .filter(|_| head.method == Method::GET && !is_link);
-    empty_form(
-        status,
-        asked.map_or("/", |asked| asked.as_str()),
-        note.unwrap_or_default(),
-    )
 }
 
-fn empty_form(status: StatusCode, next: &str, note: &str) -> HttpResponse {
+fn empty_form(status: StatusCode, next: &str, note: &str, has_directory: bool) -> HttpResponse {
     let fields = Fields {
         values: &Form::default(),
         errors: &[],
     };
-    response::page(status, view::sign_in::form(fields, next, note))
+    response::page(
+        status,
+        view::sign_in::form(fields, next, note, has_directory),
+    )
 }
 
 fn refuse(head: &Parts, title: &str, message: &str) -> HttpResponse {

@@ -1,9 +1,10 @@
 //! The pages of a configuration change: its form, its review, and its success or failure.
 
+use super::directory::{TEST_NAME, test_fields};
 use super::fields::{FieldError, Fields, hidden};
 use super::{Frame, page, prose};
 use crate::form::{Form, encoded};
-use ha_config_edit::{ChannelKind, EditForm, Field, Input, Job};
+use ha_config_edit::{ChannelKind, EditForm, Field, Input, Job, Setting};
 use ha_core::state::trust::Access;
 use ha_proto::control::ApplyReply;
 use maud::{Markup, html};
@@ -23,6 +24,8 @@ pub struct Review<'a> {
     /// What the user asked for. Only `reply` has the side effects. A rollback has no summary.
     pub summary: &'a [String],
     pub lines: &'a [(char, String)],
+    /// The result of a test of the new settings.
+    pub test: Option<Markup>,
     /// Whether there is a form to go back to.
     pub has_form: bool,
 }
@@ -33,9 +36,8 @@ pub fn allows(frame: Frame<'_>, role: Access) -> bool {
 }
 
 impl EditPage<'_> {
-    fn render(&self, title: &str, visible: &[Field], body: Markup, buttons: Markup) -> Markup {
-        let is_shown =
-            |name| ["token", "step"].contains(&name) || visible.iter().any(|f| f.name == name);
+    fn render(&self, title: &str, visible: &[&str], body: Markup, buttons: Markup) -> Markup {
+        let is_shown = |name| ["token", "step"].contains(&name) || visible.contains(&name);
         let main = html! {
             form.ask.edit method="post" action=(self.action) {
                 h1 { (title) }
@@ -71,8 +73,13 @@ impl EditPage<'_> {
             values: self.state,
             errors: &errors,
         };
+        let has_test = matches!(job, Job::ChangeSetting(Setting::Directory(_)));
         let body = html! {
             (fields.form_errors())
+            // On a phone, most of this form's fields are below the first screen.
+            @if let Some(error) = errors.iter().find(|e| has_test && !e.field.is_empty()) {
+                p.note.bad { "Nothing was saved. " a href={ "#field-" (error.field) } { "See the marked field." } }
+            }
             (introduction(job))
             @for note in &form.notes { p.note { (prose(&sentence(note))) } }
             @if let Job::ChangeServer { backend, .. } | Job::ChangeCheck { backend, .. } = job {
@@ -81,14 +88,16 @@ impl EditPage<'_> {
                 }
             }
             @for field in &form.fields { (widget(fields, field, has_secret(field.name))) }
+            @if has_test { (test_fields(fields)) }
         };
         let buttons = html! {
-            button.go name="step" value="review" { "Review the change" }
+            button.go name="step" value="review" { @if has_test { "Test and review" } @else { "Review the change" } }
             @if matches!(job, Job::ChangeService(_) | Job::ChangeServer { .. } | Job::ChangeChannel(_)) {
                 a.button.danger href={ (self.action) "?" (self.state.get("target")) "&remove=1" } { "Remove" }
             }
         };
-        self.render(&form.title, &form.fields, body, buttons)
+        let visible = Vec::from_iter(form.fields.iter().map(|f| f.name).chain([TEST_NAME]));
+        self.render(&form.title, &visible, body, buttons)
     }
 
     pub fn review(&self, review: &Review<'_>) -> Markup {
@@ -99,6 +108,7 @@ impl EditPage<'_> {
         };
         let removes = stated.iter().any(|line| line.starts_with("- "));
         let body = html! {
+            @if let Some(test) = &review.test { (test) }
             @for p in &reply.problems {
                 p.note.bad role="alert" { (prose(&format!("`{}`: found {}; {}.", p.key, p.found, p.remedy))) }
             }
@@ -159,6 +169,7 @@ fn widget(fields: Fields<'_>, field: &Field, has_secret: bool) -> Markup {
             fields.select(name, label, help, &options)
         }
         Input::List(options) => fields.list(name, label, help, options),
+        Input::Certificates => fields.file(name, label, help, fields.values.get(name)),
         Input::Flag => fields.checkbox(name, label, help),
         Input::Secret => {
             let help = if has_secret {

@@ -57,14 +57,19 @@ impl Fields<'_> {
         self.labelled(name, label, help, control)
     }
 
-    /// Renders a field for a text file, which is never sent back. The script copies a chosen file
-    /// into the text area, so the agent needs no parser for multipart forms.
+    /// Renders a field for a text file, which is never sent back.
     pub fn secret_file(&self, name: &str, label: &str, help: &str) -> Markup {
+        self.file(name, label, help, "")
+    }
+
+    /// Renders a field for a text file. The script copies a chosen file into the text area, so the
+    /// agent needs no parser for multipart forms.
+    pub fn file(&self, name: &str, label: &str, help: &str, text: &str) -> Markup {
         let control = html! {
             input type="file" data-into=(id(name)) aria-label={ (label) ": choose a file" };
             textarea.mono id=(id(name)) name=(name) rows="3" placeholder="Or paste the file's text"
                 autocomplete="off" spellcheck="false"
-                aria-invalid=[self.invalid(name)] aria-describedby=(notes_id(name)) {}
+                aria-invalid=[self.invalid(name)] aria-describedby=(notes_id(name)) { (text) }
         };
         self.labelled(name, label, help, control)
     }

@@ -2,10 +2,11 @@
 
 use super::edit::{allows, sentence};
 use super::scene::node_link;
-use super::{Frame, certificate, page, prose};
+use super::{Frame, certificate, directory, page, prose};
 use crate::form::encoded;
 use ha_config_edit::{SPLIT_BRAIN_RISK, policy_label, timing_label};
 use ha_core::base::time::format_duration;
+use ha_core::model::directory::Directory;
 use ha_core::model::{OnQuorumLoss, OwnerProbe, TimingSettings};
 use ha_core::state::trust::Access;
 use ha_proto::control::{StatusReply, TimingProgress, WebUiStatusReply};
@@ -42,6 +43,7 @@ pub struct Policies {
     pub timing: TimingSettings,
     pub on_quorum_loss: OnQuorumLoss,
     pub owner_probe: Option<Box<OwnerProbe>>,
+    pub directory: Option<Box<Directory>>,
 }
 
 /// An `Err` says why that part is not shown.
@@ -108,6 +110,10 @@ pub fn settings(
                         div.head { h2 { "Owner probe" } (change("/edit/probe", "the owner probe")) }
                         (owner_probe(policies.owner_probe.as_deref()))
                     }
+                }
+                section.card #directory {
+                    h2 { "Active Directory" }
+                    (directory::summary(policies.directory.as_deref(), may_change))
                 }
             }
             section.card #certificate {

@@ -5,8 +5,11 @@ use super::{Frame, page};
 use crate::host::WebUser;
 use maud::{Markup, html};
 
+/// The one text for every refusal of a domain account, so that it reveals nothing about the account.
+pub const DIRECTORY_REFUSAL: &str = "Wrong user name or password, or this account may not sign in. After three failures, a domain account must wait up to 30 minutes. An admin can find the reason in the audit log.";
+
 /// `next` is the page to return to. An empty `note` is left out.
-pub fn form(fields: Fields<'_>, next: &str, note: &str) -> Markup {
+pub fn form(fields: Fields<'_>, next: &str, note: &str, has_directory: bool) -> Markup {
     let name = fields.values.get("name");
     let main = html! {
         h1 { "Sign in" }
@@ -18,12 +21,14 @@ pub fn form(fields: Fields<'_>, next: &str, note: &str) -> Markup {
                 label for="field-name" { "User name" }
                 input #field-name type="text" name="name" value=(name) required autofocus
                     autocomplete="username" autocapitalize="off" spellcheck="false";
+                @if has_directory { p.help { "Enter a domain account as DOMAIN\\name or name@domain, and a local user without a domain." } }
             }
             (fields.password("password", "Password", "", "current-password"))
             p.buttons { button.go { "Sign in" } }
         }
         details {
             summary { "No password, or forgotten it?" }
+            @if has_directory { p { "A domain account uses its Windows password. The following applies to local users." } }
             p { "An admin can set one on the Users page. Or run one of these commands on a node, as an administrator." }
             p { "Reset a password:" }
             pre.command { "ha-cli user passwd NAME" }
@@ -54,7 +59,9 @@ pub fn account(frame: Frame<'_>, user: &WebUser, fields: Fields<'_>) -> Markup {
     let main = html! {
         h1 { (frame.title) }
         p.lead { "You are signed in as " strong { (user.name) } ", with the " (user.access.word()) " role." }
-        @if user.has_sign_in_password {
+        @if user.is_directory {
+            p { "This is a domain account, so change its password in Windows. Your role comes from the groups that you were in when you signed in." }
+        } @else if user.has_sign_in_password {
             form.ask method="post" action="/account" {
                 h2 { "Change your password" }
                 (fields.form_errors())

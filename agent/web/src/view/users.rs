@@ -14,10 +14,18 @@ pub enum Job {
     Role,
     Password,
     Remove,
+    /// Ends the sessions of a domain account.
+    SignOut,
 }
 
 impl Job {
-    pub const ALL: [Job; 4] = [Job::Add, Job::Role, Job::Password, Job::Remove];
+    pub const ALL: [Job; 5] = [
+        Job::Add,
+        Job::Role,
+        Job::Password,
+        Job::Remove,
+        Job::SignOut,
+    ];
 
     /// The last segment of the form's path.
     pub fn word(self) -> &'static str {
@@ -26,6 +34,7 @@ impl Job {
             Job::Role => "role",
             Job::Password => "password",
             Job::Remove => "remove",
+            Job::SignOut => "sign-out",
         }
     }
 
@@ -35,6 +44,7 @@ impl Job {
             Job::Role => "Change role",
             Job::Password => "Reset password",
             Job::Remove => "Remove user",
+            Job::SignOut => "End sessions",
         }
     }
 
@@ -44,6 +54,7 @@ impl Job {
             Job::Role => "The role was saved. The user must sign in again.",
             Job::Password => "The password was reset. The user must sign in again.",
             Job::Remove => "The user was removed.",
+            Job::SignOut => "The sessions have ended.",
         }
     }
 }
@@ -55,6 +66,7 @@ pub fn list(frame: Frame<'_>, reply: &UsersReply, done: Option<Job>) -> Markup {
             p.buttons { a.button.go href="/users/add" { (Job::Add.label()) } }
         }
         p.lead { (prose("An administrator of a node can always use `ha-cli` there, and needs no entry here.")) }
+        p.quiet { "A domain account is listed while it has a session. Its role comes from its groups in " a href="/settings#directory" { "Active Directory" } "." }
         @if let Some(job) = done { p.note.good role="status" { (job.result()) } }
         @if let Some(old) = &reply.may_be_old { p.note.bad { "This list may be out of date: " (prose(&old.why)) } }
         div {
@@ -85,12 +97,12 @@ fn row(user: &UserInfo, is_own: bool) -> Markup {
             th scope="row" { (user.name) }
             td data-label="Role" { (user.role) @if user.journal { ", with connection history" } }
             td data-label="Credentials" {
-                @if user.sign_in { "Sign-in password" } @else { "Credentials file or read-only password" }
+                @if user.directory { "Domain account" } @else if user.sign_in { "Sign-in password" } @else { "Credentials file or read-only password" }
             }
             td data-label="Last change" { span { (time(user.since_ms)) br; span.quiet { "by " (user.by) } } }
             td { p.buttons {
                 @if user.sign_in { (button(Job::Role)) (button(Job::Password)) }
-                @if !is_own { (button(Job::Remove)) }
+                @if !is_own { (button(if user.directory { Job::SignOut } else { Job::Remove })) }
             } }
         }
     }
@@ -118,9 +130,10 @@ pub fn form(frame: Frame<'_>, job: Job, fields: Fields<'_>, id: &str) -> Markup 
                 }
                 Job::Password => (new_password(fields, "New password")),
                 Job::Remove => p { "The user's credentials and unused join tokens stop working at once." },
+                Job::SignOut => p { "The account can sign in again, unless you disable it or take it out of its groups in Active Directory. Its unused join tokens stop working, but local users that it has added remain." },
             }
             @if job != Job::Add { p { "This signs " (name) " out in every browser." } }
-            @if !matches!(job, Job::Add | Job::Remove) { p { "A new password or a demotion also revokes the user's unused join tokens." } }
+            @if matches!(job, Job::Role | Job::Password) { p { "A new password or a demotion also revokes the user's unused join tokens." } }
             p.buttons {
                 button.go.danger[job == Job::Remove] { (job.label()) }
                 a.button href="/users" { "Cancel" }

@@ -1,6 +1,7 @@
 //! The administrator's jobs in Chromium, signed in at the virtual IP over HTTPS.
 
 mod demo;
+mod directory;
 mod editing;
 mod joining;
 mod outage;
@@ -82,10 +83,16 @@ impl WebUi {
     /// Signs in as the user of one of the [`ROLES`], and ends on the first page.
     #[track_caller]
     pub fn sign_in(&self, role: &str) {
+        self.try_sign_in(role, self.password(role));
+        self.wait_for("#verdict", "");
+    }
+
+    /// Sends the sign-in form like a new browser, so that the previous session stays open.
+    #[track_caller]
+    pub fn try_sign_in(&self, name: &str, password: &str) {
         self.devtools("Network.clearBrowserCookies", json!({}));
         self.visit("/sign-in");
-        self.submit(&[("name", role), ("password", self.password(role))]);
-        self.wait_for("#verdict", "");
+        self.submit(&[("name", name), ("password", password)]);
     }
 
     #[track_caller]

@@ -3,7 +3,7 @@
 
 use crate::form::Form;
 use crate::view::fields::{FieldError, LIST_SEPARATOR, TICKED};
-use ha_config_edit::{BLANK_PROFILE, ChannelKind, EditForm, Field, Input, Job, Setting};
+use ha_config_edit::{BLANK_PROFILE, ChannelKind, EditForm, Field, GroupSids, Input, Job, Setting};
 use tonic::Status;
 
 /// The job of `/edit/OBJECT?QUERY`.
@@ -29,6 +29,8 @@ pub fn job(object: &str, query: &Form) -> Result<Job, Status> {
         "quorum" => Job::ChangeSetting(Setting::QuorumPolicy),
         "vip" => Job::ChangeSetting(Setting::VirtualIp(name)),
         "probe" => Job::ChangeSetting(Setting::OwnerProbe),
+        "directory" if is_removal => Job::ChangeSetting(Setting::NoDirectory),
+        "directory" => Job::ChangeSetting(Setting::Directory(GroupSids::new())),
         "email" => Job::AddChannel(ChannelKind::Email),
         "microsoft365" => Job::AddChannel(ChannelKind::Microsoft365),
         "webhook" => Job::AddChannel(ChannelKind::Webhook),
@@ -67,7 +69,9 @@ fn initial_key(field: &Field) -> String {
 pub fn rebase(state: &mut Form, form: &EditForm, version: u64) -> Vec<FieldError> {
     let mut clashes = Vec::new();
     for field in form.fields.iter().filter(|f| f.input != Input::Secret) {
-        let (input, initial) = (state.get(field.name), state.get(&initial_key(field)));
+        // A browser sends each line break as CR LF.
+        let input = state.get(field.name).replace('\r', "");
+        let initial = state.get(&initial_key(field)).replace('\r', "");
         if input == initial {
             state.set(field.name, &field.value);
         } else if field.value != initial && field.value != input {
