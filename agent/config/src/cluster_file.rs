@@ -7,6 +7,7 @@ mod check_connect;
 mod cluster;
 mod consistency_check;
 mod direct;
+mod directory;
 mod display_names;
 mod frontend;
 mod group;
@@ -33,6 +34,7 @@ use crate::problems::{Checker, Problems};
 use backend::{BACKENDS_MAX, RawBackend};
 use cluster::RawClusterTable;
 use consistency_check::{CONSISTENCY_CHECKS_MAX, RawConsistencyCheck};
+use directory::RawDirectory;
 use frontend::{FRONTENDS_MAX, LISTENERS_MAX, RawFrontend};
 use group::{GROUPS_MAX, RawGroup};
 use ha_core::base::text::{is_control, validate_strings, validation_error};
@@ -90,6 +92,8 @@ pub(crate) struct RawCluster {
     virtual_ip: BoundedList<RawVirtualIp, VIRTUAL_IPS_MAX>,
     /// The port that an outer load balancer polls.
     owner_probe: Option<RawOwnerProbe>,
+    /// Sign-in with Active Directory.
+    directory: Option<RawDirectory>,
     /// Up to 1024 sets of ports, with 4096 ports and ranges in total.
     #[serde(default)]
     frontend: BoundedList<RawFrontend, FRONTENDS_MAX>,
@@ -226,6 +230,10 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
         .iter()
         .filter_map(|n| notify::parse(&mut checker, n))
         .collect();
+    let directory = raw
+        .directory
+        .as_ref()
+        .map(|d| Box::new(directory::parse(&mut checker, d)));
     let display_names = Box::new(display_names::parse(&mut checker, &raw));
     let (global, timing, failover_timeout) =
         cluster::parse(&mut checker, raw.cluster.unwrap_or_default());
@@ -241,6 +249,7 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
         notifies,
         display_names,
         owner_probe,
+        directory,
         ..global
     };
     frontend::check_http_mode(&mut checker, &raw.frontend, &raw.backend, &config);

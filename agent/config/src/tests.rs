@@ -6,6 +6,7 @@ mod aliases;
 mod balancing;
 mod checks;
 mod direct;
+mod directory;
 mod hooks;
 mod logs;
 mod mesh;

@@ -8,6 +8,7 @@ pub mod certificates;
 pub mod conditions;
 pub mod controller;
 pub mod direct;
+pub mod directory_throttle;
 pub mod dns;
 pub mod drill;
 pub mod failover_report;

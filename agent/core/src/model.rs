@@ -3,9 +3,11 @@
 //! Terms mean the same as in HAProxy. Each default of `cluster.toml` is defined here once, in a
 //! `Default` implementation or a constant.
 
+mod access;
 mod backend;
 pub mod check;
 pub mod diff;
+pub mod directory;
 mod display_names;
 pub mod exposed_ports;
 mod floating;
@@ -29,6 +31,7 @@ pub(crate) mod testing;
 mod timing;
 mod trigger;
 
+pub use access::Access;
 pub use backend::{
     Backend, Balance, BindingMode, CERTIFICATE_DAYS_MAX, CertificateRule, HashKey, OnDown, OnUp,
     Persistence, Pin, SendProxy, Source,
@@ -84,6 +87,8 @@ pub struct ClusterConfig {
     pub on_quorum_loss: OnQuorumLoss,
     pub on_move: OnMove,
     pub owner_probe: Option<Box<OwnerProbe>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub directory: Option<Box<directory::Directory>>,
     pub hooks: Vec<Hook>,
     #[serde(rename = "whens")]
     pub triggers: Vec<Trigger>,

@@ -203,10 +203,10 @@ structs! {
     StickKey { table, client }
     StickEntry { server, host, bound_at, used_at, expire }
 
-    TrustState { generation, authorities, tokens, users, removed; secrets: BTreeMap::new(), web_ui: None }
+    TrustState { generation, authorities, tokens, users, removed; secrets: BTreeMap::new(), web_ui: None, directory_epoch: 0 }
     AuthorityRecord { fingerprint, certificate, cross, sealed_key, stage, since }
     TokenRecord { secret, role, expires, made, by, used, revoked }
-    UserRecord { access, key, since, by; journal: false, password: None, sessions: BTreeMap::new() }
+    UserRecord { access, key, since, by; journal: false, password: None, sessions: BTreeMap::new(), groups: Vec::new() }
     JoinTicket { token, secret, key }
 
     ClusterConfig {

@@ -519,6 +519,7 @@ impl Change {
             }
             OldTrustCommand::AddUser { name, access, key } => {
                 let user = UserRecord {
+                    groups: Vec::new(),
                     password: None,
                     sessions: Default::default(),
                     access,

@@ -66,6 +66,7 @@ pub fn of(universe: &Universe, weight: u64) -> (ClusterConfig, String) {
         on_quorum_loss: Default::default(),
         on_move: Default::default(),
         owner_probe: None,
+        directory: None,
         display_names: Default::default(),
         notifies: Vec::new(),
         journal: Journal::default(),

@@ -62,6 +62,7 @@ pub(crate) fn apply_notes(facts: &Facts, file: &ClusterFile, now: &LiveState) ->
     let mut all: Vec<String> = own.chain(unknown_nodes).chain(gone).collect();
     all.extend(routing_notes(&facts.config, new));
     all.extend(owner_probe_note(&facts.config, new));
+    all.extend(directory_notes(facts, new));
     all.extend(clientip_notes(facts, new, now));
     all.extend(direct::config::notes(facts, new, &now.reports));
     all.extend(file.direct_notes.iter().cloned());
@@ -79,6 +80,24 @@ pub(crate) fn apply_notes(facts: &Facts, file: &ClusterFile, now: &LiveState) ->
         all.push(format!("and {more} more"));
     }
     all
+}
+
+fn directory_notes(facts: &Facts, new: &ClusterConfig) -> Vec<String> {
+    let old = facts.config.directory.as_deref();
+    let new = new.directory.as_deref();
+    let mut notes = Vec::new();
+    if old.is_some_and(|old| !old.remapped_groups(new).is_empty()) {
+        notes.push(
+            "the members of each changed or removed directory group are signed out".to_owned(),
+        );
+    }
+    let mut admins = facts.trust.local_admins();
+    if old != new && !admins.any(|(_, user)| user.password.is_some()) {
+        notes.push(
+            "no local admin has a password for signing in without the directory: add one with `ha-cli user add NAME --role admin --web`".to_owned(),
+        );
+    }
+    notes
 }
 
 /// Warns about each action on which the ownership of the virtual IPs begins to depend. The nodes do

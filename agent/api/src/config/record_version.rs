@@ -59,7 +59,11 @@ pub(super) fn problem(
             ..
         }) => new_value("on_down", "finish", needs),
         Err(RecordError::NotYet { what, needs, .. }) => {
-            (what, line_of(text, what), "a setting".to_owned(), needs)
+            let line = match line_of(text, &format!("[{what}]")) {
+                0 => line_of(text, what),
+                header => header,
+            };
+            (what, line, "a setting".to_owned(), needs)
         }
         _ if check_key.is_some() => {
             let key = check_key?;
@@ -274,6 +278,15 @@ mod tests {
         let at = |version| problem("c", text, &parsed(text), RecordVersion(version));
         let found = at(4).map(|problem| (problem.key, problem.line));
         assert_eq!((found, at(5)), (Some(("routed".to_owned(), 2)), None));
+    }
+
+    #[test]
+    fn a_directory_is_refused_until_version_5_is_active() {
+        let text = "[directory]\ndomain = 'example.org'\nservers = 'dc1'\n\
+                    group = [{ sid = 'S-1-5-21-1-2-3-1103', role = 'admin' }]";
+        let at = |version| problem("c", text, &parsed(text), RecordVersion(version));
+        let found = at(4).map(|problem| (problem.key, problem.line));
+        assert_eq!((found, at(5)), (Some(("directory".to_owned(), 1)), None));
     }
 
     /// The file with the defaults of the versions before 5.

@@ -3,6 +3,7 @@
 //! The audit log hashes these lines on every node, so the wording of an existing key must never
 //! change. [`displayed_changes`] gives the form for people.
 
+mod directory;
 mod show;
 
 use crate::base::units::count;
@@ -47,6 +48,11 @@ fn describe(old: &ClusterConfig, new: &ClusterConfig, style: Style) -> Vec<Strin
         .filter(|_| !is_first)
         .map(|difference| format!("~ {difference}"))
         .collect();
+    // These come early, so that the limit on lines never hides a change of permissions.
+    lines.extend(directory::changes(
+        old.directory.as_deref(),
+        new.directory.as_deref(),
+    ));
     compare(
         &mut lines,
         "virtual_ip ",
@@ -253,7 +259,7 @@ differences!(of_cluster, ClusterConfig {
     certificate_lifetime as shown, voter_timeout as voter_timeout, journal as journal,
     on_quorum_loss as shown,
     on_move as shown, owner_probe as shown,
-} but virtual_ips, frontends, backends, groups, hooks, triggers, meshes, consistency_checks, notifies, display_names);
+} but virtual_ips, frontends, backends, groups, hooks, triggers, meshes, consistency_checks, notifies, display_names, directory);
 differences!(of_naming, Naming { display_name as shown, port_names as shown } but);
 differences!(of_notify, NotifyChannel {
     to as shown, wants("events") as shown, at_most as shown, hours as shown,

@@ -111,6 +111,7 @@ impl Facts {
             history.pop_front();
         }
         self.forget_refused_logins(|channel| !with_labels.notifies.contains(channel));
+        self.end_remapped_sessions(with_labels.directory.as_deref());
         self.config = with_labels;
         self.follow_on_quorum_loss();
         self.prune_agent_states();

@@ -1,6 +1,7 @@
 //! Tests of what commands change and what they must not change.
 pub(crate) mod bindings;
 mod configure;
+mod directory;
 mod drains;
 mod notify;
 mod requests;

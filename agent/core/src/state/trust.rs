@@ -4,11 +4,15 @@
 //! It holds nothing confidential in clear text. CA keys and secrets are encrypted, and tokens are
 //! hashed.
 
+pub mod directory;
 pub mod sign_in;
+
+pub use crate::model::Access;
 
 use super::Facts;
 use crate::base::id::NodeId;
 use crate::base::time::Timestamp;
+use crate::model::directory::Sid;
 use crate::model::{Member, Role};
 use crate::state::command::{CommandResult, Outcome, Rejection};
 use crate::state::configure::check_kinds;
@@ -23,6 +27,7 @@ use std::sync::Arc;
 
 /// Limit on stored tokens. The oldest spent token is evicted first.
 pub const TOKENS_MAX: usize = 64;
+/// Limit on local users. The limit on sessions bounds the directory users.
 pub const USERS_MAX: usize = 256;
 /// Limit on remembered removed nodes. The oldest are forgotten first.
 pub const REMOVED_MAX: usize = 1024;
@@ -76,37 +81,6 @@ impl Digest {
     }
 }
 
-/// A user's permission level. Each includes the previous ones.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
-pub enum Access {
-    /// Read-only access.
-    #[default]
-    Viewer,
-    /// Can also drain, start and end maintenance, and move the VIP.
-    Operator,
-    /// Can also change the configuration, membership and users.
-    Admin,
-}
-
-impl Access {
-    /// All levels, lowest first.
-    pub const ALL: [Access; 3] = [Access::Viewer, Access::Operator, Access::Admin];
-
-    /// The level's name in commands and certificates.
-    pub const fn word(self) -> &'static str {
-        match self {
-            Access::Viewer => "viewer",
-            Access::Operator => "operator",
-            Access::Admin => "admin",
-        }
-    }
-
-    /// Parses a level's name.
-    pub fn from_word(word: &str) -> Option<Access> {
-        Access::ALL.into_iter().find(|a| a.word() == word)
-    }
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum RotationStage {
     /// Trusted, but not used for signing until every node trusts it.
@@ -154,7 +128,7 @@ impl TokenRecord {
     }
 }
 
-/// A user with a client certificate, a read-only password or a sign-in password.
+/// A user with a client certificate, a read-only password, a sign-in password or a domain account.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct UserRecord {
     pub access: Access,
@@ -171,6 +145,9 @@ pub struct UserRecord {
     /// Browser sessions, by the digest of their secret.
     #[serde(skip)]
     pub sessions: BTreeMap<Digest, sign_in::Session>,
+    /// The mapped groups of a directory user. Empty for a local user.
+    #[serde(skip)]
+    pub groups: Vec<Sid>,
 }
 
 /// The replicated trust state.
@@ -189,6 +166,9 @@ pub struct TrustState {
     /// Encrypted passwords and keys that the configuration refers to, by name.
     pub secrets: BTreeMap<String, SecretRecord>,
     pub web_ui: Option<Arc<WebUiState>>,
+    /// See [`directory::DirectoryGrant::epoch`].
+    #[serde(skip)]
+    pub directory_epoch: u64,
 }
 
 impl TrustState {
@@ -446,7 +426,7 @@ impl Facts {
                     journal,
                     key,
                 } => {
-                    if trust.users.len() >= USERS_MAX && !trust.users.contains_key(name) {
+                    if trust.local_users().count() >= USERS_MAX && !trust.users.contains_key(name) {
                         return Err(Rejection::TooMany(
                             stored_text::TABLE_USERS.stored.to_owned(),
                             USERS_MAX as u64,
@@ -460,6 +440,7 @@ impl Facts {
                             key: *key,
                             password: None,
                             sessions: BTreeMap::new(),
+                            groups: Vec::new(),
                             since: at,
                             by: by.to_owned(),
                         },
@@ -474,8 +455,7 @@ impl Facts {
                 TrustCommand::RecordSession(new) => return self.record_session(new, at, by),
                 TrustCommand::RemoveUser(name) => {
                     trust
-                        .users
-                        .remove(name)
+                        .remove_user(name)
                         .ok_or_else(|| Rejection::UserUnknown(name.clone()))?;
                     TrustChange::UserRemoved(name.clone())
                 }

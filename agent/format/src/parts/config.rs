@@ -5,6 +5,7 @@ use crate::bytes::{Decoder, Encoder};
 use crate::form::Codec;
 use ha_core::base::network::Network;
 use ha_core::model::check::CheckKind;
+use ha_core::model::directory::Directory;
 use ha_core::model::{
     AgentCheck, Backend, Balance, BindingMode, CertificateRule, Check, ClientLimit, ClusterConfig,
     ConsistencyCheck, DigestSource, Failback, ForwardFor, ForwardMode, Frontend, Group,
@@ -39,6 +40,7 @@ structs! {
         [4] display_names: Box<DisplayNames>,
         [5] on_move: OnMove,
         [5] owner_probe: Option<Box<OwnerProbe>>,
+        [5] directory: Option<Box<Directory>>,
     }
     OwnerProbe { port: u16, protocol: OwnerProbeProtocol, allow: Vec<Network> }
     DisplayNames {

@@ -7,6 +7,8 @@ use ha_core::base::id::NodeId;
 use ha_core::base::network::Network;
 use ha_core::base::time::Timestamp;
 use ha_core::model::Role;
+use ha_core::model::directory::{Directory, DomainController, GroupMapping, Sid};
+use ha_core::state::trust::directory::DirectoryGrant;
 use ha_core::state::trust::sign_in::{Session, UserSession, UserUpdate};
 use ha_core::state::trust::{
     Access, AuthorityRecord, Credentials, Digest, JoinTicket, RotationStage, SecretRecord,
@@ -26,6 +28,15 @@ impl Codec for Digest {
     }
 }
 
+impl Codec for Sid {
+    fn write(&self, out: &mut Encoder) {
+        self.0.write(out);
+    }
+    fn read(from: &mut Decoder<'_>) -> Result<Self, RecordError> {
+        String::read(from).map(Sid)
+    }
+}
+
 structs! {
     TrustState {
         generation: u64,
@@ -35,6 +46,7 @@ structs! {
         removed: BTreeMap<NodeId, Timestamp>,
         secrets: BTreeMap<String, SecretRecord>,
         [3] web_ui: Option<Arc<WebUiState>>,
+        [5] directory_epoch: u64,
     }
     AuthorityRecord {
         fingerprint: Digest,
@@ -62,6 +74,7 @@ structs! {
         by: String,
         [3] password: Option<Vec<u8>>,
         [3] sessions: BTreeMap<Digest, Session>,
+        [5] groups: Vec<Sid>,
     }
     UserUpdate {
         name: String,
@@ -72,7 +85,22 @@ structs! {
         password: Vec<u8>,
     }
     Session { began: Timestamp, expires: Timestamp, ended: Option<Timestamp> }
-    UserSession { name: String, key: Digest, id: Digest, session: Session }
+    UserSession {
+        name: String,
+        key: Digest,
+        id: Digest,
+        session: Session,
+        [5] directory: Option<DirectoryGrant>,
+    }
+    DirectoryGrant { groups: Vec<Sid>, access: Access, journal: bool, epoch: u64 }
+    Directory {
+        domain: String,
+        servers: Vec<DomainController>,
+        ca: Vec<u8>,
+        groups: Vec<GroupMapping>,
+    }
+    DomainController { host: String, port: u16 }
+    GroupMapping { sid: Sid, name: String, access: Access, journal: bool }
     JoinTicket { token: String, secret: Digest, key: Digest }
     Credentials { trusts: Vec<Digest>, shows: Digest }
     WebUiState {

@@ -265,6 +265,7 @@ pub(super) fn config(at: RecordVersion) -> ClusterConfig {
         } else {
             OnMove::Finish
         },
+        directory: (at >= RecordVersion(5)).then(sign_in::directory),
         owner_probe: (at >= RecordVersion(5)).then(|| {
             Box::new(OwnerProbe {
                 port: 7401,

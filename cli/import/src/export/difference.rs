@@ -47,6 +47,7 @@ fn effect_of(key: &str) -> &'static str {
         }
         "certificate" => "HAProxy does not warn about the servers' certificates",
         "consistency_check" | "same" => "HAProxy does not compare the nodes",
+        "directory" => "HAProxy has no sign-in with Active Directory",
         "down_for" => "HAProxy closes the sessions of a failed server without this delay",
         "expected_up" => "HAProxy shows passive servers as DOWN",
         "forward" => {

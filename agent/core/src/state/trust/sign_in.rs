@@ -9,8 +9,10 @@ use crate::state::Facts;
 use crate::state::command::{CommandResult, Outcome, Rejection};
 use crate::state::events::{EventKind, TrustChange};
 use crate::state::stored_text;
+use crate::state::trust::directory::DirectoryGrant;
 use crate::state::trust::{Access, Digest, TrustState, USERS_MAX, UserRecord};
 use serde::Serialize;
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,12 +62,47 @@ pub struct UserSession {
     #[serde(skip)]
     pub id: Digest,
     pub session: Session,
+    /// Set from a directory user's sign-in until the session is stored.
+    pub directory: Option<DirectoryGrant>,
 }
 
 impl TrustState {
     /// The user, unless it has been changed or removed since it had this key.
     pub fn user_with_key(&self, name: &str, key: Digest) -> Option<&UserRecord> {
         self.users.get(name).filter(|user| user.key == key)
+    }
+
+    /// The session's user, unless it has been changed or removed. A directory user that is not
+    /// stored yet is returned as an owned value.
+    pub fn user_of(&self, new: &UserSession) -> Option<Cow<'_, UserRecord>> {
+        let stored = self.user_with_key(&new.name, new.key);
+        let is_recorded = stored.is_some_and(|user| user.sessions.contains_key(&new.id));
+        let Some(grant) = new.directory.as_ref().filter(|_| !is_recorded) else {
+            return stored.map(Cow::Borrowed);
+        };
+        if grant.epoch != self.directory_epoch || grant.groups.is_empty() {
+            return None;
+        }
+        if let Some(user) = stored {
+            return Some(Cow::Borrowed(user));
+        }
+        // Another key means other groups, and the later sign-in has the current ones.
+        let is_outdated = |old: &UserRecord| {
+            old.is_from_directory() && old.sessions.values().all(|s| s.began <= new.session.began)
+        };
+        if !self.users.get(&new.name).is_none_or(is_outdated) {
+            return None;
+        }
+        Some(Cow::Owned(UserRecord {
+            access: grant.access,
+            journal: grant.journal,
+            key: new.key,
+            since: new.session.began,
+            by: String::new(),
+            password: None,
+            sessions: Default::default(),
+            groups: grant.groups.clone(),
+        }))
     }
 
     /// Finds a stored session, which may have ended.
@@ -77,13 +114,14 @@ impl TrustState {
                 key: user.key,
                 id,
                 session,
+                directory: None,
             })
         })
     }
 
     /// Whether recording `new` would change the state.
     pub fn lacks_session(&self, new: &UserSession) -> bool {
-        self.user_with_key(&new.name, new.key).is_some_and(|user| {
+        self.user_of(new).is_some_and(|user| {
             let stored = user.sessions.get(&new.id);
             stored.is_none_or(|stored| stored.ended.is_none() && new.session.ended.is_some())
         })
@@ -93,6 +131,7 @@ impl TrustState {
         self.users
             .values_mut()
             .for_each(|user| user.sessions.clear());
+        self.prune_directory_users();
     }
 
     pub(super) fn set_user(
@@ -115,7 +154,7 @@ impl TrustState {
                     new_password,
                 }
             }
-            (None, None) if self.users.len() >= USERS_MAX => {
+            (None, None) if self.local_users().count() >= USERS_MAX => {
                 let table = stored_text::TABLE_USERS.stored.to_owned();
                 return Err(Rejection::TooMany(table, USERS_MAX as u64));
             }
@@ -132,6 +171,7 @@ impl TrustState {
             since: at,
             by: by.to_owned(),
             password: Some(update.password.clone()),
+            groups: Vec::new(),
             sessions: Default::default(),
         };
         self.users.insert(update.name.clone(), user);
@@ -171,7 +211,7 @@ impl Facts {
         at: Timestamp,
         by: &str,
     ) -> CommandResult {
-        let user = self.trust.user_with_key(&new.name, new.key);
+        let user = self.trust.user_of(new);
         let user = user.ok_or_else(|| Rejection::UserMoved(new.name.clone()))?;
         if !self.trust.lacks_session(new) {
             return Ok(Outcome::Done);
@@ -185,6 +225,11 @@ impl Facts {
                 .filter(|s| s.expires > new.session.expires);
             if newer.count() >= SESSIONS_PER_USER_MAX {
                 return Err(Rejection::UserMoved(new.name.clone()));
+            }
+            if let Cow::Owned(user) = user {
+                Arc::make_mut(&mut self.trust)
+                    .users
+                    .insert(new.name.clone(), user);
             }
             Arc::make_mut(&mut self.trust).make_room_for_session(&new.name, at);
             let (name, earlier) = (new.name.clone(), late(new.session.began));
@@ -202,9 +247,11 @@ impl Facts {
                 by,
             );
         }
-        if let Some(user) = Arc::make_mut(&mut self.trust).users.get_mut(&new.name) {
+        let trust = Arc::make_mut(&mut self.trust);
+        if let Some(user) = trust.users.get_mut(&new.name) {
             user.sessions.insert(new.id, new.session);
         }
+        trust.prune_directory_users();
         Ok(Outcome::Done)
     }
 }
@@ -243,6 +290,7 @@ mod tests {
             key: Digest([1; 32]),
             id,
             session,
+            directory: None,
         }
     }
 

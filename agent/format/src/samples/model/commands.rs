@@ -274,6 +274,7 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
     if at.0 >= 3 {
         commands.extend(super::sign_in::commands());
     }
+    commands.extend((at.0 >= 5).then(super::sign_in::directory_session));
     if let Some(web) = super::web_ui::state(at) {
         let summary = text("enabled");
         let command = TrustCommand::SetWebUi { web, summary };

@@ -155,6 +155,7 @@ fn trust(at: RecordVersion) -> TrustState {
         key: digest(5),
         password: (at.0 >= 3).then(|| vec![8; 20]),
         sessions: BTreeMap::from_iter((at.0 >= 3).then_some((digest(7), super::sign_in::SESSION))),
+        groups: Vec::from_iter((at.0 >= 5).then(super::sign_in::group)),
         since: NOW,
         by: "root".to_owned(),
     };
@@ -172,6 +173,7 @@ fn trust(at: RecordVersion) -> TrustState {
         users: BTreeMap::from([("alice".to_owned(), user)]),
         removed: BTreeMap::from([(node(9), NOW)]),
         web_ui: super::web_ui::state(at),
+        directory_epoch: u64::from(at.0 >= 5),
         secrets: BTreeMap::from([(
             "smtp".to_owned(),
             SecretRecord {
