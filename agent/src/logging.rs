@@ -38,7 +38,7 @@ const ROTATION: Rotation = Rotation::BestEffort(4);
 /// The filter if `HA_LOG` is not set. Libraries warn once per bad connection, which would let any
 /// client flood the log; the listener counts and reports those failures itself. After a failed
 /// write, `raft_inner` would log each message for the stopped Raft, with all its entries.
-const DEFAULT_FILTER: &str = "info,openraft=error,openraft::raft::raft_inner=off,sled=warn,h2=error,hyper=error,rustls=error,rustls_platform_verifier=off";
+const DEFAULT_FILTER: &str = "info,openraft=error,openraft::raft::raft_inner=off,sled=warn,h2=error,hyper=error,ldap3=off,rustls=error,rustls_platform_verifier=off";
 
 /// The sending side of the queue. Cheap to clone.
 #[derive(Clone)]

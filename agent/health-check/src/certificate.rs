@@ -47,7 +47,8 @@ impl CheckContext {
     }
 }
 
-fn read(der: &[u8]) -> Result<ServerCertificate, String> {
+/// Reads the names and the validity of a certificate.
+pub fn read(der: &[u8]) -> Result<ServerCertificate, String> {
     let (_, parsed) = X509Certificate::from_der(der).map_err(|e| e.to_string())?;
     let names = parsed.subject_alternative_name().ok().flatten();
     let names = names.map_or(&[][..], |names| &names.value.general_names);

@@ -37,11 +37,12 @@ use windows as platform;
 #[cfg(windows)]
 pub use windows::find_service;
 
-pub use certificate::FetchError;
+pub use certificate::{FetchError, read as read_certificate};
 pub use command::{Action, ActionOutput, OUTPUT_MAX};
 pub use error::{ActionError, ServiceNameError};
 pub use pattern::{PatternError, check as check_pattern, is_found as pattern_is_found};
 pub use shortage::find_shortage;
+pub use tls::verifying_client;
 
 use ha_core::model::check::{CheckKind, CheckResult, CheckStatus, Probe};
 use std::collections::BTreeMap;

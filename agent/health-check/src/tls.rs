@@ -14,10 +14,11 @@ use rustls::client::Resumption;
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use trust::TrustStore;
 use verifier::Verifier;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
@@ -88,20 +89,7 @@ pub(crate) async fn handshake(
     } else {
         None
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = Verifier {
-        trusted,
-        name: name.clone(),
-        algorithms: provider.signature_verification_algorithms,
-    };
-    let mut config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|e| local(&e.to_string()))?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_no_client_auth();
-    // A resumed session would show the certificate of an earlier check.
-    config.resumption = Resumption::disabled();
+    let config = client_config(trusted, name.clone()).map_err(|why| local(&why))?;
     let connector = TlsConnector::from(Arc::new(config));
     let error = match connector.connect(sni, stream).await {
         Ok(stream) => return Ok(stream),
@@ -112,6 +100,42 @@ pub(crate) async fn handshake(
         None => hello::outdated(asked, request.sni).await,
     };
     Err(failed(&cause.unwrap_or_else(|| error.to_string())))
+}
+
+/// A client that verifies the server `name` as a check does. It trusts only the PEM certificates
+/// in `ca`, or the system CA trust store if `ca` is empty.
+pub async fn verifying_client(
+    name: ServerName<'static>,
+    ca: &[u8],
+) -> Result<ClientConfig, String> {
+    static SYSTEM: LazyLock<TrustStores> = LazyLock::new(TrustStores::default);
+    let trusted = if ca.is_empty() {
+        SYSTEM.get(None).await?
+    } else {
+        Arc::new(TrustStore::from_pem(ca))
+    };
+    client_config(Some(trusted), Some(name))
+}
+
+fn client_config(
+    trusted: Option<Arc<TrustStore>>,
+    name: Option<ServerName<'static>>,
+) -> Result<ClientConfig, String> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = Verifier {
+        trusted,
+        name,
+        algorithms: provider.signature_verification_algorithms,
+    };
+    let mut config = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|e| e.to_string())?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_no_client_auth();
+    // A resumed session would show the certificate of an earlier check.
+    config.resumption = Resumption::disabled();
+    Ok(config)
 }
 
 fn failed(text: &str) -> CheckResult {

@@ -1,4 +1,8 @@
-//! Samba's name and file services.
+//! Samba's name and file services, and its domain controller.
+
+mod domain_controller;
+
+pub use domain_controller::{DOMAIN, DomainController, PASSWORD, SPECIAL_USER};
 
 use std::path::{Path, PathBuf};
 

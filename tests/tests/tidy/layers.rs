@@ -26,6 +26,7 @@ const ALLOWED: &str = "
     agent/vip-native: ha-core ha-os ha-vip-packet ha-vip tokio
     agent/health-check: ha-core ha-os hyper libc rustls socket2 tokio
     agent/notify: ha-core ha-os rustls tokio ureq
+    agent/directory: ha-core ha-health-check ha-os ldap3 rustls tokio
     agent/trust: ha-core ha-os rustls tokio
     agent/config-edit: ha-config ha-core ha-config-profiles
     agent/admin-client: ha-config ha-core ha-os ha-proto tokio
@@ -33,7 +34,7 @@ const ALLOWED: &str = "
     agent/node-store: ha-core ha-node ha-os ha-format ha-trust sled
     agent/node-transport: ha-core ha-node ha-os ha-proto ha-trust socket2 tokio tonic
     agent/api: ha-health-check ha-config ha-core ha-connection-history ha-node ha-notify ha-os ha-config-profiles ha-proto ha-format \
-        ha-admin-client ha-node-transport ha-trust ha-web openraft-rt-tokio tokio tonic
+        ha-admin-client ha-directory ha-node-transport ha-trust ha-web openraft-rt-tokio tokio tonic
     agent/node-host: ha-vip-kernel ha-health-check ha-config ha-core ha-vip-native ha-node ha-os ha-vip-packet ha-proxy \
         ha-vip ha-node-transport ha-trust openraft-rt-tokio socket2 tokio libc
     agent/setup-bootstrap: ha-config ha-core ha-node-host ha-node ha-os ha-proto ha-format ha-node-store ha-node-transport \
@@ -48,7 +49,7 @@ const ALLOWED: &str = "
     simulations: ha-config ha-core ha-node ha-config-profiles ha-format openraft openraft-rt openraft-rt-tokio tokio";
 
 /// Libraries that perform I/O.
-const WATCHED: &str = "hyper libc netlink-sys openraft openraft-rt openraft-rt-tokio rustls sled socket2 tokio tonic ureq";
+const WATCHED: &str = "hyper ldap3 libc netlink-sys openraft openraft-rt openraft-rt-tokio rustls sled socket2 tokio tonic ureq";
 
 /// The data plane is checked for cycles file by file, the other crates by top-level module.
 const PROXY: &str = "agent/proxy/src/";

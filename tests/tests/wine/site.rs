@@ -24,7 +24,7 @@ const FILE_SIZE: u64 = 4 << 20;
 #[ignore = "end-to-end test: use tests/run"]
 fn three_windows_servers_own_the_virtual_ip() {
     let tools = ["nginx", "openssl", "curl"];
-    let samba = ["nmbd", "smbd", "nmblookup", "smbclient"];
+    let samba = ["nmbd", "smbd", "nmblookup", "smbclient", "samba-tool"];
     if !ha_tests::guard::ready(&[&tools[..], &samba].concat()) || !is_ready() {
         return;
     }
@@ -47,6 +47,7 @@ fn check_site(adapter: Adapter, is_full: bool) {
 
     let owner = cluster.wait_for_owner(BOUND);
     let web_ui = sign_in(&cluster, owner);
+    a_domain_user_signs_in(&cluster, owner);
     smb_and_netbios_reach_the_owners_own_server(&cluster, owner);
 
     replace_services(&cluster, owner, &Config::simple(SAMPLE_PORT, &NODES));
@@ -96,9 +97,19 @@ fn sign_in(
         r"--password-file=C:\password.txt",
     ]);
     windows.must(&[CLI, "ui", "enable", "--allow", &client.ip4().to_string()]);
-    let [ca, cookies] =
-        ["web-ca.crt", "cookies"].map(|name| client.dir().join(name).display().to_string());
-    std::fs::write(&ca, windows.must(&[CLI, "ui", "ca"])).expect("a file");
+    let ca = windows.must(&[CLI, "ui", "ca"]);
+    std::fs::write(client.dir().join("web-ca.crt"), ca).expect("a file");
+    open_session(cluster, "admin", PASSWORD)
+}
+
+fn open_session(
+    cluster: &Cluster,
+    user: &str,
+    password: &str,
+) -> impl Fn(&Cluster, &str, &[&str]) -> Result<String, String> + use<> {
+    let dir = cluster.topology().client(1).dir();
+    let ca = dir.join("web-ca.crt").display().to_string();
+    let cookies = dir.join(format!("cookies-{user}")).display().to_string();
     let base = format!("https://{}:8404", cluster.plan.vip());
     let request = move |cluster: &Cluster, path: &str, options: &[&str]| {
         let (url, origin) = (format!("{base}{path}"), format!("Origin: {base}"));
@@ -112,11 +123,40 @@ fn sign_in(
             .run(&[&curl[..], options].concat(), BOUND)
             .ok()
     };
-    let form = format!("name=admin&password={PASSWORD}");
+    let form = format!("name={user}&password={password}");
     eventually("the first page", || {
         has(request(cluster, "/sign-in", &["-d", &form])?, "data-health")
     });
     request
+}
+
+/// Alice is in the mapped group only through a nested one.
+fn a_domain_user_signs_in(cluster: &Cluster, node: u8) {
+    let windows = cluster.windows(node).expect("a Windows node");
+    let machine = cluster.topology().client(2);
+    let address = machine.ip4();
+    let controller = samba::DomainController::start_expiring(machine, address, 10);
+    let ca = std::fs::read_to_string(controller.ca_file()).expect("a file");
+    let sid = controller.sid("Print-Admins");
+    let apply = |text: &str| {
+        windows.write(r"C:\cluster.toml", text);
+        windows.must(&[CLI, "apply", r"C:\cluster.toml", "--yes"]);
+    };
+    let before = windows.must(&[CLI, "config", "show"]);
+    // Nothing listens on the port of the first controller.
+    apply(&format!(
+        "{before}\n[directory]\ndomain = 'example.test'\nservers = ['{address}:1636', '{address}']\n\
+         ca = '''\n{ca}'''\n[[directory.group]]\nsid = '{sid}'\nrole = 'admin'\n"
+    ));
+    let web_ui = open_session(cluster, "alice@example.test", samba::PASSWORD);
+    eventually("an admin's page", || {
+        has(web_ui(cluster, "/edit/service", &[])?, "Sign out")
+    });
+    eventually("the warning about the controller's certificate", || {
+        let warning = format!("domain controller {address}: certificate expires");
+        has(windows.run(&[CLI, "status"]).text(), &warning)
+    });
+    apply(&before);
 }
 
 /// Keeps the cluster's settings and its VIP, and takes the frontends and backends from `config`.

@@ -1,7 +1,10 @@
-//! On the leader, monitors the servers' TLS certificates and the frontends' DNS names.
-//! `ha_core::control::certificates` decides what is a problem.
+//! On the leader, monitors the TLS certificates of servers and domain controllers, and the
+//! frontends' DNS names. `ha_core::control::certificates` decides what is a problem.
+
+mod directory;
 
 use crate::context::Context;
+use directory::DirectoryCheck;
 use futures_util::stream::{self, StreamExt as _};
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
@@ -71,6 +74,7 @@ fn was_reported(facts: &Facts, fault: &str, now: Timestamp) -> bool {
 pub(crate) async fn monitor_certificates(monitor: Arc<CertificateMonitor>) {
     let clock = monitor.cx.env.clock.clone();
     let mut last: Option<(u64, Instant)> = None;
+    let mut controllers = DirectoryCheck::default();
     loop {
         clock.rest(POLL_EVERY).await;
         if !monitor.cx.is_leader() {
@@ -86,6 +90,9 @@ pub(crate) async fn monitor_certificates(monitor: Arc<CertificateMonitor>) {
         }
         let mut found = check_servers(&monitor.cx, &facts).await;
         found.extend(check_names(&facts).await);
+        if let Some(directory) = &facts.config.directory {
+            found.extend(controllers.run(directory, now, clock.wall()).await);
+        }
         monitor.update(&facts, found).await;
         last = Some((facts.config_version, now));
     }

@@ -25,6 +25,20 @@ pub(crate) struct TrustStore {
     pub(super) refresher: Option<Arc<Refresher>>,
 }
 
+impl TrustStore {
+    pub(super) fn from_pem(pem: &[u8]) -> TrustStore {
+        let certificates =
+            Vec::from_iter(CertificateDer::pem_slice_iter(pem).map_while(Result::ok));
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        TrustStore {
+            roots,
+            certificates,
+            refresher: None,
+        }
+    }
+}
+
 /// A file's size and modification time; `None` for the system store.
 type Version = Option<(u64, Option<SystemTime>)>;
 type Loaded = BTreeMap<Option<String>, (Version, Arc<TrustStore>)>;

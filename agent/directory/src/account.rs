@@ -1,0 +1,108 @@
+//! Binds as a user, and reads that user's account and groups.
+
+use crate::connection::{Connection, guarded};
+use crate::error::{Failure, Problem, Refusal, SignInError};
+use crate::search::{self, Entry};
+use futures_util::future::try_join_all;
+use ha_core::model::directory::Sid;
+use ldap3::{Scope, ldap_escape};
+use std::time::Duration;
+
+/// The timeout for the bind and all searches together.
+const SIGN_IN_WITHIN: Duration = Duration::from_secs(5);
+/// Windows allows 1024 SIDs in a token.
+const SIDS_MAX: usize = 2048;
+const INVALID_CREDENTIALS: u32 = 49;
+const IS_USER: &str = "(sAMAccountType=805306368)";
+/// A distribution group is in no token, so a mapping for it would never match.
+const IS_SECURITY_GROUP: &str = "(|(sAMAccountType=268435456)(sAMAccountType=536870912))";
+
+/// A user whose password the directory has accepted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Account {
+    pub sid: Sid,
+    /// `sAMAccountName`, in the directory's spelling.
+    pub name: String,
+    /// `userPrincipalName`.
+    pub principal_name: Option<String>,
+    /// The user's security groups, including nested ones.
+    pub groups: Vec<Sid>,
+    /// The SID for each requested group name, if the domain has such a security group.
+    pub named_groups: Vec<Option<Sid>>,
+}
+
+impl Connection {
+    /// Verifies the password and looks up `group_names`. The call consumes the connection, because
+    /// a repeated bind would count twice towards the domain's lockout threshold.
+    pub async fn sign_in(
+        mut self,
+        name: &str,
+        password: &str,
+        group_names: &[String],
+    ) -> Result<Account, SignInError> {
+        // Windows treats this as an anonymous bind, and reports success.
+        if password.is_empty() {
+            return Err(SignInError::Refused(Refusal::EmptyPassword));
+        }
+        let work = async {
+            let result = self.ldap.simple_bind(name, password).await?;
+            if result.rc == INVALID_CREDENTIALS {
+                return Ok(Err(Refusal::from_diagnostic(&result.text)));
+            }
+            result.success()?;
+            let account = self.read_account(group_names).await?;
+            Ok(account.ok_or(Refusal::NotADomainUser))
+        };
+        let outcome = guarded(SIGN_IN_WITHIN, Box::pin(work)).await;
+        let server = self.server;
+        let verdict =
+            outcome.map_err(|problem| SignInError::Failed(Failure { server, problem }))?;
+        verdict.map_err(SignInError::Refused)
+    }
+
+    /// The connection's token has the SIDs of the bound account and all its groups. The only user
+    /// among them is that account, so the typed name never enters a filter.
+    async fn read_account(&self, group_names: &[String]) -> Result<Option<Account>, Problem> {
+        let root = search::root(&self.ldap, "tokenGroups").await?;
+        let token = root.values("tokenGroups");
+        if token.len() > SIDS_MAX {
+            return Err(Problem::InvalidResponse);
+        }
+        let mut groups = Vec::from_iter(token.into_iter().filter_map(search::decode_sid));
+        let of_domains = groups.iter().filter(|sid| sid.0.starts_with("S-1-5-21-"));
+        let any_sid: String = of_domains.map(|sid| format!("(objectSid={sid})")).collect();
+        // The token is anonymous, and may not search.
+        if any_sid.is_empty() {
+            return Ok(None);
+        }
+        let Some(user) = self.find(&format!("(&{IS_USER}(|{any_sid}))")).await? else {
+            return Ok(None);
+        };
+        let sid = user.sid().ok_or(Problem::InvalidResponse)?;
+        groups.retain(|group| *group != sid);
+        let lookups = Vec::from_iter(group_names.iter().map(|name| self.group_sid(name)));
+        Ok(Some(Account {
+            sid,
+            name: user
+                .text("sAMAccountName")
+                .ok_or(Problem::InvalidResponse)?,
+            principal_name: user.text("userPrincipalName"),
+            groups,
+            named_groups: try_join_all(lookups).await?,
+        }))
+    }
+
+    async fn group_sid(&self, name: &str) -> Result<Option<Sid>, Problem> {
+        let name = ldap_escape(name);
+        let filter = format!("(&{IS_SECURITY_GROUP}(sAMAccountName={name}))");
+        Ok(self.find(&filter).await?.and_then(|group| group.sid()))
+    }
+
+    async fn find(&self, filter: &str) -> Result<Option<Entry>, Problem> {
+        let attributes = ["objectSid", "sAMAccountName", "userPrincipalName"];
+        let found =
+            search::one(&self.ldap, &self.base, Scope::Subtree, filter, &attributes).await?;
+        // A global catalog also finds the entries of child domains, whose names may be the same.
+        Ok(found.filter(|entry| entry.is_in_domain(&self.base)))
+    }
+}

@@ -1,0 +1,149 @@
+//! Opens a verified connection to the first domain controller that answers.
+
+use crate::error::{Failure, Problem, Unavailable};
+use crate::search;
+use futures_util::future::{BoxFuture, FutureExt as _};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use ha_core::control::certificates::ServerCertificate;
+use ha_core::model::directory::{Directory, DomainController};
+use ha_health_check::{read_certificate, verifying_client};
+use ha_os::{dns, source_ports};
+use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, StdStream};
+use rustls::pki_types::ServerName;
+use std::net::IpAddr;
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// The timeout for one controller, from the DNS lookup to its first response.
+const CONNECT_WITHIN: Duration = Duration::from_secs(4);
+/// How long a controller or an address is tried before the next one is tried as well.
+const HEAD_START: Duration = Duration::from_secs(1);
+
+/// A connection on which no password has been sent yet.
+pub struct Connection {
+    pub server: String,
+    /// The controllers before `server`, which failed or were slower.
+    pub skipped: Vec<Failure>,
+    pub(crate) ldap: Ldap,
+    /// The distinguished name of the controller's domain.
+    pub(crate) base: String,
+    /// Dropping this task closes the socket.
+    _driver: JoinSet<ldap3::result::Result<()>>,
+}
+
+/// Tries the controllers in the configured order.
+pub async fn connect(directory: &Directory) -> Result<Connection, Unavailable> {
+    let servers = &directory.servers;
+    let attempts = Vec::from_iter(servers.iter().map(|server| open(server, &directory.ca)));
+    let (connection, problems) = first_success(attempts).await;
+    let failures = servers
+        .iter()
+        .zip(problems)
+        .map(|(server, problem)| Failure {
+            server: server.to_string(),
+            problem,
+        });
+    let skipped = failures.collect();
+    match connection {
+        Some(connection) => Ok(Connection {
+            skipped,
+            ..connection
+        }),
+        None => Err(Unavailable(skipped)),
+    }
+}
+
+/// Connects as for a sign-in, and returns the controller's verified certificate.
+pub async fn certificate(
+    server: &DomainController,
+    ca: &[u8],
+) -> Result<ServerCertificate, Problem> {
+    let mut connection = open(server, ca).await?;
+    let der = connection.ldap.get_peer_certificate().await?;
+    read_certificate(&der.unwrap_or_default()).map_err(Problem::other)
+}
+
+type Attempt<'a, T> = BoxFuture<'a, Result<T, Problem>>;
+
+/// Applies a timeout, and catches the panic with which `ldap3` rejects a malformed response.
+pub(crate) async fn guarded<T>(within: Duration, work: Attempt<'_, T>) -> Result<T, Problem> {
+    let outcome = timeout(within, AssertUnwindSafe(work).catch_unwind()).await;
+    let outcome = outcome.map_err(|_| Problem::TimedOut)?;
+    outcome.unwrap_or(Err(Problem::InvalidResponse))
+}
+
+/// Starts the next attempt after each failure or [`HEAD_START`]. Returns the first success, and the
+/// problems of the attempts before it.
+async fn first_success<T>(attempts: Vec<Attempt<'_, T>>) -> (Option<T>, Vec<Problem>) {
+    let mut problems = vec![Problem::TimedOut; attempts.len()];
+    let mut waiting = attempts.into_iter().enumerate();
+    let mut running = FuturesUnordered::new();
+    loop {
+        if let Some((index, attempt)) = waiting.next() {
+            running.push(async move { (index, attempt.await) });
+        }
+        match timeout(HEAD_START, running.next()).await {
+            Ok(Some((index, Ok(success)))) => {
+                problems.truncate(index);
+                return (Some(success), problems);
+            }
+            Ok(Some((index, Err(problem)))) => problems[index] = problem,
+            Ok(None) => return (None, problems),
+            Err(_still_running) => {}
+        }
+    }
+}
+
+/// Tries each address of a controller.
+fn open<'a>(server: &'a DomainController, ca: &'a [u8]) -> Attempt<'a, Connection> {
+    let work = async move {
+        let unresolved = |error| Problem::other(format!("DNS lookup failed: {error}"));
+        // An address must not wait for the resolver's threads, which a DNS outage occupies.
+        let (preferred, others) = match server.host.parse() {
+            Ok(address) => (address, Vec::new()),
+            Err(_) => dns::look_up(&server.host).await.map_err(unresolved)?,
+        };
+        let addresses = std::iter::once(preferred).chain(others);
+        let attempts = Vec::from_iter(addresses.map(|ip| open_address(server, ip, ca).boxed()));
+        let (connection, mut problems) = first_success(attempts).await;
+        connection.ok_or_else(|| problems.remove(0))
+    };
+    guarded(CONNECT_WITHIN, work.boxed()).boxed()
+}
+
+async fn open_address(
+    server: &DomainController,
+    address: IpAddr,
+    ca: &[u8],
+) -> Result<Connection, Problem> {
+    let name = ServerName::try_from(server.host.clone()).map_err(Problem::other)?;
+    // The URL only supplies the SNI. Addresses have none, and `ldap3` rejects those of IPv6.
+    let url = match name {
+        ServerName::DnsName(_) => format!("ldaps://{}", server.host),
+        _ => "ldaps://0.0.0.0".to_owned(),
+    };
+    let tls = verifying_client(name, ca).await.map_err(Problem::other)?;
+    let stream = source_ports::connect((address, server.port)).await;
+    let stream = stream.and_then(|stream| stream.into_std());
+    let stream = stream.map_err(Problem::other)?;
+    let settings = LdapConnSettings::new()
+        .set_config(tls.into())
+        .set_std_stream(StdStream::Tcp(stream));
+    let opened = LdapConnAsync::with_settings(settings, &url).await;
+    let (socket, ldap) = opened.map_err(Problem::of_handshake)?;
+    let mut driver = JoinSet::new();
+    driver.spawn(socket.drive());
+    // This read needs no bind, so it exposes a hanging controller while another can still be tried.
+    let root = search::root(&ldap, "defaultNamingContext").await?;
+    Ok(Connection {
+        server: server.to_string(),
+        skipped: Vec::new(),
+        base: root
+            .text("defaultNamingContext")
+            .ok_or(Problem::InvalidResponse)?,
+        ldap,
+        _driver: driver,
+    })
+}

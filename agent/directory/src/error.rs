@@ -1,0 +1,152 @@
+//! Why a domain controller cannot be used, and why it refuses an account.
+
+use ha_core::base::text::{abbreviated, printable};
+use ldap3::LdapError;
+use rustls::CertificateError;
+use std::fmt::{self, Display};
+use thiserror::Error;
+
+/// The most characters kept of a library's message.
+const TEXT_MAX: usize = 160;
+
+/// What is wrong with one domain controller.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Problem {
+    #[error("timed out")]
+    TimedOut,
+    #[error("certificate is not trusted: add its CA to the Active Directory settings")]
+    Untrusted,
+    /// A fault that no other CA would correct, with its remedy.
+    #[error("certificate {0}")]
+    Certificate(&'static str),
+    #[error("the response is not that of an Active Directory domain controller")]
+    InvalidResponse,
+    #[error("{0}")]
+    Other(String),
+}
+
+impl Problem {
+    pub(crate) fn other(text: impl Display) -> Problem {
+        Problem::Other(abbreviated(&printable(&text.to_string()), TEXT_MAX))
+    }
+
+    pub(crate) fn of_handshake(error: LdapError) -> Problem {
+        use CertificateError as E;
+        let LdapError::Io { source } = error else {
+            return Problem::other(error);
+        };
+        let fault = match source.get_ref().and_then(|cause| cause.downcast_ref()) {
+            Some(rustls::Error::InvalidCertificate(fault)) => fault,
+            Some(other) => return Problem::other(format!("TLS handshake failed: {other}")),
+            // Without a certificate, Windows accepts the connection and then resets it.
+            None => {
+                return Problem::other(
+                    "connection closed during the TLS handshake: check the port, and that the controller has a certificate for LDAPS",
+                );
+            }
+        };
+        Problem::Certificate(match fault {
+            E::UnknownIssuer | E::BadSignature => return Problem::Untrusted,
+            E::NotValidForName | E::NotValidForNameContext { .. } => {
+                "is for another name: use the controller's full DNS name"
+            }
+            E::Expired | E::ExpiredContext { .. } => "has expired: renew it on the controller",
+            E::NotValidYet | E::NotValidYetContext { .. } => {
+                "is not valid yet: compare the clocks of this node and the controller"
+            }
+            _ => {
+                "is not usable: reissue it for server authentication, with SHA-256 and an RSA key of at least 2048 bits"
+            }
+        })
+    }
+}
+
+impl From<LdapError> for Problem {
+    fn from(error: LdapError) -> Problem {
+        match error {
+            // The controller's own text is left out, because it could quote the typed name.
+            LdapError::LdapResult { result } => Problem::other(format!("LDAP error {}", result.rc)),
+            _ => Problem::other("connection lost"),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{server}: {problem}")]
+pub struct Failure {
+    pub server: String,
+    pub problem: Problem,
+}
+
+/// The failure of each domain controller, in the configured order. No password was sent.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub struct Unavailable(pub Vec<Failure>);
+
+impl Unavailable {
+    /// Whether another CA could make a controller usable.
+    pub fn is_untrusted(&self) -> bool {
+        self.0.iter().any(|f| f.problem == Problem::Untrusted)
+    }
+}
+
+impl Display for Unavailable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Vec::from_iter(self.0.iter().map(Failure::to_string)).join("; "))
+    }
+}
+
+/// Why an account cannot sign in. Only the audit log may show it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum Refusal {
+    #[error("empty password")]
+    EmptyPassword,
+    #[error("wrong user name or password")]
+    WrongCredentials,
+    #[error("the account is disabled")]
+    Disabled,
+    #[error("the account is locked")]
+    Locked,
+    #[error("the account has expired")]
+    AccountExpired,
+    #[error("the password has expired or must be changed")]
+    PasswordExpired,
+    #[error(
+        "the account is restricted, for example by logon hours, workstations or Protected Users"
+    )]
+    Restricted,
+    /// The bind succeeded, but for a computer, a user of a trusted domain or an anonymous guest.
+    #[error("the account is not a user of this domain")]
+    NotADomainUser,
+}
+
+impl Refusal {
+    /// Reads the Windows error code in a diagnostic message such as `..., data 52e, v4563`.
+    pub(crate) fn from_diagnostic(text: &str) -> Refusal {
+        let field = text.split(", ").find_map(|part| part.strip_prefix("data "));
+        match field.and_then(|code| u32::from_str_radix(code, 16).ok()) {
+            Some(0x52f..=0x531 | 0x569) => Refusal::Restricted,
+            Some(0x532 | 0x773) => Refusal::PasswordExpired,
+            Some(0x533) => Refusal::Disabled,
+            Some(0x701) => Refusal::AccountExpired,
+            Some(0x775) => Refusal::Locked,
+            _ => Refusal::WrongCredentials,
+        }
+    }
+
+    /// Whether the typed name is known to be an account, and so not a misplaced password.
+    pub const fn confirms_account(self) -> bool {
+        !matches!(
+            self,
+            Self::EmptyPassword | Self::WrongCredentials | Self::NotADomainUser
+        )
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum SignInError {
+    #[error(transparent)]
+    Refused(Refusal),
+    /// The controller may have received the password and counted a failure.
+    #[error(transparent)]
+    Failed(Failure),
+}
