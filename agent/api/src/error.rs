@@ -7,6 +7,7 @@ use ha_node::members::MembershipError;
 use ha_trust::TrustError;
 use ha_trust::password::PasswordError;
 use ha_trust::token::TokenError;
+use std::time::Duration;
 
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -158,6 +159,18 @@ pub(crate) fn rejection_error(r: &Rejection) -> RequestError {
         Rejection::TextRefused { .. } => RequestError::invalid_argument(r.to_string()),
         _ => RequestError::failed_precondition(r.to_string()),
     }
+}
+
+/// The one refusal of a sign-in, whatever its reason.
+pub(crate) fn wrong_password() -> RequestError {
+    RequestError::unauthenticated("wrong user name or password")
+}
+
+pub(crate) fn too_many_sign_ins(wait: Duration) -> RequestError {
+    RequestError::resource_exhausted(format!(
+        "too many sign-in attempts from your address: try again in {} min",
+        wait.as_secs() / 60
+    ))
 }
 
 pub(crate) fn trust_error(e: TrustError) -> RequestError {

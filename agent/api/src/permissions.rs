@@ -9,6 +9,7 @@ use crate::error::RequestError;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
 use ha_core::state::Facts;
+use ha_core::state::trust::sign_in::UserSession;
 use ha_core::state::trust::{Access, Digest, TrustState};
 use ha_node_transport::listener::ClientCredential;
 use ha_trust::identity::Subject;
@@ -107,6 +108,22 @@ pub fn may_read_journal(
     ))
 }
 
+/// Checks the session of a domain account against this node's state. The user need not be stored,
+/// because a sign-in without quorum cannot store it.
+pub(crate) fn check_directory_session(
+    session: &UserSession,
+    needed: Permission,
+    trust: &TrustState,
+) -> Result<(), RequestError> {
+    let user = trust.user_of(session).ok_or_else(session_ended)?;
+    if needed == Permission::Journal && !user.journal {
+        return Err(RequestError::permission_denied(
+            "permission denied: reading the connection history requires its own permission; an admin can grant it to one of your groups in the Active Directory settings",
+        ));
+    }
+    Ok(())
+}
+
 fn session_ended() -> RequestError {
     RequestError::unauthenticated("your session has ended: sign in again")
 }
@@ -127,6 +144,8 @@ pub struct Principal {
     pub shows: ClientCredential,
     /// The user's name and key.
     pub named: Option<(String, Digest)>,
+    /// The session of a domain account. It takes the place of `named`.
+    pub directory: Option<Arc<UserSession>>,
 }
 
 impl Principal {
@@ -235,6 +254,8 @@ fn check_user(
     access: Access,
 ) -> Result<(), RequestError> {
     match trust.users.get(name) {
+        // A domain account has no credential but its session.
+        Some(user) if user.is_from_directory() => Err(session_ended()),
         Some(user) if user.key == key && user.access == access => Ok(()),
         Some(user) if user.password.is_some() => Err(session_ended()),
         Some(_) => Err(RequestError::unauthenticated(format!(

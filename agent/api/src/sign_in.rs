@@ -1,21 +1,26 @@
 //! Verifies and changes sign-in passwords. A node verifies against its own copy of the state, so
-//! signing in needs no quorum.
+//! signing in needs no quorum. Domain accounts go to `directory`.
 
+mod attempts;
+pub(crate) mod connector;
+mod directory;
+pub(crate) mod encoding;
 mod sessions;
 mod summary;
 
 use crate::context::Context;
-use crate::error::{ErrorKind, RequestError, trust_error};
-use crate::trust::{message_reply, parse_access, propose_revoking};
+use crate::error::{ErrorKind, RequestError, too_many_sign_ins, trust_error, wrong_password};
+use crate::trust::{check_last_local_admin, message_reply, parse_access, propose_revoking};
 use crate::validate::check_name;
 use crate::work_queue::WorkQueue;
+use directory::{DirectorySignIns, directory_for};
 use ha_core::base::sync::lock;
 use ha_core::control::sign_in_throttle::SignInThrottle;
 use ha_core::state::trust::sign_in::{FIRST_VERSION, UserUpdate};
 use ha_core::state::trust::{Access, Digest, TrustCommand};
 use ha_proto::control as pb;
 use ha_trust::password;
-use sessions::Sessions;
+use sessions::{Sessions, VerifiedUser};
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -29,6 +34,7 @@ const RETRY_EVERY: Duration = Duration::from_secs(1);
 pub struct SignIns {
     pub(crate) cx: Arc<Context>,
     pub(crate) sessions: Arc<Sessions>,
+    pub(crate) directory: Arc<DirectorySignIns>,
     hashing: WorkQueue,
     throttle: Mutex<SignInThrottle>,
     failures: Arc<Mutex<Summary>>,
@@ -41,6 +47,7 @@ impl SignIns {
     pub(crate) fn new(cx: Arc<Context>, data_dir: &Path) -> SignIns {
         SignIns {
             sessions: Arc::new(Sessions::new(cx.clone(), data_dir)),
+            directory: Arc::new(DirectorySignIns::new(cx.clone())),
             hashing: WorkQueue::default(),
             throttle: Mutex::default(),
             failures: Arc::new(Mutex::new(Summary::of_failures())),
@@ -48,6 +55,36 @@ impl SignIns {
             reporting: tokio::sync::Mutex::new(()),
             cx,
         }
+    }
+
+    /// Verifies the password of a local user or a domain account, and begins the session `id`.
+    pub(crate) async fn sign_in(
+        &self,
+        id: Digest,
+        from: IpAddr,
+        name: &str,
+        password: &str,
+    ) -> Result<(), RequestError> {
+        let facts = self.cx.consensus.facts();
+        let user = match directory_for(&facts, name) {
+            Some(settings) => {
+                self.directory
+                    .verify(from, &facts, settings, name, password)
+                    .await?
+            }
+            None => VerifiedUser {
+                name: name.to_owned(),
+                key: self.verify(from, name, password).await?,
+                directory: None,
+            },
+        };
+        self.sessions.begin(id, from, user).await;
+        if self.sessions.find(id).is_none() {
+            return Err(RequestError::failed_precondition(
+                "An admin changed permissions while you were signing in. Sign in again.",
+            ));
+        }
+        Ok(())
     }
 
     /// Checks a sign-in password or a read-only password, and returns the user's key. Every name
@@ -68,13 +105,9 @@ impl SignIns {
             let name = ha_trust::digest(name.as_bytes());
             (permit, throttle.begin(now, from, name))
         };
-        let attempt = attempt.map_err(|wait| {
-            RequestError::resource_exhausted(format!(
-                "too many sign-in attempts from your address: try again in {} min",
-                wait.as_secs() / 60
-            ))
-        })?;
+        let attempt = attempt.map_err(too_many_sign_ins)?;
         let user = self.cx.consensus.facts().trust.users.get(name).cloned();
+        let user = user.filter(|user| !user.is_from_directory());
         let (live, failures) = (self.cx.trust.live(), self.failures.clone());
         let (name, password) = (name.to_owned(), Zeroizing::new(password.to_owned()));
         // The job notes the failure itself, because a client can disconnect before it has ended.
@@ -89,8 +122,7 @@ impl SignIns {
             key
         };
         let (key, _) = self.hashing.run(permit, job).await?;
-        let key =
-            key.ok_or_else(|| RequestError::unauthenticated("wrong user name or password"))?;
+        let key = key.ok_or_else(wrong_password)?;
         lock(&self.throttle).succeed(attempt);
         Ok(key)
     }
@@ -125,6 +157,16 @@ impl SignIns {
     ) -> Result<pb::TrustReply, RequestError> {
         let (cx, name, password) = (&self.cx, r.name, Zeroizing::new(r.password));
         let facts = cx.consensus.facts();
+        if facts
+            .trust
+            .users
+            .get(&name)
+            .is_some_and(|user| user.is_from_directory())
+        {
+            return Err(RequestError::failed_precondition(format!(
+                "user {name} is a domain account: change its password or its groups in Active Directory"
+            )));
+        }
         check_name(&name)?;
         let old = match facts.trust.users.get(&name) {
             _ if r.create => None,
@@ -144,6 +186,9 @@ impl SignIns {
             Some(old) if r.role.is_empty() => old.access,
             _ => parse_access(&r.role)?,
         };
+        if old.is_some() && access < Access::Admin && !r.force {
+            check_last_local_admin(cx, &name)?;
+        }
         // A join token gives more than the admin role, and may have been made with a leaked password.
         let loses_tokens = old.is_some() && (access < Access::Admin || !password.is_empty());
         let password = match old.and_then(|old| old.password.clone()) {
@@ -204,6 +249,9 @@ impl SignIns {
         &self,
         r: pb::RecordSignInsRequest,
     ) -> Result<pb::RecordSignInsReply, RequestError> {
+        if let Some(attempt) = &r.attempt {
+            self.directory.attempts.receive(attempt)?;
+        }
         self.sessions.receive(r).await?;
         Ok(pb::RecordSignInsReply {})
     }
@@ -253,8 +301,12 @@ impl SignIns {
         }
     }
 
-    fn summaries(&self) -> [&Mutex<Summary>; 2] {
-        [&self.links, self.failures.as_ref()]
+    fn summaries(&self) -> [&Mutex<Summary>; 3] {
+        [
+            &self.links,
+            self.failures.as_ref(),
+            &self.directory.failures,
+        ]
     }
 
     fn due(&self, summary: &Mutex<Summary>) -> Option<String> {

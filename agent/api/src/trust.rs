@@ -99,6 +99,9 @@ pub(crate) async fn add_user(
             r.name
         )));
     }
+    if access < Access::Admin {
+        check_last_local_admin(cx, &r.name)?;
+    }
     if r.journal && !r.password.is_empty() {
         let why = "a password user cannot read the connection history: omit --password to create a credentials file";
         return Err(RequestError::invalid_argument(why));
@@ -134,7 +137,7 @@ pub(crate) async fn renew(
     })?;
     let key =
         requested_key(&r.request).map_err(|e| RequestError::invalid_argument(e.to_string()))?;
-    if key != user.key {
+    if key != user.key || user.is_from_directory() {
         return Err(RequestError::permission_denied(
             "cannot renew a certificate for a different key: ask an admin to run `ha-cli user add`",
         ));
@@ -168,6 +171,7 @@ pub(crate) async fn users(
         by: u.by.clone(),
         journal: u.journal,
         sign_in: u.password.is_some(),
+        directory: u.is_from_directory(),
     });
     Ok(pb::UsersReply {
         may_be_old,
@@ -179,9 +183,29 @@ pub(crate) async fn remove_user(
     cx: &Context,
     r: pb::RemoveUserRequest,
 ) -> Result<pb::TrustReply, RequestError> {
+    if !r.force {
+        check_last_local_admin(cx, &r.name)?;
+    }
+    let facts = cx.consensus.facts();
+    let outcome = match facts.trust.users.get(&r.name) {
+        Some(user) if user.is_from_directory() => {
+            "signed out, but can sign in again while Active Directory allows it"
+        }
+        _ => "removed",
+    };
     let command = TrustCommand::RemoveUser(r.name.clone());
     let revoked = propose_revoking(cx, &r.by, r.asked.as_ref(), command, Some(&r.name)).await?;
-    Ok(message_reply(format!("user {} removed{revoked}", r.name)))
+    Ok(message_reply(format!("user {} {outcome}{revoked}", r.name)))
+}
+
+/// Fails if only this user could administer the web UI while the domain controllers are down.
+pub(crate) fn check_last_local_admin(cx: &Context, name: &str) -> Result<(), RequestError> {
+    if !cx.consensus.facts().is_last_local_admin(name) {
+        return Ok(());
+    }
+    Err(RequestError::needs_force(format!(
+        "{name} is the last local admin, and no other admin can sign in while the domain controllers are down: add another local admin first, or add --force to `ha-cli user remove` or `ha-cli user set`"
+    )))
 }
 
 /// Proposes the command and revokes the unused join tokens of `user`. Returns the end of a message

@@ -139,13 +139,21 @@ pub enum UserCommand {
         /// Forbid reading the connection history
         #[arg(long, group = "change", conflicts_with = "history")]
         no_history: bool,
+        /// Demote the last local admin, although Active Directory is configured
+        #[arg(long)]
+        force: bool,
     },
     /// List users
     List,
     /// Remove a user and revoke their access immediately
+    ///
+    /// A domain account is only signed out. To keep it out, disable it in Active Directory first.
     Remove {
         /// User name
         name: String,
+        /// Remove the last local admin, although Active Directory is configured
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         yes: Yes,
     },

@@ -100,7 +100,7 @@ impl Cluster {
         remove_member(node: String, force: bool): RemoveMemberRequest;
         promote_member(node: String): PromoteMemberRequest;
         revoke_token(id: String): RevokeTokenRequest;
-        remove_user(name: String): RemoveUserRequest;
+        remove_user(name: String, force: bool): RemoveUserRequest;
         rotate_authority(): RotateAuthorityRequest;
         /// Stops trusting the old CA. `force` proceeds even if that locks nodes out.
         retire_authority(force: bool): RetireAuthorityRequest;

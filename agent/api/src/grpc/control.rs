@@ -1,7 +1,7 @@
 //! The `Control` service: validates requests, forwards them to the leader, and handles the RPCs
 //! that `methods` marks as `custom`.
 
-use super::guard::{FORWARDED, NAMED, principal};
+use super::guard::{DIRECTORY_SESSION, FORWARDED, NAMED, principal};
 use super::kind_of;
 use super::web_ui::{WebStream, WebUiHandle};
 use crate::api::Api;
@@ -11,6 +11,7 @@ use crate::journal::{Cursor, merge_pages, page_size};
 use crate::member_client::{MemberClient, MemberError, channel_pool};
 use crate::membership::Removal;
 use crate::permissions::{Caller, Principal};
+use crate::sign_in::encoding;
 use crate::status::explain;
 use crate::{actions, events, trust};
 use futures_util::future::{BoxFuture, join_all};
@@ -86,6 +87,11 @@ impl Origin {
             && let Ok(named) = format!("{name} {key}").parse()
         {
             headers.insert(NAMED, named);
+        }
+        if let Some(session) = &self.who.directory
+            && let Ok(session) = encoding::to_header(session).parse()
+        {
+            headers.insert(DIRECTORY_SESSION, session);
         }
         request.set_timeout(LEADER_WITHIN);
         request
@@ -452,6 +458,11 @@ impl ControlService {
         mut r: pb::ChangePasswordRequest,
     ) -> RpcResult<pb::TrustReply> {
         let (who, sign_ins) = (&origin.who, &self.api.sign_ins);
+        if who.directory.is_some() {
+            return Err(Status::failed_precondition(
+                "you are signed in with a domain account: change its password in Windows",
+            ));
+        }
         let key = match (&who.caller, &who.named, &who.shows, who.from) {
             (Caller::Forwarded(..), Some((_, key)), ..) => *key,
             (.., ClientCredential::Session(session), Some(from)) => {

@@ -5,9 +5,11 @@ use crate::error::RequestError;
 use crate::permissions::{
     self, Caller, GuardContext, Permission, Principal, authenticate, authorize, may_read_journal,
 };
+use crate::sign_in::encoding;
 use futures_util::future::{Either, Ready, ready};
 use ha_core::base::id::NodeId;
 use ha_core::state::trust::TrustState;
+use ha_core::state::trust::sign_in::UserSession;
 use ha_node::environment::Boxed;
 use ha_node_transport::ON_BEHALF;
 use ha_node_transport::listener::{ClientCredential, ConnectionInfo, RequestGuard};
@@ -22,6 +24,8 @@ use tonic::body::Body;
 pub const FORWARDED: &str = "ha-forwarded";
 /// The name and key of the user whose request is forwarded; absent for a local account.
 pub const NAMED: &str = "ha-user";
+/// Replaces [`NAMED`] for a domain account, and holds its session.
+pub const DIRECTORY_SESSION: &str = "ha-directory-session";
 
 /// Largest request of an unauthenticated client, in bytes.
 pub const ANONYMOUS_BODY_MAX: usize = 16 << 10;
@@ -76,7 +80,13 @@ impl Guard {
             caller = somebody;
         }
         authorize(&caller, needed)?;
+        let directory = match (&caller, &connection.credential) {
+            (Caller::User(..), ClientCredential::Session(session)) => session.directory.clone(),
+            (Caller::Forwarded(..), _) => forwarded_session(request.headers())?,
+            _ => None,
+        };
         let named = match (&caller, &connection.credential) {
+            _ if directory.is_some() => None,
             (Caller::User(name, _), ClientCredential::Certificate(identity)) => {
                 Some((name.clone(), identity.key))
             }
@@ -92,7 +102,9 @@ impl Guard {
             }),
             _ => None,
         };
-        if needed == Permission::Journal {
+        if let Some(session) = &directory {
+            permissions::check_directory_session(session, needed, &facts.trust)?;
+        } else if needed == Permission::Journal {
             let name = named.as_ref().map(|(name, _)| name.as_str());
             may_read_journal(&caller, name, &facts.trust)?;
         }
@@ -101,6 +113,7 @@ impl Guard {
             from: connection.from,
             shows: connection.credential.clone(),
             named,
+            directory,
         })
     }
 }
@@ -172,6 +185,18 @@ async fn until_answered(
             frame
         }))
     }))
+}
+
+fn forwarded_session(headers: &http::HeaderMap) -> Result<Option<Arc<UserSession>>, RequestError> {
+    let Some(value) = headers.get(DIRECTORY_SESSION) else {
+        return Ok(None);
+    };
+    match value.to_str().ok().and_then(encoding::from_header) {
+        Some(session) => Ok(Some(Arc::new(session))),
+        None => Err(RequestError::invalid_argument(
+            "malformed forwarded request: invalid session",
+        )),
+    }
 }
 
 /// Reads the forwarded user from a member's request headers.

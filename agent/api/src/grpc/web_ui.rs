@@ -12,10 +12,13 @@ use ha_core::state::request::RequestId;
 use ha_core::state::trust::{Access, Digest};
 use ha_node_transport::listener::{ClientCredential, SessionCredential};
 use ha_proto::control as pb;
-use ha_web::{HttpResponse, Ingress, LINK_TTL, Site, WebUser};
+use ha_web::{
+    DirectoryTest, DirectoryTestError, DirectoryTestResult, HttpResponse, Ingress, LINK_TTL, Site,
+    WebUser,
+};
 use http::{HeaderName, HeaderValue, Method, Request, Uri};
 use http_body_util::BodyExt as _;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
 use tokio_stream::{Stream, StreamExt as _};
@@ -143,6 +146,7 @@ fn web_user(
         name: name.to_owned(),
         access,
         is_local: matches!(shows, ClientCredential::Local(..)),
+        is_directory: matches!(&shows, ClientCredential::Session(s) if s.directory.is_some()),
         has_sign_in_password: false,
         is_valid: Arc::new(move || cx.authenticate(&credential).is_ok()),
         connect: Arc::new(move |from| clients.client(shows.clone(), from)),
@@ -213,12 +217,29 @@ impl ha_web::Host for WebHost {
                     "Your address {from} is not in a network that may sign in. An administrator can change the list with `ha-cli ui enable --allow`."
                 )));
             }
-            let key = self.sign_ins.verify(from, name, password).await?;
-            self.sign_ins
-                .sessions
-                .begin(Digest(session), from, name, key)
-                .await;
-            Ok(())
+            Ok(self
+                .sign_ins
+                .sign_in(Digest(session), from, name, password)
+                .await?)
+        })
+    }
+    fn directory_domain(&self) -> Option<String> {
+        Some(self.cx.facts().config.directory.as_ref()?.domain.clone())
+    }
+    fn test_directory<'a>(
+        &'a self,
+        from: Option<IpAddr>,
+        user: &'a WebUser,
+        test: DirectoryTest,
+    ) -> BoxFuture<'a, Result<DirectoryTestResult, DirectoryTestError>> {
+        Box::pin(async move {
+            // A test connects to any address, so only a user who could save the settings may run it.
+            if user.access < Access::Admin || !(user.is_valid)() {
+                let refusal = Status::permission_denied("a test sign-in requires the admin role");
+                return Err(DirectoryTestError::Other(refusal));
+            }
+            let from = from.unwrap_or(Ipv4Addr::LOCALHOST.into());
+            self.sign_ins.directory.test(from, test).await
         })
     }
     fn session(&self, session: [u8; 32], from: IpAddr) -> Option<WebUser> {
@@ -226,21 +247,17 @@ impl ha_web::Host for WebHost {
         let cx = self.cx.clone();
         let find = move || sessions.find(id).filter(|_| may_sign_in(&cx.facts(), from));
         let (found, access) = find()?;
+        let facts = self.cx.facts();
+        let user = facts.trust.user_of(&found)?;
         let credential = ClientCredential::Session(SessionCredential {
             name: found.name.clone(),
             key: found.key,
             access,
+            directory: user.is_from_directory().then(|| Arc::new(found.clone())),
             is_open: Arc::new(move || find().is_some()),
         });
         Some(WebUser {
-            has_sign_in_password: self
-                .cx
-                .facts()
-                .trust
-                .users
-                .get(&found.name)?
-                .password
-                .is_some(),
+            has_sign_in_password: user.password.is_some(),
             ..web_user(&self.cx, &self.clients, &found.name, access, &credential)
         })
     }

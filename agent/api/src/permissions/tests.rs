@@ -191,6 +191,7 @@ fn a_local_socket_grants_only_its_own_level() {
 fn attribution_does_not_repeat_the_account() {
     let local = |claimed: &str| {
         let principal = Principal {
+            directory: None,
             caller: Caller::Local("root".into(), Access::Admin),
             from: None,
             shows: ClientCredential::Local("root".into(), Access::Admin),
@@ -246,6 +247,7 @@ fn node(number: u128) -> Subject {
 
 fn user_record(access: Access, journal: bool, key: Digest) -> UserRecord {
     UserRecord {
+        groups: Vec::new(),
         password: None,
         sessions: Default::default(),
         access,

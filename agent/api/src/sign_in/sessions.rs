@@ -4,6 +4,7 @@
 //! state has it. If the leader cannot record it, the node saves it and passes it to the members that
 //! it reaches. Each of them retries until quorum returns.
 
+use super::encoding;
 use crate::context::Context;
 use crate::error::{ErrorKind, RequestError};
 use crate::member_client::Members;
@@ -12,8 +13,8 @@ use crate::trust::propose_trust;
 use futures_util::future::join_all;
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
-use ha_core::base::time::Timestamp;
 use ha_core::state::command::Command;
+use ha_core::state::trust::directory::DirectoryGrant;
 use ha_core::state::trust::sign_in::{FIRST_VERSION, SESSIONS_PER_USER_MAX, Session, UserSession};
 use ha_core::state::trust::{Access, Digest, TrustCommand};
 use ha_proto::{Message as _, control as pb};
@@ -28,6 +29,13 @@ use std::time::Duration;
 
 /// How long a browser waits for another member, or for the disk.
 pub(super) const WITHIN: Duration = Duration::from_secs(2);
+
+/// A user whose password was right.
+pub(super) struct VerifiedUser {
+    pub(super) name: String,
+    pub(super) key: Digest,
+    pub(super) directory: Option<DirectoryGrant>,
+}
 
 #[derive(Clone, PartialEq)]
 struct Pending {
@@ -81,15 +89,14 @@ impl Sessions {
         let facts = self.cx.consensus.facts();
         let pending = pending.filter(|record| facts.trust.lacks_session(record));
         let found = pending.or_else(|| facts.trust.session(id))?;
-        let access = facts.trust.user_with_key(&found.name, found.key)?.access;
+        let access = facts.trust.user_of(&found)?.access;
         found
             .session
             .is_open(self.cx.env.clock.wall())
             .then_some((found, access))
     }
 
-    /// Begins a session for a user whose password has been verified.
-    pub(crate) async fn begin(&self, id: Digest, from: IpAddr, name: &str, key: Digest) {
+    pub(super) async fn begin(&self, id: Digest, from: IpAddr, user: VerifiedUser) {
         let began = self.cx.env.clock.wall();
         let session = Session {
             began,
@@ -98,8 +105,9 @@ impl Sessions {
         };
         self.publish(
             UserSession {
-                name: name.to_owned(),
-                key,
+                name: user.name,
+                key: user.key,
+                directory: user.directory,
                 id,
                 session,
             },
@@ -301,32 +309,14 @@ impl Sessions {
     }
 }
 
-fn encode(Pending { record, by, .. }: &Pending) -> pb::SignInSession {
-    pb::SignInSession {
-        name: record.name.clone(),
-        key: record.key.0.to_vec(),
-        id: record.id.0.to_vec(),
-        began_ms: record.session.began.0,
-        expires_ms: record.session.expires.0,
-        ended_ms: record.session.ended.map(|at| at.0),
-        by: by.clone(),
-    }
+fn encode(one: &Pending) -> pb::SignInSession {
+    encoding::encode(&one.record, &one.by)
 }
 
 fn decode(one: pb::SignInSession) -> Option<Pending> {
-    let record = UserSession {
-        name: one.name,
-        key: Digest(one.key.try_into().ok()?),
-        id: Digest(one.id.try_into().ok()?),
-        session: Session {
-            began: Timestamp(one.began_ms),
-            expires: Timestamp(one.expires_ms),
-            ended: one.ended_ms.map(Timestamp),
-        },
-    };
     Some(Pending {
-        record,
-        by: one.by,
+        by: one.by.clone(),
+        record: encoding::decode(one)?,
         is_committed: false,
     })
 }

@@ -1,5 +1,7 @@
 //! Sign-ins through the web UI of each node.
 
+mod directory;
+
 use super::{SITE, has_no_quorum};
 use crate::test_cluster::TestCluster;
 use ha_core::state::trust::Access;
@@ -385,6 +387,7 @@ async fn a_demotion_revokes_join_tokens_and_outlasts_an_open_form() {
         name: "alice".into(),
         key: Default::default(),
         access: Access::Admin,
+        directory: None,
         is_open: std::sync::Arc::new(|| true),
     };
     let mut client = cluster.client(

@@ -29,6 +29,7 @@ use admission::{ConnectionLimiter, PriorityPermit, SlotGrant};
 use connection_limits::SlotOwner;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
+use ha_core::state::trust::sign_in::UserSession;
 use ha_core::state::trust::{Access, Digest};
 use ha_node::environment::Clock;
 use ha_trust::identity::{CertificateClaims, Subject};
@@ -81,6 +82,8 @@ pub struct SessionCredential {
     pub name: String,
     pub key: Digest,
     pub access: Access,
+    /// The session of a domain account, whose user may not be stored yet.
+    pub directory: Option<Arc<UserSession>>,
     /// Called for each request, so that a stream ends with its session.
     pub is_open: Arc<dyn Fn() -> bool + Send + Sync>,
 }

@@ -75,20 +75,22 @@ pub(in crate::commands) async fn run(
             role,
             history,
             no_history,
+            force,
         } => {
             let request = SetUserRequest {
                 name,
                 role: role.unwrap_or_default(),
                 journal: (history || no_history).then_some(history),
+                force,
                 ..Default::default()
             };
             set_user(ctx, request, None).await?;
         }
         UserCommand::List => return list(ctx).await,
-        UserCommand::Remove { name, yes } => {
+        UserCommand::Remove { name, force, yes } => {
             let question = format!("Remove user {name}? Their credentials will stop working.");
             confirm::if_interactive(ctx, yes.yes, &question).await?;
-            let removed = ctx.cluster.remove_user(name).await;
+            let removed = ctx.cluster.remove_user(name, force).await;
             let message =
                 removed.map_err(|f| with_hint(f, "run `ha-cli user list` to list the names"))?;
             print_message(ctx, message)?;
@@ -159,13 +161,20 @@ async fn list(ctx: &mut Context) -> Result<Exit, Failure> {
     let now = clock::unix_ms();
     let mut table = Table::new(&["NAME", "ROLE", "HISTORY", "CHANGED", "BY", "WEB"]);
     for u in reply.users {
+        let web = if u.directory {
+            "domain"
+        } else if u.sign_in {
+            "yes"
+        } else {
+            ""
+        };
         table.row([
             u.name.into(),
             u.role.into(),
             if u.journal { "yes" } else { "" }.into(),
             ago(u.since_ms, now).into(),
             u.by.into(),
-            if u.sign_in { "yes" } else { "" }.into(),
+            web.into(),
         ]);
     }
     ctx.out.table(

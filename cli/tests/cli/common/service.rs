@@ -287,6 +287,7 @@ impl Service {
             may_be_old: state.may_be_old.clone(),
             users: vec![UserInfo {
                 sign_in: false,
+                directory: false,
                 name: "alice".into(),
                 role: "viewer".into(),
                 since_ms: 0,
