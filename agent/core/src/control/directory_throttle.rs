@@ -11,9 +11,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 pub const FAILURES_MAX: usize = 3;
-pub const WINDOW: Duration = Duration::from_secs(30 * 60);
-/// One address can cause 300 failures on a node within [`WINDOW`].
-const ATTEMPTS_MAX: usize = 32_768;
+/// A count ends this long after its last failure, as in Active Directory. If each failure expired by
+/// itself, slow guessing would lock the account. The extra seconds cover the time until the bind.
+pub const WINDOW: Duration = Duration::from_secs(30 * 60 + 10);
+/// The age up to which a failure can be part of a count.
+const RETENTION: Duration = WINDOW.saturating_mul(FAILURES_MAX as u32);
+/// One address can cause 900 failures on a node within [`RETENTION`].
+const ATTEMPTS_MAX: usize = 65_536;
 const ALIASES_MAX: usize = 1024;
 
 #[derive(Debug)]
@@ -36,17 +40,25 @@ impl DirectoryThrottle {
     pub fn begin(&mut self, now: Instant, account: Digest, id: u64) -> bool {
         let expired = self
             .attempts
-            .partition_point(|a| now.saturating_since(a.at) >= WINDOW);
+            .partition_point(|a| now.saturating_since(a.at) >= RETENTION);
         self.attempts.drain(..expired);
         let pairs = self.aliases.iter().filter(|pair| pair.contains(&account));
         let names = Vec::from_iter(pairs.flatten().copied().chain([account]));
-        let earlier = self.attempts.iter().filter(|a| names.contains(&a.account));
-        let earlier = Vec::from_iter(earlier.map(|a| a.id));
-        if earlier.contains(&id) {
-            return true;
+        let own = self.attempts.iter().filter(|a| names.contains(&a.account));
+        let mut failures = 0;
+        let mut later = now;
+        for attempt in own.rev() {
+            if later.saturating_since(attempt.at) >= WINDOW {
+                break;
+            }
+            if attempt.id == id {
+                return true;
+            }
+            failures += 1;
+            later = attempt.at;
         }
         // A full table refuses, because an eviction would let a flood of names reset a count.
-        if earlier.len() >= FAILURES_MAX || self.attempts.len() >= ATTEMPTS_MAX {
+        if failures >= FAILURES_MAX || self.attempts.len() >= ATTEMPTS_MAX {
             return false;
         }
         self.attempts.push_back(Attempt {
@@ -103,6 +115,16 @@ mod tests {
     }
 
     #[test]
+    fn slow_guessing_pauses_for_a_whole_window() {
+        let mut throttle = DirectoryThrottle::default();
+        let mut minutes = vec![0, 29, 58, 61, 88, 89, 90, 91, 92];
+        minutes.retain(|&minute| {
+            throttle.begin(START + Duration::from_secs(60 * minute), ALICE, minute)
+        });
+        assert_eq!(minutes, [0, 29, 58, 89, 90, 91]);
+    }
+
+    #[test]
     fn a_flood_resets_no_count() {
         let mut throttle = DirectoryThrottle::default();
         assert!((1..=3).all(|id| throttle.begin(START, ALICE, id)));
@@ -113,6 +135,6 @@ mod tests {
         });
         assert!(!throttle.begin(START, OTHER, 4));
         assert!(!throttle.begin(START, ALICE, 5));
-        assert!(throttle.begin(START + WINDOW, OTHER, 6));
+        assert!(throttle.begin(START + RETENTION, OTHER, 6));
     }
 }

@@ -1,7 +1,7 @@
 //! Users who sign in with a domain account.
 //!
-//! Such a user exists only while it has sessions. Each new session carries a [`DirectoryGrant`],
-//! from which a node without quorum can derive the user that the leader will store.
+//! Each new session carries a [`DirectoryGrant`], from which a node without quorum can derive the
+//! user that the leader will store. Any sign-in drops the users whose sessions have all expired.
 
 use crate::model::Access;
 use crate::model::directory::{Directory, Sid};
