@@ -44,20 +44,24 @@ impl Connection {
         if password.is_empty() {
             return Err(SignInError::Refused(Refusal::EmptyPassword));
         }
+        let mut is_bound = false;
         let work = async {
             let result = self.ldap.simple_bind(name, password).await?;
             if result.rc == INVALID_CREDENTIALS {
                 return Ok(Err(Refusal::from_diagnostic(&result.text)));
             }
             result.success()?;
+            is_bound = true;
             let account = self.read_account(group_names).await?;
             Ok(account.ok_or(Refusal::NotADomainUser))
         };
         let outcome = guarded(SIGN_IN_WITHIN, Box::pin(work)).await;
         let server = self.server;
-        let verdict =
-            outcome.map_err(|problem| SignInError::Failed(Failure { server, problem }))?;
-        verdict.map_err(SignInError::Refused)
+        match outcome {
+            Ok(verdict) => verdict.map_err(SignInError::Refused),
+            Err(problem) if is_bound => Err(SignInError::Unreadable(Failure { server, problem })),
+            Err(problem) => Err(SignInError::Failed(Failure { server, problem })),
+        }
     }
 
     /// The connection's token has the SIDs of the bound account and all its groups. The only user

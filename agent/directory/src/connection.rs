@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// The timeout for one controller, from the DNS lookup to its first response.
+/// The timeout for one controller, from the end of the DNS lookup to its first response.
 const CONNECT_WITHIN: Duration = Duration::from_secs(4);
 /// How long a controller or an address is tried before the next one is tried as well.
 const HEAD_START: Duration = Duration::from_secs(1);
@@ -36,7 +36,7 @@ pub struct Connection {
 /// Tries the controllers in the configured order.
 pub async fn connect(directory: &Directory) -> Result<Connection, Unavailable> {
     let servers = &directory.servers;
-    let attempts = Vec::from_iter(servers.iter().map(|server| open(server, &directory.ca)));
+    let attempts = Vec::from_iter(servers.iter().map(|server| open(server, directory).boxed()));
     let (connection, problems) = first_success(attempts).await;
     let failures = servers
         .iter()
@@ -58,9 +58,9 @@ pub async fn connect(directory: &Directory) -> Result<Connection, Unavailable> {
 /// Connects as for a sign-in, and returns the controller's verified certificate.
 pub async fn certificate(
     server: &DomainController,
-    ca: &[u8],
+    directory: &Directory,
 ) -> Result<ServerCertificate, Problem> {
-    let mut connection = open(server, ca).await?;
+    let mut connection = open(server, directory).await?;
     let der = connection.ldap.get_peer_certificate().await?;
     read_certificate(&der.unwrap_or_default()).map_err(Problem::other)
 }
@@ -97,20 +97,33 @@ async fn first_success<T>(attempts: Vec<Attempt<'_, T>>) -> (Option<T>, Vec<Prob
 }
 
 /// Tries each address of a controller.
-fn open<'a>(server: &'a DomainController, ca: &'a [u8]) -> Attempt<'a, Connection> {
+async fn open(server: &DomainController, directory: &Directory) -> Result<Connection, Problem> {
+    let unresolved = |error| Problem::other(format!("DNS lookup failed: {error}"));
+    // The lookup has its own timeout, because a dead controller is often the first DNS server too.
+    let (preferred, others) = match server.host.parse() {
+        Ok(address) => (address, Vec::new()),
+        Err(_) => dns::look_up(&server.host).await.map_err(unresolved)?,
+    };
+    let addresses = std::iter::once(preferred).chain(others);
+    let attempts =
+        Vec::from_iter(addresses.map(|ip| open_address(server, ip, &directory.ca).boxed()));
     let work = async move {
-        let unresolved = |error| Problem::other(format!("DNS lookup failed: {error}"));
-        // An address must not wait for the resolver's threads, which a DNS outage occupies.
-        let (preferred, others) = match server.host.parse() {
-            Ok(address) => (address, Vec::new()),
-            Err(_) => dns::look_up(&server.host).await.map_err(unresolved)?,
-        };
-        let addresses = std::iter::once(preferred).chain(others);
-        let attempts = Vec::from_iter(addresses.map(|ip| open_address(server, ip, ca).boxed()));
         let (connection, mut problems) = first_success(attempts).await;
         connection.ok_or_else(|| problems.remove(0))
     };
-    guarded(CONNECT_WITHIN, work.boxed()).boxed()
+    let connection = guarded(CONNECT_WITHIN, work.boxed()).await?;
+    // Another domain's controller must neither see the passwords nor vouch for the users.
+    let domain = connection
+        .base
+        .to_lowercase()
+        .replace("dc=", "")
+        .replace(',', ".");
+    if domain != directory.domain {
+        return Err(Problem::other(format!(
+            "its domain is {domain}: correct the domain or the controller"
+        )));
+    }
+    Ok(connection)
 }
 
 async fn open_address(

@@ -149,4 +149,7 @@ pub enum SignInError {
     /// The controller may have received the password and counted a failure.
     #[error(transparent)]
     Failed(Failure),
+    /// The controller accepted the password, but the account could not be read.
+    #[error(transparent)]
+    Unreadable(Failure),
 }

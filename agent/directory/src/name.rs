@@ -34,12 +34,14 @@ pub fn counted_name(typed: &str) -> Option<String> {
             'Ł' => name.push('L'),
             'Ø' => name.push('O'),
             'Ŧ' => name.push('T'),
+            // The Arabic tatweel counts as a letter, but only stretches a word.
+            '\u{640}' => {}
             _ if c.is_alphanumeric() => name.push(c),
             _ => {}
         }
     }
     // Windows also skips the letters that it does not know, so they must not vary a Latin name.
-    if name.contains(|c: char| c.is_ascii_alphabetic()) {
+    if name.contains(|c: char| c.is_ascii_alphanumeric()) {
         name.retain(|c| c.is_ascii());
     }
     Some(name)
@@ -63,6 +65,8 @@ mod tests {
         ] {
             assert_eq!(counted_name(typed).as_deref(), Some("JORGWEISS"), "{typed}");
         }
+        assert_eq!(counted_name("ив\u{640}ан@x"), counted_name("иван@x"));
+        assert_eq!(counted_name("12\u{1e900}3@x"), counted_name("123@x"));
         assert_ne!(counted_name("иван@x"), counted_name("олег@x"));
     }
 

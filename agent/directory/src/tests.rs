@@ -18,6 +18,7 @@ enum Mock {
     HangsAfterTls,
     HangsAtBind,
     MalformedAtBind,
+    BusyAfterBind,
     Refuses(&'static str),
     Anonymous,
     ChildDomain,
@@ -93,6 +94,7 @@ async fn serve(
         binds.fetch_add(usize::from(is_bind), SeqCst);
         let responses = match mock {
             Mock::HangsAfterTls => vec![],
+            Mock::BusyAfterBind if !is_bind && binds.load(SeqCst) > 0 => vec![result(0x65, 51, "")],
             _ if !is_bind => vec![entry(mock), result(0x65, 0, "")],
             Mock::HangsAtBind => vec![],
             Mock::MalformedAtBind => vec![ber(0x61, &[])],
@@ -185,6 +187,23 @@ async fn a_bind_without_a_verdict_is_not_repeated() {
 }
 
 #[tokio::test]
+async fn a_failure_after_the_bind_is_not_a_failed_bind() {
+    let (outcome, _) = sign_in(&[Mock::BusyAfterBind], "secret").await;
+    assert!(
+        matches!(outcome, Err(SignInError::Unreadable(_))),
+        "{outcome:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_controller_of_another_domain_is_not_used() {
+    let (mut directory, _) = start(&[Mock::Healthy]).await;
+    directory.domain = "other.test".to_owned();
+    let outage = connect(&directory).await.err().unwrap().to_string();
+    assert!(outage.contains("its domain is example.test"), "{outage}");
+}
+
+#[tokio::test]
 async fn an_empty_password_is_never_sent() {
     let refused = Err(SignInError::Refused(Refusal::EmptyPassword));
     assert_eq!(sign_in(&[Mock::Healthy], "").await, (refused, 0));
@@ -223,7 +242,7 @@ async fn an_outage_names_the_problem_of_each_controller() {
 #[tokio::test]
 async fn the_certificate_is_read_without_a_bind() {
     let (directory, binds) = start(&[Mock::Healthy]).await;
-    let shown = certificate(&directory.servers[0], &directory.ca).await;
+    let shown = certificate(&directory.servers[0], &directory).await;
     assert!(shown.unwrap().until.to_string().starts_with("2100-01-01"));
     assert_eq!(binds.load(SeqCst), 0);
 }

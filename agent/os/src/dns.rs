@@ -5,10 +5,10 @@ use std::net::{IpAddr, ToSocketAddrs as _};
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 
-/// How long a user waits for the resolver.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a user waits for the resolver. glibc asks the second DNS server only after 5 s.
+const TIMEOUT: Duration = Duration::from_secs(7);
 /// Limits the threads that a hanging resolver can occupy.
-static LOOKUPS: Semaphore = Semaphore::const_new(4);
+static LOOKUPS: Semaphore = Semaphore::const_new(16);
 
 /// Whether `text` has the form of a host name. The resolver would complete a mistyped address such
 /// as `10.0.7`, so a name needs a letter.

@@ -79,6 +79,7 @@ pub(crate) async fn monitor_certificates(monitor: Arc<CertificateMonitor>) {
         clock.rest(POLL_EVERY).await;
         if !monitor.cx.is_leader() {
             last = None;
+            controllers = DirectoryCheck::default();
             continue;
         }
         let (facts, now) = (monitor.cx.consensus.facts(), clock.now());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::cluster::script;
 use crate::netns::Machine;
-use crate::process::{self, Process, must};
+use crate::process::{self, Process};
 use crate::wait;
 
 pub const DOMAIN: &str = "example.test";
@@ -65,11 +65,5 @@ impl DomainController {
         let mut rows = sids.lines().filter_map(|line| line.split_once(' '));
         let (_, sid) = rows.find(|(name, _)| *name == group).expect("a group");
         sid.to_owned()
-    }
-
-    /// Runs `samba-tool` on this controller's database, and returns its output.
-    pub fn tool(&self, words: &[&str]) -> String {
-        let config = self.dir.path().join("smb.conf").display().to_string();
-        must(&[&["samba-tool"], words, &["-s", &config]].concat(), "")
     }
 }

@@ -6,7 +6,7 @@ use ha_core::control::certificates::{ServerCertificate, problems};
 use ha_core::model::CertificateRule;
 use ha_core::model::directory::Directory;
 use ha_directory::{Problem, certificate};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const TEST_EVERY: Duration = Duration::from_secs(86_400);
@@ -22,6 +22,13 @@ pub(super) struct DirectoryCheck {
     /// The last test that every controller passed. Any other test is repeated at the next call, so
     /// that a warning ends soon after a renewal.
     passed: Option<(Directory, Instant)>,
+    controllers: BTreeMap<String, Findings>,
+}
+
+#[derive(Default)]
+struct Findings {
+    faults: Vec<String>,
+    failing_since: Option<Instant>,
 }
 
 impl DirectoryCheck {
@@ -39,7 +46,7 @@ impl DirectoryCheck {
             directory
                 .servers
                 .iter()
-                .map(|server| certificate(server, &directory.ca)),
+                .map(|server| certificate(server, directory)),
         );
         let results = join_all(tests).await;
         self.record(directory, &results, now, wall)
@@ -60,17 +67,33 @@ impl DirectoryCheck {
         wall: Timestamp,
     ) -> Vec<String> {
         let mut warnings = Vec::new();
+        let mut before = std::mem::take(&mut self.controllers);
         for (server, result) in directory.servers.iter().zip(results) {
+            let server = server.to_string();
+            let last = before.remove(&server).unwrap_or_default();
+            let since = last.failing_since.unwrap_or(now);
             let faults = match result {
                 Ok(shown) => problems(shown, &BTreeSet::new(), RULE, wall),
                 Err(fault @ (Problem::Untrusted | Problem::Certificate(_))) => {
                     vec![fault.to_string()]
                 }
                 // A controller that restarts for its updates is no reason for an alert.
-                Err(_) => Vec::new(),
+                Err(_) if now.saturating_since(since) < TEST_EVERY => last.faults,
+                Err(fault) => vec![format!("unusable for more than a day: {fault}")],
             };
-            let describe = |fault| format!("domain controller {server}: {fault}");
-            warnings.extend(faults.into_iter().map(describe));
+            warnings.extend(
+                faults
+                    .iter()
+                    .map(|fault| format!("domain controller {server}: {fault}")),
+            );
+            let failing_since = result.is_err().then_some(since);
+            self.controllers.insert(
+                server,
+                Findings {
+                    faults,
+                    failing_since,
+                },
+            );
         }
         let has_passed = warnings.is_empty() && results.iter().all(Result::is_ok);
         self.passed = has_passed.then(|| (directory.clone(), now));
@@ -103,7 +126,7 @@ mod tests {
         for (result, warnings, is_repeated) in [
             (Ok(valid_for(29)), 1, true),
             (Err(Problem::Untrusted), 1, true),
-            (Err(Problem::TimedOut), 0, true),
+            (Err(Problem::TimedOut), 1, true),
             (Ok(valid_for(31)), 0, false),
         ] {
             let found = check.record(&directory, &[result], now, Timestamp(0));
@@ -113,5 +136,9 @@ mod tests {
         assert!(check.is_due(&directory, now + TEST_EVERY));
         directory.servers[0].port = 3269;
         assert!(check.is_due(&directory, now));
+        for (at, warnings) in [(now, 0), (now + TEST_EVERY, 1)] {
+            let found = check.record(&directory, &[Err(Problem::TimedOut)], at, Timestamp(0));
+            assert_eq!(found.len(), warnings, "{found:?}");
+        }
     }
 }
