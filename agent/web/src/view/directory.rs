@@ -20,7 +20,7 @@ pub(super) fn summary(directory: Option<&Directory>, may_change: bool) -> Markup
         p {
             strong { (directory.domain) }
             span.line { "Controllers: " (servers.join(", ")) }
-            span.line { "Verified with " @if directory.ca.is_empty() { "the system's CAs" } @else { "the uploaded CA" } }
+            span.line { "Their certificates must come from " @if directory.ca.is_empty() { "the system's CAs" } @else { "the uploaded CA" } }
         }
         ul { @for group in &directory.groups { li {
             strong { @if group.name.is_empty() { (group.sid.0) } @else { (group.name) } }

@@ -6,7 +6,7 @@ use crate::host::WebUser;
 use maud::{Markup, html};
 
 /// The one text for every refusal of a domain account, so that it reveals nothing about the account.
-pub const DIRECTORY_REFUSAL: &str = "Wrong user name or password, or this account may not sign in. After three failures, a domain account must wait up to 30 minutes. An admin can find the reason in the audit log.";
+pub const DIRECTORY_REFUSAL: &str = "Wrong user name or password, or this account may not sign in. After three failures, a domain account must wait about 30 minutes. An admin can find the reason in the audit log.";
 
 /// `next` is the page to return to. An empty `note` is left out.
 pub fn form(fields: Fields<'_>, next: &str, note: &str, has_directory: bool) -> Markup {
@@ -21,7 +21,7 @@ pub fn form(fields: Fields<'_>, next: &str, note: &str, has_directory: bool) -> 
                 label for="field-name" { "User name" }
                 input #field-name type="text" name="name" value=(name) required autofocus
                     autocomplete="username" autocapitalize="off" spellcheck="false";
-                @if has_directory { p.help { "Enter a domain account as DOMAIN\\name or name@domain, and a local user without a domain." } }
+                @if has_directory { p.help { "Enter a domain account as DOMAIN\\name or name@domain. A local user's name has no domain, and is case-sensitive." } }
             }
             (fields.password("password", "Password", "", "current-password"))
             p.buttons { button.go { "Sign in" } }

@@ -66,7 +66,9 @@ pub fn list(frame: Frame<'_>, reply: &UsersReply, done: Option<Job>) -> Markup {
             p.buttons { a.button.go href="/users/add" { (Job::Add.label()) } }
         }
         p.lead { (prose("An administrator of a node can always use `ha-cli` there, and needs no entry here.")) }
-        p.quiet { "A domain account is listed while it has a session. Its role comes from its groups in " a href="/settings#directory" { "Active Directory" } "." }
+        @if reply.users.iter().any(|user| user.directory) {
+            p.quiet { "A domain account is listed for a while after it signs in. Its role comes from its groups in " a href="/settings#directory" { "Active Directory" } "." }
+        }
         @if let Some(job) = done { p.note.good role="status" { (job.result()) } }
         @if let Some(old) = &reply.may_be_old { p.note.bad { "This list may be out of date: " (prose(&old.why)) } }
         div {
@@ -99,7 +101,7 @@ fn row(user: &UserInfo, is_own: bool) -> Markup {
             td data-label="Credentials" {
                 @if user.directory { "Domain account" } @else if user.sign_in { "Sign-in password" } @else { "Credentials file or read-only password" }
             }
-            td data-label="Last change" { span { (time(user.since_ms)) br; span.quiet { "by " (user.by) } } }
+            td data-label="Last change" { span { (time(user.since_ms)) @if !user.by.is_empty() { br; span.quiet { "by " (user.by) } } } }
             td { p.buttons {
                 @if user.sign_in { (button(Job::Role)) (button(Job::Password)) }
                 @if !is_own { (button(if user.directory { Job::SignOut } else { Job::Remove })) }
