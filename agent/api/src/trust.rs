@@ -164,7 +164,12 @@ pub(crate) async fn users(
 ) -> Result<pb::UsersReply, RequestError> {
     let may_be_old = cx.staleness().await?;
     let facts = cx.consensus.facts();
-    let users = facts.trust.users.iter().map(|(name, u)| pb::UserInfo {
+    let now = cx.env.clock.wall();
+    // The record of a domain account outlasts its sessions, but then gives no access.
+    let current = facts.trust.users.iter().filter(|(_, user)| {
+        !user.is_from_directory() || user.sessions.values().any(|s| s.is_open(now))
+    });
+    let users = current.map(|(name, u)| pb::UserInfo {
         name: name.clone(),
         role: u.access.word().to_owned(),
         since_ms: u.since.0,

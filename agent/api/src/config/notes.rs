@@ -88,7 +88,7 @@ fn directory_notes(facts: &Facts, new: &ClusterConfig) -> Vec<String> {
     let mut notes = Vec::new();
     if old.is_some_and(|old| !old.remapped_groups(new).is_empty()) {
         notes.push(
-            "the members of each changed or removed directory group are signed out".to_owned(),
+            "the members of each changed or removed directory group are signed out, but the join tokens and local users that they created remain valid".to_owned(),
         );
     }
     let mut admins = facts.trust.local_admins();

@@ -240,6 +240,10 @@ impl DirectorySignIns {
                 Err(SignInError::Refused(refusal)) => Reason::Refused(refusal),
                 // The attempt still counts, because the controller may have counted it.
                 Err(SignInError::Failed(failure)) => Reason::Interrupted(failure),
+                Err(SignInError::Unreadable(failure)) => {
+                    self.attempts.withdraw(&name, id, &[]);
+                    Reason::Interrupted(failure)
+                }
             }
         } else {
             Reason::Throttled

@@ -5,6 +5,7 @@ use crate::sign_in::connector::{BindRequest, Connection};
 use crate::test_cluster::TestCluster;
 use crate::tests::{SITE, apply, has_no_quorum};
 use futures_util::future::join_all;
+use ha_core::control::directory_throttle::WINDOW;
 use ha_core::model::directory::Sid;
 use ha_core::state::trust::sign_in::{Session, UserSession};
 use ha_core::state::trust::{Access, Digest};
@@ -138,6 +139,20 @@ async fn a_domain_account_acts_through_a_follower_until_it_is_revoked() {
     assert!(!first.reads(&cluster, 2).await);
     domain.configure(&cluster, "viewer").await;
     assert!(!third.reads(&cluster, 2).await);
+
+    let is_listed = async || {
+        let reply = cluster.admin(1).users(pb::UsersRequest::default()).await;
+        reply
+            .unwrap()
+            .get_ref()
+            .users
+            .iter()
+            .any(|user| user.directory)
+    };
+    let last = signed_in(&cluster, 2, USER).await;
+    assert!(is_listed().await);
+    assert_eq!(last.submit(&cluster, 2, "/leave", "").await, 303);
+    assert!(!is_listed().await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -157,7 +172,7 @@ async fn an_account_has_three_failures_across_nodes_and_spellings() {
     assert_eq!(attempt(&cluster, 2, names[0], PASSWORD).await, 401);
     assert_eq!(domain.binds.load(SeqCst), 3);
     signed_in(&cluster, 2, USER).await;
-    tokio::time::advance(Duration::from_secs(30 * 60)).await;
+    tokio::time::advance(WINDOW).await;
     sleep(SETTLE).await;
     signed_in(&cluster, 2, names[0]).await;
 }
