@@ -36,6 +36,11 @@ pub(crate) enum MemberError {
 pub(crate) const UNREACHABLE: &str = "its agent is unreachable";
 
 impl MemberError {
+    /// Whether the member refused the request because of a limit.
+    pub(crate) fn is_over_limit(&self) -> bool {
+        matches!(self, MemberError::Failed(status) if status.code() == Code::ResourceExhausted)
+    }
+
     /// Whether the member runs a release without that RPC.
     pub(crate) fn is_unimplemented(&self) -> bool {
         matches!(self, MemberError::Failed(status) if status.code() == Code::Unimplemented)

@@ -15,7 +15,6 @@ use ha_directory::counted_name;
 use ha_proto::control as pb;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tonic::Code;
 
 /// How long a sign-in waits for a member that may be down.
 const WITHIN: Duration = Duration::from_secs(1);
@@ -102,9 +101,9 @@ impl Attempts {
                 .call(*node, "RecordSignIns", request.clone(), WITHIN)
         });
         let replies: Vec<Result<pb::RecordSignInsReply, _>> = join_all(calls).await;
-        !replies.iter().any(|reply| {
-            matches!(reply, Err(MemberError::Failed(status)) if status.code() == Code::ResourceExhausted)
-        })
+        !replies
+            .iter()
+            .any(|reply| reply.as_ref().is_err_and(MemberError::is_over_limit))
     }
 
     /// The digest is keyed, because the name may be a password in the wrong field.
