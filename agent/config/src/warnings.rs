@@ -129,7 +129,8 @@ fn warn_of_misread_strings(checker: &mut Checker<'_>, leaves: &[Leaf]) {
             let found = format!("the netmask {value} as a separate entry");
             checker.problem(span.start, key, found, stray.remedy());
         }
-        if written.contains("\r\n") && value.contains("\r\n") {
+        // PEM allows either line ending.
+        if key != "ca" && written.contains("\r\n") && value.contains("\r\n") {
             let found = "a multi-line string whose value includes the file's CRLF line endings";
             let remedy = r"write the string on one line, with \n or \r\n where it needs them";
             checker.problem(span.start, key, found, remedy);

@@ -18,6 +18,13 @@ role = "admin"
 "#;
 
 #[test]
+fn a_ca_in_a_file_from_windows_causes_no_warning() {
+    let text = FILE.replace('\n', "\r\n");
+    let warnings = crate::cluster_warnings("c", &text, &crate::NodeNames::default());
+    assert_eq!(warnings, [""; 0]);
+}
+
+#[test]
 fn the_diff_names_each_permission() {
     let parse = |text: &str| parse_cluster("c", text).unwrap().config;
     assert_eq!(
