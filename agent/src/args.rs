@@ -19,7 +19,9 @@ const JOIN_EXAMPLES: &str = "Examples:
   systemctl enable --now ha-agent";
 const RESTORE_EXAMPLES: &str = "Examples:
   ha-agent restore /root/cluster.backup
-  systemctl enable --now ha-agent";
+  systemctl enable --now ha-agent
+
+Without an agent.toml, use `ha-agent setup --restore FILE`.";
 const RECOVER_EXAMPLES: &str = "Examples:
   systemctl stop ha-agent
   ha-agent recover --alone --switched-off node-1 --switched-off node-2
@@ -62,6 +64,8 @@ fn examples(text: &str) -> String {
 
 #[derive(Parser)]
 #[command(name = "ha-agent", version = ha_version::version!(), about = "Load balancer with virtual IP failover. Run one agent on each server", after_help = EXIT_CODES)]
+// A width of 0 keeps whole lines, as a pipe needs them.
+#[command(term_width = ha_os::process::terminal_columns().unwrap_or(0))]
 pub struct Args {
     #[command(subcommand)]
     pub command: AgentCommand,

@@ -48,7 +48,7 @@ impl Exit {
     }
 }
 
-/// The table of exit codes that ends `--help`.
+/// The table of exit codes that ends `help --all`.
 pub const HELP: &str = "\
 Exit codes:
   0  success

@@ -12,6 +12,20 @@ pub fn fold(text: &str, width: usize) -> String {
     lines.collect::<Vec<String>>().join("\n")
 }
 
+/// Like [`fold`], but a continuation begins under the last column that starts in the left half of
+/// its line. Two spaces precede a column.
+pub fn fold_under_column(text: &str, width: usize) -> String {
+    let lines = text.split('\n').map(|line| {
+        let starts = line.match_indices("  ").map(|(at, _)| {
+            let column = line[at..].trim_start_matches(' ');
+            visible_width(&line[..line.len() - column.len()])
+        });
+        let indent = starts.take_while(|start| *start <= width / 2).last();
+        fold_line(line, width, &" ".repeat(indent.unwrap_or(0)))
+    });
+    lines.collect::<Vec<String>>().join("\n")
+}
+
 /// Like [`fold`], for one line and with another indentation.
 pub fn fold_line(line: &str, width: usize, indent: &str) -> String {
     let (has_pairs, mut in_command) = (line.matches('`').count().is_multiple_of(2), false);
@@ -60,6 +74,13 @@ mod tests {
         assert_eq!(fold(short, 21), short);
         let folded = format!("  a   \x1b[31mcoloured\x1b[0m\n{INDENT}table\n\nnext\n");
         assert_eq!(fold(short, 20), folded);
+    }
+
+    #[test]
+    fn a_continuation_begins_under_a_column() {
+        let folded = "10:15   the server is\n        down  (by a)\nprose has no column\nto follow";
+        let text = "10:15   the server is down  (by a)\nprose has no column to follow";
+        assert_eq!(fold_under_column(text, 21), folded);
     }
 
     #[test]

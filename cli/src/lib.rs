@@ -41,13 +41,19 @@ mod tunnel;
 
 /// Parses the command line, runs the command and reports any failure on standard error.
 pub async fn run(version: &'static str) -> ExitCode {
-    let command = || args::command().version(version);
+    let width = output::terminal_width();
+    let command = || args::command(width).version(version);
     let rejoined = || ha_core::base::list::rejoin(std::env::args_os());
     let matches = command()
         .try_get_matches()
         .or_else(|_| command().try_get_matches_from(rejoined()));
     let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
+        Err(_) if wants_full_help(std::env::args_os()) => {
+            // A pager may close the pipe early.
+            args::with_full_help(width).print_help().ok();
+            return Exit::Done.into();
+        }
         Err(wrong) if wrong.use_stderr() && wants_check(std::env::args_os()) => {
             let format = if wants_json(std::env::args_os()) {
                 Format::Json
@@ -113,6 +119,14 @@ fn check_failed(out: &Output, failure: Failure) -> ExitCode {
         .into()
 }
 
+/// Whether a command line asks for `help --all`. clap's `help` command cannot have options.
+fn wants_full_help(words: impl Iterator<Item = OsString>) -> bool {
+    let words: Vec<OsString> = words.collect();
+    ["help", "--help", "-h"]
+        .iter()
+        .any(|help| words.ends_with(&[(*help).into(), "--all".into()]))
+}
+
 /// Whether a command line that failed to parse asks for `status --check`.
 fn wants_check(words: impl Iterator<Item = OsString>) -> bool {
     let words: Vec<OsString> = words.collect();
@@ -134,5 +148,5 @@ fn usage(wrong: &clap::Error) -> Failure {
     let lines = text.lines().map(str::trim).take_while(|l| !l.is_empty());
     let first = lines.collect::<Vec<_>>().join(" ");
     let message = first.strip_prefix("error: ").unwrap_or(&first);
-    Failure::new(Exit::Usage, message).remedy("run `ha-cli --help` for commands and options")
+    Failure::new(Exit::Usage, message).remedy("run `ha-cli help --all` for commands and options")
 }

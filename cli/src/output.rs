@@ -4,14 +4,26 @@
 use std::io::{self, IsTerminal as _, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ha_core::base::text::printable;
+use ha_core::base::text::{abbreviated, printable};
+use ha_os::process::terminal_columns;
 use ha_trust::audit::escape_non_ascii;
 use serde::Serialize;
 
 use crate::exit::Failure;
+use crate::fold::fold_under_column;
 use crate::output_file::OutputFile;
 use crate::paint::{Painter, sanitise};
 use crate::table::Table;
+
+/// The width of a terminal that reports none. It is the default of a PowerShell window.
+const DEFAULT_WIDTH: usize = 120;
+
+/// The width of the terminal on standard output, or `None` in a pipe or file.
+pub fn terminal_width() -> Option<usize> {
+    io::stdout()
+        .is_terminal()
+        .then(|| terminal_columns().unwrap_or(DEFAULT_WIDTH))
+}
 
 /// The value of `--output`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -29,6 +41,8 @@ pub struct Output {
     pub painter: Painter,
     /// Takes the place of standard output.
     file: Option<&'static OutputFile>,
+    /// Whether text is folded to the terminal's width.
+    folds: bool,
 }
 
 impl Output {
@@ -37,6 +51,7 @@ impl Output {
             format,
             painter: Painter::for_stdout(),
             file: None,
+            folds: true,
         }
     }
 
@@ -45,7 +60,23 @@ impl Output {
             format,
             painter: Painter::plain(),
             file: Some(file),
+            folds: false,
         }
+    }
+
+    /// Keeps whole lines on a terminal too, for text that is pasted or parsed.
+    pub fn unfolded(self) -> Self {
+        Output {
+            folds: false,
+            ..self
+        }
+    }
+
+    /// The columns that a line may take. It is read each time, because a window can be resized.
+    pub fn width(&self) -> usize {
+        terminal_width()
+            .filter(|_| self.folds)
+            .unwrap_or(usize::MAX)
     }
 
     /// Whether results go to a terminal that can move its cursor.
@@ -100,9 +131,14 @@ impl Output {
         self.text(&Vec::from_iter(text.split("\r\n").map(sanitise)).join("\r\n"))
     }
 
-    /// Prints one line, with control characters escaped.
+    /// Prints one line, with control characters escaped. A terminal gets it folded.
     pub fn line(&self, line: &str) -> Result<(), Failure> {
-        self.text(&format!("{}\n", sanitise(line)))
+        let mut text = sanitise(line);
+        let width = self.width();
+        if text.len() > width {
+            text = fold_under_column(&text, width);
+        }
+        self.text(&(text + "\n"))
     }
 
     /// Prints a table, or `when_empty` if it has no rows.
@@ -110,7 +146,7 @@ impl Output {
         if table.is_empty() {
             self.line(when_empty)
         } else {
-            self.text(&table.render(self.painter))
+            self.text(&table.render(self.painter, self.width()))
         }
     }
 
@@ -172,7 +208,12 @@ impl Progress {
         self.last = key.to_string();
         if self.live {
             SHOWS_PROGRESS.store(true, Ordering::Relaxed);
-            let _ = write!(io::stderr().lock(), "\r\x1b[K{}", printable(line));
+            // Only the last row of a line that wraps would be overwritten.
+            let room = terminal_columns()
+                .unwrap_or(usize::MAX)
+                .saturating_sub("... ".len());
+            let line = abbreviated(&printable(line), room);
+            let _ = write!(io::stderr().lock(), "\r\x1b[K{line}");
         } else if changed {
             self.keep(line);
         }

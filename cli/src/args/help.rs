@@ -1,8 +1,24 @@
-//! The layout of `--help`: commands grouped by task, and examples.
+//! The layout of `--help`: the common commands, all commands by task, and examples.
 
 use clap::CommandFactory as _;
 
 use super::Cli;
+use crate::fold::fold_line;
+
+/// The commands of `ha-cli --help`, which must fit 24 lines of 80 columns.
+const COMMON: &[&str] = &[
+    "status",
+    "ui",
+    "patch",
+    "return",
+    "whereis",
+    "rebalance",
+    "events",
+    "outages",
+    "notify",
+    "member",
+    "backup",
+];
 
 /// Every visible command, in display order. clap has no headings for subcommands.
 const GROUPS: &[(&str, &[&str])] = &[
@@ -90,33 +106,51 @@ pub fn with_examples() -> clap::Command {
     Cli::command().mut_subcommands(pass_on_examples)
 }
 
-/// The command-line parser, with the top-level help grouped by task.
-pub fn command() -> clap::Command {
-    let cli = with_examples();
-    let (header, literal) = (
-        cli.get_styles().get_header(),
-        cli.get_styles().get_literal(),
-    );
-    let names = cli.get_subcommands().map(clap::Command::get_name);
-    let width = names.map(str::len).max().unwrap_or(0);
-    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
-    for (title, names) in GROUPS {
-        template += &format!("\n{header}{title} commands:{header:#}\n");
+/// The command-line parser, whose top-level help has only the common commands. Without a `width`,
+/// the help keeps whole lines.
+pub fn command(width: Option<usize>) -> clap::Command {
+    let cli = with_examples().term_width(width.unwrap_or(0));
+    let list = command_list(&cli, &[("Common", COMMON)], width);
+    cli.help_template(format!("{{usage-heading}} {{usage}}\n{list}{{after-help}}"))
+        .after_help(
+            "`ha-cli help COMMAND` shows a command's options and examples.\n\
+         `ha-cli help --all` lists all commands, the global options and the exit codes.",
+        )
+}
+
+/// The parser whose help is the output of `help --all`.
+pub fn with_full_help(width: Option<usize>) -> clap::Command {
+    let cli = with_examples().term_width(width.unwrap_or(0));
+    let header = *cli.get_styles().get_header();
+    let list = command_list(&cli, GROUPS, width);
+    cli.help_template(format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{list}\n\n\
+         {header}Options:{header:#}\n{{options}}{{after-help}}"
+    ))
+}
+
+/// The commands of each group under its title. clap does not fold the text of a template.
+fn command_list(cli: &clap::Command, groups: &[(&str, &[&str])], width: Option<usize>) -> String {
+    let header = cli.get_styles().get_header();
+    let literal = cli.get_styles().get_literal();
+    let all = groups.iter().flat_map(|(_, names)| names.iter());
+    let longest = all.map(|name| name.len()).max().unwrap_or(0);
+    let indent = " ".repeat(longest + 4);
+    let mut lines = Vec::new();
+    for (title, names) in groups {
+        lines.push(format!("\n{header}{title} commands:{header:#}"));
         for command in names.iter().filter_map(|name| cli.find_subcommand(name)) {
             let name = command.get_name();
             let about = command.get_about().cloned().unwrap_or_default();
-            template += &format!("  {literal}{name:width$}{literal:#}  {about}");
+            let mut line = format!("  {literal}{name:longest$}{literal:#}  {about}");
             let aliases: Vec<&str> = command.get_visible_aliases().collect();
             if !aliases.is_empty() {
-                template += &format!(" [alias: {}]", aliases.join(", "));
+                line += &format!(" [alias: {}]", aliases.join(", "));
             }
-            template.push('\n');
+            lines.push(fold_line(&line, width.unwrap_or(usize::MAX), &indent));
         }
     }
-    template +=
-        "\nRun `ha-cli help COMMAND` for details. Commands that change something have examples.\n";
-    template += &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}");
-    cli.help_template(template)
+    lines.join("\n")
 }
 
 #[cfg(test)]
@@ -128,7 +162,7 @@ mod tests {
     #[test]
     fn global_options_follow_those_of_the_command() {
         let help = |words: &[&str]| {
-            command()
+            command(None)
                 .try_get_matches_from(words)
                 .unwrap_err()
                 .to_string()
@@ -140,7 +174,6 @@ mod tests {
             "{drain}"
         );
         assert!(global.contains("--timeout"), "{drain}");
-        assert!(help(&["ha-cli", "--help"]).contains("--timeout"));
     }
 
     #[test]
@@ -158,7 +191,7 @@ mod tests {
     #[test]
     fn old_names_are_visible_aliases() {
         let parse = |line: &str| format!("{:?}", Cli::try_parse_from(words(line)).unwrap());
-        let help = command().render_help().to_string();
+        let help = with_full_help(None).render_help().to_string();
         for (new, old, arguments) in [
             ("consistency", "same", "diff repository"),
             ("history", "journal", "erase 10.0.7.21"),

@@ -22,7 +22,7 @@ mod ui;
 
 pub use drill::DrillArgs;
 use help::examples;
-pub use help::{command, with_examples};
+pub use help::{command, with_examples, with_full_help};
 pub use history::{HistoryArgs, HistoryCommand, WhereisArgs};
 pub use import::{ExportArgs, ImportArgs};
 pub use outages::OutagesArgs;
@@ -96,7 +96,7 @@ pub enum Command {
         /// A drain or maintenance, scheduled or not, does not raise an alert.
         #[arg(long, verbatim_doc_comment)]
         check: bool,
-        /// Show all columns and whole lines, as in a pipe; otherwise the text fits 120 columns
+        /// Show all columns and whole lines, as in a pipe; otherwise the text fits the terminal
         #[arg(long, conflicts_with = "check")]
         wide: bool,
     },

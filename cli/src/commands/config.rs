@@ -218,7 +218,9 @@ pub(super) fn print_lines(ctx: &Context, lines: &[(char, String)]) -> Result<(),
     }
     for (sign, line) in lines {
         let line = format!("{sign} {line}");
-        ctx.out.line(&ctx.out.painter.paint(&line, tint(&line)))?;
+        ctx.out
+            .unfolded()
+            .line(&ctx.out.painter.paint(&line, tint(&line)))?;
     }
     ctx.out.line("")
 }

@@ -1,6 +1,7 @@
 //! `failovers` and `explain failover`.
 
-use ha_core::base::units::count;
+use ha_admin_client::vip_moves;
+use ha_core::base::units::{count, measured};
 use ha_core::model::check::HealthReason;
 use ha_proto::control::Failover;
 
@@ -33,12 +34,12 @@ pub(super) async fn list(ctx: &mut Context) -> Result<Exit, Failure> {
         table.row([
             f.number.into(),
             local_time::seconds(f.began_ms).into(),
-            lost(f).into(),
+            ctx.names.in_text(&lost(f)).into(),
             f.to.as_str().into(),
             gap(f),
             number(f.sessions_lost).into(),
             number(f.sessions_moved).into(),
-            f.reason.as_str().into(),
+            reason(ctx, f).into(),
         ]);
     }
     ctx.out
@@ -59,7 +60,9 @@ pub(super) async fn explain(ctx: &mut Context, number: u64) -> Result<Exit, Fail
         return ctx.out.json(&reply).map(|()| exit);
     }
     match reply.failovers.first() {
-        Some(failover) => ctx.out.text(&render_report(failover))?,
+        Some(failover) => ctx
+            .out
+            .line(escaped(&ctx.names.in_text(&render_report(failover))).trim_end())?,
         None => ctx.out.line("no failovers or server failures recorded")?,
     }
     Ok(exit)
@@ -78,9 +81,24 @@ fn lost(f: &Failover) -> String {
     }
 }
 
+fn reason(ctx: &Context, f: &Failover) -> String {
+    if !ctx.is_for_person() {
+        return f.reason.clone();
+    }
+    if f.kind == "holder" {
+        return vip_moves::reason(&f.reason);
+    }
+    let words = HealthReason::from(f.reason.as_str()).summary();
+    if words.is_empty() {
+        f.reason.clone()
+    } else {
+        words
+    }
+}
+
 fn gap(f: &Failover) -> Cell {
     match (f.kind.as_str(), f.gap_ms) {
-        ("holder", Some(ms)) => format!("{ms} ms").into(),
+        ("holder", Some(ms)) => measured(ms).into(),
         ("holder", None) if f.told => "unknown".into(),
         ("holder", None) => Cell::tinted("pending", Tint::Quiet),
         _ => "".into(),
@@ -111,8 +129,10 @@ fn render_report(f: &Failover) -> String {
     if f.kind == "holder" {
         text.push_str(&match f.gap_ms {
             Some(gap) => format!(
-                "downtime  {gap} ms (to within {} ms), measured by {}\n",
-                f.gap_within_ms, f.gap_seen_by
+                "downtime  {} (to within {}), measured by {}\n",
+                measured(gap),
+                measured(f.gap_within_ms),
+                f.gap_seen_by
             ),
             None => {
                 "downtime  unknown: no other node saw the VIP go down and come back\n".to_owned()

@@ -145,7 +145,7 @@ mod tests {
                 }],
                 ..HookStatus::default()
             };
-            let text = table(&[hook]).render(Painter::plain());
+            let text = table(&[hook]).render(Painter::plain(), usize::MAX);
             let stops = Vec::from_iter(text.lines().filter(|l| l.contains("stopped: timeout")));
             assert!(matches!(stops[..], [line] if line.contains(turn)), "{text}");
         }

@@ -13,6 +13,7 @@ use crate::context::{self, Context as ContextFile};
 use crate::demo;
 use crate::exit::{Exit, Failure};
 use crate::output::{Output, note};
+use ha_admin_client::names::Names;
 use ha_os::ipc::{self, is_access_denied};
 use ha_os::paths::control_sockets;
 use ha_os::service::COMMANDS;
@@ -41,6 +42,7 @@ mod import;
 mod input;
 mod leader;
 mod member;
+mod names;
 mod notify;
 mod outages;
 mod patch;
@@ -68,6 +70,20 @@ pub struct Context {
     pub out: Output,
     /// The version of this program, with its commit.
     pub version: &'static str,
+    /// The names for the output. It is empty unless a person reads that output.
+    pub names: Names,
+}
+
+impl Context {
+    /// Whether the output uses the web UI's words instead of identifiers and codes.
+    fn is_for_person(&self) -> bool {
+        self.out.is_terminal() && !self.out.is_json()
+    }
+
+    /// Prints a sentence that mentions servers or backends.
+    fn say(&self, sentence: &str) -> Result<(), Failure> {
+        self.out.line(&self.names.in_text(sentence))
+    }
 }
 
 pub async fn run(cli: Cli, out: Output, version: &'static str) -> Result<Exit, Failure> {
@@ -97,8 +113,14 @@ async fn connect_and_run(cli: Cli, out: Output, version: &'static str) -> Result
         cluster,
         out,
         version,
+        names: Names::default(),
     };
-    let done = dispatch(cli.command, &mut ctx).await;
+    let mut command = cli.command;
+    names::prepare(&mut ctx, &mut command).await?;
+    let mut done = dispatch(command, &mut ctx).await;
+    if let Err(failure) = &mut done {
+        failure.message = ctx.names.in_text(&failure.message);
+    }
     if let Some((path, file)) = used
         && done.is_ok()
         && file.is_due(clock::unix_ms(), ctx.cluster.peer_ca().as_deref())
@@ -290,7 +312,7 @@ async fn dispatch(command: Command, ctx: &mut Context) -> Result<Exit, Failure> 
         Command::Failovers => failovers::list(ctx).await,
         Command::Outages(args) => outages::run(ctx, args).await,
         Command::Ui(args) => ui::run(ctx, args).await,
-        Command::Demo(args) => demo::run(args, out).await,
+        Command::Demo(args) => demo::run(args, out.unfolded()).await,
         Command::Version => version(ctx),
         Command::Completions { shell } => completions(shell, &out),
         Command::Manual { directory } => manual(&directory),

@@ -16,7 +16,11 @@ pub(super) fn run(out: &Output, command: ProfileCommand) -> Result<Exit, Failure
             name,
             set,
             failover_only,
-        } => write(out, find(&name)?.failover_only(failover_only), &set)?,
+            hooks,
+        } => {
+            let profile = find(&name)?.failover_only(failover_only);
+            write(out, profile.with_hooks(hooks), &set)?;
+        }
     }
     Ok(Exit::Done)
 }
@@ -89,7 +93,7 @@ fn show(out: &Output, profile: Profile) -> Result<(), Failure> {
     let given: Vec<_> = examples
         .map(|s| format!("--set {}={}", s.name, s.example))
         .collect();
-    out.line(&format!(
+    out.unfolded().line(&format!(
         "\nha-cli profile new {} {} --output-file cluster.toml",
         profile.name,
         given.join(" ")
@@ -115,6 +119,16 @@ fn write(out: &Output, profile: Profile, set: &[(String, String)]) -> Result<(),
         return out.json(&json!({ "profile": profile.name, "text": text }));
     }
     out.document(&text)?;
+    let hooks = profile.with_hooks(true).hooks().join(", ");
+    if !profile.hooks().is_empty() {
+        note(&format!(
+            "note: the hooks ({hooks}) need settings in each node's agent.toml: see \"Adding the hooks later\" in docs/applications.md"
+        ));
+    } else if !hooks.is_empty() {
+        note(&format!(
+            "note: the file lacks the profile's hooks ({hooks}), which update the lists of servers in the application's files: add --hooks to include them"
+        ));
+    }
     note(
         "next: review the file, then run `ha-agent init --cluster FILE` on the first \
          node, or `ha-cli apply FILE` on an existing cluster",

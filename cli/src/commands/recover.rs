@@ -37,6 +37,7 @@ pub(super) async fn run(
     ))?;
     for name in &done.switched_off {
         ctx.out
+            .unfolded()
             .line(&format!("next: ha-cli token create --replace {name}"))?;
     }
     ctx.out.line("warning: do not start an old agent while this node is off or unreachable, or it could cause a split brain")?;

@@ -21,8 +21,13 @@ pub(super) async fn once(ctx: &mut Context, wide: bool) -> Result<Exit, Failure>
     if ctx.out.is_json() {
         ctx.out.json(&status.with_health())?;
     } else {
-        ctx.out
-            .text(&render(&status, clock::unix_ms(), ctx.out.painter, wide))?;
+        ctx.out.text(&render(
+            &status,
+            clock::unix_ms(),
+            ctx.out.painter,
+            ctx.out.width(),
+            wide,
+        ))?;
     }
     Ok(if status.cut_off.is_empty() || status.receives_leases {
         Exit::Done
@@ -39,7 +44,8 @@ pub(super) async fn services(ctx: &mut Context) -> Result<Exit, Failure> {
         ctx.out.json(&status.frontends)?;
     } else {
         let none = "no load-balanced services: `ha-cli status` shows the ports of each virtual IP, and `ha-cli service add` adds a service";
-        ctx.out.table(&frontends(&status.observed()), none)?;
+        ctx.out
+            .table(&frontends(&status.observed(), !ctx.is_for_person()), none)?;
     }
     Ok(exit)
 }
@@ -70,7 +76,7 @@ fn report_check(
     if out.is_json() {
         out.json(&json!({ "result": service.word(), "findings": findings }))?;
     } else {
-        out.line(line)?;
+        out.unfolded().line(line)?;
     }
     Ok(match service {
         Service::Well => Exit::Done,
@@ -118,7 +124,13 @@ fn refresh(out: &Output, status: Result<StatusReply, Failure>, wide: bool) -> Re
     match status {
         Ok(status) if out.is_json() => out.json_line(&status.with_health()),
         Ok(status) => {
-            let text = sanitise(&render(&status, clock::unix_ms(), out.painter, wide));
+            let text = sanitise(&render(
+                &status,
+                clock::unix_ms(),
+                out.painter,
+                out.width(),
+                wide,
+            ));
             let home = if out.takes_escapes() {
                 "\x1b[H\x1b[2J"
             } else {

@@ -1,10 +1,17 @@
 //! Renders `status`: the current problems, a summary, then the tables.
+//!
+//! The usual form has the web UI's words. The wide form has identifiers, HAProxy's states and the
+//! technical details.
 
+use ha_admin_client::names::Names;
+use ha_admin_client::redundancy::FaultTolerance;
+use ha_admin_client::states::{self, Label, Tone};
+use ha_admin_client::vip_moves;
 use ha_core::base::units::{ago, bytes, count, span};
 use ha_proto::ApplicationState;
-use ha_proto::control::{NodeStatus, ServerStatus, StatusReply};
+use ha_proto::control::{Endurance, NodeStatus, ServerStatus, StatusReply};
 use ha_proto::open_sessions;
-use ha_proto::{AdminMode, NodeState};
+use ha_proto::{AdminMode, NodeState, ServerDetail};
 
 use super::scheduled;
 use crate::fold::fold;
@@ -12,45 +19,75 @@ use crate::local_time;
 use crate::paint::{Painter, Tint, node_tint, server_tint};
 use crate::table::{Cell, Table};
 
-/// The default width of a PowerShell window.
-const WIDTH: usize = 120;
 /// The columns that a table omits to fit, in this order.
 const LESSER_COLUMNS: [&str; 7] = ["OUT", "IN", "WGHT", "ADDRESS", "TOTAL", "NODE", "LASTCHG"];
 
 /// Renders the status as text. Ages are relative to `now_ms`, in Unix milliseconds. Unless `wide`,
-/// the text fits [`WIDTH`].
-pub(super) fn render(status: &StatusReply, now_ms: u64, painter: Painter, wide: bool) -> String {
-    let width = if wide { usize::MAX } else { WIDTH };
+/// the text fits `width`.
+pub(super) fn render(
+    status: &StatusReply,
+    now_ms: u64,
+    painter: Painter,
+    width: usize,
+    wide: bool,
+) -> String {
+    let width = if wide { usize::MAX } else { width };
     let mut text = fold(&no_quorum_banner(status, now_ms, painter), width);
-    text.push_str(&problems(status, painter, width));
-    text.push_str(&fold(&heading(status, now_ms, painter), width));
+    text.push_str(&problems(status, painter, width, wide));
+    text.push_str(&fold(&heading(status, now_ms, painter, wide), width));
     let mut omitted = Vec::new();
     let status = &status.clone().observed();
-    let nodes = nodes(status, Detail::Brief, now_ms);
+    let nodes = nodes(
+        status,
+        if wide { Detail::Brief } else { Detail::Plain },
+        now_ms,
+    );
     for mut table in [
         nodes,
         applications(status, now_ms),
-        servers(status, now_ms),
-        groups(status),
-        frontends(status),
-        scheduled::table(&status.planned),
+        servers(status, now_ms, wide),
+        groups(status, wide),
+        frontends(status, wide),
+        scheduled::table(&status.planned, &names(status, wide)),
     ] {
         if !table.is_empty() {
             text.push('\n');
             omitted.extend(table.omit_to_fit(width, &LESSER_COLUMNS));
-            text.push_str(&fold(&table.render(painter), width));
+            text.push_str(&table.render(painter, width));
         }
     }
     if !omitted.is_empty() {
         let omitted = Vec::from_iter(LESSER_COLUMNS.into_iter().filter(|c| omitted.contains(c)));
         let hint = format!("`ha-cli status --wide` also shows {}.", omitted.join(", "));
-        text.push_str(&format!("\n{}\n", painter.paint(&hint, Tint::Quiet)));
+        text.push_str(&format!(
+            "\n{}\n",
+            painter.paint(&fold(&hint, width), Tint::Quiet)
+        ));
     }
     text
 }
 
-/// A paragraph for each problem, with its symptoms in grey.
-fn problems(status: &StatusReply, painter: Painter, width: usize) -> String {
+fn names(status: &StatusReply, wide: bool) -> Names {
+    if wide {
+        Names::default()
+    } else {
+        Names::of(status)
+    }
+}
+
+fn label_cell(Label(tone, words): Label) -> Cell {
+    let tint = match tone {
+        Tone::Good => Tint::Good,
+        Tone::Planned => Tint::Held,
+        Tone::Warning => Tint::Warn,
+        Tone::Bad => Tint::Bad,
+        Tone::Unknown => Tint::Quiet,
+    };
+    Cell::tinted(words, tint)
+}
+
+/// A paragraph for each problem. The wide form adds its symptoms in grey.
+fn problems(status: &StatusReply, painter: Painter, width: usize, wide: bool) -> String {
     let mut text = String::new();
     let painted = |line: String, tint: Tint| fold(&(painter.paint(&line, tint) + "\n"), width);
     let repeats_banner =
@@ -87,7 +124,10 @@ fn problems(status: &StatusReply, painter: Painter, width: usize) -> String {
                 text.push_str(&fold(&format!("  {label:<9}{line}\n"), width));
             }
         }
-        for symptom in problem.details().filter(|c| !repeats_banner(&c.text)) {
+        for symptom in problem
+            .details()
+            .filter(|c| wide && !repeats_banner(&c.text))
+        {
             text.push_str(&painted(
                 format!("  detail   {}", symptom.text),
                 Tint::Quiet,
@@ -129,7 +169,7 @@ fn no_quorum_banner(status: &StatusReply, now_ms: u64, painter: Painter) -> Stri
 }
 
 /// The summary: leader, VIP owner, session counts and fault tolerance.
-fn heading(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
+fn heading(status: &StatusReply, now_ms: u64, painter: Painter, wide: bool) -> String {
     let has_quorum = status.cut_off.is_empty();
     let knows_owner = status.knows_owner();
     let name_or = |name: &str, is_known: bool, absent: &str| match name {
@@ -138,32 +178,42 @@ fn heading(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
         name => painter.paint(name, Tint::Strong),
     };
     let mut text = format!(
-        "cluster    {}   term {}   config {}   answered by {} ({})\n",
-        painter.paint(&status.cluster, Tint::Strong),
-        status.term,
-        status.config_version,
-        status.answered_by,
-        status.version
+        "cluster    {}",
+        painter.paint(&status.cluster, Tint::Strong)
     );
-    text.push_str(&format!(
-        "leader     {}",
-        name_or(&status.leader, has_quorum, "none (election in progress)")
-    ));
-    if status.lease_left_ms != 0 {
-        text.push_str(&format!("   lease {} ms left", status.lease_left_ms));
+    if wide {
+        text.push_str(&format!("   term {}", status.term));
     }
     text.push_str(&format!(
-        "\nVIP owner  {}   epoch {}",
-        name_or(&status.holder, knows_owner, "none"),
-        status.epoch
+        "   config {}   answered by {} ({})",
+        status.config_version, status.answered_by, status.version
     ));
+    // The leader is normally the VIP owner.
+    if wide || status.leader != status.holder || status.leader.is_empty() {
+        let leader = name_or(&status.leader, has_quorum, "none (election in progress)");
+        text.push_str(&format!("\nleader     {leader}"));
+    }
+    if wide && status.lease_left_ms != 0 {
+        text.push_str(&format!("   lease {} ms left", status.lease_left_ms));
+    }
+    let owner = name_or(&status.holder, knows_owner, "none");
+    text.push_str(&format!("\nVIP owner  {owner}"));
+    if wide {
+        text.push_str(&format!("   epoch {}", status.epoch));
+    }
     if knows_owner && !status.holder.is_empty() && status.holder_since_ms != 0 {
         let held = now_ms.saturating_sub(status.holder_since_ms);
         text.push_str(&format!("   for {}", span(held)));
     }
     if !status.holder_reason.is_empty() {
-        text.push_str(&format!("   ({})", status.holder_reason));
+        let reason = if wide {
+            status.holder_reason.clone()
+        } else {
+            vip_moves::reason(&status.holder_reason)
+        };
+        text.push_str(&format!("   ({reason})"));
     }
+    let names = names(status, wide);
     for vip in &status.virtual_ips {
         let owner = if !knows_owner {
             "an unknown node, or down"
@@ -174,7 +224,8 @@ fn heading(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
         };
         text.push_str(&format!(
             "\nVIP        {}  {} on {owner}",
-            vip.name, vip.address
+            names.virtual_ips.name(&vip.name),
+            vip.address
         ));
         if !vip.local_ports.is_empty() {
             text.push_str(&format!("   local ports {}", vip.local_ports));
@@ -183,25 +234,32 @@ fn heading(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
     if !status.failover_only {
         text.push_str(&session_counts(status));
     }
-    if !status.fence.is_empty() {
+    if wide && !status.fence.is_empty() {
         text.push_str(&format!("\nfence      {}", status.fence));
     }
     text.push('\n');
-    if let Some(tolerance) = &status.endures {
-        let tint = if tolerance.deaths == 0 {
-            Tint::Warn
-        } else {
-            Tint::Plain
-        };
-        text.push_str(&format!(
-            "tolerance  {}\n",
-            painter.paint(&tolerance.text, tint)
-        ));
+    if let Some(vip) = &status.endures {
+        let tolerance = fault_tolerance(status, vip, painter);
+        text.push_str(&format!("tolerance  {tolerance}\n"));
     }
     if !status.upgrade.is_empty() {
         text.push_str(&format!("upgrade    {}\n", status.upgrade));
     }
     text
+}
+
+/// The web UI's figure, and what limits it.
+fn fault_tolerance(status: &StatusReply, vip: &Endurance, painter: Painter) -> String {
+    let FaultTolerance { nodes, weaknesses } = FaultTolerance::of(status, vip);
+    let text = match nodes {
+        _ if nodes == u64::from(vip.deaths) => {
+            [vec![vip.text.clone()], weaknesses].concat().join("; ")
+        }
+        0 => format!("0: {}", weaknesses.join("; ")),
+        1 => "1: any one node can fail".to_owned(),
+        _ => format!("{nodes}: any {nodes} nodes can fail"),
+    };
+    painter.paint(&text, if nodes == 0 { Tint::Warn } else { Tint::Plain })
 }
 
 fn session_counts(status: &StatusReply) -> String {
@@ -249,6 +307,8 @@ fn applications(status: &StatusReply, now_ms: u64) -> Table {
 /// Which columns the node table has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Detail {
+    /// Has the web UI's states, which include the administrative state.
+    Plain,
     /// Omits the node ID, and the fence unless it differs between nodes.
     Brief,
     All,
@@ -261,7 +321,8 @@ pub(super) fn nodes(status: &StatusReply, detail: Detail, now_ms: u64) -> Table 
     ]);
     // A witness has no fence, and an unreachable node reports none.
     let mut fences = status.nodes.iter().filter(|n| n.role != "witness");
-    let differ = fences.any(|n| !n.fence.is_empty() && n.fence != status.fence);
+    let is_plain = detail == Detail::Plain;
+    let differ = !is_plain && fences.any(|n| !n.fence.is_empty() && n.fence != status.fence);
     let all = detail == Detail::All;
     for node in &status.nodes {
         let state = match node.state() {
@@ -273,8 +334,12 @@ pub(super) fn nodes(status: &StatusReply, detail: Detail, now_ms: u64) -> Table 
         table.row([
             node.name.as_str().into(),
             if is_owner { "*" } else { "" }.into(),
-            Cell::tinted(state, tint),
-            admin(&node.admin),
+            if is_plain {
+                label_cell(states::of_node(status, node))
+            } else {
+                Cell::tinted(state, tint)
+            },
+            admin(if is_plain { "" } else { &node.admin }),
             node.role.as_str().into(),
             node.address.as_str().into(),
             node.version.as_str().into(),
@@ -301,7 +366,7 @@ fn last_pause(node: &NodeStatus, now_ms: u64) -> String {
 }
 
 /// The server table, with the column names of HAProxy's stats page.
-fn servers(status: &StatusReply, now_ms: u64) -> Table {
+fn servers(status: &StatusReply, now_ms: u64, wide: bool) -> Table {
     let mut table = Table::new(&[
         "SERVER", "STATUS", "ADMIN", ">CUR", ">TOTAL", ">STICKY", ">QUEUE", ">WGHT", ">IN", ">OUT",
         ">ERR", "LASTCHG", "CHECK", "ADDRESS", "NODE", "NOTE",
@@ -313,11 +378,14 @@ fn servers(status: &StatusReply, now_ms: u64) -> Table {
             count.to_string()
         }
     };
+    let names = names(status, wide);
     for s in &status.servers {
+        // The state of a server that is down does not show that it is also drained.
+        let shows_admin = wide || (s.state().is_down() && s.admin() != AdminMode::Ready);
         table.row([
-            s.path().into(),
-            status_cell(&s.status, server_tint(&s.status)),
-            admin(&s.admin),
+            names.server(&s.path()).into(),
+            server_state(status, s, wide),
+            admin(if shows_admin { &s.admin } else { "" }),
             open_sessions(s.sessions, s.uncounted().is_some()).into(),
             s.sessions_total.into(),
             s.sticky_clients
@@ -329,18 +397,50 @@ fn servers(status: &StatusReply, now_ms: u64) -> Table {
             bytes(s.bytes_out).into(),
             any(s.connect_errors).into(),
             ago(s.since_ms, now_ms).into(),
-            s.check.as_str().into(),
+            if wide { s.check.as_str() } else { "" }.into(),
             s.address.as_str().into(),
             s.node.as_str().into(),
-            note_of(s, now_ms).into(),
+            names.in_text(&note_of(s, now_ms, wide)).into(),
         ]);
     }
     table
 }
 
+fn server_state(status: &StatusReply, server: &ServerStatus, wide: bool) -> Cell {
+    if wide {
+        return status_cell(&server.status, server_tint(&server.status));
+    }
+    let (label, _) = states::last_known(status, server);
+    if server.state().is_stale {
+        return Cell::tinted(format!("{}{}", label.1, ha_proto::STALE), Tint::Quiet);
+    }
+    label_cell(label)
+}
+
+/// Says in words what the wide form has in a state's suffix and in the column CHECK.
+fn cause_of_state(server: &ServerStatus) -> Option<String> {
+    let state = server.state();
+    match state.detail {
+        ServerDetail::Forced => Some("forced".to_owned()),
+        ServerDetail::Agent => Some("set by its agent check".to_owned()),
+        ServerDetail::Via(tracked) => Some(format!("follows {tracked}")),
+        ServerDetail::NotJoined => Some("its node has not joined".to_owned()),
+        ServerDetail::Warmup => states::countdown(server),
+        _ if state.fails_its_checks() && !server.is_passive() => {
+            // An older leader reports only the code.
+            let known = [&server.check_failure, &server.check];
+            known.into_iter().find(|text| !text.is_empty()).cloned()
+        }
+        _ => None,
+    }
+}
+
 /// The NOTE column of a server.
-fn note_of(server: &ServerStatus, now_ms: u64) -> String {
+fn note_of(server: &ServerStatus, now_ms: u64, wide: bool) -> String {
     let mut notes = Vec::new();
+    if !wide {
+        notes.extend(cause_of_state(server));
+    }
     if !server.dns_name.is_empty() {
         notes.push(server.dns_name.clone());
     }
@@ -378,7 +478,8 @@ fn note_of(server: &ServerStatus, now_ms: u64) -> String {
 }
 
 /// A row for each backend of each group.
-fn groups(status: &StatusReply) -> Table {
+fn groups(status: &StatusReply, wide: bool) -> Table {
+    let names = names(status, wide);
     let mut table = Table::new(&["GROUP", "BALANCE", "MEMBER", "STATUS", ">WEIGHT", "CLIENTS"]);
     for g in &status.groups {
         for m in &g.members {
@@ -398,7 +499,7 @@ fn groups(status: &StatusReply) -> Table {
             table.row([
                 g.name.as_str().into(),
                 g.balance.as_str().into(),
-                m.backend.as_str().into(),
+                names.backend(&m.backend).into(),
                 status_cell(&m.status, tint),
                 weight.into(),
                 clients.into(),
@@ -408,15 +509,16 @@ fn groups(status: &StatusReply) -> Table {
     table
 }
 
-pub(super) fn frontends(status: &StatusReply) -> Table {
+pub(super) fn frontends(status: &StatusReply, wide: bool) -> Table {
+    let names = names(status, wide);
     let mut columns = vec![
-        "FRONTEND",
+        if wide { "FRONTEND" } else { "SERVICE" },
         "STATUS",
         ">CUR",
         ">MAX",
         ">TOTAL",
         "VIRTUAL IP",
-        "LISTENERS",
+        if wide { "LISTENERS" } else { "PORTS" },
         "BACKEND",
     ];
     let has_direct = status.has_direct_frontend();
@@ -434,17 +536,21 @@ pub(super) fn frontends(status: &StatusReply) -> Table {
             f.maxconn.to_string()
         };
         let cells: [Cell; 8] = [
-            f.name.as_str().into(),
-            status_cell(&f.status, tint),
+            names.service(&f.name).into(),
+            if wide {
+                status_cell(&f.status, tint)
+            } else {
+                label_cell(states::of_service(status, f))
+            },
             open_sessions(f.sessions, f.sessions_unknown).into(),
             limit.into(),
             match f.is_direct() {
                 true => "-".into(),
                 false => f.sessions_total.into(),
             },
-            f.virtual_ip.as_str().into(),
+            names.virtual_ips.name(&f.virtual_ip).into(),
             f.listeners.as_str().into(),
-            f.backend.as_str().into(),
+            names.backend(&f.backend).into(),
         ];
         let forward = has_direct.then(|| f.forward.as_str().into());
         table.row(cells.into_iter().chain(forward));
@@ -469,6 +575,8 @@ mod tests {
     use super::*;
     use ha_proto::control::{Condition, FrontendStatus};
 
+    const WIDTH: usize = 80;
+
     #[test]
     fn conditions_come_first_and_are_not_repeated() {
         let status = StatusReply {
@@ -480,7 +588,7 @@ mod tests {
             warnings: vec!["no server".into(), "slow disk".into()],
             ..StatusReply::default()
         };
-        let text = render(&status, 0, Painter::plain(), false);
+        let text = render(&status, 0, Painter::plain(), WIDTH, false);
         assert!(
             text.starts_with("CRITICAL: no server\nwarning: slow disk\n\ncluster"),
             "{text}"
@@ -504,8 +612,8 @@ mod tests {
             }],
             ..StatusReply::default()
         };
-        let text = render(&status, 0, Painter::coloured(), false);
-        assert!(text.contains("UP (stale)"), "{text:?}");
+        let text = render(&status, 0, Painter::coloured(), WIDTH, false);
+        assert!(text.contains("Up (stale)"), "{text:?}");
         assert!(
             !text.contains("\x1b[32m") && !text.contains('*'),
             "{text:?}"
@@ -513,7 +621,7 @@ mod tests {
     }
 
     #[test]
-    fn the_status_fits_120_columns_unless_it_is_wide() {
+    fn the_status_fits_the_width_unless_it_is_wide() {
         let reason = "expected status 200, but the server answered 503; ".repeat(4);
         let status = StatusReply {
             warnings: vec![reason.clone()],
@@ -530,11 +638,11 @@ mod tests {
             }],
             ..StatusReply::default()
         };
-        let text = render(&status, 0, Painter::plain(), false);
-        assert!(text.lines().all(|line| line.len() <= 120), "{text}");
+        let text = render(&status, 0, Painter::plain(), WIDTH, false);
+        assert!(text.lines().all(|line| line.len() <= WIDTH), "{text}");
         assert_eq!(text.matches("503;").count(), 8, "{text}");
         assert!(text.contains("also shows OUT, IN"), "{text}");
-        let wide = render(&status, 0, Painter::plain(), true);
+        let wide = render(&status, 0, Painter::plain(), WIDTH, true);
         assert_eq!(wide.matches(reason.trim()).count(), 2, "{wide}");
         assert!(
             wide.contains("  OUT  ") && !wide.contains("--wide"),
@@ -552,7 +660,7 @@ mod tests {
             frontends: vec![frontend("OPEN"), frontend("NO SERVER")],
             ..StatusReply::default()
         };
-        let text = render(&status, 0, Painter::coloured(), false);
+        let text = render(&status, 0, Painter::coloured(), WIDTH, true);
         assert!(
             text.contains("\x1b[31mNO SERVER") && text.contains("\x1b[32mOPEN"),
             "{text:?}"
@@ -575,7 +683,7 @@ mod tests {
             ..StatusReply::default()
         };
         assert_eq!(
-            problems(&status, Painter::plain(), WIDTH),
+            problems(&status, Painter::plain(), WIDTH, true),
             "warning: It fails.\n  cause    disk full\n  to do    Free it.\n  detail   slow\n\n"
         );
     }

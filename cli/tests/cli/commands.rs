@@ -313,7 +313,7 @@ fn followed_events_are_shown_once_and_ctrl_c_is_their_normal_end() {
 
 #[test]
 fn help_lists_the_exit_codes_and_completions_come_for_each_shell() {
-    let ran = run("", &["--help"]);
+    let ran = run("", &["help", "--all"]);
     for code in 0..=9 {
         assert!(
             ran.out.contains(&format!("\n  {code}  ")),

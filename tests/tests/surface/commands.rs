@@ -13,8 +13,17 @@ pub fn collect() -> Items {
     items
 }
 
+/// The help of a program or command, with all its subcommands.
+pub fn help(path: &[&str]) -> String {
+    let words = match path {
+        ["ha-cli"] => vec!["help", "--all"],
+        _ => [&path[1..], &["-h"]].concat(),
+    };
+    run(path[0], &words).ok().unwrap()
+}
+
 fn visit(path: &[&str], items: &mut Items) {
-    let help = run(path[0], &[&path[1..], &["-h"]].concat()).ok().unwrap();
+    let help = help(path);
     // Join descriptions that start or continue on a line of their own.
     let help = help.replace("\n          ", "  ");
     let prefix = format!("cli {}", path.join(" "));
@@ -31,7 +40,7 @@ fn visit(path: &[&str], items: &mut Items) {
             .chain(annotation(description, "alias"))
             .chain(annotation(description, "aliases"));
         match section {
-            // `ha-cli --help` groups its commands under headings such as "Security commands:".
+            // `ha-cli help --all` groups its commands under headings such as "Security commands:".
             _ if section == "Commands:" || section.ends_with(" commands:") => {
                 for name in names.filter(|name| *name != "help") {
                     visit(&[path, &[name]].concat(), items);

@@ -2,7 +2,7 @@
 
 use ha_test_support::generated::{assert_current, table};
 
-use crate::run;
+use crate::commands::help;
 
 #[test]
 fn the_reference_describes_every_command() {
@@ -17,7 +17,7 @@ fn the_reference_describes_every_command() {
 
 /// Each heading in a command's help, with a row for each command under it.
 fn groups(path: &[&str]) -> Vec<(String, Vec<[String; 3]>)> {
-    let help = run(path[0], &[&path[1..], &["-h"]].concat()).ok().unwrap();
+    let help = help(path);
     let sections = help.split("\n\n").filter_map(|text| text.split_once(":\n"));
     sections
         .filter(|(heading, _)| *heading == "Commands" || heading.ends_with(" commands"))

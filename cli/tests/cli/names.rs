@@ -1,0 +1,71 @@
+//! Display names in the output and in arguments, and the fault tolerance.
+
+use crate::common::{Mock, sample_status};
+use crate::width::on_terminal;
+use ha_proto::control::{DisplayName, Endurance};
+
+/// Phoenix is up on node-1, and is warming up on node-2.
+fn site() -> Mock {
+    let mut status = sample_status();
+    for (server, number) in status.servers.iter_mut().zip(1..) {
+        server.id = number;
+        server.node = format!("node-{number}");
+        server.check = "L4OK".into();
+    }
+    status.servers[1].status = "DOWN (warmup)".into();
+    status.holder_reason = "elected in term 3, node-2 is unreachable".into();
+    status.display_names = vec![DisplayName {
+        table: "backend".into(),
+        name: "app".into(),
+        port: 0,
+        text: "Phoenix".into(),
+    }];
+    status.endures = Some(Endurance {
+        deaths: 2,
+        text: "2: any 2 nodes can fail".into(),
+        ..Endurance::default()
+    });
+    Mock::with(|state| state.status = status)
+}
+
+#[test]
+fn the_fault_tolerance_counts_the_servers_except_in_json() {
+    let mock = site();
+    let line = "tolerance  0: only node-1 has a usable server of Phoenix";
+    mock.run(&["status"]).assert_success(&[line]);
+    assert_eq!(mock.json(&["status"]).1["endures"]["deaths"], 2);
+}
+
+#[test]
+fn a_terminal_has_names_and_a_pipe_has_identifiers() {
+    let mock = site();
+    let shown = on_terminal(&mock.address, 120, &["status"]);
+    for words in ["Phoenix on node-2  Warming up", "node-2 was unreachable"] {
+        assert!(shown.contains(words), "{words}: {shown}");
+    }
+    let technical = ["app/beta", "DOWN (warmup)", "L4OK", "term 3", "epoch 3"];
+    assert!(
+        !technical.iter().any(|word| shown.contains(word)),
+        "{shown}"
+    );
+    mock.run(&["status"]).assert_success(&technical);
+    let drained = on_terminal(&mock.address, 120, &["drain", "app/beta"]);
+    assert!(drained.starts_with("Phoenix on node-2 is"), "{drained}");
+}
+
+#[test]
+fn a_command_accepts_a_name_unless_it_is_ambiguous() {
+    let mock = site();
+    mock.run(&["weight", "Phoenix on node-2", "5"])
+        .assert_code(0);
+    mock.assert_last_request(&["\"app/beta\""]);
+    mock.run(&["unpin", "10.0.7.1", "Phoenix"]).assert_code(0);
+    mock.assert_last_request(&["\"app\""]);
+
+    mock.state().status.servers[0].node = "node-2".into();
+    mock.run(&["drain", "Phoenix on node-2"])
+        .assert_failure(2, &["ambiguous", "app/alpha, app/beta"]);
+    mock.run(&["drain", "Phoenix on node-3"])
+        .assert_failure(7, &["unknown server"]);
+    assert_eq!(mock.count("SetState"), 0);
+}
