@@ -2,6 +2,7 @@
 //! overrides and weights.
 
 mod carried;
+mod devices;
 pub(crate) mod leadership;
 pub(crate) mod sessions;
 pub(crate) mod sticky;
@@ -75,7 +76,9 @@ pub(crate) async fn set_state(
     // A 0.1 client sends neither field, and has no `yes` to confirm with.
     let can_confirm = r.asked.is_some() || r.expect_order.is_some();
     if to == Destination::RaftLog && can_confirm && !r.force && !r.yes {
-        let short = facts.shortages(&target, &order, began);
+        let checks = cx.controller_status(cx.env.clock.now()).await?.checks;
+        let is_silent = |id: ServerId| checks.get(&id).is_some_and(|(_, _, is_silent)| *is_silent);
+        let short = facts.shortages(&target, &order, began, is_silent);
         if !short.is_empty() {
             let short: Vec<String> = short.iter().map(ToString::to_string).collect();
             return Err(RequestError::confirm(short.join("; ")));

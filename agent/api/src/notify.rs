@@ -1,5 +1,6 @@
 //! Delivers notifications. `ha_core::control::notify` decides what to send and when.
 
+mod attempts;
 mod lead;
 mod message;
 mod sources;
@@ -9,9 +10,10 @@ pub(crate) use sources::Sources;
 use crate::conditions::ConditionWatch;
 use crate::context::{Context, internal_command};
 use crate::error::RequestError;
-use crate::member_client::{MemberClient, channel_pool};
+use crate::member_client::{MemberClient, Members, channel_pool};
 use crate::permissions::{Caller, Permission, authorize};
 use crate::trust::secrets::open_secret;
+use attempts::AttemptLog;
 use ha_core::base::sync::lock;
 use ha_core::base::units::millis;
 use ha_core::control::conditions::Condition;
@@ -19,7 +21,7 @@ use ha_core::control::notify::{
     ATTEMPT_TIMEOUT, CLAIM_TIMEOUT, DeliveryAttempt, Failure, FailureKind, Notifier, NotifyAction,
     NotifyContext, Receipt,
 };
-use ha_core::model::{Destination, NotifyChannel};
+use ha_core::model::{Destination, EventFilter, NotifyChannel};
 use ha_core::state::command::Command;
 use ha_core::state::events::typed::TypedEvent;
 use ha_core::state::notify::{AuditHead, Lane, LaneKey, NotifyStep};
@@ -48,6 +50,7 @@ const _: () =
 #[derive(Clone, Copy)]
 enum Purpose {
     Delivery,
+    ManualTest,
     PeriodicTest,
 }
 
@@ -56,12 +59,16 @@ pub(crate) struct Notifications {
     cx: Arc<Context>,
     condition_watch: Arc<ConditionWatch>,
     notifier: Mutex<Notifier>,
+    attempts: Mutex<AttemptLog>,
+    members: Members,
 }
 
 impl Notifications {
     pub(crate) fn new(cx: Arc<Context>, condition_watch: Arc<ConditionWatch>) -> Self {
         Notifications {
             notifier: Mutex::default(),
+            attempts: Mutex::default(),
+            members: Members::new(cx.clone()),
             condition_watch,
             cx,
         }
@@ -118,8 +125,10 @@ impl Notifications {
             let problems = sources.problems(attempt).await;
             message::add_advice(&mut message.lines, &problems.unwrap_or_default());
         }
-        let notify = narrowed(notify, &attempt.only_to);
-        let delivered = self.send(&notify, &message, Purpose::Delivery).await?;
+        let recipients = narrowed(notify, &attempt.only_to);
+        let sent = self.send(&recipients, &message, Purpose::Delivery).await;
+        self.remember(notify, &message, Purpose::Delivery, &sent);
+        let delivered = sent?;
         let (channel, events) = (&notify.name, attempt.events.len());
         match delivered.warning() {
             None => tracing::info!(channel, events, "notification sent"),
@@ -130,7 +139,7 @@ impl Notifications {
                 "notification sent to only some recipients"
             ),
         }
-        Ok(receipt(&notify, delivered, audit_head))
+        Ok(receipt(&recipients, delivered, audit_head))
     }
 
     async fn send(
@@ -161,9 +170,58 @@ impl Notifications {
             proxy_password: proxy_password.as_ref().map(|s| s.as_str()),
         };
         match purpose {
-            Purpose::Delivery => ha_notify::send(message, notify, sender).await,
+            Purpose::Delivery | Purpose::ManualTest => {
+                ha_notify::send(message, notify, sender).await
+            }
             Purpose::PeriodicTest => ha_notify::probe(message, notify, sender).await,
         }
+    }
+
+    fn remember(
+        &self,
+        notify: &NotifyChannel,
+        message: &Message,
+        purpose: Purpose,
+        sent: &Result<Delivered, DeliveryError>,
+    ) {
+        let attempt = pb::NotifyAttempt {
+            channel: notify.name.clone(),
+            at_ms: self.cx.env.clock.wall().0,
+            node: self.cx.member.name.clone(),
+            subject: message.subject(),
+            is_test: !matches!(purpose, Purpose::Delivery),
+            is_accepted: sent.is_ok(),
+            error: match sent {
+                Ok(delivered) => delivered.warning().unwrap_or_default(),
+                Err(error) => error.text.clone(),
+            },
+        };
+        let facts = self.cx.consensus.facts();
+        let mut log = lock(&self.attempts);
+        log.retain(&facts.config.notifies);
+        log.record(&notify.to, attempt);
+    }
+
+    pub async fn attempts(
+        &self,
+        r: pb::NotifiesRequest,
+    ) -> Result<pb::NotifyAttemptsReply, RequestError> {
+        let mut all = self.attempts_of_node(r).await?;
+        attempts::add_other_nodes(&self.cx, &self.members, &mut all).await;
+        Ok(all)
+    }
+
+    pub async fn attempts_of_node(
+        &self,
+        _: pb::NotifiesRequest,
+    ) -> Result<pb::NotifyAttemptsReply, RequestError> {
+        let facts = self.cx.consensus.facts();
+        let mut log = lock(&self.attempts);
+        log.retain(&facts.config.notifies);
+        Ok(pb::NotifyAttemptsReply {
+            attempts: log.list(),
+            silent: Vec::new(),
+        })
     }
 
     pub async fn notifies(
@@ -174,6 +232,10 @@ impl Notifications {
         let notifies = self.with_notifier(|notifier, m| {
             let each = m.facts.config.notifies.iter().map(|n| {
                 let queue = notifier.queue(n, m);
+                let (severity, events) = match &n.wants {
+                    EventFilter::From(least) => (least.word().to_owned(), Vec::new()),
+                    EventFilter::Events(names) => (String::new(), names.clone()),
+                };
                 pb::NotifyInfo {
                     name: n.name.clone(),
                     to: n.to.redacted(),
@@ -182,6 +244,14 @@ impl Notifications {
                     waits_for: queue.waits_for,
                     dropped: queue.dropped,
                     last_dropped: queue.last_dropped,
+                    severity,
+                    events,
+                    hours: n
+                        .hours
+                        .as_ref()
+                        .map(ToString::to_string)
+                        .unwrap_or_default(),
+                    test_interval_ms: n.options.test_interval.map_or(0, millis),
                 }
             });
             each.collect()
@@ -209,7 +279,9 @@ impl Notifications {
         })?;
         let began = self.cx.env.clock.now();
         let message = message::for_test(&self.cx, &facts, notify, r.by);
-        let failed = match self.send(notify, &message, Purpose::Delivery).await {
+        let sent = self.send(notify, &message, Purpose::ManualTest).await;
+        self.remember(notify, &message, Purpose::ManualTest, &sent);
+        let failed = match sent {
             Ok(delivered) => {
                 let refused = delivered.warning();
                 self.with_notifier(|notifier, m| {
@@ -317,6 +389,7 @@ async fn test_channel(service: Arc<Notifications>, name: String) {
         line.text = format!("periodic test of notification channel {name}: no action is needed");
     }
     let sent = service.send(notify, &message, Purpose::PeriodicTest).await;
+    service.remember(notify, &message, Purpose::PeriodicTest, &sent);
     match &sent {
         Ok(_) => tracing::info!(channel = name, "periodic test passed"),
         Err(error) => tracing::warn!(channel = name, %error, "periodic test failed"),

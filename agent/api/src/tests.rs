@@ -1,10 +1,13 @@
 //! Tests of the API across nodes and over time, on a [`TestCluster`].
 
 mod absence;
+mod backup;
 mod check_trial;
 mod compaction;
+mod devices;
 mod drill_reports;
 mod last_server;
+mod notify_attempts;
 mod outage_history;
 mod problems;
 mod rebalance;

@@ -11,8 +11,18 @@ use std::net::Ipv6Addr;
 use toml_edit::{Item, Value};
 
 /// The names of all fields with [`Input::Secret`].
-pub const SECRET_FIELDS: [&str; 4] = ["password", "url", "key", PROXY_PASSWORD];
-/// The only secret field that a form can have beside another.
+pub const SECRET_FIELDS: [&str; 6] = [
+    "password",
+    "url",
+    "key",
+    PROXY_PASSWORD,
+    PASSPHRASE,
+    REPEATED_PASSPHRASE,
+];
+pub(crate) const PASSPHRASE: &str = "passphrase";
+/// The second secret field of the form for backups.
+pub const REPEATED_PASSPHRASE: &str = "repeat";
+/// The second secret field of a channel's form.
 pub const PROXY_PASSWORD: &str = "proxy_password";
 const PLACEHOLDER: &str = "{secret}";
 const PAGERDUTY_URL: &str = "https://events.pagerduty.com/v2/enqueue";
@@ -23,7 +33,8 @@ const FORMATS: [(&str, &str); 3] = [
     ("teams", "Microsoft Teams"),
     ("slack", "Slack"),
 ];
-const SEVERITIES: [(&str, &str); 4] = [
+/// Each value of a channel's `severity`, and what the channel then sends.
+pub const SEVERITIES: [(&str, &str); 4] = [
     ("crit", "Outages only"),
     ("warning", "Outages and warnings"),
     ("notice", "Outages, warnings and planned work"),

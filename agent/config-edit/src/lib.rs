@@ -10,6 +10,7 @@
 
 #![forbid(unsafe_code)]
 
+mod backup;
 mod channel;
 mod check;
 mod comments;
@@ -28,12 +29,12 @@ mod summary;
 mod template;
 mod tree;
 
-pub use channel::{ChannelKind, NewSecret, PROXY_PASSWORD, SECRET_FIELDS};
+pub use channel::{ChannelKind, NewSecret, PROXY_PASSWORD, SECRET_FIELDS, SEVERITIES};
 pub use directory::GroupSids;
 pub use draft::Members;
 pub use form::{EditError, EditForm, Field, Input, Place, Values};
 pub use lines::{changed_lines, diff_lines};
-pub use setting::{SPLIT_BRAIN_RISK, Setting, policy_label, timing_label};
+pub use setting::{SPLIT_BRAIN_RISK, Setting, TimingStep, policy_label, timing_label};
 pub use template::BLANK_PROFILE;
 
 use draft::Draft;
@@ -214,7 +215,7 @@ impl Job {
             Job::ChangeCheck { backend, server } => {
                 check::change(draft, backend, server.as_deref(), input)?
             }
-            Job::ChangeSetting(setting) => setting.change(draft, input)?,
+            Job::ChangeSetting(setting) => return setting.change(draft, input, random),
             Job::AddChannel(kind) => {
                 let secret = channel::add(draft, *kind, input, random)?;
                 periodic_test::write(draft, input.get("name"), input)?;

@@ -102,6 +102,7 @@ pub const TABLE: &[(&str, &str, Handler, Option<Access>)] = &[
     ("GET", "/edit/*", page!(edit::show), ADMIN),
     ("POST", "/edit/*", page!(edit::submit), ADMIN),
     ("GET", "/alerts", page!(alerts::show), VIEWER),
+    ("GET", "/alerts/add", page!(alerts::add), VIEWER),
     ("POST", "/alerts", page!(alerts::test), OPERATOR),
     ("GET", "/endpoints/*", Handler::Endpoints, VIEWER),
     ("GET", "/patch/*", page!(change::progress), VIEWER),
@@ -123,6 +124,8 @@ pub const TABLE: &[(&str, &str, Handler, Option<Access>)] = &[
     ("POST", "/join", page!(join::create), ADMIN),
     ("GET", "/join/progress", page!(join::progress), ADMIN),
     ("GET", "/settings", page!(settings::show), VIEWER),
+    ("GET", "/settings/timing", page!(timing::show), VIEWER),
+    ("POST", "/settings/timing", page!(timing::submit), ADMIN),
     (
         "GET",
         "/settings/ca",

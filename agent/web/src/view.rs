@@ -13,6 +13,7 @@ mod configuration;
 mod confirm;
 mod counters;
 mod details;
+pub mod devices;
 pub mod directory;
 pub mod drill;
 pub mod edit;
@@ -29,7 +30,6 @@ mod nodes;
 pub mod patch;
 mod problems;
 pub mod rebalance;
-pub mod redundancy;
 pub mod removal;
 mod scene;
 mod servers;
@@ -42,6 +42,7 @@ mod strip;
 mod summary;
 mod table;
 pub mod templates;
+pub mod timing;
 pub mod tokens;
 pub mod tools;
 pub mod users;
@@ -51,7 +52,7 @@ pub use clients::{Search, clients, clients_of_active_server};
 pub use configuration::{version, versions};
 pub use confirm::{Confirmation, confirm};
 pub use details::{node, server};
-pub use events::{event_row, event_severity, events, events_csv};
+pub use events::{event_row, event_severity, events, events_csv, incident_range};
 pub use graph::Graphs;
 pub use message::prose;
 pub use nodes::nodes;
@@ -86,6 +87,8 @@ const RELOAD_S: u32 = 5;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Frame<'a> {
     pub title: &'a str,
+    /// The cluster's name. Without it, the header has the product's.
+    pub cluster: &'a str,
     /// The path of the active navigation entry.
     pub here: &'a str,
     /// The signed-in user, if any.
@@ -113,6 +116,7 @@ const NAVIGATION: &[(&str, &str, Access)] = &[
     ("/alerts", "Alerts", Access::Viewer),
     ("/tools", "Tools", Access::Viewer),
     ("/settings", "Settings", Access::Viewer),
+    ("/help", "Help", Access::Viewer),
 ];
 
 /// Wraps `main` in the shared layout.
@@ -120,6 +124,11 @@ pub fn page(frame: Frame<'_>, main: Markup) -> Markup {
     let section = match frame.here {
         "/configuration" | "/users" => "/settings",
         other => other,
+    };
+    let brand = if frame.cluster.is_empty() {
+        "ha-agent"
+    } else {
+        frame.cluster
     };
     let here = |at: &str| (at == section).then_some("page");
     html! {
@@ -144,7 +153,7 @@ pub fn page(frame: Frame<'_>, main: Markup) -> Markup {
                 data-poll=[(!frame.poll.is_empty()).then_some(frame.poll)] {
                 a.skip href="#main" { "Skip to content" }
                 header.top {
-                    a.brand href="/" { img src={ "/icon.svg" (*ASSETS) } alt="" width="26" height="26"; "ha-agent" }
+                    a.brand href="/" { img src={ "/icon.svg" (*ASSETS) } alt="" width="26" height="26"; (brand) }
                     @if let Some(visitor) = frame.visitor {
                         details.menu { summary { "Menu" } }
                         nav aria-label="Pages" {

@@ -50,7 +50,7 @@ fn an_operator_uses_the_web_ui_through_a_failover() {
     let browser = Browser::start(client, true);
     browser.open(&link);
     browser.wait_for("#verdict[data-health=ok]", "All services are available");
-    browser.wait_for("#facts", &format!("node-{owner}"));
+    browser.wait_for("#machines .owner th", &format!("node-{owner}"));
     for (name, width, height, colours) in [
         ("narrow", 360, 1500, "light"),
         ("dark", 1440, 1200, "dark"),
@@ -69,15 +69,15 @@ fn an_operator_uses_the_web_ui_through_a_failover() {
         "the page to name another holder",
         Duration::from_secs(60),
         || {
-            let facts = browser.text("#facts dd")?;
+            let shown = browser.text("#machines .owner th")?;
             let others = (1..=3).filter(|n| *n != owner);
             let found = others
-                .filter(|n| facts.contains(&format!("node-{n}")))
+                .filter(|n| shown.contains(&format!("node-{n}")))
                 .count();
-            if found > 0 && !facts.contains(&format!("node-{owner}")) {
+            if found > 0 && !shown.contains(&format!("node-{owner}")) {
                 Ok(())
             } else {
-                Err(facts)
+                Err(shown)
             }
         },
     );
@@ -95,6 +95,7 @@ fn an_operator_uses_the_web_ui_through_a_failover() {
     let one = &status.servers[usize::from(stays) - 1];
     let server = format!("{}/{}", one.backend, one.server);
     browser.click(&format!("a[href=\"/servers/{server}\"]"));
+    browser.click("#more-actions summary");
     browser.click("a[href*=\"do=drain\"]");
     browser.wait_for("form.ask", "New clients go to");
     browser.write("input[name=reason]", "new disks");
@@ -103,9 +104,10 @@ fn an_operator_uses_the_web_ui_through_a_failover() {
     cluster.wait_for_server(&one.server, "DRAIN");
 
     browser.click("nav a[href=\"/clients\"]");
+    browser.wait_for("#devices", &address);
     browser.write("#field-client", &address);
     browser.click("form[role=search] button");
-    browser.wait_for("main", "usable");
+    browser.wait_for("main", "The client was assigned to");
 
     browser.click("nav a[href=\"/events\"]");
     browser.wait_for("ol.events", "alice from");

@@ -1,10 +1,12 @@
 //! Lists and closes sessions, and publishes the signed endpoint list of a frontend.
 
+use super::devices::{self, DeviceQuery, Usage};
 use super::{carried, sticky};
 use crate::context::Context;
 use crate::direct::remote::{DirectSessions, merge};
 use crate::error::RequestError;
-use crate::validate::{client_address, optional, server_id, sessions_limit};
+use crate::validate::{client_address, network, optional, server_id, sessions_limit};
+use crate::work_queue::WorkQueue;
 use ha_core::model::ForwardMode;
 use ha_core::routing::endpoints;
 use ha_core::routing::proxy_stats::{SessionFilter, SessionInfo};
@@ -17,17 +19,24 @@ use std::sync::Arc;
 
 /// Direct connections in the reply of `whereis`.
 const WHEREIS_MAX: u32 = 100;
+/// Default and largest number of devices per reply.
+const DEVICES_MAX: u32 = 1000;
+/// The proxied sessions that one list of devices examines.
+const EXAMINED_MAX: usize = 200_000;
 
 /// Handles the RPCs that concern the proxied sessions and the direct connections of all nodes.
 pub(crate) struct SessionService {
     cx: Arc<Context>,
     direct: DirectSessions,
+    /// Sorts the devices, of which there can be millions.
+    sorter: WorkQueue,
 }
 
 impl SessionService {
     pub(crate) fn new(cx: Arc<Context>) -> Self {
         SessionService {
             direct: DirectSessions::new(cx.clone()),
+            sorter: WorkQueue::default(),
             cx,
         }
     }
@@ -52,6 +61,67 @@ impl SessionService {
         Ok(pb::SessionsReply {
             may_be_old,
             ..merge(parts, limit)
+        })
+    }
+
+    pub(crate) async fn devices(
+        &self,
+        r: pb::DevicesRequest,
+    ) -> Result<pb::DevicesReply, RequestError> {
+        let cx = &self.cx;
+        let may_be_old = cx.staleness().await?;
+        let facts = cx.consensus.facts();
+        let limit = if r.limit == 0 { DEVICES_MAX } else { r.limit };
+        let query = DeviceQuery {
+            network: optional(&r.network, network)?,
+            server: optional(&r.server, |name| server_id(&facts, name))?,
+            offset: r.offset as usize,
+            limit: limit.min(DEVICES_MAX) as usize,
+        };
+        let permit = self.sorter.reserve(true)?;
+        let direct = self
+            .direct
+            .list(&pb::DirectSessionsRequest::default())
+            .await;
+        let mut direct = merge(direct, usize::MAX);
+        let missing = std::mem::take(&mut direct.missing);
+        // The sorter has a low priority, so it must not take the proxy's locks.
+        let (own, own_total) = cx
+            .data_plane
+            .sessions(SessionFilter::default(), EXAMINED_MAX);
+        let carried = carried::select(
+            &cx.consensus.carry_over().next_owner.passed(),
+            SessionFilter::default(),
+        );
+        let examined = (own.len() + direct.sessions.len()) as u64;
+        let unexamined = direct
+            .total
+            .saturating_add(own_total as u64)
+            .saturating_sub(examined);
+        let stick = cx.consensus.sticky_sessions();
+        let now = cx.env.clock.expiry_time();
+        let list = move || {
+            let routes = Routes::from_facts(&facts, &Overlay::default());
+            let proxied = own
+                .into_iter()
+                .chain(carried.iter().map(|s| s.info(&routes)));
+            let direct = direct.sessions.iter().filter_map(|s| {
+                Some(Usage::open(
+                    s.client.parse().ok()?,
+                    facts.server_id(&s.backend, &s.server),
+                ))
+            });
+            let open = proxied
+                .map(|s| Usage::open(s.client, s.server))
+                .chain(direct);
+            query.run(&facts, open.chain(devices::sticky(&routes, &stick, now)))
+        };
+        let (page, _) = self.sorter.run(permit, list).await?;
+        Ok(pb::DevicesReply {
+            may_be_old,
+            missing,
+            unexamined,
+            ..page
         })
     }
 

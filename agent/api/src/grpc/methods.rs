@@ -162,6 +162,7 @@ methods! {
     ShareConnections share_connections(ShareConnectionsRequest) -> ShareConnectionsReply: MEMBER unattributed local tickles.share_connections;
     ClosedPorts closed_ports(ClosedPortsRequest) -> ClosedPortsReply: MEMBER read local closed_ports.answer;
     Whereis whereis(WhereisRequest) -> WhereisReply: VIEWER read owner sessions.whereis;
+    Devices devices(DevicesRequest) -> DevicesReply: VIEWER read owner sessions.devices;
     Tables tables(TablesRequest) -> TablesReply: VIEWER read owner admin::sticky::tables;
     Unbind unbind(UnbindRequest) -> UnbindReply: OPERATOR change leader admin::sticky::unbind;
     Pin pin(PinRequest) -> PinReply: OPERATOR change leader admin::sticky::pin;
@@ -214,6 +215,8 @@ methods! {
 
     // Notifications
     Notifies notifies(NotifiesRequest) -> NotifiesReply: VIEWER read leader notify.notifies;
+    NotifyAttempts notify_attempts(NotifiesRequest) -> NotifyAttemptsReply: VIEWER read local notify.attempts;
+    NotifyAttemptsOfNode notify_attempts_of_node(NotifiesRequest) -> NotifyAttemptsReply: MEMBER read local notify.attempts_of_node;
     NotifyTest notify_test(NotifyTestRequest) -> NotifyTestReply: OPERATOR change leader notify.notify_test;
     NotifyEnded notify_ended(NotifyEndedRequest) -> NotifyEndedReply: MEMBER unattributed custom receive_delivery;
 

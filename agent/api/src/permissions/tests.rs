@@ -79,6 +79,7 @@ const CELLS: &str = "
     Control/Events            -voal-VOA
     Control/ExplainVip        -voal-VOA
     Control/Authorities       -voal-VOA
+    Control/Devices           -voal-VOA
     Control/Tables            -voal-VOA
     Control/Failovers         -voal-VOA
     Control/Outages           -voal-VOA
@@ -139,6 +140,8 @@ const CELLS: &str = "
     Control/Secrets           ---al---A
     Control/RemoveSecret      ---al---A
     Control/Notifies          -voal-VOA
+    Control/NotifyAttempts    -voal-VOA
+    Control/NotifyAttemptsOfNode -----m---
     Control/NotifyTest        --oal--OA
     Control/NotifyEnded       -----m---
     Control/Audit             -voal-VOA

@@ -16,7 +16,7 @@ fn site() -> String {
 }
 
 /// A cluster whose devices are all on the first server.
-async fn uneven(nodes: u8, devices: u32) -> TestCluster {
+pub(super) async fn uneven(nodes: u8, devices: u32) -> TestCluster {
     let cluster = TestCluster::start(nodes, &site()).await;
     let (consensus, now) = (cluster.consensus(1), PausedClock.wall());
     let entry = StickEntry {

@@ -3,13 +3,18 @@
 use crate::live::is_access_denied;
 use crate::request::PageRequest;
 use crate::response::{self, HttpResponse};
-use crate::view::alerts::{TestResult, alerts};
+use crate::view::alerts::{TestResult, alerts, kinds};
 use ha_proto::control::{NotifiesRequest, NotifyTestRequest};
 use http::StatusCode;
 use tonic::{Code, Status};
 
 pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     page(request, None).await
+}
+
+pub async fn add(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
+    let frame = request.caller.frame("Add channel", "/alerts");
+    Ok(response::page(StatusCode::OK, kinds(frame)))
 }
 
 pub async fn test(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
@@ -44,9 +49,20 @@ async fn page(
         Err(error) if is_access_denied(&error) => return Err(error),
         reply => reply.map(tonic::Response::into_inner),
     };
+    let recent = request
+        .caller
+        .client()
+        .notify_attempts(NotifiesRequest {})
+        .await?
+        .into_inner();
     let frame = request.caller.frame("Alerts", "/alerts");
     Ok(response::page(
         StatusCode::OK,
-        alerts(frame, channels.as_ref().map_err(Status::message), tested),
+        alerts(
+            frame,
+            channels.as_ref().map_err(Status::message),
+            &recent,
+            tested,
+        ),
     ))
 }

@@ -1,13 +1,16 @@
-//! Finds a client by address or host name, now or at a given time.
+//! Lists the devices, and finds one by address or host name, now or at a given time.
 
 use crate::live::is_access_denied;
 use crate::request::PageRequest;
 use crate::response::{self, HttpResponse};
 use crate::view::fields::{FieldError, Fields};
-use crate::view::{self, Search};
+use crate::view::{self, Search, devices};
 use ha_config::time_text::{self, TimeZone};
+use ha_core::base::network::{Network, address_and_prefix};
 use ha_os::dns;
-use ha_proto::control::{JournalRequest, SessionsRequest, StatusRequest, WhereisRequest};
+use ha_proto::control::{
+    DevicesRequest, JournalRequest, SessionsRequest, StatusRequest, WhereisRequest,
+};
 use http::StatusCode;
 use std::net::IpAddr;
 use tonic::{Code, Status};
@@ -27,7 +30,7 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let mut errors = Vec::new();
     let search = match criteria(request).await {
         Ok(search) => match fetch(request, search).await {
-            Ok(search) => Some(Search { status, ..search }),
+            Ok(search) => Some(search),
             Err(error) if is_access_denied(&error) => return Err(error),
             Err(error) => {
                 errors.push(FieldError::new("", error.message()));
@@ -44,7 +47,13 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
         values: request.form,
         errors: &errors,
     };
-    let page = view::clients(frame, fields, search.as_ref(), request.host.wall().0);
+    let page = view::clients(
+        frame,
+        fields,
+        &status,
+        search.as_ref(),
+        request.host.wall().0,
+    );
     Ok(response::page(StatusCode::OK, page))
 }
 
@@ -62,6 +71,8 @@ async fn criteria(request: &PageRequest<'_>) -> Result<Search, FieldError> {
         (search.address, search.other_addresses) = (address.to_string(), others);
     } else if client.parse::<IpAddr>().is_ok() {
         client.clone_into(&mut search.address);
+    } else if let Some(network) = subnet(client).filter(|_| at.is_empty()) {
+        search.network = Some(network);
     } else if !client.is_empty() || !at.is_empty() {
         return Err(FieldError::new(
             "client",
@@ -83,8 +94,41 @@ async fn criteria(request: &PageRequest<'_>) -> Result<Search, FieldError> {
     Ok(search)
 }
 
+/// Reads a network, or the first one to three numbers of an IPv4 address.
+fn subnet(text: &str) -> Option<Network> {
+    if let Ok((address, Some(prefix))) = address_and_prefix(text) {
+        return Some(Network::of(address, prefix));
+    }
+    let numbers = text.trim_end_matches(['.', '*']);
+    let (zeros, prefix) = match numbers.split('.').count() {
+        1 => ("0.0.0", 8),
+        2 => ("0.0", 16),
+        _ => ("0", 24),
+    };
+    format!("{numbers}.{zeros}/{prefix}").parse().ok()
+}
+
 async fn fetch(request: &PageRequest<'_>, mut search: Search) -> Result<Search, Status> {
     let (mut api, client) = (request.caller.client(), search.address.clone());
+    if client.is_empty() {
+        let list = DevicesRequest {
+            network: search
+                .network
+                .map(|network| network.to_string())
+                .unwrap_or_default(),
+            server: request.form.get("server").to_owned(),
+            offset: devices::offset(request.form),
+            limit: devices::PAGE_SIZE,
+        };
+        match api.devices(list).await {
+            // An older leader can only list the open sessions.
+            Err(error) if error.code() == Code::Unimplemented => {}
+            reply => {
+                search.devices = Some(reply?.into_inner());
+                return Ok(search);
+            }
+        }
+    }
     let open = SessionsRequest {
         client: client.clone(),
         limit: SESSIONS,
@@ -116,4 +160,25 @@ async fn fetch(request: &PageRequest<'_>, mut search: Search) -> Result<Search, 
         });
     }
     Ok(search)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_start_of_an_address_is_a_subnet() {
+        for (text, network) in [
+            ("10", "10.0.0.0/8"),
+            ("10.2.*", "10.2.0.0/16"),
+            ("10.0.7.", "10.0.7.0/24"),
+            ("10.0.7.9/22", "10.0.4.0/22"),
+            ("fd00::/64", "fd00::/64"),
+        ] {
+            assert_eq!(subnet(text).unwrap().to_string(), network);
+        }
+        for text in ["", "10.0.7.300", "10.300", "10.0.0.0/33", "<b>"] {
+            assert_eq!(subnet(text), None, "{text}");
+        }
+    }
 }

@@ -36,6 +36,7 @@ const CELLS: &str = "
     GET /edit/email                                      ?---+
     POST /edit/email                                     ?---!
     GET /alerts                                          ?++++
+    GET /alerts/add                                      ?++++
     POST /alerts                                         ?--!!
     GET /endpoints/release?format=ini                    ?++++
     GET /change?do=drain&target=node-1                   ?--++
@@ -57,6 +58,8 @@ const CELLS: &str = "
     POST /join                                           ?---!
     GET /join/progress?id=1                              ?---+
     GET /settings                                        ?++++
+    GET /settings/timing                                 ?++++
+    POST /settings/timing                                ?---!
     GET /settings/ca                                     ?--++
     GET /settings/certificate/own                        ?---+
     POST /settings/certificate/own                       ?---!

@@ -2,15 +2,19 @@
 
 use super::edit::allows;
 use super::fields::hidden;
-use super::{Frame, page, prose};
+use super::{Frame, page, prose, time};
 use crate::form::encoded;
-use ha_core::base::units::count;
+use ha_config_edit::SEVERITIES;
+use ha_core::base::units::{count, span};
 use ha_core::state::trust::Access;
-use ha_proto::control::{NotifiesReply, NotifyInfo};
+use ha_proto::control::{NotifiesReply, NotifyAttempt, NotifyAttemptsReply, NotifyInfo};
 use maud::{Markup, html};
 
 /// The message about a successful or a failed test.
 pub type TestResult = Result<String, String>;
+
+/// The recent messages that a card lists.
+const MESSAGES_MAX: usize = 10;
 
 /// The form, the name and the description of each kind of channel.
 const KINDS: [(&str, &str, &str); 4] = [
@@ -39,15 +43,14 @@ const KINDS: [(&str, &str, &str); 4] = [
 pub fn alerts(
     frame: Frame<'_>,
     channels: Result<&NotifiesReply, &str>,
+    recent: &NotifyAttemptsReply,
     tested: Option<TestResult>,
 ) -> Markup {
     let main = html! {
         div.head {
             h1 { "Alerts" }
             @if allows(frame, Access::Admin) && !channels.is_ok_and(|reply| reply.notifies.is_empty()) {
-                p.buttons {
-                    @for (url, name, _) in KINDS { a.button href=(url) { "Add " (name) } }
-                }
+                a.button.go href="/alerts/add" { "Add channel" }
             }
         }
         @match &tested {
@@ -59,8 +62,13 @@ pub fn alerts(
             Err(why) => { p.note.bad { "The state of the channels is unknown: " (prose(why)) } }
             Ok(reply) => {
                 @if let Some(old) = &reply.may_be_old { p.note.bad { (prose(&old.why)) } }
-                @if reply.notifies.is_empty() { (introduction(frame)) }
-                div #channels .cards { @for channel in &reply.notifies { (card(frame, channel)) } }
+                @if reply.notifies.is_empty() { (introduction(frame)) } @else {
+                    @if !recent.silent.is_empty() {
+                        p.note { "This page lacks the messages and tests that were sent by " (recent.silent.join(", ")) "." }
+                    }
+                    div #channels .two { @for channel in &reply.notifies { (card(frame, channel, &recent.attempts)) } }
+                    p.quiet { "A node remembers its messages and tests until its agent restarts." }
+                }
             }
         }
     };
@@ -71,6 +79,17 @@ fn introduction(frame: Frame<'_>) -> Markup {
     html! {
         p.lead { "An alert tells you when a service, a server or a node fails, and when it has recovered." }
         p.note { "No channel is set up, so an outage sends no alert." }
+        (choices(frame))
+    }
+}
+
+/// The page on which an admin chooses the kind of a new channel.
+pub fn kinds(frame: Frame<'_>) -> Markup {
+    page(frame, html! { h1 { "Add channel" } (choices(frame)) })
+}
+
+fn choices(frame: Frame<'_>) -> Markup {
+    html! {
         div.cards { @for (url, name, about) in KINDS { section.card {
             h2 { "By " (name) }
             p { (about) }
@@ -80,19 +99,31 @@ fn introduction(frame: Frame<'_>) -> Markup {
     }
 }
 
-fn card(frame: Frame<'_>, channel: &NotifyInfo) -> Markup {
+/// `attempts` has those of all channels, newest first.
+fn card(frame: Frame<'_>, channel: &NotifyInfo, attempts: &[NotifyAttempt]) -> Markup {
+    let own = || attempts.iter().filter(|a| a.channel == channel.name);
+    let messages = Vec::from_iter(own().filter(|a| !a.is_test));
+    let delivery = messages.iter().find(|a| a.is_accepted);
+    let test = own().find(|a| a.is_test);
     html! {
         section.card.channel data-channel=(channel.name) {
-            h2 {
-                (channel.name) " "
-                @if !channel.failed.is_empty() { span.badge.bad { "Failing" } }
-                @else if channel.waiting > 0 { span.badge.warning { (count(channel.waiting, "event")) " queued" } }
-            }
+            h2 { (channel.name) " " (badge(channel, own().next())) }
             p { (text(&channel.to)) }
             @if !channel.failed.is_empty() { p.bad { (text(&channel.failed)) } }
             @if !channel.waits_for.is_empty() { p.quiet { (text(&channel.waits_for)) } }
             @if channel.dropped > 0 {
                 p.bad { (count(channel.dropped, "message")) " dropped, most recently at " (text(&channel.last_dropped)) }
+            }
+            dl.row {
+                div { dt { "Sends" } dd { (selection(channel)) } }
+                div { dt { "Last delivery" } dd {
+                    @if let Some(delivery) = delivery { (time(delivery.at_ms)) span.line { "from " (delivery.node) } }
+                    @else { "None recorded" }
+                } }
+                div { dt { "Last test" } dd {
+                    @if let Some(test) = test { (time(test.at_ms)) (outcome(test, "Passed")) } @else { "None recorded" }
+                    @if channel.test_interval_ms > 0 { span.line { "Periodic test every " (span(channel.test_interval_ms)) } }
+                } }
             }
             @if allows(frame, Access::Operator) {
                 form.buttons method="post" action="/alerts" {
@@ -103,6 +134,51 @@ fn card(frame: Frame<'_>, channel: &NotifyInfo) -> Markup {
                     }
                 }
             }
+            @if !messages.is_empty() {
+                details open {
+                    summary { "Recent messages" }
+                    ol { @for message in messages.iter().take(MESSAGES_MAX) { li {
+                        span.line.quiet { (time(message.at_ms)) }
+                        (without_url_secrets(&message.subject))
+                        @if !message.error.is_empty() { (outcome(message, "Sent")) }
+                    } } }
+                }
+            }
+        }
+    }
+}
+
+fn badge(channel: &NotifyInfo, latest: Option<&NotifyAttempt>) -> Markup {
+    // `failed` does not cover a test that a user sent.
+    let is_failing = !channel.failed.is_empty() || latest.is_some_and(|a| !a.is_accepted);
+    html! {
+        @if is_failing { span.badge.bad { "Failing" } }
+        @else if channel.waiting > 0 { span.badge.warning { (count(channel.waiting, "event")) " queued" } }
+        @else if latest.is_some() { span.badge.good { "Working" } }
+        @else { span.badge { "No recent message" } }
+    }
+}
+
+/// What a channel sends, in the words of its form.
+fn selection(channel: &NotifyInfo) -> Markup {
+    let level = SEVERITIES
+        .iter()
+        .find(|(word, _)| *word == channel.severity);
+    html! {
+        @if let Some((_, words)) = level { (words) }
+        // An older leader reports neither.
+        @else if channel.events.is_empty() { "Unknown" }
+        @else { (channel.events.join(", ")) }
+        @if !channel.hours.is_empty() { span.line { (channel.hours) "; outages at any time" } }
+    }
+}
+
+fn outcome(attempt: &NotifyAttempt, success: &str) -> Markup {
+    html! {
+        span.line.bad[!attempt.error.is_empty()] {
+            @if attempt.is_accepted { (success) } @else { "Failed" }
+            " on " (attempt.node)
+            @if !attempt.error.is_empty() { ": " (text(&attempt.error)) }
         }
     }
 }
@@ -127,6 +203,41 @@ fn without_url_secrets(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_card_follows_the_latest_attempt_of_its_channel() {
+        let channel = NotifyInfo {
+            severity: "crit".into(),
+            ..NotifyInfo::default()
+        };
+        let attempts = [
+            NotifyAttempt {
+                is_test: true,
+                error: "https://h/key refused".into(),
+                ..NotifyAttempt::default()
+            },
+            NotifyAttempt {
+                is_accepted: true,
+                subject: "<down>".into(),
+                ..NotifyAttempt::default()
+            },
+            NotifyAttempt {
+                channel: "other".into(),
+                ..NotifyAttempt::default()
+            },
+        ];
+        for (skipped, words) in [
+            (0, "Failing"),
+            (0, "https://h/… refused"),
+            (1, "Working"),
+            (1, "&lt;down&gt;"),
+            (2, "No recent message"),
+            (2, "Outages only"),
+        ] {
+            let card = card(Frame::default(), &channel, &attempts[skipped..]).into_string();
+            assert!(card.contains(words), "{words}: {card}");
+        }
+    }
 
     #[test]
     fn only_the_host_of_a_url_is_shown() {

@@ -1,13 +1,15 @@
-//! The Clients page: sticky sessions, open sessions and connection history.
+//! The Clients page: the search form, and the sessions and history of one client.
 
 use super::application::NOT_PROXIED;
 use super::fields::{Fields, hidden};
 use super::scene::{node_link, server_link};
-use super::{Frame, age, page, time};
+use super::{Frame, age, devices, page, time};
 use crate::form::encoded;
 
+use ha_admin_client::names::Names;
+use ha_core::base::network::Network;
 use ha_core::base::units::{bytes, span};
-use ha_proto::control::{JournalReply, SessionsReply, StatusReply, WhereisReply};
+use ha_proto::control::{DevicesReply, JournalReply, SessionsReply, StatusReply, WhereisReply};
 use ha_proto::last_uses;
 use maud::{Markup, html};
 use std::net::IpAddr;
@@ -18,14 +20,15 @@ type HistoryResult<'a> = Option<&'a Result<JournalReply, String>>;
 /// A search and its results.
 #[derive(Default)]
 pub struct Search {
-    /// The client's address. Empty for all clients.
+    /// The client's address. Empty for a list of devices.
     pub address: String,
+    /// Limits the list of devices.
+    pub network: Option<Network>,
+    pub devices: Option<DevicesReply>,
     /// Further addresses of the host name that was entered.
     pub other_addresses: Vec<IpAddr>,
     /// The time of interest. `None` means now.
     pub at_ms: Option<u64>,
-    /// Supplies the display names.
-    pub status: StatusReply,
     pub assigned: Option<WhereisReply>,
     pub open: SessionsReply,
     pub past: Option<Result<JournalReply, String>>,
@@ -35,22 +38,45 @@ pub struct Search {
 pub fn clients(
     frame: Frame<'_>,
     fields: Fields<'_>,
+    status: &StatusReply,
     search: Option<&Search>,
     now_ms: u64,
 ) -> Markup {
+    let entered = fields.values.get("client");
+    let is_list = search.is_some_and(|search| search.address.is_empty());
     let main = html! {
-        form.ask role="search" action="/clients" {
-            h1 { "Find a printer or other client" }
+        h1 { "Clients" }
+        form.card role="search" action="/clients" {
             (fields.form_errors())
-            (fields.text("client", "IP address or host name", ""))
-            (fields.text("at", "Time", "Leave it empty for the present, or enter a time such as 9:30, 7:11 PM or 2026-12-18 10:15. A search in the past is recorded in the audit log."))
-            noscript { p.quiet { "Without JavaScript, the time is in UTC." } }
+            div.row {
+                (fields.text("client", "IP address or host name", "For a subnet, enter 10.0.7 or 10.0.4.0/22."))
+                @if is_list { (server_filter(status, fields)) }
+            }
+            details open[!is_list] {
+                summary { "Search the past" }
+                (fields.text("at", "Time", "Such as 9:30, 7:11 PM or 2026-12-18 10:15. A search in the past is recorded in the audit log."))
+                noscript { p.quiet { "Without JavaScript, the time is in UTC." } }
+            }
             (hidden("zone", ""))
             p.buttons { button.go { "Search" } }
         }
-        @if let Some(search) = search { (results(fields.values.get("client"), search, now_ms)) }
+        @if let Some(search) = search {
+            @if let Some(found) = &search.devices { (devices::list(status, fields.values, found)) }
+            @else {
+                @if is_list { p.note { "The list of devices and its filter are available once the VIP owner is upgraded." } }
+                (results(status, entered, search, now_ms))
+            }
+        }
     };
     page(frame, main)
+}
+
+fn server_filter(status: &StatusReply, fields: Fields<'_>) -> Markup {
+    let names = Names::of(status);
+    let paths = Vec::from_iter(status.servers.iter().map(|server| server.path()));
+    let mut options = vec![("", "All servers")];
+    options.extend(paths.iter().map(|path| (path.as_str(), names.server(path))));
+    fields.select("server", "Server", "", &options)
 }
 
 /// Replaces the search in a failover-only cluster, where all clients use the same server.
@@ -70,11 +96,11 @@ pub fn clients_of_active_server(frame: Frame<'_>, status: &StatusReply) -> Marku
     page(frame, main)
 }
 
-fn results(entered: &str, search: &Search, now_ms: u64) -> Markup {
-    let (client, status) = (&search.address, &search.status);
+fn results(status: &StatusReply, entered: &str, search: &Search, now_ms: u64) -> Markup {
+    let client = &search.address;
     html! {
         @if let Some(old) = &search.open.may_be_old { p.note.bad { "This page may be out of date: " (super::prose(&old.why)) } }
-        @if entered != client {
+        @if entered != client && !client.is_empty() {
             p {
                 (entered) " now has the address " (client) "."
                 @for other in &search.other_addresses {
@@ -105,7 +131,7 @@ fn results(entered: &str, search: &Search, now_ms: u64) -> Markup {
 fn whereis(status: &StatusReply, client: &str, found: &WhereisReply, now_ms: u64) -> Markup {
     html! {
         section {
-            h2 { (client) }
+            div.head { h2 { (client) } a href="/clients" { "Show all devices" } }
             @for choice in &found.direct {
                 p {
                     @if choice.server.is_empty() { span.bad { "No server of backend " (status.backend_name(&choice.backend)) " accepts its direct connections" } }
@@ -120,7 +146,7 @@ fn whereis(status: &StatusReply, client: &str, found: &WhereisReply, now_ms: u64
             }
             @for p in &found.pins {
                 p {
-                    "Pinned in backend " (status.backend_name(&p.backend)) " to " strong { (p.server) } " by rule " span.mono { (p.clients) } ", "
+                    "Pinned in backend " (status.backend_name(&p.backend)) " to " strong { (server_link(status, &p.server)) } " by rule " span.mono { (p.clients) } ", "
                     @if !p.by.is_empty() { "set by " (p.by) ", " (age(p.since_ms, now_ms)) " ago" }
                     @else if p.since_ms > 0 { "set automatically, " (age(p.since_ms, now_ms)) " ago" }
                     @else { "set in the configuration" }
@@ -130,18 +156,15 @@ fn whereis(status: &StatusReply, client: &str, found: &WhereisReply, now_ms: u64
             @if found.bindings.is_empty() && found.pins.is_empty() {
                 p { "No sticky session: the client has not connected, its entry has expired, or the backend has no persistence." }
             }
-            @if !found.bindings.is_empty() {
-                div.scroll tabindex="0" role="region" aria-label="Sticky sessions" {
-                    table.plain.stack {
-                        thead { tr { @for name in ["Server", "Address", "Age", "Expires in", "Stick table", "Server state"] { th scope="col" { (name) } } } }
-                        tbody { @for b in &found.bindings { tr {
-                            th scope="row" { (server_link(status, &b.server)) }
-                            td data-label="Address" { (b.address) }
-                            td data-label="Age" { (age(b.bound_at_ms, now_ms)) }
-                            td data-label="Expires in" { (span(b.expires_in_ms)) }
-                            td data-label="Stick table" { (b.table) }
-                            td data-label="Server state" { @if b.usable { "usable" } @else { span.warning { "unavailable: the next connection goes to another server" } } }
-                        } } }
+            @for b in &found.bindings {
+                div.card {
+                    p {
+                        "The client was assigned to " strong { (server_link(status, &b.server)) } " " (age(b.bound_at_ms, now_ms)) " ago."
+                        @if !b.usable { " " span.warning { "That server is unavailable, so the next connection goes to another one, if there is one." } }
+                    }
+                    details {
+                        summary { "Sticky session" }
+                        p { "The entry in stick table " (b.table) " names " (b.address) ". It expires in " (span(b.expires_in_ms)) ", unless the client connects again." }
                     }
                 }
             }
@@ -198,9 +221,7 @@ pub(super) fn connected(status: &StatusReply, client: &str, found: &SessionsRepl
     html! {
         section {
             h2 { "Open sessions" @if !client.is_empty() { ": " (client) } }
-            @for m in &found.missing {
-                p.note { "The direct connections of " (m.server) " are missing from this list: " @if !m.node.is_empty() { (m.node) ": " } (m.why) }
-            }
+            (devices::missing(status, &found.missing))
             p.quiet {
                 @if total == 0 && !found.missing.is_empty() { "No known sessions." }
                 @else if total == 0 { "No open sessions." } @else if shown < total { (shown) " of " (total) " sessions" } @else { (ha_core::base::units::count(total, "session")) }
@@ -252,7 +273,7 @@ mod tests {
             open,
             ..Search::default()
         };
-        let page = results("", &search, 9).into_string();
+        let page = results(&StatusReply::default(), "", &search, 9).into_string();
         for part in [
             "by bucket 77",
             "node-2: &lt;silent&gt;",
@@ -270,7 +291,7 @@ mod tests {
                 past: past.cloned(),
                 ..Search::default()
             };
-            results("10.0.7.21", &search, 9).into_string()
+            results(&StatusReply::default(), "10.0.7.21", &search, 9).into_string()
         };
         assert!(page(None).contains("/clients?history=1&amp;client=10.0.7.21#history"));
         assert!(page(Some(&Err("requires <b>".to_owned()))).contains("requires &lt;b&gt;"));

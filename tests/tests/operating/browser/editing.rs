@@ -200,10 +200,14 @@ fn services(cluster: &Cluster, ui: &WebUi) {
     refuses(
         ui,
         "/edit/check?backend=lpd",
-        &["interval", "ports", "path", "service", "fall", "rise"],
+        &["interval", "ports", "fall", "rise"],
     );
     ui.visit("/edit/check?backend=lpd");
-    ui.submit(&[]);
+    // Input for another kind is hidden, and then ignored.
+    assert!(ui.has("[hidden] #field-path"));
+    ui.fill(&[("kind", "http"), ("path", "/health")]);
+    assert!(!ui.has("[hidden] #field-path") && ui.has("[hidden] #field-service"));
+    ui.submit(&[("kind", "tcp")]);
     ui.wait_for("#changes", "changes nothing");
     ui.follow("button[value=back]");
     ui.inspect("edit-check");
@@ -291,7 +295,9 @@ fn alerts(cluster: &mut Cluster, ui: &WebUi, receivers: &Receivers) {
     confirm(ui, "Add alert channel mail");
     assert_eq!(active(cluster).0, version + 1);
 
-    ui.visit("/edit/webhook");
+    ui.visit("/alerts");
+    ui.follow("main a[href='/alerts/add']");
+    ui.follow("main a[href='/edit/webhook']");
     ui.submit(&[("url", HOSTILE)]);
     ui.assert_field_error("url", "");
     let url = format!("http://{at}:8080/{URL_TOKEN}");
@@ -303,6 +309,7 @@ fn alerts(cluster: &mut Cluster, ui: &WebUi, receivers: &Receivers) {
     apply(ui, &[("url", &url)], "Add alert channel chat");
     assert_test(ui, "mail", "message sent");
     assert_test(ui, "chat", "message sent");
+    ui.wait_for("[data-channel=chat]", "Passed on");
     assert!(
         receivers
             .received()

@@ -61,6 +61,8 @@ fn the_vip_owner_is_patched_and_its_former_client_is_found() {
     assert!(!ui.has("a[href*='do=patch']"));
     ui.assert_denied(&format!("/change?do=patch&target={first}"));
     ui.visit("/clients");
+    ui.wait_for("#devices", &client);
+    ui.inspect("devices");
     ui.submit(&[("client", &client)]);
     ui.wait_for("main", &first);
     ui.inspect("clients-now");
